@@ -49,3 +49,9 @@ pub mod server;
 pub mod session;
 pub mod stdx;
 pub mod store;
+
+/// The command rows that ACL rules may name. This is the only reference that points up the list above: each row
+/// is next to its handler, but `session` must parse the same rules for a server and for a sentinel.
+fn all_commands() -> impl Iterator<Item = &'static resp::command::Command> {
+    server::all_commands()
+}

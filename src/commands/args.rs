@@ -1,6 +1,7 @@
 //! Parses command arguments into numbers and options, with the same errors as Redis.
 
 use super::{CommandError, long_double};
+use crate::resp::command::Command;
 use crate::stdx::number::{parse_f64, parse_i64, read_f64};
 use crate::store::Keyspace;
 
@@ -138,6 +139,42 @@ pub fn check_doubled(count: i64) -> Result<(), CommandError> {
         return Err("ERR value is out of range".into());
     }
     Ok(())
+}
+
+/// The index of the destination after one of `keywords`, among the options that begin at index `at`. As in the
+/// handlers of SORT and GEORADIUS, the last one wins, and the values of other options are skipped.
+pub fn store_destination(argv: &[&[u8]], mut at: usize, keywords: &[&str], has_limit: bool) -> Option<usize> {
+    let mut destination = None;
+    while let Some(option) = argv.get(at) {
+        let is_any = |names: &[&str]| names.iter().any(|name| is(option, name));
+        if is_any(keywords) && at + 1 < argv.len() {
+            destination = Some(at + 1);
+            at += 1;
+        } else if has_limit && is(option, "limit") {
+            at += 2;
+        } else if is_any(&["by", "get", "count"]) {
+            at += 1;
+        }
+        at += 1;
+    }
+    destination
+}
+
+/// Checks that the subcommand exists and has a valid number of arguments.
+pub fn check_subcommand(argv: &[&[u8]], known: &[Command]) -> Result<(), CommandError> {
+    let given = String::from_utf8_lossy(argv[1]).to_ascii_lowercase();
+    let container = String::from_utf8_lossy(argv[0]).to_ascii_lowercase();
+    match known.iter().find(|subcommand| subcommand.short_name() == given) {
+        None => {
+            let (given, container) =
+                (String::from_utf8_lossy(argv[1]).into_owned(), container.to_ascii_uppercase());
+            Err(CommandError::Text(format!("ERR unknown subcommand '{given}'. Try {container} HELP.")))
+        }
+        Some(Command { spec, .. }) if !spec.arity.accepts(argv.len()) => {
+            Err(CommandError::Arity(spec.name.to_owned()))
+        }
+        Some(_) => Ok(()),
+    }
 }
 
 #[cfg(test)]

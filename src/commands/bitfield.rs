@@ -2,9 +2,10 @@
 
 use super::args::{int, is};
 use super::bitmap::{bytes_to_change, offset};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::notify::{Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::stdx::bits;
 use crate::stdx::number::parse_i64;
 
@@ -178,27 +179,35 @@ fn bitfield_ro(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<
     bitfield_generic(ctx, argv, reply, true)
 }
 
-const B: &str = "@bitmap";
+/// Unrecognized arguments count as writes.
+fn bitfield_access(argv: &[&[u8]]) -> acl::Access {
+    let mut rest = argv.get(2..).unwrap_or_default();
+    loop {
+        rest = match rest {
+            [] => return acl::R,
+            [option, _, _, more @ ..] if is(option, "get") => more,
+            [option, _, more @ ..] if is(option, "overflow") => more,
+            _ => return acl::RW,
+        };
+    }
+}
 
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row(
-        "bitfield",
-        Arity::AtLeast(2),
-        WRITE | DENYOOM,
-        KEY_1,
-        B,
-        "Reads and modifies integer fields in a string",
-        bitfield,
-    ),
-    row(
-        "bitfield_ro",
-        Arity::AtLeast(2),
-        READONLY | FAST,
-        KEY_1,
-        B,
-        "Reads integer fields in a string",
-        bitfield_ro,
-    ),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("bitfield", AtLeast(2), WRITE | DENYOOM, "Reads and modifies integer fields in a string.")
+        .acl(acl::BITMAP).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE | VARIABLE_FLAGS)])
+        .find_access(bitfield_access)
+        .docs(DocGroup::Bitmap, "3.2.0", "O(1)")
+        .args("key:key [operation(GET=encoding_offset(encoding offset:int)|\
+               write([OVERFLOW=wrap_sat_fail(WRAP|SAT|FAIL)] \
+               write_operation(SET=encoding_offset_value(encoding offset:int value:int)|\
+               INCRBY=encoding_offset_increment(encoding offset:int increment:int))))...]")
+        .data(bitfield).notify(Notify::Key(class::STRING, "setbit")),
+    Command::new("bitfield_ro", AtLeast(2), READONLY | FAST, "Reads integer fields in a string.")
+        .acl(acl::BITMAP).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Bitmap, "6.0.0", "O(1)")
+        .args("key:key [GET=encoding_offset(encoding offset:int)]...")
+        .data(bitfield_ro),
 ];
 
 #[cfg(test)]

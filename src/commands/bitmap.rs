@@ -1,9 +1,10 @@
 //! Bitmap commands: SETBIT, GETBIT, BITCOUNT, BITPOS and BITOP.
 
 use super::args::{int, is};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::notify::{Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, Keys, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::stdx::bits;
 use crate::stdx::number::parse_i64;
 use crate::store::{Str, Value};
@@ -221,21 +222,31 @@ fn bitop(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
     Ok(())
 }
 
-const B: &str = "@bitmap";
-const TARGET_AND_KEYS: Keys = Keys { first: 2, last: -1, step: 1 };
-
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("setbit", Arity::Exactly(4), WRITE | DENYOOM, KEY_1, B, "Sets a bit of a string", setbit),
-    row("getbit", Arity::Exactly(3), READONLY | FAST, KEY_1, B, "Returns a bit of a string", getbit),
-    row("bitcount", Arity::AtLeast(2), READONLY, KEY_1, B, "Counts the set bits in a string", bitcount),
-    row("bitpos", Arity::AtLeast(3), READONLY, KEY_1, B, "Finds the first set or clear bit", bitpos),
-    row(
-        "bitop",
-        Arity::AtLeast(4),
-        WRITE | DENYOOM,
-        TARGET_AND_KEYS,
-        B,
-        "Stores the result of a bitwise operation on strings",
-        bitop,
-    ),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("setbit", Exactly(4), WRITE | DENYOOM, "Sets a bit of a string.")
+        .acl(acl::BITMAP).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE)])
+        .docs(DocGroup::Bitmap, "2.2.0", "O(1)").args("key:key offset:int value:int")
+        .data(setbit).notify(Notify::Key(class::STRING, "setbit")),
+    Command::new("getbit", Exactly(3), READONLY | FAST, "Returns a bit of a string.")
+        .acl(acl::BITMAP).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Bitmap, "2.2.0", "O(1)").args("key:key offset:int")
+        .data(getbit),
+    Command::new("bitcount", AtLeast(2), READONLY, "Counts the set bits in a string.")
+        .acl(acl::BITMAP).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Bitmap, "2.6.0", "O(N)")
+        .args("key:key [index(start:int end:int [index_unit@7.0.0(BYTE|BIT)])]")
+        .history(&[("7.0.0", "`BYTE|BIT`.")])
+        .data(bitcount),
+    Command::new("bitpos", AtLeast(3), READONLY, "Finds the first set or clear bit.")
+        .acl(acl::BITMAP).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Bitmap, "2.8.7", "O(N)")
+        .args("key:key bit:int [index(start:int [end_index(end:int [index_unit@7.0.0(BYTE|BIT)])])]")
+        .history(&[("7.0.0", "`BYTE|BIT`.")])
+        .data(bitpos),
+    Command::new("bitop", AtLeast(4), WRITE | DENYOOM,
+        "Stores the result of a bitwise operation on strings.")
+        .acl(acl::BITMAP).keys(&[KeySpec::at(2, OW | UPDATE), KeySpec::all_from(3, RO | ACCESS)])
+        .docs(DocGroup::Bitmap, "2.6.0", "O(N)").args("operation destkey:key key:key1...")
+        .data(bitop).notify(Notify::Stored(2, class::STRING, "set")),
 ];

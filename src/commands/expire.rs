@@ -1,9 +1,10 @@
 //! Key expiry commands.
 
-use super::args::{int, owned};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::args::{int, is, owned};
+use super::notify::{Events, Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, FAST, KEY_1, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 
 #[derive(Default)]
 struct Conditions {
@@ -141,66 +142,65 @@ fn persist(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
     Ok(())
 }
 
-const K: &str = "@keyspace";
+/// A time in the past deletes the key, and GETEX can also remove the expiry time.
+pub(super) fn expire_events(events: &mut Events<'_, '_>) {
+    let name = match events.propagated() {
+        Some([command, ..]) if is(command, "del") => "del",
+        Some([command, ..]) if is(command, "persist") => "persist",
+        _ => "expire",
+    };
+    events.emit(class::GENERIC, name, events.write.argv[1]);
+}
 
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("expire", Arity::AtLeast(3), WRITE | FAST, KEY_1, K, "Sets a key's time to live", expire),
-    row(
-        "pexpire",
-        Arity::AtLeast(3),
-        WRITE | FAST,
-        KEY_1,
-        K,
-        "Sets a key's time to live in milliseconds",
-        pexpire,
-    ),
-    row(
-        "expireat",
-        Arity::AtLeast(3),
-        WRITE | FAST,
-        KEY_1,
-        K,
-        "Sets a key's expiry as a Unix time",
-        expireat,
-    ),
-    row(
-        "pexpireat",
-        Arity::AtLeast(3),
-        WRITE | FAST,
-        KEY_1,
-        K,
-        "Sets a key's expiry as a Unix time in milliseconds",
-        pexpireat,
-    ),
-    row("ttl", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "Returns a key's time to live in seconds", ttl),
-    row(
-        "pttl",
-        Arity::Exactly(2),
-        READONLY | FAST,
-        KEY_1,
-        K,
-        "Returns a key's time to live in milliseconds",
-        pttl,
-    ),
-    row(
-        "expiretime",
-        Arity::Exactly(2),
-        READONLY | FAST,
-        KEY_1,
-        K,
-        "Returns a key's expiry as a Unix time",
-        expiretime,
-    ),
-    row(
-        "pexpiretime",
-        Arity::Exactly(2),
-        READONLY | FAST,
-        KEY_1,
-        K,
-        "Returns a key's expiry as a Unix time in milliseconds",
-        pexpiretime,
-    ),
-    row("persist", Arity::Exactly(2), WRITE | FAST, KEY_1, K, "Removes a key's expiry", persist),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("expire", AtLeast(3), WRITE | FAST, "Sets a key's time to live.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(1, RW | UPDATE)])
+        .docs(DocGroup::Generic, "1.0.0", "O(1)").args("key:key seconds:int [condition@7.0.0(NX|XX|GT|LT)]")
+        .history(&[("7.0.0", "`NX`, `XX`, `GT`, `LT`.")])
+        .data(expire).notify(Notify::Custom(expire_events)),
+    Command::new("pexpire", AtLeast(3), WRITE | FAST, "Sets a key's time to live in milliseconds.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(1, RW | UPDATE)])
+        .docs(DocGroup::Generic, "2.6.0", "O(1)")
+        .args("key:key milliseconds:int [condition@7.0.0(NX|XX|GT|LT)]")
+        .history(&[("7.0.0", "`NX`, `XX`, `GT`, `LT`.")])
+        .data(pexpire).notify(Notify::Custom(expire_events)),
+    Command::new("expireat", AtLeast(3), WRITE | FAST, "Sets a key's expiry as a Unix time.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(1, RW | UPDATE)])
+        .docs(DocGroup::Generic, "1.2.0", "O(1)")
+        .args("key:key unix-time-seconds:unix-time [condition@7.0.0(NX|XX|GT|LT)]")
+        .history(&[("7.0.0", "`NX`, `XX`, `GT`, `LT`.")])
+        .data(expireat).notify(Notify::Custom(expire_events)),
+    Command::new("pexpireat", AtLeast(3), WRITE | FAST,
+        "Sets a key's expiry as a Unix time in milliseconds.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(1, RW | UPDATE)])
+        .docs(DocGroup::Generic, "2.6.0", "O(1)")
+        .args("key:key unix-time-milliseconds:unix-time [condition@7.0.0(NX|XX|GT|LT)]")
+        .history(&[("7.0.0", "`NX`, `XX`, `GT`, `LT`.")])
+        .data(pexpireat).notify(Notify::Custom(expire_events)),
+    Command::new("ttl", Exactly(2), READONLY | FAST, "Returns a key's time to live in seconds.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Generic, "1.0.0", "O(1)").args("key:key").tips("nondeterministic_output")
+        .history(&[("2.8.0", "-2 where there is no key.")])
+        .data(ttl),
+    Command::new("pttl", Exactly(2), READONLY | FAST, "Returns a key's time to live in milliseconds.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Generic, "2.6.0", "O(1)").args("key:key").tips("nondeterministic_output")
+        .history(&[("2.8.0", "-2 where there is no key.")])
+        .data(pttl),
+    Command::new("expiretime", Exactly(2), READONLY | FAST, "Returns a key's expiry as a Unix time.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Generic, "7.0.0", "O(1)").args("key:key")
+        .data(expiretime),
+    Command::new("pexpiretime", Exactly(2), READONLY | FAST,
+        "Returns a key's expiry as a Unix time in milliseconds.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Generic, "7.0.0", "O(1)").args("key:key")
+        .data(pexpiretime),
+    Command::new("persist", Exactly(2), WRITE | FAST, "Removes a key's expiry.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(1, RW | UPDATE)])
+        .docs(DocGroup::Generic, "2.2.0", "O(1)").args("key:key")
+        .data(persist).notify(Notify::Key(class::GENERIC, "persist")),
 ];
 
 #[cfg(test)]

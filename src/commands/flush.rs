@@ -1,9 +1,9 @@
 //! FLUSHDB and FLUSHALL.
 
 use super::args::is;
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, NO_KEYS, WRITE};
+use crate::resp::command::prelude::*;
 
 /// Whether the memory is freed in the background.
 fn is_lazy(ctx: &CommandContext<'_>, argv: &[&[u8]]) -> Result<bool, CommandError> {
@@ -39,7 +39,18 @@ fn flushall(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>
     Ok(())
 }
 
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("flushdb", Arity::AtLeast(1), WRITE, NO_KEYS, "@keyspace", "Empties the database", flushdb),
-    row("flushall", Arity::AtLeast(1), WRITE, NO_KEYS, "@keyspace", "Empties all databases", flushall),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("flushdb", AtLeast(1), WRITE, "Empties the database.")
+        .acl(acl::KEYSPACE | acl::DANGEROUS)
+        .docs(DocGroup::Server, "1.0.0", "O(N)").args("[async(ASYNC@4.0.0|SYNC@6.2.0)]")
+        .tips("request_policy:all_shards response_policy:all_succeeded")
+        .history(&[("4.0.0", "`ASYNC`."), ("6.2.0", "`SYNC`.")])
+        .data(flushdb),
+    Command::new("flushall", AtLeast(1), WRITE, "Empties all databases.")
+        .acl(acl::KEYSPACE | acl::DANGEROUS)
+        .docs(DocGroup::Server, "1.0.0", "O(N)").args("[async(ASYNC@4.0.0|SYNC@6.2.0)]")
+        .tips("request_policy:all_shards response_policy:all_succeeded")
+        .history(&[("4.0.0", "`ASYNC`."), ("6.2.0", "`SYNC`.")])
+        .data(flushall),
 ];

@@ -1,9 +1,10 @@
 //! Commands that work on keys of any type: existence, deletion, renaming, copying and moving.
 
-use super::args::{db, db_at, int32, is};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::args::{db, db_at, int, int32, is};
+use super::notify::{Events, Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEY_1_2, KEYS_ALL, NO_KEYS, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::store::{Entry, Value};
 
 const SAME_OBJECT: &str = "ERR source and destination objects are the same";
@@ -190,45 +191,83 @@ fn swapdb(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
     Ok(())
 }
 
-const K: &str = "@keyspace";
+fn rename_events(events: &mut Events<'_, '_>) {
+    events.emit(class::GENERIC, "rename_from", events.write.argv[1]);
+    events.emit(class::GENERIC, "rename_to", events.write.argv[2]);
+}
 
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("del", Arity::AtLeast(2), WRITE, KEYS_ALL, K, "Deletes keys", del),
-    row("unlink", Arity::AtLeast(2), WRITE | FAST, KEYS_ALL, K, "Deletes keys", unlink),
-    row(
-        "exists",
-        Arity::AtLeast(2),
-        READONLY | FAST,
-        KEYS_ALL,
-        K,
-        "Counts how many of the keys exist",
-        exists,
-    ),
-    row(
-        "touch",
-        Arity::AtLeast(2),
-        READONLY | FAST,
-        KEYS_ALL,
-        K,
-        "Updates the last access time of keys",
-        touch,
-    ),
-    row("type", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "Returns the type of a key", type_of),
-    row("randomkey", Arity::Exactly(1), READONLY, NO_KEYS, K, "Returns a random key", randomkey),
-    row("rename", Arity::Exactly(3), WRITE, KEY_1_2, K, "Renames a key", rename),
-    row(
-        "renamenx",
-        Arity::Exactly(3),
-        WRITE | FAST,
-        KEY_1_2,
-        K,
-        "Renames a key if the new name does not exist",
-        renamenx,
-    ),
-    row("copy", Arity::AtLeast(3), WRITE | DENYOOM, KEY_1_2, K, "Copies a key", copy),
-    row("move", Arity::Exactly(3), WRITE | FAST, KEY_1, K, "Moves a key to another database", move_key),
-    row("dbsize", Arity::Exactly(1), READONLY | FAST, NO_KEYS, K, "Returns the number of keys", dbsize),
-    row("swapdb", Arity::Exactly(3), WRITE | FAST, NO_KEYS, K, "Swaps two databases", swapdb),
+fn move_events(events: &mut Events<'_, '_>) {
+    let argv = events.write.argv;
+    events.emit(class::GENERIC, "move_from", argv[1]);
+    events.emit_in(destination_db(events, argv.get(2)), class::GENERIC, "move_to", argv[1]);
+}
+
+fn copy_events(events: &mut Events<'_, '_>) {
+    let argv = events.write.argv;
+    let db = argv[3..].iter().skip_while(|arg| !is(arg, "db")).nth(1);
+    events.emit_in(destination_db(events, db), class::GENERIC, "copy_to", argv[2]);
+}
+
+fn destination_db(events: &Events<'_, '_>, arg: Option<&&[u8]>) -> usize {
+    arg.and_then(|arg| usize::try_from(int(arg).ok()?).ok()).unwrap_or(events.write.db)
+}
+
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("del", AtLeast(2), WRITE, "Deletes keys.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::all_from(1, RM | DELETE)])
+        .docs(DocGroup::Generic, "1.0.0", "O(N)").args("key:key...")
+        .tips("request_policy:multi_shard response_policy:agg_sum")
+        .data(del).notify(Notify::NotesOnly),
+    Command::new("unlink", AtLeast(2), WRITE | FAST, "Deletes keys.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::all_from(1, RM | DELETE)])
+        .docs(DocGroup::Generic, "4.0.0", "O(1)").args("key:key...")
+        .tips("request_policy:multi_shard response_policy:agg_sum")
+        .data(unlink).notify(Notify::NotesOnly),
+    Command::new("exists", AtLeast(2), READONLY | FAST, "Counts how many of the keys exist.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::all_from(1, RO)])
+        .docs(DocGroup::Generic, "1.0.0", "O(N)").args("key:key...")
+        .tips("request_policy:multi_shard response_policy:agg_sum").history(&[("3.0.3", "Several `key`.")])
+        .data(exists),
+    Command::new("touch", AtLeast(2), READONLY | FAST, "Updates the last access time of keys.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::all_from(1, RO)])
+        .docs(DocGroup::Generic, "3.2.1", "O(N)").args("key:key...")
+        .tips("request_policy:multi_shard response_policy:agg_sum")
+        .data(touch),
+    Command::new("type", Exactly(2), READONLY | FAST, "Returns the type of a key.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(1, RO)])
+        .docs(DocGroup::Generic, "1.0.0", "O(1)").args("key:key")
+        .data(type_of),
+    Command::new("randomkey", Exactly(1), READONLY, "Returns a random key.")
+        .acl(acl::KEYSPACE)
+        .docs(DocGroup::Generic, "1.0.0", "O(1)").tips("request_policy:all_shards nondeterministic_output")
+        .data(randomkey),
+    Command::new("rename", Exactly(3), WRITE, "Renames a key.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(1, RW | ACCESS | DELETE), KeySpec::at(2, OW | UPDATE)])
+        .docs(DocGroup::Generic, "1.0.0", "O(1)").args("key:key newkey:key1")
+        .data(rename).notify(Notify::Custom(rename_events)),
+    Command::new("renamenx", Exactly(3), WRITE | FAST, "Renames a key if the new name does not exist.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(1, RW | ACCESS | DELETE), KeySpec::at(2, OW | INSERT)])
+        .docs(DocGroup::Generic, "1.0.0", "O(1)").args("key:key newkey:key1")
+        .history(&[("3.2.0", "Both names may be the same.")])
+        .data(renamenx).notify(Notify::Custom(rename_events)),
+    Command::new("copy", AtLeast(3), WRITE | DENYOOM, "Copies a key.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(1, RO | ACCESS), KeySpec::at(2, OW | UPDATE)])
+        .docs(DocGroup::Generic, "6.2.0", "O(N)")
+        .args("source:key destination:key1 [DB=destination-db:int] [REPLACE]")
+        .data(copy).notify(Notify::Custom(copy_events)),
+    Command::new("move", Exactly(3), WRITE | FAST, "Moves a key to another database.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE)])
+        .docs(DocGroup::Generic, "1.0.0", "O(1)").args("key:key db:int")
+        .data(move_key).notify(Notify::Custom(move_events)),
+    Command::new("dbsize", Exactly(1), READONLY | FAST, "Returns the number of keys.")
+        .acl(acl::KEYSPACE)
+        .docs(DocGroup::Server, "1.0.0", "O(1)").tips("request_policy:all_shards response_policy:agg_sum")
+        .data(dbsize),
+    Command::new("swapdb", Exactly(3), WRITE | FAST, "Swaps two databases.")
+        .acl(acl::KEYSPACE | acl::DANGEROUS)
+        .docs(DocGroup::Server, "4.0.0", "O(N)").args("index1:int index2:int")
+        .data(swapdb),
 ];
 
 #[cfg(test)]

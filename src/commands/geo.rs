@@ -1,8 +1,9 @@
 //! GEOADD, GEOPOS, GEOHASH and GEODIST. Positions are stored as sorted set scores.
 
 use super::args::{float, is};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
-use crate::resp::spec::{Arity, DENYOOM, KEY_1, READONLY, WRITE};
+use super::notify::{Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
+use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer};
 use crate::stdx::geohash::{self, Point};
 use crate::store::ZSet;
@@ -114,27 +115,25 @@ fn geodist(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
     Ok(())
 }
 
-const G: &str = "@geo";
-
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("geoadd", Arity::AtLeast(5), WRITE | DENYOOM, KEY_1, G, "Adds members with their positions", geoadd),
-    row("geopos", Arity::AtLeast(2), READONLY, KEY_1, G, "Returns the positions of members", geopos),
-    row(
-        "geohash",
-        Arity::AtLeast(2),
-        READONLY,
-        KEY_1,
-        G,
-        "Returns the positions of members as geohashes",
-        geohash_text,
-    ),
-    row(
-        "geodist",
-        Arity::AtLeast(4),
-        READONLY,
-        KEY_1,
-        G,
-        "Returns the distance between two members",
-        geodist,
-    ),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("geoadd", AtLeast(5), WRITE | DENYOOM, "Adds members with their positions.")
+        .acl(acl::GEO).keys(&[KeySpec::at(1, RW | UPDATE)])
+        .docs(DocGroup::Geo, "3.2.0", "O(log(N))")
+        .args("key:key [condition@6.2.0(NX|XX)] [CH=change:token@6.2.0] \
+               longitude_latitude_member(longitude:double latitude:double member)...")
+        .history(&[("6.2.0", "`CH`, `NX`, `XX`.")])
+        .data(geoadd).notify(Notify::Key(class::ZSET, "zadd")),
+    Command::new("geopos", AtLeast(2), READONLY, "Returns the positions of members.")
+        .acl(acl::GEO).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Geo, "3.2.0", "O(N)").args("key:key member...")
+        .data(geopos),
+    Command::new("geohash", AtLeast(2), READONLY, "Returns the positions of members as geohashes.")
+        .acl(acl::GEO).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Geo, "3.2.0", "O(log(N))").args("key:key member...")
+        .data(geohash_text),
+    Command::new("geodist", AtLeast(4), READONLY, "Returns the distance between two members.")
+        .acl(acl::GEO).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Geo, "3.2.0", "O(log(N))").args("key:key member1 member2 [unit(M|KM|FT|MI)]")
+        .data(geodist),
 ];

@@ -1,10 +1,11 @@
 //! GEOSEARCH, GEOSEARCHSTORE and the older GEORADIUS commands.
 
-use super::args::{int, is};
+use super::args::{int, is, store_destination};
 use super::geo::{point, position_of, reply_distance, reply_point, unit_m};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::notify::{Events, Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, DENYOOM, KEY_1, KEY_1_2, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::stdx::geohash::{self, Point, Search, Shape};
 use crate::stdx::number::{format_f64, parse_f64};
 use crate::store::tree::Scored;
@@ -370,62 +371,86 @@ fn geosearchstore(unit: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Wri
     search(unit, argv, reply, Form::SearchStore, true)
 }
 
-const G: &str = "@geo";
-const PUT: u32 = WRITE | DENYOOM;
+/// `OPTIONS` is the index of the first option.
+fn radius_keys<const OPTIONS: usize>(argv: &[&[u8]]) -> KeyPositions {
+    KeyPositions::source_and_destination(
+        argv,
+        store_destination(argv, OPTIONS, &["store", "storedist"], false),
+    )
+}
 
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row(
-        "geosearch",
-        Arity::AtLeast(7),
-        READONLY,
-        KEY_1,
-        G,
-        "Returns members within a circle or a box",
-        geosearch,
-    ),
-    row(
-        "geosearchstore",
-        Arity::AtLeast(8),
-        PUT,
-        KEY_1_2,
-        G,
-        "Stores members within a circle or a box",
-        geosearchstore,
-    ),
-    row(
-        "georadius",
-        Arity::AtLeast(6),
-        PUT,
-        KEY_1,
-        G,
-        "Returns or stores members within a radius of a position",
-        georadius,
-    ),
-    row(
-        "georadius_ro",
-        Arity::AtLeast(6),
-        READONLY,
-        KEY_1,
-        G,
-        "Returns members within a radius of a position",
-        georadius_ro,
-    ),
-    row(
-        "georadiusbymember",
-        Arity::AtLeast(5),
-        PUT,
-        KEY_1,
-        G,
-        "Returns or stores members within a radius of a member",
-        georadiusbymember,
-    ),
-    row(
-        "georadiusbymember_ro",
-        Arity::AtLeast(5),
-        READONLY,
-        KEY_1,
-        G,
-        "Returns members within a radius of a member",
-        georadiusbymember_ro,
-    ),
+fn radius_events<const OPTIONS: usize>(events: &mut Events<'_, '_>) {
+    let argv = events.write.argv;
+    if let Some(destination) = radius_keys::<OPTIONS>(argv).nth(1) {
+        events.emit_if_stored(class::ZSET, "georadiusstore", argv[destination]);
+    }
+}
+
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("geosearch", AtLeast(7), READONLY, "Returns members within a circle or a box.")
+        .acl(acl::GEO).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Geo, "6.2.0", "O(N+log(M))")
+        .args("key:key from(FROMMEMBER=member|FROMLONLAT=longitude_latitude(longitude:double \
+               latitude:double)) by(circle(BYRADIUS=radius:double unit(M|KM|FT|MI))|\
+               box(BYBOX=width:double height:double unit(M|KM|FT|MI))) [order(ASC|DESC)] \
+               [count(COUNT=count:int [ANY])] [WITHCOORD] [WITHDIST] [WITHHASH]")
+        .history(&[("7.0.0", "Units in any case.")])
+        .data(geosearch),
+    Command::new("geosearchstore", AtLeast(8), WRITE | DENYOOM, "Stores members within a circle or a box.")
+        .acl(acl::GEO).keys(&[KeySpec::at(1, OW | UPDATE), KeySpec::at(2, RO | ACCESS)])
+        .docs(DocGroup::Geo, "6.2.0", "O(N+log(M))")
+        .args("destination:key source:key1 from(FROMMEMBER=member|\
+               FROMLONLAT=longitude_latitude(longitude:double latitude:double)) \
+               by(circle(BYRADIUS=radius:double unit(M|KM|FT|MI))|box(BYBOX=width:double height:double \
+               unit(M|KM|FT|MI))) [order(ASC|DESC)] [count(COUNT=count:int [ANY])] [STOREDIST]")
+        .history(&[("7.0.0", "Units in any case.")])
+        .data(geosearchstore).notify(Notify::Stored(1, class::ZSET, "geosearchstore")),
+    Command::new("georadius", AtLeast(6), WRITE | DENYOOM,
+        "Returns or stores members within a radius of a position.")
+        .acl(acl::GEO)
+        .keys(&[
+            KeySpec::at(1, RO | ACCESS),
+            KeySpec::after("STORE", 6, OW | UPDATE),
+            KeySpec::after("STOREDIST", 6, OW | UPDATE),
+        ])
+        .find_keys(radius_keys::<6>)
+        .docs(DocGroup::Geo, "3.2.0", "O(N+log(M))")
+        .args("key:key longitude:double latitude:double radius:double unit(M|KM|FT|MI) [WITHCOORD] \
+               [WITHDIST] [WITHHASH] [count(COUNT=count:int [ANY@6.2.0])] [order(ASC|DESC)] \
+               [STORE=key:key1] [STOREDIST=key:key2]")
+        .history(&[("6.2.0", "`COUNT ... ANY`."), ("7.0.0", "Units in any case.")])
+        .deprecated("6.2.0", "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` argument")
+        .data(georadius).notify(Notify::Custom(radius_events::<6>)),
+    Command::new("georadius_ro", AtLeast(6), READONLY, "Returns members within a radius of a position.")
+        .acl(acl::GEO).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Geo, "3.2.10", "O(N+log(M))")
+        .args("key:key longitude:double latitude:double radius:double unit(M|KM|FT|MI) [WITHCOORD] \
+               [WITHDIST] [WITHHASH] [count(COUNT=count:int [ANY@6.2.0])] [order(ASC|DESC)]")
+        .history(&[("6.2.0", "`COUNT ... ANY`.")])
+        .deprecated("6.2.0", "`GEOSEARCH` with the `BYRADIUS` argument")
+        .data(georadius_ro),
+    Command::new("georadiusbymember", AtLeast(5), WRITE | DENYOOM,
+        "Returns or stores members within a radius of a member.")
+        .acl(acl::GEO)
+        .keys(&[
+            KeySpec::at(1, RO | ACCESS),
+            KeySpec::after("STORE", 5, OW | UPDATE),
+            KeySpec::after("STOREDIST", 5, OW | UPDATE),
+        ])
+        .find_keys(radius_keys::<5>)
+        .docs(DocGroup::Geo, "3.2.0", "O(N+log(M))")
+        .args("key:key member radius:double unit(M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] \
+               [count(COUNT=count:int [ANY])] [order(ASC|DESC)] [STORE=key:key1] [STOREDIST=key:key2]")
+        .history(&[("7.0.0", "Units in any case.")])
+        .deprecated("6.2.0", "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` and `FROMMEMBER` arguments")
+        .data(georadiusbymember).notify(Notify::Custom(radius_events::<5>)),
+    Command::new("georadiusbymember_ro", AtLeast(5), READONLY,
+        "Returns members within a radius of a member.")
+        .acl(acl::GEO).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Geo, "3.2.10", "O(N+log(M))")
+        .args("key:key member radius:double unit(M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] \
+               [count(COUNT=count:int [ANY])] [order(ASC|DESC)]")
+        .deprecated("6.2.0", "`GEOSEARCH` with the `BYRADIUS` and `FROMMEMBER` arguments")
+        .data(georadiusbymember_ro),
 ];

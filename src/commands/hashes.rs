@@ -1,8 +1,9 @@
 //! Hash commands.
 
 use super::args::{check_doubled, check_long_double, float, int, is, owned, sample_count};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, long_double, row};
-use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, READONLY, WRITE};
+use super::notify::{Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow, long_double};
+use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer};
 use crate::stdx::number::parse_i64;
 use crate::store::{ElementBytes, Hash};
@@ -222,24 +223,70 @@ fn hrandfield(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
     Ok(())
 }
 
-const H: &str = "@hash";
-const PUT: u32 = WRITE | DENYOOM | FAST;
-const GET: u32 = READONLY | FAST;
-
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("hset", Arity::AtLeast(4), PUT, KEY_1, H, "Sets fields", hset),
-    row("hmset", Arity::AtLeast(4), PUT, KEY_1, H, "Sets fields", hmset),
-    row("hsetnx", Arity::Exactly(4), PUT, KEY_1, H, "Sets a field if it does not exist", hsetnx),
-    row("hget", Arity::Exactly(3), GET, KEY_1, H, "Returns the value of a field", hget),
-    row("hmget", Arity::AtLeast(3), GET, KEY_1, H, "Returns the values of fields", hmget),
-    row("hgetall", Arity::Exactly(2), READONLY, KEY_1, H, "Returns all fields and values", hgetall),
-    row("hdel", Arity::AtLeast(3), WRITE | FAST, KEY_1, H, "Removes fields", hdel),
-    row("hlen", Arity::Exactly(2), GET, KEY_1, H, "Returns the number of fields", hlen),
-    row("hexists", Arity::Exactly(3), GET, KEY_1, H, "Checks whether a field exists", hexists),
-    row("hkeys", Arity::Exactly(2), READONLY, KEY_1, H, "Returns all fields", hkeys),
-    row("hvals", Arity::Exactly(2), READONLY, KEY_1, H, "Returns all values", hvals),
-    row("hincrby", Arity::Exactly(4), PUT, KEY_1, H, "Adds an integer to a field", hincrby),
-    row("hincrbyfloat", Arity::Exactly(4), PUT, KEY_1, H, "Adds a decimal to a field", hincrbyfloat),
-    row("hstrlen", Arity::Exactly(3), GET, KEY_1, H, "Returns the length of a field's value", hstrlen),
-    row("hrandfield", Arity::AtLeast(2), READONLY, KEY_1, H, "Returns random fields", hrandfield),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("hset", AtLeast(4), WRITE | DENYOOM | FAST, "Sets fields.")
+        .acl(acl::HASH).keys(&[KeySpec::at(1, RW | UPDATE)])
+        .docs(DocGroup::Hash, "2.0.0", "O(1)").args("key:key field_value(field value)...")
+        .history(&[("4.0.0", "Several `field` and `value`.")])
+        .data(hset).notify(Notify::Key(class::HASH, "hset")),
+    Command::new("hmset", AtLeast(4), WRITE | DENYOOM | FAST, "Sets fields.")
+        .acl(acl::HASH).keys(&[KeySpec::at(1, RW | UPDATE)])
+        .docs(DocGroup::Hash, "2.0.0", "O(N)").args("key:key field_value(field value)...")
+        .deprecated("4.0.0", "`HSET` with multiple field-value pairs")
+        .data(hmset).notify(Notify::Key(class::HASH, "hset")),
+    Command::new("hsetnx", Exactly(4), WRITE | DENYOOM | FAST, "Sets a field if it does not exist.")
+        .acl(acl::HASH).keys(&[KeySpec::at(1, RW | INSERT)])
+        .docs(DocGroup::Hash, "2.0.0", "O(1)").args("key:key field value")
+        .data(hsetnx).notify(Notify::Key(class::HASH, "hset")),
+    Command::new("hget", Exactly(3), READONLY | FAST, "Returns the value of a field.")
+        .acl(acl::HASH).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Hash, "2.0.0", "O(1)").args("key:key field")
+        .data(hget),
+    Command::new("hmget", AtLeast(3), READONLY | FAST, "Returns the values of fields.")
+        .acl(acl::HASH).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Hash, "2.0.0", "O(N)").args("key:key field...")
+        .data(hmget),
+    Command::new("hgetall", Exactly(2), READONLY, "Returns all fields and values.")
+        .acl(acl::HASH).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Hash, "2.0.0", "O(N)").args("key:key").tips("nondeterministic_output_order")
+        .data(hgetall),
+    Command::new("hdel", AtLeast(3), WRITE | FAST, "Removes fields.")
+        .acl(acl::HASH).keys(&[KeySpec::at(1, RW | DELETE)])
+        .docs(DocGroup::Hash, "2.0.0", "O(N)").args("key:key field...")
+        .history(&[("2.4.0", "Several `field`.")])
+        .data(hdel).notify(Notify::Key(class::HASH, "hdel")),
+    Command::new("hlen", Exactly(2), READONLY | FAST, "Returns the number of fields.")
+        .acl(acl::HASH).keys(&[KeySpec::at(1, RO)])
+        .docs(DocGroup::Hash, "2.0.0", "O(1)").args("key:key")
+        .data(hlen),
+    Command::new("hexists", Exactly(3), READONLY | FAST, "Checks whether a field exists.")
+        .acl(acl::HASH).keys(&[KeySpec::at(1, RO)])
+        .docs(DocGroup::Hash, "2.0.0", "O(1)").args("key:key field")
+        .data(hexists),
+    Command::new("hkeys", Exactly(2), READONLY, "Returns all fields.")
+        .acl(acl::HASH).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Hash, "2.0.0", "O(N)").args("key:key").tips("nondeterministic_output_order")
+        .data(hkeys),
+    Command::new("hvals", Exactly(2), READONLY, "Returns all values.")
+        .acl(acl::HASH).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Hash, "2.0.0", "O(N)").args("key:key").tips("nondeterministic_output_order")
+        .data(hvals),
+    Command::new("hincrby", Exactly(4), WRITE | DENYOOM | FAST, "Adds an integer to a field.")
+        .acl(acl::HASH).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE)])
+        .docs(DocGroup::Hash, "2.0.0", "O(1)").args("key:key field increment:int")
+        .data(hincrby).notify(Notify::Key(class::HASH, "hincrby")),
+    Command::new("hincrbyfloat", Exactly(4), WRITE | DENYOOM | FAST, "Adds a decimal to a field.")
+        .acl(acl::HASH).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE)])
+        .docs(DocGroup::Hash, "2.6.0", "O(1)").args("key:key field increment:double")
+        .data(hincrbyfloat).notify(Notify::Key(class::HASH, "hincrbyfloat")),
+    Command::new("hstrlen", Exactly(3), READONLY | FAST, "Returns the length of a field's value.")
+        .acl(acl::HASH).keys(&[KeySpec::at(1, RO)])
+        .docs(DocGroup::Hash, "3.2.0", "O(1)").args("key:key field")
+        .data(hstrlen),
+    Command::new("hrandfield", AtLeast(2), READONLY, "Returns random fields.")
+        .acl(acl::HASH).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Hash, "6.2.0", "O(N)").args("key:key [options(count:int [WITHVALUES])]")
+        .tips("nondeterministic_output")
+        .data(hrandfield),
 ];

@@ -1,9 +1,10 @@
 //! HyperLogLog commands. The encoding is in `store::hyperloglog`. Other commands see the value as a string.
 
 use super::args::{is, owned};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::notify::{Events, Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{ADMIN, Arity, DENYOOM, FAST, KEY_1, KEYS_ALL, Keys, MAY_REPLICATE, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::store::hyperloglog::{self as hll, Corrupt, Registers, Run};
 use crate::store::{Place, Str, Value};
 
@@ -214,38 +215,34 @@ fn pfselftest(_: &mut CommandContext<'_>, _: &[&[u8]], reply: &mut Writer<'_>) -
     Ok(())
 }
 
-const H: &str = "@hyperloglog";
-const PUT: u32 = WRITE | DENYOOM;
-const KEY_2: Keys = Keys { first: 2, last: 2, step: 1 };
+/// PFCOUNT updates the cached cardinality, for which Redis has no event.
+fn pfcount_events(events: &mut Events<'_, '_>) {
+    for key in &events.write.argv[1..] {
+        events.emit(0, "", key);
+    }
+}
 
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("pfadd", Arity::AtLeast(2), PUT | FAST, KEY_1, H, "Adds elements to a HyperLogLog", pfadd),
-    row(
-        "pfcount",
-        Arity::AtLeast(2),
-        READONLY | MAY_REPLICATE,
-        KEYS_ALL,
-        H,
-        "Returns the approximate cardinality",
-        pfcount,
-    ),
-    row("pfmerge", Arity::AtLeast(2), PUT, KEYS_ALL, H, "Merges HyperLogLogs into the first", pfmerge),
-    row(
-        "pfdebug",
-        Arity::Exactly(3),
-        PUT | ADMIN,
-        KEY_2,
-        H,
-        "Inspects the internals of a HyperLogLog",
-        pfdebug,
-    ),
-    row(
-        "pfselftest",
-        Arity::Exactly(1),
-        ADMIN,
-        crate::resp::spec::NO_KEYS,
-        H,
-        "Runs the HyperLogLog self-test",
-        pfselftest,
-    ),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("pfadd", AtLeast(2), WRITE | DENYOOM | FAST, "Adds elements to a HyperLogLog.")
+        .acl(acl::HYPERLOGLOG).keys(&[KeySpec::at(1, RW | INSERT)])
+        .docs(DocGroup::HyperLogLog, "2.8.9", "O(1)").args("key:key [element...]")
+        .data(pfadd).notify(Notify::Key(class::STRING, "pfadd")),
+    Command::new("pfcount", AtLeast(2), READONLY | MAY_REPLICATE, "Returns the approximate cardinality.")
+        .acl(acl::HYPERLOGLOG).keys(&[KeySpec::all_from(1, RW | ACCESS)])
+        .docs(DocGroup::HyperLogLog, "2.8.9", "O(1)").args("key:key...")
+        .data(pfcount).notify(Notify::Custom(pfcount_events)),
+    Command::new("pfmerge", AtLeast(2), WRITE | DENYOOM, "Merges HyperLogLogs into the first.")
+        .acl(acl::HYPERLOGLOG)
+        .keys(&[KeySpec::at(1, RW | ACCESS | INSERT), KeySpec::all_from(2, RO | ACCESS)])
+        .docs(DocGroup::HyperLogLog, "2.8.9", "O(N)").args("destkey:key sourcekey:key1...")
+        .data(pfmerge).notify(Notify::Key(class::STRING, "pfadd")),
+    Command::new("pfdebug", Exactly(3), WRITE | DENYOOM | ADMIN, "Inspects the internals of a HyperLogLog.")
+        .acl(acl::HYPERLOGLOG).keys(&[KeySpec::at(2, RW | ACCESS)])
+        .docs(DocGroup::HyperLogLog, "2.8.9", "").args("subcommand key:key").internal()
+        .data(pfdebug),
+    Command::new("pfselftest", Exactly(1), ADMIN, "Runs the HyperLogLog self-test.")
+        .acl(acl::HYPERLOGLOG)
+        .docs(DocGroup::HyperLogLog, "2.8.9", "").internal()
+        .data(pfselftest),
 ];

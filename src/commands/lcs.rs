@@ -1,9 +1,9 @@
 //! LCS: the longest common subsequence of two strings.
 
 use super::args::{int, is};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, KEY_1_2, READONLY};
+use crate::resp::command::prelude::*;
 use crate::store::{Str, Value};
 
 /// Upper bound on the size of the length table, regardless of `proto-max-bulk-len`.
@@ -147,12 +147,11 @@ fn lcs(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> 
     Ok(())
 }
 
-pub(super) const COMMANDS: &[DataCommand] = &[row(
-    "lcs",
-    Arity::AtLeast(3),
-    READONLY,
-    KEY_1_2,
-    "@string",
-    "Finds the longest common subsequence of two strings",
-    lcs,
-)];
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("lcs", AtLeast(3), READONLY, "Finds the longest common subsequence of two strings.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, RO | ACCESS).range(1, 1, 0)])
+        .docs(DocGroup::String, "7.0.0", "O(N*M)")
+        .args("key1:key key2:key [LEN] [IDX] [MINMATCHLEN=len:int] [WITHMATCHLEN]")
+        .data(lcs),
+];

@@ -1,9 +1,10 @@
 //! List commands that access elements by index or by value.
 
 use super::args::{int, is};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::notify::{Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, DENYOOM, KEY_1, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::stdx::number::parse_i64;
 use crate::store::ElementBytes;
 
@@ -133,20 +134,27 @@ fn lpos(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
     Ok(())
 }
 
-const L: &str = "@list";
-
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("lindex", Arity::Exactly(3), READONLY, KEY_1, L, "Returns the element at an index", lindex),
-    row("lset", Arity::Exactly(4), WRITE | DENYOOM, KEY_1, L, "Sets the item at an index", lset),
-    row(
-        "linsert",
-        Arity::Exactly(5),
-        WRITE | DENYOOM,
-        KEY_1,
-        L,
-        "Inserts an element before or after another",
-        linsert,
-    ),
-    row("lrem", Arity::Exactly(4), WRITE, KEY_1, L, "Removes elements equal to a value", lrem),
-    row("lpos", Arity::AtLeast(3), READONLY, KEY_1, L, "Returns the indexes of matching elements", lpos),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("lindex", Exactly(3), READONLY, "Returns the element at an index.")
+        .acl(acl::LIST).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::List, "1.0.0", "O(N)").args("key:key index:int")
+        .data(lindex),
+    Command::new("lset", Exactly(4), WRITE | DENYOOM, "Sets the item at an index.")
+        .acl(acl::LIST).keys(&[KeySpec::at(1, RW | UPDATE)])
+        .docs(DocGroup::List, "1.0.0", "O(N)").args("key:key index:int element")
+        .data(lset).notify(Notify::Key(class::LIST, "lset")),
+    Command::new("linsert", Exactly(5), WRITE | DENYOOM, "Inserts an element before or after another.")
+        .acl(acl::LIST).keys(&[KeySpec::at(1, RW | INSERT)])
+        .docs(DocGroup::List, "2.2.0", "O(N)").args("key:key where(BEFORE|AFTER) pivot element")
+        .data(linsert).notify(Notify::Key(class::LIST, "linsert")),
+    Command::new("lrem", Exactly(4), WRITE, "Removes elements equal to a value.")
+        .acl(acl::LIST).keys(&[KeySpec::at(1, RW | DELETE)])
+        .docs(DocGroup::List, "1.0.0", "O(N+M)").args("key:key count:int element")
+        .data(lrem).notify(Notify::Key(class::LIST, "lrem")),
+    Command::new("lpos", AtLeast(3), READONLY, "Returns the indexes of matching elements.")
+        .acl(acl::LIST).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::List, "6.0.6", "O(N)")
+        .args("key:key element [RANK=rank:int] [COUNT=num-matches:int] [MAXLEN=len:int]")
+        .data(lpos),
 ];

@@ -1,9 +1,10 @@
 //! List commands that push, pop and move. The server's blocking variants reuse [`pop`] and [`move_item`].
 
 use super::args::{at_least, count, int, is, owned, span};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::notify::{Events, Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEY_1_2, NO_KEYS, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::store::{List, SmallBytes};
 
 /// An end of a list.
@@ -260,20 +261,71 @@ fn ltrim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
     Ok(())
 }
 
-const L: &str = "@list";
-const PUT: u32 = WRITE | DENYOOM;
+/// Also serves RPOPLPUSH, which has no side arguments.
+fn lmove_events(events: &mut Events<'_, '_>) {
+    let argv = events.write.argv;
+    let is_left = |at: usize, default| argv.get(at).map_or(default, |arg| is(arg, "left"));
+    events.emit(class::LIST, if is_left(4, true) { "lpush" } else { "rpush" }, argv[2]);
+    events.emit_and_del_if_empty(class::LIST, if is_left(3, false) { "lpop" } else { "rpop" }, argv[1]);
+}
 
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("lpush", Arity::AtLeast(3), PUT | FAST, KEY_1, L, "Prepends elements to a list", lpush),
-    row("rpush", Arity::AtLeast(3), PUT | FAST, KEY_1, L, "Appends elements to a list", rpush),
-    row("lpushx", Arity::AtLeast(3), PUT | FAST, KEY_1, L, "Prepends elements to an existing list", lpushx),
-    row("rpushx", Arity::AtLeast(3), PUT | FAST, KEY_1, L, "Appends elements to an existing list", rpushx),
-    row("lpop", Arity::AtLeast(2), WRITE | FAST, KEY_1, L, "Removes and returns the first elements", lpop),
-    row("rpop", Arity::AtLeast(2), WRITE | FAST, KEY_1, L, "Removes and returns the last elements", rpop),
-    row("lmove", Arity::Exactly(5), PUT, KEY_1_2, L, "Moves an item to another list", lmove),
-    row("rpoplpush", Arity::Exactly(3), PUT, KEY_1_2, L, "Moves the last item to another list", rpoplpush),
-    row("lmpop", Arity::AtLeast(4), WRITE, NO_KEYS, L, "Pops elements from the first non-empty list", lmpop),
-    row("llen", Arity::Exactly(2), READONLY | FAST, KEY_1, L, "Returns the length of a list", llen),
-    row("lrange", Arity::Exactly(4), READONLY, KEY_1, L, "Returns a range of a list", lrange),
-    row("ltrim", Arity::Exactly(4), WRITE, KEY_1, L, "Trims a list to a range", ltrim),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("lpush", AtLeast(3), WRITE | DENYOOM | FAST, "Prepends elements to a list.")
+        .acl(acl::LIST).keys(&[KeySpec::at(1, RW | INSERT)])
+        .docs(DocGroup::List, "1.0.0", "O(1)").args("key:key element...")
+        .history(&[("2.4.0", "Several `element`.")])
+        .data(lpush).notify(Notify::Key(class::LIST, "lpush")),
+    Command::new("rpush", AtLeast(3), WRITE | DENYOOM | FAST, "Appends elements to a list.")
+        .acl(acl::LIST).keys(&[KeySpec::at(1, RW | INSERT)])
+        .docs(DocGroup::List, "1.0.0", "O(1)").args("key:key element...")
+        .history(&[("2.4.0", "Several `element`.")])
+        .data(rpush).notify(Notify::Key(class::LIST, "rpush")),
+    Command::new("lpushx", AtLeast(3), WRITE | DENYOOM | FAST, "Prepends elements to an existing list.")
+        .acl(acl::LIST).keys(&[KeySpec::at(1, RW | INSERT)])
+        .docs(DocGroup::List, "2.2.0", "O(1)").args("key:key element...")
+        .history(&[("4.0.0", "Several `element`.")])
+        .data(lpushx).notify(Notify::Key(class::LIST, "lpush")),
+    Command::new("rpushx", AtLeast(3), WRITE | DENYOOM | FAST, "Appends elements to an existing list.")
+        .acl(acl::LIST).keys(&[KeySpec::at(1, RW | INSERT)])
+        .docs(DocGroup::List, "2.2.0", "O(1)").args("key:key element...")
+        .history(&[("4.0.0", "Several `element`.")])
+        .data(rpushx).notify(Notify::Key(class::LIST, "rpush")),
+    Command::new("lpop", AtLeast(2), WRITE | FAST, "Removes and returns the first elements.")
+        .acl(acl::LIST).keys(&[KeySpec::at(1, RW | ACCESS | DELETE)])
+        .docs(DocGroup::List, "1.0.0", "O(N)").args("key:key [count:int@6.2.0]")
+        .history(&[("6.2.0", "`count`.")])
+        .data(lpop).notify(Notify::Key(class::LIST, "lpop")),
+    Command::new("rpop", AtLeast(2), WRITE | FAST, "Removes and returns the last elements.")
+        .acl(acl::LIST).keys(&[KeySpec::at(1, RW | ACCESS | DELETE)])
+        .docs(DocGroup::List, "1.0.0", "O(N)").args("key:key [count:int@6.2.0]")
+        .history(&[("6.2.0", "`count`.")])
+        .data(rpop).notify(Notify::Key(class::LIST, "rpop")),
+    Command::new("lmove", Exactly(5), WRITE | DENYOOM, "Moves an item to another list.")
+        .acl(acl::LIST).keys(&[KeySpec::at(1, RW | ACCESS | DELETE), KeySpec::at(2, RW | INSERT)])
+        .docs(DocGroup::List, "6.2.0", "O(1)")
+        .args("source:key destination:key1 wherefrom(LEFT|RIGHT) whereto(LEFT|RIGHT)")
+        .data(lmove).notify(Notify::Custom(lmove_events)),
+    Command::new("rpoplpush", Exactly(3), WRITE | DENYOOM, "Moves the last item to another list.")
+        .acl(acl::LIST).keys(&[KeySpec::at(1, RW | ACCESS | DELETE), KeySpec::at(2, RW | INSERT)])
+        .docs(DocGroup::List, "1.2.0", "O(1)").args("source:key destination:key1")
+        .deprecated("6.2.0", "`LMOVE` with the `RIGHT` and `LEFT` arguments")
+        .data(rpoplpush).notify(Notify::Custom(lmove_events)),
+    Command::new("lmpop", AtLeast(4), WRITE, "Pops elements from the first non-empty list.")
+        .acl(acl::LIST).keys(&[KeySpec::counted(1, RW | ACCESS | DELETE)])
+        .docs(DocGroup::List, "7.0.0", "O(N+M)")
+        .args("numkeys:int key:key... where(LEFT|RIGHT) [COUNT=count:int]")
+        .data(lmpop).notify(Notify::AsPropagated),
+    Command::new("llen", Exactly(2), READONLY | FAST, "Returns the length of a list.")
+        .acl(acl::LIST).keys(&[KeySpec::at(1, RO)])
+        .docs(DocGroup::List, "1.0.0", "O(1)").args("key:key")
+        .data(llen),
+    Command::new("lrange", Exactly(4), READONLY, "Returns a range of a list.")
+        .acl(acl::LIST).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::List, "1.0.0", "O(S+N)").args("key:key start:int stop:int")
+        .data(lrange),
+    Command::new("ltrim", Exactly(4), WRITE, "Trims a list to a range.")
+        .acl(acl::LIST).keys(&[KeySpec::at(1, RW | DELETE)])
+        .docs(DocGroup::List, "1.0.0", "O(N)").args("key:key start:int stop:int")
+        .data(ltrim).notify(Notify::Key(class::LIST, "ltrim")),
 ];

@@ -1,5 +1,5 @@
 //! Data commands. A handler takes `(ctx, argv, reply)` and records its side effects in `Effects`. Each
-//! command family has one module, which ends with the table that exposes its commands. Handlers do not depend
+//! command family has one module, which ends with its rows (see `resp::command`). Handlers do not depend
 //! on connections, replication roles or files.
 
 mod access;
@@ -19,6 +19,7 @@ mod lcs;
 mod list_search;
 pub mod lists;
 mod long_double;
+pub(crate) mod notify;
 mod object;
 mod scan;
 mod serialize;
@@ -41,6 +42,7 @@ mod zset_range;
 pub mod zsets;
 
 use crate::resp::Writer;
+use crate::resp::command::Command;
 use crate::resp::spec::CommandSpec;
 use crate::stdx::Rng;
 use crate::stdx::time::Now;
@@ -48,6 +50,8 @@ use crate::stdx::time::Now;
 #[allow(deprecated)]
 pub use compat::*;
 pub use effects::{Effects, Propagate};
+use notify::Notify;
+use std::sync::OnceLock;
 
 /// Context for executing one command, either standalone or inside an EXEC.
 pub struct CommandContext<'a> {
@@ -73,7 +77,28 @@ pub struct CommandContext<'a> {
 /// have changed any data.
 pub type Handler = fn(&mut CommandContext<'_>, &[&[u8]], &mut Writer<'_>) -> Result<(), CommandError>;
 
-/// An entry in a command table.
+/// The row of a data command.
+pub(crate) struct DataRow {
+    pub command: Command,
+    pub handler: Handler,
+    pub notify: Notify,
+}
+
+impl Command {
+    /// Completes the row of a data command.
+    const fn data(self, handler: Handler) -> DataRow {
+        DataRow { command: self, handler, notify: Notify::KeysModified }
+    }
+}
+
+impl DataRow {
+    /// Declares the keyspace events of a write.
+    const fn notify(self, notify: Notify) -> Self {
+        DataRow { notify, ..self }
+    }
+}
+
+/// What a caller needs to run a data command without a server.
 #[derive(Clone, Copy)]
 pub struct DataCommand {
     pub spec: CommandSpec,
@@ -113,53 +138,56 @@ impl From<&'static str> for CommandError {
 /// Return type of a handler.
 pub(crate) type CommandResult = Result<(), CommandError>;
 
-/// The command tables of all families.
-pub fn families() -> &'static [&'static [DataCommand]] {
-    &[
-        strings::COMMANDS,
-        string_range::COMMANDS,
-        lcs::COMMANDS,
-        bitmap::COMMANDS,
-        bitfield::COMMANDS,
-        hyperloglog::COMMANDS,
-        generic::COMMANDS,
-        flush::COMMANDS,
-        expire::COMMANDS,
-        object::COMMANDS,
-        scan::COMMANDS,
-        sort::COMMANDS,
-        serialize::COMMANDS,
-        lists::COMMANDS,
-        list_search::COMMANDS,
-        hashes::COMMANDS,
-        sets::COMMANDS,
-        set_algebra::COMMANDS,
-        zsets::COMMANDS,
-        zset_range::COMMANDS,
-        zset_algebra::COMMANDS,
-        geo::COMMANDS,
-        geo_search::COMMANDS,
-        streams::COMMANDS,
-        stream_range::COMMANDS,
-        stream_read::COMMANDS,
-        stream_groups::COMMANDS,
-        stream_claims::COMMANDS,
-        stream_pending::COMMANDS,
-        stream_info::COMMANDS,
-    ]
+/// The rows of each family, in the order of the COMMAND reply.
+static FAMILIES: &[&[DataRow]] = &[
+    strings::ROWS,
+    string_range::ROWS,
+    lcs::ROWS,
+    bitmap::ROWS,
+    bitfield::ROWS,
+    hyperloglog::ROWS,
+    generic::ROWS,
+    flush::ROWS,
+    expire::ROWS,
+    object::ROWS,
+    scan::ROWS,
+    sort::ROWS,
+    serialize::ROWS,
+    lists::ROWS,
+    list_search::ROWS,
+    hashes::ROWS,
+    sets::ROWS,
+    set_algebra::ROWS,
+    zsets::ROWS,
+    zset_range::ROWS,
+    zset_algebra::ROWS,
+    geo::ROWS,
+    geo_search::ROWS,
+    streams::ROWS,
+    stream_range::ROWS,
+    stream_read::ROWS,
+    stream_groups::ROWS,
+    stream_claims::ROWS,
+    stream_pending::ROWS,
+    stream_info::ROWS,
+];
+
+pub(crate) fn rows() -> impl Iterator<Item = &'static DataRow> {
+    FAMILIES.iter().copied().flatten()
 }
 
-/// Builds a command table entry.
-const fn row(
-    name: &'static str,
-    arity: crate::resp::spec::Arity,
-    flags: crate::resp::spec::Flags,
-    keys: crate::resp::spec::Keys,
-    category: &'static str,
-    summary: &'static str,
-    handler: Handler,
-) -> DataCommand {
-    DataCommand { spec: CommandSpec { name, arity, flags, keys, category, summary }, handler }
+/// Case-insensitive linear search. The server's table has the fast lookup.
+pub(crate) fn find(name: &[u8]) -> Option<&'static DataRow> {
+    rows().find(|row| name.eq_ignore_ascii_case(row.command.spec.name.as_bytes()))
+}
+
+/// The data commands of each family.
+pub fn families() -> &'static [&'static [DataCommand]] {
+    static COMMANDS: OnceLock<Vec<&[DataCommand]>> = OnceLock::new();
+    let command = |row: &DataRow| DataCommand { spec: row.command.spec, handler: row.handler };
+    COMMANDS.get_or_init(|| {
+        FAMILIES.iter().map(|rows| &*rows.iter().map(command).collect::<Vec<_>>().leak()).collect()
+    })
 }
 
 #[cfg(test)]

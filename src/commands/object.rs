@@ -1,29 +1,11 @@
 //! OBJECT: inspects the internal representation of a key.
 
-use super::args::is;
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::args::{check_subcommand, is};
+use super::{CommandContext, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, Keys, READONLY};
+use crate::resp::command::prelude::*;
 use crate::store::Value;
 use crate::store::access::KeyUsage;
-
-const HELP: &[&str] = &[
-    "OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-    "ENCODING <key>",
-    "    Return the kind of internal representation used in order to store the value",
-    "    associated with a <key>.",
-    "FREQ <key>",
-    "    Return the access frequency index of the <key>. The returned integer is",
-    "    proportional to the logarithm of the recent access frequency of the key.",
-    "IDLETIME <key>",
-    "    Return the idle time of the <key>, that is the approximated number of",
-    "    seconds elapsed since the last access to the key.",
-    "REFCOUNT <key>",
-    "    Return the number of references of the value associated with the specified",
-    "    <key>.",
-    "HELP",
-    "    Prints this help.",
-];
 
 const NO_FREQUENCIES: &str = "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
 const NO_IDLE_TIMES: &str = "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
@@ -32,17 +14,9 @@ const NO_IDLE_TIMES: &str = "ERR An LFU maxmemory policy is selected, idle time 
 const SHARED_REFERENCES: i64 = i32::MAX as i64;
 
 fn object(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let name = String::from_utf8_lossy(argv[1]).into_owned();
-    let argc = if is(argv[1], "help") { 2 } else { 3 };
-    if !["help", "encoding", "refcount", "idletime", "freq"].iter().any(|known| is(argv[1], known)) {
-        return Err(CommandError::Text(format!("ERR unknown subcommand '{name}'. Try OBJECT HELP.")));
-    }
-    if argv.len() != argc {
-        return Err(CommandError::Arity(format!("object|{}", name.to_ascii_lowercase())));
-    }
-    if argc == 2 {
-        reply.array(HELP.len());
-        HELP.iter().for_each(|line| reply.simple(line));
+    check_subcommand(argv, SUBCOMMANDS)?;
+    if argv.len() == 2 {
+        help::write(reply, "object", SUBCOMMANDS);
         return Ok(());
     }
     let now_s = (ctx.now_ms() / 1000) as u32;
@@ -76,14 +50,31 @@ fn object(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
     Ok(())
 }
 
-const KEY_2: Keys = Keys { first: 2, last: 2, step: 1 };
+#[rustfmt::skip]
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("object|encoding", Exactly(3), READONLY, "Returns the name of the value's encoding.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(2, RO)])
+        .docs(DocGroup::Generic, "2.2.3", "O(1)").args("key:key").tips("nondeterministic_output"),
+    Command::new("object|freq", Exactly(3), READONLY,
+        "Returns the key's logarithmic access counter. Requires an LFU maxmemory-policy.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(2, RO)])
+        .docs(DocGroup::Generic, "4.0.0", "O(1)").args("key:key").tips("nondeterministic_output"),
+    Command::new("object|help", Exactly(2), LOADING | STALE, "Lists the subcommands.")
+        .acl(acl::KEYSPACE)
+        .docs(DocGroup::Generic, "6.2.0", "O(1)"),
+    Command::new("object|idletime", Exactly(3), READONLY,
+        "Returns the seconds since the key was used. Not available with an LFU maxmemory-policy.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(2, RO)])
+        .docs(DocGroup::Generic, "2.2.3", "O(1)").args("key:key").tips("nondeterministic_output"),
+    Command::new("object|refcount", Exactly(3), READONLY,
+        "Returns the reference count that Redis would report for the value.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(2, RO)])
+        .docs(DocGroup::Generic, "2.2.3", "O(1)").args("key:key").tips("nondeterministic_output"),
+];
 
-pub(super) const COMMANDS: &[DataCommand] = &[row(
-    "object",
-    Arity::AtLeast(2),
-    READONLY,
-    KEY_2,
-    "@keyspace",
-    "Inspects the internals of a key",
-    object,
-)];
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("object", AtLeast(2), READONLY, "Inspects the internals of a key.")
+        .docs(DocGroup::Generic, "2.2.3", "Depends on the subcommand.")
+        .subcommands(SUBCOMMANDS).data(object),
+];

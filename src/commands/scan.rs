@@ -1,9 +1,9 @@
 //! KEYS, SCAN, HSCAN, SSCAN and ZSCAN.
 
 use super::args::{ScanOptions, cursor};
-use super::{CommandContext, CommandResult, DataCommand, row};
+use super::{CommandContext, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, KEY_1, NO_KEYS, READONLY};
+use crate::resp::command::prelude::*;
 use crate::stdx::glob;
 use crate::stdx::number::format_f64;
 use crate::store::SmallBytes;
@@ -114,26 +114,35 @@ fn zscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
     Ok(())
 }
 
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row(
-        "keys",
-        Arity::Exactly(2),
-        READONLY,
-        NO_KEYS,
-        "@keyspace",
-        "Returns all keys that match a pattern",
-        keys,
-    ),
-    row("scan", Arity::AtLeast(2), READONLY, NO_KEYS, "@keyspace", "Iterates over keys", scan),
-    row("hscan", Arity::AtLeast(3), READONLY, KEY_1, "@hash", "Iterates over the fields of a hash", hscan),
-    row("sscan", Arity::AtLeast(3), READONLY, KEY_1, "@set", "Iterates over the members of a set", sscan),
-    row(
-        "zscan",
-        Arity::AtLeast(3),
-        READONLY,
-        KEY_1,
-        "@sortedset",
-        "Iterates over the members of a sorted set",
-        zscan,
-    ),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("keys", Exactly(2), READONLY, "Returns all keys that match a pattern.")
+        .acl(acl::KEYSPACE | acl::DANGEROUS)
+        .docs(DocGroup::Generic, "1.0.0", "O(N)").args("pattern:pattern")
+        .tips("request_policy:all_shards nondeterministic_output_order")
+        .data(keys),
+    Command::new("scan", AtLeast(2), READONLY, "Iterates over keys.")
+        .acl(acl::KEYSPACE)
+        .docs(DocGroup::Generic, "2.8.0", "O(1)")
+        .args("cursor:int [MATCH=pattern:pattern] [COUNT=count:int] [TYPE=type@6.0.0]")
+        .tips("nondeterministic_output request_policy:special").history(&[("6.0.0", "`TYPE`.")])
+        .data(scan),
+    Command::new("hscan", AtLeast(3), READONLY, "Iterates over the fields of a hash.")
+        .acl(acl::HASH).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Hash, "2.8.0", "O(1)")
+        .args("key:key cursor:int [MATCH=pattern:pattern] [COUNT=count:int]")
+        .tips("nondeterministic_output")
+        .data(hscan),
+    Command::new("sscan", AtLeast(3), READONLY, "Iterates over the members of a set.")
+        .acl(acl::SET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Set, "2.8.0", "O(1)")
+        .args("key:key cursor:int [MATCH=pattern:pattern] [COUNT=count:int]")
+        .tips("nondeterministic_output")
+        .data(sscan),
+    Command::new("zscan", AtLeast(3), READONLY, "Iterates over the members of a sorted set.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "2.8.0", "O(1)")
+        .args("key:key cursor:int [MATCH=pattern:pattern] [COUNT=count:int]")
+        .tips("nondeterministic_output")
+        .data(zscan),
 ];

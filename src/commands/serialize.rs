@@ -1,10 +1,11 @@
 //! DUMP and RESTORE: one value in Redis' serialization format.
 
 use super::args::{int, is, owned};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::notify::{Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::rdb::{self, RdbError};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, DENYOOM, KEY_1, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::store::access::KeyUsage;
 
 fn dump(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
@@ -101,26 +102,25 @@ fn restore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
     Ok(())
 }
 
-const K: &str = "@keyspace";
-
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("dump", Arity::Exactly(2), READONLY, KEY_1, K, "Serializes the value of a key", dump),
-    row(
-        "restore",
-        Arity::AtLeast(4),
-        WRITE | DENYOOM,
-        KEY_1,
-        K,
-        "Creates a key from a serialized value",
-        restore,
-    ),
-    row(
-        "restore-asking",
-        Arity::AtLeast(4),
-        WRITE | DENYOOM,
-        KEY_1,
-        K,
-        "RESTORE as sent by MIGRATE",
-        restore,
-    ),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("dump", Exactly(2), READONLY, "Serializes the value of a key.")
+        .acl(acl::KEYSPACE).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Generic, "2.6.0", "O(1)").args("key:key").tips("nondeterministic_output")
+        .data(dump),
+    Command::new("restore", AtLeast(4), WRITE | DENYOOM, "Creates a key from a serialized value.")
+        .acl(acl::KEYSPACE | acl::DANGEROUS).keys(&[KeySpec::at(1, OW | UPDATE)])
+        .docs(DocGroup::Generic, "2.6.0", "O(1)")
+        .args("key:key ttl:int serialized-value [REPLACE@3.0.0] [ABSTTL@5.0.0] \
+               [IDLETIME=seconds:int@5.0.0] [FREQ=frequency:int@5.0.0]")
+        .history(&[("3.0.0", "`REPLACE`."), ("5.0.0", "`ABSTTL`."), ("5.0.0", "`IDLETIME`, `FREQ`.")])
+        .data(restore).notify(Notify::Stored(1, class::GENERIC, "restore")),
+    Command::new("restore-asking", AtLeast(4), WRITE | DENYOOM | ASKING, "RESTORE as sent by MIGRATE.")
+        .acl(acl::KEYSPACE | acl::DANGEROUS).keys(&[KeySpec::at(1, OW | UPDATE)])
+        .docs(DocGroup::Server, "3.0.0", "O(1)")
+        .args("key:key ttl:int serialized-value [REPLACE@3.0.0] [ABSTTL@5.0.0] \
+               [IDLETIME=seconds:int@5.0.0] [FREQ=frequency:int@5.0.0]")
+        .history(&[("3.0.0", "`REPLACE`."), ("5.0.0", "`ABSTTL`."), ("5.0.0", "`IDLETIME`, `FREQ`.")])
+        .internal()
+        .data(restore),
 ];

@@ -1,9 +1,10 @@
 //! Unions, intersections and differences of sets.
 
 use super::args::{at_least, is};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::notify::{Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, DENYOOM, KEYS_ALL, NO_KEYS, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::store::{Place, Set, SmallBytes, Value};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -149,23 +150,34 @@ fn sintercard(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
     Ok(())
 }
 
-const S: &str = "@set";
-const STORE: u32 = WRITE | DENYOOM;
-
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("sunion", Arity::AtLeast(2), READONLY, KEYS_ALL, S, "Returns the union of sets", sunion),
-    row("sinter", Arity::AtLeast(2), READONLY, KEYS_ALL, S, "Returns the intersection of sets", sinter),
-    row("sdiff", Arity::AtLeast(2), READONLY, KEYS_ALL, S, "Returns the difference of sets", sdiff),
-    row("sunionstore", Arity::AtLeast(3), STORE, KEYS_ALL, S, "Stores a union", sunionstore),
-    row("sinterstore", Arity::AtLeast(3), STORE, KEYS_ALL, S, "Stores an intersection", sinterstore),
-    row("sdiffstore", Arity::AtLeast(3), STORE, KEYS_ALL, S, "Stores a difference", sdiffstore),
-    row(
-        "sintercard",
-        Arity::AtLeast(3),
-        READONLY,
-        NO_KEYS,
-        S,
-        "Returns the size of an intersection",
-        sintercard,
-    ),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("sunion", AtLeast(2), READONLY, "Returns the union of sets.")
+        .acl(acl::SET).keys(&[KeySpec::all_from(1, RO | ACCESS)])
+        .docs(DocGroup::Set, "1.0.0", "O(N)").args("key:key...").tips("nondeterministic_output_order")
+        .data(sunion),
+    Command::new("sinter", AtLeast(2), READONLY, "Returns the intersection of sets.")
+        .acl(acl::SET).keys(&[KeySpec::all_from(1, RO | ACCESS)])
+        .docs(DocGroup::Set, "1.0.0", "O(N*M)").args("key:key...").tips("nondeterministic_output_order")
+        .data(sinter),
+    Command::new("sdiff", AtLeast(2), READONLY, "Returns the difference of sets.")
+        .acl(acl::SET).keys(&[KeySpec::all_from(1, RO | ACCESS)])
+        .docs(DocGroup::Set, "1.0.0", "O(N)").args("key:key...").tips("nondeterministic_output_order")
+        .data(sdiff),
+    Command::new("sunionstore", AtLeast(3), WRITE | DENYOOM, "Stores a union.")
+        .acl(acl::SET).keys(&[KeySpec::at(1, OW | UPDATE), KeySpec::all_from(2, RO | ACCESS)])
+        .docs(DocGroup::Set, "1.0.0", "O(N)").args("destination:key key:key1...")
+        .data(sunionstore).notify(Notify::Stored(1, class::SET, "sunionstore")),
+    Command::new("sinterstore", AtLeast(3), WRITE | DENYOOM, "Stores an intersection.")
+        .acl(acl::SET).keys(&[KeySpec::at(1, RW | UPDATE), KeySpec::all_from(2, RO | ACCESS)])
+        .docs(DocGroup::Set, "1.0.0", "O(N*M)").args("destination:key key:key1...")
+        .data(sinterstore).notify(Notify::Stored(1, class::SET, "sinterstore")),
+    Command::new("sdiffstore", AtLeast(3), WRITE | DENYOOM, "Stores a difference.")
+        .acl(acl::SET).keys(&[KeySpec::at(1, OW | UPDATE), KeySpec::all_from(2, RO | ACCESS)])
+        .docs(DocGroup::Set, "1.0.0", "O(N)").args("destination:key key:key1...")
+        .data(sdiffstore).notify(Notify::Stored(1, class::SET, "sdiffstore")),
+    Command::new("sintercard", AtLeast(3), READONLY, "Returns the size of an intersection.")
+        .acl(acl::SET).keys(&[KeySpec::counted(1, RO | ACCESS)])
+        .docs(DocGroup::Set, "7.0.0", "O(N*M)").args("numkeys:int key:key... [LIMIT=limit:int]")
+        .data(sintercard),
 ];

@@ -1,9 +1,10 @@
 //! Commands on a single set, and SMOVE.
 
 use super::args::{count, owned, sample_count};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::notify::{Events, Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEY_1_2, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::stdx::Rng;
 use crate::store::{Set, SmallBytes};
 use std::collections::HashSet;
@@ -192,17 +193,55 @@ fn smove(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
     Ok(())
 }
 
-const S: &str = "@set";
-const GET: u32 = READONLY | FAST;
+fn smove_events(events: &mut Events<'_, '_>) {
+    let argv = events.write.argv;
+    events.emit_and_del_if_empty(class::SET, "srem", argv[1]);
+    // The destination is unchanged if it already had the member.
+    if events.write.effects.dirty > 1 {
+        events.emit(class::SET, "sadd", argv[2]);
+    }
+}
 
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("sadd", Arity::AtLeast(3), WRITE | DENYOOM | FAST, KEY_1, S, "Adds members", sadd),
-    row("srem", Arity::AtLeast(3), WRITE | FAST, KEY_1, S, "Removes members", srem),
-    row("sismember", Arity::Exactly(3), GET, KEY_1, S, "Checks whether a member exists", sismember),
-    row("smismember", Arity::AtLeast(3), GET, KEY_1, S, "Checks whether each member exists", smismember),
-    row("smembers", Arity::Exactly(2), READONLY, KEY_1, S, "Returns all members", smembers),
-    row("scard", Arity::Exactly(2), GET, KEY_1, S, "Returns the number of members", scard),
-    row("spop", Arity::AtLeast(2), WRITE | FAST, KEY_1, S, "Removes and returns random members", spop),
-    row("srandmember", Arity::AtLeast(2), READONLY, KEY_1, S, "Returns random members", srandmember),
-    row("smove", Arity::Exactly(4), WRITE | FAST, KEY_1_2, S, "Moves a member to another set", smove),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("sadd", AtLeast(3), WRITE | DENYOOM | FAST, "Adds members.")
+        .acl(acl::SET).keys(&[KeySpec::at(1, RW | INSERT)])
+        .docs(DocGroup::Set, "1.0.0", "O(1)").args("key:key member...")
+        .history(&[("2.4.0", "Several `member`.")])
+        .data(sadd).notify(Notify::Key(class::SET, "sadd")),
+    Command::new("srem", AtLeast(3), WRITE | FAST, "Removes members.")
+        .acl(acl::SET).keys(&[KeySpec::at(1, RW | DELETE)])
+        .docs(DocGroup::Set, "1.0.0", "O(N)").args("key:key member...")
+        .history(&[("2.4.0", "Several `member`.")])
+        .data(srem).notify(Notify::Key(class::SET, "srem")),
+    Command::new("sismember", Exactly(3), READONLY | FAST, "Checks whether a member exists.")
+        .acl(acl::SET).keys(&[KeySpec::at(1, RO)])
+        .docs(DocGroup::Set, "1.0.0", "O(1)").args("key:key member")
+        .data(sismember),
+    Command::new("smismember", AtLeast(3), READONLY | FAST, "Checks whether each member exists.")
+        .acl(acl::SET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Set, "6.2.0", "O(N)").args("key:key member...")
+        .data(smismember),
+    Command::new("smembers", Exactly(2), READONLY, "Returns all members.")
+        .acl(acl::SET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Set, "1.0.0", "O(N)").args("key:key").tips("nondeterministic_output_order")
+        .data(smembers),
+    Command::new("scard", Exactly(2), READONLY | FAST, "Returns the number of members.")
+        .acl(acl::SET).keys(&[KeySpec::at(1, RO)])
+        .docs(DocGroup::Set, "1.0.0", "O(1)").args("key:key")
+        .data(scard),
+    Command::new("spop", AtLeast(2), WRITE | FAST, "Removes and returns random members.")
+        .acl(acl::SET).keys(&[KeySpec::at(1, RW | ACCESS | DELETE)])
+        .docs(DocGroup::Set, "1.0.0", "O(1), with a count O(N)").args("key:key [count:int@3.2.0]")
+        .tips("nondeterministic_output").history(&[("3.2.0", "`count`.")])
+        .data(spop).notify(Notify::Key(class::SET, "spop")),
+    Command::new("srandmember", AtLeast(2), READONLY, "Returns random members.")
+        .acl(acl::SET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Set, "1.0.0", "O(1), with a count O(N)").args("key:key [count:int@2.6.0]")
+        .tips("nondeterministic_output").history(&[("2.6.0", "`count`.")])
+        .data(srandmember),
+    Command::new("smove", Exactly(4), WRITE | FAST, "Moves a member to another set.")
+        .acl(acl::SET).keys(&[KeySpec::at(1, RW | ACCESS | DELETE), KeySpec::at(2, RW | INSERT)])
+        .docs(DocGroup::Set, "1.0.0", "O(1)").args("source:key destination:key1 member")
+        .data(smove).notify(Notify::Custom(smove_events)),
 ];

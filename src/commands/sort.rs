@@ -1,9 +1,10 @@
 //! SORT: sorts the elements of a list, set or sorted set by their own value or by other keys.
 
-use super::args::{int, is, owned};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, Propagate, row};
+use super::args::{int, is, owned, store_destination};
+use super::notify::{Events, Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow, Propagate};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, DENYOOM, KEY_1, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::stdx::number::parse_f64;
 use crate::store::{List, SmallBytes, Value};
 use std::cmp::Ordering;
@@ -255,19 +256,36 @@ fn sort_ro(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
     sort_generic(ctx, argv, reply, true)
 }
 
-const K: &str = "@keyspace";
+fn sort_keys(argv: &[&[u8]]) -> KeyPositions {
+    KeyPositions::source_and_destination(argv, store_destination(argv, 2, &["store"], true))
+}
 
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row(
-        "sort",
-        Arity::AtLeast(2),
-        WRITE | DENYOOM,
-        KEY_1,
-        K,
-        "Sorts the elements of a key and optionally stores them",
-        sort,
-    ),
-    row("sort_ro", Arity::AtLeast(2), READONLY, KEY_1, K, "Returns the sorted elements of a key", sort_ro),
+fn sort_events(events: &mut Events<'_, '_>) {
+    let argv = events.write.argv;
+    if let Some(destination) = sort_keys(argv).nth(1) {
+        events.emit_if_stored(class::LIST, "sortstore", argv[destination]);
+    }
+}
+
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("sort", AtLeast(2), WRITE | DENYOOM | KEY_PATTERNS,
+        "Sorts the elements of a key and optionally stores them.")
+        .acl(acl::LIST | acl::SET | acl::SORTEDSET | acl::DANGEROUS)
+        .keys(&[KeySpec::at(1, RO | ACCESS), KeySpec::unknown(RO | ACCESS), KeySpec::unknown(OW | UPDATE)])
+        .find_keys(sort_keys)
+        .docs(DocGroup::Generic, "1.0.0", "O(N+M*log(M))")
+        .args("key:key [BY=pattern:pattern1] [LIMIT=offset_count(offset:int count:int)] \
+               [GET=pattern:pattern1]... [order(ASC|DESC)] [ALPHA=sorting:token] \
+               [STORE=destination:key2]")
+        .data(sort).notify(Notify::Custom(sort_events)),
+    Command::new("sort_ro", AtLeast(2), READONLY | KEY_PATTERNS, "Returns the sorted elements of a key.")
+        .acl(acl::LIST | acl::SET | acl::SORTEDSET | acl::DANGEROUS)
+        .keys(&[KeySpec::at(1, RO | ACCESS), KeySpec::unknown(RO | ACCESS)])
+        .docs(DocGroup::Generic, "7.0.0", "O(N+M*log(M))")
+        .args("key:key [BY=pattern:pattern1] [LIMIT=offset_count(offset:int count:int)] \
+               [GET=pattern:pattern1]... [order(ASC|DESC)] [ALPHA=sorting:token]")
+        .data(sort_ro),
 ];
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
 //! Ownership of pending stream entries: XACK, XCLAIM and XAUTOCLAIM.
 
 use super::args::{int, is, owned};
+use super::notify::Notify;
 use super::stream_ids::{self, no_group, parse_strict, reply_entry, reply_id, strict};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, Propagate, row};
+use super::{CommandContext, CommandError, CommandResult, DataRow, Propagate};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, FAST, KEY_1, WRITE};
+use crate::resp::command::prelude::*;
 use crate::stdx::number::parse_i64;
 use crate::store::stream_group::{ConsumerId, Group, Pending};
 use crate::store::{Stream, StreamId};
@@ -259,19 +260,24 @@ fn xautoclaim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
     Ok(())
 }
 
-const X: &str = "@stream";
-const PUT: u32 = WRITE | FAST;
-
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("xack", Arity::AtLeast(4), PUT, KEY_1, X, "Acknowledges pending entries", xack),
-    row("xclaim", Arity::AtLeast(6), PUT, KEY_1, X, "Transfers pending entries to a consumer", xclaim),
-    row(
-        "xautoclaim",
-        Arity::AtLeast(6),
-        PUT,
-        KEY_1,
-        X,
-        "Transfers idle pending entries to a consumer",
-        xautoclaim,
-    ),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("xack", AtLeast(4), WRITE | FAST, "Acknowledges pending entries.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(1, RW | UPDATE)])
+        .docs(DocGroup::Stream, "5.0.0", "O(1)").args("key:key group id...")
+        .data(xack).notify(Notify::NotesOnly),
+    Command::new("xclaim", AtLeast(6), WRITE | FAST, "Transfers pending entries to a consumer.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(1, RW | UPDATE)])
+        .docs(DocGroup::Stream, "5.0.0", "O(log N)")
+        .args("key:key group consumer min-idle-time id... [IDLE=ms:int] \
+               [TIME=unix-time-milliseconds:unix-time] [RETRYCOUNT=count:int] [FORCE] [JUSTID] \
+               [LASTID=id]")
+        .tips("nondeterministic_output")
+        .data(xclaim).notify(Notify::Custom(super::stream_groups::new_consumer_events)),
+    Command::new("xautoclaim", AtLeast(6), WRITE | FAST, "Transfers idle pending entries to a consumer.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(1, RW | DELETE)])
+        .docs(DocGroup::Stream, "6.2.0", "O(1)")
+        .args("key:key group consumer min-idle-time start [COUNT=count:int] [JUSTID]")
+        .tips("nondeterministic_output").history(&[("7.0.0", "The reply names deleted entries.")])
+        .data(xautoclaim).notify(Notify::Custom(super::stream_groups::new_consumer_events)),
 ];

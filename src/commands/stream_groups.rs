@@ -1,44 +1,17 @@
 //! XGROUP: consumer groups and their consumers.
 
-use super::args::{int, is};
-use super::stream_ids::{check_subcommand, strict, subcommand_syntax};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::args::{check_subcommand, int, is};
+use super::effects::Note;
+use super::notify::{Events, Notify, class};
+use super::stream_ids::{strict, subcommand_syntax};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, DENYOOM, Keys, WRITE};
+use crate::resp::command::prelude::*;
 use crate::store::stream_group::Group;
 use crate::store::{Stream, StreamId};
 
-const HELP: &[&str] = &[
-    "XGROUP <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-    "CREATE <key> <groupname> <id|$> [option]",
-    "    Create a new consumer group. Options are:",
-    "    * MKSTREAM",
-    "      Create the empty stream if it does not exist.",
-    "    * ENTRIESREAD entries_read",
-    "      Set the group's entries_read counter (internal use).",
-    "CREATECONSUMER <key> <groupname> <consumer>",
-    "    Create a new consumer in the specified group.",
-    "DELCONSUMER <key> <groupname> <consumer>",
-    "    Remove the specified consumer.",
-    "DESTROY <key> <groupname>",
-    "    Remove the specified group.",
-    "SETID <key> <groupname> <id|$> [ENTRIESREAD entries_read]",
-    "    Set the current group ID and entries_read counter.",
-    "HELP",
-    "    Prints this help.",
-];
-
 const NO_KEY: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use \
     the MKSTREAM option to create an empty stream automatically.";
-
-const SUBCOMMANDS: &[(&str, Arity)] = &[
-    ("create", Arity::AtLeast(5)),
-    ("setid", Arity::AtLeast(5)),
-    ("destroy", Arity::Exactly(4)),
-    ("createconsumer", Arity::Exactly(5)),
-    ("delconsumer", Arity::Exactly(5)),
-    ("help", Arity::Exactly(2)),
-];
 
 /// Builds the XGROUP SETID that propagates a group's read position.
 pub fn setid_args(key: &[u8], name: &[u8], group: &Group) -> Vec<Vec<u8>> {
@@ -79,8 +52,7 @@ fn id(arg: &[u8], stream: Option<&Stream>) -> Result<StreamId, CommandError> {
 fn xgroup(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     check_subcommand(argv, SUBCOMMANDS)?;
     if argv.len() == 2 {
-        reply.array(HELP.len());
-        HELP.iter().for_each(|line| reply.simple(line));
+        help::write(reply, "xgroup", SUBCOMMANDS);
         return Ok(());
     }
     let (make, read) = options(argv)?;
@@ -144,7 +116,54 @@ fn xgroup(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
     Ok(())
 }
 
-const KEY_2: Keys = Keys { first: 2, last: 2, step: 1 };
+fn xgroup_events(events: &mut Events<'_, '_>) {
+    let names =
+        ["xgroup-create", "xgroup-createconsumer", "xgroup-delconsumer", "xgroup-destroy", "xgroup-setid"];
+    let [_, subcommand, key, ..] = *events.write.argv else { return };
+    if let Some(name) = names.into_iter().find(|name| is(subcommand, &name["xgroup-".len()..])) {
+        events.emit(class::STREAM, name, key);
+    }
+}
 
-pub(super) const COMMANDS: &[DataCommand] =
-    &[row("xgroup", Arity::AtLeast(2), WRITE | DENYOOM, KEY_2, "@stream", "Manages consumer groups", xgroup)];
+/// Reading or claiming changes a group, not the key. Only the creation of a consumer emits an event.
+pub(super) fn new_consumer_events(events: &mut Events<'_, '_>) {
+    for note in &events.write.effects.notes {
+        if let Note::Met(key) = note {
+            events.emit(class::STREAM, "xgroup-createconsumer", key);
+        }
+    }
+}
+
+#[rustfmt::skip]
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("xgroup|create", AtLeast(5), WRITE | DENYOOM,
+        "Creates a consumer group. MKSTREAM also creates a missing stream.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(2, RW | INSERT)])
+        .docs(DocGroup::Stream, "5.0.0", "O(1)")
+        .args("key:key groupname id(id|$=new_id:token) [MKSTREAM] [ENTRIESREAD=entries_read:int]")
+        .history(&[("7.0.0", "`entries_read`.")]),
+    Command::new("xgroup|createconsumer", Exactly(5), WRITE | DENYOOM, "Adds a consumer to a group.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(2, RW | INSERT)])
+        .docs(DocGroup::Stream, "6.2.0", "O(1)").args("key:key groupname consumername"),
+    Command::new("xgroup|delconsumer", Exactly(5), WRITE, "Deletes a consumer and its pending entries.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(2, RW | DELETE)])
+        .docs(DocGroup::Stream, "5.0.0", "O(1)").args("key:key groupname consumername"),
+    Command::new("xgroup|destroy", Exactly(4), WRITE, "Deletes a consumer group.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(2, RW | DELETE)])
+        .docs(DocGroup::Stream, "5.0.0", "O(N)").args("key:key groupname"),
+    Command::new("xgroup|help", Exactly(2), LOADING | STALE, "Lists the subcommands.")
+        .acl(acl::STREAM)
+        .docs(DocGroup::Stream, "5.0.0", "O(1)"),
+    Command::new("xgroup|setid", AtLeast(5), WRITE, "Sets the ID after which a group continues to read.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(2, RW | UPDATE)])
+        .docs(DocGroup::Stream, "5.0.0", "O(1)")
+        .args("key:key groupname id(id|$=new_id:token) [ENTRIESREAD=entries_read:int]")
+        .history(&[("7.0.0", "`entries_read`.")]),
+];
+
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("xgroup", AtLeast(2), WRITE | DENYOOM, "Manages consumer groups.")
+        .docs(DocGroup::Stream, "5.0.0", "Depends on the subcommand.")
+        .subcommands(SUBCOMMANDS).data(xgroup).notify(Notify::Custom(xgroup_events)),
+];

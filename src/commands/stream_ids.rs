@@ -134,26 +134,6 @@ pub fn no_group(key: &[u8], group: &[u8], tail: &str) -> CommandError {
     CommandError::Text(format!("NOGROUP No such key '{key}' or consumer group '{group}'{tail}"))
 }
 
-/// Checks that the subcommand exists and has a valid number of arguments.
-pub fn check_subcommand(
-    argv: &[&[u8]],
-    known: &[(&str, crate::resp::spec::Arity)],
-) -> Result<(), CommandError> {
-    let given = String::from_utf8_lossy(argv[1]).to_ascii_lowercase();
-    let container = String::from_utf8_lossy(argv[0]).to_ascii_lowercase();
-    match known.iter().find(|(name, _)| *name == given) {
-        None => {
-            let (given, container) =
-                (String::from_utf8_lossy(argv[1]).into_owned(), container.to_ascii_uppercase());
-            Err(CommandError::Text(format!("ERR unknown subcommand '{given}'. Try {container} HELP.")))
-        }
-        Some((name, arity)) if !arity.accepts(argv.len()) => {
-            Err(CommandError::Arity(format!("{container}|{name}")))
-        }
-        Some(_) => Ok(()),
-    }
-}
-
 /// The error for a known subcommand with invalid arguments.
 pub fn subcommand_syntax(argv: &[&[u8]]) -> CommandError {
     let given = String::from_utf8_lossy(argv[1]).into_owned();

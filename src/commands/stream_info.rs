@@ -1,31 +1,12 @@
 //! XINFO: reports on a stream, its groups and their consumers.
 
-use super::args::{int, is};
-use super::stream_ids::{check_subcommand, limit, reply_entries, reply_entry, reply_id, subcommand_syntax};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::args::{check_subcommand, int, is};
+use super::stream_ids::{limit, reply_entries, reply_entry, reply_id, subcommand_syntax};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, Keys, READONLY};
+use crate::resp::command::prelude::*;
 use crate::store::stream_group::{Consumer, Group};
 use crate::store::{Stream, StreamId};
-
-const HELP: &[&str] = &[
-    "XINFO <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-    "CONSUMERS <key> <groupname>",
-    "    Show consumers of <groupname>.",
-    "GROUPS <key>",
-    "    Show the stream consumer groups.",
-    "STREAM <key> [FULL [COUNT <count>]",
-    "    Show information about the stream.",
-    "HELP",
-    "    Prints this help.",
-];
-
-const SUBCOMMANDS: &[(&str, Arity)] = &[
-    ("consumers", Arity::Exactly(4)),
-    ("groups", Arity::Exactly(3)),
-    ("stream", Arity::AtLeast(3)),
-    ("help", Arity::Exactly(2)),
-];
 
 fn number(reply: &mut Writer<'_>, name: &str, value: i64) {
     reply.bulk(name.as_bytes());
@@ -177,8 +158,7 @@ fn full_count(argv: &[&[u8]]) -> Result<Option<i64>, CommandError> {
 fn xinfo(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     check_subcommand(argv, SUBCOMMANDS)?;
     if argv.len() == 2 {
-        reply.array(HELP.len());
-        HELP.iter().for_each(|line| reply.simple(line));
+        help::write(reply, "xinfo", SUBCOMMANDS);
         return Ok(());
     }
     let now_ms = ctx.now_ms();
@@ -202,14 +182,32 @@ fn xinfo(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
     Ok(())
 }
 
-const KEY_2: Keys = Keys { first: 2, last: 2, step: 1 };
+#[rustfmt::skip]
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("xinfo|consumers", Exactly(4), READONLY, "Describes the consumers of a group.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(2, RO | ACCESS)])
+        .docs(DocGroup::Stream, "5.0.0", "O(1)").args("key:key groupname").tips("nondeterministic_output"),
+    Command::new("xinfo|groups", Exactly(3), READONLY, "Describes the consumer groups of a stream.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(2, RO | ACCESS)])
+        .docs(DocGroup::Stream, "5.0.0", "O(1)").args("key:key")
+        .history(&[("7.0.0", "Fields `entries-read`, `lag`.")]),
+    Command::new("xinfo|help", Exactly(2), LOADING | STALE, "Lists the subcommands.")
+        .acl(acl::STREAM)
+        .docs(DocGroup::Stream, "5.0.0", "O(1)"),
+    Command::new("xinfo|stream", AtLeast(3), READONLY,
+        "Describes a stream. FULL adds its entries, groups and consumers.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(2, RO | ACCESS)])
+        .docs(DocGroup::Stream, "5.0.0", "O(1)").args("key:key [FULL=full([COUNT=count:int])]")
+        .history(&[
+            ("6.0.0", "`FULL`."),
+            ("7.0.0", "Fields `max-deleted-entry-id`, `entries-added`, `recorded-first-entry-id`, `entries-read`, `lag`."),
+        ]),
+];
 
-pub(super) const COMMANDS: &[DataCommand] = &[row(
-    "xinfo",
-    Arity::AtLeast(2),
-    READONLY,
-    KEY_2,
-    "@stream",
-    "Returns information about a stream, its groups or consumers",
-    xinfo,
-)];
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("xinfo", AtLeast(2), READONLY,
+        "Returns information about a stream, its groups or consumers.")
+        .docs(DocGroup::Stream, "5.0.0", "Depends on the subcommand.")
+        .subcommands(SUBCOMMANDS).data(xinfo),
+];

@@ -2,9 +2,9 @@
 
 use super::args::{int, is};
 use super::stream_ids::{self, limit, no_group, reply_id};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, KEY_1, READONLY};
+use crate::resp::command::prelude::*;
 use crate::store::StreamId;
 use crate::store::stream_group::{Group, Pending};
 
@@ -97,12 +97,12 @@ fn xpending(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>
     Ok(())
 }
 
-pub(super) const COMMANDS: &[DataCommand] = &[row(
-    "xpending",
-    Arity::AtLeast(3),
-    READONLY,
-    KEY_1,
-    "@stream",
-    "Returns unacknowledged entries of a consumer group",
-    xpending,
-)];
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("xpending", AtLeast(3), READONLY, "Returns unacknowledged entries of a consumer group.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Stream, "5.0.0", "O(N)")
+        .args("key:key group [filters([IDLE=min-idle-time:int@6.2.0] start end count:int [consumer])]")
+        .tips("nondeterministic_output").history(&[("6.2.0", "`IDLE`, and ranges without their ends.")])
+        .data(xpending),
+];

@@ -2,9 +2,9 @@
 
 use super::args::{int, is};
 use super::stream_ids::{self, limit, reply_entries};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, KEY_1, READONLY};
+use crate::resp::command::prelude::*;
 
 fn range(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, back: bool) -> CommandResult {
     let (from, to) = if back { (argv[3], argv[2]) } else { (argv[2], argv[3]) };
@@ -41,17 +41,16 @@ fn xrevrange(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_
     range(ctx, argv, reply, true)
 }
 
-const X: &str = "@stream";
-
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("xrange", Arity::AtLeast(4), READONLY, KEY_1, X, "Returns entries in a range of IDs", xrange),
-    row(
-        "xrevrange",
-        Arity::AtLeast(4),
-        READONLY,
-        KEY_1,
-        X,
-        "Returns entries in a range of IDs, newest first",
-        xrevrange,
-    ),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("xrange", AtLeast(4), READONLY, "Returns entries in a range of IDs.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Stream, "5.0.0", "O(N)").args("key:key start end [COUNT=count:int]")
+        .history(&[("6.2.0", "Ranges without their ends.")])
+        .data(xrange),
+    Command::new("xrevrange", AtLeast(4), READONLY, "Returns entries in a range of IDs, newest first.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::Stream, "5.0.0", "O(N)").args("key:key end start [COUNT=count:int]")
+        .history(&[("6.2.0", "Ranges without their ends.")])
+        .data(xrevrange),
 ];

@@ -1,12 +1,13 @@
 //! Non-blocking XREAD and XREADGROUP. The server's blocking variants retry these handlers.
 
 use super::args::{int, is};
+use super::notify::Notify;
 use super::stream_claims::xclaim_args;
 use super::stream_ids::{self, limit, no_group, reply_entries, reply_entry, reply_id};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, Propagate, row};
+use super::{CommandContext, CommandError, CommandResult, DataRow, Propagate};
 #[doc(hidden)]
 pub use crate::commands::compat::in_stream_read::*;
-use crate::resp::spec::{Arity, BLOCKING, NO_KEYS, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer};
 use crate::stdx::number::parse_i64;
 use crate::store::stream_group::Pending;
@@ -322,27 +323,27 @@ pub fn xreadgroup(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writ
     read(ctx, argv, reply, true)
 }
 
-const X: &str = "@stream";
+fn stream_keys(argv: &[&[u8]]) -> KeyPositions {
+    KeyPositions::new(None, key_positions(argv))
+}
 
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row(
-        "xread",
-        Arity::AtLeast(4),
-        READONLY | BLOCKING,
-        NO_KEYS,
-        X,
-        "Reads entries after an ID from one or more streams",
-        xread,
-    ),
-    row(
-        "xreadgroup",
-        Arity::AtLeast(7),
-        WRITE | BLOCKING,
-        NO_KEYS,
-        X,
-        "Reads entries as a member of a consumer group",
-        xreadgroup,
-    ),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("xread", AtLeast(4), READONLY | BLOCKING,
+        "Reads entries after an ID from one or more streams.")
+        .acl(acl::STREAM).keys(&[KeySpec::after("STREAMS", 1, RO | ACCESS).range(-1, 1, 2)])
+        .find_keys(stream_keys)
+        .docs(DocGroup::Stream, "5.0.0", "O(N)")
+        .args("[COUNT=count:int] [BLOCK=milliseconds:int] STREAMS=streams(key:key... id...)")
+        .data(xread),
+    Command::new("xreadgroup", AtLeast(7), WRITE | BLOCKING,
+        "Reads entries as a member of a consumer group.")
+        .acl(acl::STREAM).keys(&[KeySpec::after("STREAMS", 4, RO | ACCESS).range(-1, 1, 2)])
+        .find_keys(stream_keys)
+        .docs(DocGroup::Stream, "5.0.0", "O(M)")
+        .args("GROUP=group_consumer(group consumer) [COUNT=count:int] [BLOCK=milliseconds:int] \
+               [NOACK] STREAMS=streams(key:key... id...)")
+        .data(xreadgroup).notify(Notify::Custom(super::stream_groups::new_consumer_events)),
 ];
 
 #[cfg(test)]

@@ -2,11 +2,12 @@
 
 use super::args::{int, is, owned};
 use super::effects::Note;
+use super::notify::{Events, Notify, class};
 use super::stream_ids::{reply_id, strict};
 use super::stream_trim::{Options, exact_trim_args};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::store::{Stream, StreamId};
 
 /// Redis rejects entries larger than 1 GiB.
@@ -163,12 +164,45 @@ fn xsetid(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
     Ok(())
 }
 
-const X: &str = "@stream";
+fn xadd_events(events: &mut Events<'_, '_>) {
+    let key = events.write.argv[1];
+    events.emit(class::STREAM, "xadd", key);
+    if events.write.effects.notes.iter().any(|note| matches!(note, Note::Trimmed(_))) {
+        events.emit(class::STREAM, "xtrim", key);
+    }
+}
 
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("xadd", Arity::AtLeast(5), WRITE | DENYOOM | FAST, KEY_1, X, "Adds an entry to a stream", xadd),
-    row("xtrim", Arity::AtLeast(4), WRITE, KEY_1, X, "Removes the oldest entries", xtrim),
-    row("xdel", Arity::AtLeast(3), WRITE | FAST, KEY_1, X, "Deletes entries", xdel),
-    row("xlen", Arity::Exactly(2), READONLY | FAST, KEY_1, X, "Returns the number of entries", xlen),
-    row("xsetid", Arity::AtLeast(3), WRITE | DENYOOM | FAST, KEY_1, X, "Sets the last id", xsetid),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("xadd", AtLeast(5), WRITE | DENYOOM | FAST, "Adds an entry to a stream.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(1, RW | UPDATE)])
+        .docs(DocGroup::Stream, "5.0.0", "O(1)")
+        .args("key:key [NOMKSTREAM@6.2.0] [trim(strategy(MAXLEN|MINID@6.2.0) [operator(==equal:token|\
+               ~=approximately:token)] threshold [LIMIT=count:int@6.2.0])] id_or_auto(*=auto_id:token|\
+               id) field_value(field value)...")
+        .tips("nondeterministic_output")
+        .history(&[("6.2.0", "`NOMKSTREAM`, `MINID`, `LIMIT`."), ("7.0.0", "Ids as `<ms>-*`.")])
+        .data(xadd).notify(Notify::Custom(xadd_events)),
+    Command::new("xtrim", AtLeast(4), WRITE, "Removes the oldest entries.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(1, RW | DELETE)])
+        .docs(DocGroup::Stream, "5.0.0", "O(N)")
+        .args("key:key trim(strategy(MAXLEN|MINID@6.2.0) [operator(==equal:token|\
+               ~=approximately:token)] threshold [LIMIT=count:int@6.2.0])")
+        .tips("nondeterministic_output").history(&[("6.2.0", "`MINID`, `LIMIT`.")])
+        .data(xtrim).notify(Notify::Key(class::STREAM, "xtrim")),
+    Command::new("xdel", AtLeast(3), WRITE | FAST, "Deletes entries.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(1, RW | DELETE)])
+        .docs(DocGroup::Stream, "5.0.0", "O(1)").args("key:key id...")
+        .data(xdel).notify(Notify::Key(class::STREAM, "xdel")),
+    Command::new("xlen", Exactly(2), READONLY | FAST, "Returns the number of entries.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(1, RO)])
+        .docs(DocGroup::Stream, "5.0.0", "O(1)").args("key:key")
+        .data(xlen),
+    Command::new("xsetid", AtLeast(3), WRITE | DENYOOM | FAST, "Sets the last id.")
+        .acl(acl::STREAM).keys(&[KeySpec::at(1, RW | UPDATE)])
+        .docs(DocGroup::Stream, "5.0.0", "O(1)")
+        .args("key:key last-id [ENTRIESADDED=entries_added:int@7.0.0] \
+               [MAXDELETEDID=max_deleted_entry_id@7.0.0]")
+        .history(&[("7.0.0", "`entries_added`, `max_deleted_entry_id`.")])
+        .data(xsetid).notify(Notify::Key(class::STREAM, "xsetid")),
 ];

@@ -1,9 +1,10 @@
 //! Substring commands: APPEND, STRLEN, GETRANGE and SETRANGE.
 
 use super::args::{int, span};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::notify::{Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::store::{Str, Value};
 
 fn check_len(ctx: &CommandContext<'_>, len: usize) -> CommandResult {
@@ -95,12 +96,27 @@ fn setrange(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>
     Ok(())
 }
 
-const S: &str = "@string";
-
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("append", Arity::Exactly(3), WRITE | DENYOOM | FAST, KEY_1, S, "Appends to a string", append),
-    row("strlen", Arity::Exactly(2), READONLY | FAST, KEY_1, S, "Returns the length of a string", strlen),
-    row("getrange", Arity::Exactly(4), READONLY, KEY_1, S, "Returns a substring", getrange),
-    row("substr", Arity::Exactly(4), READONLY, KEY_1, S, "Returns a substring", getrange),
-    row("setrange", Arity::Exactly(4), WRITE | DENYOOM, KEY_1, S, "Overwrites a part of a string", setrange),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("append", Exactly(3), WRITE | DENYOOM | FAST, "Appends to a string.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, RW | INSERT)])
+        .docs(DocGroup::String, "2.0.0", "O(1)").args("key:key value")
+        .data(append).notify(Notify::Key(class::STRING, "append")),
+    Command::new("strlen", Exactly(2), READONLY | FAST, "Returns the length of a string.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, RO)])
+        .docs(DocGroup::String, "2.2.0", "O(1)").args("key:key")
+        .data(strlen),
+    Command::new("getrange", Exactly(4), READONLY, "Returns a substring.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::String, "2.4.0", "O(N)").args("key:key start:int end:int")
+        .data(getrange),
+    Command::new("substr", Exactly(4), READONLY, "Returns a substring.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::String, "1.0.0", "O(N)").args("key:key start:int end:int")
+        .deprecated("2.0.0", "`GETRANGE`")
+        .data(getrange),
+    Command::new("setrange", Exactly(4), WRITE | DENYOOM, "Overwrites a part of a string.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, RW | UPDATE)])
+        .docs(DocGroup::String, "2.2.0", "O(1)").args("key:key offset:int value")
+        .data(setrange).notify(Notify::Key(class::STRING, "setrange")),
 ];

@@ -1,9 +1,10 @@
 //! String commands that set, get and increment values.
 
 use super::args::{int, is, owned};
-use super::{CommandContext, CommandError, CommandResult, DataCommand, long_double, row};
+use super::notify::{Events, Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow, long_double};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEYS_ALL, KEYS_PAIRS, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::store::{AHEAD_MAX, Place, Str, Value};
 
 pub(super) fn reply_str(reply: &mut Writer<'_>, string: &Str) {
@@ -368,40 +369,114 @@ fn incrbyfloat(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<
     Ok(())
 }
 
-const S: &str = "@string";
-const PUT: u32 = WRITE | DENYOOM;
+/// SET reads the old value only with the GET option.
+fn set_access(argv: &[&[u8]]) -> acl::Access {
+    if argv.iter().skip(3).any(|arg| is(arg, "get")) { acl::RW } else { acl::W }
+}
 
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("get", Arity::Exactly(2), READONLY | FAST, KEY_1, S, "Returns the string value of a key", get),
-    row("set", Arity::AtLeast(3), PUT, KEY_1, S, "Sets the string value of a key", set),
-    row("setnx", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Sets a key if it does not exist", setnx),
-    row("setex", Arity::Exactly(4), PUT, KEY_1, S, "Sets a key with a time to live in seconds", setex),
-    row("psetex", Arity::Exactly(4), PUT, KEY_1, S, "Sets a key with a time to live in milliseconds", psetex),
-    row("getset", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Sets a key and returns its old value", getset),
-    row("getdel", Arity::Exactly(2), WRITE | FAST, KEY_1, S, "Returns a string and deletes its key", getdel),
-    row("getex", Arity::AtLeast(2), WRITE | FAST, KEY_1, S, "Returns a string and changes its expiry", getex),
-    row(
-        "mget",
-        Arity::AtLeast(2),
-        READONLY | FAST,
-        KEYS_ALL,
-        S,
-        "Returns the string values of several keys",
-        mget,
-    ),
-    row("mset", Arity::AtLeast(3), PUT, KEYS_PAIRS, S, "Sets several keys", mset),
-    row("msetnx", Arity::AtLeast(3), PUT, KEYS_PAIRS, S, "Sets several keys if none of them exists", msetnx),
-    row("incr", Arity::Exactly(2), PUT | FAST, KEY_1, S, "Increments an integer by one", incr),
-    row("decr", Arity::Exactly(2), PUT | FAST, KEY_1, S, "Decrements an integer by one", decr),
-    row("incrby", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Increments an integer by a number", incrby),
-    row("decrby", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Decrements an integer by a number", decrby),
-    row(
-        "incrbyfloat",
-        Arity::Exactly(3),
-        PUT | FAST,
-        KEY_1,
-        S,
-        "Increments a floating-point value",
-        incrbyfloat,
-    ),
+fn set_events(events: &mut Events<'_, '_>) {
+    let argv = events.write.argv;
+    if argv[3..].iter().any(|arg| ["ex", "px", "exat", "pxat"].iter().any(|name| is(arg, name))) {
+        setex_events(events);
+    } else {
+        events.emit(class::STRING, "set", argv[1]);
+    }
+}
+
+fn setex_events(events: &mut Events<'_, '_>) {
+    events.emit(class::STRING, "set", events.write.argv[1]);
+    events.emit(class::GENERIC, "expire", events.write.argv[1]);
+}
+
+fn mset_events(events: &mut Events<'_, '_>) {
+    for key in events.write.argv[1..].iter().step_by(2) {
+        events.emit(class::STRING, "set", key);
+    }
+}
+
+fn getdel_events(events: &mut Events<'_, '_>) {
+    events.emit(class::GENERIC, "del", events.write.argv[1]);
+}
+
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("get", Exactly(2), READONLY | FAST, "Returns the string value of a key.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::String, "1.0.0", "O(1)").args("key:key")
+        .data(get),
+    Command::new("set", AtLeast(3), WRITE | DENYOOM, "Sets the string value of a key.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE | VARIABLE_FLAGS)])
+        .find_access(set_access)
+        .docs(DocGroup::String, "1.0.0", "O(1)")
+        .args("key:key value [condition@2.6.12(NX|XX)] [GET@6.2.0] [expiration(EX=seconds:int@2.6.12|\
+               PX=milliseconds:int@2.6.12|EXAT=unix-time-seconds:unix-time@6.2.0|\
+               PXAT=unix-time-milliseconds:unix-time@6.2.0|KEEPTTL@6.0.0)]")
+        .history(&[
+            ("2.6.12", "`EX`, `PX`, `NX`, `XX`."),
+            ("6.0.0", "`KEEPTTL`."),
+            ("6.2.0", "`GET`, `EXAT`, `PXAT`."),
+            ("7.0.0", "`NX` and `GET` together."),
+        ])
+        .data(set).notify(Notify::Custom(set_events)),
+    Command::new("setnx", Exactly(3), WRITE | DENYOOM | FAST, "Sets a key if it does not exist.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, OW | INSERT)])
+        .docs(DocGroup::String, "1.0.0", "O(1)").args("key:key value")
+        .data(setnx).notify(Notify::Key(class::STRING, "set")),
+    Command::new("setex", Exactly(4), WRITE | DENYOOM, "Sets a key with a time to live in seconds.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, OW | UPDATE)])
+        .docs(DocGroup::String, "2.0.0", "O(1)").args("key:key seconds:int value")
+        .data(setex).notify(Notify::Custom(setex_events)),
+    Command::new("psetex", Exactly(4), WRITE | DENYOOM, "Sets a key with a time to live in milliseconds.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, OW | UPDATE)])
+        .docs(DocGroup::String, "2.6.0", "O(1)").args("key:key milliseconds:int value")
+        .data(psetex).notify(Notify::Custom(setex_events)),
+    Command::new("getset", Exactly(3), WRITE | DENYOOM | FAST, "Sets a key and returns its old value.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE)])
+        .docs(DocGroup::String, "1.0.0", "O(1)").args("key:key value")
+        .deprecated("6.2.0", "`SET` with the `!GET` argument")
+        .data(getset).notify(Notify::Key(class::STRING, "set")),
+    Command::new("getdel", Exactly(2), WRITE | FAST, "Returns a string and deletes its key.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, RW | ACCESS | DELETE)])
+        .docs(DocGroup::String, "6.2.0", "O(1)").args("key:key")
+        .data(getdel).notify(Notify::Custom(getdel_events)),
+    Command::new("getex", AtLeast(2), WRITE | FAST, "Returns a string and changes its expiry.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE)])
+        .docs(DocGroup::String, "6.2.0", "O(1)")
+        .args("key:key [expiration(EX=seconds:int|PX=milliseconds:int|\
+               EXAT=unix-time-seconds:unix-time|PXAT=unix-time-milliseconds:unix-time|PERSIST)]")
+        .data(getex).notify(Notify::Custom(super::expire::expire_events)),
+    Command::new("mget", AtLeast(2), READONLY | FAST, "Returns the string values of several keys.")
+        .acl(acl::STRING).keys(&[KeySpec::all_from(1, RO | ACCESS)])
+        .docs(DocGroup::String, "1.0.0", "O(N)").args("key:key...").tips("request_policy:multi_shard")
+        .data(mget),
+    Command::new("mset", AtLeast(3), WRITE | DENYOOM, "Sets several keys.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, OW | UPDATE).range(-1, 2, 0)])
+        .docs(DocGroup::String, "1.0.1", "O(N)").args("key_value(key:key value)...")
+        .tips("request_policy:multi_shard response_policy:all_succeeded")
+        .data(mset).notify(Notify::Custom(mset_events)),
+    Command::new("msetnx", AtLeast(3), WRITE | DENYOOM, "Sets several keys if none of them exists.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, OW | INSERT).range(-1, 2, 0)])
+        .docs(DocGroup::String, "1.0.1", "O(N)").args("key_value(key:key value)...")
+        .tips("request_policy:multi_shard response_policy:agg_min")
+        .data(msetnx).notify(Notify::Custom(mset_events)),
+    Command::new("incr", Exactly(2), WRITE | DENYOOM | FAST, "Increments an integer by one.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE)])
+        .docs(DocGroup::String, "1.0.0", "O(1)").args("key:key")
+        .data(incr).notify(Notify::Key(class::STRING, "incrby")),
+    Command::new("decr", Exactly(2), WRITE | DENYOOM | FAST, "Decrements an integer by one.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE)])
+        .docs(DocGroup::String, "1.0.0", "O(1)").args("key:key")
+        .data(decr).notify(Notify::Key(class::STRING, "incrby")),
+    Command::new("incrby", Exactly(3), WRITE | DENYOOM | FAST, "Increments an integer by a number.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE)])
+        .docs(DocGroup::String, "1.0.0", "O(1)").args("key:key increment:int")
+        .data(incrby).notify(Notify::Key(class::STRING, "incrby")),
+    Command::new("decrby", Exactly(3), WRITE | DENYOOM | FAST, "Decrements an integer by a number.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE)])
+        .docs(DocGroup::String, "1.0.0", "O(1)").args("key:key decrement:int")
+        .data(decrby).notify(Notify::Key(class::STRING, "incrby")),
+    Command::new("incrbyfloat", Exactly(3), WRITE | DENYOOM | FAST, "Increments a floating-point value.")
+        .acl(acl::STRING).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE)])
+        .docs(DocGroup::String, "2.6.0", "O(1)").args("key:key increment:double")
+        .data(incrbyfloat).notify(Notify::Key(class::STRING, "incrbyfloat")),
 ];

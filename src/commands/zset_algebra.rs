@@ -1,11 +1,12 @@
 //! Unions, intersections and differences of sorted sets. Members of plain sets have score 1.
 
 use super::args::is;
+use super::notify::{Notify, class};
 use super::zset_range::store_result;
 use super::zsets::reply_scored;
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, DENYOOM, KEY_1, NO_KEYS, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::stdx::number::{parse_f64, parse_i64};
 use crate::store::tree::Scored;
 use crate::store::{HashSeed, Place, Set, SmallBytes, Value, ZSet};
@@ -322,23 +323,44 @@ fn zintercard(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
     Ok(())
 }
 
-const Z: &str = "@sortedset";
-const STORE: u32 = WRITE | DENYOOM;
-
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("zunion", Arity::AtLeast(3), READONLY, NO_KEYS, Z, "Returns the union of sorted sets", zunion),
-    row("zinter", Arity::AtLeast(3), READONLY, NO_KEYS, Z, "Returns the intersection of sorted sets", zinter),
-    row("zdiff", Arity::AtLeast(3), READONLY, NO_KEYS, Z, "Returns the difference of sorted sets", zdiff),
-    row("zunionstore", Arity::AtLeast(4), STORE, KEY_1, Z, "Stores a union", zunionstore),
-    row("zinterstore", Arity::AtLeast(4), STORE, KEY_1, Z, "Stores an intersection", zinterstore),
-    row("zdiffstore", Arity::AtLeast(4), STORE, KEY_1, Z, "Stores a difference", zdiffstore),
-    row(
-        "zintercard",
-        Arity::AtLeast(3),
-        READONLY,
-        NO_KEYS,
-        Z,
-        "Returns the size of an intersection",
-        zintercard,
-    ),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("zunion", AtLeast(3), READONLY, "Returns the union of sorted sets.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::counted(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "6.2.0", "O(N)")
+        .args("numkeys:int key:key... [WEIGHTS=weight:int...] [AGGREGATE=aggregate(SUM|MIN|MAX)] \
+               [WITHSCORES]")
+        .data(zunion),
+    Command::new("zinter", AtLeast(3), READONLY, "Returns the intersection of sorted sets.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::counted(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "6.2.0", "O(N*K)")
+        .args("numkeys:int key:key... [WEIGHTS=weight:int...] [AGGREGATE=aggregate(SUM|MIN|MAX)] \
+               [WITHSCORES]")
+        .data(zinter),
+    Command::new("zdiff", AtLeast(3), READONLY, "Returns the difference of sorted sets.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::counted(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "6.2.0", "O(L + (N-K)log(N))")
+        .args("numkeys:int key:key... [WITHSCORES]")
+        .data(zdiff),
+    Command::new("zunionstore", AtLeast(4), WRITE | DENYOOM, "Stores a union.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, OW | UPDATE), KeySpec::counted(2, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "2.0.0", "O(N)")
+        .args("destination:key numkeys:int key:key1... [WEIGHTS=weight:int...] \
+               [AGGREGATE=aggregate(SUM|MIN|MAX)]")
+        .data(zunionstore).notify(Notify::Stored(1, class::ZSET, "zunionstore")),
+    Command::new("zinterstore", AtLeast(4), WRITE | DENYOOM, "Stores an intersection.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, OW | UPDATE), KeySpec::counted(2, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "2.0.0", "O(N*K)")
+        .args("destination:key numkeys:int key:key1... [WEIGHTS=weight:int...] \
+               [AGGREGATE=aggregate(SUM|MIN|MAX)]")
+        .data(zinterstore).notify(Notify::Stored(1, class::ZSET, "zinterstore")),
+    Command::new("zdiffstore", AtLeast(4), WRITE | DENYOOM, "Stores a difference.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, OW | UPDATE), KeySpec::counted(2, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "6.2.0", "O(L + (N-K)log(N))")
+        .args("destination:key numkeys:int key:key1...")
+        .data(zdiffstore).notify(Notify::Stored(1, class::ZSET, "zdiffstore")),
+    Command::new("zintercard", AtLeast(3), READONLY, "Returns the size of an intersection.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::counted(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "7.0.0", "O(N*K)").args("numkeys:int key:key... [LIMIT=limit:int]")
+        .data(zintercard),
 ];

@@ -2,10 +2,11 @@
 //! range is first converted to a range of ranks.
 
 use super::args::{int, is, owned, span};
+use super::notify::{Notify, class};
 use super::zsets::reply_scored;
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEY_1_2, READONLY, WRITE};
+use crate::resp::command::prelude::*;
 use crate::stdx::number::read_f64;
 use crate::store::tree::Scored;
 use crate::store::{Value, ZSet};
@@ -321,53 +322,70 @@ fn zremrangebylex(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writ
     remove_range(ctx, argv, reply, By::Bytes)
 }
 
-const Z: &str = "@sortedset";
-const FOUR: Arity = Arity::Exactly(4);
-const FOUR_UP: Arity = Arity::AtLeast(4);
-
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row(
-        "zrange",
-        FOUR_UP,
-        READONLY,
-        KEY_1,
-        Z,
-        "Returns a range by rank, score or lexicographic order",
-        zrange,
-    ),
-    row("zrevrange", FOUR_UP, READONLY, KEY_1, Z, "Returns a range by rank, in reverse order", zrevrange),
-    row("zrangebyscore", FOUR_UP, READONLY, KEY_1, Z, "Returns a range by score", zrangebyscore),
-    row(
-        "zrevrangebyscore",
-        FOUR_UP,
-        READONLY,
-        KEY_1,
-        Z,
-        "Returns a range by score, in reverse order",
-        zrevrangebyscore,
-    ),
-    row("zrangebylex", FOUR_UP, READONLY, KEY_1, Z, "Returns a lexicographic range", zrangebylex),
-    row(
-        "zrevrangebylex",
-        FOUR_UP,
-        READONLY,
-        KEY_1,
-        Z,
-        "Returns a lexicographic range, in reverse order",
-        zrevrangebylex,
-    ),
-    row("zrangestore", Arity::AtLeast(5), WRITE | DENYOOM, KEY_1_2, Z, "Stores a range", zrangestore),
-    row("zcount", FOUR, READONLY | FAST, KEY_1, Z, "Counts the members in a score range", zcount),
-    row(
-        "zlexcount",
-        FOUR,
-        READONLY | FAST,
-        KEY_1,
-        Z,
-        "Counts the members in a lexicographic range",
-        zlexcount,
-    ),
-    row("zremrangebyrank", FOUR, WRITE, KEY_1, Z, "Removes a range of ranks", zremrangebyrank),
-    row("zremrangebyscore", FOUR, WRITE, KEY_1, Z, "Removes a range of scores", zremrangebyscore),
-    row("zremrangebylex", FOUR, WRITE, KEY_1, Z, "Removes a lexicographic range", zremrangebylex),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("zrange", AtLeast(4), READONLY, "Returns a range by rank, score or lexicographic order.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "1.2.0", "O(log(N)+M)")
+        .args("key:key start stop [sortby@6.2.0(BYSCORE|BYLEX)] [REV@6.2.0] \
+               [LIMIT=offset_count@6.2.0(offset:int count:int)] [WITHSCORES]")
+        .history(&[("6.2.0", "`REV`, `BYSCORE`, `BYLEX`, `LIMIT`.")])
+        .data(zrange),
+    Command::new("zrevrange", AtLeast(4), READONLY, "Returns a range by rank, in reverse order.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "1.2.0", "O(log(N)+M)").args("key:key start:int stop:int [WITHSCORES]")
+        .deprecated("6.2.0", "`ZRANGE` with the `REV` argument")
+        .data(zrevrange),
+    Command::new("zrangebyscore", AtLeast(4), READONLY, "Returns a range by score.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "1.0.5", "O(log(N)+M)")
+        .args("key:key min:double max:double [WITHSCORES@2.0.0] [LIMIT=offset_count(offset:int \
+               count:int)]")
+        .history(&[("2.0.0", "`WITHSCORES`.")]).deprecated("6.2.0", "`ZRANGE` with the `BYSCORE` argument")
+        .data(zrangebyscore),
+    Command::new("zrevrangebyscore", AtLeast(4), READONLY, "Returns a range by score, in reverse order.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "2.2.0", "O(log(N)+M)")
+        .args("key:key max:double min:double [WITHSCORES] [LIMIT=offset_count(offset:int count:int)]")
+        .history(&[("2.1.6", "Ranges without their ends.")])
+        .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYSCORE` arguments")
+        .data(zrevrangebyscore),
+    Command::new("zrangebylex", AtLeast(4), READONLY, "Returns a lexicographic range.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "2.8.9", "O(log(N)+M)")
+        .args("key:key min max [LIMIT=offset_count(offset:int count:int)]")
+        .deprecated("6.2.0", "`ZRANGE` with the `BYLEX` argument")
+        .data(zrangebylex),
+    Command::new("zrevrangebylex", AtLeast(4), READONLY, "Returns a lexicographic range, in reverse order.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "2.8.9", "O(log(N)+M)")
+        .args("key:key max min [LIMIT=offset_count(offset:int count:int)]")
+        .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYLEX` arguments")
+        .data(zrevrangebylex),
+    Command::new("zrangestore", AtLeast(5), WRITE | DENYOOM, "Stores a range.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, OW | UPDATE), KeySpec::at(2, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "6.2.0", "O(log(N)+M)")
+        .args("dst:key src:key1 min max [sortby(BYSCORE|BYLEX)] [REV] [LIMIT=offset_count(offset:int \
+               count:int)]")
+        .data(zrangestore).notify(Notify::Stored(1, class::ZSET, "zrangestore")),
+    Command::new("zcount", Exactly(4), READONLY | FAST, "Counts the members in a score range.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "2.0.0", "O(log(N))").args("key:key min:double max:double")
+        .data(zcount),
+    Command::new("zlexcount", Exactly(4), READONLY | FAST, "Counts the members in a lexicographic range.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "2.8.9", "O(log(N))").args("key:key min max")
+        .data(zlexcount),
+    Command::new("zremrangebyrank", Exactly(4), WRITE, "Removes a range of ranks.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RW | DELETE)])
+        .docs(DocGroup::SortedSet, "2.0.0", "O(log(N)+M)").args("key:key start:int stop:int")
+        .data(zremrangebyrank).notify(Notify::Key(class::ZSET, "zremrangebyrank")),
+    Command::new("zremrangebyscore", Exactly(4), WRITE, "Removes a range of scores.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RW | DELETE)])
+        .docs(DocGroup::SortedSet, "1.2.0", "O(log(N)+M)").args("key:key min:double max:double")
+        .data(zremrangebyscore).notify(Notify::Key(class::ZSET, "zremrangebyscore")),
+    Command::new("zremrangebylex", Exactly(4), WRITE, "Removes a lexicographic range.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RW | DELETE)])
+        .docs(DocGroup::SortedSet, "2.8.9", "O(log(N)+M)").args("key:key min max")
+        .data(zremrangebylex).notify(Notify::Key(class::ZSET, "zremrangebylex")),
 ];

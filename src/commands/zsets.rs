@@ -3,8 +3,9 @@
 
 use super::args::{check_doubled, float, is, owned, sample_count};
 use super::lists::MultiPop;
-use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
-use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, NO_KEYS, READONLY, WRITE};
+use super::notify::{Events, Notify, class};
+use super::{CommandContext, CommandError, CommandResult, DataRow};
+use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer};
 use crate::store::tree::Scored;
 use crate::store::{HashSeed, ZSet};
@@ -369,53 +370,73 @@ fn zrandmember(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<
     Ok(())
 }
 
-const Z: &str = "@sortedset";
-const PUT: u32 = WRITE | DENYOOM | FAST;
-const GET: u32 = READONLY | FAST;
+fn zadd_events(events: &mut Events<'_, '_>) {
+    let argv = events.write.argv;
+    let is_option = |arg: &&&[u8]| ["nx", "xx", "gt", "lt", "ch", "incr"].iter().any(|name| is(arg, name));
+    let increments = argv[2..].iter().take_while(is_option).any(|arg| is(arg, "incr"));
+    events.emit(class::ZSET, if increments { "zincr" } else { "zadd" }, argv[1]);
+}
 
-pub(super) const COMMANDS: &[DataCommand] = &[
-    row("zadd", Arity::AtLeast(4), PUT, KEY_1, Z, "Adds members with scores", zadd),
-    row("zincrby", Arity::Exactly(4), PUT, KEY_1, Z, "Increments the score of a member", zincrby),
-    row("zrem", Arity::AtLeast(3), WRITE | FAST, KEY_1, Z, "Removes members", zrem),
-    row("zcard", Arity::Exactly(2), GET, KEY_1, Z, "Returns the number of members", zcard),
-    row("zscore", Arity::Exactly(3), GET, KEY_1, Z, "Returns the score of a member", zscore),
-    row("zmscore", Arity::AtLeast(3), GET, KEY_1, Z, "Returns the scores of members", zmscore),
-    row("zrank", Arity::AtLeast(3), GET, KEY_1, Z, "Returns the rank of a member", zrank),
-    row(
-        "zrevrank",
-        Arity::AtLeast(3),
-        GET,
-        KEY_1,
-        Z,
-        "Returns the rank of a member, in reverse order",
-        zrevrank,
-    ),
-    row(
-        "zpopmin",
-        Arity::AtLeast(2),
-        WRITE | FAST,
-        KEY_1,
-        Z,
-        "Removes and returns the lowest-scoring members",
-        zpopmin,
-    ),
-    row(
-        "zpopmax",
-        Arity::AtLeast(2),
-        WRITE | FAST,
-        KEY_1,
-        Z,
-        "Removes and returns the highest-scoring members",
-        zpopmax,
-    ),
-    row(
-        "zmpop",
-        Arity::AtLeast(4),
-        WRITE,
-        NO_KEYS,
-        Z,
-        "Pops members from the first non-empty sorted set",
-        zmpop,
-    ),
-    row("zrandmember", Arity::AtLeast(2), READONLY, KEY_1, Z, "Returns random members", zrandmember),
+#[rustfmt::skip]
+pub(super) const ROWS: &[DataRow] = &[
+    Command::new("zadd", AtLeast(4), WRITE | DENYOOM | FAST, "Adds members with scores.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RW | UPDATE)])
+        .docs(DocGroup::SortedSet, "1.2.0", "O(log(N))")
+        .args("key:key [condition@3.0.2(NX|XX)] [comparison@6.2.0(GT|LT)] [CH=change:token@3.0.2] \
+               [INCR=increment:token@3.0.2] score_member(score:double member)...")
+        .history(&[
+            ("2.4.0", "Several elements."),
+            ("3.0.2", "`XX`, `NX`, `CH`, `INCR`."),
+            ("6.2.0", "`GT`, `LT`."),
+        ])
+        .data(zadd).notify(Notify::Custom(zadd_events)),
+    Command::new("zincrby", Exactly(4), WRITE | DENYOOM | FAST, "Increments the score of a member.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE)])
+        .docs(DocGroup::SortedSet, "1.2.0", "O(log(N))").args("key:key increment:int member")
+        .data(zincrby).notify(Notify::Key(class::ZSET, "zincr")),
+    Command::new("zrem", AtLeast(3), WRITE | FAST, "Removes members.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RW | DELETE)])
+        .docs(DocGroup::SortedSet, "1.2.0", "O(M*log(N))").args("key:key member...")
+        .history(&[("2.4.0", "Several elements.")])
+        .data(zrem).notify(Notify::Key(class::ZSET, "zrem")),
+    Command::new("zcard", Exactly(2), READONLY | FAST, "Returns the number of members.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO)])
+        .docs(DocGroup::SortedSet, "1.2.0", "O(1)").args("key:key")
+        .data(zcard),
+    Command::new("zscore", Exactly(3), READONLY | FAST, "Returns the score of a member.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "1.2.0", "O(1)").args("key:key member")
+        .data(zscore),
+    Command::new("zmscore", AtLeast(3), READONLY | FAST, "Returns the scores of members.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "6.2.0", "O(N)").args("key:key member...")
+        .data(zmscore),
+    Command::new("zrank", AtLeast(3), READONLY | FAST, "Returns the rank of a member.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "2.0.0", "O(log(N))").args("key:key member [WITHSCORE@7.2.0]")
+        .history(&[("7.2.0", "`WITHSCORE`.")])
+        .data(zrank),
+    Command::new("zrevrank", AtLeast(3), READONLY | FAST, "Returns the rank of a member, in reverse order.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "2.0.0", "O(log(N))").args("key:key member [WITHSCORE@7.2.0]")
+        .history(&[("7.2.0", "`WITHSCORE`.")])
+        .data(zrevrank),
+    Command::new("zpopmin", AtLeast(2), WRITE | FAST, "Removes and returns the lowest-scoring members.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RW | ACCESS | DELETE)])
+        .docs(DocGroup::SortedSet, "5.0.0", "O(log(N)*M)").args("key:key [count:int]")
+        .data(zpopmin).notify(Notify::Key(class::ZSET, "zpopmin")),
+    Command::new("zpopmax", AtLeast(2), WRITE | FAST, "Removes and returns the highest-scoring members.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RW | ACCESS | DELETE)])
+        .docs(DocGroup::SortedSet, "5.0.0", "O(log(N)*M)").args("key:key [count:int]")
+        .data(zpopmax).notify(Notify::Key(class::ZSET, "zpopmax")),
+    Command::new("zmpop", AtLeast(4), WRITE, "Pops members from the first non-empty sorted set.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::counted(1, RW | ACCESS | DELETE)])
+        .docs(DocGroup::SortedSet, "7.0.0", "O(K)")
+        .args("numkeys:int key:key... where(MIN|MAX) [COUNT=count:int]")
+        .data(zmpop).notify(Notify::AsPropagated),
+    Command::new("zrandmember", AtLeast(2), READONLY, "Returns random members.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO | ACCESS)])
+        .docs(DocGroup::SortedSet, "6.2.0", "O(N)").args("key:key [options(count:int [WITHSCORES])]")
+        .tips("nondeterministic_output")
+        .data(zrandmember),
 ];

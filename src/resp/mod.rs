@@ -1,7 +1,9 @@
-//! The wire protocol: RESP2, RESP3 and inline commands. Does not depend on commands or sockets.
+//! The wire protocol: RESP2, RESP3 and inline commands. Also the types that describe a command. Does not
+//! depend on handlers or sockets.
 
 pub mod batch;
 pub mod bulks;
+pub(crate) mod command;
 mod compat;
 pub mod decode;
 pub mod encode;

@@ -1,5 +1,5 @@
-//! Command metadata, declared in each family's command table. It is the only source for `COMMAND`, ACLs,
-//! arity checks, dispatch and cluster key extraction.
+//! The part of a command row that dispatch reads for every request: name, arity, flags and fixed key positions.
+//! `resp::command` defines the whole row.
 
 /// Counts the command's own name, as Redis does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,9 +42,13 @@ pub const KEYS_PAIRS: Keys = Keys { first: 1, last: -1, step: 2 };
 impl Keys {
     /// Indexes of the keys in an argv of length `argc`.
     pub fn positions(self, argc: usize) -> impl Iterator<Item = usize> {
+        (self.first..self.end(argc)).step_by(self.step.max(1))
+    }
+
+    /// The index after the last key.
+    pub(crate) fn end(self, argc: usize) -> usize {
         let last = if self.last < 0 { argc as isize + self.last } else { self.last };
-        let end = if self.first == 0 { 0 } else { (last + 1).clamp(0, argc as isize) as usize };
-        (self.first..end).step_by(self.step.max(1))
+        if self.first == 0 { 0 } else { (last + 1).clamp(0, argc as isize) as usize }
     }
 }
 
@@ -74,6 +78,19 @@ pub const MAY_REPLICATE: Flags = 1 << 12;
 pub const NO_SCRIPT: Flags = 1 << 13;
 /// May run while a busy script blocks other commands.
 pub const ALLOW_BUSY: Flags = 1 << 14;
+/// Runs a script or function.
+pub(crate) const RUNS_SCRIPT: Flags = 1 << 15;
+/// May read keys whose names come from a pattern and stored data, as SORT does with BY and GET.
+pub(crate) const KEY_PATTERNS: Flags = 1 << 16;
+/// Never recorded in the slow log.
+pub(crate) const SKIP_SLOWLOG: Flags = 1 << 17;
+/// May have a key count of zero.
+pub(crate) const NO_MANDATORY_KEYS: Flags = 1 << 18;
+
+// Redis flags that COMMAND reports and that have no effect here.
+pub(crate) const SKIP_MONITOR: Flags = 1 << 19;
+pub(crate) const ASKING: Flags = 1 << 20;
+pub(crate) const NO_ASYNC_LOADING: Flags = 1 << 21;
 
 pub const FLAG_NAMES: &[(Flags, &str)] = &[
     (WRITE, "write"),
@@ -99,7 +116,7 @@ pub struct CommandSpec {
     pub arity: Arity,
     pub flags: Flags,
     pub keys: Keys,
-    /// One ACL category besides those that follow from flags: `@string`, `@list`, ...
+    /// The main category, such as `@string`, for the short form of COMMAND. ACL rules do not use it.
     pub category: &'static str,
     pub summary: &'static str,
 }

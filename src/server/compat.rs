@@ -2,12 +2,55 @@
 
 #![allow(deprecated)]
 
+use crate::resp::command::Command;
+use crate::resp::spec::CommandSpec;
+use crate::server::{Handler, ServerRow};
+use crate::session::acl::catalogue;
+
+/// The spec and handler of a server-level command.
+#[derive(Clone, Copy)]
+pub struct ServerCommand {
+    pub spec: CommandSpec,
+    pub handler: Handler,
+}
+
+/// Converts the `ROWS` of modules under `server` to one slice of `ServerCommand`.
+macro_rules! commands {
+    ($($($module:ident)::+),+) => {{
+        const TABLES: &[&[crate::server::ServerRow]] = &[$(crate::server::$($module)::+::ROWS),+];
+        const COUNT: usize = 0 $(+ crate::server::$($module)::+::ROWS.len())+;
+        &crate::server::compat::concat::<COUNT>(TABLES)
+    }};
+}
+
+const fn concat<const N: usize>(tables: &[&[ServerRow]]) -> [ServerCommand; N] {
+    let mut all = [ServerCommand { spec: tables[0][0].command.spec, handler: tables[0][0].handler }; N];
+    let (mut at, mut table, mut row) = (0, 0, 0);
+    while at < N {
+        let ServerRow { command, handler } = &tables[table][row];
+        all[at] = ServerCommand { spec: command.spec, handler: *handler };
+        (at, row) = (at + 1, row + 1);
+        if row == tables[table].len() {
+            (table, row) = (table + 1, 0);
+        }
+    }
+    all
+}
+
+fn command(name: &str) -> Option<&'static Command> {
+    catalogue::find(name).and_then(catalogue::command)
+}
+
 #[deprecated = "moved to `server::pipeline::admit`"]
 pub mod admit {}
 
 #[deprecated = "moved to `server::persistence::aof`"]
 pub mod aof {
-    pub use crate::server::persistence::aof::{Aof, AofWriterEvent as Told, COMMANDS, State};
+    pub use crate::server::persistence::aof::{Aof, AofWriterEvent as Told, State};
+
+    #[deprecated = "the server builds its table from the command rows"]
+    pub const COMMANDS: &[&[crate::server::ServerCommand]] =
+        &[commands!(persistence::aof::rewrite), commands!(persistence::aof::waits)];
 
     #[deprecated = "moved to `server::persistence::aof::base`"]
     pub mod base {
@@ -32,12 +75,18 @@ pub mod aof {
 
     #[deprecated = "moved to `server::persistence::aof::rewrite`"]
     pub mod rewrite {
-        pub use crate::server::persistence::aof::rewrite::{COMMANDS, Rewrites};
+        pub use crate::server::persistence::aof::rewrite::Rewrites;
+
+        #[deprecated = "the server builds its table from the command rows"]
+        pub const COMMANDS: &[crate::server::ServerCommand] = commands!(persistence::aof::rewrite);
     }
 
     #[deprecated = "moved to `server::persistence::aof::waits`"]
     pub mod waits {
-        pub use crate::server::persistence::aof::waits::{COMMANDS, Waits};
+        pub use crate::server::persistence::aof::waits::Waits;
+
+        #[deprecated = "the server builds its table from the command rows"]
+        pub const COMMANDS: &[crate::server::ServerCommand] = commands!(persistence::aof::waits);
     }
 }
 
@@ -97,16 +146,47 @@ pub mod table {
 
 #[deprecated = "moved to `server::pipeline::transaction`"]
 pub mod transaction {
-    pub use crate::server::pipeline::transaction::{COMMANDS, PendingExec as Rest, Transactions};
+    pub use crate::server::pipeline::transaction::{PendingExec as Rest, Transactions};
+
+    #[deprecated = "the server builds its table from the command rows"]
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(pipeline::transaction);
 }
 
 pub(super) mod in_admin {
+    #[deprecated = "the server builds its table from the command rows"]
+    pub const COMMANDS: &[&[crate::server::ServerCommand]] = &[commands!(
+        admin::info,
+        admin::config,
+        admin::command,
+        admin::time,
+        admin::debug,
+        admin::memory,
+        admin::unsupported,
+        metrics::slowlog,
+        metrics::latency_command,
+        metrics::monitor,
+        admin::shutdown,
+        admin::save
+    )];
+
     #[deprecated = "use the name that this alias refers to"]
     pub use crate::server::admin::ProcessInfo as Place;
 
-    #[deprecated = "moved to `server::pipeline::key_spec`"]
+    #[deprecated = "the command row finds the keys"]
     pub mod keys {
-        pub use crate::server::pipeline::key_spec::{positions, stored};
+        use crate::resp::spec::CommandSpec;
+        use crate::server::compat::command;
+
+        pub fn positions(spec: &CommandSpec, argv: &[&[u8]]) -> Vec<usize> {
+            match command(spec.name) {
+                Some(command) => command.key_positions(argv).collect(),
+                None => spec.keys.positions(argv.len()).collect(),
+            }
+        }
+
+        pub fn stored(name: &str, argv: &[&[u8]]) -> Option<usize> {
+            command(name)?.key_positions(argv).nth(1)
+        }
     }
 
     #[deprecated = "moved to `server::metrics::slowlog`"]
@@ -131,11 +211,22 @@ pub(super) mod in_admin_shutdown {
 }
 
 pub(super) mod in_blocking {
+    #[deprecated = "the server builds its table from the command rows"]
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(blocking);
+
     #[deprecated = "use the name that this alias refers to"]
     pub use crate::server::blocking::OVERRIDES as INSTEAD;
 }
 
 pub(super) mod in_migrate {
+    #[deprecated = "the server builds its table from the command rows"]
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(migrate);
+
+    #[deprecated = "the command row finds the keys"]
+    pub fn key_positions(argv: &[&[u8]]) -> Vec<usize> {
+        crate::server::migrate::ROWS[0].command.key_positions(argv).collect()
+    }
+
     #[deprecated = "use the name that this alias refers to"]
     pub use crate::server::migrate::{MigrateRequest as Errand, MigrateTransport as Carrier};
 }
@@ -143,9 +234,26 @@ pub(super) mod in_migrate {
 pub(super) mod in_notify {
     #[deprecated = "use the name that this alias refers to"]
     pub use crate::server::notify::ExecutedWrite as Happened;
+
+    use crate::commands::notify::{Event, Events};
+
+    impl<'a> Happened<'a> {
+        /// Emits the command's events and returns whether its row declares any.
+        #[doc(hidden)]
+        pub fn events(&self, exists: &dyn Fn(usize, &[u8]) -> bool, emit: &mut dyn FnMut(Event<'a>)) -> bool {
+            let Some(row) = crate::commands::find(self.name.as_bytes()) else { return false };
+            Events { write: self, exists, sink: emit }.apply(row.notify)
+        }
+    }
 }
 
 pub(super) mod in_replication {
+    #[deprecated = "the server builds its table from the command rows"]
+    pub const COMMANDS: &[&[crate::server::ServerCommand]] = &[
+        commands!(replication::commands),
+        commands!(replication::failover),
+        commands!(supervised::commands),
+    ];
 
     #[deprecated = "moved to `server::replication::snapshot_receiver`"]
     pub mod arrival {
@@ -171,6 +279,9 @@ pub(super) mod in_replication_replicas {
 }
 
 pub(super) mod in_script {
+    #[deprecated = "the server builds its table from the command rows"]
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(script);
+
     #[deprecated = "use the name that this alias refers to"]
     pub use crate::server::script::Sandbox as World;
 
@@ -193,9 +304,21 @@ pub(super) mod in_script {
         };
     }
 
-    #[deprecated = "moved to `server::script::flags`"]
+    #[deprecated = "the command row has these flags"]
     pub mod manners {
-        pub use crate::server::script::flags::{flags_of, is_allowed_while_busy as is_answered_while_busy};
+        use crate::resp::spec::{ALLOW_BUSY, Flags, MAY_REPLICATE, NO_SCRIPT, PUBSUB};
+        use crate::server::compat::command;
+        use crate::server::pipeline::admit::is_allowed_while_busy;
+
+        pub fn flags_of(name: &str) -> Flags {
+            let flags = command(name).map_or(0, |command| command.spec.flags);
+            flags & (NO_SCRIPT | ALLOW_BUSY | if flags & PUBSUB != 0 { MAY_REPLICATE } else { 0 })
+        }
+
+        pub fn is_answered_while_busy(name: &str, flags: Flags, argv: &[&[u8]]) -> bool {
+            command(name)
+                .map_or(flags & ALLOW_BUSY != 0, |command| is_allowed_while_busy(command, flags, argv))
+        }
     }
 
     #[deprecated = "moved to `server::script::lua`"]
@@ -215,4 +338,24 @@ pub(super) mod in_supervised {
 pub(super) mod in_supervised_record {
     #[deprecated = "use the name that this alias refers to"]
     pub use crate::server::supervised::record::AssignedRole as Told;
+}
+
+pub(super) mod in_function {
+    #[deprecated = "the server builds its table from the command rows"]
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(function);
+}
+
+pub(super) mod in_replication_commands {
+    #[deprecated = "the server builds its table from the command rows"]
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(replication::commands);
+}
+
+pub(super) mod in_replication_failover {
+    #[deprecated = "the server builds its table from the command rows"]
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(replication::failover);
+}
+
+pub(super) mod in_supervised_commands {
+    #[deprecated = "the server builds its table from the command rows"]
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(supervised::commands);
 }

@@ -7,10 +7,10 @@
 //! Redis, bounded by the command's timeout.
 
 use super::pipeline::table::Run;
-use super::{Action, Server, ServerCommand};
+use super::{Action, Server, ServerRow};
 use crate::commands::CommandError;
 use crate::model::Address;
-use crate::resp::spec::{Arity, CommandSpec, NO_KEYS, WRITE};
+use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer, encode};
 #[doc(hidden)]
 pub use crate::server::compat::in_migrate::*;
@@ -94,34 +94,35 @@ struct Options {
     /// Indexes of the arguments for AUTH.
     login: std::ops::Range<usize>,
     /// Indexes of the keys.
-    keys: Vec<usize>,
+    keys: std::ops::Range<usize>,
 }
 
 impl Options {
     fn parse(argv: &[&[u8]]) -> Result<Options, CommandError> {
-        let mut options = Options { keys: vec![3], ..Options::default() };
+        let mut options = Options { keys: 3..4, ..Options::default() };
         let mut at = 6;
         while let Some(arg) = argv.get(at) {
             let left = argv.len() - at - 1;
-            match arg.to_ascii_lowercase().as_slice() {
-                b"copy" => options.copy = true,
-                b"replace" => options.replace = true,
-                b"auth" if left >= 1 => {
+            let is = |name: &str| arg.eq_ignore_ascii_case(name.as_bytes());
+            match () {
+                () if is("copy") => options.copy = true,
+                () if is("replace") => options.replace = true,
+                () if is("auth") && left >= 1 => {
                     options.login = at + 1..at + 2;
                     at += 1;
                 }
-                b"auth2" if left >= 2 => {
+                () if is("auth2") && left >= 2 => {
                     options.login = at + 1..at + 3;
                     at += 2;
                 }
-                b"keys" => {
+                () if is("keys") => {
                     if !argv[3].is_empty() {
                         return Err("ERR When using MIGRATE KEYS option, the key argument must be set to the empty string".into());
                     }
-                    options.keys = (at + 1..argv.len()).collect();
+                    options.keys = at + 1..argv.len();
                     break;
                 }
-                _ => return Err(CommandError::Syntax),
+                () => return Err(CommandError::Syntax),
             }
             at += 1;
         }
@@ -129,9 +130,8 @@ impl Options {
     }
 }
 
-/// Indexes of the keys.
-pub fn key_positions(argv: &[&[u8]]) -> Vec<usize> {
-    Options::parse(argv).map_or(vec![3], |options| options.keys)
+fn migrate_keys(argv: &[&[u8]]) -> KeyPositions {
+    KeyPositions::new(None, Options::parse(argv).map_or(3..4, |options| options.keys))
 }
 
 fn migrate(
@@ -159,7 +159,7 @@ fn migrate(
     }
     encode::command(&mut preamble, &[&b"SELECT"[..], db.to_string().as_bytes()]);
     let (mut request, mut keys) = (Vec::new(), Vec::new());
-    for &at in &options.keys {
+    for at in options.keys.clone() {
         let key = argv[at];
         let payload = server.run_data_command(now, session.db, &[b"DUMP", key]);
         let Some(payload) = bulk(&payload) else { continue };
@@ -283,17 +283,28 @@ impl Server {
     }
 }
 
-pub const COMMANDS: &[ServerCommand] = &[ServerCommand {
-    spec: CommandSpec {
-        name: "migrate",
-        arity: Arity::AtLeast(6),
-        flags: WRITE,
-        keys: NO_KEYS,
-        category: "@keyspace",
-        summary: "Moves keys to another server.",
-    },
-    handler: migrate,
-}];
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("migrate", AtLeast(6), WRITE, "Moves keys to another server.")
+        .acl(acl::KEYSPACE | acl::DANGEROUS)
+        .keys(&[
+            KeySpec::at(3, RW | ACCESS | DELETE),
+            KeySpec::after("KEYS", -2, RW | ACCESS | DELETE | INCOMPLETE).range(-1, 1, 0),
+        ])
+        .find_keys(migrate_keys)
+        .docs(DocGroup::Generic, "2.6.0", "O(N)")
+        .args("host port:int key_or_empty_string(key:key|=empty_string:token) destination-db:int \
+               timeout:int [COPY@3.0.0] [REPLACE@3.0.0] [authentication([AUTH=password@4.0.7]|\
+               [AUTH2=username_password@6.0.0(username password)])] [KEYS=key:key1@3.0.6...]")
+        .tips("nondeterministic_output")
+        .history(&[
+            ("3.0.0", "`COPY`, `REPLACE`."),
+            ("3.0.6", "`KEYS`."),
+            ("4.0.7", "`AUTH`."),
+            ("6.0.0", "`AUTH2`."),
+        ])
+        .run(migrate),
+];
 
 #[cfg(test)]
 mod tests {
@@ -303,7 +314,7 @@ mod tests {
     fn key_positions_follow_options() {
         let find = |line: &str| {
             let argv: Vec<&[u8]> = line.split(' ').map(|arg| arg.trim_matches('"').as_bytes()).collect();
-            key_positions(&argv)
+            migrate_keys(&argv).collect::<Vec<_>>()
         };
         assert_eq!(find("MIGRATE h 1 key 0 9 COPY"), [3]);
         assert_eq!(find("MIGRATE h 1 \"\" 0 9 AUTH keys REPLACE KEYS a b"), [10, 11]);

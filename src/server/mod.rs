@@ -8,6 +8,7 @@
 
 pub mod admin;
 pub mod blocking;
+mod command_list;
 mod compat;
 mod connections;
 pub mod function;
@@ -28,7 +29,7 @@ use crate::config::server::ServerConfig;
 use crate::config::server::oom::OomConfig;
 use crate::model::{Address, GroupId, RunId};
 use crate::resp::Writer;
-use crate::resp::spec::CommandSpec;
+use crate::resp::command::Row;
 use crate::session::acl::Order;
 use crate::session::{Hub, Session, SessionId};
 use crate::stdx::Rng;
@@ -36,6 +37,7 @@ use crate::stdx::time::{Duration, Instant, Now};
 use crate::store::Keyspace;
 use crate::store::garbage::Garbage;
 use bytes::Bytes;
+pub(crate) use command_list::all_commands;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use compat::*;
@@ -181,12 +183,8 @@ pub enum Level {
 /// discarded.
 pub type Handler = fn(&mut Server, &mut Session, Now, &[&[u8]], &mut Writer<'_>) -> Result<(), CommandError>;
 
-/// An entry in a table of server-level commands.
-#[derive(Clone, Copy)]
-pub struct ServerCommand {
-    pub spec: CommandSpec,
-    pub handler: Handler,
-}
+/// The row of a server-level command.
+pub(crate) type ServerRow = Row<Handler>;
 
 pub struct Server {
     pub(crate) config: ServerConfig,

@@ -2,10 +2,12 @@
 
 use super::SessionError;
 use super::handshake::client_name;
-use super::{Class, Close, Hub, ReplyMode, Session, SessionCommand, SessionId};
+use super::{Class, Close, Hub, ReplyMode, Session, SessionCommand, SessionId, SessionRow};
 use super::{maintenance, tracking};
-use crate::resp::spec::{ADMIN, Arity, CommandSpec, LOADING, NO_KEYS, STALE};
+use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer};
+#[doc(hidden)]
+pub use crate::session::compat::in_client::*;
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::fmt::Write;
@@ -107,7 +109,7 @@ fn client(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &
             arity(count == 2, "trackinginfo")?;
             tracking::command::info(hub, session, out);
         }
-        b"help" => help(out, super::help::CLIENT),
+        b"help" => help::write(out, "client", SUBCOMMANDS),
         _ => return Err(unknown_subcommand("client", argv)),
     }
     Ok(())
@@ -126,12 +128,6 @@ pub fn wrong_subcommand(command: &str, argv: &[&[u8]]) -> SessionError {
         "ERR unknown subcommand or wrong number of arguments for '{name}'. Try {} HELP.",
         command.to_uppercase()
     ))
-}
-
-/// Writes the reply of a HELP subcommand.
-pub fn help(out: &mut Writer<'_>, lines: &[&str]) {
-    out.array(lines.len());
-    lines.iter().for_each(|line| out.simple(line));
 }
 
 fn on_off(word: &[u8]) -> Result<bool, SessionError> {
@@ -347,14 +343,117 @@ fn kill(hub: &Hub, me: &mut Session, now: Instant, args: &[&[u8]], out: &mut Wri
     Ok(())
 }
 
-pub const COMMANDS: &[SessionCommand] = &[SessionCommand {
-    spec: CommandSpec {
-        name: "client",
-        arity: Arity::AtLeast(2),
-        flags: ADMIN | LOADING | STALE,
-        keys: NO_KEYS,
-        category: "@connection",
-        summary: "Inspects and manages client connections.",
-    },
-    handler: client,
-}];
+#[rustfmt::skip]
+pub(super) const SUBCOMMANDS: &[Command] = &[
+    Command::new("client|caching", Exactly(3), NO_SCRIPT | LOADING | STALE,
+        "Decides whether the next command's keys are tracked, in OPTIN or OPTOUT mode.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "6.0.0", "O(1)").args("mode(YES|NO)"),
+    Command::new("client|getname", Exactly(2), NO_SCRIPT | LOADING | STALE,
+        "Returns the name of this connection.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "2.6.9", "O(1)"),
+    Command::new("client|getredir", Exactly(2), NO_SCRIPT | LOADING | STALE,
+        "Returns the ID of the connection that receives this connection's invalidations.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "6.0.0", "O(1)"),
+    Command::new("client|help", Exactly(2), LOADING | STALE, "Lists the subcommands.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "5.0.0", "O(1)"),
+    Command::new("client|id", Exactly(2), NO_SCRIPT | LOADING | STALE, "Returns the ID of this connection.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "5.0.0", "O(1)"),
+    Command::new("client|info", Exactly(2), NO_SCRIPT | LOADING | STALE,
+        "Describes this connection, in the format of CLIENT LIST.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "6.2.0", "O(1)").tips("nondeterministic_output"),
+    Command::new("client|kill", AtLeast(3), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Closes the connections that match an address or all filters. SKIPME defaults to YES.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "2.4.0", "O(N)")
+        .args("filter(ip:port!2.8.12|new-format([ID=client-id:int@2.8.12]|\
+               [TYPE=normal_master_slave_pubsub@2.8.12(NORMAL|MASTER@3.2.0|SLAVE|REPLICA@5.0.0|\
+               PUBSUB)]|[USER=username]|[ADDR=ip:port]|[LADDR=ip:port@6.2.0]|[SKIPME=yes/no])...)")
+        .usage("<ip:port> | [ID <id>] [TYPE <type>] [USER <username>] [ADDR <ip:port>] [LADDR \
+               <ip:port>] [MAXAGE <seconds>] [SKIPME (YES | NO)]")
+        .history(&[
+            ("2.8.12", "Filters by name and value."),
+            ("2.8.12", "`ID`."),
+            ("3.2.0", "`TYPE master`."),
+            ("5.0.0", "`TYPE replica`; `slave` is still understood."),
+            ("6.2.0", "`LADDR`."),
+        ]),
+    Command::new("client|list", AtLeast(2), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Describes the open connections, one per line.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "2.4.0", "O(N)")
+        .args("[TYPE=normal_master_replica_pubsub@5.0.0(NORMAL|MASTER|REPLICA|PUBSUB)] \
+               [ID=id@6.2.0(client-id:int...)]")
+        .usage("[TYPE (NORMAL | MASTER | REPLICA | PUBSUB) | ID <id> [<id> ...]]")
+        .tips("nondeterministic_output")
+        .history(&[
+            ("2.8.12", "Field `id`."),
+            ("5.0.0", "`TYPE`."),
+            ("6.0.0", "Field `user`."),
+            ("6.2.0", "Fields `argv-mem`, `tot-mem`, `laddr`, `redir`, `ID`."),
+            ("7.0.0", "Fields `resp`, `multi-mem`, `rbs`, `rbp`."),
+            ("7.0.3", "Field `ssub`."),
+        ]),
+    Command::new("client|maint_notifications", AtLeast(2), NO_SCRIPT | LOADING | STALE,
+        "Turns push messages about planned switchovers on or off.")
+        .acl(acl::CONNECTION)
+        .usage("ON [MOVING-ENDPOINT-TYPE <type>] | OFF"),
+    Command::new("client|no-evict", Exactly(3), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Exempts this connection from client eviction.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "7.0.0", "O(1)").args("enabled(ON|OFF)"),
+    Command::new("client|no-touch", Exactly(3), NO_SCRIPT | LOADING | STALE,
+        "Stops this connection's commands from updating key access times.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "7.2.0", "O(1)").args("enabled(ON|OFF)"),
+    Command::new("client|pause", AtLeast(3), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Delays all commands, or only writes, for the timeout in milliseconds.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "2.9.50", "O(1)").args("timeout:int [mode@6.2.0(WRITE|ALL)]")
+        .history(&[("6.2.0", "`WRITE` and `ALL`.")]),
+    Command::new("client|reply", Exactly(3), NO_SCRIPT | LOADING | STALE,
+        "Turns replies on or off, or skips the next one.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "3.2.0", "O(1)").args("on_off_skip(ON|OFF|SKIP)"),
+    Command::new("client|setinfo", Exactly(4), NO_SCRIPT | LOADING | STALE,
+        "Records the name or version of the client library for CLIENT LIST.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "7.2.0", "O(1)").args("attr(LIB-NAME=libname|LIB-VER=libver)")
+        .tips("request_policy:all_nodes response_policy:all_succeeded"),
+    Command::new("client|setname", Exactly(3), NO_SCRIPT | LOADING | STALE, "Names this connection.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "2.6.9", "O(1)").args("connection-name"),
+    Command::new("client|tracking", AtLeast(3), NO_SCRIPT | LOADING | STALE,
+        "Turns invalidation messages for client-side caching on or off.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "6.0.0", "O(1)")
+        .args("status(ON|OFF) [REDIRECT=client-id:int] [PREFIX=prefix]... [BCAST] [OPTIN] [OPTOUT] \
+               [NOLOOP]"),
+    Command::new("client|trackinginfo", Exactly(2), NO_SCRIPT | LOADING | STALE,
+        "Returns the tracking settings of this connection.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "6.2.0", "O(1)"),
+    Command::new("client|unblock", AtLeast(3), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Ends the blocking command of another connection, as a timeout by default.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "5.0.0", "O(log N)")
+        .args("client-id:int [timeout_error(TIMEOUT|ERROR)]"),
+    Command::new("client|unpause", Exactly(2), ADMIN | NO_SCRIPT | LOADING | STALE, "Ends a CLIENT PAUSE.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "6.2.0", "O(N)"),
+];
+
+#[rustfmt::skip]
+pub(crate) const ROWS: &[SessionRow] = &[
+    Command::new("client", AtLeast(2), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Inspects and manages client connections.")
+        .docs(DocGroup::Connection, "2.4.0", "Depends on the subcommand.")
+        .subcommands(SUBCOMMANDS).run(client),
+];
+
+pub const COMMANDS: &[SessionCommand] = &SessionCommand::from_rows::<{ ROWS.len() }>(ROWS);

@@ -2,8 +2,8 @@
 
 use super::SessionError;
 use super::auth::AuthResult;
-use super::{Class, Handler, Hub, ReplyMode, Session, SessionCommand};
-use crate::resp::spec::{Arity, CommandSpec, FAST, Flags, LOADING, NO_AUTH, NO_KEYS, STALE};
+use super::{Class, Hub, ReplyMode, Session, SessionCommand, SessionRow};
+use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer};
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::Now;
@@ -193,35 +193,46 @@ fn reset(hub: &mut Hub, session: &mut Session, _: Now, _: &[&[u8]], out: &mut Wr
     Ok(())
 }
 
-const fn row(
-    name: &'static str,
-    arity: Arity,
-    flags: Flags,
-    handler: Handler,
-    summary: &'static str,
-) -> SessionCommand {
-    let flags = FAST | flags;
-    SessionCommand {
-        spec: CommandSpec { name, arity, flags, keys: NO_KEYS, category: "@connection", summary },
-        handler,
-    }
-}
-
-use Arity::{AtLeast, Exactly};
-pub const COMMANDS: &[SessionCommand] = &[
-    row(
-        "hello",
-        AtLeast(1),
-        LOADING | STALE | NO_AUTH,
-        hello,
-        "Negotiates the protocol version; optionally authenticates and names the connection.",
-    ),
-    row("auth", AtLeast(2), LOADING | STALE | NO_AUTH, auth, "Authenticates the connection."),
+#[rustfmt::skip]
+pub(crate) const ROWS: &[SessionRow] = &[
+    Command::new("hello", AtLeast(1), NO_SCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY,
+        "Negotiates the protocol version; optionally authenticates and names the connection.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "6.0.0", "O(1)")
+        .args("[arguments(protover:int [AUTH=username_password(username password)] [SETNAME=clientname])]")
+        .history(&[("6.2.0", "`protover` may be left out.")])
+        .run(hello),
+    Command::new("auth", AtLeast(2), NO_SCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY,
+        "Authenticates the connection.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "1.0.0", "O(N)").args("[username@6.0.0] password")
+        .history(&[("6.0.0", "A user may be named.")])
+        .run(auth),
     // PING fails on a replica that must not serve stale data, which is how sentinels and client pools detect
     // that state.
-    row("ping", AtLeast(1), 0, ping, "Returns PONG, or the given message."),
-    row("echo", Exactly(2), LOADING | STALE, echo, "Returns its argument."),
-    row("select", Exactly(2), LOADING | STALE, select, "Changes the selected database."),
-    row("quit", AtLeast(1), LOADING | STALE | NO_AUTH, quit, "Closes the connection."),
-    row("reset", Exactly(1), LOADING | STALE | NO_AUTH, reset, "Resets the connection to its initial state."),
+    Command::new("ping", AtLeast(1), FAST, "Returns PONG, or the given message.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "1.0.0", "O(1)").args("[message]")
+        .tips("request_policy:all_shards response_policy:all_succeeded")
+        .run(ping),
+    Command::new("echo", Exactly(2), LOADING | STALE | FAST, "Returns its argument.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "1.0.0", "O(1)").args("message")
+        .run(echo),
+    Command::new("select", Exactly(2), LOADING | STALE | FAST, "Changes the selected database.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "1.0.0", "O(1)").args("index:int")
+        .run(select),
+    Command::new("quit", AtLeast(1), NO_SCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY,
+        "Closes the connection.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "1.0.0", "O(1)")
+        .run(quit),
+    Command::new("reset", Exactly(1), NO_SCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY,
+        "Resets the connection to its initial state.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "6.2.0", "O(1)")
+        .run(reset),
 ];
+
+pub const COMMANDS: &[SessionCommand] = &SessionCommand::from_rows::<{ ROWS.len() }>(ROWS);

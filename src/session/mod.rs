@@ -11,7 +11,6 @@ pub mod client;
 mod compat;
 pub mod error;
 pub mod handshake;
-pub mod help;
 pub mod hub;
 pub mod maintenance;
 pub mod outbox;
@@ -21,7 +20,8 @@ pub mod subscribe;
 pub mod tracking;
 pub mod turn;
 
-use crate::resp::spec::CommandSpec;
+use crate::resp::command::Row;
+use crate::resp::spec::{ALLOW_BUSY, CommandSpec, MAY_REPLICATE, NO_SCRIPT};
 use crate::resp::{Protocol, Writer};
 use crate::stdx::time::{Instant, Now};
 pub use auth::Auth;
@@ -227,11 +227,32 @@ pub fn is_loopback(ip: IpAddr) -> bool {
 /// Reads argv, changes the session or the hub, writes one reply.
 pub type Handler = fn(&mut Hub, &mut Session, Now, &[&[u8]], &mut Writer<'_>) -> Result<(), SessionError>;
 
-/// An entry of a session command table.
+/// The row of a session command.
+pub(crate) type SessionRow = Row<Handler>;
+
+/// The rows of all session commands, in the order of the COMMAND reply.
+pub(crate) static ROWS: &[&[SessionRow]] =
+    &[handshake::ROWS, client::ROWS, subscribe::ROWS, acl::command::ROWS, subscribe::SHARDED_ROWS];
+
+/// A session command as the sentinel dispatches it.
 #[derive(Clone, Copy)]
 pub struct SessionCommand {
     pub spec: CommandSpec,
     pub handler: Handler,
+}
+
+impl SessionCommand {
+    /// Omits the flags for scripts and replication, which a sentinel does not have.
+    const fn from_rows<const N: usize>(rows: &[SessionRow]) -> [SessionCommand; N] {
+        let mut commands = [SessionCommand { spec: rows[0].command.spec, handler: rows[0].handler }; N];
+        let mut at = 0;
+        while at < N {
+            commands[at] = SessionCommand { spec: rows[at].command.spec, handler: rows[at].handler };
+            commands[at].spec.flags &= !(NO_SCRIPT | ALLOW_BUSY | MAY_REPLICATE);
+            at += 1;
+        }
+        commands
+    }
 }
 
 /// The command tables shared by the data server and the sentinel.

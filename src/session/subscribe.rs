@@ -1,9 +1,9 @@
 //! SUBSCRIBE and related commands. Each channel gets its own confirmation.
 
 use super::SessionError;
-use super::{Class, Handler, Hub, Session, SessionCommand};
+use super::{Class, Hub, Session, SessionCommand, SessionRow};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, CommandSpec, FAST, Flags, LOADING, NO_KEYS, PUBSUB, STALE};
+use crate::resp::command::prelude::*;
 use crate::stdx::time::Now;
 
 type Done = Result<(), SessionError>;
@@ -158,42 +158,88 @@ fn pubsub(hub: &mut Hub, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Writ
                 out.integer(hub.pubsub.shard_listeners(channel) as i64);
             }
         }
-        b"help" => super::client::help(out, super::help::PUBSUB),
+        b"help" => help::write(out, "pubsub", SUBCOMMANDS),
         b"channels" | b"shardchannels" => return Err(super::client::wrong_subcommand("pubsub", argv)),
         _ => return Err(super::client::unknown_subcommand("pubsub", argv)),
     }
     Ok(())
 }
 
-const fn row(
-    name: &'static str,
-    arity: Arity,
-    flags: Flags,
-    handler: Handler,
-    summary: &'static str,
-) -> SessionCommand {
-    let flags = PUBSUB | LOADING | STALE | flags;
-    SessionCommand {
-        spec: CommandSpec { name, arity, flags, keys: NO_KEYS, category: "@pubsub", summary },
-        handler,
-    }
-}
-
 #[doc(hidden)]
 pub use crate::session::compat::in_subscribe::*;
-use Arity::{AtLeast, Exactly};
-pub const COMMANDS: &[SessionCommand] = &[
-    row("subscribe", AtLeast(2), 0, subscribe, "Listens for messages published to channels."),
-    row("unsubscribe", AtLeast(1), 0, unsubscribe, "Stops listening to channels."),
-    row("psubscribe", AtLeast(2), 0, psubscribe, "Listens to channels that match patterns."),
-    row("punsubscribe", AtLeast(1), 0, punsubscribe, "Stops listening to patterns."),
-    row("publish", Exactly(3), FAST, publish, "Posts a message to a channel."),
-    row("pubsub", AtLeast(2), 0, pubsub, "Inspects the state of the pub/sub system."),
+
+#[rustfmt::skip]
+pub(super) const SUBCOMMANDS: &[Command] = &[
+    Command::new("pubsub|channels", AtLeast(2), PUBSUB | LOADING | STALE,
+        "Lists the channels that have subscribers.")
+        .docs(DocGroup::PubSub, "2.8.0", "O(N)").args("[pattern:pattern]"),
+    Command::new("pubsub|help", Exactly(2), LOADING | STALE, "Lists the subcommands.")
+        .docs(DocGroup::PubSub, "6.2.0", "O(1)"),
+    Command::new("pubsub|numpat", Exactly(2), PUBSUB | LOADING | STALE,
+        "Counts the patterns that have subscribers.")
+        .docs(DocGroup::PubSub, "2.8.0", "O(1)"),
+    Command::new("pubsub|numsub", AtLeast(2), PUBSUB | LOADING | STALE,
+        "Counts the subscribers of each channel, without pattern subscribers.")
+        .docs(DocGroup::PubSub, "2.8.0", "O(N)").args("[channel...]"),
+    Command::new("pubsub|shardchannels", AtLeast(2), PUBSUB | LOADING | STALE,
+        "Lists the shard channels that have subscribers.")
+        .docs(DocGroup::PubSub, "7.0.0", "O(N)").args("[pattern:pattern]"),
+    Command::new("pubsub|shardnumsub", AtLeast(2), PUBSUB | LOADING | STALE,
+        "Counts the subscribers of each shard channel.")
+        .docs(DocGroup::PubSub, "7.0.0", "O(N)").args("[shardchannel...]"),
 ];
 
-/// Sharded pub/sub commands, which data servers have and sentinels do not.
-pub const SHARDED: &[SessionCommand] = &[
-    row("ssubscribe", AtLeast(2), 0, ssubscribe, "Listens for messages published to channels of a shard."),
-    row("sunsubscribe", AtLeast(1), 0, sunsubscribe, "Stops listening to channels of a shard."),
-    row("spublish", Exactly(3), FAST, spublish, "Posts a message to a channel of a shard."),
+#[rustfmt::skip]
+pub(crate) const ROWS: &[SessionRow] = &[
+    Command::new("subscribe", AtLeast(2), PUBSUB | NO_SCRIPT | LOADING | STALE,
+        "Listens for messages published to channels.")
+        .channels(acl::Channels::All)
+        .docs(DocGroup::PubSub, "2.0.0", "O(N)").args("channel...")
+        .run(subscribe),
+    Command::new("unsubscribe", AtLeast(1), PUBSUB | NO_SCRIPT | LOADING | STALE,
+        "Stops listening to channels.")
+        .docs(DocGroup::PubSub, "2.0.0", "O(N)").args("[channel...]")
+        .run(unsubscribe),
+    Command::new("psubscribe", AtLeast(2), PUBSUB | NO_SCRIPT | LOADING | STALE,
+        "Listens to channels that match patterns.")
+        .channels(acl::Channels::Patterns)
+        .docs(DocGroup::PubSub, "2.0.0", "O(N)").args("pattern(pattern:pattern)...")
+        .run(psubscribe),
+    Command::new("punsubscribe", AtLeast(1), PUBSUB | NO_SCRIPT | LOADING | STALE,
+        "Stops listening to patterns.")
+        .docs(DocGroup::PubSub, "2.0.0", "O(N+M)").args("[pattern:pattern...]")
+        .run(punsubscribe),
+    Command::new("publish", Exactly(3), PUBSUB | LOADING | STALE | FAST | MAY_REPLICATE,
+        "Posts a message to a channel.")
+        .channels(acl::Channels::First)
+        .docs(DocGroup::PubSub, "2.0.0", "O(N+M)").args("channel message")
+        .run(publish),
+    Command::new("pubsub", AtLeast(2), PUBSUB | LOADING | STALE, "Inspects the state of the pub/sub system.")
+        .docs(DocGroup::PubSub, "2.8.0", "Depends on the subcommand.")
+        .subcommands(SUBCOMMANDS).run(pubsub),
 ];
+
+pub const COMMANDS: &[SessionCommand] = &SessionCommand::from_rows::<{ ROWS.len() }>(ROWS);
+
+/// Sharded pub/sub commands, which data servers have and sentinels do not.
+
+#[rustfmt::skip]
+pub(crate) const SHARDED_ROWS: &[SessionRow] = &[
+    Command::new("ssubscribe", AtLeast(2), PUBSUB | NO_SCRIPT | LOADING | STALE,
+        "Listens for messages published to channels of a shard.")
+        .keys(&[KeySpec::all_from(1, NOT_KEY)]).channels(acl::Channels::All)
+        .docs(DocGroup::PubSub, "7.0.0", "O(N)").args("shardchannel...")
+        .run(ssubscribe),
+    Command::new("sunsubscribe", AtLeast(1), PUBSUB | NO_SCRIPT | LOADING | STALE,
+        "Stops listening to channels of a shard.")
+        .keys(&[KeySpec::all_from(1, NOT_KEY)])
+        .docs(DocGroup::PubSub, "7.0.0", "O(N)").args("[shardchannel...]")
+        .run(sunsubscribe),
+    Command::new("spublish", Exactly(3), PUBSUB | LOADING | STALE | FAST | MAY_REPLICATE,
+        "Posts a message to a channel of a shard.")
+        .keys(&[KeySpec::at(1, NOT_KEY)]).channels(acl::Channels::First)
+        .docs(DocGroup::PubSub, "7.0.0", "O(N)").args("shardchannel message")
+        .run(spublish),
+];
+
+pub const SHARDED: &[SessionCommand] = &SessionCommand::from_rows::<{ SHARDED_ROWS.len() }>(SHARDED_ROWS);

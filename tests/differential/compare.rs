@@ -31,6 +31,12 @@ pub enum Mode {
 pub fn mode_of(argv: &[Vec<u8>]) -> Mode {
     match argv[0].to_ascii_lowercase().as_slice() {
         b"scan" | b"hscan" | b"sscan" | b"zscan" if is_slice(argv) => Mode::Errors,
+        // Vedette has its own help texts.
+        b"object" | b"xgroup" | b"xinfo"
+            if argv.get(1).is_some_and(|arg| arg.eq_ignore_ascii_case(b"help")) =>
+        {
+            Mode::Errors
+        }
         b"zrank" | b"zrevrank" if argv.len() == 4 => Mode::Newer,
         // The payload layout is implementation-defined.
         b"dump" => Mode::Shape,

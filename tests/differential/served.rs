@@ -418,7 +418,7 @@ fn mode_of(argv: &[Vec<u8>]) -> Mode {
         // Redis shares small numbers, but not those that COPY or RESTORE made; Vedette has none to share.
         (b"object", b"refcount") => Mode::Shape,
         (b"function", b"dump") | (b"memory", b"usage" | b"doctor") | (b"slowlog", b"len") => Mode::Shape,
-        // Vedette uses the help texts of Redis 7.2, which differ from 7.0.
+        // Vedette has its own help texts.
         (_, b"help") => Mode::Errors,
         _ => compare::mode_of(argv),
     }

@@ -93,7 +93,7 @@ fn every_command_and_subcommand_has_explicit_categories() {
     names.extend(vedette_subcommands(&server));
     names
         .retain(|name| catalogue::find(name).is_none_or(|index| catalogue::entries()[index].categories == 0));
-    assert!(names.is_empty(), "add these to session::acl::catalogue: {names:?}");
+    assert!(names.is_empty(), "these have no command row: {names:?}");
 }
 
 #[test]

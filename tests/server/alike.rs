@@ -90,27 +90,35 @@ fn buffer_limit_errors_match_redis() {
     }
 }
 
-/// Lines of a HELP that only one of both has.
-fn help(wire: &mut Wire, name: &str) -> BTreeSet<String> {
+/// The subcommands that a HELP reply describes: the first word of each line that is not indented.
+fn subcommands_in_help(wire: &mut Wire, name: &str) -> BTreeSet<String> {
     let reply = wire.line(&format!("{name} HELP"));
-    let lines = reply.as_array().unwrap_or_default().iter();
-    lines.filter_map(|line| line.as_str().map(str::to_owned)).collect()
+    let lines = reply.as_array().unwrap_or_default().iter().skip(1);
+    let words = lines.filter_map(|line| line.as_str()?.split(' ').next());
+    words.filter(|word| word.starts_with(|c: char| c.is_ascii_uppercase())).map(str::to_owned).collect()
 }
 
 #[test]
-fn help_is_the_same_where_the_subcommands_are() {
+fn help_lists_the_supported_subcommands() {
     let [ours, theirs] = both();
     let (mut own, mut other) = (ours.connect(), theirs.connect());
-    for name in [
-        "ACL", "COMMAND", "CONFIG", "FUNCTION", "LATENCY", "MEMORY", "OBJECT", "PUBSUB", "SLOWLOG", "XGROUP",
-        "XINFO",
-    ] {
-        assert_eq!(help(&mut own, name), help(&mut other, name), "{name}");
+    let same = "ACL COMMAND CONFIG FUNCTION LATENCY MEMORY OBJECT PUBSUB SLOWLOG XGROUP XINFO";
+    let different = [
+        ("CLIENT", "MAINT_NOTIFICATIONS NO-TOUCH SETINFO"),
+        ("MODULE", "LOAD LOADEX UNLOAD"),
+        ("SCRIPT", "DEBUG"),
+    ];
+    for (name, expected) in same.split(' ').map(|name| (name, "")).chain(different) {
+        let (own, other) = (subcommands_in_help(&mut own, name), subcommands_in_help(&mut other, name));
+        let difference: Vec<&str> = own.symmetric_difference(&other).map(String::as_str).collect();
+        assert!(own.contains("HELP"), "{name}");
+        assert_eq!(difference.join(" "), expected, "{name}");
     }
-    for name in ["CLIENT", "DEBUG", "MODULE", "SCRIPT"] {
-        let (own, other) = (help(&mut own, name), help(&mut other, name));
-        assert!(own.intersection(&other).count() >= 5, "{name}: {own:?}");
-    }
+    let debug = subcommands_in_help(&mut own, "DEBUG");
+    assert!(
+        debug.contains("RELOAD") && debug.is_subset(&subcommands_in_help(&mut other, "DEBUG")),
+        "{debug:?}"
+    );
 }
 
 #[test]
@@ -162,7 +170,6 @@ fn stale_replica_refusals_match_redis() {
         "SELECT 1",
         "SCRIPT LOAD return",
         "SCRIPT EXISTS x",
-        "XINFO HELP",
         "XINFO STREAM x",
         "MULTI",
         "PING",
@@ -170,6 +177,7 @@ fn stale_replica_refusals_match_redis() {
     ] {
         assert_eq!(own.line(line), other.line(line), "{line}");
     }
+    assert!(subcommands_in_help(&mut own, "XINFO").contains("STREAM"), "HELP needs no data");
     // The flag lets a script run, and nothing stale be read.
     for call in ["'get', 'a'", "'echo', 'x'"] {
         let script = format!("#!lua flags=allow-stale,no-writes\nreturn redis.call({call})");

@@ -302,8 +302,6 @@ fn memory_commands_answer_as_redis_answers() {
         "MEMORY PURGE",
         "MEMORY STATS 1",
         "MEMORY NONSENSE",
-        "MEMORY HELP",
-        "OBJECT HELP",
         "OBJECT FREQ a",
         "CONFIG SET maxmemory-samples 0",
         "CONFIG SET maxmemory-policy none",

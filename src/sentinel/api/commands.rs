@@ -4,6 +4,7 @@
 use super::facts::ApiSnapshot;
 use super::{Outcome, family, general, quoted};
 use crate::resp::Writer;
+use crate::resp::command::{Command, help};
 use crate::resp::spec::{ADMIN, Arity, CommandSpec, FAST, FLAG_NAMES, Flags};
 use crate::session;
 use crate::session::acl::catalogue;
@@ -19,31 +20,13 @@ struct CommandInfo {
     subcommands: Vec<CommandInfo>,
 }
 
-const HELP: &[&str] = &[
-    "COMMAND <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-    "(no subcommand)",
-    "    Return details about all commands.",
-    "COUNT",
-    "    Return the total number of commands in this server.",
-    "LIST",
-    "    Return a list of all commands in this server.",
-    "INFO [<command-name> ...]",
-    "    Return details about multiple commands; about all when none is named.",
-    "DOCS [<command-name> ...]",
-    "    Return documentation details about multiple commands; about all when none is named.",
-    "GETKEYS <full-command>",
-    "    Return the keys from a full command: none here, a sentinel holds no data.",
-    "HELP",
-    "    Prints this help.",
-];
-
 /// Session commands that the sentinel port does not list.
 const NOT_HERE: &[&str] = &["pubsub"];
 
 const CLIENT: &[(&str, Arity, &str)] = &[
     ("getname", Arity::Exactly(2), "Returns the name of the connection."),
     ("getredir", Arity::Exactly(2), "Returns where invalidations go."),
-    ("help", Arity::Exactly(2), "Prints help."),
+    ("help", Arity::Exactly(2), "Lists the subcommands."),
     ("id", Arity::Exactly(2), "Returns the id of the connection."),
     ("info", Arity::Exactly(2), "Describes the connection."),
     ("kill", Arity::AtLeast(3), "Closes connections."),
@@ -55,13 +38,14 @@ const CLIENT: &[(&str, Arity, &str)] = &[
     ("setname", Arity::Exactly(3), "Names the connection."),
 ];
 
-const COMMAND: &[(&str, Arity, &str)] = &[
-    ("count", Arity::Exactly(2), "Returns the number of commands."),
-    ("docs", Arity::AtLeast(2), "Returns what commands are for."),
-    ("getkeys", Arity::AtLeast(4), "Returns the keys of a command."),
-    ("help", Arity::Exactly(2), "Prints help."),
-    ("info", Arity::AtLeast(2), "Returns what is known of commands."),
-    ("list", Arity::AtLeast(2), "Returns the names of commands."),
+const COMMAND: &[Command] = &[
+    Command::new("count", Arity::Exactly(2), 0, "Returns the number of commands."),
+    Command::new("docs", Arity::AtLeast(2), 0, "Summarizes the named commands, or all.").args("[name...]"),
+    Command::new("getkeys", Arity::AtLeast(4), 0, "Returns an error: no sentinel command has keys.")
+        .args("command arg..."),
+    Command::new("help", Arity::Exactly(2), 0, "Lists the subcommands."),
+    Command::new("info", Arity::AtLeast(2), 0, "Describes the named commands, or all.").args("[name...]"),
+    Command::new("list", Arity::AtLeast(2), 0, "Lists the names of commands and subcommands."),
 ];
 
 fn from_spec(spec: &CommandSpec) -> CommandInfo {
@@ -80,7 +64,9 @@ fn from_spec(spec: &CommandSpec) -> CommandInfo {
     };
     let subcommands = match spec.name {
         "client" => CLIENT.iter().copied().map(subcommand).collect(),
-        "command" => COMMAND.iter().copied().map(subcommand).collect(),
+        "command" => {
+            COMMAND.iter().map(|row| subcommand((row.spec.name, row.spec.arity, row.spec.summary))).collect()
+        }
         "sentinel" => family::rows().map(subcommand).collect(),
         _ => Vec::new(),
     };
@@ -148,11 +134,10 @@ pub(super) fn command(_: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -
             None => "ERR Invalid command specified",
         });
     } else if has_arg("HELP") && argv.len() == 2 {
-        reply.array(HELP.len());
-        HELP.iter().for_each(|line| reply.simple(line));
+        help::write(reply, "command", COMMAND);
     } else {
         let name = quoted(argv[1]);
-        if COMMAND.iter().any(|(known, ..)| name.eq_ignore_ascii_case(known)) {
+        if COMMAND.iter().any(|known| name.eq_ignore_ascii_case(known.spec.name)) {
             let name = name.to_ascii_lowercase();
             reply.error(&format!("ERR wrong number of arguments for 'command|{name}' command"));
         } else {

@@ -72,7 +72,7 @@ fn status(_: &mut Call<'_, '_>) -> Outcome {
 fn help(call: &mut Call<'_, '_>) -> Outcome {
     let lines: Vec<&str> = TABLE.iter().flat_map(|row| row.help).copied().collect();
     call.reply.array(lines.len() + 1);
-    call.reply.simple("SENTINEL <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
+    call.reply.simple(&crate::resp::command::help::heading("sentinel"));
     for line in lines {
         call.reply.simple(line);
     }
@@ -92,7 +92,7 @@ const fn row(names: &'static [&'static str], arity: Arity, run: Run, help: &'sta
     while at < names.len() {
         assert!(
             catalogue::has_row("sentinel|", names[at]),
-            "add its ACL categories to session::acl::catalogue"
+            "add its ACL categories to session::acl::sentinel_commands"
         );
         at += 1;
     }
@@ -115,9 +115,7 @@ const TABLE: &[Row] = &[
         groups::ckquorum,
         &[
             "CKQUORUM <master-name>",
-            "    Check if the current Sentinel configuration is able to reach the quorum",
-            "    needed to failover a master and the majority needed to authorize the",
-            "    failover.",
+            "    Report whether enough sentinels are reachable for the quorum and for a majority.",
         ],
     ),
     row(
@@ -126,9 +124,9 @@ const TABLE: &[Row] = &[
         settings::config,
         &[
             "CONFIG SET <param> <value> [<param> <value> ...]",
-            "    Set global Sentinel configuration parameters.",
+            "    Change settings that are not specific to a group.",
             "CONFIG GET <param> [<param> ...]",
-            "    Get global Sentinel configuration parameters.",
+            "    Return the settings whose names match.",
         ],
     ),
     row(
@@ -137,8 +135,8 @@ const TABLE: &[Row] = &[
         debug::debug,
         &[
             "DEBUG [<param> <value> ...]",
-            "    Show a list of configurable time parameters and their values (milliseconds).",
-            "    Or update current configurable parameters values (one or more), for the fleet.",
+            "    Return the internal intervals in milliseconds.",
+            "    With arguments, change them on all sentinels.",
         ],
     ),
     row(&["DRILL"], AtLeast(3), drill::drill, drill::HELP),
@@ -148,7 +146,7 @@ const TABLE: &[Row] = &[
         groups::master_address,
         &[
             "GET-MASTER-ADDR-BY-NAME <master-name>",
-            "    Return the ip and port number of the master with that name.",
+            "    Return the host and port of the group's current master.",
         ],
     ),
     row(
@@ -188,7 +186,7 @@ const TABLE: &[Row] = &[
         groups::info_cache,
         &[
             "INFO-CACHE <master-name> [<master-name> ...]",
-            "    Return last cached INFO output from masters and all its replicas.",
+            "    Return the most recent INFO reply of each server in these groups, with its age.",
         ],
     ),
     row(
@@ -197,21 +195,20 @@ const TABLE: &[Row] = &[
         groups::is_master_down,
         &[
             "IS-MASTER-DOWN-BY-ADDR <ip> <port> <current-epoch> <runid>",
-            "    Check if the master specified by ip:port is down from current Sentinel's",
-            "    point of view.",
+            "    Report whether this sentinel considers the master at this address down.",
         ],
     ),
     row(
         &["MASTER", "PRIMARY"],
         Exactly(3),
         groups::master,
-        &["MASTER <master-name>", "    Show the state and info of the specified master."],
+        &["MASTER <master-name>", "    Describe the group's master."],
     ),
     row(
         &["MASTERS", "PRIMARIES"],
         Exactly(2),
         groups::masters,
-        &["MASTERS", "    Show a list of monitored masters and their state."],
+        &["MASTERS", "    Describe the master of every group."],
     ),
     row(
         &["MONITOR"],
@@ -219,27 +216,21 @@ const TABLE: &[Row] = &[
         change::monitor,
         &[
             "MONITOR <name> <ip> <port> <quorum>",
-            "    Start monitoring a new master with the specified name, ip, port and quorum.",
+            "    Add a group whose master is at this address.",
             "    Repeating it changes nothing.",
         ],
     ),
-    row(&["MYID"], Exactly(2), my_id, &["MYID", "    Return the ID of the Sentinel instance."]),
+    row(&["MYID"], Exactly(2), my_id, &["MYID", "    Return this sentinel's ID."]),
     row(
         &["PENDING-SCRIPTS"],
         Exactly(2),
         scripts::pending_scripts,
         &[
             "PENDING-SCRIPTS",
-            "    Get pending scripts information: the leader's own scripts, or on followers the replicated \
-             queue.",
+            "    List waiting and running hook scripts. A follower lists the replicated queue.",
         ],
     ),
-    row(
-        &["REMOVE"],
-        Exactly(3),
-        change::remove,
-        &["REMOVE <master-name>", "    Remove master from Sentinel's monitor list."],
-    ),
+    row(&["REMOVE"], Exactly(3), change::remove, &["REMOVE <master-name>", "    Stop monitoring the group."]),
     row(
         &["PAUSE"],
         AtLeast(3),
@@ -267,7 +258,7 @@ const TABLE: &[Row] = &[
         &["REPLICAS", "SLAVES"],
         Exactly(3),
         groups::replicas,
-        &["REPLICAS <master-name>", "    Show a list of replicas for this master and their state."],
+        &["REPLICAS <master-name>", "    Describe the group's replicas."],
     ),
     row(
         &["RESET"],
@@ -285,19 +276,13 @@ const TABLE: &[Row] = &[
         &["SENTINELS"],
         Exactly(3),
         groups::sentinels,
-        &[
-            "SENTINELS <master-name>",
-            "    Show a list of Sentinel instances for this master and their state.",
-        ],
+        &["SENTINELS <master-name>", "    Describe the other sentinels."],
     ),
     row(
         &["SET"],
         AtLeast(5),
         change::set,
-        &[
-            "SET <master-name> <option> <value> [<option> <value> ...]",
-            "    Set configuration parameters for certain masters.",
-        ],
+        &["SET <master-name> <option> <value> [<option> <value> ...]", "    Change the group's settings."],
     ),
     row(
         &["SIMULATE-FAILURE"],
@@ -305,7 +290,7 @@ const TABLE: &[Row] = &[
         debug::simulate_failure,
         &[
             "SIMULATE-FAILURE [CRASH-AFTER-ELECTION] [CRASH-AFTER-PROMOTION] [HELP]",
-            "    Simulate a Sentinel crash.",
+            "    Make this sentinel exit at that step of its next failover.",
         ],
     ),
     row(&["VOUCH"], Exactly(5), vouch::vouch, vouch::HELP),
@@ -319,5 +304,5 @@ const TABLE: &[Row] = &[
             "    Send a test event, re-enable a disabled webhook, or resend undelivered events.",
         ],
     ),
-    row(&["HELP"], Exactly(2), help, &["HELP", "    Prints this help."]),
+    row(&["HELP"], Exactly(2), help, &["HELP", "    List the subcommands."]),
 ];

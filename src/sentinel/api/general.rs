@@ -4,7 +4,6 @@ use super::facts::ApiSnapshot;
 use super::{Outcome, commands, info, quoted};
 use crate::resp::Writer;
 use crate::resp::spec::{ADMIN, Arity, CommandSpec, FAST, Flags, LOADING, NO_AUTH, NO_KEYS, PUBSUB, STALE};
-use crate::session::acl::catalogue;
 
 pub const HELLO_CHANNEL: &[u8] = b"__sentinel__:hello";
 
@@ -105,7 +104,6 @@ const fn spec(
     category: &'static str,
     summary: &'static str,
 ) -> CommandSpec {
-    assert!(catalogue::has_row("", name), "add its ACL categories to session::acl::catalogue");
     CommandSpec { name, arity, flags: flags | LOADING | STALE, keys: NO_KEYS, category, summary }
 }
 

@@ -5,10 +5,12 @@ use super::super::{NewSecrets, Server};
 use crate::commands::CommandError;
 use crate::config::server::{DIRECTIVES, Reader, ServerConfig, directives};
 use crate::resp::Writer;
+use crate::resp::command::prelude::*;
+use crate::server::ServerRow;
 #[doc(hidden)]
 pub use crate::server::compat::in_admin_config::*;
 use crate::session::Session;
-use crate::session::client::{help, unknown_subcommand};
+use crate::session::client::unknown_subcommand;
 use crate::stdx::glob;
 use crate::stdx::time::Now;
 use std::sync::Arc;
@@ -41,28 +43,18 @@ pub trait ConfigApplier: Send + Sync {
     fn edit_file(&self, edit: &Edit<'_>) -> Result<(), String>;
 }
 
-pub(super) fn config(
-    server: &mut Server,
-    _: &mut Session,
-    now: Now,
-    argv: &[&[u8]],
-    out: &mut Writer<'_>,
-) -> Done {
-    let arity = |name: &str| Err(CommandError::Arity(format!("config|{name}")));
+fn config(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     match argv[1].to_ascii_lowercase().as_slice() {
-        b"get" if argv.len() < 3 => arity("get"),
         b"get" => {
             get(server, &argv[2..], out);
             Ok(())
         }
-        b"set" if argv.len() < 4 => arity("set"),
         b"set" if argv.len() % 2 == 1 => Err(CommandError::Syntax),
         b"set" => {
             set(server, now, &argv[2..])?;
             out.ok();
             Ok(())
         }
-        b"resetstat" if argv.len() != 2 => arity("resetstat"),
         b"resetstat" => {
             server.count_replica_bytes();
             server.stats.reset();
@@ -72,7 +64,6 @@ pub(super) fn config(
             out.ok();
             Ok(())
         }
-        b"rewrite" if argv.len() != 2 => arity("rewrite"),
         b"rewrite" => {
             let applier = server.config_applier.clone().filter(|_| server.config.file.is_some());
             let applier = applier.ok_or("ERR The server is running without a config file")?;
@@ -81,7 +72,7 @@ pub(super) fn config(
             Ok(())
         }
         b"help" => {
-            help(out, super::help::CONFIG);
+            help::write(out, "config", SUBCOMMANDS);
             Ok(())
         }
         _ => Err(unknown_subcommand("config", argv).into()),
@@ -197,3 +188,31 @@ impl Server {
         self.evict(now);
     }
 }
+
+#[rustfmt::skip]
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("config|get", AtLeast(3), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Returns the directives that match the glob patterns, with their values.")
+        .docs(DocGroup::Server, "2.0.0", "O(N)").args("parameter(parameter)...")
+        .history(&[("7.0.0", "Several patterns.")]),
+    Command::new("config|help", Exactly(2), LOADING | STALE, "Lists the subcommands.")
+        .docs(DocGroup::Server, "5.0.0", "O(1)"),
+    Command::new("config|resetstat", Exactly(2), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Resets the counters of INFO and the latency histograms.")
+        .docs(DocGroup::Server, "2.0.0", "O(1)"),
+    Command::new("config|rewrite", Exactly(2), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Writes the current settings to the configuration file.")
+        .docs(DocGroup::Server, "2.8.0", "O(1)"),
+    Command::new("config|set", AtLeast(4), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Changes directives. If one value is invalid, none is changed.")
+        .docs(DocGroup::Server, "2.0.0", "O(N)").args("parameter_value(parameter value)...")
+        .tips("request_policy:all_nodes response_policy:all_succeeded")
+        .history(&[("7.0.0", "Several directives.")]),
+];
+
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("config", AtLeast(2), ADMIN | NO_SCRIPT | LOADING | STALE, "Reads and changes directives.")
+        .docs(DocGroup::Server, "2.0.0", "Depends on the subcommand.")
+        .subcommands(SUBCOMMANDS).run(config),
+];

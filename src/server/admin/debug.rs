@@ -1,12 +1,13 @@
 //! DEBUG: the subcommands that client test suites use. Those that depend on Redis internals are rejected.
 
 use super::super::{Action, Level, Server};
-use super::{digest, help};
+use super::digest;
 use crate::commands::CommandError;
 use crate::rdb;
+use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer};
+use crate::server::ServerRow;
 use crate::session::Session;
-use crate::session::client::help as answer;
 use crate::stdx::number::{parse_f64, parse_i64};
 use crate::stdx::time::{Duration, Now};
 use crate::store::access::KeyUsage;
@@ -17,7 +18,7 @@ type Done = Result<(), CommandError>;
 /// Upper limit for DEBUG SLEEP, so that a typo cannot hang the server indefinitely.
 const SLEEP_MAX_S: f64 = 3600.0;
 
-pub(super) fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let allowed = match s.config.enable_debug_command.as_str() {
         "yes" => true,
         "local" => c.is_loopback(),
@@ -67,7 +68,7 @@ pub(super) fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], o
             s.admin.active_expire_off = arg == b"0";
             out.ok();
         }
-        (b"help", []) => answer(out, help::DEBUG),
+        (b"help", []) => help::write(out, "debug", SUBCOMMANDS),
         _ => {
             let name = String::from_utf8_lossy(&argv[1][..argv[1].len().min(128)]);
             return Err(CommandError::Text(format!(
@@ -203,3 +204,42 @@ fn reload(s: &mut Server, now: Now) -> Done {
     s.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
     Ok(())
 }
+
+/// Only for HELP. As in Redis, COMMAND and ACL rules treat DEBUG as a command without subcommands.
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("debug|digest", Exactly(2), 0, "Returns a checksum of the whole data set."),
+    Command::new("debug|digest-value", AtLeast(2), 0, "Returns a checksum of each key's value.")
+        .args("[key...]"),
+    Command::new("debug|error", Exactly(3), 0, "Replies with the text as an error.").args("text"),
+    Command::new("debug|help", Exactly(2), 0, "Lists the subcommands."),
+    Command::new("debug|log", Exactly(3), 0, "Writes the text to the log as a warning.").args("text"),
+    Command::new("debug|object", AtLeast(3), 0, "Returns a key's encoding, serialized length and idle time.")
+        .args("key"),
+    Command::new("debug|panic", Exactly(2), 0, "Crashes the server with a panic."),
+    Command::new(
+        "debug|populate",
+        AtLeast(3),
+        0,
+        "Creates the strings key:0, key:1, ... without propagating them.",
+    )
+    .usage("<count> [<prefix> [<value-bytes>]]"),
+    Command::new("debug|protocol", Exactly(3), 0, "Returns a sample reply of a RESP type.")
+        .args("type(STRING|INTEGER|DOUBLE|BIGNUM|NULL|ARRAY|SET|MAP|ATTRIB|PUSH|VERBATIM|TRUE|FALSE)"),
+    Command::new(
+        "debug|reload",
+        Exactly(2),
+        0,
+        "Encodes every value as RDB and decodes it again, in memory.",
+    ),
+    Command::new("debug|set-active-expire", Exactly(3), 0, "Turns background expiry of keys off or on.")
+        .usage("(0 | 1)"),
+    Command::new("debug|sleep", Exactly(3), 0, "Blocks the whole server for up to 3600 seconds.")
+        .args("seconds:double"),
+];
+
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("debug", AtLeast(2), ADMIN | NO_SCRIPT | LOADING | STALE, "Debugging and test commands.")
+        .docs(DocGroup::Server, "1.0.0", "Depends on the subcommand.").internal()
+        .run(debug),
+];

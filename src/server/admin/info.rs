@@ -4,6 +4,8 @@ use super::super::{REDIS_VERSION, Server};
 use crate::commands::CommandError;
 use crate::model::info::InfoWriter;
 use crate::resp::Writer;
+use crate::resp::command::prelude::*;
+use crate::server::ServerRow;
 use crate::session::{Class, Session};
 use crate::stdx::text::one_line;
 use crate::stdx::time::Now;
@@ -30,7 +32,7 @@ const DEFAULTS: usize = 11;
 /// Number of keys per database that INFO samples for the average TTL.
 const TTL_SAMPLES: usize = 200;
 
-pub(super) fn info(
+fn info(
     server: &mut Server,
     _: &mut Session,
     now: Now,
@@ -279,3 +281,13 @@ fn commandstats(server: &Server, _: Now, out: &mut InfoWriter) {
         }
     }
 }
+
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("info", AtLeast(1), LOADING | STALE, "Returns server information by section.")
+        .acl(acl::DANGEROUS)
+        .docs(DocGroup::Server, "1.0.0", "O(1)").args("[section...]")
+        .tips("nondeterministic_output request_policy:all_shards response_policy:special")
+        .history(&[("7.0.0", "Several sections.")])
+        .run(info),
+];

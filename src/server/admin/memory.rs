@@ -4,7 +4,9 @@ use super::super::{Action, Server};
 use crate::commands::CommandError;
 use crate::model::info::InfoWriter;
 use crate::resp::Writer;
-use crate::session::client::{help, unknown_subcommand};
+use crate::resp::command::prelude::*;
+use crate::server::ServerRow;
+use crate::session::client::unknown_subcommand;
 use crate::session::{Class, Session};
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::Now;
@@ -16,23 +18,6 @@ type Done = Result<(), CommandError>;
 const SAMPLES: usize = 5;
 /// MEMORY DOCTOR gives no diagnosis below this usage, as in Redis.
 const DOCTOR_BYTES_MIN: u64 = 5 << 20;
-
-const HELP: &[&str] = &[
-    "MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-    "DOCTOR",
-    "    Return memory problems reports.",
-    "MALLOC-STATS",
-    "    Return internal statistics report from the memory allocator.",
-    "PURGE",
-    "    Attempt to purge dirty pages for reclamation by the allocator.",
-    "STATS",
-    "    Return information about the memory usage of the server.",
-    "USAGE <key> [SAMPLES <count>]",
-    "    Return memory in bytes used by <key> and its value. Nested values are",
-    "    sampled up to <count> times (default: 5, 0 means sample all).",
-    "HELP",
-    "    Prints this help.",
-];
 
 /// Memory usage by component, in bytes.
 struct MemoryUsage {
@@ -177,22 +162,12 @@ pub(super) fn info(server: &Server, _: Now, out: &mut InfoWriter) {
         .field("lazyfreed_objects", garbage.freed());
 }
 
-pub(super) fn memory(
-    s: &mut Server,
-    c: &mut Session,
-    now: Now,
-    argv: &[&[u8]],
-    out: &mut Writer<'_>,
-) -> Done {
-    let arity = |name: &str| Err(CommandError::Arity(format!("memory|{name}")));
+fn memory(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     match argv[1].to_ascii_lowercase().as_slice() {
-        b"usage" if argv.len() < 3 => return arity("usage"),
         b"usage" => return usage(s, c, now, argv, out),
-        b"stats" if argv.len() == 2 => stats(s, out),
-        b"stats" => return arity("stats"),
-        b"doctor" if argv.len() == 2 => out.verbatim("txt", doctor(&MemoryUsage::of(s))),
-        b"doctor" => return arity("doctor"),
-        b"malloc-stats" if argv.len() == 2 => {
+        b"stats" => stats(s, out),
+        b"doctor" => out.verbatim("txt", doctor(&MemoryUsage::of(s))),
+        b"malloc-stats" => {
             let account = MemoryUsage::of(s);
             let text = format!(
                 "mimalloc\nallocated bytes: {}\nallocated at the start: {}\npeak of allocated bytes: {}\nresident bytes: {}\n",
@@ -200,14 +175,11 @@ pub(super) fn memory(
             );
             out.verbatim("txt", text);
         }
-        b"malloc-stats" => return arity("malloc-stats"),
-        b"purge" if argv.len() == 2 => {
+        b"purge" => {
             s.actions.push(Action::PurgeMemory);
             out.ok();
         }
-        b"purge" => return arity("purge"),
-        b"help" if argv.len() == 2 => help(out, HELP),
-        b"help" => return arity("help"),
+        b"help" => help::write(out, "memory", SUBCOMMANDS),
         _ => return Err(unknown_subcommand("memory", argv).into()),
     }
     Ok(())
@@ -330,6 +302,38 @@ fn doctor(account: &MemoryUsage) -> String {
         false => format!("Issues found with the memory of this instance:\n\n{text}"),
     }
 }
+
+#[rustfmt::skip]
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("memory|doctor", Exactly(2), 0, "Explains unusual memory usage and suggests remedies.")
+        .docs(DocGroup::Server, "4.0.0", "O(1)")
+        .tips("nondeterministic_output request_policy:all_shards response_policy:special"),
+    Command::new("memory|help", Exactly(2), LOADING | STALE, "Lists the subcommands.")
+        .docs(DocGroup::Server, "4.0.0", "O(1)"),
+    Command::new("memory|malloc-stats", Exactly(2), 0,
+        "Returns the allocator's name and its allocated and resident bytes.")
+        .docs(DocGroup::Server, "4.0.0", "May be slow.")
+        .tips("nondeterministic_output request_policy:all_shards response_policy:special"),
+    Command::new("memory|purge", Exactly(2), 0,
+        "Makes the allocator return unused pages to the operating system.")
+        .docs(DocGroup::Server, "4.0.0", "May be slow.")
+        .tips("request_policy:all_shards response_policy:all_succeeded"),
+    Command::new("memory|stats", Exactly(2), 0,
+        "Returns memory usage, broken down into data set and overhead.")
+        .docs(DocGroup::Server, "4.0.0", "O(1)")
+        .tips("nondeterministic_output request_policy:all_shards response_policy:special"),
+    Command::new("memory|usage", AtLeast(3), READONLY,
+        "Estimates the bytes that a key uses from 5 elements by default, or all with SAMPLES 0.")
+        .keys(&[KeySpec::at(2, RO)])
+        .docs(DocGroup::Server, "4.0.0", "O(N)").args("key:key [SAMPLES=count:int]"),
+];
+
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("memory", AtLeast(2), READONLY, "Reports memory usage.")
+        .docs(DocGroup::Server, "4.0.0", "Depends on the subcommand.")
+        .subcommands(SUBCOMMANDS).run(memory),
+];
 
 #[cfg(test)]
 mod tests {

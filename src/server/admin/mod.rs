@@ -1,25 +1,23 @@
 //! Administrative commands: introspection, configuration, snapshots and shutdown.
 
-mod command;
+pub(super) mod command;
+mod command_reply;
 pub mod config;
-mod debug;
+pub(super) mod debug;
 pub mod digest;
-mod documents;
-pub(crate) mod help;
-mod info;
-pub(crate) mod interface;
-mod memory;
-mod operate;
+pub(super) mod info;
+pub(super) mod memory;
 mod rewrite;
+pub(super) mod save;
 pub mod shutdown;
-mod sorted_text;
-mod unsupported;
+pub(super) mod time;
+pub(super) mod unsupported;
 
+use super::Server;
 use super::pipeline::table::CommandId;
-use super::{Handler, Server, ServerCommand};
-use crate::resp::spec::{
-    ADMIN, Arity, CommandSpec, FAST, Flags, KEY_1, Keys, LOADING, NO_KEYS, NO_MULTI, READONLY, STALE,
-};
+use crate::resp::spec::{FAST, SKIP_SLOWLOG};
+#[doc(hidden)]
+pub use crate::server::compat::in_admin::*;
 use crate::session::Session;
 use crate::stdx::time::{Duration, Now};
 
@@ -62,73 +60,6 @@ impl Admin {
     }
 }
 
-const fn row(
-    name: &'static str,
-    arity: Arity,
-    flags: Flags,
-    keys: Keys,
-    handler: Handler,
-    summary: &'static str,
-) -> ServerCommand {
-    ServerCommand { spec: CommandSpec { name, arity, flags, keys, category: "@admin", summary }, handler }
-}
-
-const ANYTIME: Flags = LOADING | STALE;
-
-#[doc(hidden)]
-pub use crate::server::compat::in_admin::*;
-use Arity::{AtLeast, Exactly};
-/// The administrative command tables.
-pub const COMMANDS: &[&[ServerCommand]] = &[&[
-    row("info", AtLeast(1), ANYTIME, NO_KEYS, info::info, "Returns server information by section."),
-    row("config", AtLeast(2), ADMIN | ANYTIME, NO_KEYS, config::config, "Reads and changes directives."),
-    row("command", AtLeast(1), ANYTIME, NO_KEYS, command::command, "Returns details about commands."),
-    row("time", Exactly(1), FAST | ANYTIME, NO_KEYS, operate::time, "Returns the server time."),
-    row("debug", AtLeast(2), ADMIN | ANYTIME, NO_KEYS, debug::debug, "Debugging and test commands."),
-    row("memory", AtLeast(2), READONLY, Keys { first: 2, ..KEY_1 }, memory::memory, "Reports memory usage."),
-    row("cluster", AtLeast(2), ANYTIME, NO_KEYS, unsupported::cluster, "Cluster mode is not supported."),
-    row("asking", Exactly(1), FAST | ANYTIME, NO_KEYS, unsupported::without_cluster, "For clusters only."),
-    row("readonly", Exactly(1), FAST | ANYTIME, NO_KEYS, unsupported::without_cluster, "For clusters only."),
-    row("readwrite", Exactly(1), FAST | ANYTIME, NO_KEYS, unsupported::without_cluster, "For clusters only."),
-    row("module", AtLeast(2), ANYTIME, NO_KEYS, unsupported::module, "Modules are not supported."),
-    row("lolwut", AtLeast(1), READONLY | FAST, NO_KEYS, unsupported::lolwut, "Shows art and the version."),
-    row("slowlog", AtLeast(2), ADMIN | ANYTIME, NO_KEYS, operate::slowlog, "Reads or resets the slow log."),
-    row(
-        "latency",
-        AtLeast(2),
-        ADMIN | ANYTIME,
-        NO_KEYS,
-        super::metrics::latency_command::latency,
-        "Reports latency spikes.",
-    ),
-    row(
-        "monitor",
-        Exactly(1),
-        ADMIN | ANYTIME,
-        NO_KEYS,
-        super::metrics::monitor::monitor,
-        "Shows every command.",
-    ),
-    row("shutdown", AtLeast(1), ADMIN | ANYTIME | NO_MULTI, NO_KEYS, shutdown::shutdown, "Stops the server."),
-    row(
-        "save",
-        Exactly(1),
-        ADMIN | NO_MULTI,
-        NO_KEYS,
-        super::persistence::snapshot::save,
-        "Writes a snapshot and waits for it.",
-    ),
-    row("bgsave", AtLeast(1), ADMIN, NO_KEYS, super::persistence::snapshot::bgsave, "Writes a snapshot."),
-    row(
-        "lastsave",
-        Exactly(1),
-        FAST | ANYTIME,
-        NO_KEYS,
-        super::persistence::snapshot::lastsave,
-        "Returns the time of the last successful save.",
-    ),
-]];
-
 impl Server {
     /// Records a finished command in the stats, the latency monitor and the slow log.
     pub(crate) fn record_call(
@@ -150,9 +81,8 @@ impl Server {
             self.latency.note(now, if fast { "fast-command" } else { "command" }, took);
         }
         let limit = self.config.slowlog_slower_than_us;
-        // EXEC is not logged, because its queued commands are logged individually.
         let is_slow = limit >= 0 && took.as_micros() as i64 >= limit;
-        if is_slow && self.table.entry(command).spec.name != "exec" {
+        if is_slow && !self.table.entry(command).spec.has(SKIP_SLOWLOG) {
             let len_max = self.config.slowlog_len_max;
             self.admin.slowlog.add(now.wall, session, took, argv, len_max);
         }

@@ -5,7 +5,9 @@
 
 use super::super::{Level, Server};
 use crate::commands::CommandError;
+use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer};
+use crate::server::ServerRow;
 #[doc(hidden)]
 pub use crate::server::compat::in_admin_shutdown::*;
 use crate::server::replication::Role;
@@ -89,13 +91,7 @@ impl ShutdownOptions {
     }
 }
 
-pub(super) fn shutdown(
-    s: &mut Server,
-    c: &mut Session,
-    now: Now,
-    argv: &[&[u8]],
-    out: &mut Writer<'_>,
-) -> Done {
+fn shutdown(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let args = ShutdownOptions::parse(&argv[1..])?;
     if args.abort {
         if !s.is_ending() {
@@ -218,6 +214,16 @@ impl Server {
         }
     }
 }
+
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("shutdown", AtLeast(1), ADMIN | NO_SCRIPT | LOADING | STALE | NO_MULTI | ALLOW_BUSY,
+        "Stops the server.")
+        .docs(DocGroup::Server, "1.0.0", "O(N)")
+        .args("[nosave_save(NOSAVE|SAVE)] [NOW@7.0.0] [FORCE@7.0.0] [ABORT@7.0.0]")
+        .history(&[("7.0.0", "`NOW`, `FORCE`, `ABORT`.")])
+        .run(shutdown),
+];
 
 #[cfg(test)]
 mod tests {

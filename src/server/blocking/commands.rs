@@ -2,8 +2,8 @@
 
 use super::{BlockingRequest, Done, Kind};
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, BLOCKING, CommandSpec, DENYOOM, Flags, KEY_1_2, Keys, NO_KEYS, WRITE};
-use crate::server::{Server, ServerCommand};
+use crate::resp::command::prelude::*;
+use crate::server::{Server, ServerRow};
 use crate::session::Session;
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::Now;
@@ -51,31 +51,60 @@ fn bzmpop(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut W
     many(Kind::Many("ZMPOP"), s, c, now, argv, out)
 }
 
-const fn row(
-    name: &'static str,
-    arity: Arity,
-    flags: Flags,
-    keys: Keys,
-    category: &'static str,
-    handler: crate::server::Handler,
-) -> ServerCommand {
-    let summary = "Blocking variant of the command without the B prefix. Waits for data until the timeout.";
-    ServerCommand {
-        spec: CommandSpec { name, arity, flags: WRITE | BLOCKING | flags, keys, category, summary },
-        handler,
-    }
-}
-
-const ALL_BUT_LAST: Keys = Keys { first: 1, last: -2, step: 1 };
-
-use Arity::{AtLeast, Exactly};
-pub const COMMANDS: &[ServerCommand] = &[
-    row("blpop", AtLeast(3), 0, ALL_BUT_LAST, "@list", blpop),
-    row("brpop", AtLeast(3), 0, ALL_BUT_LAST, "@list", brpop),
-    row("blmove", Exactly(6), DENYOOM, KEY_1_2, "@list", bmove),
-    row("brpoplpush", Exactly(4), DENYOOM, KEY_1_2, "@list", bmove),
-    row("blmpop", AtLeast(5), 0, NO_KEYS, "@list", blmpop),
-    row("bzpopmin", AtLeast(3), 0, ALL_BUT_LAST, "@sortedset", bzpopmin),
-    row("bzpopmax", AtLeast(3), 0, ALL_BUT_LAST, "@sortedset", bzpopmax),
-    row("bzmpop", AtLeast(5), 0, NO_KEYS, "@sortedset", bzmpop),
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    // As in Redis 7.2, scripts may call these commands, which then do not block.
+    Command::new("blpop", AtLeast(3), WRITE | BLOCKING,
+        "Pops the first element of the first non-empty list, or waits for one.")
+        .report_with(NO_SCRIPT).acl(acl::LIST).keys(&[KeySpec::at(1, RW | ACCESS | DELETE).range(-2, 1, 0)])
+        .docs(DocGroup::List, "2.0.0", "O(N)").args("key:key... timeout:double")
+        .history(&[("6.0.0", "`timeout` may have parts of a second.")])
+        .run(blpop),
+    Command::new("brpop", AtLeast(3), WRITE | BLOCKING,
+        "Pops the last element of the first non-empty list, or waits for one.")
+        .report_with(NO_SCRIPT).acl(acl::LIST).keys(&[KeySpec::at(1, RW | ACCESS | DELETE).range(-2, 1, 0)])
+        .docs(DocGroup::List, "2.0.0", "O(N)").args("key:key... timeout:double")
+        .history(&[("6.0.0", "`timeout` may have parts of a second.")])
+        .run(brpop),
+    Command::new("blmove", Exactly(6), WRITE | DENYOOM | BLOCKING,
+        "Moves an element between lists, or waits for one.")
+        .report_with(NO_SCRIPT).acl(acl::LIST)
+        .keys(&[KeySpec::at(1, RW | ACCESS | DELETE), KeySpec::at(2, RW | INSERT)])
+        .docs(DocGroup::List, "6.2.0", "O(1)")
+        .args("source:key destination:key1 wherefrom(LEFT|RIGHT) whereto(LEFT|RIGHT) timeout:double")
+        .run(bmove),
+    Command::new("brpoplpush", Exactly(4), WRITE | DENYOOM | BLOCKING,
+        "Moves the last element of a list to the head of another, or waits for one.")
+        .report_with(NO_SCRIPT).acl(acl::LIST)
+        .keys(&[KeySpec::at(1, RW | ACCESS | DELETE), KeySpec::at(2, RW | INSERT)])
+        .docs(DocGroup::List, "2.2.0", "O(1)").args("source:key destination:key1 timeout:double")
+        .history(&[("6.0.0", "`timeout` may have parts of a second.")])
+        .deprecated("6.2.0", "`BLMOVE` with the `RIGHT` and `LEFT` arguments")
+        .run(bmove),
+    Command::new("blmpop", AtLeast(5), WRITE | BLOCKING,
+        "Pops elements from the first non-empty list, or waits for one.")
+        .acl(acl::LIST).keys(&[KeySpec::counted(2, RW | ACCESS | DELETE)])
+        .docs(DocGroup::List, "7.0.0", "O(N+M)")
+        .args("timeout:double numkeys:int key:key... where(LEFT|RIGHT) [COUNT=count:int]")
+        .run(blmpop),
+    Command::new("bzpopmin", AtLeast(3), WRITE | BLOCKING,
+        "Pops the lowest member of the first non-empty sorted set, or waits for one.")
+        .report_with(NO_SCRIPT | FAST).acl(acl::SORTEDSET)
+        .keys(&[KeySpec::at(1, RW | ACCESS | DELETE).range(-2, 1, 0)])
+        .docs(DocGroup::SortedSet, "5.0.0", "O(log(N))").args("key:key... timeout:double")
+        .history(&[("6.0.0", "`timeout` may have parts of a second.")])
+        .run(bzpopmin),
+    Command::new("bzpopmax", AtLeast(3), WRITE | BLOCKING,
+        "Pops the highest member of the first non-empty sorted set, or waits for one.")
+        .report_with(NO_SCRIPT | FAST).acl(acl::SORTEDSET)
+        .keys(&[KeySpec::at(1, RW | ACCESS | DELETE).range(-2, 1, 0)])
+        .docs(DocGroup::SortedSet, "5.0.0", "O(log(N))").args("key:key... timeout:double")
+        .history(&[("6.0.0", "`timeout` may have parts of a second.")])
+        .run(bzpopmax),
+    Command::new("bzmpop", AtLeast(5), WRITE | BLOCKING,
+        "Pops members from the first non-empty sorted set, or waits for one.")
+        .acl(acl::SORTEDSET).keys(&[KeySpec::counted(2, RW | ACCESS | DELETE)])
+        .docs(DocGroup::SortedSet, "7.0.0", "O(K)")
+        .args("timeout:double numkeys:int key:key... where(MIN|MAX) [COUNT=count:int]")
+        .run(bzmpop),
 ];

@@ -19,7 +19,7 @@ use crate::stdx::number::{parse_f64, parse_i64, read_f64};
 use crate::stdx::time::{Duration, Now};
 use crate::store::Value;
 use bytes::Bytes;
-pub use commands::COMMANDS;
+pub(crate) use commands::ROWS;
 pub use reads::OVERRIDES;
 pub use waits::Blocking;
 use waits::{Wait, Waiter};

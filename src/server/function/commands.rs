@@ -1,13 +1,13 @@
 //! FUNCTION, FCALL and FCALL_RO.
 
 use super::load::LoadBudget;
-use super::{Functions, help, register};
+use super::{Functions, register};
 use crate::commands::CommandError;
 use crate::rdb;
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, MAY_REPLICATE, READONLY, STALE};
-use crate::server::script::{Call, Kind, lua, row};
-use crate::server::{Server, ServerCommand};
+use crate::resp::command::prelude::*;
+use crate::server::script::{Call, Kind, lua};
+use crate::server::{Server, ServerRow};
 use crate::session::Session;
 use crate::session::client::unknown_subcommand;
 use crate::stdx::number::parse_i64;
@@ -229,7 +229,7 @@ fn function(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut
         }
         b"help" => {
             arity(2, 2)?;
-            crate::session::client::help(out, help::LINES);
+            help::write(out, "function", SUBCOMMANDS);
             Ok(())
         }
         _ => Err(unknown_subcommand("function", argv).into()),
@@ -244,16 +244,67 @@ fn fcall_ro(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut
     s.call_function(c, now, argv, true, out)
 }
 
-use Arity::AtLeast;
-pub const COMMANDS: &[ServerCommand] = &[
+#[rustfmt::skip]
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("function|delete", Exactly(3), WRITE | NO_SCRIPT, "Deletes a library and its functions.")
+        .acl(acl::SCRIPTING)
+        .docs(DocGroup::Scripting, "7.0.0", "O(1)").args("library-name")
+        .tips("request_policy:all_shards response_policy:all_succeeded"),
+    Command::new("function|dump", Exactly(2), NO_SCRIPT,
+        "Returns all libraries as a payload for FUNCTION RESTORE.")
+        .acl(acl::SCRIPTING)
+        .docs(DocGroup::Scripting, "7.0.0", "O(N)"),
+    Command::new("function|flush", AtLeast(2), WRITE | NO_SCRIPT,
+        "Deletes all libraries. Both modes are synchronous.")
+        .acl(acl::SCRIPTING)
+        .docs(DocGroup::Scripting, "7.0.0", "O(N)").args("[async(ASYNC|SYNC)]")
+        .tips("request_policy:all_shards response_policy:all_succeeded"),
+    Command::new("function|help", Exactly(2), LOADING | STALE, "Lists the subcommands.")
+        .acl(acl::SCRIPTING)
+        .docs(DocGroup::Scripting, "7.0.0", "O(1)"),
+    Command::new("function|kill", Exactly(2), NO_SCRIPT | ALLOW_BUSY,
+        "Stops the running function, unless it has written.")
+        .acl(acl::SCRIPTING)
+        .docs(DocGroup::Scripting, "7.0.0", "O(1)")
+        .tips("request_policy:all_shards response_policy:one_succeeded"),
+    Command::new("function|list", AtLeast(2), NO_SCRIPT, "Describes the libraries and their functions.")
+        .acl(acl::SCRIPTING)
+        .docs(DocGroup::Scripting, "7.0.0", "O(N)").args("[LIBRARYNAME=library-name-pattern] [WITHCODE]")
+        .tips("nondeterministic_output_order"),
+    Command::new("function|load", AtLeast(3), WRITE | DENYOOM | NO_SCRIPT,
+        "Loads a library. REPLACE overwrites a library of the same name.")
+        .acl(acl::SCRIPTING)
+        .docs(DocGroup::Scripting, "7.0.0", "O(1)").args("[REPLACE] function-code")
+        .tips("request_policy:all_shards response_policy:all_succeeded"),
+    Command::new("function|restore", AtLeast(3), WRITE | DENYOOM | NO_SCRIPT,
+        "Loads a FUNCTION DUMP payload. APPEND, the default, fails if a library exists.")
+        .acl(acl::SCRIPTING)
+        .docs(DocGroup::Scripting, "7.0.0", "O(N)").args("serialized-value [policy(FLUSH|APPEND|REPLACE)]")
+        .tips("request_policy:all_shards response_policy:all_succeeded"),
+    Command::new("function|stats", Exactly(2), NO_SCRIPT | ALLOW_BUSY,
+        "Describes the running function, and counts libraries and functions.")
+        .acl(acl::SCRIPTING)
+        .docs(DocGroup::Scripting, "7.0.0", "O(1)")
+        .tips("nondeterministic_output request_policy:all_shards response_policy:special"),
+];
+
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
     // Not flagged WRITE, so that replicas can serve LIST. The writing subcommands check for themselves.
-    row(
-        "function",
-        AtLeast(2),
-        MAY_REPLICATE,
-        function,
-        "Manages function libraries: LOAD, DELETE, LIST, ...",
-    ),
-    row("fcall", AtLeast(3), STALE | MAY_REPLICATE, fcall, "Calls a function."),
-    row("fcall_ro", AtLeast(3), STALE | READONLY, fcall_ro, "Calls a function that may not write."),
+    Command::new("function", AtLeast(2), NO_SCRIPT | ALLOW_BUSY | MAY_REPLICATE,
+        "Manages function libraries: LOAD, DELETE, LIST, ...")
+        .docs(DocGroup::Scripting, "7.0.0", "Depends on the subcommand.")
+        .subcommands(SUBCOMMANDS).run(function),
+    Command::new("fcall", AtLeast(3), NO_SCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS
+        | MAY_REPLICATE | RUNS_SCRIPT, "Calls a function.")
+        .acl(acl::SCRIPTING).keys(&[KeySpec::counted(2, RW | ACCESS | UPDATE)])
+        .docs(DocGroup::Scripting, "7.0.0", "As the function.")
+        .args("function numkeys:int [key:key...] [arg...]")
+        .run(fcall),
+    Command::new("fcall_ro", AtLeast(3), READONLY | NO_SCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS
+        | RUNS_SCRIPT, "Calls a function that may not write.")
+        .acl(acl::SCRIPTING).keys(&[KeySpec::counted(2, RO | ACCESS)])
+        .docs(DocGroup::Scripting, "7.0.0", "As the function.")
+        .args("function numkeys:int [key:key...] [arg...]")
+        .run(fcall_ro),
 ];

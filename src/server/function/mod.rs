@@ -7,7 +7,6 @@
 //! clock.
 
 mod commands;
-mod help;
 mod library;
 mod list;
 mod load;
@@ -15,9 +14,11 @@ mod metadata;
 mod persist;
 mod register;
 
-pub use commands::COMMANDS;
+pub(crate) use commands::ROWS;
 
 use super::script::{Flags, Machine};
+#[doc(hidden)]
+pub use crate::server::compat::in_function::*;
 use library::Library;
 use std::collections::BTreeMap;
 

@@ -4,8 +4,10 @@ use super::super::Server;
 use super::latency::Series;
 use crate::commands::CommandError;
 use crate::resp::Writer;
+use crate::resp::command::prelude::*;
+use crate::server::ServerRow;
 use crate::session::Session;
-use crate::session::client::{help, unknown_subcommand};
+use crate::session::client::unknown_subcommand;
 use crate::stdx::time::Now;
 use std::fmt::Write;
 
@@ -18,19 +20,9 @@ const NO_SPIKES: &str =
 const GRAPH_COLUMNS: usize = 80;
 const GRAPH_ROWS: u64 = 4;
 
-pub(crate) fn latency(
-    server: &mut Server,
-    _: &mut Session,
-    now: Now,
-    argv: &[&[u8]],
-    out: &mut Writer<'_>,
-) -> Done {
-    let arity = |fits: bool, name: &str| {
-        if fits { Ok(()) } else { Err(CommandError::Arity(format!("latency|{name}"))) }
-    };
+fn latency(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     match argv[1].to_ascii_lowercase().as_slice() {
         b"latest" => {
-            arity(argv.len() == 2, "latest")?;
             out.array(server.latency.events.len());
             for (name, series) in &server.latency.events {
                 let (second, ms) = series.samples.back().copied().unwrap_or_default();
@@ -40,7 +32,6 @@ pub(crate) fn latency(
             }
         }
         b"history" => {
-            arity(argv.len() == 3, "history")?;
             let samples = find(server, argv[2]).map(|(_, series)| &series.samples);
             out.array(samples.map_or(0, |samples| samples.len()));
             for (second, ms) in samples.into_iter().flatten() {
@@ -50,7 +41,6 @@ pub(crate) fn latency(
             }
         }
         b"graph" => {
-            arity(argv.len() == 3, "graph")?;
             let (name, series) = find(server, argv[2]).ok_or_else(|| {
                 CommandError::Text(format!(
                     "ERR No samples available for event '{}'",
@@ -60,7 +50,6 @@ pub(crate) fn latency(
             out.verbatim("txt", graph(name, series, now));
         }
         b"doctor" => {
-            arity(argv.len() == 2, "doctor")?;
             let text = if server.config.latency.threshold_ms == 0 {
                 OFF.to_owned()
             } else if server.latency.events.is_empty() {
@@ -82,28 +71,7 @@ pub(crate) fn latency(
             out.integer((before - server.latency.events.len()) as i64);
         }
         b"histogram" => histogram(server, &argv[2..], out),
-        b"help" => help(
-            out,
-            &[
-                "LATENCY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-                "DOCTOR",
-                "    Return a human readable latency analysis report.",
-                "GRAPH <event>",
-                "    Return an ASCII latency graph for the <event> class.",
-                "HISTORY <event>",
-                "    Return time-latency samples for the <event> class.",
-                "LATEST",
-                "    Return the latest latency samples for all events.",
-                "RESET [<event> ...]",
-                "    Reset latency data of one or more <event> classes.",
-                "    (default: reset all data for all event classes)",
-                "HISTOGRAM [COMMAND ...]",
-                "    Return a cumulative distribution of latencies in the format of a histogram for the specified command names.",
-                "    If no commands are specified then all histograms are replied.",
-                "HELP",
-                "    Prints this help.",
-            ],
-        ),
+        b"help" => help::write(out, "latency", SUBCOMMANDS),
         _ => return Err(unknown_subcommand("latency", argv).into()),
     }
     Ok(())
@@ -217,3 +185,40 @@ fn diagnosis(server: &Server) -> String {
     );
     text
 }
+
+#[rustfmt::skip]
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("latency|doctor", Exactly(2), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Explains the recorded latency spikes and suggests remedies.")
+        .docs(DocGroup::Server, "2.8.13", "O(1)")
+        .tips("nondeterministic_output request_policy:all_nodes response_policy:special"),
+    Command::new("latency|graph", Exactly(3), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Draws the spikes of an event as text.")
+        .docs(DocGroup::Server, "2.8.13", "O(1)").args("event")
+        .tips("nondeterministic_output request_policy:all_nodes response_policy:special"),
+    Command::new("latency|help", Exactly(2), LOADING | STALE, "Lists the subcommands.")
+        .docs(DocGroup::Server, "2.8.13", "O(1)"),
+    Command::new("latency|histogram", AtLeast(2), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Returns the cumulative latency distribution of the named commands, or of all.")
+        .docs(DocGroup::Server, "7.0.0", "O(N)").args("[command...]")
+        .tips("nondeterministic_output request_policy:all_nodes response_policy:special"),
+    Command::new("latency|history", Exactly(3), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Returns the time and duration of each recorded spike of an event.")
+        .docs(DocGroup::Server, "2.8.13", "O(1)").args("event")
+        .tips("nondeterministic_output request_policy:all_nodes response_policy:special"),
+    Command::new("latency|latest", Exactly(2), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Returns the latest and the longest spike of each event.")
+        .docs(DocGroup::Server, "2.8.13", "O(1)")
+        .tips("nondeterministic_output request_policy:all_nodes response_policy:special"),
+    Command::new("latency|reset", AtLeast(2), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Discards the spikes of the named events, or of all.")
+        .docs(DocGroup::Server, "2.8.13", "O(1)").args("[event...]")
+        .tips("request_policy:all_nodes response_policy:all_succeeded"),
+];
+
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("latency", AtLeast(2), ADMIN | NO_SCRIPT | LOADING | STALE, "Reports latency spikes.")
+        .docs(DocGroup::Server, "2.8.13", "Depends on the subcommand.")
+        .subcommands(SUBCOMMANDS).run(latency),
+];

@@ -4,8 +4,9 @@
 
 use crate::commands::CommandError;
 use crate::resp::Writer;
-use crate::resp::spec::SUPERVISOR;
+use crate::resp::command::prelude::*;
 use crate::server::Server;
+use crate::server::ServerRow;
 use crate::server::pipeline::table::CommandId;
 use crate::session::acl::catalogue;
 use crate::session::{Class, Outbox, Session, SessionId};
@@ -31,7 +32,7 @@ impl Monitors {
     }
 }
 
-pub(crate) fn monitor(
+fn monitor(
     server: &mut Server,
     session: &mut Session,
     _: Now,
@@ -55,7 +56,7 @@ fn client_address(session: &Session) -> String {
 impl Server {
     /// Shows a script call before the commands it runs. All other commands are shown after they have run.
     pub(crate) fn show_script(&self, now: Now, session: &Session, id: CommandId, argv: &[&[u8]]) {
-        if runs_script(self.table.entry(id).spec.name) {
+        if self.table.entry(id).spec.has(RUNS_SCRIPT) {
             self.show(now, session.db, &client_address(session), argv);
         }
     }
@@ -63,8 +64,8 @@ impl Server {
     pub(crate) fn show_command(&self, now: Now, session: &Session, id: CommandId, argv: &[&[u8]]) {
         let spec = &self.table.entry(id).spec;
         let administers = catalogue::of_request(argv)
-            .is_none_or(|index| catalogue::entries()[index].categories & admin_bit() != 0);
-        if !administers && !spec.has(SUPERVISOR) && !runs_script(spec.name) {
+            .is_none_or(|index| catalogue::entries()[index].categories & acl::ADMIN != 0);
+        if !administers && !spec.has(SUPERVISOR) && !spec.has(RUNS_SCRIPT) {
             // A script's session has its caller's address, but MONITOR shows `lua`.
             let source = if session.in_script { "lua".to_owned() } else { client_address(session) };
             self.show(now, session.db, &source, argv);
@@ -88,15 +89,6 @@ impl Server {
         let bytes_max = self.hub.settings.output_bytes_max(Class::PubSub);
         self.monitors.by_session.values().for_each(|outbox| outbox.push(line.clone(), bytes_max));
     }
-}
-
-/// Whether the command runs a script or function.
-pub(crate) fn runs_script(name: &str) -> bool {
-    matches!(name, "eval" | "evalsha" | "eval_ro" | "evalsha_ro" | "fcall" | "fcall_ro")
-}
-
-fn admin_bit() -> u32 {
-    catalogue::category("admin").unwrap_or(0)
 }
 
 /// Whether the argument may be a credential of AUTH, HELLO or MIGRATE.
@@ -130,3 +122,10 @@ fn quote(arg: &[u8], line: &mut String) {
     }
     line.push('"');
 }
+
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("monitor", Exactly(1), ADMIN | NO_SCRIPT | LOADING | STALE, "Shows every command.")
+        .docs(DocGroup::Server, "1.0.0", "")
+        .run(monitor),
+];

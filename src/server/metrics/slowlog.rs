@@ -1,9 +1,15 @@
 //! SLOWLOG: records requests that exceed a time limit. Arguments are truncated and passwords are never
 //! stored.
 
+use crate::commands::CommandError;
 use crate::config::server::directives;
+use crate::resp::Writer;
+use crate::resp::command::prelude::*;
+use crate::server::Server;
+use crate::server::ServerRow;
 use crate::session::Session;
-use crate::stdx::time::{Duration, Wall};
+use crate::stdx::number::parse_i64;
+use crate::stdx::time::{Duration, Now, Wall};
 use std::collections::VecDeque;
 
 const ARGS_MAX: usize = 32;
@@ -72,6 +78,77 @@ impl Slowlog {
         self.entries.truncate(len_max);
     }
 }
+
+fn slowlog(
+    s: &mut Server,
+    _: &mut Session,
+    _: Now,
+    argv: &[&[u8]],
+    out: &mut Writer<'_>,
+) -> Result<(), CommandError> {
+    match argv[1].to_ascii_lowercase().as_slice() {
+        b"get" if argv.len() <= 3 => {
+            let count = match argv.get(2) {
+                None => 10,
+                Some(arg) => match parse_i64(arg) {
+                    Some(-1) => usize::MAX,
+                    Some(count) if count >= 0 => count as usize,
+                    _ => return Err("ERR count should be greater than or equal to -1".into()),
+                },
+            };
+            let entries: Vec<_> = s.admin.slowlog.entries.iter().take(count).collect();
+            out.array(entries.len());
+            for entry in entries {
+                out.array(6);
+                out.integer(entry.id);
+                out.integer((entry.at.as_millis() / 1000) as i64);
+                out.integer(entry.took.as_micros() as i64);
+                out.array(entry.words.len());
+                entry.words.iter().for_each(|arg| out.bulk(arg));
+                out.bulk(entry.peer.as_bytes());
+                out.bulk(entry.name.as_bytes());
+            }
+        }
+        b"len" => out.integer(s.admin.slowlog.entries.len() as i64),
+        b"reset" => {
+            s.admin.slowlog.entries.clear();
+            out.ok();
+        }
+        b"help" => help::write(out, "slowlog", SUBCOMMANDS),
+        // Redis uses this wording for SLOWLOG instead of the usual unknown-subcommand error.
+        _ => {
+            let name = String::from_utf8_lossy(argv[1]);
+            return Err(CommandError::Text(format!(
+                "ERR unknown subcommand or wrong number of arguments for '{name}'. Try SLOWLOG HELP."
+            )));
+        }
+    }
+    Ok(())
+}
+
+#[rustfmt::skip]
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("slowlog|get", AtLeast(2), ADMIN | LOADING | STALE,
+        "Returns the newest entries: 10 by default, or all for -1.")
+        .docs(DocGroup::Server, "2.2.12", "O(N)").args("[count:int]")
+        .tips("request_policy:all_nodes nondeterministic_output")
+        .history(&[("4.0.0", "Address and name of the client.")]),
+    Command::new("slowlog|help", Exactly(2), LOADING | STALE, "Lists the subcommands.")
+        .docs(DocGroup::Server, "6.2.0", "O(1)"),
+    Command::new("slowlog|len", Exactly(2), ADMIN | LOADING | STALE, "Counts the entries.")
+        .docs(DocGroup::Server, "2.2.12", "O(1)")
+        .tips("request_policy:all_nodes response_policy:agg_sum nondeterministic_output"),
+    Command::new("slowlog|reset", Exactly(2), ADMIN | LOADING | STALE, "Deletes all entries.")
+        .docs(DocGroup::Server, "2.2.12", "O(N)")
+        .tips("request_policy:all_nodes response_policy:all_succeeded"),
+];
+
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("slowlog", AtLeast(2), ADMIN | LOADING | STALE, "Reads or resets the slow log.")
+        .docs(DocGroup::Server, "2.2.12", "Depends on the subcommand.")
+        .subcommands(SUBCOMMANDS).run(slowlog),
+];
 
 #[cfg(test)]
 mod tests {

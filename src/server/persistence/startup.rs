@@ -29,7 +29,7 @@ impl Server {
             output_bytes_max: config.output_bytes_max(),
             output_soft: config.output_soft(),
             databases: config.databases,
-            port: permissions::facts(),
+            port: permissions::port_callbacks(),
         };
         let password = config.requirepass.as_ref().map(|secret| secret.expose().as_bytes().to_vec());
         let table = table::Table::new();

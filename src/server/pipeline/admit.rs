@@ -1,11 +1,15 @@
-//! Admission checks that run before a request is executed. They run in a fixed order, and the first refusal
-//! wins.
+//! Admission: the checks that a command must pass before it runs. [`Server::check_admission`] is the one list, for
+//! requests from clients, commands queued in MULTI and commands called by scripts. The first refusal wins.
 
 use super::table::{CommandId, LookupError};
 use crate::commands::CommandError;
-use crate::resp::spec::{DENYOOM, Flags, LOADING, NO_AUTH, STALE, WRITE};
+use crate::resp::command::Command;
+use crate::resp::spec::{
+    ALLOW_BUSY, DENYOOM, Flags, KEY_PATTERNS, LOADING, MAY_REPLICATE, NO_AUTH, NO_SCRIPT, STALE, WRITE,
+};
 use crate::server::Server;
-use crate::server::admin::interface;
+use crate::server::replication::READ_ONLY;
+use crate::session::acl::Denied;
 use crate::session::client::unknown_subcommand;
 use crate::session::{Session, subscribe};
 use crate::stdx::time::Now;
@@ -13,31 +17,54 @@ use crate::stdx::time::Now;
 /// Maximum argument bytes quoted in an unknown-command error.
 const ECHO_BYTES_MAX: usize = 128;
 
+/// Where a command comes from. This decides which checks apply, and the wording of some errors.
+#[derive(Clone, Copy)]
+pub(crate) enum Origin {
+    Client,
+    /// EXEC is about to run the command. It was admitted when it was queued, but since then the ACL rules may have
+    /// changed, and an earlier command of the transaction may have changed the role.
+    Exec,
+    Script(ScriptState),
+}
+
+/// What admission needs to know about the calling script.
+#[derive(Clone, Copy)]
+pub(crate) struct ScriptState {
+    pub is_read_only: bool,
+    pub allows_oom: bool,
+    /// The script comes from the AOF or the master.
+    pub is_replayed: bool,
+    pub has_written: bool,
+}
+
 /// A request being checked for admission.
 struct Candidate<'a> {
-    server: &'a Server,
-    session: &'a Session,
-    now: Now,
+    origin: Origin,
+    command: &'static Command,
     name: &'static str,
     argv: &'a [&'a [u8]],
     /// The command's flags. For EXEC, combined with the flags of all queued commands.
     flags: Flags,
 }
 
-type Check = fn(&Candidate<'_>) -> Option<CommandError>;
+impl Candidate<'_> {
+    fn has(&self, flags: Flags) -> bool {
+        self.flags & flags != 0
+    }
+}
 
-const CHECKS: &[Check] = &[
-    check_authenticated,
-    check_not_busy,
-    check_persistence,
-    check_writable,
-    check_not_stale,
-    check_memory,
-    check_subscribe_mode,
-];
+type Verdict = Result<(), CommandError>;
+
+fn refuse_if(condition: bool, error: &'static str) -> Verdict {
+    if condition { Err(error.into()) } else { Ok(()) }
+}
+
+fn refuse_with(refusal: Option<CommandError>) -> Verdict {
+    refusal.map_or(Ok(()), Err)
+}
 
 impl Server {
-    /// Returns the command's ID, or the error that rejects it. Queueing in MULTI happens afterwards.
+    /// Returns the ID of a client's command, or the error that rejects it. Queueing in MULTI happens afterwards.
     pub(crate) fn admit(
         &mut self,
         now: Now,
@@ -48,34 +75,165 @@ impl Server {
         self.table.takes(id, argv).map_err(|error| self.lookup_error(error, id, argv))?;
         // Set even if the command is rejected, because ACL LOG reports it.
         session.last_command = self.table.name_of(self.table.slot(id, argv));
-        let spec = &self.table.entry(id).spec;
-        let mut flags = spec.flags;
-        if session.multi.is_some() && spec.name == "exec" {
-            flags |= self.transactions.flags(session.id);
-        }
-        let (name, skips_acl) = (spec.name, spec.has(NO_AUTH));
-        if session.authenticated
-            && !skips_acl
-            && let Some(refusal) = self.acl_refusal(session, now, id, argv)
-        {
+        if let Err(refusal) = self.check_admission(Origin::Client, now, session, id, argv) {
             self.stats.calls[self.table.slot(id, argv)].rejected += 1;
             return Err(refusal);
         }
-        if self.config.memory.max_bytes > 0 {
-            self.evict(now);
-        }
-        let candidate = Candidate { server: self, session, now, name, argv, flags };
-        match CHECKS.iter().find_map(|check| check(&candidate)) {
-            None => Ok(id),
-            Some(refusal) => {
-                self.stats.calls[self.table.slot(id, argv)].rejected += 1;
-                Err(refusal)
-            }
-        }
+        Ok(id)
     }
-}
 
-impl Server {
+    /// The admission list. The order is that of Redis, which checks permissions first for a client, and last
+    /// for EXEC and scripts. Inlining removes the checks of the other origins from each caller.
+    #[inline(always)]
+    pub(crate) fn check_admission(
+        &mut self,
+        origin: Origin,
+        now: Now,
+        session: &mut Session,
+        id: CommandId,
+        argv: &[&[u8]],
+    ) -> Verdict {
+        let entry = self.table.entry(id);
+        let mut candidate = Candidate {
+            origin,
+            command: entry.command,
+            name: entry.spec.name,
+            argv,
+            flags: entry.spec.flags,
+        };
+        let is_client = matches!(origin, Origin::Client);
+        if is_client && session.multi.is_some() && candidate.name == "exec" {
+            candidate.flags |= self.transactions.flags(session.id);
+        }
+        let candidate = &candidate;
+        // A script that has written must be allowed to finish, or it would not be atomic.
+        let (may_refuse_write, is_replayed) = match origin {
+            Origin::Script(script) => (!script.is_replayed && !script.has_written, script.is_replayed),
+            _ => (true, false),
+        };
+
+        if is_client {
+            if session.authenticated && !entry.spec.has(NO_AUTH) {
+                self.check_permissions(now, session, candidate)?;
+            }
+            if self.config.memory.max_bytes > 0 {
+                self.evict(now);
+            }
+            refuse_if(!session.authenticated && !candidate.has(NO_AUTH), "NOAUTH Authentication required.")?;
+            self.check_not_busy(session, candidate)?;
+        }
+        if let Origin::Script(script) = origin {
+            self.check_script_may_call(script, candidate)?;
+        }
+        if !is_client && may_refuse_write {
+            refuse_if(candidate.has(WRITE) && self.replication.is_replica(), READ_ONLY)?;
+        }
+        if !matches!(origin, Origin::Exec) && may_refuse_write {
+            self.check_persistence(candidate)?;
+            self.check_writable(now, candidate)?;
+            if is_client {
+                self.check_not_stale(candidate)?;
+            }
+            self.check_memory(session, candidate)?;
+        }
+        if is_client {
+            check_subscribe_mode(session, candidate)?;
+        } else if !is_replayed {
+            self.check_permissions(now, session, candidate)?;
+        }
+        if matches!(origin, Origin::Script(_)) {
+            check_does_not_block(candidate)?;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn check_permissions(&mut self, now: Now, session: &mut Session, candidate: &Candidate<'_>) -> Verdict {
+        let keys = || candidate.command.key_positions(candidate.argv);
+        // For the context that ACL LOG reports.
+        session.in_exec = matches!(candidate.origin, Origin::Exec);
+        let denied = self.hub.check(session, now, candidate.argv, keys);
+        session.in_exec = false;
+        if let Some(denied) = denied {
+            return Err(permission_error(denied, candidate));
+        }
+        // A queued command is checked for key patterns when EXEC runs it.
+        if candidate.has(KEY_PATTERNS) && session.multi.is_none() {
+            return refuse_with(
+                self.hub.check_key_patterns(session, candidate.argv, keys).map(CommandError::Text),
+            );
+        }
+        Ok(())
+    }
+
+    /// Rejects requests while the data set is loading or a long script is running.
+    #[inline]
+    fn check_not_busy(&self, session: &Session, candidate: &Candidate<'_>) -> Verdict {
+        let Candidate { command, name, argv, flags, .. } = *candidate;
+        if !self.scripting.is_busy() {
+            let is_refused = self.loading && !candidate.has(LOADING);
+            return refuse_if(is_refused, "LOADING Redis is loading the dataset in memory");
+        }
+        let is_allowed =
+            self.is_supervision(session, name, argv) || is_allowed_while_busy(command, flags, argv);
+        if is_allowed { Ok(()) } else { Err(self.busy_error()) }
+    }
+
+    fn check_script_may_call(&self, script: ScriptState, candidate: &Candidate<'_>) -> Verdict {
+        refuse_if(candidate.has(NO_SCRIPT), "ERR This Redis command is not allowed from script")?;
+        // `allow-stale` lets the script start, but each command must itself be allowed on stale data.
+        let is_stale =
+            !script.is_replayed && !candidate.has(STALE) && self.replication.refuse_read().is_some();
+        refuse_if(is_stale, "ERR Can not execute the command on a stale replica")?;
+        let may_write = candidate.has(WRITE | MAY_REPLICATE);
+        refuse_if(
+            script.is_read_only && may_write,
+            "ERR Write commands are not allowed from read-only scripts.",
+        )
+    }
+
+    /// Also rejects a client's PING, as in Redis, so that sentinels notice that this master cannot write and
+    /// replace it.
+    #[inline]
+    fn check_persistence(&self, candidate: &Candidate<'_>) -> Verdict {
+        let is_probe = matches!(candidate.origin, Origin::Client) && candidate.name == "ping";
+        if candidate.has(WRITE) || is_probe { refuse_with(self.disk_write_refusal()) } else { Ok(()) }
+    }
+
+    /// Checks the role, the write lease and the replica count, in that order.
+    #[inline]
+    fn check_writable(&self, now: Now, candidate: &Candidate<'_>) -> Verdict {
+        if candidate.has(WRITE) { refuse_with(self.replication.refuse_write(now)) } else { Ok(()) }
+    }
+
+    /// Runs after the role check, because READONLY makes a client look for the master.
+    #[inline]
+    fn check_not_stale(&self, candidate: &Candidate<'_>) -> Verdict {
+        if candidate.has(STALE) {
+            return Ok(());
+        }
+        // Some subcommands need no data although the others do: HELP, SCRIPT LOAD.
+        let needs_data =
+            || candidate.command.subcommand(candidate.argv).is_none_or(|row| !row.spec.has(STALE));
+        refuse_with(self.replication.refuse_read().filter(|_| needs_data()))
+    }
+
+    #[inline]
+    fn check_memory(&self, session: &Session, candidate: &Candidate<'_>) -> Verdict {
+        if self.config.memory.max_bytes == 0 {
+            return Ok(());
+        }
+        let needs_memory = match candidate.origin {
+            Origin::Script(script) => candidate.has(DENYOOM) && !script.allows_oom,
+            // Any command queued in MULTI uses memory, whatever its flags.
+            _ => {
+                candidate.has(DENYOOM)
+                    || session.multi.is_some() && !super::transaction::bypasses_queue(candidate.name)
+            }
+        };
+        if needs_memory { refuse_with(self.refuse_for_memory()) } else { Ok(()) }
+    }
+
     #[cold]
     fn lookup_error(&mut self, error: LookupError, id: CommandId, argv: &[&[u8]]) -> CommandError {
         match error {
@@ -118,66 +276,64 @@ pub(crate) fn unknown(argv: &[&[u8]]) -> CommandError {
     CommandError::Text(format!("ERR unknown command '{name}', with args beginning with: {args}"))
 }
 
-fn check_authenticated(candidate: &Candidate<'_>) -> Option<CommandError> {
-    (!candidate.session.authenticated && candidate.flags & NO_AUTH == 0)
-        .then(|| "NOAUTH Authentication required.".into())
+/// Whether a request is served while a script is busy.
+pub(crate) fn is_allowed_while_busy(command: &Command, flags: Flags, argv: &[&[u8]]) -> bool {
+    if command.spec.name == "shutdown" {
+        // A snapshot must not contain a script's partial writes.
+        return argv.iter().skip(1).any(|arg| arg.eq_ignore_ascii_case(b"nosave"));
+    }
+    command.subcommand(argv).map_or(flags, |subcommand| subcommand.spec.flags) & ALLOW_BUSY != 0
 }
 
-/// Rejects requests while the data set is loading or a long script is running.
-fn check_not_busy(candidate: &Candidate<'_>) -> Option<CommandError> {
-    if candidate.server.scripting.is_busy() {
-        if candidate.server.is_supervision(candidate.session, candidate.name, candidate.argv) {
-            return None;
+#[inline]
+fn check_subscribe_mode(session: &Session, candidate: &Candidate<'_>) -> Verdict {
+    if !session.is_in_subscribe_mode() || subscribe::is_allowed_while_subscribed(candidate.name.as_bytes()) {
+        return Ok(());
+    }
+    let subcommand = candidate.command.subcommand(candidate.argv).filter(|row| row.is_documented());
+    let name = subcommand.map_or(candidate.name, |subcommand| subcommand.spec.name);
+    Err(CommandError::Text(subscribe::subscribe_mode_error(name)))
+}
+
+/// Rejects XREAD and XREADGROUP with BLOCK before STREAMS.
+fn check_does_not_block(candidate: &Candidate<'_>) -> Verdict {
+    let Candidate { name, argv, .. } = *candidate;
+    let mut options = argv.iter().take_while(|arg| !arg.eq_ignore_ascii_case(b"streams"));
+    if matches!(name, "xread" | "xreadgroup") && options.any(|arg| arg.eq_ignore_ascii_case(b"block")) {
+        return Err(CommandError::Text(format!(
+            "ERR {name} command is not allowed with BLOCK option from scripts"
+        )));
+    }
+    Ok(())
+}
+
+/// The Redis error for a denied request. `None` means that the user no longer exists.
+#[cold]
+fn permission_error(denied: Option<Denied>, candidate: &Candidate<'_>) -> CommandError {
+    match candidate.origin {
+        Origin::Client => CommandError::Text(Denied::client_error(denied, candidate.argv)),
+        Origin::Exec => {
+            let reason = match denied {
+                None => "the user of this connection does not exist any more",
+                Some(Denied::Command) => "no permission to execute the command or subcommand",
+                Some(Denied::Key(_)) => "no permission to touch the specified keys",
+                Some(Denied::Channel(_)) => "no permission to access one of the channels used as arguments",
+            };
+            CommandError::Text(format!(
+                "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC \
+                 call. This command is no longer allowed for the following reason: {reason}"
+            ))
         }
-        return candidate.server.busy_refusal(candidate.name, candidate.flags, candidate.argv);
+        Origin::Script(_) => {
+            let reason = match denied {
+                None => "does not exist any more",
+                Some(Denied::Command) => "can't run this command or subcommand",
+                Some(Denied::Key(_)) => {
+                    "can't access at least one of the keys mentioned in the command arguments"
+                }
+                Some(Denied::Channel(_)) => "can't publish to the channel mentioned in the command",
+            };
+            CommandError::Text(format!("ERR The user executing the script {reason}"))
+        }
     }
-    (candidate.server.loading && candidate.flags & LOADING == 0)
-        .then(|| "LOADING Redis is loading the dataset in memory".into())
-}
-
-/// Runs after the role check, because READONLY makes a client look for the master.
-fn check_not_stale(candidate: &Candidate<'_>) -> Option<CommandError> {
-    if candidate.flags & STALE != 0 {
-        return None;
-    }
-    let refusal = candidate.server.replication.refuse_read()?;
-    // Some subcommands need no data although the others do: HELP, SCRIPT LOAD.
-    let arg =
-        candidate.argv.get(1).map(|arg| String::from_utf8_lossy(arg).to_lowercase()).unwrap_or_default();
-    let needs_none = |name: String| interface::find(&name).is_some_and(|line| line.has_flag("stale"));
-    (!needs_none(format!("{}|{arg}", candidate.name))).then_some(refusal)
-}
-
-/// Also rejects PING, as in Redis, so that sentinels notice that this master cannot write and replace it.
-fn check_persistence(candidate: &Candidate<'_>) -> Option<CommandError> {
-    if candidate.flags & WRITE == 0 && candidate.name != "ping" {
-        return None;
-    }
-    candidate.server.disk_write_refusal()
-}
-
-/// Checks the role, the write lease and the replica count, in that order.
-fn check_writable(candidate: &Candidate<'_>) -> Option<CommandError> {
-    if candidate.flags & WRITE == 0 { None } else { candidate.server.replication.refuse_write(candidate.now) }
-}
-
-/// Any command queued in MULTI uses memory, whatever its flags.
-fn check_memory(candidate: &Candidate<'_>) -> Option<CommandError> {
-    let queued = || candidate.session.multi.is_some() && !super::transaction::bypasses_queue(candidate.name);
-    if candidate.server.config.memory.max_bytes == 0 || (candidate.flags & DENYOOM == 0 && !queued()) {
-        return None;
-    }
-    candidate.server.refuse_for_memory()
-}
-
-fn check_subscribe_mode(candidate: &Candidate<'_>) -> Option<CommandError> {
-    let name = candidate.name;
-    (candidate.session.is_in_subscribe_mode() && !subscribe::is_allowed_while_subscribed(name.as_bytes()))
-        .then(|| {
-            let arg = candidate.argv.get(1).map(|arg| String::from_utf8_lossy(arg).to_lowercase());
-            let full = arg.map(|arg| format!("{name}|{arg}"));
-            let known = full.filter(|full| interface::subcommands(name).any(|line| line.name() == full));
-            let name = known.as_deref().unwrap_or(name);
-            CommandError::Text(subscribe::subscribe_mode_error(name))
-        })
 }

@@ -3,7 +3,7 @@
 use super::admit::unknown;
 use super::table::{CommandId, Run};
 use crate::commands::{CommandContext, CommandError};
-use crate::resp::spec::{MAY_REPLICATE, READONLY, WRITE};
+use crate::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, WRITE};
 use crate::resp::{Batch, Writer};
 use crate::server::{Action, Level, Server};
 use crate::session::outbox::{Drained, Hold};
@@ -228,7 +228,7 @@ impl Server {
             self.stats.calls[self.table.slot(id, argv)].failed += 1;
         }
         // A script writes its own error reply, which still counts as a failed call.
-        let script = || crate::server::metrics::monitor::runs_script(self.table.entry(id).spec.name);
+        let script = || self.table.entry(id).spec.has(RUNS_SCRIPT);
         if out.since(mark).first() == Some(&b'-') && !failed && script() {
             self.stats.calls[self.table.slot(id, argv)].failed += 1;
         }
@@ -333,13 +333,13 @@ impl Server {
     fn track_read_keys(&mut self, session: &Session, id: CommandId, argv: &[&[u8]]) {
         let spec = self.table.entry(id).spec;
         // As in Redis 7.0, a script that read anything counts as having read all its declared keys.
-        let reads = match crate::server::metrics::monitor::runs_script(spec.name) {
+        let reads = match spec.has(RUNS_SCRIPT) {
             true => self.scripting.has_read,
             false => spec.has(READONLY),
         };
         if reads && self.hub.tracking.remembers(session.id) {
-            let keys = super::key_spec::positions(&spec, argv);
-            self.hub.keys_were_read(session.id, keys.into_iter().map(|at| argv[at]));
+            let keys = self.table.entry(id).command.key_positions(argv);
+            self.hub.keys_were_read(session.id, keys.map(|at| argv[at]));
         }
     }
 }

@@ -3,7 +3,6 @@
 pub mod admit;
 pub mod execute;
 pub mod gate;
-pub mod key_spec;
 pub mod permissions;
 pub(crate) mod prefetch;
 pub mod propagate;

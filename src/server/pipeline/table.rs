@@ -1,12 +1,10 @@
 //! The command table: data, session and server commands, indexed by name.
 
-use super::transaction;
-use crate::commands::{self, DataCommand};
-use crate::resp::spec::{Arity, CommandSpec};
-use crate::server::admin::interface;
-use crate::server::{Handler, ServerCommand, admin, blocking, function, replication, script};
+use crate::commands::{self, notify::Notify};
+use crate::resp::command::Command;
+use crate::resp::spec::CommandSpec;
+use crate::server::Handler;
 use crate::session;
-use crate::session::acl::catalogue;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
@@ -21,17 +19,14 @@ pub enum Run {
 }
 
 pub struct Entry {
+    /// A copy of `command.spec`, so that dispatch reads only this entry.
     pub spec: CommandSpec,
     pub run: Run,
+    pub(crate) command: &'static Command,
+    pub(crate) notify: Notify,
     /// Each subcommand has its own statistics slot, starting at `first_subcommand`.
-    subcommands: Box<[Subcommand]>,
+    subcommands: &'static [Command],
     first_subcommand: CommandId,
-}
-
-struct Subcommand {
-    /// Full name, such as `config|get`.
-    name: &'static str,
-    arity: Arity,
 }
 
 /// Why a request's arguments do not match its command.
@@ -45,11 +40,8 @@ pub enum LookupError {
 impl Entry {
     fn slot_of(&self, argv: &[&[u8]]) -> Option<CommandId> {
         let arg = argv.get(1)?;
-        let is_it = |subcommand: &Subcommand| {
-            let name = subcommand.name.split_once('|').map_or("", |(_, name)| name);
-            name.as_bytes().eq_ignore_ascii_case(arg)
-        };
-        self.subcommands.iter().position(is_it).map(|at| self.first_subcommand + at)
+        let is_named = |subcommand: &Command| arg.eq_ignore_ascii_case(subcommand.short_name().as_bytes());
+        self.subcommands.iter().position(is_named).map(|at| self.first_subcommand + at)
     }
 }
 
@@ -62,28 +54,16 @@ pub struct Table {
 }
 
 impl Table {
-    pub fn new() -> Self {
+    pub(crate) fn from_rows(rows: impl Iterator<Item = (&'static Command, Run, Notify)>) -> Self {
         let mut table = Table { entries: Vec::new(), by_name: HashMap::with_hasher(FixedState::default()) };
-        let data = commands::families().iter().copied().flatten();
-        for DataCommand { spec, handler } in data {
-            table.add(*spec, Run::Data(*handler));
-        }
-        for row in session::COMMANDS.iter().copied().flatten().chain(session::DATA_COMMANDS) {
-            table.add(row.spec, Run::Session(row.handler));
-        }
-        let own =
-            [transaction::COMMANDS, blocking::COMMANDS, script::COMMANDS, function::COMMANDS].into_iter();
-        let own = own
-            .chain([crate::server::migrate::COMMANDS])
-            .chain(crate::server::persistence::aof::COMMANDS.iter().copied());
-        let own = own.chain(admin::COMMANDS.iter().copied()).chain(replication::COMMANDS.iter().copied());
-        for ServerCommand { spec, handler } in own.flatten() {
-            table.add(*spec, Run::Server(*handler));
-        }
-        for &(name, handler) in blocking::OVERRIDES {
-            if let Some(id) = table.find(name.as_bytes()) {
-                table.entries[id].run = Run::Server(handler);
-            }
+        for (command, run, notify) in rows {
+            let spec = command.spec;
+            debug_assert!(spec.name.len() <= NAME_BYTES_MAX);
+            let earlier = table.by_name.insert(spec.name.as_bytes(), table.entries.len());
+            debug_assert!(earlier.is_none(), "two commands are called {}", spec.name);
+            // An extension checks its own subcommands, and its statistics stay under one name.
+            let subcommands = if command.is_documented() { command.subcommands } else { &[] };
+            table.entries.push(Entry { spec, run, command, notify, subcommands, first_subcommand: 0 });
         }
         // Subcommand slots come after all commands, so that a command's slot equals its ID.
         let mut next = table.entries.len();
@@ -92,22 +72,6 @@ impl Table {
             next += entry.subcommands.len();
         }
         table
-    }
-
-    fn add(&mut self, mut spec: CommandSpec, run: Run) {
-        spec.flags |= script::manners::flags_of(spec.name);
-        debug_assert!(spec.name.len() <= NAME_BYTES_MAX);
-        let earlier = self.by_name.insert(spec.name.as_bytes(), self.entries.len());
-        debug_assert!(earlier.is_none(), "two commands are called {}", spec.name);
-        // VEDETTE checks its own subcommands, and its statistics stay under the one name `vedette`.
-        let container = catalogue::find(spec.name).filter(|_| spec.name != "vedette");
-        let names = container.into_iter().flat_map(catalogue::subcommands);
-        let subcommands = names.map(|at| {
-            let name = catalogue::entries()[at].name;
-            // Subcommands newer than Redis 7.0 check their own arity.
-            Subcommand { name, arity: interface::find(name).map_or(Arity::AtLeast(2), |line| line.arity()) }
-        });
-        self.entries.push(Entry { spec, run, first_subcommand: 0, subcommands: subcommands.collect() });
     }
 
     /// Case-insensitive lookup.
@@ -135,7 +99,7 @@ impl Table {
             return Ok(());
         }
         let slot = entry.slot_of(argv).ok_or(LookupError::UnknownSubcommand)?;
-        let Subcommand { name, arity } = entry.subcommands[slot - entry.first_subcommand];
+        let CommandSpec { name, arity, .. } = entry.subcommands[slot - entry.first_subcommand].spec;
         if arity.accepts(argv.len()) { Ok(()) } else { Err(LookupError::Arity(slot, name)) }
     }
 
@@ -161,7 +125,7 @@ impl Table {
                 let entry = last.checked_sub(1).map(|at| &self.entries[at]);
                 entry
                     .and_then(|entry| entry.subcommands.get(slot - entry.first_subcommand))
-                    .map_or("", |subcommand| subcommand.name)
+                    .map_or("", |subcommand| subcommand.spec.name)
             }
         }
     }
@@ -175,8 +139,12 @@ impl Table {
         let entry = &self.entries[id];
         let own = (container == name).then_some(id);
         let within = entry.subcommands.iter().enumerate();
-        let within = within.filter(|(_, subcommand)| container == name || subcommand.name == name);
+        let within = within.filter(|(_, subcommand)| container == name || subcommand.spec.name == name);
         own.into_iter().chain(within.map(|(at, _)| entry.first_subcommand + at)).collect()
+    }
+
+    pub(crate) fn command(&self, name: &[u8]) -> Option<&'static Command> {
+        self.find(name).map(|id| self.entries[id].command)
     }
 
     pub fn spec_of(&self, name: &[u8]) -> Option<&CommandSpec> {
@@ -193,12 +161,6 @@ impl Table {
 
     pub fn iter(&self) -> impl Iterator<Item = &Entry> {
         self.entries.iter()
-    }
-}
-
-impl Default for Table {
-    fn default() -> Self {
-        Table::new()
     }
 }
 

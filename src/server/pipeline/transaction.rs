@@ -1,14 +1,12 @@
 //! MULTI, EXEC, DISCARD, WATCH, UNWATCH. Queued commands were admitted when they were queued; EXEC is
 //! admitted with the flags of all of them.
 
+use super::admit::Origin;
 use super::table::CommandId;
 use crate::commands::CommandError;
-use crate::resp::spec::{
-    Arity, CommandSpec, FAST, Flags, KEYS_ALL, Keys, LOADING, NO_KEYS, NO_MULTI, STALE, WRITE,
-};
+use crate::resp::command::prelude::*;
 use crate::resp::{Argv, Writer};
-use crate::server::replication::READ_ONLY;
-use crate::server::{Server, ServerCommand};
+use crate::server::{Server, ServerRow};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Instant, Now};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -260,14 +258,7 @@ impl Server {
         while let Some(Queued { command, argv }) = rest.queue.pop_front() {
             let argv: Argv<'_> = argv.iter().map(|arg| &**arg).collect();
             let mut writer_protocol = session.protocol;
-            // ACL rules may have changed since the command was queued, and an earlier command may have
-            // changed the role.
-            let writes = self.table.entry(command).spec.has(WRITE);
-            let refusal = match writes && self.replication.is_replica() {
-                true => Some(READ_ONLY.into()),
-                false => self.queued_acl_refusal(session, now, command, &argv),
-            };
-            if let Some(refusal) = refusal {
+            if let Err(refusal) = self.check_admission(Origin::Exec, now, session, command, &argv) {
                 out.error(&refusal.to_string());
                 continue;
             }
@@ -311,26 +302,32 @@ fn unwatch(server: &mut Server, session: &mut Session, _: Now, _: &[&[u8]], out:
     Ok(())
 }
 
-const fn row(
-    name: &'static str,
-    arity: Arity,
-    flags: Flags,
-    keys: Keys,
-    handler: crate::server::Handler,
-    summary: &'static str,
-) -> ServerCommand {
-    let flags = FAST | LOADING | STALE | flags;
-    ServerCommand {
-        spec: CommandSpec { name, arity, flags, keys, category: "@transaction", summary },
-        handler,
-    }
-}
-
-use Arity::{AtLeast, Exactly};
-pub const COMMANDS: &[ServerCommand] = &[
-    row("multi", Exactly(1), 0, NO_KEYS, multi, "Starts a transaction."),
-    row("exec", Exactly(1), 0, NO_KEYS, exec, "Executes all commands of a transaction."),
-    row("discard", Exactly(1), 0, NO_KEYS, discard, "Discards a transaction."),
-    row("watch", AtLeast(2), NO_MULTI, KEYS_ALL, watch, "Makes EXEC fail if these keys change first."),
-    row("unwatch", Exactly(1), 0, NO_KEYS, unwatch, "Forgets watched keys."),
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("multi", Exactly(1), NO_SCRIPT | LOADING | STALE | FAST | ALLOW_BUSY,
+        "Starts a transaction.")
+        .acl(acl::TRANSACTION)
+        .docs(DocGroup::Transactions, "1.2.0", "O(1)")
+        .run(multi),
+    // Not in the slow log, because the queued commands are logged individually.
+    Command::new("exec", Exactly(1), NO_SCRIPT | LOADING | STALE | SKIP_SLOWLOG | FAST,
+        "Executes all commands of a transaction.")
+        .report_without(FAST).acl(acl::TRANSACTION)
+        .docs(DocGroup::Transactions, "1.2.0", "As its commands.")
+        .run(exec),
+    Command::new("discard", Exactly(1), NO_SCRIPT | LOADING | STALE | FAST | ALLOW_BUSY,
+        "Discards a transaction.")
+        .acl(acl::TRANSACTION)
+        .docs(DocGroup::Transactions, "2.0.0", "O(N)")
+        .run(discard),
+    Command::new("watch", AtLeast(2), NO_SCRIPT | LOADING | STALE | FAST | NO_MULTI | ALLOW_BUSY,
+        "Makes EXEC fail if these keys change first.")
+        .report_without(NO_MULTI).acl(acl::TRANSACTION).keys(&[KeySpec::all_from(1, RO)])
+        .docs(DocGroup::Transactions, "2.2.0", "O(1)").args("key:key...")
+        .run(watch),
+    Command::new("unwatch", Exactly(1), NO_SCRIPT | LOADING | STALE | FAST | ALLOW_BUSY,
+        "Forgets watched keys.")
+        .acl(acl::TRANSACTION)
+        .docs(DocGroup::Transactions, "2.2.0", "O(1)")
+        .run(unwatch),
 ];

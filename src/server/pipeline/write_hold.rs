@@ -4,8 +4,7 @@
 //! `CLIENT PAUSE WRITE`, and are refused only after down-after without a lease. The reply gate, not this hold, keeps
 //! guarantee P3: a write that does run without a lease is not acknowledged.
 
-use crate::resp::spec::{CommandSpec, MAY_REPLICATE, WRITE};
-use crate::server::metrics::monitor::runs_script;
+use crate::resp::spec::{CommandSpec, MAY_REPLICATE, RUNS_SCRIPT, WRITE};
 use crate::server::{Level, Server};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant};
@@ -96,7 +95,7 @@ impl Server {
     pub(crate) fn hold_write(&mut self, session: &Session, spec: &CommandSpec, argv: &[&[u8]]) -> bool {
         let holds = !self.replication.write_hold.timed_out && self.may_write_data(session, spec, argv);
         if holds {
-            self.replication.write_hold.sessions.insert(session.id, runs_script(spec.name));
+            self.replication.write_hold.sessions.insert(session.id, spec.has(RUNS_SCRIPT));
         }
         holds
     }
@@ -110,7 +109,7 @@ impl Server {
                     .iter()
                     .any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
             }),
-            name if runs_script(name) => self.flags_of_request(spec, argv) & MAY_REPLICATE != 0,
+            _ if spec.has(RUNS_SCRIPT) => self.flags_of_request(spec, argv) & MAY_REPLICATE != 0,
             _ => spec.has(WRITE),
         }
     }

@@ -6,11 +6,11 @@ use super::{Role, Settings};
 use crate::commands::CommandError;
 use crate::model::{Address, ReplId};
 use crate::resp::Writer;
-use crate::resp::spec::{
-    ADMIN, Arity, BLOCKING, CommandSpec, FAST, Flags, LOADING, NO_KEYS, NO_MULTI, STALE,
-};
+use crate::resp::command::prelude::*;
+#[doc(hidden)]
+pub use crate::server::compat::in_replication_commands::*;
 use crate::server::supervised::{AssignedRole, GroupIdentity};
-use crate::server::{Action, Level, Server, ServerCommand};
+use crate::server::{Action, Level, Server, ServerRow};
 use crate::session::{Class, Session};
 use crate::stdx::number::parse_i64;
 use crate::stdx::split_args::split_words;
@@ -358,56 +358,37 @@ impl Server {
     }
 }
 
-const fn row(
-    name: &'static str,
-    arity: Arity,
-    flags: Flags,
-    handler: crate::server::Handler,
-    summary: &'static str,
-) -> ServerCommand {
-    ServerCommand {
-        spec: CommandSpec { name, arity, flags, keys: NO_KEYS, category: "@dangerous", summary },
-        handler,
-    }
-}
-
-use Arity::{AtLeast, Exactly};
-pub const COMMANDS: &[ServerCommand] = &[
-    row(
-        "replconf",
-        AtLeast(1),
-        ADMIN | LOADING | STALE,
-        replconf,
-        "Configures the replication link. Used by replicas.",
-    ),
-    row(
-        "psync",
-        AtLeast(3),
-        ADMIN | NO_MULTI,
-        psync,
-        "Starts a partial or full resynchronization. Used by replicas.",
-    ),
-    row(
-        "sync",
-        Exactly(1),
-        ADMIN | NO_MULTI,
-        sync,
-        "Starts a full resynchronization. The predecessor of PSYNC.",
-    ),
-    row(
-        "replicaof",
-        Exactly(3),
-        ADMIN | STALE,
-        replicaof,
-        "Makes the server a replica of another, or promotes it to master.",
-    ),
-    row("slaveof", Exactly(3), ADMIN | STALE, replicaof, "The older name of REPLICAOF."),
-    row(
-        "role",
-        Exactly(1),
-        LOADING | STALE | FAST,
-        role,
-        "Returns the replication role and the master or replicas.",
-    ),
-    row("wait", Exactly(3), BLOCKING, wait, "Blocks until replicas have acknowledged earlier writes."),
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("replconf", AtLeast(1), ADMIN | NO_SCRIPT | LOADING | STALE | ALLOW_BUSY,
+        "Configures the replication link. Used by replicas.")
+        .docs(DocGroup::Server, "3.0.0", "O(1)").internal()
+        .run(replconf),
+    Command::new("psync", AtLeast(3), ADMIN | NO_SCRIPT | NO_ASYNC_LOADING | NO_MULTI,
+        "Starts a partial or full resynchronization. Used by replicas.")
+        .docs(DocGroup::Server, "2.8.0", "").args("replicationid offset:int")
+        .run(psync),
+    Command::new("sync", Exactly(1), ADMIN | NO_SCRIPT | NO_ASYNC_LOADING | NO_MULTI,
+        "Starts a full resynchronization. The predecessor of PSYNC.")
+        .docs(DocGroup::Server, "1.0.0", "")
+        .run(sync),
+    Command::new("replicaof", Exactly(3), ADMIN | NO_SCRIPT | STALE | NO_ASYNC_LOADING,
+        "Makes the server a replica of another, or promotes it to master.")
+        .docs(DocGroup::Server, "5.0.0", "O(1)").args("args(host-port(host port:int)|no-one(NO ONE))")
+        .run(replicaof),
+    Command::new("slaveof", Exactly(3), ADMIN | NO_SCRIPT | STALE | NO_ASYNC_LOADING,
+        "The older name of REPLICAOF.")
+        .docs(DocGroup::Server, "1.0.0", "O(1)").args("args(host-port(host port:int)|no-one(NO ONE))")
+        .deprecated("5.0.0", "`REPLICAOF`")
+        .run(replicaof),
+    Command::new("role", Exactly(1), NO_SCRIPT | LOADING | STALE | FAST,
+        "Returns the replication role and the master or replicas.")
+        .acl(acl::ADMIN | acl::DANGEROUS)
+        .docs(DocGroup::Server, "2.8.12", "O(1)")
+        .run(role),
+    Command::new("wait", Exactly(3), BLOCKING, "Blocks until replicas have acknowledged earlier writes.")
+        .report_with(NO_SCRIPT).report_without(BLOCKING).acl(acl::CONNECTION)
+        .docs(DocGroup::Generic, "3.0.0", "O(1)").args("numreplicas:int timeout:int")
+        .tips("request_policy:all_shards response_policy:agg_min")
+        .run(wait),
 ];

@@ -10,8 +10,10 @@ use super::{Role, replicas::Replicas};
 use crate::commands::CommandError;
 use crate::model::{Address, Offset};
 use crate::resp::Writer;
-use crate::resp::spec::{ADMIN, Arity, CommandSpec, NO_KEYS, NO_MULTI, STALE};
-use crate::server::{Level, Server, ServerCommand};
+use crate::resp::command::prelude::*;
+#[doc(hidden)]
+pub use crate::server::compat::in_replication_failover::*;
+use crate::server::{Level, Server, ServerRow};
 use crate::session::Session;
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Duration, Instant, Now};
@@ -248,14 +250,12 @@ impl Server {
     }
 }
 
-pub const COMMANDS: &[ServerCommand] = &[ServerCommand {
-    spec: CommandSpec {
-        name: "failover",
-        arity: Arity::AtLeast(1),
-        flags: ADMIN | STALE | NO_MULTI,
-        keys: NO_KEYS,
-        category: "@dangerous",
-        summary: "Starts a coordinated failover to a replica.",
-    },
-    handler: failover,
-}];
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("failover", AtLeast(1), ADMIN | NO_SCRIPT | STALE | NO_MULTI,
+        "Starts a coordinated failover to a replica.")
+        .report_without(NO_MULTI)
+        .docs(DocGroup::Server, "6.2.0", "O(1)")
+        .args("[TO=target(host port:int [FORCE])] [ABORT] [TIMEOUT=milliseconds:int]")
+        .run(failover),
+];

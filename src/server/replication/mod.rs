@@ -34,7 +34,7 @@ use super::memory::in_flight::Transit;
 use super::persistence::pacer::Pacer;
 use super::pipeline::write_hold::WriteHold;
 use super::supervised::{self, AssignedRole, Supervision};
-use super::{Gate, Server, ServerCommand};
+use super::{Gate, Server};
 use crate::commands::CommandError;
 use crate::config::server::ServerConfig;
 use crate::model::{Offset, ReplId};
@@ -439,7 +439,3 @@ impl Server {
         }
     }
 }
-
-/// Command table entries for replication and supervision.
-pub const COMMANDS: &[&[ServerCommand]] =
-    &[commands::COMMANDS, failover::COMMANDS, supervised::commands::COMMANDS];

@@ -3,12 +3,10 @@
 //! that reads the whole data set may start meanwhile.
 
 use super::channel::ScriptResponse;
-use super::flags;
 use super::machine::Outcome;
 use super::run::{Kind, Run};
 use crate::commands::CommandError;
 use crate::resp::Writer;
-use crate::resp::spec::Flags;
 use crate::server::pipeline::transaction::PendingExec;
 use crate::server::replication::Role;
 use crate::server::{Level, Server};
@@ -44,22 +42,17 @@ impl Server {
         }
     }
 
-    /// The BUSY error, unless the request is allowed while a script is running.
-    pub(crate) fn busy_refusal(&self, name: &str, flags: Flags, argv: &[&[u8]]) -> Option<CommandError> {
-        if flags::is_allowed_while_busy(name, flags, argv) {
-            return None;
-        }
-        let kind = self.scripting.suspended.as_ref().map_or(Kind::Eval, |run| run.kind);
-        Some(match kind {
+    /// The error for requests that have to wait for the suspended script.
+    pub(crate) fn busy_error(&self) -> CommandError {
+        match self.scripting.suspended.as_ref().map_or(Kind::Eval, |run| run.kind) {
             Kind::Eval => {
                 "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
-                    .into()
             }
             Kind::Function => {
                 "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE."
-                    .into()
             }
-        })
+        }
+        .into()
     }
 
     /// SCRIPT KILL and FUNCTION KILL.
@@ -72,15 +65,7 @@ impl Server {
             return Err("UNKILLABLE Sorry the script already executed write commands against the dataset. You can either wait the script termination or kill the server in a hard way using the SHUTDOWN NOSAVE command.".into());
         }
         if run.kind != kind {
-            return Err(match run.kind {
-                Kind::Eval => {
-                    "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
-                }
-                Kind::Function => {
-                    "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE."
-                }
-            }
-            .into());
+            return Err(self.busy_error());
         }
         run.doomed = true;
         out.ok();

@@ -1,5 +1,5 @@
-//! Commands called by scripts: the admission checks, with Redis's error texts, and the buffer that holds
-//! their effects until the script ends.
+//! Commands called by scripts: their lookup and execution, and the buffer that holds their effects
+//! until the script ends.
 
 use super::api;
 use super::args::PackedArgs;
@@ -7,14 +7,12 @@ use super::channel::ScriptResponse;
 use super::run::{Call, Run};
 use super::sandbox::MEMORY_BYTES_MAX;
 use crate::commands::CommandError;
-use crate::resp::spec::{DENYOOM, MAY_REPLICATE, NO_SCRIPT, READONLY, STALE, WRITE};
+use crate::resp::spec::{READONLY, WRITE};
 use crate::resp::{Argv, Writer};
 use crate::server::Server;
-use crate::server::pipeline::key_spec;
-use crate::server::pipeline::permissions::is_sort;
+use crate::server::pipeline::admit::{Origin, ScriptState};
 use crate::server::pipeline::table::LookupError;
 use crate::server::replication::READ_ONLY;
-use crate::session::acl::selector::Denied;
 use crate::stdx::time::{Instant, Now};
 use std::borrow::Cow;
 
@@ -102,28 +100,14 @@ impl Server {
             }
         }
         let spec = self.table.entry(id).spec;
-        if spec.has(NO_SCRIPT) {
-            return Err("ERR This Redis command is not allowed from script".into());
-        }
-        if let Some(refusal) = self.script_command_refusal(run, spec.flags) {
-            return Err(refusal.to_string().into());
-        }
-        if !run.obeys
-            && let Some(text) = self.script_acl_refusal(run, id, &argv)
-        {
-            return Err(text.into());
-        }
-        if !run.obeys
-            && is_sort(spec.name)
-            && let Some(text) =
-                self.hub.refuses_sort(&run.speaker, &argv, || key_spec::positions(&spec, &argv))
-        {
-            return Err(text.into());
-        }
-        if matches!(spec.name, "xread" | "xreadgroup") && blocks(&argv) {
-            let text = format!("ERR {} command is not allowed with BLOCK option from scripts", spec.name);
-            return Err(text.into());
-        }
+        let script = ScriptState {
+            is_read_only: run.read_only,
+            allows_oom: run.allow_oom,
+            is_replayed: run.obeys,
+            has_written: run.wrote,
+        };
+        self.check_admission(Origin::Script(script), run.now, &mut run.speaker, id, &argv)
+            .map_err(|refusal| refusal.to_string())?;
         run.wrote |= spec.has(WRITE);
         self.scripting.has_read |= spec.has(READONLY);
         let effects = std::mem::take(&mut run.effects);
@@ -137,8 +121,8 @@ impl Server {
         self.propagation.in_exec = in_exec;
         // The caller may cache the result even if the script did not declare the key.
         if spec.has(READONLY) && self.hub.tracking.remembers(run.caller) {
-            let keys = key_spec::positions(&spec, &argv);
-            self.hub.keys_were_read(run.caller, keys.into_iter().map(|at| argv[at]));
+            let keys = self.table.entry(id).command.key_positions(&argv);
+            self.hub.keys_were_read(run.caller, keys.map(|at| argv[at]));
         }
         let is_truncated = out.is_full();
         if let Some(capture) = self.propagation.capture.take() {
@@ -155,49 +139,6 @@ impl Server {
         }
     }
 
-    /// Checks a script's command against the server state. Once the script has written, it is allowed to
-    /// continue.
-    fn script_command_refusal(&self, run: &Run, flags: crate::resp::spec::Flags) -> Option<CommandError> {
-        // `allow-stale` lets the script start, but each command must itself be allowed on stale data.
-        if !run.obeys && flags & STALE == 0 && self.replication.refuse_read().is_some() {
-            return Some("ERR Can not execute the command on a stale replica".into());
-        }
-        if run.read_only && flags & (WRITE | MAY_REPLICATE) != 0 {
-            return Some("ERR Write commands are not allowed from read-only scripts.".into());
-        }
-        if run.obeys || run.wrote {
-            return None;
-        }
-        if flags & WRITE != 0 {
-            if self.replication.is_replica() {
-                return self.replication.refuse_write(run.now);
-            }
-            if let Some(refusal) = self.disk_write_refusal() {
-                return Some(refusal);
-            }
-            if let Some(refusal) = self.replication.refuse_write(run.now) {
-                return Some(refusal);
-            }
-        }
-        (flags & DENYOOM != 0 && !run.allow_oom && self.is_out_of_memory())
-            .then(|| "OOM command not allowed when used memory > 'maxmemory'.".into())
-    }
-
-    fn script_acl_refusal(&mut self, run: &mut Run, id: usize, argv: &[&[u8]]) -> Option<&'static str> {
-        let spec = self.table.entry(id).spec;
-        let denied = self.hub.denies(&mut run.speaker, run.now, argv, || key_spec::positions(&spec, argv))?;
-        Some(match denied {
-            None => "ERR The user executing the script does not exist any more",
-            Some(Denied::Command) => "ERR The user executing the script can't run this command or subcommand",
-            Some(Denied::Key(_)) => {
-                "ERR The user executing the script can't access at least one of the keys mentioned in the command arguments"
-            }
-            Some(Denied::Channel(_)) => {
-                "ERR The user executing the script can't publish to the channel mentioned in the command"
-            }
-        })
-    }
-
     /// `redis.acl_check_cmd`: checks permissions without writing to the ACL log.
     pub(super) fn script_acl_check(&mut self, run: &mut Run, argv: &[Vec<u8>]) -> ScriptResponse {
         let mut argv: Argv<'_> = argv.iter().map(Vec::as_slice).collect();
@@ -205,11 +146,14 @@ impl Server {
         let Some(id) = self.table.find(argv[0]).filter(|_| is_enabled) else {
             return refused("ERR Invalid command passed to redis.acl_check_cmd()");
         };
-        let spec = self.table.entry(id).spec;
+        let keys = self.table.entry(id).command.key_positions(&argv);
         let index = crate::session::acl::catalogue::of_request(&argv);
-        let allowed = self.hub.auth.acl.user(&run.speaker.user).is_some_and(|user| {
-            user.is_unlimited() || user.denies(index, &argv, &key_spec::positions(&spec, &argv)).is_none()
-        });
+        let allowed = self
+            .hub
+            .auth
+            .acl
+            .user(&run.speaker.user)
+            .is_some_and(|user| user.is_unlimited() || user.check(index, &argv, keys).is_none());
         if allowed { ScriptResponse::Yes } else { ScriptResponse::No }
     }
 
@@ -238,11 +182,4 @@ impl Server {
 
 fn refused(text: &str) -> ScriptResponse {
     ScriptResponse::Refused(text.to_owned())
-}
-
-/// Whether an XREAD or XREADGROUP request has BLOCK before STREAMS.
-fn blocks(argv: &[&[u8]]) -> bool {
-    argv.iter()
-        .take_while(|word| !word.eq_ignore_ascii_case(b"streams"))
-        .any(|word| word.eq_ignore_ascii_case(b"block"))
 }

@@ -5,11 +5,10 @@ use super::run::{Call, Kind};
 use super::{Scripting, lua, shebang};
 use crate::commands::CommandError;
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, CommandSpec, Flags as CommandFlags, MAY_REPLICATE, NO_KEYS, READONLY, STALE};
-use crate::server::admin::help::SCRIPT;
-use crate::server::{Handler, Server, ServerCommand};
+use crate::resp::command::prelude::*;
+use crate::server::{Server, ServerRow};
 use crate::session::Session;
-use crate::session::client::{help, unknown_subcommand};
+use crate::session::client::unknown_subcommand;
 use crate::stdx::number::parse_i64;
 use crate::stdx::sha1;
 use crate::stdx::time::Now;
@@ -75,7 +74,7 @@ impl Server {
 
 impl Server {
     /// The command's flags, without `MAY_REPLICATE` if the script or function declares `no-writes`.
-    pub(crate) fn flags_of_request(&self, spec: &CommandSpec, argv: &[&[u8]]) -> CommandFlags {
+    pub(crate) fn flags_of_request(&self, spec: &CommandSpec, argv: &[&[u8]]) -> Flags {
         let arg = argv.get(1).copied().unwrap_or_default();
         let declared = match spec.name {
             "eval" => shebang::parse(arg).ok().map(|(flags, _)| flags),
@@ -186,7 +185,7 @@ fn script(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Wri
                  redis-cli --ldb"
                 .into());
         }
-        b"help" if argv.len() == 2 => help(out, SCRIPT),
+        b"help" if argv.len() == 2 => help::write(out, "script", SUBCOMMANDS),
         _ => return Err(unknown_subcommand("script", argv).into()),
     }
     Ok(())
@@ -206,25 +205,64 @@ impl Scripting {
     }
 }
 
-/// Builds a command table entry for a scripting or function command.
-pub(crate) const fn row(
-    name: &'static str,
-    arity: Arity,
-    flags: CommandFlags,
-    handler: Handler,
-    summary: &'static str,
-) -> ServerCommand {
-    ServerCommand {
-        spec: CommandSpec { name, arity, flags, keys: NO_KEYS, category: "@scripting", summary },
-        handler,
-    }
-}
+#[rustfmt::skip]
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("script|debug", Exactly(3), NO_SCRIPT,
+        "Controls the Lua debugger of Redis, which this server does not have.")
+        .acl(acl::SCRIPTING).unsupported()
+        .docs(DocGroup::Scripting, "3.2.0", "O(1)").args("mode(YES|SYNC|NO)"),
+    Command::new("script|exists", AtLeast(3), NO_SCRIPT,
+        "Returns 1 for each digest that is in the script cache, and 0 for the others.")
+        .acl(acl::SCRIPTING)
+        .docs(DocGroup::Scripting, "2.6.0", "O(N)").args("sha1...")
+        .tips("request_policy:all_shards response_policy:agg_logical_and"),
+    Command::new("script|flush", AtLeast(2), NO_SCRIPT,
+        "Empties the script cache. Both modes are synchronous.")
+        .acl(acl::SCRIPTING)
+        .docs(DocGroup::Scripting, "2.6.0", "O(N)").args("[async@6.2.0(ASYNC|SYNC)]")
+        .tips("request_policy:all_nodes response_policy:all_succeeded")
+        .history(&[("6.2.0", "`ASYNC`, `SYNC`.")]),
+    Command::new("script|help", Exactly(2), LOADING | STALE, "Lists the subcommands.")
+        .acl(acl::SCRIPTING)
+        .docs(DocGroup::Scripting, "5.0.0", "O(1)"),
+    Command::new("script|kill", Exactly(2), NO_SCRIPT | ALLOW_BUSY,
+        "Stops the running script, unless it has written.")
+        .acl(acl::SCRIPTING)
+        .docs(DocGroup::Scripting, "2.6.0", "O(1)")
+        .tips("request_policy:all_shards response_policy:one_succeeded"),
+    Command::new("script|load", Exactly(3), NO_SCRIPT | STALE,
+        "Compiles and caches a script, and returns its SHA-1 digest.")
+        .acl(acl::SCRIPTING)
+        .docs(DocGroup::Scripting, "2.6.0", "O(N)").args("script")
+        .tips("request_policy:all_nodes response_policy:all_succeeded"),
+];
 
-use Arity::AtLeast;
-pub const COMMANDS: &[ServerCommand] = &[
-    row("eval", AtLeast(3), STALE | MAY_REPLICATE, eval, "Runs a script."),
-    row("evalsha", AtLeast(3), STALE | MAY_REPLICATE, evalsha, "Runs a cached script."),
-    row("eval_ro", AtLeast(3), STALE | READONLY, eval_ro, "Runs a script that may not write."),
-    row("evalsha_ro", AtLeast(3), STALE | READONLY, evalsha_ro, "Runs a cached script that may not write."),
-    row("script", AtLeast(2), 0, script, "Manages the script cache, or kills the running script."),
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("eval", AtLeast(3), NO_SCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS | MAY_REPLICATE
+        | RUNS_SCRIPT, "Runs a script.")
+        .acl(acl::SCRIPTING).keys(&[KeySpec::counted(2, RW | ACCESS | UPDATE)])
+        .docs(DocGroup::Scripting, "2.6.0", "As the script.")
+        .args("script numkeys:int [key:key...] [arg...]")
+        .run(eval),
+    Command::new("evalsha", AtLeast(3), NO_SCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS
+        | MAY_REPLICATE | RUNS_SCRIPT, "Runs a cached script.")
+        .acl(acl::SCRIPTING).keys(&[KeySpec::counted(2, RW | ACCESS | UPDATE)])
+        .docs(DocGroup::Scripting, "2.6.0", "As the script.").args("sha1 numkeys:int [key:key...] [arg...]")
+        .run(evalsha),
+    Command::new("eval_ro", AtLeast(3), READONLY | NO_SCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS
+        | RUNS_SCRIPT, "Runs a script that may not write.")
+        .acl(acl::SCRIPTING).keys(&[KeySpec::counted(2, RO | ACCESS)])
+        .docs(DocGroup::Scripting, "7.0.0", "As the script.")
+        .args("script numkeys:int [key:key...] [arg...]")
+        .run(eval_ro),
+    Command::new("evalsha_ro", AtLeast(3), READONLY | NO_SCRIPT | STALE | SKIP_MONITOR
+        | NO_MANDATORY_KEYS | RUNS_SCRIPT, "Runs a cached script that may not write.")
+        .acl(acl::SCRIPTING).keys(&[KeySpec::counted(2, RO | ACCESS)])
+        .docs(DocGroup::Scripting, "7.0.0", "As the script.").args("sha1 numkeys:int [key:key...] [arg...]")
+        .run(evalsha_ro),
+    Command::new("script", AtLeast(2), NO_SCRIPT | ALLOW_BUSY,
+        "Manages the script cache, or kills the running script.")
+        .docs(DocGroup::Scripting, "2.6.0", "Depends on the subcommand.")
+        .subcommands(SUBCOMMANDS).run(script),
 ];

@@ -15,7 +15,6 @@ pub mod channel;
 mod convert;
 mod eval;
 mod exchange;
-pub mod flags;
 pub mod lua;
 pub mod machine;
 mod random;
@@ -27,8 +26,7 @@ mod tests;
 
 pub use api::TO_REPLICAS;
 pub use calls::{Capture, Captured};
-pub use eval::COMMANDS;
-pub(crate) use eval::row;
+pub(crate) use eval::ROWS;
 pub use machine::Machine;
 pub use run::{Call, Kind, Run};
 pub use sandbox::{Sandbox, build};

@@ -12,11 +12,13 @@ use super::{AssignedRole, Grant, GroupIdentity, Record, Refusal};
 use crate::commands::CommandError;
 use crate::model::{Address, EPOCH_MAX, Epoch, GroupId, ReplId};
 use crate::resp::Writer;
-use crate::resp::spec::{ADMIN, Arity, CommandSpec, NO_KEYS, NO_MULTI, STALE, SUPERVISOR};
+use crate::resp::command::prelude::*;
+#[doc(hidden)]
+pub use crate::server::compat::in_supervised_commands::*;
 use crate::server::replication::Role;
 use crate::server::replication::commands::master_host;
 use crate::server::replication::divergent::Fork;
-use crate::server::{Action, Level, Server, ServerCommand};
+use crate::server::{Action, Level, Server, ServerRow};
 use crate::session::Session;
 use crate::stdx::time::{Duration, Now};
 use bytes::Bytes;
@@ -526,14 +528,25 @@ impl Server {
     }
 }
 
-pub const COMMANDS: &[ServerCommand] = &[ServerCommand {
-    spec: CommandSpec {
-        name: "vedette",
-        arity: Arity::AtLeast(2),
-        flags: ADMIN | STALE | NO_MULTI | SUPERVISOR,
-        keys: NO_KEYS,
-        category: "@dangerous",
-        summary: "Commands that sentinels send to the servers they supervise.",
-    },
-    handler: vedette,
-}];
+#[rustfmt::skip]
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("vedette|drill", AtLeast(4), ADMIN, "Injects a fault for a drill."),
+    Command::new("vedette|fence", AtLeast(4), ADMIN,
+        "Stops the server from accepting writes and from replicating."),
+    Command::new("vedette|follow", AtLeast(4), ADMIN, "Makes the server a replica."),
+    Command::new("vedette|lease", AtLeast(4), ADMIN, "Grants or renews the write lease."),
+    Command::new("vedette|noswitchover", AtLeast(4), ADMIN,
+        "Declines the switchover that a stopping master asked for."),
+    Command::new("vedette|promote", AtLeast(4), ADMIN, "Makes the server the master."),
+    Command::new("vedette|release", AtLeast(3), ADMIN, "Ends supervision."),
+    Command::new("vedette|supply", AtLeast(4), ADMIN,
+        "Lets a replica synchronize from a server that is not the master."),
+];
+
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("vedette", AtLeast(2), ADMIN | NO_SCRIPT | STALE | NO_MULTI | SUPERVISOR,
+        "Commands that sentinels send to the servers they supervise.")
+        .extension("@dangerous")
+        .subcommands(SUBCOMMANDS).run(vedette),
+];

@@ -7,6 +7,15 @@ use crate::session::{Close, Hub, Session, SessionId};
 use crate::stdx::time::{Now, Wall};
 
 impl Denied {
+    /// The error for a result of [`Hub::check`]. `None` means that the user was deleted, and its connections are
+    /// being closed.
+    pub(crate) fn client_error(denied: Option<Denied>, argv: &[&[u8]]) -> String {
+        match denied {
+            Some(denied) => denied.refusal(argv),
+            None => "NOPERM the user of this connection does not exist any more".to_owned(),
+        }
+    }
+
     /// The error text, as in Redis 7.0.
     pub fn refusal(&self, argv: &[&[u8]]) -> String {
         match self {
@@ -34,22 +43,17 @@ impl Hub {
         argv: &[&[u8]],
         keys: impl FnOnce() -> Vec<usize>,
     ) -> Option<String> {
-        let denied = self.denies(session, now, argv, keys)?;
-        let Some(denied) = denied else {
-            // The user was deleted, and its connections are being closed.
-            return Some("NOPERM the user of this connection does not exist any more".to_owned());
-        };
-        Some(denied.refusal(argv))
+        self.check(session, now, argv, || keys().into_iter()).map(|denied| Denied::client_error(denied, argv))
     }
 
     /// Like `refuses`, but returns the denied part of the request. `Some(None)` means the user no longer
     /// exists.
-    pub fn denies(
+    pub(crate) fn check<K: Iterator<Item = usize> + Clone>(
         &mut self,
         session: &mut Session,
         now: Now,
         argv: &[&[u8]],
-        keys: impl FnOnce() -> Vec<usize>,
+        keys: impl FnOnce() -> K,
     ) -> Option<Option<Denied>> {
         let version = self.auth.acl.version();
         if session.unlimited_at == version {
@@ -60,7 +64,7 @@ impl Hub {
             session.unlimited_at = version;
             return None;
         }
-        let denied = user.denies(catalogue::of_request(argv), argv, &keys())?;
+        let denied = user.check(catalogue::of_request(argv), argv, keys())?;
         let object = match denied {
             Denied::Command => name_of(argv).into_bytes(),
             Denied::Key(at) | Denied::Channel(at) => argv.get(at).map_or_else(Vec::new, |word| word.to_vec()),
@@ -71,18 +75,18 @@ impl Hub {
 
     /// SORT with a BY or GET pattern reads keys whose names come from data, so it needs read access to all
     /// keys. Checked at execution, not when the command is queued.
-    pub fn refuses_sort(
+    pub(crate) fn check_key_patterns<K: Iterator<Item = usize> + Clone>(
         &self,
         session: &Session,
         argv: &[&[u8]],
-        keys: impl FnOnce() -> Vec<usize>,
+        keys: impl FnOnce() -> K,
     ) -> Option<String> {
         if session.unlimited_at == self.auth.acl.version() {
             return None;
         }
         let option = names_keys_by_pattern(argv)?;
         let user = self.auth.acl.user(&session.user)?;
-        let may = user.allows_with_all_keys(catalogue::of_request(argv), argv, &keys());
+        let may = user.allows_key_patterns(catalogue::of_request(argv), argv, keys());
         (!may).then(|| format!("ERR {option} option of SORT denied due to insufficient ACL permissions."))
     }
 

@@ -3,10 +3,10 @@
 use super::catalogue;
 use super::{Denied, Order, Selector};
 use crate::resp::Writer;
-use crate::resp::spec::{ADMIN, Arity, CommandSpec, LOADING, NO_AUTH, NO_KEYS, NO_MULTI, STALE};
-use crate::session::client::{help, unknown_subcommand, wrong_subcommand};
+use crate::resp::command::prelude::*;
+use crate::session::client::{unknown_subcommand, wrong_subcommand};
 use crate::session::handshake;
-use crate::session::{Close, Hub, Session, SessionCommand, SessionError};
+use crate::session::{Close, Hub, Session, SessionCommand, SessionError, SessionRow};
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::Now;
 
@@ -95,7 +95,7 @@ fn acl(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &mut
             // The daemon replies after reading or writing the file.
             hub.auth.acl.order = Some(text.map_or(Order::Load, |text| Order::Save { text }));
         }
-        b"help" => help(out, crate::session::help::ACL),
+        b"help" => help::write(out, "acl", SUBCOMMANDS),
         _ => return Err(unknown_subcommand("acl", argv)),
     }
     Ok(())
@@ -258,14 +258,55 @@ fn log(hub: &mut Hub, word: Option<&[u8]>, now: Now, out: &mut Writer<'_>) -> Do
     Ok(())
 }
 
-pub const COMMANDS: &[SessionCommand] = &[SessionCommand {
-    spec: CommandSpec {
-        name: "acl",
-        arity: Arity::AtLeast(2),
-        flags: ADMIN | LOADING | STALE | NO_MULTI,
-        keys: NO_KEYS,
-        category: "@admin",
-        summary: "Inspects and modifies ACL users.",
-    },
-    handler: acl,
-}];
+#[rustfmt::skip]
+pub(crate) const SUBCOMMANDS: &[Command] = &[
+    Command::new("acl|cat", AtLeast(2), NO_SCRIPT | LOADING | STALE,
+        "Lists the ACL categories, or the commands in one category.")
+        .docs(DocGroup::Server, "6.0.0", "O(1)").args("[categoryname]"),
+    Command::new("acl|deluser", AtLeast(3), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Deletes users and closes their connections.")
+        .docs(DocGroup::Server, "6.0.0", "O(1)").args("username..."),
+    Command::new("acl|dryrun", AtLeast(4), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Checks whether a user may run a command, without running it.")
+        .docs(DocGroup::Server, "7.0.0", "O(1)").args("username command [arg...]"),
+    Command::new("acl|genpass", AtLeast(2), NO_SCRIPT | LOADING | STALE,
+        "Returns a random password in hexadecimal, of 256 bits by default.")
+        .docs(DocGroup::Server, "6.0.0", "O(1)").args("[bits:int]"),
+    Command::new("acl|getuser", Exactly(3), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Returns the flags, password hashes and permissions of a user.")
+        .docs(DocGroup::Server, "6.0.0", "O(N)").args("username")
+        .history(&[("6.2.0", "Patterns of channels."), ("7.0.0", "Selectors; patterns are shown as rules.")]),
+    Command::new("acl|help", Exactly(2), LOADING | STALE, "Lists the subcommands.")
+        .docs(DocGroup::Server, "6.0.0", "O(1)"),
+    Command::new("acl|list", Exactly(2), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Returns the rules of every user, in the format of the ACL file.")
+        .docs(DocGroup::Server, "6.0.0", "O(N)"),
+    Command::new("acl|load", Exactly(2), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Replaces all users with those in the ACL file.")
+        .docs(DocGroup::Server, "6.0.0", "O(N)"),
+    Command::new("acl|log", AtLeast(2), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Returns recent denials and failed logins (10 by default), or clears them.")
+        .docs(DocGroup::Server, "6.0.0", "O(N)").args("[operation(count:int|RESET)]"),
+    Command::new("acl|save", Exactly(2), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Writes all users to the ACL file.")
+        .docs(DocGroup::Server, "6.0.0", "O(N)"),
+    Command::new("acl|setuser", AtLeast(3), ADMIN | NO_SCRIPT | LOADING | STALE,
+        "Applies rules to a user, and creates the user if necessary.")
+        .docs(DocGroup::Server, "6.0.0", "O(N)").args("username [rule...]")
+        .history(&[("6.2.0", "Patterns of channels."), ("7.0.0", "Selectors, and rights by key.")]),
+    Command::new("acl|users", Exactly(2), ADMIN | NO_SCRIPT | LOADING | STALE, "Lists the user names.")
+        .docs(DocGroup::Server, "6.0.0", "O(N)"),
+    Command::new("acl|whoami", Exactly(2), NO_SCRIPT | LOADING | STALE,
+        "Returns the user of this connection.")
+        .docs(DocGroup::Server, "6.0.0", "O(1)"),
+];
+
+#[rustfmt::skip]
+pub(crate) const ROWS: &[SessionRow] = &[
+    Command::new("acl", AtLeast(2), ADMIN | NO_SCRIPT | LOADING | STALE | NO_MULTI,
+        "Inspects and modifies ACL users.")
+        .docs(DocGroup::Server, "6.0.0", "Depends on the subcommand.")
+        .subcommands(SUBCOMMANDS).run(acl),
+];
+
+pub const COMMANDS: &[SessionCommand] = &SessionCommand::from_rows::<{ ROWS.len() }>(ROWS);

@@ -3,6 +3,7 @@
 
 use super::RuleError;
 use super::catalogue::{self, Access, R, W};
+use crate::resp::command::acl::Channels;
 use crate::stdx::glob;
 use std::collections::BTreeMap;
 
@@ -245,21 +246,30 @@ impl Selector {
 
     /// The first part of the request that this selector denies.
     pub fn denies(&self, index: Option<usize>, argv: &[&[u8]], keys: &[usize]) -> Option<Denied> {
+        self.check(index, argv, keys.iter().copied())
+    }
+
+    /// [`Selector::denies`] for key positions that are not in a slice.
+    pub(super) fn check(
+        &self,
+        index: Option<usize>,
+        argv: &[&[u8]],
+        keys: impl Iterator<Item = usize>,
+    ) -> Option<Denied> {
         if !self.allows_command(index, argv) {
             return Some(Denied::Command);
         }
-        let name = index.map_or("", |index| catalogue::entries()[index].name);
         let access = catalogue::access(index, argv);
-        for (order, &at) in keys.iter().enumerate() {
+        for (order, at) in keys.enumerate() {
             if !self.allows_key(argv.get(at)?, access[usize::from(order > 0)]) {
                 return Some(Denied::Key(at));
             }
         }
-        let (channels, is_pattern) = match name {
-            "publish" | "spublish" => (1..2, false),
-            "subscribe" | "ssubscribe" => (1..argv.len(), false),
-            "psubscribe" => (1..argv.len(), true),
-            _ => return None,
+        let (channels, is_pattern) = match catalogue::command(index?)?.channels {
+            Channels::First => (1..2, false),
+            Channels::All => (1..argv.len(), false),
+            Channels::Patterns => (1..argv.len(), true),
+            Channels::None => return None,
         };
         let refused = |&at: &usize| !argv.get(at).is_some_and(|name| self.allows_channel(name, is_pattern));
         channels.into_iter().find(refused).map(Denied::Channel)

@@ -128,18 +128,33 @@ impl User {
 
     /// `None` if any selector allows the request. Otherwise the denial of the selector that came closest.
     pub fn denies(&self, index: Option<usize>, argv: &[&[u8]], keys: &[usize]) -> Option<Denied> {
-        let mut nearest = self.root.denies(index, argv, keys)?;
+        self.check(index, argv, keys.iter().copied())
+    }
+
+    /// [`User::denies`] for key positions that are not in a slice.
+    pub(crate) fn check(
+        &self,
+        index: Option<usize>,
+        argv: &[&[u8]],
+        keys: impl Iterator<Item = usize> + Clone,
+    ) -> Option<Denied> {
+        let mut nearest = self.root.check(index, argv, keys.clone())?;
         for selector in &self.selectors {
-            nearest = nearest.max(selector.denies(index, argv, keys)?);
+            nearest = nearest.max(selector.check(index, argv, keys.clone())?);
         }
         Some(nearest)
     }
 
     /// Whether a selector that allows the request also has read access to all keys.
-    pub fn allows_with_all_keys(&self, index: Option<usize>, argv: &[&[u8]], keys: &[usize]) -> bool {
-        std::iter::once(&self.root)
-            .chain(&self.selectors)
-            .any(|selector| selector.may_read_all_keys() && selector.denies(index, argv, keys).is_none())
+    pub(crate) fn allows_key_patterns(
+        &self,
+        index: Option<usize>,
+        argv: &[&[u8]],
+        keys: impl Iterator<Item = usize> + Clone,
+    ) -> bool {
+        std::iter::once(&self.root).chain(&self.selectors).any(|selector| {
+            selector.may_read_all_keys() && selector.check(index, argv, keys.clone()).is_none()
+        })
     }
 
     pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {

@@ -21,7 +21,7 @@ use crate::commands::CommandError;
 use crate::config::server::aof::Fsync;
 use crate::model::{Offset, ReplId};
 use crate::server::pipeline::gate::Durability;
-use crate::server::{Level, Server, ServerCommand};
+use crate::server::{Level, Server};
 use crate::session::outbox::Hold;
 use crate::stdx::time::{Duration, Instant, Now};
 use disk_monitor::{DiskMonitor, DiskTransition, Positions};
@@ -306,9 +306,6 @@ impl Server {
 fn seconds(duration: Option<Duration>) -> i64 {
     duration.map_or(-1, |duration| duration.as_secs() as i64)
 }
-
-/// Command table entries of the AOF commands.
-pub const COMMANDS: &[&[ServerCommand]] = &[rewrite::COMMANDS, waits::COMMANDS];
 
 #[cfg(test)]
 mod tests;

@@ -9,8 +9,8 @@ use super::{Aof, State};
 use crate::commands::CommandError;
 use crate::rdb::RdbWriter;
 use crate::resp::Writer;
-use crate::resp::spec::{ADMIN, Arity, CommandSpec, NO_KEYS};
-use crate::server::{Level, Server, ServerCommand};
+use crate::resp::command::prelude::*;
+use crate::server::{Level, Server, ServerRow};
 use crate::session::Session;
 use crate::stdx::time::{Duration, Instant, Now};
 
@@ -199,17 +199,13 @@ fn bgrewriteaof(
     Ok(())
 }
 
-pub const COMMANDS: &[ServerCommand] = &[ServerCommand {
-    spec: CommandSpec {
-        name: "bgrewriteaof",
-        arity: Arity::Exactly(1),
-        flags: ADMIN,
-        keys: NO_KEYS,
-        category: "@admin",
-        summary: "Rewrites the append-only file in the background.",
-    },
-    handler: bgrewriteaof,
-}];
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("bgrewriteaof", Exactly(1), ADMIN | NO_SCRIPT | NO_ASYNC_LOADING,
+        "Rewrites the append-only file in the background.")
+        .docs(DocGroup::Server, "1.0.0", "O(1)")
+        .run(bgrewriteaof),
+];
 
 #[cfg(test)]
 mod tests {

@@ -4,8 +4,8 @@ use super::State;
 use crate::commands::CommandError;
 use crate::model::Offset;
 use crate::resp::Writer;
-use crate::resp::spec::{Arity, BLOCKING, CommandSpec, NO_KEYS};
-use crate::server::{Server, ServerCommand};
+use crate::resp::command::prelude::*;
+use crate::server::{Server, ServerRow};
 use crate::session::{Session, SessionId};
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Duration, Instant, Now};
@@ -135,14 +135,12 @@ fn waitaof(
     Ok(())
 }
 
-pub const COMMANDS: &[ServerCommand] = &[ServerCommand {
-    spec: CommandSpec {
-        name: "waitaof",
-        arity: Arity::Exactly(4),
-        flags: BLOCKING,
-        keys: NO_KEYS,
-        category: "@connection",
-        summary: "Blocks until earlier writes are fsynced locally and on replicas.",
-    },
-    handler: waitaof,
-}];
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("waitaof", Exactly(4), NO_SCRIPT | BLOCKING,
+        "Blocks until earlier writes are fsynced locally and on replicas.")
+        .report_without(BLOCKING).acl(acl::CONNECTION)
+        .docs(DocGroup::Generic, "7.2.0", "O(1)").args("numlocal:int numreplicas:int timeout:int")
+        .tips("request_policy:all_shards response_policy:agg_min")
+        .run(waitaof),
+];

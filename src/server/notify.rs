@@ -1,17 +1,15 @@
-//! Reports key changes to WATCH, blocked sessions, client-side caching and keyspace notifications. `rules`
-//! derives the events of each command, so handlers need not emit them. Without listeners the cost is one
-//! branch.
+//! Reports key changes to WATCH, blocked sessions, client-side caching and keyspace notifications. Each command's
+//! row declares its events. Without listeners the cost is one branch.
 
-mod rules;
-
-use super::{Server, admin};
+use super::Server;
 use crate::commands::Effects;
 use crate::commands::effects::Note;
+use crate::commands::notify::Events;
+pub use crate::commands::notify::{Event, ExecutedWrite};
 use crate::config::server::notify::{Classes, GENERIC, KEYEVENT, KEYSPACE, MISSED, NEW};
 #[doc(hidden)]
 pub use crate::server::compat::in_notify::*;
 use crate::session::Class;
-pub use rules::{Event, ExecutedWrite};
 
 impl Server {
     /// Whether any feature needs to know which keys change.
@@ -55,14 +53,16 @@ impl Server {
             self.touch_databases(&effects.replaced);
             return;
         }
-        let Some(spec) = self.table.spec_of(argv[0]).copied() else { return };
+        let Some(entry) = self.table.find(argv[0]).map(|id| self.table.entry(id)) else { return };
+        let (command, rule) = (entry.command, entry.notify);
         let mut events = Vec::new();
         let keyspace = &self.keyspace;
         let exists = |db: usize, key: &[u8]| keyspace.entry(db, key).is_some();
-        let happened = ExecutedWrite { name: spec.name, db, argv, effects };
-        if !happened.events(&exists, &mut |event| events.push(event)) {
-            // No rule for this command: mark all its keys as modified, without an event.
-            for position in admin::keys::positions(&spec, argv) {
+        let write = ExecutedWrite { name: command.spec.name, db, argv, effects };
+        let has_rule =
+            Events { write: &write, exists: &exists, sink: &mut |event| events.push(event) }.apply(rule);
+        if !has_rule {
+            for position in command.key_positions(argv) {
                 self.touch(db, argv[position]);
             }
         }
@@ -74,12 +74,11 @@ impl Server {
                 _ => {}
             }
         }
-        // Redis emits `new` for the destination before the event for the source key.
-        let at_once = matches!(spec.name, "rename" | "renamenx" | "move");
         for event in events {
             let mut is_new = false;
             new_keys.retain(|&(db, key)| {
-                let is_due = at_once || (db, key) == (event.db, event.key);
+                // Redis emits `new` for the destination before the event for the source key.
+                let is_due = event.is_move_source() || (db, key) == (event.db, event.key);
                 if is_due {
                     is_new = true;
                     self.notify(NEW, "new", db, key);
