@@ -98,9 +98,9 @@ pub mod evict {
 #[deprecated = "moved to `server::pipeline::execute`"]
 pub mod execute {}
 
-#[deprecated = "moved to `server::pipeline::gate`"]
+#[deprecated = "moved to `server::shared::gate`"]
 pub mod gate {
-    pub use crate::server::pipeline::gate::{Durability as Proof, Gate};
+    pub use crate::server::shared::gate::{Durability as Proof, Gate};
 }
 
 #[deprecated = "moved to `server::metrics::latency`"]
@@ -131,7 +131,7 @@ pub mod renames {
     pub use crate::server::pipeline::renames::Renames;
 }
 
-#[deprecated = "moved to `server::persistence::startup`"]
+#[deprecated = "moved to `server::lifecycle::startup`"]
 pub mod starting {}
 
 #[deprecated = "moved to `server::metrics::stats`"]
@@ -139,9 +139,9 @@ pub mod stats {
     pub use crate::server::metrics::stats::{Calls, Stats};
 }
 
-#[deprecated = "moved to `server::pipeline::table`"]
+#[deprecated = "moved to `server::shared::table`"]
 pub mod table {
-    pub use crate::server::pipeline::table::{CommandId, Entry, LookupError as Misfit, Run, Table};
+    pub use crate::server::shared::table::{CommandId, Entry, LookupError as Misfit, Run, Table};
 }
 
 #[deprecated = "moved to `server::pipeline::transaction`"]
@@ -166,7 +166,7 @@ pub(super) mod in_admin {
         metrics::latency_command,
         metrics::monitor,
         admin::shutdown,
-        admin::save
+        persistence::snapshot
     )];
 
     #[deprecated = "use the name that this alias refers to"]
@@ -231,11 +231,11 @@ pub(super) mod in_migrate {
     pub use crate::server::migrate::{MigrateRequest as Errand, MigrateTransport as Carrier};
 }
 
-pub(super) mod in_notify {
-    #[deprecated = "use the name that this alias refers to"]
-    pub use crate::server::notify::ExecutedWrite as Happened;
+#[deprecated = "moved to `server::pipeline::notify`"]
+pub mod notify {
+    pub use crate::commands::notify::{Event, ExecutedWrite as Happened};
 
-    use crate::commands::notify::{Event, Events};
+    use crate::commands::notify::Events;
 
     impl<'a> Happened<'a> {
         /// Emits the command's events and returns whether its row declares any.
@@ -279,6 +279,9 @@ pub(super) mod in_replication_replicas {
 }
 
 pub(super) mod in_script {
+    #[deprecated = "moved to `server::pipeline::capture`"]
+    pub use crate::server::pipeline::capture::{Capture, Captured, TO_REPLICAS};
+
     #[deprecated = "the server builds its table from the command rows"]
     pub const COMMANDS: &[crate::server::ServerCommand] = commands!(script);
 

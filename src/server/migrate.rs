@@ -6,7 +6,7 @@
 //! reports the error. MULTI and scripts must be atomic, so there the whole server waits for the target, as in
 //! Redis, bounded by the command's timeout.
 
-use super::pipeline::table::Run;
+use super::shared::table::Run;
 use super::{Action, Server, ServerRow};
 use crate::commands::CommandError;
 use crate::model::Address;

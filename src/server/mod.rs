@@ -1,26 +1,27 @@
 //! The data server as a state machine. Read this file first.
 //!
-//! A request passes through dispatch (`table`), `admit`, `execute` and `propagate`. A session's batch runs in
-//! one call, [`Server::execute_batch`], which writes replies directly into the connection's buffer. For
-//! speed, this is the only exception to the `(state, now, input) -> actions` pattern. Everything else enters
+//! A request passes through `shared::table`, then `admit`, `execute` and `propagate` in `pipeline`. A session's
+//! batch runs in one call, [`Server::execute_batch`], which writes replies directly into the connection's buffer.
+//! For speed, this is the only exception to the `(state, now, input) -> actions` pattern. Everything else enters
 //! as an [`Input`] and leaves as an [`Action`]. Actions run in the order pushed, so pushing a write before a
 //! reply persists it first. This module does not depend on sockets, files, system clocks or threads.
+//!
+//! A folder may import only this file and the folders before it: `shared`, `memory`, `metrics`, `supervised`,
+//! `replication`, `persistence`, `pipeline`, `blocking`, `migrate`, `script`, `function`, `admin`, `lifecycle`.
 
 pub mod admin;
 pub mod blocking;
-mod command_list;
 mod compat;
-mod connections;
 pub mod function;
+mod lifecycle;
 pub mod memory;
 pub mod metrics;
 pub mod migrate;
-pub mod notify;
 pub mod persistence;
 pub mod pipeline;
 pub mod replication;
-mod schedule;
 pub mod script;
+pub mod shared;
 pub mod supervised;
 
 use crate::commands::{CommandError, Effects};
@@ -37,12 +38,12 @@ use crate::stdx::time::{Duration, Instant, Now};
 use crate::store::Keyspace;
 use crate::store::garbage::Garbage;
 use bytes::Bytes;
-pub(crate) use command_list::all_commands;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use compat::*;
-pub use pipeline::gate::Gate;
+pub(crate) use lifecycle::command_list::all_commands;
 use replication::divergent::{Content, Diverged};
+pub use shared::gate::Gate;
 use std::sync::Arc;
 
 /// The Redis version whose behavior clients can expect.
@@ -193,7 +194,7 @@ pub struct Server {
     pub(crate) replication: replication::Replication,
     pub(crate) gate: Arc<Gate>,
     pub(crate) aof: persistence::aof::Aof,
-    pub(crate) table: pipeline::table::Table,
+    pub(crate) table: shared::table::Table,
     pub(crate) renames: pipeline::renames::Renames,
     pub(crate) transactions: pipeline::transaction::Transactions,
     pub(crate) blocking: blocking::Blocking,

@@ -31,7 +31,7 @@ use crate::net::io_threads::IoThreads;
 use crate::net::listener;
 use crate::net::unix;
 use crate::server::Input;
-use crate::server::pipeline::gate::Durability;
+use crate::server::shared::gate::Durability;
 use crate::stdx::time::{Duration, Instant};
 use actions::{Workers, execute};
 use config_applier::ProcessConfigApplier;

@@ -5,7 +5,7 @@ use crate::disk::snapshot::SnapshotFile;
 use crate::net::cooperative_yield::{Yielder, lower_priority};
 use crate::rdb::{Part, PartEncoder};
 use crate::server::Input;
-use crate::server::persistence::pacer::Pacer;
+use crate::server::shared::pacer::Pacer;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
 use std::time::Instant;

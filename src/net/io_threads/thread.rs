@@ -9,7 +9,7 @@ use crate::net::ready::Ready;
 use crate::net::ring::Ring;
 use crate::net::service::{Service, TOGETHER_MAX};
 use crate::net::socket::{INTEREST, Socket};
-use crate::server::persistence::pacer::IdleDetector;
+use crate::server::shared::pacer::IdleDetector;
 use crate::session::Outbox;
 use crate::stdx::time;
 use parking_lot::Mutex;

@@ -1,4 +1,4 @@
-//! Administrative commands: introspection, configuration, snapshots and shutdown.
+//! Administrative commands: introspection, configuration and shutdown.
 
 pub(super) mod command;
 mod command_reply;
@@ -8,13 +8,12 @@ pub mod digest;
 pub(super) mod info;
 pub(super) mod memory;
 mod rewrite;
-pub(super) mod save;
 pub mod shutdown;
 pub(super) mod time;
 pub(super) mod unsupported;
 
 use super::Server;
-use super::pipeline::table::CommandId;
+use super::shared::table::CommandId;
 use crate::resp::spec::{FAST, SKIP_SLOWLOG};
 #[doc(hidden)]
 pub use crate::server::compat::in_admin::*;

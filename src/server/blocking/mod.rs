@@ -261,7 +261,7 @@ impl Server {
         out: &mut Writer<'_>,
     ) -> Result<bool, CommandError> {
         let found = self.table.find(argv[0]).map(|id| self.table.entry(id).run);
-        let Some(super::pipeline::table::Run::Data(handler)) = found else {
+        let Some(super::shared::table::Run::Data(handler)) = found else {
             return Err("ERR this command is not available".into());
         };
         let (mark, writes) = (out.len(), self.propagation.writes);

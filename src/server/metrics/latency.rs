@@ -3,7 +3,7 @@
 
 use crate::model::info::InfoWriter;
 use crate::server::Server;
-use crate::server::pipeline::table::CommandId;
+use crate::server::shared::table::CommandId;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::{BTreeMap, VecDeque};
 

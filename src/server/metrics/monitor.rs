@@ -7,7 +7,7 @@ use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 use crate::server::Server;
 use crate::server::ServerRow;
-use crate::server::pipeline::table::CommandId;
+use crate::server::shared::table::CommandId;
 use crate::session::acl::catalogue;
 use crate::session::{Class, Outbox, Session, SessionId};
 use crate::stdx::time::Now;

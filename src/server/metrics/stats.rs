@@ -1,6 +1,6 @@
 //! Counters and rates for INFO, including commandstats.
 
-use crate::server::pipeline::table::CommandId;
+use crate::server::shared::table::CommandId;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 

@@ -2,6 +2,4 @@
 
 pub mod aof;
 pub mod loading;
-pub(crate) mod pacer;
 pub mod snapshot;
-pub mod startup;

@@ -1,7 +1,6 @@
-//! Admission: the checks that a command must pass before it runs. [`Server::check_admission`] is the one list, for
+//! Admission: the checks that a command must pass before it runs. `Server::check_admission` is the one list, for
 //! requests from clients, commands queued in MULTI and commands called by scripts. The first refusal wins.
 
-use super::table::{CommandId, LookupError};
 use crate::commands::CommandError;
 use crate::resp::command::Command;
 use crate::resp::spec::{
@@ -9,6 +8,7 @@ use crate::resp::spec::{
 };
 use crate::server::Server;
 use crate::server::replication::READ_ONLY;
+use crate::server::shared::table::{CommandId, LookupError};
 use crate::session::acl::Denied;
 use crate::session::client::unknown_subcommand;
 use crate::session::{Session, subscribe};

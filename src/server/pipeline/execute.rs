@@ -1,10 +1,10 @@
 //! The hot path: a batch of requests of one session, run in one call under the engine's lock.
 
 use super::admit::unknown;
-use super::table::{CommandId, Run};
 use crate::commands::{CommandContext, CommandError};
 use crate::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, WRITE};
 use crate::resp::{Batch, Writer};
+use crate::server::shared::table::{CommandId, Run};
 use crate::server::{Action, Level, Server};
 use crate::session::outbox::{Drained, Hold};
 use crate::session::{Class, Close, ReplyMode, Session, SessionId, Stop, Turn};

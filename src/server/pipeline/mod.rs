@@ -1,12 +1,12 @@
-//! The path of a command: lookup, admission, execution and propagation.
+//! The path of a command: admission, execution, propagation and notification.
 
 pub mod admit;
+pub mod capture;
 pub mod execute;
-pub mod gate;
+mod notify;
+pub(crate) mod packed_args;
 pub mod permissions;
 pub(crate) mod prefetch;
 pub mod propagate;
 pub mod renames;
-pub mod table;
 pub mod transaction;
-pub(crate) mod write_hold;

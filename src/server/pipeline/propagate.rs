@@ -1,11 +1,11 @@
 //! Applies the effects of a command: updates counters, feeds the replication stream and the AOF, and signals
 //! watchers and blocked sessions. Runs once per command, after its handler.
 
+use super::capture::{Capture, Captured, TO_REPLICAS};
 use crate::commands::{Effects, Propagate};
 use crate::config::server::notify;
 use crate::resp::Argv;
 use crate::server::Server;
-use crate::server::script::{Capture, Captured};
 
 #[derive(Debug, Default)]
 pub struct Propagation {
@@ -112,7 +112,7 @@ impl Server {
     /// Propagates one command to replicas only, such as a command that changes no data.
     pub(crate) fn feed_replicas(&mut self, db: usize, argv: &[&[u8]]) {
         if let Some(capture) = &mut self.propagation.capture {
-            let targets = capture.targets & crate::server::script::TO_REPLICAS;
+            let targets = capture.targets & TO_REPLICAS;
             return capture.effects.push(Captured::new(db, argv, targets));
         }
         if self.propagation.in_exec && !self.propagation.opened {

@@ -2,10 +2,10 @@
 //! admitted with the flags of all of them.
 
 use super::admit::Origin;
-use super::table::CommandId;
 use crate::commands::CommandError;
 use crate::resp::command::prelude::*;
 use crate::resp::{Argv, Writer};
+use crate::server::shared::table::CommandId;
 use crate::server::{Server, ServerRow};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Instant, Now};

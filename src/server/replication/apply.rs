@@ -10,7 +10,7 @@ use super::upstream::LinkFault;
 use crate::model::Offset;
 use crate::resp::{Argv, Batch, Limits, Writer};
 use crate::server::Server;
-use crate::server::pipeline::table::{CommandId, Run};
+use crate::server::shared::table::{CommandId, Run};
 use crate::session::Session;
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Instant, Now};

@@ -9,6 +9,7 @@ use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 #[doc(hidden)]
 pub use crate::server::compat::in_replication_commands::*;
+use crate::server::shared::master::master_host;
 use crate::server::supervised::{AssignedRole, GroupIdentity};
 use crate::server::{Action, Level, Server, ServerRow};
 use crate::session::{Class, Session};
@@ -21,14 +22,6 @@ type Done = Result<(), CommandError>;
 
 fn text(word: &[u8]) -> String {
     String::from_utf8_lossy(word).into_owned()
-}
-
-/// The host argument of REPLICAOF and VEDETTE FOLLOW.
-pub(crate) fn master_host(word: &[u8]) -> Result<&str, CommandError> {
-    let host = std::str::from_utf8(word).ok().filter(|host| Address::is_valid_host(host));
-    host.ok_or_else(|| {
-        "ERR Invalid master host: expected a host name or an IP address, without port or brackets".into()
-    })
 }
 
 /// `REPLCONF vedette-group <name> [vedette-group-id <id>] [vedette-run-id <id>]`: answers with this server's group.

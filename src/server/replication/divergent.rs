@@ -5,16 +5,10 @@
 //! Control commands (PING, GETACK) are not counted as writes. If the writes have left the backlog, the AOF or
 //! an up-to-date snapshot is kept instead; otherwise they are reported as lost. This module does no file I/O.
 
-use crate::model::{Offset, ReplId};
+use crate::model::Offset;
 use crate::resp::{Batch, Limits, Parser, encode};
+pub use crate::server::shared::master::Fork;
 use crate::server::{Action, Level, Server};
-
-/// The replication ID and offset at which another master continued this server's stream.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fork {
-    pub history: ReplId,
-    pub offset: Offset,
-}
 
 /// The source of the divergent writes to save.
 #[derive(Debug)]

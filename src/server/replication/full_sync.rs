@@ -7,7 +7,7 @@ use super::rdb_transfer::{MARK_BYTES, SyncSnapshot};
 use super::replica::{Phase, Replica, WithoutKeys};
 use super::{Role, Settings};
 use crate::rdb::{RdbWriteOptions, RdbWriter};
-use crate::server::persistence::pacer::{Pacer, SyncProgress};
+use crate::server::shared::pacer::{Pacer, SyncProgress};
 use crate::server::{Level, Server};
 use crate::session::SessionId;
 use crate::stdx::time::Now;

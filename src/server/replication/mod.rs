@@ -1,7 +1,7 @@
 //! Replication: this server's stream, its replicas, and its link to a master.
 //!
-//! [`stream`] and [`backlog`] hold the bytes. [`replica`], [`replicas`] and [`image`] serve them.
-//! [`handshake`], [`arrival`], [`follow`] and [`upstream`] receive them from a master, and [`apply`] executes
+//! [`stream`] and [`backlog`] hold the bytes. [`replica`], [`replicas`] and [`rdb_transfer`] serve them.
+//! [`handshake`], [`snapshot_receiver`], [`follow`] and [`upstream`] receive them from a master, and [`apply`] executes
 //! them. [`divergent`] saves writes that only this server has. [`failover`] implements FAILOVER. [`presence`]
 //! announces a server that awaits a role. [`waits`] and [`freshness`] track acknowledgements. [`commands`]
 //! and [`report`] hold the command handlers and INFO output.
@@ -29,10 +29,10 @@ pub mod snapshot_receiver;
 pub mod stream;
 pub mod upstream;
 pub mod waits;
+mod write_hold;
 
 use super::memory::in_flight::Transit;
-use super::persistence::pacer::Pacer;
-use super::pipeline::write_hold::WriteHold;
+use super::shared::pacer::Pacer;
 use super::supervised::{self, AssignedRole, Supervision};
 use super::{Gate, Server};
 use crate::commands::CommandError;
@@ -47,6 +47,7 @@ use replica::OutputLimit;
 use std::sync::Arc;
 use stream::Stream;
 pub use upstream::Upstream;
+use write_hold::WriteHold;
 
 /// Interval at which a supervised master requests acknowledgements, which renew its write lease.
 const GETACK_PERIOD: Duration = Duration::from_millis(100);
@@ -198,7 +199,15 @@ impl Replication {
 
     /// A replica (or awaiting): it hides expired keys but leaves their deletion to the master.
     pub fn is_replica(&self) -> bool {
-        !matches!(self.role, Role::Master)
+        !self.is_master()
+    }
+
+    pub(crate) fn is_master(&self) -> bool {
+        matches!(self.role, Role::Master)
+    }
+
+    pub(crate) fn is_awaiting_role(&self) -> bool {
+        matches!(self.role, Role::Awaiting)
     }
 
     pub fn upstream(&self) -> Option<&Upstream> {

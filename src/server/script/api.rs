@@ -5,15 +5,12 @@ use super::convert;
 use super::exchange::{self, NOT_RUNNING};
 use super::lua::raising;
 use crate::server::REDIS_VERSION;
+use crate::server::pipeline::capture::{TO_AOF, TO_REPLICAS};
 use crate::stdx::sha1;
 use mlua::{Function, Lua, MultiValue, Table, Value};
 use std::rc::Rc;
 
 type Raised = mlua::Result<Result<MultiValue, Value>>;
-
-/// Bits of `redis.set_repl`.
-pub const TO_AOF: u8 = 1;
-pub const TO_REPLICAS: u8 = 2;
 
 pub fn table(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Table> {
     let redis = lua.create_table()?;

@@ -1,8 +1,5 @@
-//! Commands called by scripts: their lookup and execution, and the buffer that holds their effects
-//! until the script ends.
+//! Commands called by scripts: their lookup and execution, and the propagation of their effects.
 
-use super::api;
-use super::args::PackedArgs;
 use super::channel::ScriptResponse;
 use super::run::{Call, Run};
 use super::sandbox::MEMORY_BYTES_MAX;
@@ -11,31 +8,11 @@ use crate::resp::spec::{READONLY, WRITE};
 use crate::resp::{Argv, Writer};
 use crate::server::Server;
 use crate::server::pipeline::admit::{Origin, ScriptState};
-use crate::server::pipeline::table::LookupError;
+use crate::server::pipeline::capture::{Capture, Captured, TO_AOF, TO_REPLICAS};
 use crate::server::replication::READ_ONLY;
+use crate::server::shared::table::LookupError;
 use crate::stdx::time::{Instant, Now};
 use std::borrow::Cow;
-
-/// A command for replicas and the AOF, buffered until its script ends.
-#[derive(Debug)]
-pub struct Captured {
-    db: usize,
-    args: PackedArgs,
-    targets: u8,
-}
-
-impl Captured {
-    pub fn new(db: usize, argv: &[&[u8]], targets: u8) -> Self {
-        Captured { db, args: PackedArgs::of(argv), targets }
-    }
-}
-
-/// Collects propagated commands while a command called by a script runs.
-#[derive(Debug)]
-pub struct Capture {
-    pub effects: Vec<Captured>,
-    pub targets: u8,
-}
 
 impl Server {
     /// The error that prevents a script from starting, if any.
@@ -167,10 +144,10 @@ impl Server {
         }
         for Captured { db, args: words, targets } in &effects {
             let argv = words.argv();
-            if targets & api::TO_REPLICAS != 0 {
+            if targets & TO_REPLICAS != 0 {
                 self.feed_replicas(*db, &argv);
             }
-            if targets & api::TO_AOF != 0 {
+            if targets & TO_AOF != 0 {
                 self.feed_log(*db, &argv);
             }
         }

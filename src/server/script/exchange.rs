@@ -1,14 +1,14 @@
 //! `redis.call` and `redis.pcall` as C functions that read arguments from the Lua stack and push the reply
 //! directly. Through `mlua`, each value would cost as much as the command that produced it.
 //!
-//! As in `native`, a function that can raise a Lua error must own nothing that needs dropping. The arguments
+//! As in `lua`, a function that can raise a Lua error must own nothing that needs dropping. The arguments
 //! and the reply therefore stay in the [`Link`] while Lua may run out of memory.
 
 #![allow(unsafe_code, reason = "calls Lua's C API")]
 
-use super::args::PackedArgs;
 use super::channel::{Link, ScriptRequest, ScriptResponse};
 use super::lua::closure;
+use crate::server::pipeline::packed_args::PackedArgs;
 use crate::stdx::number::{format_f64, parse_f64, parse_i64};
 use mlua::ffi::*;
 use mlua::{Function, LightUserData, Lua};

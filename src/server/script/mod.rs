@@ -8,7 +8,6 @@
 //! The entry point is [`Server::run_script`] with a [`Call`].
 
 mod api;
-mod args;
 mod busy;
 mod calls;
 pub mod channel;
@@ -24,8 +23,6 @@ pub mod shebang;
 #[cfg(test)]
 mod tests;
 
-pub use api::TO_REPLICAS;
-pub use calls::{Capture, Captured};
 pub(crate) use eval::ROWS;
 pub use machine::Machine;
 pub use run::{Call, Kind, Run};

@@ -1,11 +1,11 @@
 //! Runs one script, from its first instruction to its reply.
 
-use super::calls::Captured;
 use super::channel::{ScriptRequest, ScriptResponse};
 use super::machine::{Failure, Machine, Outcome, Step, is_counted};
-use super::{Flags, api, convert};
+use super::{Flags, convert};
 use crate::commands::CommandError;
 use crate::resp::{Protocol, Writer};
+use crate::server::pipeline::capture::{Captured, TO_AOF, TO_REPLICAS};
 use crate::server::pipeline::transaction::PendingExec;
 use crate::server::{Level, Server};
 use crate::session::{Session, SessionId};
@@ -108,7 +108,7 @@ impl Server {
             obeys: is_replayed,
             wrote: false,
             doomed: false,
-            targets: api::TO_AOF | api::TO_REPLICAS,
+            targets: TO_AOF | TO_REPLICAS,
             effects: Vec::new(),
             in_one_go: is_replayed,
             rest: None,
@@ -168,7 +168,7 @@ impl Server {
                     ScriptResponse::Yes
                 }
                 ScriptRequest::Replicate { targets } => {
-                    if targets & api::TO_AOF == 0 {
+                    if targets & TO_AOF == 0 {
                         self.aof.leaves_gaps();
                     }
                     run.targets = targets;

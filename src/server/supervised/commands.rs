@@ -1,5 +1,5 @@
 //! Handlers for the orders that sentinels send: VEDETTE LEASE, FENCE, PROMOTE, FOLLOW, SUPPLY, NOSWITCHOVER
-//! and RELEASE, as specified in `docs/protocol.md`.
+//! and RELEASE, as specified in `docs/formats.md`.
 //!
 //! An order that changes persistent state is first written to the state file, then executed, then answered.
 //! Only fencing a master takes effect before the write. If the write fails, for example on a full disk, an
@@ -15,9 +15,7 @@ use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 #[doc(hidden)]
 pub use crate::server::compat::in_supervised_commands::*;
-use crate::server::replication::Role;
-use crate::server::replication::commands::master_host;
-use crate::server::replication::divergent::Fork;
+use crate::server::shared::master::{Fork, master_host};
 use crate::server::{Action, Level, Server, ServerRow};
 use crate::session::Session;
 use crate::stdx::time::{Duration, Now};
@@ -231,7 +229,7 @@ impl Server {
             out.raw(&self.order_reply(now, &request));
             return Ok(());
         }
-        if matches!(request.order, Order::Fence) && matches!(self.replication.role, Role::Master) {
+        if matches!(request.order, Order::Fence) && self.replication.is_master() {
             // Stop acknowledging writes immediately, without waiting for the disk.
             self.become_awaiting(now);
         }
@@ -260,7 +258,7 @@ impl Server {
         if let Order::Lease { .. } = request.order {
             // An unsupervised master accepts the first sentinel that contacts it. Any other server must
             // already be a master, of the lease's epoch or an earlier one.
-            let is_master = matches!(self.replication.role, Role::Master);
+            let is_master = self.replication.is_master();
             return if is_master {
                 Ok(request.epoch > supervision.epoch)
             } else {

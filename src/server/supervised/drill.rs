@@ -6,7 +6,6 @@
 
 use crate::commands::CommandError;
 use crate::model::Epoch;
-use crate::server::replication::Role;
 use crate::server::{Action, Level, Server};
 use crate::session::Session;
 use crate::stdx::time::Duration;
@@ -34,9 +33,8 @@ pub(super) fn drill(
         );
     }
     let supervision = &server.replication.supervision;
-    let is_current_master = matches!(server.replication.role, Role::Master)
-        && supervision.epoch == epoch
-        && supervision.group == group;
+    let is_current_master =
+        server.replication.is_master() && supervision.epoch == epoch && supervision.group == group;
     if !is_current_master {
         return Err(CommandError::Text(format!("ERR not the master of '{group}' at epoch {epoch}")));
     }

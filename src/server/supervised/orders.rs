@@ -3,7 +3,7 @@
 use super::{AssignedRole, Grant, Refusal};
 use crate::model::{Address, Epoch, GroupId};
 use crate::resp::Protocol;
-use crate::server::replication::divergent::Fork;
+use crate::server::shared::master::Fork;
 use crate::session::SessionId;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;

@@ -7,7 +7,6 @@ use super::{AssignedRole, Refusal, Supervision};
 use crate::commands::CommandError;
 use crate::model::{Address, Epoch, GroupId};
 use crate::resp::{Protocol, Writer};
-use crate::server::replication::Role;
 use crate::server::{Action, Level, Server};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
@@ -74,7 +73,7 @@ impl Server {
             return Err(CommandError::Text(Refusal::Stale(newest).to_string()));
         }
         let name = replication.supervision.group.clone();
-        if matches!(replication.role, Role::Awaiting) {
+        if replication.is_awaiting_role() {
             // It may have restarted with less data than its replicas, and would overwrite them as an ordinary master.
             if epoch.is_some() {
                 return Err(CommandError::Text(format!(
@@ -96,10 +95,11 @@ impl Server {
         replication.releases.removed =
             epoch.map(|epoch| RemovedGroup { name: name.clone(), id, epoch, until });
         replication.open_gate();
-        match (&self.replication.role, &master) {
-            (Role::Awaiting, Some(master)) => self.become_replica(now, master.clone(), false),
-            (Role::Awaiting, None) => self.promote(now),
-            _ => {}
+        if self.replication.is_awaiting_role() {
+            match &master {
+                Some(master) => self.become_replica(now, master.clone(), false),
+                None => self.promote(now),
+            }
         }
         self.log(
             Level::Warning,
@@ -114,15 +114,16 @@ impl Server {
 
     /// A server without a role takes the one that it had before its restart, else the configured one.
     fn master_after_release(&self) -> Option<Address> {
+        if !self.replication.is_awaiting_role() {
+            return self.replication.upstream().map(|upstream| upstream.master.clone());
+        }
         let supervision = &self.replication.supervision;
-        match (&self.replication.role, supervision.told_before) {
-            (Role::Master, _) | (Role::Awaiting, Some(AssignedRole::Master)) => None,
-            (Role::Replica(upstream), _) => Some(upstream.master.clone()),
-            // Fenced: only a former master has a recorded replication ID, and a former replica's peer is its
-            // master.
-            (Role::Awaiting, _) if supervision.history.is_some() => None,
-            (Role::Awaiting, _) if !supervision.peers.is_empty() => supervision.peers.first().cloned(),
-            (Role::Awaiting, _) => self.config.replicaof.clone(),
+        // After a fence, only a former master has a recorded replication ID, and a former replica's peer is its
+        // master.
+        if supervision.told_before == Some(AssignedRole::Master) || supervision.history.is_some() {
+            None
+        } else {
+            supervision.peers.first().or(self.config.replicaof.as_ref()).cloned()
         }
     }
 

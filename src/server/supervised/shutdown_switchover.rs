@@ -1,7 +1,6 @@
 //! A supervised master that is asked to shut down first asks its sentinels for a planned switchover, and keeps serving
 //! until they have demoted it. The shutdown continues without one as soon as none can be expected.
 
-use crate::server::replication::Role;
 use crate::server::{Level, Server};
 use crate::stdx::time::{Duration, Instant};
 
@@ -61,7 +60,7 @@ impl Server {
 
     /// Repeats the request when it is due. Returns whether the shutdown must keep waiting.
     pub(crate) fn await_switchover(&mut self, now: Instant, wait: &mut SwitchoverWait) -> bool {
-        if matches!(self.replication.role, Role::Replica(_)) {
+        if self.replication.upstream().is_some() {
             self.log(Level::Info, "another server is master now; shutting down");
             return false;
         }

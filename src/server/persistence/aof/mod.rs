@@ -20,7 +20,7 @@ pub mod waits;
 use crate::commands::CommandError;
 use crate::config::server::aof::Fsync;
 use crate::model::{Offset, ReplId};
-use crate::server::pipeline::gate::Durability;
+use crate::server::shared::gate::Durability;
 use crate::server::{Level, Server};
 use crate::session::outbox::Hold;
 use crate::stdx::time::{Duration, Instant, Now};

@@ -9,8 +9,8 @@
 use crate::model::ReplId;
 use crate::rdb::Position;
 use crate::resp::{Argv, Limits, Parser, Writer};
-use crate::server::pipeline::table::Run;
 use crate::server::replication::apply;
+use crate::server::shared::table::Run;
 use crate::server::{Level, Server};
 use crate::session::{Outbox, Session};
 use crate::stdx::time::Now;
@@ -239,7 +239,7 @@ impl Server {
         let name = || String::from_utf8_lossy(&argv[0][..argv[0].len().min(64)]).into_owned();
         let id = self.table.find(argv[0]);
         let id = id.ok_or_else(|| ReplayFault::Unknown { at, name: name() })?;
-        let crate::server::pipeline::table::Entry { spec, run, .. } = self.table.entry(id);
+        let crate::server::shared::table::Entry { spec, run, .. } = self.table.entry(id);
         let (spec, run) = (*spec, *run);
         let failed = |reason: &str| ReplayFault::Failed { at, name: name(), why: reason.to_owned() };
         if !spec.arity.accepts(argv.len()) {

@@ -9,10 +9,12 @@ mod flushed;
 
 use super::super::{Action, Level, Server};
 use super::aof::base::FileWriter;
-use super::pacer::Pacer;
 use crate::commands::CommandError;
 use crate::rdb::{PART_BYTES, RdbWriteOptions, RdbWriter};
 use crate::resp::Writer;
+use crate::resp::command::prelude::*;
+use crate::server::ServerRow;
+use crate::server::shared::pacer::Pacer;
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now, Wall};
 use crate::store::{SliceSize, SnapshotSink};
@@ -400,19 +402,13 @@ impl Server {
     }
 }
 
-pub(crate) fn save(s: &mut Server, c: &mut Session, now: Now, _: &[&[u8]], _: &mut Writer<'_>) -> Done {
+fn save(s: &mut Server, c: &mut Session, now: Now, _: &[&[u8]], _: &mut Writer<'_>) -> Done {
     s.begin_save(now, Some(c.id))?;
     s.block(c);
     Ok(())
 }
 
-pub(crate) fn bgsave(
-    s: &mut Server,
-    _: &mut Session,
-    now: Now,
-    argv: &[&[u8]],
-    out: &mut Writer<'_>,
-) -> Done {
+fn bgsave(s: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let schedule = match argv {
         [_] => false,
         [_, word] if word.eq_ignore_ascii_case(b"schedule") => true,
@@ -430,7 +426,24 @@ pub(crate) fn bgsave(
     Ok(())
 }
 
-pub(crate) fn lastsave(s: &mut Server, _: &mut Session, _: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
+fn lastsave(s: &mut Server, _: &mut Session, _: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
     out.integer((s.admin.snapshot.last_saved.as_millis() / 1000) as i64);
     Ok(())
 }
+
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("save", Exactly(1), ADMIN | NO_SCRIPT | NO_ASYNC_LOADING | NO_MULTI,
+        "Writes a snapshot and waits for it.")
+        .docs(DocGroup::Server, "1.0.0", "O(N)")
+        .run(save),
+    Command::new("bgsave", AtLeast(1), ADMIN | NO_SCRIPT | NO_ASYNC_LOADING, "Writes a snapshot.")
+        .docs(DocGroup::Server, "1.0.0", "O(1)").args("[SCHEDULE@3.2.2]")
+        .history(&[("3.2.2", "`SCHEDULE`.")])
+        .run(bgsave),
+    Command::new("lastsave", Exactly(1), LOADING | STALE | FAST,
+        "Returns the time of the last successful save.")
+        .acl(acl::ADMIN | acl::DANGEROUS)
+        .docs(DocGroup::Server, "1.0.0", "O(1)").tips("nondeterministic_output")
+        .run(lastsave),
+];

@@ -1,14 +1,15 @@
 //! Startup: creates an empty server, installs the loaded data, and determines the initial role.
 
-use super::aof;
 use crate::commands::Effects;
 use crate::config::server::ServerConfig;
 use crate::model::{ReplId, RunId};
 use crate::rdb::Position;
 use crate::server::memory::evict;
 use crate::server::metrics::{latency, monitor, stats};
-use crate::server::pipeline::{permissions, propagate, renames, table, transaction};
+use crate::server::persistence::aof;
+use crate::server::pipeline::{permissions, propagate, renames, transaction};
 use crate::server::replication::{self, Role};
+use crate::server::shared::table;
 use crate::server::supervised::Record;
 use crate::server::{Gate, Level, REDIS_VERSION, Server, admin, blocking, function, migrate, script};
 use crate::session::{Hub, HubSettings};

@@ -1,14 +1,11 @@
 //! Reports key changes to WATCH, blocked sessions, client-side caching and keyspace notifications. Each command's
 //! row declares its events. Without listeners the cost is one branch.
 
-use super::Server;
 use crate::commands::Effects;
 use crate::commands::effects::Note;
-use crate::commands::notify::Events;
-pub use crate::commands::notify::{Event, ExecutedWrite};
+use crate::commands::notify::{Event, Events, ExecutedWrite};
 use crate::config::server::notify::{Classes, GENERIC, KEYEVENT, KEYSPACE, MISSED, NEW};
-#[doc(hidden)]
-pub use crate::server::compat::in_notify::*;
+use crate::server::Server;
 use crate::session::Class;
 
 impl Server {

@@ -1,12 +1,12 @@
 //! Assembles the command table from the rows in the handlers' files.
 
-use super::pipeline::table::{Run, Table};
-use super::{
+use crate::commands::{self, notify::Notify};
+use crate::resp::command::Command;
+use crate::server::shared::table::{Run, Table};
+use crate::server::{
     ServerRow, admin, blocking, function, metrics, migrate, persistence, pipeline, replication, script,
     supervised,
 };
-use crate::commands::{self, notify::Notify};
-use crate::resp::command::Command;
 use crate::session;
 
 /// The rows of all server-level commands, in the order of the COMMAND reply.
@@ -29,7 +29,7 @@ static SERVER_ROWS: &[&[ServerRow]] = &[
     metrics::latency_command::ROWS,
     metrics::monitor::ROWS,
     admin::shutdown::ROWS,
-    admin::save::ROWS,
+    persistence::snapshot::ROWS,
     replication::commands::ROWS,
     replication::failover::ROWS,
     supervised::commands::ROWS,

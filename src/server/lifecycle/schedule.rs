@@ -1,6 +1,6 @@
 //! Timers: computes the next wakeup, and runs deadlines and periodic work.
 
-use super::{Level, Server};
+use crate::server::{Level, Server};
 use crate::stdx::time::{Duration, Instant, Now};
 
 impl Server {

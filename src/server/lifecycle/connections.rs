@@ -1,6 +1,6 @@
 //! Session lifecycle: open, block, unblock with a deferred reply, and close.
 
-use super::{Level, Server};
+use crate::server::{Level, Server};
 use crate::session::outbox::Hold;
 use crate::session::{Outbox, Refusal, Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};

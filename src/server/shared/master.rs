@@ -1,0 +1,19 @@
+//! How REPLICAOF and the sentinels' orders describe a new master.
+
+use crate::commands::CommandError;
+use crate::model::{Address, Offset, ReplId};
+
+/// The replication ID and offset at which another master continued this server's stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fork {
+    pub history: ReplId,
+    pub offset: Offset,
+}
+
+/// The host argument of REPLICAOF and VEDETTE FOLLOW.
+pub(crate) fn master_host(word: &[u8]) -> Result<&str, CommandError> {
+    let host = std::str::from_utf8(word).ok().filter(|host| Address::is_valid_host(host));
+    host.ok_or_else(|| {
+        "ERR Invalid master host: expected a host name or an IP address, without port or brackets".into()
+    })
+}
