@@ -1,53 +1,56 @@
 //! Vedette: high availability for Redis-protocol data.
 //!
-//! The code map, in reading order. One idea carries the house: **a core is only
-//! `(state, now, input) -> actions`; a shell owns every socket, file, clock and die.** Imports go
-//! down this list only from bottom to top (`tests/layers.rs` holds the table): a module uses what
-//! stands above it here, never what stands below.
+//! Most users run the `vedette` binary. As a library, this crate offers a distributed lock with fencing tokens:
 //!
-//! | folder | kind | promise |
-//! |---|---|---|
-//! | [`stdx`] | pure | what std could have had: time, chance, tally, glob, numbers; knows no domain word |
-//! | [`model`] | pure | the nouns both products say: ids, addresses, INFO text, events, status |
-//! | [`drill`] | pure | a failover drill judged: what happened to a scorecard, and its reports |
-//! | [`config`] | pure | text to typed configuration, every default and unit named |
-//! | [`resp`] | pure | the wire: requests cut from bytes, replies written to bytes, command specs |
-//! | [`store`] | pure | keyspace and values; knows no command and no reply |
-//! | [`rdb`] | pure | keyspace to and from RDB bytes |
-//! | [`commands`] | pure | data commands, one file a family, its table at the foot |
-//! | [`session`] | pure | one inbound connection's protocol life, shared by server and sentinel |
-//! | [`server`] | pure | the data server: dispatch, admit, execute, propagate, replicate |
-//! | [`consensus`] | pure | the raft crate as a state machine: durable actions in order, own codec |
-//! | [`sentinel`] | pure | the supervisor: judge, agree, fail over, reconcile |
-//! | [`agent`] | pure | the lease of a stock server, held beside it |
-//! | [`redlock`] | pure | a lock over N masters, and a fence that needs no clock |
-//! | [`alerts`] | pure | an event dressed for one vendor, and what is still to be delivered |
-//! | [`observe`] | pure | status snapshot to metrics, JSON, page, health answers |
-//! | [`net`] | shell | sockets and nothing but sockets |
-//! | [`disk`] | shell | files and nothing but files |
-//! | [`daemon`] | shell | the only place where a core meets a shell; the only reader of clock and entropy |
-//! | [`cli`] | shell | what a person types |
+//! - [`lock`] acquires a lock on a majority of independent servers and keeps renewing it. Start with
+//!   [`lock::Keeper`].
+//! - [`redlock`] is the same algorithm without I/O, and defines the lock's options and results.
+//!
+//! `docs/locks.md` has an example and the guarantees.
+//!
+//! All other modules are internal. They are public for the binary, the tests and the benchmarks, and their
+//! released paths keep compiling. `docs/architecture.md` describes them.
 
-pub mod agent;
-pub mod alerts;
-pub mod cli;
-pub mod commands;
-pub mod config;
-pub mod consensus;
-pub mod daemon;
-pub mod disk;
-pub mod drill;
 pub mod lock;
-pub mod model;
-pub mod net;
-pub mod observe;
-pub mod rdb;
 pub mod redlock;
+
+#[doc(hidden)]
+pub mod agent;
+#[doc(hidden)]
+pub mod alerts;
+#[doc(hidden)]
+pub mod cli;
+#[doc(hidden)]
+pub mod commands;
+#[doc(hidden)]
+pub mod config;
+#[doc(hidden)]
+pub mod consensus;
+#[doc(hidden)]
+pub mod daemon;
+#[doc(hidden)]
+pub mod disk;
+#[doc(hidden)]
+pub mod drill;
+#[doc(hidden)]
+pub mod model;
+#[doc(hidden)]
+pub mod net;
+#[doc(hidden)]
+pub mod observe;
+#[doc(hidden)]
+pub mod rdb;
+#[doc(hidden)]
 pub mod resp;
+#[doc(hidden)]
 pub mod sentinel;
+#[doc(hidden)]
 pub mod server;
+#[doc(hidden)]
 pub mod session;
+#[doc(hidden)]
 pub mod stdx;
+#[doc(hidden)]
 pub mod store;
 
 /// The command rows that ACL rules may name. This is the only reference that points up the list above: each row

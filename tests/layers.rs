@@ -1,10 +1,11 @@
-//! The house keeps its own rules: who may import whom, what pure folders may not touch, how long a
-//! file may grow, and that each says what it is. Reads `src/` as text.
+//! Architecture rules, checked by reading the source as text: which folder may import which, what a core may
+//! not call, and how long a file may be.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+mod source;
 
-/// A folder and what it may import, lowest first. What is not named is forbidden.
+use source::{File, files, paths, without_comments, without_tests};
+
+/// Top-level folders, lowest first, each with the folders that it may import.
 const LAYERS: &[(&str, &str)] = &[
     ("stdx", ""),
     ("model", "stdx"),
@@ -28,12 +29,21 @@ const LAYERS: &[(&str, &str)] = &[
         "daemon",
         "stdx model config resp store rdb commands session server consensus sentinel agent redlock alerts observe net disk drill",
     ),
-    ("cli", "stdx model config resp redlock alerts observe net disk daemon drill"),
+    ("lock", "stdx model resp sentinel redlock net daemon"),
+    ("cli", "stdx model config resp redlock alerts observe net disk daemon lock drill"),
 ];
 
-const SHELLS: &[&str] = &["net", "disk", "daemon", "cli"];
+/// The modules inside the three largest folders, lowest first. A module may import those before it, and the
+/// types that the folder's `mod.rs` defines.
+const INNER_LAYERS: &[(&str, &str)] = &[
+    ("sentinel", "injected_bugs ledger monitor fleet rule replicas failover group hooks drill api node"),
+    ("server", ""),
+    ("daemon", "process secrets delivery master_of drill agent server sentinel"),
+];
 
-/// What only a shell may say: clocks, dice, sockets, files, threads.
+const SHELLS: &[&str] = &["net", "disk", "daemon", "lock", "cli"];
+
+/// Clocks, randomness, sockets, files and threads, which only shells may use.
 const IMPURE: &[&str] = &[
     "SystemTime::now",
     "Instant::now",
@@ -58,175 +68,134 @@ const IMPURE: &[&str] = &[
 
 const LINES_MAX: usize = 600;
 
-#[test]
-fn imports_go_down_only() {
-    let mut broken = Vec::new();
-    for (path, text) in sources("src") {
-        let Some(folder) = folder(&path) else { continue };
-        let Some((_, allowed)) = LAYERS.iter().find(|(name, _)| *name == folder) else {
-            broken.push(format!("src/{folder} has no row in the table of tests/layers.rs"));
-            continue;
-        };
-        for (number, used) in crate_paths(&code(&text)) {
-            let known = LAYERS.iter().any(|(name, _)| *name == used);
-            if known && used != folder && !allowed.split(' ').any(|name| name == used) {
-                broken.push(format!("{}:{number}: {folder} may not import {used}", path.display()));
-            }
-        }
-    }
-    assert!(broken.is_empty(), "imports that go up or sideways:\n{}", broken.join("\n"));
+#[track_caller]
+fn assert_none(violations: &[String]) {
+    assert!(violations.is_empty(), "\n{}", violations.join("\n"));
+}
+
+/// Product code, without the compatibility aliases, which may point anywhere.
+fn product_files() -> impl Iterator<Item = File> {
+    files("src").into_iter().filter(|file| !file.module.is_empty() && !file.is_compat())
 }
 
 #[test]
-fn the_table_itself_goes_down_only() {
-    for (index, (name, allowed)) in LAYERS.iter().enumerate() {
-        for used in allowed.split(' ').filter(|used| !used.is_empty()) {
-            let below = LAYERS[..index].iter().any(|(lower, _)| *lower == used);
-            assert!(below, "{name} imports {used}, which does not stand above its row");
+fn top_level_imports_go_one_way() {
+    let mut violations = Vec::new();
+    for file in product_files() {
+        let folder = &file.module[0];
+        let Some((_, allowed)) = LAYERS.iter().find(|(name, _)| name == folder) else {
+            violations.push(format!("src/{folder} has no row in LAYERS"));
+            continue;
+        };
+        for (line, path) in paths(&without_comments(&file.text), "crate") {
+            let used = &path[1];
+            let known = LAYERS.iter().any(|(name, _)| name == used);
+            if known && used != folder && !allowed.split(' ').any(|name| name == used) {
+                violations.push(format!("{}:{line}: {folder} may not import {used}", file.path));
+            }
         }
     }
-    let allowed = |name: &str| LAYERS.iter().find(|row| row.0 == name).unwrap().1.to_owned();
+    assert_none(&violations);
+}
+
+#[test]
+fn layer_table_has_no_cycle() {
+    for (index, (name, allowed)) in LAYERS.iter().enumerate() {
+        for used in allowed.split_whitespace() {
+            let lower = LAYERS[..index].iter().any(|(lower, _)| *lower == used);
+            assert!(lower, "{name} imports {used}, which is not listed before it");
+        }
+    }
+    let allowed = |name: &str| LAYERS.iter().find(|row| row.0 == name).unwrap().1;
     assert!(!allowed("sentinel").split(' ').any(|used| used == "server"));
     assert!(!allowed("server").split(' ').any(|used| used == "sentinel"));
 }
 
 #[test]
-fn cores_touch_no_clock_die_socket_file_or_thread() {
-    let mut broken = Vec::new();
-    for (path, text) in sources("src") {
-        if folder(&path).is_none_or(|folder| SHELLS.contains(&folder.as_str())) {
-            continue;
-        }
-        for (index, line) in code(&without_tests(&text)).lines().enumerate() {
-            for word in IMPURE.iter().filter(|word| line.contains(**word)) {
-                broken.push(format!("{}:{}: {word}", path.display(), index + 1));
+fn imports_inside_large_folders_go_one_way() {
+    let mut violations = Vec::new();
+    for (folder, order) in INNER_LAYERS {
+        let files: Vec<File> = product_files().filter(|file| file.module[0] == *folder).collect();
+        let reexports = files.iter().find(|file| file.module.len() == 1).unwrap().reexports();
+        let rank = |name: &str| order.split_whitespace().position(|listed| listed == name);
+        for file in files.iter().filter(|file| file.module.len() > 1 && !file.is_tests()) {
+            let own = &file.module[1];
+            if rank(own).is_none() {
+                violations.push(format!("{folder}::{own} is not listed in INNER_LAYERS"));
+                continue;
             }
-        }
-    }
-    assert!(broken.is_empty(), "a core may not say:\n{}", broken.join("\n"));
-}
-
-#[test]
-fn files_are_short_and_say_what_they_are() {
-    let mut broken = Vec::new();
-    for (path, text) in sources("src").into_iter().chain(sources("tests")) {
-        let lines = text.lines().count();
-        if lines > LINES_MAX {
-            broken.push(format!("{}: {lines} lines; split it by meaning", path.display()));
-        }
-        if !text.starts_with("//!") {
-            broken.push(format!("{}: no `//!` head", path.display()));
-        }
-    }
-    assert!(broken.is_empty(), "{}", broken.join("\n"));
-}
-
-#[test]
-fn every_spelling_of_an_import_is_seen() {
-    let text = "use crate::store;\nuse crate::{model::Address, resp};\nlet x = crate::net::dial();\n\
-                use crate::{\n    config::{a, b},\n    disk,\n};\n// use crate::cli;\n";
-    let used: Vec<String> = crate_paths(&code(text)).into_iter().map(|(_, name)| name).collect();
-    assert_eq!(used, ["store", "model", "resp", "net", "config", "disk"]);
-}
-
-#[test]
-fn only_test_modules_are_passed_over() {
-    let text = "one\n#[cfg(test)]\nmod tests;\ntwo\n#[cfg(test)]\n#[path = \"more.rs\"]\nmod more;\nthree\n\
-                #[cfg(test)]\npub(super) mod inline {\n    fn not() {\n    }\n}\nfour\n";
-    let left = without_tests(text);
-    let found = |word: &str| left.lines().position(|line| line == word);
-    assert_eq!(["one", "two", "three", "four"].map(found), [Some(0), Some(3), Some(7), Some(13)]);
-    assert!(!left.contains("not"), "{left}");
-}
-
-fn sources(under: &str) -> Vec<(PathBuf, String)> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut waiting = vec![root.join(under)];
-    let mut found = Vec::new();
-    while let Some(folder) = waiting.pop() {
-        for entry in fs::read_dir(&folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display())) {
-            let path = entry.unwrap().path();
-            if path.is_dir() {
-                waiting.push(path);
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
-                let text = fs::read_to_string(&path).unwrap();
-                found.push((path.strip_prefix(root).unwrap().to_owned(), text));
-            }
-        }
-    }
-    assert!(!found.is_empty());
-    found.sort();
-    found
-}
-
-/// `src/store/list.rs` and `src/store.rs` are of `store`; `main.rs` and `lib.rs` are of nobody.
-fn folder(path: &Path) -> Option<String> {
-    let below = path.strip_prefix("src").ok()?;
-    let first = below.components().next()?.as_os_str().to_str()?;
-    (first != "main.rs" && first != "lib.rs").then(|| first.trim_end_matches(".rs").to_owned())
-}
-
-/// Comment lines blanked, so that line numbers stay.
-fn code(text: &str) -> String {
-    let lines = text.lines().map(|line| if line.trim_start().starts_with("//") { "" } else { line });
-    lines.collect::<Vec<_>>().join("\n")
-}
-
-/// Test modules that stand in the file blanked, so that line numbers stay. One that is only declared
-/// (`mod tests;`) ends with its line, and what follows counts.
-fn without_tests(text: &str) -> String {
-    let mut kept = Vec::new();
-    // The line that closes the module: rustfmt puts its brace below the word that opened it.
-    let mut last: Option<String> = None;
-    let mut is_for_tests = false;
-    for line in text.lines() {
-        let words = line.trim_start();
-        if let Some(end) = &last {
-            if line == end {
-                last = None;
-            }
-            kept.push("");
-        } else if is_for_tests && words.ends_with('{') && words.split(' ').any(|word| word == "mod") {
-            last = Some(format!("{}}}", &line[..line.len() - words.len()]));
-            kept.push("");
-        } else {
-            kept.push(line);
-        }
-        is_for_tests = words == "#[cfg(test)]" || (is_for_tests && words.starts_with("#["));
-    }
-    kept.join("\n")
-}
-
-/// The first word after every `crate::`, with its line; groups in braces are opened.
-fn crate_paths(text: &str) -> Vec<(usize, String)> {
-    let mut found = Vec::new();
-    for (at, _) in text.match_indices("crate::") {
-        let number = text[..at].lines().count().max(1);
-        let rest = &text[at + "crate::".len()..];
-        match rest.strip_prefix('{') {
-            None => found.push((number, word(rest))),
-            Some(group) => {
-                let mut depth = 0;
-                let mut expects_name = true;
-                for (index, letter) in group.char_indices() {
-                    match letter {
-                        '{' => depth += 1,
-                        '}' if depth == 0 => break,
-                        '}' => depth -= 1,
-                        ',' if depth == 0 => expects_name = true,
-                        _ if expects_name && depth == 0 && !letter.is_whitespace() => {
-                            found.push((number, word(&group[index..])));
-                            expects_name = false;
-                        }
-                        _ => {}
-                    }
+            for (line, path) in file.imports() {
+                let [top, name, ..] = &path[..] else { continue };
+                let home = reexports.get(name).unwrap_or(name);
+                if top == folder && rank(home) > rank(own) {
+                    violations.push(format!("{}:{line}: {own} may not import {home}", file.path));
                 }
             }
         }
     }
-    found
+    assert_none(&violations);
 }
 
-fn word(text: &str) -> String {
-    text.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect()
+#[test]
+fn only_the_routing_folder_extends_sentinel() {
+    let extends = |file: &File| file.text.lines().any(|line| line.starts_with("impl Sentinel "));
+    let (inside, outside): (Vec<_>, Vec<_>) = product_files()
+        .filter(extends)
+        .map(|file| file.path)
+        .filter(|path| path.starts_with("src/sentinel/"))
+        .partition(|path| path.starts_with("src/sentinel/node/"));
+    assert!(!inside.is_empty());
+    assert_none(&outside);
+}
+
+/// The compiler does not warn about a deprecated re-export.
+#[test]
+fn product_code_uses_no_deprecated_alias() {
+    let product: Vec<File> = product_files().collect();
+    let mut violations = Vec::new();
+    for compat in files("src").iter().filter(|file| file.is_compat()) {
+        let folder = &compat.module[0];
+        let mut aliases = compat.names_after(&["as", "mod"]);
+        for file in product.iter().filter(|file| file.module[0] == *folder) {
+            aliases =
+                &aliases - &file.names_after(&["struct", "enum", "trait", "type", "const", "fn", "mod"]);
+        }
+        for file in &product {
+            for (line, path) in file.imports() {
+                let is_alias = path[0] == *folder && path[1..].iter().any(|name| aliases.contains(name));
+                if is_alias && !path.iter().any(|name| name == "compat") {
+                    violations.push(format!("{}:{line}: {} is deprecated", file.path, path.join("::")));
+                }
+            }
+        }
+    }
+    assert_none(&violations);
+}
+
+#[test]
+fn cores_use_no_clock_randomness_or_io() {
+    let mut violations = Vec::new();
+    for file in product_files().filter(|file| !SHELLS.contains(&file.module[0].as_str())) {
+        for (index, line) in without_comments(&without_tests(&file.text)).lines().enumerate() {
+            for call in IMPURE.iter().filter(|call| line.contains(**call)) {
+                violations.push(format!("{}:{}: a core may not use {call}", file.path, index + 1));
+            }
+        }
+    }
+    assert_none(&violations);
+}
+
+#[test]
+fn files_are_short_and_have_a_header() {
+    let mut violations = Vec::new();
+    for file in files("src").into_iter().chain(files("tests")) {
+        let lines = file.text.lines().count();
+        if lines > LINES_MAX {
+            violations.push(format!("{}: {lines} lines; split it by job", file.path));
+        }
+        if !file.text.starts_with("//!") {
+            violations.push(format!("{}: no `//!` header", file.path));
+        }
+    }
+    assert_none(&violations);
 }

@@ -6,7 +6,7 @@
 //!
 //! ```no_run
 //! use std::time::Duration;
-//! use vedette::daemon::lock::{Access, Keeper, Place};
+//! use vedette::lock::{Access, Keeper, Place};
 //! use vedette::redlock::{Plan, Wait};
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -32,9 +32,9 @@ mod member;
 pub use crate::sentinel::Auth;
 
 use crate::daemon::process::clock;
-use crate::model::Address;
-use crate::net::dial::Dialer;
-use crate::net::link::Route;
+pub use crate::model::Address;
+pub use crate::net::dial::Dialer;
+pub use crate::net::link::Route;
 use crate::redlock::wire::Keys;
 use crate::redlock::{Action, BadPlan, Grant, Input, Lock, Loss, Plan, Refusal};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! A modelled data node: what a sentinel, a replica or a client could tell from outside. Bundled
-//! nodes keep the contract of docs/protocol.md; stock ones do what Redis 7 does, restart as master
+//! nodes keep the contract of docs/formats.md; stock ones do what Redis 7 does, restart as master
 //! included.
 //!
 //! A data set is the list of writes in it. Stream positions count list entries; keep-alives (entry 0)
