@@ -3,7 +3,7 @@ rule_files: [vedette.rules.yml]
 evaluation_interval: 10s
 
 tests:
-  # A master dies and nobody can take over: told after ten seconds, over when it is back.
+  # A master dies and no replica can be promoted: the alert fires after 10 s and resolves when the master returns.
   - interval: 10s
     input_series:
       - series: 'vedette_group_master_odown{group="orders",instance="s1",job="vedette"}'
@@ -19,19 +19,19 @@ tests:
         exp_alerts:
           - exp_labels: { group: orders, severity: critical }
             exp_annotations:
-              summary: "orders: a quorum holds the master to be down, and nobody has taken over yet"
+              summary: "orders: the master is down, and no replica has been promoted yet"
               description: "See `vedette status` and `vedette incidents orders`."
       - alertname: VedetteFailoverRefused
         eval_time: 30s
         exp_alerts:
           - exp_labels: { group: orders, severity: critical }
             exp_annotations:
-              summary: "orders: a failover is needed and refused, because it could lose promised writes"
-              description: "`vedette status` says why. `vedette failover orders --force` takes the loss."
+              summary: "orders: a failover was refused because it could lose confirmed writes"
+              description: "`vedette status` shows the reason. `vedette failover orders --force` accepts the loss."
       - { alertname: VedetteMasterDown, eval_time: 70s, exp_alerts: [] }
 
-  # The limit of failovers is reached and the master came back without its role: nobody holds it to be down, and nobody is
-  # served. In maintenance a hold is known to a person, an outage may not be. A sentinel that is out of touch says nothing.
+  # The failover limit is reached and the master restarted without a role, so it is neither down nor serving.
+  # During maintenance an operator knows about a hold, but maybe not about an outage. Sentinels without quorum are ignored.
   - interval: 10s
     input_series:
       - series: 'vedette_group_master_serves{group="orders",instance="s1",job="vedette"}'
@@ -57,18 +57,18 @@ tests:
         exp_alerts:
           - exp_labels: { group: orders, severity: critical }
             exp_annotations:
-              summary: "orders: the master does not serve, and nobody has taken over yet"
-              description: "It restarted and waits for its role, or nobody vouches for it; `vedette status` says which."
+              summary: "orders: the master is not serving, and no replica has been promoted yet"
+              description: "The master restarted and waits for a role, or it has no write lease. Run `vedette status`."
       - alertname: VedetteFailoverHeld
         eval_time: 30s
         exp_alerts:
           - exp_labels: { group: orders, severity: critical }
             exp_annotations:
-              summary: "orders: a failover or a correction is due and is held back until somebody decides"
-              description: "`vedette status` says by what. `vedette acknowledge orders` lets it go on, `vedette failover orders` is done at once."
+              summary: "orders: a failover or role change is held until an operator decides"
+              description: "`vedette status` shows the reason. `vedette acknowledge orders` releases the hold; `vedette failover orders` fails over immediately."
 
-  # A failover between two scrapes is told all the same; a sentinel that is out of touch does not
-  # make a group look ill.
+  # A failover between two scrapes is still reported. A sentinel without quorum contact does not
+  # make a group look unhealthy.
   - interval: 10s
     input_series:
       - series: 'vedette_failovers_total{group="orders",instance="s1",job="vedette"}'
@@ -119,16 +119,16 @@ tests:
         eval_time: 3m
         exp_alerts:
           - exp_labels: { severity: critical }
-            exp_annotations: { summary: "no sentinel leads: there is no majority, and no failover can happen; if the majority is lost for good, use vedette recover" }
+            exp_annotations: { summary: "the sentinels have no leader, so no failover can happen; if their majority is lost permanently, use vedette recover" }
       - alertname: VedetteWebhookFailing
         eval_time: 20m
         exp_alerts:
           - exp_labels: { webhook: ops, severity: warning }
-            exp_annotations: { summary: "the webhook ops has not been delivered for 15 minutes" }
+            exp_annotations: { summary: "deliveries to the webhook ops have been failing for 15 minutes" }
       - alertname: VedetteWebhookDisabled
         eval_time: 2m
         exp_alerts:
           - exp_labels: { webhook: old, severity: warning }
             exp_annotations:
-              summary: "the receiver of the webhook old says that it is gone"
-              description: "`vedette webhooks enable old` when it is there again."
+              summary: "the receiver of the webhook old answered 410 Gone"
+              description: "`vedette webhooks enable old` resumes delivery."

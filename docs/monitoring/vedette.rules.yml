@@ -1,8 +1,8 @@
 # Recording and alert rules for a fleet of Vedette sentinels.
 #
-# Every sentinel shows what it sees itself, so a sum over sentinels means nothing: the rules take the
-# maximum or the minimum, and only of sentinels that are in touch with the majority. If one Prometheus
-# watches several fleets, give each a label of its own at the target (for example `fleet`) and add it
+# Each sentinel reports its own view, so a sum over sentinels is meaningless. The rules take the
+# maximum or the minimum, and only of sentinels that have quorum contact. If one Prometheus
+# watches several fleets, give each fleet its own target label (for example `fleet`) and add it
 # to the `by` clauses.
 groups:
   - name: vedette.recording
@@ -29,7 +29,7 @@ groups:
         for: 10s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.group }}: a quorum holds the master to be down, and nobody has taken over yet"
+          summary: "{{ $labels.group }}: the master is down, and no replica has been promoted yet"
           description: "See `vedette status` and `vedette incidents {{ $labels.group }}`."
       - alert: VedetteMasterNotServing
         expr: >-
@@ -38,8 +38,8 @@ groups:
         for: 10s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.group }}: the master does not serve, and nobody has taken over yet"
-          description: "It restarted and waits for its role, or nobody vouches for it; `vedette status` says which."
+          summary: "{{ $labels.group }}: the master is not serving, and no replica has been promoted yet"
+          description: "The master restarted and waits for a role, or it has no write lease. Run `vedette status`."
       - alert: VedetteFailoverHeld
         expr: >-
           max by (group) (vedette_group_situation{situation="held"}) == 1
@@ -47,14 +47,14 @@ groups:
         for: 10s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.group }}: a failover or a correction is due and is held back until somebody decides"
-          description: "`vedette status` says by what. `vedette acknowledge {{ $labels.group }}` lets it go on, `vedette failover {{ $labels.group }}` is done at once."
+          summary: "{{ $labels.group }}: a failover or role change is held until an operator decides"
+          description: "`vedette status` shows the reason. `vedette acknowledge {{ $labels.group }}` releases the hold; `vedette failover {{ $labels.group }}` fails over immediately."
       - alert: VedetteFailoverRefused
         expr: max by (group) (vedette_group_situation{situation="failover-refused"}) == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.group }}: a failover is needed and refused, because it could lose promised writes"
-          description: "`vedette status` says why. `vedette failover {{ $labels.group }} --force` takes the loss."
+          summary: "{{ $labels.group }}: a failover was refused because it could lose confirmed writes"
+          description: "`vedette status` shows the reason. `vedette failover {{ $labels.group }} --force` accepts the loss."
       - alert: VedetteFailedOver
         expr: max by (group) (increase(vedette_failovers_total[10m])) > 0
         labels: { severity: info }
@@ -70,14 +70,14 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.group }}: not well for two minutes"
+          summary: "{{ $labels.group }}: unhealthy for 2 minutes"
       - alert: VedetteSyncSetTooSmall
         expr: >-
           max by (group) (vedette_group_sync_set_size) < max by (group) (vedette_group_sync_quorum)
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.group }}: too few replicas in sync; a failover would be refused"
+          summary: "{{ $labels.group }}: too few replicas in sync to confirm writes"
       - alert: VedetteReplicaDown
         expr: max by (group, address) (vedette_instance_up{role="replica"}) == 0
         for: 2m
@@ -95,19 +95,19 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "the sentinel {{ $labels.instance }} is out of touch with the majority"
+          summary: "the sentinel {{ $labels.instance }} has lost contact with the majority"
       - alert: VedettePeerLost
         expr: min by (peer) (vedette_peer_connected) == 0
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "sentinel {{ $labels.peer }} is not reached by every other sentinel"
+          summary: "sentinel {{ $labels.peer }} is unreachable from at least one other sentinel"
       - alert: VedetteNoLeader
         expr: max(vedette_raft_role{role="leader"}) == 0
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "no sentinel leads: there is no majority, and no failover can happen; if the majority is lost for good, use vedette recover"
+          summary: "the sentinels have no leader, so no failover can happen; if their majority is lost permanently, use vedette recover"
       - alert: VedetteAbsent
         expr: absent(vedette_build_info)
         for: 2m
@@ -119,16 +119,16 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "the webhook {{ $labels.webhook }} has not been delivered for 15 minutes"
+          summary: "deliveries to the webhook {{ $labels.webhook }} have been failing for 15 minutes"
       - alert: VedetteWebhookGivenUp
         expr: max by (webhook) (increase(vedette_webhook_given_up_total[1h])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "events for the webhook {{ $labels.webhook }} were given up"
+          summary: "events for the webhook {{ $labels.webhook }} could not be delivered"
           description: "`vedette webhooks dead {{ $labels.webhook }}` lists them, `replay` sends them again."
       - alert: VedetteWebhookDisabled
         expr: max by (webhook) (vedette_webhook_disabled) == 1
         labels: { severity: warning }
         annotations:
-          summary: "the receiver of the webhook {{ $labels.webhook }} says that it is gone"
-          description: "`vedette webhooks enable {{ $labels.webhook }}` when it is there again."
+          summary: "the receiver of the webhook {{ $labels.webhook }} answered 410 Gone"
+          description: "`vedette webhooks enable {{ $labels.webhook }}` resumes delivery."
