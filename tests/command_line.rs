@@ -82,7 +82,7 @@ fn check_and_startup_report_the_same_fatal_errors() {
     for (extra, args) in [
         ("users: [\"app on +foo\"]".to_owned(), "line 5 column 9: users[0]: user 'app': "),
         (format!("aclfile: {}", users.display()), "users.acl:1: user 'app': "),
-        ("bind: 300.1.1.1".to_owned(), "line 5 column 1: bind: '300.1.1.1' is no address"),
+        ("bind: 300.1.1.1".to_owned(), "line 5 column 1: bind: '300.1.1.1' is not a valid address"),
         // No resolver has to be asked to know that there is no such name.
         ("bind: \"no!host\"".to_owned(), "line 5 column 1: bind: cannot resolve the name 'no!host'"),
     ] {

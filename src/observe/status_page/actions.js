@@ -96,7 +96,7 @@
       const response = await fetch(`/api/v1/${place}/${action}?${query}`, {
         method: "POST",
         headers,
-        // Omit browser credentials when sending our own, so that no login prompt appears.
+        // A login of our own; the browser's must not be asked for in the middle of it.
         credentials: authorization ? "omit" : "same-origin",
       });
       const body = await response.json().catch(() => ({ error: `answered ${response.status}` }));

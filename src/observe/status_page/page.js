@@ -14,7 +14,7 @@
     return element;
   };
 
-  // Patch only changed nodes, to preserve selection, scrolling and animations.
+  // Touches only what changed, so that selections, scrolling and animations go on.
   const patch = (have, want) => {
     if (typeof want === "string") {
       if (have.nodeType !== Node.TEXT_NODE) return have.replaceWith(make(want));
