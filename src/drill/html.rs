@@ -138,8 +138,8 @@ fn figures(html: &mut String, card: &Scorecard) {
         ),
         (
             "",
-            step(card, "to publish the new master"),
-            "to the new master's name",
+            step(card, "published"),
+            "to publish the new master",
             "+switch-master".to_owned(),
         ),
         ("", step(card, "in-sync"), "to all replicas in sync", format!("{} replicas", card.replicas)),
