@@ -136,12 +136,7 @@ fn figures(html: &mut String, card: &Scorecard) {
             "promised writes lost",
             format!("of {} promised by WAIT", card.writes.promised),
         ),
-        (
-            "",
-            step(card, "published"),
-            "to publish the new master",
-            "+switch-master".to_owned(),
-        ),
+        ("", step(card, "published"), "to publish the new master", "+switch-master".to_owned()),
         ("", step(card, "in-sync"), "to all replicas in sync", format!("{} replicas", card.replicas)),
     ];
     html.push_str("<dl class=\"figures\">");
@@ -262,6 +257,14 @@ mod tests {
         {
             assert!(html.contains(class), "{class}");
         }
+    }
+
+    #[test]
+    fn report_shows_when_the_new_master_was_published() {
+        let card = evaluate(&killed());
+        let published = card.steps.iter().find(|step| step.name == "published").unwrap();
+        let cell = format!("<dd>{}</dd><dt>to publish the new master", figure(published.at_us as u64));
+        assert!(document(&[card]).contains(&cell), "{cell}");
     }
 
     #[test]

@@ -150,6 +150,9 @@ fn rewrite_fails_as_in_redis_and_suggests_fix() {
     assert!(fs::read_to_string(&file).unwrap().ends_with("\nreplicaof 127.0.0.1 1\n"));
     fs::remove_file(&file).unwrap();
     let said = wire.line("CONFIG REWRITE");
-    assert!(said.error().is_some_and(|text| text.contains("server.conf: the file no longer exists")), "{said:?}");
+    assert!(
+        said.error().is_some_and(|text| text.contains("server.conf: the file no longer exists")),
+        "{said:?}"
+    );
     assert!(!file.exists());
 }
