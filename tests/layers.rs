@@ -37,8 +37,11 @@ const LAYERS: &[(&str, &str)] = &[
 /// types that the folder's `mod.rs` defines.
 const INNER_LAYERS: &[(&str, &str)] = &[
     ("sentinel", "injected_bugs ledger monitor fleet rule replicas failover group hooks drill api node"),
-    ("server", ""),
-    ("daemon", "process secrets delivery master_of drill agent server sentinel"),
+    (
+        "server",
+        "shared memory metrics supervised replication persistence pipeline blocking migrate script function admin lifecycle",
+    ),
+    ("daemon", "process secrets delivery drill agent server sentinel"),
 ];
 
 const SHELLS: &[&str] = &["net", "disk", "daemon", "lock", "cli"];
