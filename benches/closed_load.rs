@@ -79,7 +79,7 @@ fn main() {
     let [port, test, pipeline, requests] = words.as_slice() else { panic!("PORT TEST PIPELINE REQUESTS") };
     let number = |word: &String| word.parse::<usize>().expect("a number");
     let (pipeline, requests) = (number(pipeline), number(requests));
-    let (_, command) = TESTS.iter().find(|(name, _)| name == test).expect("a test of the table");
+    let (_, command) = TESTS.iter().find(|(name, _)| name == test).expect("a known test name");
     let mut batch = Batch::new(command, pipeline);
     let mut random = fastrand::Rng::with_seed(7);
 
@@ -98,7 +98,7 @@ fn main() {
     let mut send = |connection: &mut Connection| {
         if sent < requests {
             batch.randomize(&mut random);
-            connection.stream.write_all(&batch.bytes).expect("the server takes it");
+            connection.stream.write_all(&batch.bytes).expect("write to the server");
             connection.unanswered = pipeline;
             sent += pipeline;
         }

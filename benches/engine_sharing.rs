@@ -106,7 +106,7 @@ fn with_queue(server: Server, threads: usize, pipeline: usize) -> f64 {
             let (start, mut done) = (Instant::now(), 0);
             let send = |mut connection: Connection| {
                 connection.parse_batch();
-                queue.send((connection, back.clone())).expect("the engine lives");
+                queue.send((connection, back.clone())).expect("the engine thread is running");
             };
             mine.into_iter().for_each(send);
             while start.elapsed() < RUN {

@@ -69,7 +69,7 @@ fn main() {
         let stream = TcpStream::connect(("127.0.0.1", port as u16)).expect("the server listens");
         stream.set_nodelay(true).expect("nodelay");
         // Wait for the accept here so that it does not count as request latency.
-        (&stream).write_all(b"PING\r\n").expect("the server takes it");
+        (&stream).write_all(b"PING\r\n").expect("write to the server");
         (&stream).read_exact(&mut [0; b"+PONG\r\n".len()]).expect("the server answers");
         let data = epoll::EventData::new_u64(index as u64);
         epoll::add(&poll, &stream, data, epoll::EventFlags::IN).expect("a descriptor is watched");
@@ -84,7 +84,7 @@ fn main() {
             let connection = &mut connections[sent as usize % CONNECTIONS];
             connection.due.push_back(due_at(sent));
             let request = request(&mut random, keys, &value, churns);
-            connection.stream.write_all(&request).expect("the server takes it");
+            connection.stream.write_all(&request).expect("write to the server");
             sent += 1;
         }
         events.clear();
@@ -113,7 +113,7 @@ fn main() {
         }
     }
     took.sort_unstable();
-    assert!(!took.is_empty(), "nothing was asked");
+    assert!(!took.is_empty(), "no request was sent");
     let share = |of: f64| took[((took.len() - 1) as f64 * of) as usize];
     println!(
         "{{\"requests\": {}, \"seconds\": {:.1}, \"p50\": {}, \"p99\": {}, \"p999\": {}, \"max\": {}}}",

@@ -35,7 +35,7 @@ fn an_unknown_directive_is_named() {
 
 #[test]
 fn refused_connection_error_suggests_a_fix() {
-    // Bound but not listening: the port is refused, and nobody else can take it meanwhile.
+    // Bound but not listening: connections are refused, and no other process can take the port.
     let holder = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
     holder.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
     let free = holder.local_addr().unwrap().as_socket().unwrap().to_string();
@@ -83,7 +83,7 @@ fn check_and_startup_report_the_same_fatal_errors() {
         ("users: [\"app on +foo\"]".to_owned(), "line 5 column 9: users[0]: user 'app': "),
         (format!("aclfile: {}", users.display()), "users.acl:1: user 'app': "),
         ("bind: 300.1.1.1".to_owned(), "line 5 column 1: bind: '300.1.1.1' is not a valid address"),
-        // No resolver has to be asked to know that there is no such name.
+        // The name is syntactically invalid, so resolving it needs no DNS query.
         ("bind: \"no!host\"".to_owned(), "line 5 column 1: bind: cannot resolve the name 'no!host'"),
     ] {
         let home = dir.path().join("home");
@@ -97,7 +97,7 @@ fn check_and_startup_report_the_same_fatal_errors() {
             assert_eq!(output.status.code(), Some(2), "{command} {extra}: {}", stderr_text(&output));
             assert!(stderr_text(&output).contains(args), "{command} {extra}: {}", stderr_text(&output));
         }
-        assert!(!home.exists(), "nothing was begun");
+        assert!(!home.exists(), "the data directory must not be created");
     }
 }
 
@@ -137,7 +137,12 @@ fn servers_in_the_environment_do_not_forbid_groups() {
         .args(["lock", "x", "-n", "--group", "a", "--sentinel", "127.0.0.1:1", "--", "true"])
         .output()
         .unwrap();
-    assert_eq!(output.status.code(), Some(69), "nobody answers: {}", stderr_text(&output));
+    assert_eq!(
+        output.status.code(),
+        Some(69),
+        "expected the exit code for unreachable sentinels: {}",
+        stderr_text(&output)
+    );
 }
 
 /// Parsing it as YAML would echo the whole file, including passwords, in the error.

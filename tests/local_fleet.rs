@@ -41,7 +41,7 @@ impl Up {
         Up { child, lines, heard: Vec::new() }
     }
 
-    /// The first line from now on that contains `words`.
+    /// Waits for the next line that contains `words` and returns it.
     fn wait_for(&mut self, words: &str) -> String {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -53,7 +53,9 @@ impl Up {
                         return line;
                     }
                 }
-                Err(error) => panic!("'{words}' was not said ({error}); heard:\n{}", self.heard.join("\n")),
+                Err(error) => {
+                    panic!("'{words}' was not printed ({error}); output:\n{}", self.heard.join("\n"))
+                }
             }
         }
     }
@@ -85,7 +87,7 @@ impl Drop for Up {
 }
 
 fn is_running(pid: i32) -> bool {
-    // A zombie that init has not reaped yet is no running process.
+    // A zombie that init has not reaped yet does not count as running.
     std::fs::read_to_string(format!("/proc/{pid}/stat"))
         .is_ok_and(|stat| !stat.rsplit(')').next().unwrap_or("").trim_start().starts_with('Z'))
 }
@@ -120,7 +122,7 @@ fn a_killed_master_is_replaced_and_ctrl_c_leaves_nothing() {
     assert!(up.heard.iter().any(|line| line.contains(&format!("port {base} is taken"))), "{:?}", up.heard);
     drop(holder);
 
-    wait_until("a first write is taken", || ask(old_port, &["SET", "greeting", "hello"]).is_ok());
+    wait_until("the master accepts the first write", || ask(old_port, &["SET", "greeting", "hello"]).is_ok());
     rustix::process::kill_process(
         rustix::process::Pid::from_raw(old_pid).unwrap(),
         rustix::process::Signal::KILL,
@@ -135,7 +137,7 @@ fn a_killed_master_is_replaced_and_ctrl_c_leaves_nothing() {
     assert!(outcome.contains(&format!("; {new_port} took over after ")), "{outcome}");
     assert!(outcome.contains("; no confirmed write lost"), "{outcome}");
     assert!(!up.heard.iter().any(|line| line.contains("+switch-master")), "{:?}", up.heard);
-    // A write with a fresh lease, and what was written before.
+    // The new master accepts writes once it has a write lease.
     wait_until("the new master takes writes", || ask(new_port, &["SET", "again", "1"]).is_ok());
     let sentinel = fleet.values().find(|node| node.0 == "sentinel").unwrap().1;
     wait_until("the status shows the new master", || {
@@ -231,7 +233,7 @@ fn not_even_sigkill_of_up_leaves_a_process_behind() {
     assert_eq!(leftovers(dir.path()), Vec::<i32>::new());
 }
 
-/// Also with another master than at first.
+/// The data must also survive if a failover has changed the master.
 #[test]
 fn a_directory_keeps_the_data_however_the_fleet_ended() {
     let dir = tempfile::tempdir().unwrap();

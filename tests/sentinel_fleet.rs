@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A process that ends with its test.
+/// A child process that is killed on drop.
 struct Process(Child);
 
 impl Drop for Process {
@@ -28,7 +28,7 @@ fn free_ports<const N: usize>() -> [u16; N] {
 
 fn redis(dir: &Path, port: u16, master: Option<u16>) -> Process {
     let mut command = Command::new("redis-server");
-    // Without a fork and without the wait that Redis makes for more replicas to come.
+    // Disable RDB saves, and the delay in which Redis waits for more replicas before a diskless sync.
     command.args(["--port", &port.to_string(), "--save", "", "--repl-diskless-sync-delay", "0"]);
     command.args(["--repl-ping-replica-period", "1"]);
     if let Some(master) = master {
@@ -110,7 +110,7 @@ fn ask(port: u16, line: &str) -> String {
     let Ok(mut stream) = TcpStream::connect(("127.0.0.1", port)) else { return String::new() };
     stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
     let mut reply = String::new();
-    // QUIT ends the connection, so the reply is whole when it ends.
+    // QUIT closes the connection, so the reply is complete at EOF.
     let asked = stream.write_all(format!("{line}\r\nQUIT\r\n").as_bytes());
     if asked.and_then(|()| stream.read_to_string(&mut reply)).is_err() {
         return String::new();
@@ -192,7 +192,7 @@ fn a_sentinel_that_lost_its_log_gets_its_vote_back() {
         let raft = ask(port, "INFO raft");
         raft.contains("vedette_fresh:yes") && ask(port, "INFO sentinel").contains("sentinel_masters:1")
     });
-    // Every voter is bound to its directory once its +sentinel is agreed.
+    // Each voter is bound to its data directory once its `+sentinel` event is committed.
     fleet.wait_for("three bound voters", |port| {
         ask(port, "SENTINEL SENTINELS mymaster").matches("runid").count() == 2
     });
@@ -203,7 +203,7 @@ fn a_sentinel_that_lost_its_log_gets_its_vote_back() {
     std::fs::remove_dir_all(fleet.home(2)).unwrap();
     let config = fleet.write_config(2, master);
     let _reborn = fleet.run(2, &config);
-    fleet.wait_for("the vote of the new directory", |_| {
+    fleet.wait_for("the sentinel with a new directory becomes a voter", |_| {
         std::fs::read_to_string(fleet.log(0)).unwrap().contains("+sentinel-voter 3")
     });
 

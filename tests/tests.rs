@@ -1,4 +1,4 @@
-//! The one test binary: a list of mods. Unit tests and golden scripts of a module live beside it.
+//! The single integration test binary. Unit tests and golden scripts live beside their modules.
 
 #![allow(
     clippy::unwrap_used,

@@ -106,7 +106,7 @@ pub struct Agent {
     lease_until: Instant,
     /// Highest epoch reported by any sentinel. Replies with an older epoch are ignored.
     epoch: Epoch,
-    /// The server says that it is a replica: it takes no writes anyway.
+    /// The server reports the replica role, so it rejects writes without a fence.
     replica: bool,
     fenced: bool,
     next_fence: Instant,
@@ -120,13 +120,13 @@ pub struct Agent {
     unguarded: Option<Instant>,
     /// Expiry time of the current lease, if there is one.
     lapses: Option<Instant>,
-    /// A predecessor may have fenced it.
+    /// A previous agent process may have left a fence on the server.
     inherited: bool,
     next_id: u64,
 }
 
 impl Agent {
-    /// Begins with one lease: a healthy server is not fenced because its agent starts.
+    /// Starts with one lease period of grace, so that starting the agent does not fence a healthy server.
     pub fn new(plan: Plan, now: Instant) -> Self {
         let (asked, trouble, refused, told) = (Vec::new(), None, None, None);
         let line = Link {
@@ -216,7 +216,7 @@ impl Agent {
         }
     }
 
-    /// When `handle` wants a [`Input::Tick`] at the latest.
+    /// The latest time at which `handle` must be called with [`Input::Tick`].
     pub fn next_wakeup(&self) -> Instant {
         let lines = std::iter::once(&self.server).chain(&self.sentinels);
         let patience = self.reply_timeout();

@@ -80,7 +80,7 @@ impl Agent {
     ) {
         let line = self.link(whom);
         let Some(at) = line.asked.iter().position(|asked| asked.id == id) else { return };
-        // Answers come in order.
+        // Replies arrive in request order.
         let Some(asked) = line.asked.drain(..=at).next_back() else { return };
         match asked.question {
             RequestKind::Vouch => match reply.error() {

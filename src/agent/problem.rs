@@ -2,7 +2,7 @@
 
 use super::{Action, Agent, Peer};
 
-/// What is wrong with the other end.
+/// Why a link to the server or a sentinel is unusable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkProblem {
     pub text: String,
@@ -69,7 +69,7 @@ impl Agent {
         }
     }
 
-    /// ` (10.0.0.1:26379: ...; ...)`, or nothing.
+    /// The sentinel link errors as a message suffix, ` (10.0.0.1:26379: ...; ...)`. Empty if there are none.
     pub(super) fn reasons(&self) -> String {
         let lines = self.plan.sentinels.iter().zip(&self.sentinels);
         let known = lines.filter_map(|(at, line)| Some(format!("{at}: {}", line.error.as_ref()?.text)));

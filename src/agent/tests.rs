@@ -1,4 +1,4 @@
-//! The lease of a stock server in virtual time.
+//! Tests of a stock server's write lease, in virtual time.
 
 use super::*;
 
@@ -14,7 +14,7 @@ struct Harness {
     says: Vec<Option<(&'static str, i64)>>,
     role: &'static str,
     reachable: bool,
-    /// Writes wait at the server until then.
+    /// Time until which the server pauses writes.
     paused_until: u64,
     logged: Vec<String>,
 }
@@ -151,7 +151,7 @@ fn newer_epoch_revokes_lease_and_older_epoch_is_ignored() {
     story.role = "master";
     story.says = vec![Some(("undecided", 7)); 3];
     story.run(2000);
-    assert!(!story.writes(), "promoted, but not agreed yet");
+    assert!(!story.writes(), "promoted, but not committed yet");
     story.says = vec![Some(("master", 7)); 3];
     story.run(1000);
     assert!(story.writes());
@@ -196,13 +196,16 @@ fn misconfigured_agent_warns_and_does_not_fence() {
     story.says = vec![None; 3];
     story.run(10_000);
     assert_eq!(story.paused_until, 0, "{:?}", story.logged);
-    // The group was added there.
+    // The group is added to the sentinels.
     story.says = vec![Some(("master", 1)); 3];
     story.run(2000);
     assert_eq!(said(&story, "is guarded now"), 1);
     story.says = vec![NO_GROUP; 3];
     story.run(2000);
-    assert!(!story.writes(), "vouched for once, a server is fenced whatever the sentinels say then");
+    assert!(
+        !story.writes(),
+        "after its first lease, a server is fenced even if the sentinels reject the agent"
+    );
 }
 
 /// A missing `tls-sentinels` setting must not get a healthy master fenced.

@@ -1,5 +1,5 @@
-//! Alertmanager's API v2: a list of alerts, identified by their labels. The alert of a problem expires
-//! unless it is renewed (`delivery::renewal`), so a lost end cannot leave it firing for long.
+//! Alertmanager's API v2: a list of alerts, identified by their labels. The alert of a problem expires unless
+//! it is renewed (`delivery::renewal`), so a lost resolve message cannot leave it firing for long.
 
 use super::AlertContext;
 use super::problems::Problem;
@@ -14,10 +14,10 @@ use std::collections::BTreeSet;
 
 /// How long a problem's alert fires without renewal. It outlasts elections and rolling restarts.
 pub(super) const LIFETIME_MS: u64 = 8 * 60 * 1000;
-/// How long the alert of a single event fires, counted from the sending.
+/// How long the alert of a one-off event fires after it is sent.
 const MOMENT_MS: u64 = 15 * 60 * 1000;
-/// Alertmanager ignores an end that is still in the future on its own clock, so ends are dated back.
-/// A larger clock difference is covered by repeating them.
+/// Alertmanager ignores an end time that is still in the future on its own clock, so end times are backdated.
+/// Repeating the resolved alert covers a larger clock skew.
 const BACKDATE_MS: u64 = 5000;
 const LABEL: usize = 256;
 const ANNOTATION: usize = 4096;
@@ -28,7 +28,7 @@ enum State {
         since_ms: u64,
         for_ms: u64,
     },
-    /// Without a start Alertmanager keeps the one it has, but only while the alert is firing.
+    /// If the start time is omitted, Alertmanager keeps the one it has, but only while the alert is firing.
     Ended {
         since_ms: Option<u64>,
         at_ms: u64,
@@ -99,7 +99,7 @@ fn alert(id: &ProblemId, state: State, event: &Event, cluster: &str, now: Wall) 
 fn labels(id: &ProblemId, cluster: &str) -> Map<String, Value> {
     let mut labels = Map::new();
     let mut label = |name: &str, value: &str| {
-        // An empty label is no label.
+        // Alertmanager treats an empty label as absent.
         if !value.is_empty() {
             labels.insert(name.to_owned(), Value::String(fit(value, LABEL, plain)));
         }

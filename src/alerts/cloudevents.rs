@@ -1,4 +1,5 @@
-//! CloudEvents 1.0 in structured JSON: the envelope that event buses route by, our own body inside.
+//! CloudEvents 1.0 in structured JSON: an envelope for routing by event buses, with the generic body as its
+//! data.
 
 use super::{AlertContext, render};
 use crate::stdx::calendar::rfc3339;
@@ -9,7 +10,7 @@ pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     let event = letter.event;
     let mut envelope = json!({
         "specversion": "1.0",
-        // Source and id together are unique, as the specification wants.
+        // The specification requires source and id together to be unique.
         "id": letter.id(),
         "source": format!("/vedette/{}", letter.plain_cluster()),
         "type": format!("vedette.event.{}", event.kind.name()),

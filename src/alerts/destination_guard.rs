@@ -50,7 +50,8 @@ impl Host {
         if labels.is_empty() || labels.len() > 253 || !labels.bytes().all(plain) {
             return Err("expected a host name or an IP address after ://");
         }
-        // URL parsers read 0x7f.1 and 2130706433 as addresses; people write dots.
+        // URL parsers read `0x7f.1` and `2130706433` as addresses. Accept only dotted decimal, so that such a
+        // host cannot pass as a name.
         let last = labels.rsplit('.').next().unwrap_or_default();
         if last.is_empty() || last.starts_with("0x") || last.bytes().all(|b| b.is_ascii_digit()) {
             return Err("an IPv4 address is written as four decimal numbers");

@@ -1,6 +1,6 @@
-//! Discord's webhooks: one embed. Title 256, description 4096, at most 25 fields with names of 256
-//! and values of 1024, and 6000 together. Values stand in code quotes, because Discord makes links of
-//! bare URLs, and nobody is mentioned whatever the text says.
+//! Discord webhooks: one embed per message. The limits in characters are 256 for the title, 4096 for the
+//! description, 256 per field name and 1024 per field value (at most 25 fields), and 6000 in total. Values
+//! are put in code spans because Discord turns bare URLs into links. Mentions are disabled.
 
 use super::AlertContext;
 use super::render::facts;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 const TITLE: usize = 256;
 const DESCRIPTION: usize = 1500;
 const FIELD_NAME: usize = 64;
-/// Eighteen facts at most, so that all of it stays below 6000.
+/// With at most 18 fields, this keeps the embed below 6000 characters.
 const FIELD_VALUE: usize = 150;
 
 pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {

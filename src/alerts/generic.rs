@@ -1,4 +1,4 @@
-//! Our own body: flat JSON that a script or an automation tool reads without documentation.
+//! The generic body: flat JSON for scripts and automation tools.
 
 use super::{AlertContext, render};
 

@@ -45,11 +45,11 @@ pub(crate) enum Vendor {
 
 /// A webhook body format.
 pub struct Format {
-    /// As `format:` of a webhook names it.
+    /// The value of a webhook's `format` key.
     pub name: &'static str,
     pub content_type: &'static str,
     pub body: fn(&AlertContext<'_>) -> Result<Vec<u8>, String>,
-    /// Carries the headers of Standard Webhooks; vendors with a form of their own do not look at them.
+    /// Whether requests carry the Standard Webhooks headers. Vendor-specific receivers ignore them.
     pub standard: bool,
 }
 

@@ -55,7 +55,7 @@ pub(super) fn event_body(letter: &AlertContext<'_>, legacy_keys: bool) -> Result
     Ok(body.to_string().into_bytes())
 }
 
-/// The API takes one key for each request, so every further end needs a request of its own.
+/// The API takes one key per request, so each additional resolved problem needs its own request.
 pub(super) fn resolve_body(letter: &AlertContext<'_>, id: &ProblemId) -> Result<Vec<u8>, String> {
     Ok(envelope(letter, RESOLVE, &dedup_key(letter, id))?.to_string().into_bytes())
 }
@@ -95,7 +95,8 @@ fn dedup_key(letter: &AlertContext<'_>, id: &ProblemId) -> String {
     };
     let name = id.kind.name().trim_start_matches(['+', '-']);
     let key = format!("vedette/{}/{subject}/{name}", letter.plain_cluster());
-    // Released keys are cut as they always were. A new key gets a hash, because cutting could merge two.
+    // Keys of the first release are truncated as before, so that they still match. Newer keys get a hash
+    // suffix, because truncation could make two of them equal.
     if key.len() <= KEY || id.legacy().is_none() {
         return fit(&key, KEY, plain);
     }

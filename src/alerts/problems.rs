@@ -14,7 +14,7 @@ use std::ops::Bound;
 
 /// Alertmanager asks its clients to repeat resolved alerts for this long.
 const REPEAT_ENDS_MS: u64 = 5 * 60 * 1000;
-/// Ended problems are removed after so many events, which bounds them when no ledger list arrives.
+/// Expired problems are pruned at this interval in events, which bounds memory when no ledger list arrives.
 const PRUNE_EVERY: u64 = 1024;
 
 pub(super) struct Problem {
@@ -26,13 +26,13 @@ pub(super) struct Problem {
 pub(super) struct Problems {
     known: BTreeMap<ProblemId, Problem>,
     last_event: u64,
-    /// A list that is ahead of the events. It applies when they reach it.
+    /// A ledger list that is newer than the last applied event. It is reconciled once the events catch up.
     pending: Option<OpenProblems>,
     legacy_keys: bool,
 }
 
 impl Problems {
-    /// Returns the problems that `event` ends although it is not their own end event.
+    /// Returns the problems that `event` ends implicitly, without being their regular end event.
     pub(super) fn apply(&mut self, event: &Event, now: Wall) -> Vec<ProblemId> {
         if event.id <= self.last_event {
             return Vec::new();
@@ -120,7 +120,7 @@ impl Problems {
         ends
     }
 
-    /// The alerts to repeat, in a stable order, starting behind `after`.
+    /// The alerts to repeat, in a stable order, starting after `after`.
     pub(super) fn to_repeat<'a>(
         &'a self,
         after: Option<&ProblemId>,

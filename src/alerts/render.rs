@@ -31,7 +31,7 @@ pub(super) fn tone(event: &Event) -> Tone {
     }
 }
 
-/// A problem or an alarm, by its kind alone.
+/// Whether this kind of event opens a problem or is an alarm.
 pub(super) fn is_bad(kind: EventKind) -> bool {
     kind.turn() == ProblemTransition::Begins
         || (kind.turn() == ProblemTransition::Moment && kind.also_ends().is_empty() && kind.alarms())
@@ -137,7 +137,8 @@ pub(super) fn fit(text: &str, most: usize, escape: impl Fn(char, &mut String)) -
     let mut piece = String::new();
     for c in text.chars() {
         piece.clear();
-        // A line feed is shown; other controls would be refused or mislead.
+        // Line feeds are kept. Other control characters could be rejected by the receiver or mislead the
+        // reader.
         escape(if c.is_control() && c != '\n' { '\u{fffd}' } else { c }, &mut piece);
         used += width(&piece);
         if used > most {

@@ -1,6 +1,6 @@
-//! Slack's incoming webhooks: Block Kit. A header holds 150 characters of plain text, a section's text
-//! 3000, a field 2000, a section at most 10 fields; `text` is what notifications show. `&`, `<` and
-//! `>` are escaped, values stand in code quotes, so nothing in them is mark-up, link or mention.
+//! Slack incoming webhooks, using Block Kit. The limits in characters are 150 for a header, 3000 for a
+//! section's text and 2000 for a field (at most 10 per section). Notifications show `text`. `&`, `<` and `>`
+//! are escaped and values are put in code spans, so they cannot become markup, links or mentions.
 
 use super::AlertContext;
 use super::render::facts;

@@ -26,7 +26,8 @@ pub struct Target {
     pub template: Option<Template>,
     /// Names in lower case.
     pub headers: Vec<(String, Token)>,
-    /// See [`reach`](crate::alerts::reach).
+    /// Allows the host name to resolve to a private address. See
+    /// [`destination_guard`](crate::alerts::destination_guard).
     pub allow_private: bool,
 }
 
@@ -148,7 +149,7 @@ impl Target {
 pub struct Token(String);
 
 impl Token {
-    /// For the request only.
+    /// Returns the credential. Use it only to build the request.
     pub fn reveal(&self) -> &str {
         &self.0
     }
@@ -237,7 +238,7 @@ impl Endpoint {
         Ok(Endpoint { url: url.to_owned(), shown: format!("{scheme}{authority}"), host })
     }
 
-    /// The whole URL, with all that is secret in it: for the connection only.
+    /// The full URL, including its secrets. Use it only to send the request.
     pub fn reveal(&self) -> &str {
         &self.url
     }
@@ -260,7 +261,7 @@ impl Endpoint {
         self.shown.starts_with("https://")
     }
 
-    /// What must not be printed, in the forms in which a receiver sees it.
+    /// The parts of the URL that must not be printed, in every form in which a receiver may echo them.
     pub(crate) fn secrets(&self) -> Vec<String> {
         let (userinfo, path) = self.private_parts();
         let mut secrets = Vec::new();
@@ -282,7 +283,7 @@ impl Endpoint {
         secrets
     }
 
-    /// The userinfo, and everything behind the port.
+    /// The userinfo, and everything after the port.
     fn private_parts(&self) -> (&str, &str) {
         let rest = self.url.split_once("://").map_or("", |(_, rest)| rest);
         let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));

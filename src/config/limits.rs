@@ -71,7 +71,7 @@ pub(super) fn more_errors() -> ConfigError {
     ConfigError::key("", "the rest of the file was not checked; correct the errors above and try again")
 }
 
-/// Every list that is past its limit.
+/// Returns an error for every list that exceeds its limit.
 pub(super) fn check_counts(config: &SentinelConfig) -> Vec<ConfigError> {
     let lists = [
         ("peers", &SENTINELS, config.peers.len()),

@@ -123,7 +123,7 @@ pub struct SentinelConfig {
     /// 0: off.
     #[serde(default)]
     pub blast_radius_percent: u64,
-    /// SENTINEL SET may not name scripts (Redis' directive).
+    /// Forbids SENTINEL SET to change script paths, as in Redis Sentinel.
     #[serde(default = "defaults::yes", with = "yes_no")]
     pub deny_scripts_reconfig: bool,
     /// Default hooks for groups that do not define their own.

@@ -15,7 +15,7 @@ masters:
     address: 127.0.0.1:6379
 ";
 
-/// The annotated file as shipped, and with its commented-out examples switched on.
+/// The annotated file as shipped, and with its commented-out examples enabled.
 fn annotated() -> (String, String) {
     let shipped = include_str!("../../sentinel.yaml").to_owned();
     let all_on = shipped

@@ -89,7 +89,7 @@ pub struct WebhookConfig {
     /// The HTTP proxy for this webhook's requests: `http://host:port` or `https://host:port`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<String>,
-    /// Holds the proxy's URL, for one with credentials: `http://user:password@host:port`.
+    /// File with the proxy URL, for a URL with credentials: `http://user:password@host:port`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy_file: Option<PathBuf>,
 }

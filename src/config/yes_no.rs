@@ -1,4 +1,4 @@
-//! `yes` and `no` as Redis writes them, besides YAML's own `true` and `false`; for serde's `with`.
+//! Serde `with` adapter for booleans. Accepts `yes` and `no` as in Redis, and YAML's `true` and `false`.
 
 use serde::{Deserialize, Deserializer, Serializer};
 

@@ -51,7 +51,8 @@ pub(super) fn encode_message(message: &Message) -> Option<Vec<u8>> {
     }
     let snapshot = message.has_snapshot().then(|| record_from_snapshot(message.get_snapshot()));
     out.put_option(snapshot.as_ref(), put_snapshot);
-    // Written only when set: the first version does not know this field, and is never asked for a snapshot.
+    // Written only when set, because the first release does not know this field. It never receives a snapshot
+    // request.
     if message.request_snapshot != 0 {
         out.put_u64(message.request_snapshot);
     }

@@ -30,12 +30,13 @@ pub(super) enum Verdict {
     },
 }
 
-/// What a message would do to a node, for owners that restrict a peer or a node with an empty log.
+/// Classifies a message by its effect, for callers that restrict a peer or a node with an empty log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MessageClass {
-    /// From a leader. A node with an empty log can take only a snapshot from these.
+    /// Sent by a leader. A node with an empty log can accept only a snapshot from these.
     Replication,
-    /// Asks for a vote, or sends the log from its first entry: both rely on the receiver's own list of voters.
+    /// A vote request, or an append from the first log entry. Both rely on the receiver's own list of
+    /// bootstrap voters.
     Founding,
     /// Counts towards a majority, starts an election, or cannot be decoded.
     Response,

@@ -15,7 +15,8 @@ pub(super) struct Mirror {
     hard_state: HardState,
     /// A peer needs a newer snapshot that lists it as a member.
     wanted: Cell<bool>,
-    /// Learners added since the snapshot. If it names one of these ids, it means an earlier incarnation.
+    /// Learners added since the snapshot. If the snapshot lists one of these IDs, that entry refers to an
+    /// earlier, removed node.
     added: BTreeSet<u64>,
 }
 

@@ -49,7 +49,8 @@ pub enum Input {
     Message { from: NodeId, bytes: Vec<u8> },
     /// A message to this peer could not be delivered.
     Unreachable { peer: NodeId },
-    /// The first `count` [`Action::Persist`] since the start are on disk. Only for background writes.
+    /// The first `count` [`Action::Persist`] writes since startup are durable. Used only with background
+    /// writes.
     Persisted { count: u64 },
 }
 

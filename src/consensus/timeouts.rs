@@ -35,7 +35,7 @@ impl Timeouts {
         self.vote_request = Some((term, now));
     }
 
-    /// A response that comes too late for its election still sizes the next one.
+    /// A response that arrives too late for its election still adjusts the timeout of the next one.
     pub(super) fn vote_answered(&mut self, now: Instant, term: u64) {
         if let Some((_, sent_at)) = self.vote_request.filter(|(requested, _)| *requested == term) {
             self.vote_latency = self.vote_latency.max(now.since(sent_at));

@@ -8,7 +8,8 @@ use std::collections::VecDeque;
 
 /// Messages beyond this are dropped; Raft retries.
 const HELD_MAX: usize = 1024;
-/// A disk that completes no write for this long counts as hung. Two commits of two 1 s syncs each fit in it.
+/// A disk that completes no write for this long counts as hung. This allows for two commits, each with two
+/// syncs of 1 s.
 const STALL_LIMIT: Duration = Duration::from_secs(5);
 
 /// What a write changes.
@@ -104,8 +105,9 @@ impl Writes {
         (ready, messages)
     }
 
-    /// For a leader: the followers committed an entry within `limit`, and its own write has taken twice as long. When all
-    /// disks are slow the first part never holds, so leadership does not move in circles.
+    /// Leader only: whether the followers committed an entry within `limit` while this node's own write has
+    /// taken twice as long. If all disks are slow the first condition never holds, so leadership is not
+    /// transferred repeatedly.
     pub(super) fn lags_followers(&mut self, now: Instant, committed: u64, limit: Duration) -> bool {
         let mut lags = false;
         for write in &mut self.pending {

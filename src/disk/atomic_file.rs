@@ -63,7 +63,7 @@ fn replace_with(
     Ok(directory.sync_all())
 }
 
-/// Removes the file durably. A missing file is no error.
+/// Removes the file durably. A missing file is not an error.
 pub(crate) fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -73,7 +73,7 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
     File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-/// The file's bytes, `None` when there is none. More than `bytes_max` are refused.
+/// Returns the file's contents, or `None` if it does not exist. Fails if it is larger than `bytes_max`.
 pub fn read(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
     let file = match File::open(path) {
         Ok(file) => file,

@@ -16,7 +16,7 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// `None`: another process holds it.
+    /// Takes the lock. Returns `None` if another process holds it.
     pub fn take(path: &Path) -> io::Result<Option<Claim>> {
         loop {
             let file = File::options().write(true).create(true).truncate(false).open(path)?;
@@ -56,7 +56,7 @@ mod tests {
         let path = dir.path().join("a.lock");
         // A lock file left by a crash.
         fs::write(&path, "").unwrap();
-        let claim = Claim::take(&path).unwrap().expect("nobody holds it");
+        let claim = Claim::take(&path).unwrap().expect("the lock is free");
         assert!(Claim::take(&path).unwrap().is_none());
         assert!(Claim::take(&dir.path().join("b.lock")).unwrap().is_some(), "another one is free");
         drop(claim);

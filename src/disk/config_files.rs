@@ -10,7 +10,8 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-/// In alphabetical order. Wildcards may match nothing: a directory for local changes is often empty.
+/// Reads the matching files in alphabetical order. A wildcard may match nothing, because a directory for
+/// local overrides is often empty.
 pub fn read(path: &Path) -> io::Result<Vec<ConfigFile>> {
     if !has_wildcard(path.as_os_str()) {
         return Ok(vec![ConfigFile::new(path, text_file::read(path, SERVER_FILES_BYTES_MAX)?)]);
@@ -80,7 +81,7 @@ mod tests {
         assert_eq!(texts("*/?.conf"), ["one/a.conf", "one/b.conf", "two/0.conf"]);
         assert_eq!(texts("one/a.conf"), ["one/a.conf"]);
         assert!(texts("none/*.conf").is_empty() && texts("two/*.txt").is_empty());
-        assert!(read(&dir.path().join("one/none.conf")).is_err(), "one that is named must be there");
+        assert!(read(&dir.path().join("one/none.conf")).is_err(), "a path without wildcards must exist");
         std::os::unix::fs::symlink("nowhere", dir.path().join("two/1.conf")).unwrap();
         let error = read(&dir.path().join("two/*.conf")).unwrap_err().to_string();
         assert!(error.contains("two/1.conf"), "{error}");

@@ -203,8 +203,9 @@ fn open_existing(
 
 /// The file's redb version, if it is intact and not [`REDB_VERSION`].
 ///
-/// redb's errors cannot tell: it reports a newer file as corrupted, and one flipped bit as a required
-/// upgrade. Its header has the version in each of two commit slots, and damage rarely changes both alike.
+/// redb's errors cannot be used for this: it reports a newer file as corrupted, and one flipped bit as a
+/// required upgrade. Its header has the version in each of two commit slots, and damage rarely changes both
+/// in the same way.
 fn other_redb_version(file: &File) -> Option<u8> {
     const MAGIC: &[u8] = b"redb\x1a\n\xa9\r\n";
     const SLOTS: [usize; 2] = [64, 192];

@@ -1,4 +1,5 @@
-//! `vedette-PORT.role`: the role of a released server, where it differs from its configuration.
+//! `vedette-PORT.role`: the role of a server that was released from supervision, if it differs from the
+//! configured role.
 
 use super::atomic_file;
 use crate::model::Address;

@@ -1,6 +1,6 @@
-//! `vedette-PORT.state`: the state that a supervised server must keep across restarts (guarantee P4). Servers
-//! may share a directory, so each file is named after the port that the fleet knows its server by. After a
-//! port change, the server finds its old file by the data files that it names.
+//! `vedette-PORT.state`: the epoch and role that a supervised server must keep across restarts (guarantee
+//! P4). Servers may share a directory, so each file is named after the port that the fleet knows its server
+//! by. After a port change, the server finds its old file by the data files that it names.
 //!
 //! The file of another port is taken over only if its server is not running and it names the same data files.
 
@@ -72,12 +72,14 @@ impl StateFile {
             .map_err(|error| format!("{} cannot be written: {error}", self.path.display()))
     }
 
-    /// At the start: replaces `replicaof` by the role that was stored at a release, if that still applies.
+    /// Called at startup. Replaces `replicaof` with the role that was stored when supervision ended, if that
+    /// role still applies.
     pub(crate) fn load_released_role(&mut self, replicaof: &mut Option<Address>) -> Result<(), String> {
         self.role.load(replicaof, self.path.exists())
     }
 
-    /// Ends supervision on the disk. The role is stored first, so a crash in between leaves the server supervised.
+    /// Durably ends supervision. The role is stored before the state file is removed, so a crash in between
+    /// leaves the server supervised.
     pub(crate) fn release(&mut self, master: Option<Address>) -> Result<(), String> {
         self.role.store(master)?;
         atomic_file::remove(&self.path)
@@ -123,7 +125,7 @@ fn read_text(path: &Path) -> Result<Option<String>, String> {
     Ok(bytes.map(|bytes| String::from_utf8(bytes).unwrap_or_else(|error| first_line(error.as_bytes()))))
 }
 
-/// Of a file that is not text, only the version can be used.
+/// If the file is not valid UTF-8, only its first line, which holds the version, is usable.
 fn first_line(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).lines().next().unwrap_or_default().to_owned()
 }

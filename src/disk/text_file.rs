@@ -1,4 +1,5 @@
-//! Reads text that a user named, with a size limit, so that a wrong path (a dump, a device) cannot fill the memory.
+//! Reads a text file at a user-supplied path. The size limit keeps a wrong path, such as a dump or a device,
+//! from exhausting memory.
 
 use crate::config::limits;
 use std::fs::File;

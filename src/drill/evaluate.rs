@@ -7,10 +7,10 @@ use crate::model::drill::{Check, Lane, Scorecard, Slot, Step, Verdict, WriteCoun
 use crate::model::event::EventKind;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Fewer promised writes before the fault prove nothing.
+/// Minimum number of WAIT-confirmed writes before the fault. With fewer, the drill proves nothing.
 const PROMISED_MIN: usize = 20;
 const SLOTS: u64 = 160;
-/// Shown before the fault and after the last step when there is no gap to look at.
+/// Time shown before the fault and after the last step if there is no gap to zoom in on.
 const MARGIN_US: i64 = 600_000;
 /// A shorter gap is drawn as if it were this long.
 const FOCUS_US_MIN: i64 = 20_000;

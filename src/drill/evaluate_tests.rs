@@ -167,7 +167,7 @@ fn a_write_without_the_promise_may_be_lost_and_is_counted() {
     assert_eq!((card.writes.lost, card.writes.lost_unpromised), (0, 1));
 }
 
-/// Each row breaks one thing, and that thing is named.
+/// Each row violates one condition, and the check of that name must fail.
 #[test]
 fn each_violation_fails_its_check() {
     type Break = fn(&mut Record);

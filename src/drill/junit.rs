@@ -1,4 +1,5 @@
-//! Scorecards as JUnit XML: a suite per drill, a case per check, so that CI shows what broke by name.
+//! Renders scorecards as JUnit XML, with one suite per drill and one case per check, so that CI names the
+//! failed check.
 
 use crate::model::drill::{Scorecard, Verdict};
 use crate::stdx::markup;
@@ -58,7 +59,7 @@ pub fn document(cards: &[Scorecard]) -> String {
     xml
 }
 
-/// JUnit's own form has no zone and no fraction.
+/// JUnit timestamps have no time zone and no fractional seconds.
 fn stamp(unix_ms: u64) -> String {
     let text = crate::stdx::calendar::rfc3339(crate::stdx::time::Wall(unix_ms));
     text.chars().take(19).collect()

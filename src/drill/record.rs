@@ -13,11 +13,11 @@ pub struct Attempt {
     pub sent_us: u64,
     /// When the success reply arrived.
     pub acknowledged_us: Option<u64>,
-    /// The place in `Record::servers` of the server that was asked.
+    /// Index in `Record::servers` of the server that received the write.
     pub server: usize,
-    /// What WAIT answered, and when.
+    /// The replica count that WAIT returned, and the time of its reply.
     pub replicas: Option<(usize, u64)>,
-    /// The error's code, or why there was no answer.
+    /// The error code, or the reason why there was no reply.
     pub error: Option<String>,
 }
 
@@ -25,11 +25,11 @@ pub struct Attempt {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Holding {
     pub server: usize,
-    /// The numbers it holds; `None` when it could not be read.
+    /// The canary's write numbers that the server holds. `None` if it could not be read.
     pub numbers: Option<BTreeSet<u64>>,
     /// Members of the set that was written before the drill and must survive it.
     pub baseline: Option<u64>,
-    /// It says that it is a master.
+    /// The server reports the master role.
     pub is_master: bool,
 }
 
@@ -43,7 +43,7 @@ pub struct Record {
     pub live: bool,
     pub slo_gap_ms: Option<u64>,
     pub down_after_ms: u64,
-    /// Replicas that must have a write before WAIT's promise holds.
+    /// Number of replicas that must have a write for the WAIT guarantee to hold.
     pub sync_quorum: usize,
     pub replicas: usize,
     pub sentinels: usize,
@@ -51,7 +51,7 @@ pub struct Record {
     pub started_ms: u64,
     pub fault_us: Option<u64>,
     pub ended_us: u64,
-    /// Every data server the canary met.
+    /// Every data server seen during the drill.
     pub servers: Vec<Address>,
     pub old_master: Address,
     pub attempts: Vec<Attempt>,
@@ -71,7 +71,7 @@ pub struct Record {
     pub late_acknowledged: Option<u64>,
     /// Result of switching back to the old master, if requested.
     pub returned: Option<Result<(), String>>,
-    /// Why the drill could not be run to its end.
+    /// Why the drill did not finish.
     pub trouble: Option<String>,
     pub version: String,
 }

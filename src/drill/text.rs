@@ -5,9 +5,9 @@ use crate::model::drill::{Scorecard, Verdict};
 
 const BAR: usize = 40;
 
-/// One drill in full.
+/// Renders one scorecard in full.
 pub fn card(card: &Scorecard) -> String {
-    let place = if card.live { "live" } else { "throw-away" };
+    let place = if card.live { "live" } else { "temporary" };
     let mut text = format!(
         "{}  {}  {} fleet, group {}: {} replicas, {} sentinels, down-after {} ms\n",
         verdict(card.verdict),
@@ -61,7 +61,7 @@ fn timeline(card: &Scorecard, text: &mut String) {
     }
 }
 
-/// All of them, one line each.
+/// Renders a table with one line per scorecard.
 pub fn table(cards: &[Scorecard]) -> String {
     let mut text = format!(
         "{:<11} {:<16} {:>9}  {:>8}  {:>4}  {}\n",

@@ -37,7 +37,7 @@ impl Scale {
     }
 }
 
-/// The drawing, or nothing when there was no fault to draw.
+/// Returns the SVG, or an empty string if no fault was injected.
 pub(super) fn svg(card: &Scorecard) -> String {
     let lane = &card.lane;
     if lane.slots.is_empty() {
@@ -158,7 +158,8 @@ fn canary(svg: &mut String, card: &Scorecard, scale: &Scale) {
     }
 }
 
-/// The gap as a bracket over the canary, and the objective counted from its beginning.
+/// Draws the gap as a bracket above the canary's writes, and the objective measured from the start of the
+/// gap.
 fn gap(svg: &mut String, card: &Scorecard, scale: &Scale, bottom: f64) {
     let (Some(length), Some(begin)) = (card.gap_us, card.gap_from_us) else { return };
     let end = begin + length as i64;

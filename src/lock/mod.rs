@@ -49,7 +49,7 @@ const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
     Server(Address),
-    /// The master of a group, wherever its sentinels say it is.
+    /// The current master of a group, as reported by its sentinels.
     Group {
         name: String,
         sentinels: Vec<Address>,

@@ -7,8 +7,7 @@ use std::str::FromStr;
 /// The longest DNS name.
 const HOST_BYTES_MAX: usize = 253;
 
-/// A host (name or IP) and a port. Two addresses are the same when their text is: nothing is
-/// resolved here.
+/// A host (name or IP address) and a port. Addresses are compared as text, without DNS resolution.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Address {
     pub host: String,

@@ -7,7 +7,7 @@ pub use crate::model::compat::in_incident::*;
 use crate::model::{Address, Epoch, NodeId, Offset};
 use serde::{Deserialize, Serialize};
 
-/// One failover, from the last good answer of the old master to the last replica in sync.
+/// The record of one failover, from the old master's last valid reply until the last replica is in sync.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incident {
     /// Group and epoch: `mymaster-17`.
@@ -78,7 +78,7 @@ impl Outcome {
     }
 }
 
-/// The steps in the order of a failover that goes well.
+/// Step kinds, in the order of a successful failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StepKind {
@@ -140,7 +140,7 @@ pub struct Step {
 pub struct Evidence {
     /// The sentinel that made these observations.
     pub observer: NodeId,
-    /// The last valid answer of the old master in its role.
+    /// Time of the old master's last valid reply as a master.
     pub last_answer_ms: Option<u64>,
     /// The old master had already stopped serving when the failover started.
     #[serde(default)]
@@ -166,7 +166,7 @@ pub struct Witness {
     pub address: Address,
     pub reachable: bool,
     pub link_up: Option<bool>,
-    /// Time since the replica last certainly heard from the old master.
+    /// Time since the replica's last confirmed contact with the old master.
     pub heard_ms_ago: Option<u64>,
 }
 

@@ -36,7 +36,7 @@ pub(crate) struct OpenProblems {
     pub as_of: u64,
     /// One opening event for each problem, rebuilt from the state and therefore with id 0.
     pub events: Vec<Event>,
-    /// No sentinel of the first release can become leader any more.
+    /// All sentinels are newer than the first release, so every possible leader knows the current alert keys.
     pub fleet_upgraded: bool,
 }
 

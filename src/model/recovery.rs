@@ -1,11 +1,11 @@
-//! What several layers share about `vedette recover`: the remedy in "no majority" messages, and the cluster name
-//! that tells a recovered fleet from the sentinels it replaced.
+//! Shared parts of `vedette recover`: the remedy in "no majority" messages, and the cluster name that
+//! distinguishes a recovered fleet from the sentinels it replaced.
 
 /// Appended to every message that reports a missing sentinel majority.
 pub(crate) const REMEDY: &str = "if a majority of the sentinels is lost for good, use `vedette recover`";
 
-/// The cluster name in peer handshakes after `generation` recoveries. The nonce keeps two survivors that were
-/// recovered separately apart.
+/// The cluster name in peer handshakes after `generation` recoveries. The nonce distinguishes two survivors
+/// that were recovered separately.
 pub(crate) fn cluster_name(cluster_id: &str, generation: u32, nonce: u32) -> String {
     format!("{cluster_id}+{generation}-{nonce:08x}")
 }

@@ -110,7 +110,7 @@ pub(super) fn put_piece(out: &mut Output, piece: &Piece) {
     }
 }
 
-/// One value as DUMP gives it: type, value, version, checksum.
+/// Encodes one value as a DUMP payload: type, value, version and checksum.
 pub fn dump(value: &Value) -> Vec<u8> {
     let mut out = plain(value, true);
     out.extend_from_slice(&VERSION_WRITTEN.to_le_bytes());

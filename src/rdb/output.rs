@@ -117,7 +117,7 @@ impl Output {
         Plain { bytes, long: std::mem::take(&mut self.long) }
     }
 
-    /// A string; short canonical integers take their compact form, as Redis writes them.
+    /// Writes a string. Short canonical integers use the integer encoding, as in Redis.
     pub(super) fn put_string(&mut self, bytes: &[u8]) {
         if self.put_integer(bytes) {
             return;

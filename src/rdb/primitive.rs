@@ -1,4 +1,4 @@
-//! Lengths, strings and doubles as RDB writes them; both directions.
+//! RDB encoding and decoding of lengths, strings and doubles.
 
 use super::error::RdbError;
 use super::lzf;

@@ -25,7 +25,7 @@ const SPLIT_ATTEMPTS: u32 = 8;
 
 #[derive(Clone, Debug)]
 enum Phase {
-    /// For the next attempt.
+    /// Waiting for the next attempt.
     Waiting {
         until: Instant,
     },
@@ -73,8 +73,8 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Begins the first attempt. `secret` is to be random and long (160 bits): tokens are made of it.
-    /// `seed` only spreads retries.
+    /// Starts the first attempt. Tokens are derived from `secret`, so it must be random and long (160 bits).
+    /// `seed` is used only for retry jitter.
     pub fn acquire(plan: Plan, secret: &str, seed: u64, now: Instant) -> (Lock, Vec<Action>) {
         let give_up_at = match plan.wait {
             Wait::No => Some(now),
@@ -107,7 +107,7 @@ impl Lock {
         }
     }
 
-    /// What is held now, if anything is.
+    /// The current grant, if the lock is held and has not expired.
     pub fn held(&self, now: Instant) -> Option<&Grant> {
         match &self.phase {
             Phase::Held(holding) if now < holding.grant.valid_until => Some(&holding.grant),
@@ -115,7 +115,7 @@ impl Lock {
         }
     }
 
-    /// The last error of each server that did not count.
+    /// The last error of each server that did not count toward the majority, with the server's index.
     pub fn troubles(&self) -> Vec<(usize, &str)> {
         let told = self.errors.iter().enumerate();
         told.filter_map(|(server, error)| Some((server, error.as_deref()?))).collect()
@@ -346,7 +346,7 @@ impl Lock {
         }
     }
 
-    /// This attempt came to nothing: roll back, and try again or give up.
+    /// Handles a failed attempt: releases the token on all servers, then retries or gives up.
     fn fail(&mut self, now: Instant, actions: &mut Vec<Action>) {
         for (error, said) in self.errors.iter_mut().zip(&self.round.votes) {
             if *said == Vote::Silent && now >= self.round.deadline {

@@ -42,7 +42,7 @@ pub use plan::{BadPlan, Plan, Wait};
 use crate::stdx::time::Instant;
 use std::time::Duration;
 
-/// What happened.
+/// An input to the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
     /// Time passed; due at [`Lock::next_wake`] at the latest.
@@ -53,10 +53,11 @@ pub enum Input {
     GiveBack,
 }
 
-/// What is to be done.
+/// A request that the caller must send, or a change of the lock's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// In this order for each server; the token is [`Lock::token`] at that moment.
+    /// Send `request` to `server`. Requests to one server must be sent in order. `token` is the value of
+    /// [`Lock::token`] when the action was emitted.
     Ask { server: usize, id: u64, token: String, request: Request },
     /// The lock was acquired.
     Acquired(Grant),
@@ -64,22 +65,23 @@ pub enum Action {
     Renewed(Grant),
     /// Renewal has not succeeded. Stop the protected work: the lock expires in [`Plan::stop_margin`].
     Expiring,
-    /// It is no longer ours. Whatever it protects must have stopped.
+    /// The lock was lost. The protected work must already have stopped.
     Lost(Loss),
     /// Acquisition failed. The token is deleted on every server that replied.
     Refused(Refusal),
-    /// Given back.
+    /// The lock was released.
     Released,
 }
 
-/// What is asked of one server.
+/// A request to one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// Set the key with this TTL if it is free, and report the server's uptime.
     Acquire { ttl: Duration },
     /// If the key is ours, read the fence.
     ReadFence,
-    /// If the key is ours, let it live so long from now, and raise the fence to this if it is lower.
+    /// If the key holds our token, reset its TTL to `ttl` and raise the stored fencing token to at least
+    /// `fence`.
     Renew { ttl: Duration, fence: u64 },
     /// If the key is ours, delete it.
     Release,
@@ -96,39 +98,41 @@ pub enum Answer {
     },
     Fence(u64),
     Renewed,
-    /// The key is not there, or not ours.
+    /// The key is missing or holds another client's token.
     NotOurs,
     Released,
     /// A timeout, error or malformed reply, with a readable description.
     Failed(String),
 }
 
-/// What a holder has.
+/// A granted lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {
     /// The value stored in the key: unguessable and unique to this holder.
     pub token: String,
-    /// Greater than that of every holder before. Hand it to what the lock protects.
+    /// The fencing token, greater than that of every earlier holder. Pass it to the resource that the lock
+    /// protects.
     pub fence: u64,
-    /// On the clock that was handed in.
+    /// Expiry time, on the caller's clock.
     pub valid_until: Instant,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// A majority could not be asked in time.
+    /// The lock could not be renewed on a majority of the servers in time.
     Expired,
-    /// A majority says that the key is not ours: deleted, or its server forgot it.
+    /// A majority of the servers no longer holds our token, because the key was deleted or a server lost its
+    /// data.
     Taken,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// A majority answered, and somebody else has it.
+    /// A majority replied, and another client holds the lock.
     Conflict,
-    /// No majority gave an answer that counts.
+    /// Fewer than a majority of the servers gave a usable reply.
     Unreachable,
-    /// Not wanted any more before it was held.
+    /// The caller cancelled the acquisition.
     GivenBack,
 }
 

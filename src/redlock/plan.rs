@@ -7,7 +7,7 @@ const TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 const REPLY_TIMEOUT_RANGE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
 pub(super) const SERVERS_MAX: usize = 15;
 
-/// How long somebody else's lock is waited for.
+/// How long to wait for a lock that another client holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
     No,
@@ -24,7 +24,7 @@ pub struct Plan {
     /// Minimum uptime for a server to count, because a restart may lose a lock. Use the longest TTL of any
     /// client for this name. Zero assumes that servers lose no data.
     pub restart_guard: Duration,
-    /// How long one server may take to answer.
+    /// Reply timeout for one server.
     pub patience: Duration,
     pub wait: Wait,
     /// Minimum and maximum delay between attempts.

@@ -10,7 +10,7 @@ pub(super) enum Vote {
     Silent,
     Yes,
     No,
-    /// It has no key, or not ours.
+    /// The key is missing on this server or holds another client's token.
     Gone,
 }
 
@@ -24,7 +24,7 @@ pub(super) struct Round {
 }
 
 impl Round {
-    /// The question to every server of `whom`.
+    /// Starts a round by sending `request` to every server selected in `targets`.
     pub(super) fn ask(
         id: u64,
         whom: &[bool],

@@ -22,7 +22,7 @@ impl Harness {
         story
     }
 
-    /// Held by all three, with fence 1, since the moment 0.
+    /// A lock held on all 3 servers since time 0, with fencing token 1.
     fn held() -> Harness {
         let mut story = Harness::of(Wait::No);
         story.answer([&granted(), &granted(), &granted()]);
@@ -41,7 +41,7 @@ impl Harness {
         }
     }
 
-    /// Answers everything that was asked and not answered yet.
+    /// Replies to all outstanding requests.
     fn answer(&mut self, answers: [&Answer; 3]) {
         for (server, id, _) in std::mem::take(&mut self.asked) {
             let input = Input::Answered { server, id, answer: answers[server].clone() };
@@ -59,7 +59,7 @@ impl Harness {
             self.now = self.now.max(wake);
             let actions = self.lock.handle(self.now, Input::Tick);
             self.take(actions);
-            assert!(self.lock.next_wake() != Some(wake), "it does not move on");
+            assert!(self.lock.next_wake() != Some(wake), "the wakeup time did not advance");
         }
         self.now = end;
     }
@@ -117,7 +117,7 @@ fn a_holder_on_a_majority_is_a_conflict_at_once_and_a_split_is_tried_again() {
     assert_eq!((&story.said[..], story.lock.token().as_str()), (&[][..], "t"));
     story.at(300);
     assert!(matches!(story.requests()[..], [Request::Acquire { .. }, ..]));
-    assert_eq!(story.lock.token(), "t.2", "a late answer of one attempt is none of the next");
+    assert_eq!(story.lock.token(), "t.2", "each attempt has its own token");
 }
 
 /// With one of three servers down, a held lock must be reported as a conflict, not as a missing majority.
@@ -131,7 +131,7 @@ fn early_taken_reply_is_a_conflict() {
             story.take(actions);
         }
         story.asked.drain(..3);
-        assert_eq!(story.requests(), [&Request::Release; 3], "nothing is left to hope for");
+        assert_eq!(story.requests(), [&Request::Release; 3], "a majority is no longer possible");
         story.answer([&Answer::NotOurs, &Answer::NotOurs, &Answer::NotOurs]);
         assert_eq!(story.said, [Action::Refused(Refusal::Conflict)]);
     }
@@ -167,7 +167,10 @@ fn a_server_that_started_a_moment_ago_does_not_count() {
     let mut story = Harness::of(Wait::No);
     story.answer([&young, &granted(), &young]);
     assert_eq!(story.requests(), [&Request::Release; 3]);
-    assert!(!story.lock.troubles()[0].1.contains("3 s"), "what changes with time would be told each time");
+    assert!(
+        !story.lock.troubles()[0].1.contains("3 s"),
+        "a text that changes over time would be logged repeatedly"
+    );
     assert!(story.lock.troubles()[0].1.contains("uptime reaches 12 s"), "{:?}", story.lock.troubles());
 }
 
@@ -175,7 +178,7 @@ fn a_server_that_started_a_moment_ago_does_not_count() {
 fn answers_that_come_too_late_make_no_holder() {
     let mut story = Harness::of(Wait::No);
     story.answer([&granted(), &granted(), &granted()]);
-    // A pause of the process: the keys are gone by now.
+    // Simulates a process pause that outlasts the keys' TTL.
     story.now = Instant::from_millis(60_000);
     story.answer([&Answer::Fence(0), &Answer::Fence(0), &Answer::Fence(0)]);
     assert_eq!(story.requests(), [&Request::Release; 3]);

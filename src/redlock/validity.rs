@@ -3,7 +3,7 @@
 use crate::stdx::time::Instant;
 use std::time::Duration;
 
-/// For the whole milliseconds in which servers count.
+/// Allowance for the servers' millisecond clock resolution.
 const GRAIN: Duration = Duration::from_millis(2);
 
 /// The margin subtracted from a TTL: 1% for clock drift between client and server, plus 2 ms.
@@ -23,7 +23,7 @@ pub fn old_enough(uptime: Duration, guard: Duration) -> bool {
     guard.is_zero() || uptime >= counts_from(guard)
 }
 
-/// From which uptime on a server counts.
+/// The minimum uptime at which a server counts toward the majority.
 pub fn counts_from(guard: Duration) -> Duration {
     let whole = (guard + drift(guard)).as_millis().div_ceil(1000);
     Duration::from_secs(u64::try_from(whole).unwrap_or(u64::MAX).saturating_add(1))
@@ -38,17 +38,17 @@ mod tests {
         assert_eq!(drift(Duration::from_secs(10)), Duration::from_millis(102));
         let asked = Instant::from_millis(5000);
         assert_eq!(valid_until(asked, Duration::from_secs(10)), Instant::from_millis(14_898));
-        // Too short to be held at all: over before it began.
+        // A TTL shorter than the drift margin has no validity period.
         assert_eq!(valid_until(asked, Duration::from_millis(1)), asked);
     }
 
-    /// A server's clock that runs fast beside ours that runs slow, together one percent.
+    /// The server's clock runs fast and ours runs slow, 1% apart in total.
     #[test]
     fn a_server_within_the_drift_never_forgets_first() {
         for ttl_ms in [10_u64, 100, 1000, 30_000, 3_600_000] {
             let ttl = Duration::from_millis(ttl_ms);
             let ours = valid_until(Instant::ZERO, ttl).as_micros() as f64 / 0.995;
-            // It may have begun up to a millisecond ago by its own count.
+            // The server counts whole milliseconds, so its TTL may start up to 1 ms early.
             let theirs = (ttl.as_micros() as f64 - 1000.0) / 1.005;
             assert!(ours <= theirs, "{ttl_ms}: {ours} > {theirs}");
         }

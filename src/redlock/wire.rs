@@ -18,7 +18,7 @@ return redis.call('pexpire',KEYS[1],ARGV[2])";
 /// Retries after WATCH detects a concurrent change.
 const TRIES: u32 = 3;
 
-/// What is locked: the key, and the key of its fence beside it.
+/// The lock's key and the key of its fencing token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keys {
     pub lock: Vec<u8>,
@@ -26,13 +26,13 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// `name` and `{name}:fence`: one slot, should they ever stand in a cluster.
+    /// Uses `name` and `{name}:fence`. The hash tag puts both keys in the same Redis Cluster slot.
     pub fn of(name: &str) -> Keys {
         Keys { lock: name.into(), fence: format!("{{{name}}}:fence").into() }
     }
 }
 
-/// How a key is changed only while it is ours.
+/// The method for atomically changing a key only while it holds our token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
     Script,
@@ -41,7 +41,7 @@ pub enum Way {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Send these at once; as many replies are wanted at the next step.
+    /// Pipeline these commands, then pass their replies to the next step.
     Send(Vec<Command>),
     Done(Answer),
 }
@@ -63,9 +63,9 @@ pub struct Exchange<'a> {
     keys: &'a Keys,
     token: &'a str,
     request: &'a Request,
-    /// A server without scripts is found out once.
+    /// Changes to [`Way::Watch`] if the server rejects scripts. The caller reuses it for later requests.
     pub way: Way,
-    /// So many replicas must have it before it counts (WAIT), within this time.
+    /// Replica count and timeout for WAIT. The change counts only once that many replicas have it.
     replicas: (usize, Duration),
     stage: Stage,
     uptime: Duration,
@@ -92,7 +92,8 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// Begins with no replies; then the replies to what was sent.
+    /// Advances the exchange. Pass no replies on the first call, and then the replies to the previous step's
+    /// commands.
     pub fn next(&mut self, replies: &[Reply]) -> Step {
         match self.stage {
             Stage::Fresh => self.begin(),
@@ -131,7 +132,7 @@ impl<'a> Exchange<'a> {
         Step::Send(commands)
     }
 
-    /// Both in one step of the server.
+    /// Reads the lock key and the fence key atomically.
     fn get_both(&self) -> Command {
         build_command(&[b"MGET", &self.keys.lock, &self.keys.fence])
     }
@@ -303,7 +304,7 @@ fn uptime(info: &Reply) -> Option<Duration> {
     Some(Duration::from_secs(field.trim().parse().ok()?))
 }
 
-/// The first error among the replies, or that they make no sense.
+/// Fails with the first error reply, or with a generic message if there is none.
 fn unexpected_reply(replies: &[Reply]) -> Step {
     let error = replies.iter().find_map(Reply::error);
     Step::Done(Answer::Failed(error.unwrap_or("unexpected reply").to_owned()))
@@ -348,7 +349,7 @@ mod tests {
         let both = Reply::Array(vec![bulk("abc"), bulk("6")]);
         let step = exchange.next(&[Reply::Simple("OK".into()), both.clone()]);
         assert_eq!(lines(&step), ["MULTI", "PEXPIRE job 1000", "SET {job}:fence 7", "EXEC"]);
-        // Touched in between: once more from the start.
+        // A concurrent change aborts EXEC, so the exchange restarts.
         let queued = Reply::Simple("QUEUED".into());
         let step = exchange.next(&[Reply::Simple("OK".into()), queued.clone(), queued.clone(), Reply::Null]);
         assert_eq!(lines(&step)[0], "WATCH job {job}:fence");

@@ -15,7 +15,8 @@ pub fn set(bytes: &mut [u8], offset: u64, on: bool) {
     *byte = if on { *byte | mask } else { *byte & !mask };
 }
 
-/// A range of bits as whole bytes and the masks of its two ends: `None` when it is empty.
+/// Returns the bytes that cover a bit range and the masks of the first and last byte. `None` if the range is
+/// empty.
 fn ends(bytes: &[u8], range: &Range<u64>) -> Option<(Range<usize>, u8, u8)> {
     let end = range.end.min(bytes.len() as u64 * 8);
     if range.start >= end {

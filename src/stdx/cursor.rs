@@ -71,8 +71,8 @@ impl<'a> Reader<'a> {
         if self.flag()? { read(self).map(Some) } else { Ok(None) }
     }
 
-    /// How many items follow: at most `max`, and no more than could fit in what is left when each
-    /// takes at least `least_bytes`.
+    /// Reads an item count. It must be at most `max`, and the remaining input must be long enough for that
+    /// many items of `least_bytes` each.
     pub fn count(&mut self, max: usize, least_bytes: usize) -> Result<usize, Malformed> {
         let count = self.u32()? as usize;
         if count > max {
@@ -100,7 +100,7 @@ impl<'a> Reader<'a> {
         self.rest.is_empty()
     }
 
-    /// Everything must have been read.
+    /// Fails if any bytes remain unread.
     pub fn end(self) -> Result<(), Malformed> {
         if self.rest.is_empty() { Ok(()) } else { Err(Malformed::Trailing) }
     }

@@ -33,7 +33,7 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     }
 }
 
-/// Matches one byte against the head of the pattern; the length of the head if it does.
+/// Matches one byte against the first pattern element. Returns the element's length on a match.
 fn step(pattern: &[u8], byte: u8) -> Option<usize> {
     match *pattern.first()? {
         b'?' => Some(1),

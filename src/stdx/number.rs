@@ -57,8 +57,8 @@ pub fn read_f64(text: &[u8]) -> Option<f64> {
     }
 }
 
-/// As Redis 7.0 replies it, C's `%.17g`: seventeen digits without trailing zeros, exponent form below
-/// 1e-4 and from 1e17 on, whole numbers without a point.
+/// Formats a double as Redis 7.0 does in replies, with C's `%.17g`: 17 significant digits without trailing
+/// zeros, exponent form below 1e-4 and from 1e17 on, and no decimal point for whole numbers.
 pub fn format_f64(value: f64) -> String {
     let is_minus_zero = value == 0.0 && value.is_sign_negative();
     if value == value.trunc() && value.abs() < 1e17 && !is_minus_zero {

@@ -1,8 +1,9 @@
 //! Splits a line into arguments as Redis does for inline commands and configuration lines, and quotes
 //! arguments for such lines.
 
-/// Splits a line as Redis' `sdssplitargs`: double quotes with escapes, single quotes with `\'`.
-/// `None` when a quote is not closed or is followed by a letter.
+/// Splits a line like Redis' `sdssplitargs`: double quotes with escapes, single quotes with `\'`. Returns
+/// `None` if a quote is not closed, or if a closing quote is not followed by whitespace or the end of the
+/// line.
 pub fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut words = Vec::new();
     let mut bytes = line.iter().copied().peekable();
@@ -27,7 +28,7 @@ pub fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     }
 }
 
-/// A word between double quotes, so that [`split_words`] reads it back.
+/// Double-quotes and escapes an argument so that [`split_words`] can parse it.
 pub fn quote(word: &[u8]) -> String {
     let mut text = String::from("\"");
     for &byte in word {

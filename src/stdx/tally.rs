@@ -3,7 +3,7 @@
 /// The outcome of comparing a vote count with a threshold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Enough said yes; no later answer can change it.
+    /// The threshold is reached. No later vote can change that.
     Reached,
     /// Not reached yet, but outstanding votes could still reach it.
     Pending,
@@ -11,7 +11,8 @@ pub enum Verdict {
     Impossible,
 }
 
-/// `yes` answers and `silent` voters against `needed`. `needed` 0 is reached at once.
+/// Compares `yes` votes and `silent` (outstanding) votes with the threshold `needed`. A threshold of 0 is
+/// always reached.
 pub const fn verdict(yes: usize, silent: usize, needed: usize) -> Verdict {
     if yes >= needed {
         Verdict::Reached

@@ -1,4 +1,4 @@
-//! Text from outside, made safe for formats that are read line by line.
+//! Escapes untrusted text for line-oriented formats.
 
 use std::borrow::Cow;
 

@@ -1,8 +1,8 @@
 //! Time types. The current time is always passed in.
 //!
-//! Only `daemon::clock` and the simulator create a [`Now`]. `mono` includes suspension (`CLOCK_BOOTTIME`) and
-//! never goes backwards, so all timeouts and leases use it. `wall` may jump, so it is used for key expiry and
-//! display but never for decisions.
+//! Only the daemon's clock and the simulator create a [`Now`]. `mono` includes suspension (`CLOCK_BOOTTIME`)
+//! and never goes backwards, so all timeouts and leases use it. `wall` may jump, so it is used for key expiry
+//! and display but never for decisions.
 
 use std::ops::{Add, Sub};
 pub use std::time::Duration;

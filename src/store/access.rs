@@ -81,7 +81,7 @@ pub fn recent(now_s: u32) -> u32 {
     (now_s & SECONDS_MASK).max(1)
 }
 
-/// Seconds since a use.
+/// Seconds since the last access.
 pub fn idle_s(access: u32, now_s: u32) -> u32 {
     let idle_s = now_s.wrapping_sub(access) & SECONDS_MASK;
     if idle_s > IDLE_MAX_S { 0 } else { idle_s }

@@ -54,7 +54,7 @@ pub fn is_dense(bytes: &[u8]) -> bool {
     bytes[4] == DENSE
 }
 
-/// The cardinality of the last count, unless something was added since.
+/// The cached cardinality, or `None` if the cache is stale.
 pub fn cached(bytes: &[u8]) -> Option<u64> {
     let mut number = [0; 8];
     number.copy_from_slice(&bytes[CARDINALITY]);
@@ -245,7 +245,7 @@ fn raise_sparse(bytes: &mut Vec<u8>, index: usize, value: u8, sparse_max: usize)
     Ok(true)
 }
 
-/// Joins runs of the same value near a change; Redis looks at five.
+/// Merges adjacent runs of the same value near a change. Like Redis, it examines at most 5 runs.
 fn join(bytes: &mut Vec<u8>, from: usize) {
     let mut at = from;
     for _ in 0..5 {
@@ -304,7 +304,7 @@ fn each_run(bytes: &[u8], mut visit: impl FnMut(usize, Run)) -> Result<(), Corru
     if first == REGISTERS { Ok(()) } else { Err(Corrupt) }
 }
 
-/// How many different elements were added, within about 0.8 %.
+/// Estimates the number of distinct elements, with a standard error of about 0.8%.
 pub fn count(bytes: &[u8]) -> Result<u64, Corrupt> {
     let mut histogram = [0u32; 64];
     if is_dense(bytes) {

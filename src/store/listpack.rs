@@ -104,7 +104,7 @@ impl Elements {
         self.bytes.extend_from_slice(data);
     }
 
-    /// As a listpack, as Redis writes it.
+    /// Serializes the elements as a listpack in Redis' format.
     pub fn write(&self, out: &mut Vec<u8>) {
         write_elements(&self.bytes, self.back_bytes, out);
     }
@@ -144,7 +144,7 @@ impl Listpack {
         Ok(Listpack { bytes: bytes.into(), back_bytes })
     }
 
-    /// As Redis writes it.
+    /// Serializes the listpack in Redis' format.
     pub fn write(&self, out: &mut Vec<u8>) {
         write_elements(&self.bytes, self.back_bytes as usize, out);
     }

@@ -83,7 +83,7 @@ impl Stream {
         self.nodes.heap_bytes() + groups.sum::<usize>()
     }
 
-    /// For files and for XINFO.
+    /// The stream's nodes, for RDB encoding and XINFO.
     pub fn nodes(&self) -> &Nodes {
         &self.nodes
     }

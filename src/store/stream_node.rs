@@ -78,7 +78,7 @@ struct Master {
 }
 
 impl Node {
-    /// Creates a node with its first entry. `words` holds alternating fields and values.
+    /// Creates a node with its first entry. `items` holds alternating fields and values.
     pub fn new(id: StreamId, words: &[&[u8]]) -> Self {
         let mut elements = Elements::default();
         elements.push_integer(1);

@@ -33,7 +33,7 @@ fn a_master_that_is_down_is_an_active_alert_until_it_is_back() {
     // Without a replica there is no failover, so the alert lasts until the master restarts.
     let mut fleet = Fleet::start(&Plan { nodes: 1, extra, ..Plan::default() });
     let report = || format!("{}{}", alertmanager.log(), fleet.logs());
-    eventually("all is well", &report, || active(port, "VedetteOdown").is_empty());
+    eventually("no alert is active", &report, || active(port, "VedetteOdown").is_empty());
     fleet.data[0].stop();
     let mut alerts = Vec::new();
     eventually("the alert is active", &report, || {
@@ -44,7 +44,7 @@ fn a_master_that_is_down_is_an_active_alert_until_it_is_back() {
     assert_eq!(alert["labels"]["group"], "mymaster");
     assert_eq!(alert["labels"]["severity"], "critical");
     assert!(alert["annotations"]["summary"].as_str().unwrap().contains("master is down"), "{alert}");
-    eventually("the sentinels' own view too", &report, || active(port, "VedetteSdown").len() == 1);
+    eventually("the sdown alert is active too", &report, || active(port, "VedetteSdown").len() == 1);
 
     // Alertmanager forgets its alerts in a restart, and the sentinel that sent them is gone.
     alertmanager.kill();

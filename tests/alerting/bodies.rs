@@ -96,7 +96,10 @@ fn every_format_matches_its_golden_file() {
             wrong.push(format.name);
         }
     }
-    assert!(wrong.is_empty(), "other than tests/scripts/alerts: {wrong:?}; VEDETTE_BLESS=1 rewrites them");
+    assert!(
+        wrong.is_empty(),
+        "output differs from tests/scripts/alerts: {wrong:?}; VEDETTE_BLESS=1 rewrites the golden files"
+    );
 }
 
 fn units(text: &str) -> usize {
@@ -254,14 +257,17 @@ fn filters_match_name_severity_and_group_and_pass_resolves() {
     };
     let all = |_: &mut WebhookConfig| {};
     assert!(wants(&all, EventKind::ODown, "m") && !wants(&all, EventKind::Replica, "m"));
-    assert!(wants(&all, EventKind::WebhookTest, ""), "its own test, whatever the filter");
+    assert!(
+        wants(&all, EventKind::WebhookTest, ""),
+        "a webhook receives its test event regardless of the filter"
+    );
     let downs = |c: &mut WebhookConfig| c.events = vec!["*down".into()];
     assert!(wants(&downs, EventKind::SDownEnd, "m") && !wants(&downs, EventKind::SwitchMaster, "m"));
     let verbose = |c: &mut WebhookConfig| c.severity = Some(Severity::Verbose);
     assert!(wants(&verbose, EventKind::RoleChange, "m"));
     let orders = |c: &mut WebhookConfig| c.groups = vec!["orders-*".into()];
     assert!(wants(&orders, EventKind::ODown, "orders-1") && !wants(&orders, EventKind::ODown, "cart"));
-    assert!(!wants(&orders, EventKind::WebhookDropped, ""), "what concerns the fleet is no group's");
+    assert!(!wants(&orders, EventKind::WebhookDropped, ""), "a group filter excludes fleet-wide events");
     let pager = |c: &mut WebhookConfig| c.format = "pagerduty".into();
     assert!(wants(&pager, EventKind::ODown, "m") && wants(&pager, EventKind::LeaseBack, "m"));
     assert!(!wants(&pager, EventKind::TryFailover, "m") && !wants(&pager, EventKind::Monitor, "m"));
@@ -296,7 +302,11 @@ fn chat_gets_few_messages_per_failover() {
         let names = told(format, None);
         assert_eq!(names[..2], ["+odown", "+switch-master"], "{format}: {names:?}");
         assert!(names.len() <= 5 && names.contains(&"-sdown"), "{format}: {names:?}");
-        assert_eq!(told(format, Some(Severity::Warning)), told("generic", None), "as it says itself");
+        assert_eq!(
+            told(format, Some(Severity::Warning)),
+            told("generic", None),
+            "an explicit severity overrides the chat default"
+        );
     }
     assert!(told("generic", None).len() > 10);
 }

@@ -19,7 +19,7 @@ fn a_failover_waits_for_no_receiver_and_no_receiver_waits_for_another() {
     let mut fleet = Fleet::start(&Plan { nodes: 2, extra, ..Plan::default() });
     // Keep the connections open so that the sender keeps waiting.
     let mut held = Vec::new();
-    fleet.wait("the silent receiver is being told", PATIENCE, || {
+    fleet.wait("the sentinel connects to the silent receiver", PATIENCE, || {
         held.extend(silent.accept().ok());
         !held.is_empty()
     });
@@ -28,11 +28,11 @@ fn a_failover_waits_for_no_receiver_and_no_receiver_waits_for_another() {
     fleet.data[index].kill();
     let (new, _) = fleet.await_switch(old, PATIENCE);
     fleet.write(new, &["SET", "k", "v"]);
-    fleet.wait("the other receiver is told of the switch", PATIENCE, || {
+    fleet.wait("the other receiver gets +switch-master", PATIENCE, || {
         receiver.got().iter().any(|got| got.event["type"] == "+switch-master")
     });
     // The first event is still in flight or being retried. None may count as delivered.
-    fleet.wait("the silent receiver is still to be told", PATIENCE, || {
+    fleet.wait("events for the silent receiver are still pending", PATIENCE, || {
         let status = Wire::once(fleet.sentinels[fleet.leader()].port, &["SENTINEL", "STATUS"]);
         let status = status.as_ref().and_then(|reply| reply.as_str()).unwrap_or_default();
         let status: serde_json::Value = serde_json::from_str(status).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! A real HAProxy with the configuration of the documentation: clients behind it follow the master.
+//! Tests a real HAProxy with the documented configuration: its clients must follow the master.
 
 use super::tools::{PATIENCE, eventually, get, get_with, http_port, repository, run, start, succeeded};
 use crate::processes::fleet::{Data, Fleet, GROUP, Plan, Process, free_ports};
@@ -33,12 +33,12 @@ fn role(port: u16) -> Option<String> {
     Some(Wire::once(port, &["ROLE"])?.as_array()?.first()?.as_str()?.to_owned())
 }
 
-/// Stock servers, because they take writes without a sentinel majority.
+/// Uses stock Redis servers, because they accept writes without a sentinel majority.
 #[test]
 fn clients_behind_haproxy_stay_connected_while_sentinels_stop_and_hang() {
     let mut fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
     let (haproxy, own) = start_haproxy(&fleet);
-    eventually("HAProxy leads to the master", &|| haproxy.log(), || role(own[0]).is_some());
+    eventually("HAProxy routes to the master", &|| haproxy.log(), || role(own[0]).is_some());
     let mut client = Wire::connect(own[0], PATIENCE).unwrap();
     let (master, replica) = (fleet.data[0].port, fleet.data[1].port);
     // The same check that HAProxy makes, through the same proxy.
@@ -75,7 +75,7 @@ fn clients_behind_haproxy_stay_connected_while_sentinels_stop_and_hang() {
 
     fleet.sentinels[(leader + 1) % 3].kill();
     let last = http_port(&fleet, (leader + 2) % 3);
-    fleet.wait("the last sentinel says that it does not know", PATIENCE, || {
+    fleet.wait("the last sentinel reports the master as uncertain", PATIENCE, || {
         get(last, &format!("/master/{GROUP}?address=127.0.0.1:{master}"))
             .is_some_and(|(code, body)| code == 503 && body.contains("\"certain\":false"))
     });
@@ -103,7 +103,7 @@ fn clients_behind_haproxy_follow_the_master_through_a_crash() {
     let index = fleet.index_of(old);
     let connect = || Wire::connect(own[0], PATIENCE).unwrap();
     let mut held = connect();
-    eventually("a connection that stays has written", &report, || {
+    eventually("a write succeeds on a persistent connection", &report, || {
         let taken = held.call(&["SET", "k", "held"]).is_some_and(|reply| reply.is_ok());
         if !taken {
             // A single late health check disconnects all clients.
@@ -126,7 +126,7 @@ fn clients_behind_haproxy_follow_the_master_through_a_crash() {
         eventually("the master answers", &report, || {
             let role = Wire::once(own[0], &["ROLE"]);
             let role = role.as_ref().and_then(|reply| reply.as_array()?.first()?.as_str());
-            assert_ne!(role, Some("slave"), "a replica is asked by those who write");
+            assert_ne!(role, Some("slave"), "a writer was routed to a replica");
             role == Some("master")
         });
     }

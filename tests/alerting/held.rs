@@ -11,7 +11,7 @@ fn a_held_group_gets_no_clients_and_an_operator_helps_it() {
     let mut fleet = Fleet::start(&Plan::default());
     let (sentinel, http) = (fleet.sentinels[0].port, http_port(&fleet, 0));
     fleet.order(sentinel, &["SENTINEL", "SET", GROUP, "failovers-max", "1"]);
-    // A hang counts towards the limit; a restart after which the group is whole again does not.
+    // A hang counts towards the limit; a restart after which the group fully recovers does not.
     fleet.data[0].stop();
     let (first, _) = fleet.await_switch(fleet.data[0].port, PATIENCE);
     fleet.data[0].resume();
@@ -28,9 +28,9 @@ fn a_held_group_gets_no_clients_and_an_operator_helps_it() {
     let died = Instant::now();
     let situation = || Some(get_json(http, "/api/v1/status")?["groups"][0]["situation"].as_str()?.to_owned());
     fleet.wait("the next failover is held", PATIENCE, || situation().as_deref() == Some("held"));
-    // It comes back without a role, and answers READONLY.
+    // The master restarts without a role and replies READONLY.
     fleet.data[index].start();
-    fleet.wait("nobody holds it to be down, and it gets no clients", PATIENCE, || {
+    fleet.wait("the restarted server is up but gets no clients", PATIENCE, || {
         get(http, &path).is_some_and(|(code, text)| code == 503 && text.contains("does not have that role"))
     });
     assert_eq!(situation().as_deref(), Some("held"));
@@ -46,7 +46,7 @@ fn a_held_group_gets_no_clients_and_an_operator_helps_it() {
     });
     fleet.write(successor, &["SET", "served", "again"]);
     let mut outage = None;
-    fleet.wait("the record says how long nobody was served", PATIENCE, || {
+    fleet.wait("the incident records the outage duration", PATIENCE, || {
         let records = get_json(http, &format!("/api/incidents?group={GROUP}"));
         outage = records.and_then(|records| records[0]["outage_ms"].as_u64());
         outage.is_some()

@@ -51,7 +51,7 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
     assert_eq!(code, 200);
     let checked = run("promtool", PACKAGE, &["check", "metrics"], &text);
     let said = succeeded(&checked);
-    assert!(said.trim().is_empty(), "promtool has something to say: {said}");
+    assert!(said.trim().is_empty(), "promtool reported problems: {said}");
 
     let port = free_ports(1)[0];
     let targets: Vec<String> =
@@ -106,7 +106,7 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
         names.iter().copied().filter(|name| !shown.contains(name) && !later.contains(name)).collect()
     };
     let told = || format!("missing: {:?}\n{}", missing(), report());
-    eventually("all that is used is measured", &told, || missing().is_empty());
+    eventually("every referenced metric is exported", &told, || missing().is_empty());
 
     let firing = |name: &str| {
         let alerts = get_json(port, "/api/v1/alerts").unwrap_or_default();
@@ -117,7 +117,7 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
     let old = fleet.master().unwrap();
     let index = fleet.index_of(old);
     fleet.data[index].kill();
-    eventually("the failover is an alert", &report, || firing("VedetteFailedOver"));
+    eventually("the failover alert fires", &report, || firing("VedetteFailedOver"));
     eventually("its steps are measured", &report, || {
         value("max(vedette_last_failover_step_seconds{step=\"published\"})").is_some_and(|s| s > 0.0)
             && value("max(vedette_last_failover_outage_seconds)").is_some_and(|s| s > 0.0)
@@ -126,5 +126,5 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
     for data in &mut fleet.data {
         data.kill();
     }
-    eventually("a master without a successor is an alert", &report, || firing("VedetteMasterDown"));
+    eventually("the master-down alert fires", &report, || firing("VedetteMasterDown"));
 }

@@ -29,7 +29,7 @@ impl Receiver {
     pub(super) fn start() -> Receiver {
         // Avoid ephemeral ports, because the port must still be free after an offline period.
         let bind = || TcpListener::bind(("127.0.0.1", free_port())).ok();
-        let listener = (0..10).find_map(|_| bind()).expect("a port of its own");
+        let listener = (0..10).find_map(|_| bind()).expect("a free port");
         let port = listener.local_addr().unwrap().port();
         let mut receiver = Receiver { port, got: Arc::default(), response: Arc::default(), open: None };
         receiver.set_status(200);

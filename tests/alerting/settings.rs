@@ -58,7 +58,7 @@ impl Sentinel {
     }
 }
 
-/// For `env`: `vedette WORDS sentinel.yaml` with an empty CA store.
+/// Arguments for `env` that run `vedette ARGS sentinel.yaml` with an empty CA store.
 fn arguments(dir: &Path, words: &[&str]) -> Vec<String> {
     let dir = dir.display();
     let mut arguments = vec![

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
-/// Loaded machines are slow; a condition that holds ends the wait at once.
+/// Long because loaded machines are slow. A wait ends as soon as its condition holds.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(super) fn eventually(what: &str, report: &dyn Fn() -> String, mut is_so: impl FnMut() -> bool) {
@@ -19,7 +19,7 @@ pub(super) fn eventually(what: &str, report: &dyn Fn() -> String, mut is_so: imp
     }
 }
 
-/// A long-running program that logs into `dir`.
+/// Starts a long-running program that logs into `dir`.
 pub(super) fn start(name: &str, port: u16, program: &str, args: Vec<String>, dir: &Path) -> Process {
     let log = dir.join(format!("{name}.log"));
     let mut process = Process::new(name.to_owned(), port, program.into(), args, log);
@@ -56,7 +56,7 @@ pub(super) fn get(port: u16, path: &str) -> Option<(u16, String)> {
     get_with(port, path, "")
 }
 
-/// `headers`: further header lines, each with its line end.
+/// `headers` holds extra header lines, each ending in CRLF.
 pub(super) fn get_with(port: u16, path: &str, headers: &str) -> Option<(u16, String)> {
     let mut stream =
         TcpStream::connect_timeout(&([127, 0, 0, 1], port).into(), Duration::from_secs(2)).ok()?;
@@ -75,7 +75,7 @@ pub(super) fn get_json(port: u16, path: &str) -> Option<Value> {
     (code == 200).then(|| serde_json::from_str(&body).ok()).flatten()
 }
 
-/// For a query string.
+/// Percent-encodes `text` for a query string.
 pub(super) fn escape(text: &str) -> String {
     text.bytes().fold(String::new(), |mut out, b| {
         if b.is_ascii_alphanumeric() {
@@ -87,7 +87,7 @@ pub(super) fn escape(text: &str) -> String {
     })
 }
 
-/// Where a sentinel of the fleet shows its page and metrics.
+/// The HTTP port on which a sentinel serves its status page and metrics.
 pub(super) fn http_port(fleet: &Fleet, index: usize) -> u16 {
     let name = &fleet.sentinels[index].name;
     let text = std::fs::read_to_string(fleet.dir.path().join(format!("{name}.yaml"))).unwrap();

@@ -67,7 +67,7 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
     let gone = Receiver::start();
     let extra = format!("webhooks:\n{}{}{PATIENT_RAFT}", webhook("ops", &receiver), webhook("gone", &gone));
     let mut fleet = Fleet::start(&Plan { nodes: 2, extra, ..Plan::default() });
-    fleet.wait("what happened so far is told", PATIENCE, || {
+    fleet.wait("the events so far are delivered", PATIENCE, || {
         let agreed = committed_event_ids(&fleet);
         !agreed.is_empty() && agreed.is_subset(&received(&receiver))
     });
@@ -83,7 +83,7 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
     for value in 2..=6 {
         fleet.wait("a setting is changed", PATIENCE, || change(&fleet, value));
     }
-    fleet.wait("the failing receiver is seen, and the one that is gone is disabled", PATIENCE, || {
+    fleet.wait("the offline webhook has an error and the 410 webhook is disabled", PATIENCE, || {
         webhook_of(&fleet, "ops")["last_error"].is_string()
             && webhook_of(&fleet, "gone")["disabled"].is_string()
     });
@@ -94,14 +94,14 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
     }
     let tried = gone.got().len();
     receiver.resume_listening();
-    fleet.wait("every agreed event is told", PATIENCE, || {
+    fleet.wait("every committed event is delivered", PATIENCE, || {
         committed_event_ids(&fleet).is_subset(&received(&receiver))
     });
 
     let got = receiver.got();
     let told = received(&receiver);
     let last = *committed_event_ids(&fleet).last().unwrap();
-    assert!(told.iter().all(|id| *id <= last), "nothing that was not agreed");
+    assert!(told.iter().all(|id| *id <= last), "an uncommitted event was delivered");
     for got in &got {
         assert!(
             got.id.starts_with("evt_") && got.id.ends_with(&format!("_{}", got.event["id"])),
@@ -123,7 +123,7 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
     eventually("it is disabled", &report, || webhook_of(&fleet, "gone")["disabled"].is_string());
     assert_eq!(gone.got().len(), tried, "nothing more is sent to it");
     let any = fleet.sentinels[(fleet.leader() + 1) % 3].port;
-    eventually("any sentinel says so", &report, || command(any, &["list"]).1.contains("disabled"));
+    eventually("a follower lists it as disabled", &report, || command(any, &["list"]).1.contains("disabled"));
     gone.set_status(200);
     eventually("it is enabled again", &report, || command(any, &["enable", "gone"]).0);
     eventually("it gets what it missed", &report, || committed_event_ids(&fleet).is_subset(&received(&gone)));
@@ -138,19 +138,19 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
     gone.set_status(400);
     let (well, text) = command(leading, &["test", "gone", "--timeout", "60"]);
     assert!(!well && text.contains("failed permanently") && text.contains("400"), "{text}");
-    eventually("it is put aside", &report, || {
+    eventually("the event is listed as a failed delivery", &report, || {
         let (_, text) = command(any, &["dead", "gone"]);
         text.contains("+webhook-test") && text.contains("400")
     });
     gone.set_status(200);
     let mut dead = None;
-    eventually("the leader says which", &report, || {
+    eventually("the leader reports the ID of the failed delivery", &report, || {
         dead = webhook_of(&fleet, "gone")["dead"][0]["id"].as_u64();
         dead.is_some()
     });
     let dead = dead.unwrap();
     let before = gone.got().iter().filter(|got| got.event["id"] == dead).count();
-    eventually("a replay is taken", &report, || command(any, &["replay", "gone"]).0);
+    eventually("the replay is accepted", &report, || command(any, &["replay", "gone"]).0);
     eventually("it is sent again", &report, || {
         gone.got().iter().filter(|got| got.event["id"] == dead).count() > before
             && webhook_of(&fleet, "gone")["dead"].as_array().is_some_and(Vec::is_empty)
@@ -161,7 +161,7 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
     gone.set_status(503);
     let (well, text) = command(any, &["test", "gone", "--timeout", "1"]);
     assert!(!well && text.contains("not delivered"), "{text}");
-    eventually("it is left alone", &report, || webhook_of(&fleet, "gone")["last_error"].is_string());
+    eventually("the 503 is recorded", &report, || webhook_of(&fleet, "gone")["last_error"].is_string());
     gone.set_status(200);
     eventually("it is tried at once", &report, || command(any, &["test", "gone"]).0);
 }

@@ -1,4 +1,4 @@
-//! kill -9 at any moment.
+//! Crash recovery after SIGKILL at arbitrary points.
 
 use super::{all_written, check_aof, files, info, last_increment, rewrite};
 use crate::replication::content;
@@ -38,7 +38,7 @@ fn nothing_acknowledged_is_lost(fsync: &str, after: u64) {
         .map(|(writer, count)| {
             let (mut wire, count) = (server.connect(), count.clone());
             std::thread::spawn(move || {
-                // Until the crash takes the connection.
+                // Write until the crash closes the connection.
                 for number in 0.. {
                     let key = format!("{writer}:{number}");
                     let done = match number % 3 {
@@ -61,7 +61,7 @@ fn nothing_acknowledged_is_lost(fsync: &str, after: u64) {
         })
         .collect();
     let total = || acknowledged.iter().map(|count| count.load(Ordering::SeqCst)).sum::<u64>();
-    crate::support::eventually("some hundred writes", || total() > after);
+    crate::support::eventually("enough writes are acknowledged", || total() > after);
     server.kill();
     writers.into_iter().for_each(|writer| writer.join().unwrap());
     server.restart();
@@ -128,7 +128,7 @@ fn a_rewrite_under_writes_changes_nothing() {
     wire.line("SELECT 3");
     assert_eq!(wire.line("GET elsewhere").as_str(), Some("1"));
     check_aof(&server.path("appendonlydir/appendonly.aof.manifest"));
-    assert!(!server.path("dump.rdb").exists(), "the log alone did it");
+    assert!(!server.path("dump.rdb").exists(), "the data must come from the AOF alone");
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn torn_tail_follows_config_and_corrupt_middle_is_rejected() {
     assert_eq!(code, Some(1), "{text}");
     assert!(text.contains("aof-load-truncated yes") && text.contains("incr.aof"), "{text}");
     server.restart();
-    assert_eq!(std::fs::read(&path).unwrap(), whole, "cut where the last whole command ended");
+    assert_eq!(std::fs::read(&path).unwrap(), whole, "truncated after the last complete command");
     let mut wire = server.connect();
     assert_eq!(wire.line("MGET a b").as_array().unwrap().len(), 2);
     assert_eq!(wire.line("GET a").as_str(), Some("1"), "a partial transaction must be discarded");

@@ -1,4 +1,4 @@
-//! A disk without space, as a small tmpfs in a mount namespace of its own.
+//! Tests a full disk, using a small tmpfs in a private mount namespace.
 
 use super::info;
 use crate::support::{DEADLINE, Wire, eventually, free_port};
@@ -43,7 +43,7 @@ impl Disk {
         panic!("the tmpfs was never mounted");
     }
 
-    /// A file in it, seen from outside.
+    /// The path of a file on the tmpfs, as seen from outside the namespace.
     fn path(&self, name: &str) -> PathBuf {
         let inside = self.dir.path().strip_prefix("/").unwrap();
         Path::new("/proc").join(self.holder.id().to_string()).join("root").join(inside).join(name)
@@ -110,7 +110,7 @@ fn a_full_disk(fsync: &str) {
             }
             match wire.try_ask(&["SET", &format!("key:{acknowledged}"), &value]) {
                 Some(reply) if reply.is_ok() => acknowledged += 1,
-                // Refused: the same again, until the crash takes the connection.
+                // Retry a refused write until the crash closes the connection.
                 Some(_) => std::thread::sleep(std::time::Duration::from_millis(5)),
                 None => return acknowledged,
             }
@@ -128,7 +128,7 @@ fn a_full_disk(fsync: &str) {
     pause.store(true, Ordering::SeqCst);
     std::fs::remove_file(disk.path("ballast")).unwrap();
     eventually("writing works again", || wire.line("SET other 1").is_ok());
-    eventually("and says so", || info(&mut wire, "aof_last_write_status") == "ok");
+    eventually("INFO reports the recovery", || info(&mut wire, "aof_last_write_status") == "ok");
     pause.store(false, Ordering::SeqCst);
     // The filler goes on until there is no space again.
     eventually("the disk is full once more", || info(&mut wire, "aof_last_write_status") == "err");

@@ -26,13 +26,13 @@ const LATER: &[&str] = &[
     "EXEC",
 ];
 
-/// Starts it again and waits until it has read its files.
+/// Restarts the server and waits until it has loaded its data.
 fn start(server: &mut Process) {
     server.restart();
     eventually("it has loaded", || server.connect().line("PING").as_str() == Some("PONG"));
 }
 
-/// Starts `server` again with this directory in place of its log.
+/// Restarts `server` with a copy of `log` as its AOF directory.
 fn start_with(server: &mut Process, log: &Path) {
     server.kill();
     let own = server.path("appendonlydir");
@@ -65,7 +65,7 @@ fn aof_round_trips_through_redis() {
     check_aof(&server.path("appendonlydir/appendonly.aof.manifest"));
     start_with(&mut redis, &server.path("appendonlydir"));
     assert_eq!(content(&redis), before);
-    // And back, with what Redis appended, and with a base that it wrote.
+    // The reverse direction: first with commands that Redis appended, then with a base file that Redis wrote.
     run_commands(&redis, &["SET from redis", "SPOP terms"]);
     let theirs = content(&redis);
     // Redis postpones AOF writes during an fsync, so SIGKILL could lose an acknowledged write.
@@ -111,7 +111,7 @@ fn the_single_file_of_an_older_redis_becomes_the_base() {
 
 #[test]
 fn rdb_preamble_and_following_commands_are_loaded() {
-    // What Redis 4 to 6 wrote: one file, a snapshot in front.
+    // The format of Redis 4 to 6: a single file with an RDB preamble.
     let saved = Process::vedette(&[]);
     run_commands(&saved, ALL_TYPES);
     run_commands(&saved, &["SAVE"]);

@@ -27,18 +27,18 @@ fn rewrite(wire: &mut Wire) {
     let before = rewrites(wire);
     let reply = wire.line("BGREWRITEAOF");
     assert!(reply.as_str().unwrap_or_default().contains("rewriting"), "{reply:?}");
-    // Redis counts it when it begins.
-    eventually("the new base counts", || {
+    // Redis increments `aof_rewrites` when a rewrite starts, so also wait for it to finish.
+    eventually("the rewrite finishes", || {
         rewrites(wire) > before && info(wire, "aof_rewrite_in_progress") == "0"
     });
 }
 
 /// Waits until the AOF buffer is written to the kernel, so that a process crash loses nothing.
 fn all_written(wire: &mut Wire) {
-    eventually("nothing waits to be written", || info(wire, "aof_buffer_length") == "0");
+    eventually("the AOF buffer is empty", || info(wire, "aof_buffer_length") == "0");
 }
 
-/// Names in the directory of the log.
+/// Sorted file names in the AOF directory.
 fn files(server: &Process) -> Vec<String> {
     let mut names: Vec<String> = std::fs::read_dir(server.path("appendonlydir"))
         .unwrap()

@@ -71,7 +71,7 @@ fn a_base_of_commands_is_read_here_and_by_redis() {
     same(&content(&server), &before);
     let mut wire = server.connect();
     assert_eq!(wire.line("FCALL f 0").as_str(), Some("from f"));
-    // And back to a snapshot while it runs.
+    // Switch back to an RDB base at runtime.
     assert!(wire.line("CONFIG SET aof-use-rdb-preamble yes").is_ok());
     rewrite(&mut wire);
     assert!(files(&server).contains(&"appendonly.aof.3.base.rdb".to_owned()), "{:?}", files(&server));
@@ -96,5 +96,5 @@ fn history_files_are_kept_until_auto_gc_is_enabled() {
     let mut wire = server.connect();
     assert_eq!(wire.line("GET a").as_str(), Some("1"));
     assert!(wire.line("CONFIG SET aof-disable-auto-gc no").is_ok());
-    eventually("history goes", || files(&server).len() == 3);
+    eventually("the history files are deleted", || files(&server).len() == 3);
 }

@@ -21,10 +21,10 @@ fn replica_resyncs_partially_from_its_aof_after_crash() {
     }
     let port = master.port.to_string();
     let mut replica = Process::vedette(&["--appendonly", "yes", "--replicaof", &format!("127.0.0.1 {port}")]);
-    eventually("the replica has it", || {
+    eventually("the replica has all keys", || {
         follows(&replica) && replica.connect().line("DBSIZE") == Reply::Integer(300)
     });
-    eventually("its log holds the new data set", || {
+    eventually("the replica's AOF holds the new data set", || {
         let mut wire = replica.connect();
         info(&mut wire, "aof_pending_rewrite") == "0" && info(&mut wire, "aof_rewrites") != "0"
     });
@@ -45,7 +45,7 @@ fn replica_resyncs_partially_from_its_aof_after_crash() {
     writer.line("INCR count");
     assert_eq!(stat(&master, "sync_full"), 1);
     replica.restart();
-    eventually("it follows again", || follows(&replica) && offset(&replica) >= offset(&master));
+    eventually("the replica is in sync again", || follows(&replica) && offset(&replica) >= offset(&master));
     assert_eq!(content(&replica), content(&master));
     let mut wire = replica.connect();
     wire.line("SELECT 2");
@@ -75,7 +75,7 @@ fn supervised_server_keeps_replid_and_offset_after_crash() {
     let lease = |server: &Process, epoch: &str| {
         let mut wire = server.connect();
         let mut stamp = "0".to_owned();
-        // The second one echoes a stamp of the first.
+        // The second request echoes the stamp from the first reply.
         for _ in 0..2 {
             let reply = wire.ask(&["VEDETTE", "LEASE", "g", epoch, "60000", &stamp, "0", "1", ""]);
             stamp = reply.as_array().expect("a lease")[0].as_integer().unwrap().to_string();
@@ -91,7 +91,11 @@ fn supervised_server_keeps_replid_and_offset_after_crash() {
     master.kill();
     master.restart();
     assert_eq!(place(&master, "vedette_role").as_deref(), Some("awaiting"));
-    assert_eq!(place(&master, "vedette_synced").as_deref(), Some("1"), "what it holds can be vouched for");
+    assert_eq!(
+        place(&master, "vedette_synced").as_deref(),
+        Some("1"),
+        "the restored data must count as synced"
+    );
     assert_eq!(place(&master, "master_replid"), history);
     assert_ne!(offset(&master), 0);
     let mut wire = master.connect();

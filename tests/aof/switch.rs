@@ -17,7 +17,7 @@ fn enabling_aof_at_runtime_includes_existing_data() {
     }
     assert!(wire.line("CONFIG SET appendonly yes").is_ok());
     wire.line("SET new 1");
-    eventually("its base is done", || info(&mut wire, "aof_pending_rewrite") == "0");
+    eventually("the initial rewrite finishes", || info(&mut wire, "aof_pending_rewrite") == "0");
     wire.line("SET newer 1");
     all_written(&mut wire);
     let before = content(&server);
@@ -62,7 +62,7 @@ fn aof_growth_triggers_rewrite() {
     let mut wire = server.connect();
     let value = "x".repeat(1000);
     let mut number = 0;
-    eventually("two rewrites nobody asked for", || {
+    eventually("two automatic rewrites", || {
         for _ in 0..100 {
             wire.ask(&["SET", "same", &value]);
             number += 1;
@@ -99,5 +99,5 @@ fn bgrewriteaof_works_without_enabling_aof() {
     }
     assert!(wire.line("SET later value").is_ok());
     assert!(wire.line("CONFIG SET appendonly yes").is_ok());
-    eventually("the log counts", || info(&mut wire, "aof_enabled") == "1");
+    eventually("the AOF is enabled", || info(&mut wire, "aof_enabled") == "1");
 }

@@ -77,7 +77,7 @@ fn a_sync_that_fails(fsync: &str) {
         loop {
             match wire.try_ask(&["SET", &format!("key:{acknowledged}"), "value"]) {
                 Some(reply) if reply.is_ok() => acknowledged += 1,
-                // Refused: the same again, until the crash takes the connection.
+                // Retry a refused write until the crash closes the connection.
                 Some(_) => std::thread::sleep(std::time::Duration::from_millis(5)),
                 None => return acknowledged,
             }
@@ -91,7 +91,7 @@ fn a_sync_that_fails(fsync: &str) {
     assert!(refused.contains("MISCONF Errors writing to the AOF file"), "{refused}");
     assert!(wire.line("GET other").error().is_none(), "reads go on");
     std::fs::remove_file(&trigger).unwrap();
-    eventually("a new base is on the disk and writes are taken", || wire.line("SET other 1").is_ok());
+    eventually("a new base is on disk and writes are accepted", || wire.line("SET other 1").is_ok());
     let keys = wire.line("DBSIZE").as_integer().unwrap();
     eventually("more are acknowledged", || wire.line("DBSIZE").as_integer() > Some(keys + 50));
     server.kill();
@@ -134,11 +134,11 @@ fn failed_directory_fsync_keeps_files_named_in_manifest() {
     std::fs::write(&trigger, "").unwrap();
     wire.line("BGREWRITEAOF");
     let manifest = server.path("appendonlydir/appendonly.aof.manifest");
-    eventually("the list names a new file", || {
+    eventually("the manifest names a new file", || {
         let text = std::fs::read_to_string(&manifest).unwrap_or_default();
         text.lines().any(|line| line.contains(".incr.aof") && !line.contains(".1.incr.aof"))
     });
-    eventually("writes are taken", || wire.line("SET after 1").is_ok());
+    eventually("writes are accepted", || wire.line("SET after 1").is_ok());
     server.kill();
     std::fs::remove_file(&trigger).unwrap();
     server.restart();

@@ -50,7 +50,7 @@ fn killed_or_partitioned_master_loses_no_guaranteed_write() {
     // The partition scenario is skipped where network namespaces are not permitted.
     assert!(!rows.is_empty(), "{report}");
     for (scenario, _, figures) in rows {
-        assert!(figures["acked"].as_u64() > Some(100), "{scenario}: hardly anything was done\n{report}");
+        assert!(figures["acked"].as_u64() > Some(100), "{scenario}: too few acknowledged writes\n{report}");
         assert!(figures["failovers"].as_u64() >= Some(1), "{scenario}\n{report}");
         assert!(figures["converged_s"].is_number(), "{scenario}\n{report}");
         let errors = ["refused", "failed"].map(|kind| figures[kind].as_u64());

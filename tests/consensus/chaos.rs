@@ -17,7 +17,7 @@ impl AppliedLog {
             assert_eq!(
                 member.values[..common],
                 self.agreed[..common],
-                "seed {seed} at {} ms: n{id} applied another history",
+                "seed {seed} at {} ms: n{id} applied a different log",
                 fleet.now_ms
             );
             if member.values.len() > common {
@@ -75,7 +75,7 @@ fn play(seed: u64) -> Vec<String> {
         }
     }
     fleet.run(3000);
-    let leader = fleet.leader().unwrap_or_else(|| panic!("seed {seed}: nobody leads after the calm"));
+    let leader = fleet.leader().unwrap_or_else(|| panic!("seed {seed}: no leader after the faults ended"));
     fleet.propose(leader, "last").unwrap();
     fleet.run(200);
     truth.check(&fleet, seed);
@@ -182,9 +182,9 @@ fn play_with_members(seed: u64) -> (usize, usize) {
             }
         }
     }
-    let leader = fleet.leader().unwrap_or_else(|| panic!("seed {seed}: nobody leads after the calm"));
+    let leader = fleet.leader().unwrap_or_else(|| panic!("seed {seed}: no leader after the faults ended"));
     let members = fleet.members[&leader].consensus.as_ref().unwrap().members().clone();
-    assert!(!members.is_joint(), "seed {seed}: two sets of voters for ever");
+    assert!(!members.is_joint(), "seed {seed}: joint consensus never ended");
     fleet.propose(leader, "last").unwrap();
     fleet.run(300);
     truth.check(&fleet, seed);
@@ -203,7 +203,7 @@ fn nodes_apply_same_log_across_membership_changes() {
     for seed in 0..60 {
         changes += play_with_members(seed).1;
     }
-    assert!(changes > 200, "the dice must change the members often, not {changes} times in 60 seeds");
+    assert!(changes > 200, "too few membership changes: {changes} in 60 seeds");
 }
 
 #[test]

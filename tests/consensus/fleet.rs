@@ -51,7 +51,7 @@ pub struct Fleet {
     packets: Vec<Packet>,
     seed: u64,
     compact_after: u64,
-    /// A node of this id stops after this many more of its actions, in the middle of a batch.
+    /// The node with this ID stops after this many more actions, in the middle of a batch.
     pub crash: Option<(NodeId, usize)>,
     /// The leader of each term, to check that no term has two.
     pub led: BTreeMap<u64, NodeId>,
@@ -169,7 +169,7 @@ impl Fleet {
         index
     }
 
-    /// The owner takes a snapshot of all it applied.
+    /// Snapshots everything that the node has applied and compacts its log.
     pub fn compact(&mut self, id: NodeId) {
         let member = self.members.get_mut(&id).unwrap();
         let Some(node) = member.consensus.as_mut() else { return };
@@ -233,7 +233,7 @@ impl Fleet {
         }
     }
 
-    /// Carries out one action; `false` ends the node.
+    /// Executes one action. Returns `false` if the action stopped the node.
     fn one(&mut self, id: NodeId, action: Action) -> bool {
         match action {
             Action::Persist(persist) => {
@@ -302,7 +302,7 @@ impl Fleet {
         }
     }
 
-    /// The one node that leads and is current, in the highest term.
+    /// The up-to-date leader with the highest term.
     pub fn leader(&self) -> Option<NodeId> {
         let nodes = self.members.values().filter_map(|member| member.consensus.as_ref());
         nodes.filter(|node| node.leads_and_is_current()).max_by_key(|n| n.term()).map(Consensus::id)

@@ -1,27 +1,27 @@
-//! Golden scripts of the consensus core, and a dice cup over the same fleet.
+//! Golden scripts for the consensus core, and randomized tests on the same cluster.
 //!
-//! A script is blocks of commands, `---`, and what they caused. `UPDATE=1 cargo test` rewrites the
-//! second half of each; read the difference before you keep it.
+//! A script consists of blocks: commands, `---`, and the expected output. `UPDATE=1 cargo test` rewrites the
+//! output of each block; review the diff before committing it.
 //!
-//! | command | what it does |
+//! | command | effect |
 //! |---|---|
-//! | `fleet SIZE [SEED]` | new empty voters 1..SIZE |
-//! | `run MS` | time passes, messages arrive after 1 ms |
-//! | `elect` | time passes until somebody leads and is current |
-//! | `propose ID VALUE` | ask a node to have a value agreed |
-//! | `cut ID`, `heal ID` | no message from or to it from now on; undone |
-//! | `stop ID`, `start ID`, `wipe ID` | end it, start it from its disk, end it and lose its disk |
-//! | `age ID COUNT [TERM]` | drop the newest COUNT entries of a stopped node's disk, and what came after TERM: an old backup |
-//! | `forge ID INDEX VALUE` | a stopped node's disk holds this value there, of the same term |
-//! | `adopt ID` | a node asks its leader for its state |
-//! | `pause ID MS` | the node sleeps through MS while others run, then gets what was sent to it |
-//! | `compact ID` | its owner takes a snapshot |
-//! | `hand-over ID` | a leader gives its place away |
-//! | `join ID` | a new node that knows nobody |
-//! | `learner BY ID`, `promote BY ID`, `remove BY ID`, `replace BY NEW OLD` | ask BY to change the members |
-//! | `members` | who takes part, as each node knows it |
-//! | `trace on`, `trace off` | also tell of every commit and message |
-//! | `state` | one line for each node |
+//! | `fleet SIZE [SEED]` | create empty voters 1..SIZE |
+//! | `run MS` | advance time; messages arrive after 1 ms |
+//! | `elect` | advance time until there is an up-to-date leader |
+//! | `propose ID VALUE` | propose a value on a node |
+//! | `cut ID`, `heal ID` | drop all messages from and to the node; stop dropping them |
+//! | `stop ID`, `start ID`, `wipe ID` | stop the node; start it from its disk; stop it and erase its disk |
+//! | `age ID COUNT [TERM]` | simulate an old backup: drop a stopped node's last COUNT entries, reset to TERM |
+//! | `forge ID INDEX VALUE` | overwrite an entry on a stopped node's disk, keeping its term |
+//! | `adopt ID` | the node requests the leader's state |
+//! | `pause ID MS` | suspend the node for MS while the others run; messages to it are dropped |
+//! | `compact ID` | snapshot the node's applied state |
+//! | `hand-over ID` | transfer leadership |
+//! | `join ID` | start a new node with no membership |
+//! | `learner BY ID`, `promote BY ID`, `remove BY ID`, `replace BY NEW OLD` | change membership via BY |
+//! | `members` | print each node's view of the membership |
+//! | `trace on`, `trace off` | also print every disk write and message |
+//! | `state` | print one line per node |
 
 mod chaos;
 pub mod fleet;
@@ -119,7 +119,7 @@ fn execute(fleet: &mut Fleet, command: &str) -> Option<String> {
             disk.hard_state.commit = disk.hard_state.commit.min(last);
             if let Some(term) = number(3) {
                 (disk.hard_state.term, disk.hard_state.vote) = (term, 0);
-                // So another may lead in a term that had a leader.
+                // The node forgot these terms, so they may legitimately get a second leader.
                 fleet.led.retain(|led, _| *led <= term);
             }
         }

@@ -13,11 +13,11 @@ pub enum Mode {
     Shape,
     /// Integers that may differ by the command's latency.
     Time,
-    /// Exact but for the times in it, which each side reads off its own clock.
+    /// Exact except for timestamps and idle times, which depend on each server's clock.
     Clocks,
     /// Only errors must match, for implementation-defined replies such as a SCAN page.
     Errors,
-    /// Byte for byte, but Redis unpacks the sorted sets that SORT looks at, and we do not.
+    /// Byte for byte, except where Redis keeps a larger encoding than Vedette, as after SORT on a sorted set.
     Encoding,
     /// Ordered by `strcoll`, which Redis uses for SORT without STORE. It ignores bytes after a NUL, and
     /// elements that compare equal have no defined order.
@@ -54,12 +54,12 @@ pub fn mode_of(argv: &[Vec<u8>]) -> Mode {
     }
 }
 
-/// Sets have no order, and elements of equal weight have none among each other.
+/// The order is undefined for sets and for elements of equal weight.
 fn mode_of_sort(argv: &[Vec<u8>]) -> Mode {
     let has = |name: &str| argv.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
     let by = argv.iter().position(|word| word.eq_ignore_ascii_case(b"by")).and_then(|at| argv.get(at + 1));
     let is_sorted = by.is_none_or(|by| by.contains(&b'*'));
-    // RENAME and COPY make sets of other families' keys too.
+    // RENAME and COPY can put a set under the key of another command family.
     let may_be_set = argv.get(1).is_some_and(|key| !key.starts_with(b"y"));
     let left_open = by.is_some() && if is_sorted { has("alpha") } else { may_be_set };
     match () {
@@ -79,7 +79,7 @@ fn is_slice(argv: &[Vec<u8>]) -> bool {
 
 fn canonical(reply: &Reply) -> String {
     match reply {
-        // Redis keeps the sign of a zero score or loses it, as its encodings have it.
+        // Whether Redis keeps the sign of a zero score depends on the encoding.
         Reply::Bulk(text) if text == b"-0" => "$0".into(),
         Reply::Double(value) => format!("{:?}", value + 0.0),
         Reply::Bulk(text) => format!("${}", text.escape_ascii()),
@@ -122,8 +122,7 @@ fn shape(reply: &Reply, into: &mut Vec<&'static str>) {
     }
 }
 
-/// Times in the replies of XPENDING and XINFO made alike: idle times, and when an entry was
-/// delivered.
+/// Zeroes the idle times and delivery times in XPENDING and XINFO replies.
 fn without_clocks(reply: &Reply) -> Reply {
     let is_time = |reply: &Reply| matches!(reply, Reply::Integer(time) if *time >= 0);
     let mut parts = match (children(reply), reply) {
@@ -153,14 +152,14 @@ pub fn compare(mode: Mode, ours: &[u8], theirs: &[u8]) -> Result<(), String> {
         return Ok(());
     }
     let (a, used) = parse(ours, 1 << 26)
-        .map_err(|_| "ours is no reply".to_owned())?
-        .ok_or("ours is cut off".to_owned())?;
+        .map_err(|_| "our reply is not valid RESP".to_owned())?
+        .ok_or("our reply is truncated".to_owned())?;
     if used != ours.len() {
         return Err("ours has more than one reply".into());
     }
     let (b, _) = parse(theirs, 1 << 26)
-        .map_err(|_| "theirs is no reply".to_owned())?
-        .ok_or("theirs is cut off".to_owned())?;
+        .map_err(|_| "the Redis reply is not valid RESP".to_owned())?
+        .ok_or("the Redis reply is truncated".to_owned())?;
     if mode == Mode::Encoding && ours == b"$8\r\nlistpack\r\n" && theirs == b"$8\r\nskiplist\r\n" {
         return Ok(());
     }
@@ -169,15 +168,15 @@ pub fn compare(mode: Mode, ours: &[u8], theirs: &[u8]) -> Result<(), String> {
         return Ok(());
     }
     if mode == Mode::Errors {
-        return if a.error() == b.error() { Ok(()) } else { Err("another error".into()) };
+        return if a.error() == b.error() { Ok(()) } else { Err("errors differ".into()) };
     }
-    // A double is written in one way.
+    // Non-zero doubles must be formatted identically.
     if mode == Mode::Exact && matches!((&a, &b), (Reply::Double(_), Reply::Double(zero)) if *zero != 0.0) {
-        return Err("another double".into());
+        return Err("doubles differ".into());
     }
     // The RESP type must match even if the contents are equal.
     if ours.first() != theirs.first() {
-        return Err("another type".into());
+        return Err("RESP types differ".into());
     }
     let (a, b) = if mode == Mode::Clocks { (without_clocks(&a), without_clocks(&b)) } else { (a, b) };
     let same = match (mode, &a, &b) {
@@ -206,7 +205,7 @@ pub fn compare(mode: Mode, ours: &[u8], theirs: &[u8]) -> Result<(), String> {
             true
         }
     };
-    if same { Ok(()) } else { Err("another reply".into()) }
+    if same { Ok(()) } else { Err("replies differ".into()) }
 }
 
 #[test]

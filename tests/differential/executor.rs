@@ -37,7 +37,7 @@ impl Executor {
         }
     }
 
-    /// The reply's bytes.
+    /// Runs one command and returns the encoded reply.
     pub fn execute(&mut self, argv: &[Vec<u8>], protocol: Protocol) -> Vec<u8> {
         let mut out = Vec::new();
         let mut reply = Writer::new(&mut out, protocol);
@@ -81,7 +81,7 @@ impl Executor {
         out
     }
 
-    /// What went to replicas since the last call.
+    /// Returns the commands propagated since the last call.
     pub fn take_propagated(&mut self) -> Vec<Vec<Vec<u8>>> {
         std::mem::take(&mut self.propagated)
     }

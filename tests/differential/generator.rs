@@ -121,12 +121,12 @@ impl Generator {
         Self::of(seed, &[TEMPLATES])
     }
 
-    /// Nothing but streams, so that they grow long.
+    /// Mostly stream commands, so that the streams grow long.
     pub fn streams(seed: u64) -> Self {
         Self::of(seed, &[streams::TEMPLATES, streams::AROUND])
     }
 
-    /// All data commands, streams among them.
+    /// All data commands, including stream commands.
     pub fn mixed(seed: u64) -> Self {
         Self::of(seed, &[TEMPLATES, streams::TEMPLATES, streams::AROUND])
     }
@@ -268,7 +268,7 @@ impl Generator {
             // Redis wraps this counter to a negative value on overflow.
             "nread" => self.pick(INTEGERS).replace("9223372036854775807", "9223372036854770000"),
             "nt" => self.non_imminent_ttl(),
-            // A large negative count is an answer of as many elements.
+            // A negative count returns that many elements, so large ones are avoided.
             "n2" => self.pick(&[
                 "0",
                 "1",
@@ -352,8 +352,8 @@ impl Generator {
         args.push(text.into_bytes());
     }
 
-    /// Longitude and latitude; half of them near each other. Many decimals, so that no two places
-    /// are equally far from a third: their order would be left to chance.
+    /// Appends a longitude and a latitude; about half of the points are close together. Six decimals avoid
+    /// equal distances, whose order is undefined.
     fn place(&mut self, args: &mut Vec<Vec<u8>>) {
         let (longitude, latitude) = match self.rng.u32(..20) {
             0 => (self.pick(FLOATS), format!("{:.6}", self.rng.f64() * 180.0 - 90.0)),
@@ -368,7 +368,7 @@ impl Generator {
         args.extend([longitude.into_bytes(), latitude.into_bytes()]);
     }
 
-    /// Enough to outgrow every small representation.
+    /// Appends enough elements to exceed every compact encoding.
     fn many(&mut self, kind: &str, args: &mut Vec<Vec<u8>>) {
         let count = self.rng.usize(100..700);
         for _ in 0..count {
@@ -379,7 +379,7 @@ impl Generator {
                 "manypairs" => args.extend([format!("f{n}").into(), n.to_string().into()]),
                 "manysame" => args.extend([b"0".to_vec(), format!("m{n}").into()]),
                 "manyscored" => args.extend([(n % 37).to_string().into(), format!("m{n}").into()]),
-                unknown => panic!("no such word in a template: {unknown}"),
+                unknown => panic!("unknown template placeholder: {unknown}"),
             }
         }
     }

@@ -12,7 +12,7 @@ use vedette::resp::Protocol;
 use vedette::resp::decode::split_words;
 
 struct Step {
-    /// Comments and marks before the request, as they stand.
+    /// The comment and `!` lines before the request, verbatim.
     head: String,
     request: String,
     reply: String,
@@ -24,7 +24,7 @@ fn scripts() -> Vec<PathBuf> {
     let mut found: Vec<PathBuf> =
         std::fs::read_dir(dir).expect("scripts").map(|entry| entry.expect("a script").path()).collect();
     found.sort();
-    assert!(found.len() >= 6, "one script a family");
+    assert!(found.len() >= 6, "expected one script per command family");
     found
 }
 
@@ -54,7 +54,7 @@ fn request(step: &Step) -> (Protocol, Vec<Vec<u8>>) {
     (protocol, split_words(words.as_bytes()).expect("balanced quotes"))
 }
 
-/// A reply as the scripts hold it. Empty lines would be taken for space between steps.
+/// Formats a reply as in the scripts. An empty line is written as `''`, because blank lines separate steps.
 fn shown(reply: &[u8]) -> String {
     let text = String::from_utf8_lossy(reply).replace("\r\n", "\n");
     text.lines().map(|line| if line.is_empty() { "''\n".to_owned() } else { format!("{line}\n") }).collect()

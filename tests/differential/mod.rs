@@ -1,6 +1,6 @@
-//! The data commands against stock Redis: the same seeded commands to both, the same replies from
-//! both, byte for byte wherever Redis itself is deterministic. And a second keyspace, fed only with
-//! what the first one propagates, must end up holding the same.
+//! Differential tests of the data commands against stock Redis. Both get the same seeded commands, and the
+//! replies must match byte for byte wherever Redis is deterministic. A second keyspace that receives only the
+//! propagated commands must end up with the same data.
 
 mod compare;
 mod exchange;
@@ -19,7 +19,8 @@ use stock::Stock;
 use vedette::resp::Protocol;
 
 const COMMANDS_PER_SEED: usize = 12_000;
-/// `VEDETTE_DIFFERENTIAL_BATCH=1` shows what both hold at a difference; otherwise Redis is some commands ahead.
+/// Commands per pipeline. With `VEDETTE_DIFFERENTIAL_BATCH=1`, a failure also shows the data on both sides;
+/// with larger batches, both have already run later commands.
 const BATCH: usize = 200;
 
 fn setting(name: &str, usual: u64) -> u64 {
@@ -78,13 +79,14 @@ struct Sent {
     argv: Vec<Vec<u8>>,
     reply: Vec<u8>,
     mode: Mode,
-    /// How many commands stock Redis got for it: more than one when it got what we propagated.
+    /// Number of replies to read from stock Redis. It can differ from 1 if Redis got the propagated commands
+    /// instead.
     replies: usize,
     /// Whether `CLEAR_ERRNO` was sent before this command.
     prepared: bool,
 }
 
-/// Runs one seed; how many commands were compared, or the first difference.
+/// Runs one seed. Returns the number of commands compared, or the first difference.
 fn run_seed(
     seed: u64,
     mut generator: Generator,

@@ -13,7 +13,7 @@ use vedette::resp::reply::parse;
 use vedette::resp::{Protocol, Reply};
 use vedette::stdx::Rng;
 
-/// `;` ends a command; what follows comes right after it. `@` is any command of the data.
+/// `;` separates commands that are sent back to back. `@` stands for a random data command.
 pub const TEMPLATES: &[&str] = &[
     // transactions
     "MULTI ; @ ; @ ; @ ; EXEC",
@@ -155,7 +155,7 @@ pub const TEMPLATES: &[&str] = &[
     "FAILOVER (ABORT|TIMEOUT 0|foo)",
 ];
 
-/// Not asked here, and why.
+/// Commands that are not compared here, each with the reason.
 const LEFT_OUT: &[(&str, &str)] = &[
     ("acl", "its subcommands are asked"),
     ("bgrewriteaof", "tests/aof: it writes a file"),
@@ -322,7 +322,7 @@ const RULES: &[&str] = &[
     "+select|0",
 ];
 
-/// Words of these templates.
+/// Returns a random argument for the placeholder `kind`, or `None` if this module does not define it.
 pub fn word(kind: &str, rng: &mut Rng) -> Option<String> {
     let mut pick = |from: &[&str]| Some(from[rng.usize(..from.len())].to_owned());
     match kind {
@@ -415,7 +415,7 @@ fn mode_of(argv: &[Vec<u8>]) -> Mode {
         (b"acl", b"genpass")
         | (b"client", b"id" | b"list" | b"info")
         | (b"time" | b"lastsave" | b"role", _) => Mode::Shape,
-        // Redis shares small numbers, but not those that COPY or RESTORE made; Vedette has none to share.
+        // Redis shares small integer objects, except those created by COPY or RESTORE. Vedette shares none.
         (b"object", b"refcount") => Mode::Shape,
         (b"function", b"dump") | (b"memory", b"usage" | b"doctor") | (b"slowlog", b"len") => Mode::Shape,
         // Vedette has its own help texts.
@@ -515,7 +515,10 @@ fn every_command_is_compared_or_left_out_for_a_reason() {
     let left_out: BTreeSet<String> = LEFT_OUT.iter().map(|(name, _)| (*name).to_owned()).collect();
     let forgotten: Vec<&String> =
         ours.iter().filter(|name| !asked.contains(*name) && !left_out.contains(*name)).collect();
-    assert!(forgotten.is_empty(), "no template asks, and no reason is given for: {forgotten:?}");
+    assert!(
+        forgotten.is_empty(),
+        "commands with neither a template nor a reason for exclusion: {forgotten:?}"
+    );
     let lacking: Vec<&String> = theirs.difference(ours).filter(|name| *name != "migrate").collect();
-    assert!(lacking.is_empty(), "redis-server knows them, Vedette does not: {lacking:?}");
+    assert!(lacking.is_empty(), "commands that redis-server has and Vedette lacks: {lacking:?}");
 }

@@ -1,4 +1,4 @@
-//! Debian's redis-server on a free port, in a directory of its own, ended with the test.
+//! Runs Debian's redis-server on a free port in a temporary directory, and kills it when dropped.
 
 use crate::support::{DEADLINE, free_port};
 use std::io::{Read, Write};
@@ -19,10 +19,10 @@ impl Stock {
     pub fn start() -> Stock {
         let dir = tempfile::tempdir().expect("a directory for redis-server");
         for _ in 0..5 {
-            // Another process may take it first.
+            // Another process may take the port first, hence the retries.
             let port = free_port();
             let mut child = Command::new("redis-server")
-                // Its SORT asks the locale.
+                // SORT depends on the locale.
                 .env("LC_ALL", "C")
                 .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
                 .arg("--dir")
@@ -54,7 +54,7 @@ impl Stock {
         Stock { child: None, stream, buffer: Vec::new(), start: 0 }
     }
 
-    /// Empty, and speaking `protocol`.
+    /// Flushes all data and switches the connection to `protocol`.
     pub fn reset(&mut self, protocol: Protocol) {
         let version = if protocol == Protocol::Resp3 { "3" } else { "2" };
         self.send(format!("FLUSHALL\r\nHELLO {version}\r\n").as_bytes());
@@ -81,7 +81,7 @@ impl Stock {
             }
             let mut chunk = [0; 65536];
             let count = match self.stream.read(&mut chunk) {
-                // A child of another test ended.
+                // Interrupted by SIGCHLD from another test's child process.
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
                 read => read.expect("the server answers in time"),
             };

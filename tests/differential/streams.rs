@@ -96,7 +96,7 @@ pub const AROUND: &[&str] = &[
 
 #[derive(Default)]
 pub struct ArgGenerator {
-    /// The time of the newest entry.
+    /// Millisecond part of the newest entry ID.
     ms: u64,
 }
 
@@ -130,7 +130,7 @@ impl ArgGenerator {
         })
     }
 
-    /// Mostly one that an entry may have.
+    /// Returns a stream ID, usually a recent one that may exist.
     fn some_id(&self, rng: &mut Rng) -> String {
         const ODD: &[&str] = &[
             "0",

@@ -1,6 +1,7 @@
 //! Command templates by family. A duplicated line is chosen twice as often.
 //!
-//! `{x}` is expanded by `Generator::word`, `[..]` is optional, `(a|b)` is a choice and `*(..)` repeats.
+//! `{x}` is expanded by `Generator::expand_placeholder`, `[..]` is optional, `(a|b)` is a choice and `*(..)`
+//! repeats.
 
 pub const TEMPLATES: &[&str] = &[
     // strings

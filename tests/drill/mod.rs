@@ -1,5 +1,4 @@
-//! Failover drills from outside: every scenario on real processes, and fleets with something wrong that
-//! must not pass.
+//! End-to-end failover drills: every scenario on real processes, and faulty fleets that must not pass.
 
 use crate::processes::fleet::{Fleet, GROUP, Plan, vedette};
 use crate::processes::wire::Wire;
@@ -94,7 +93,7 @@ fn usage_error_exits_2_and_lists_scenarios() {
     assert_eq!(output.status.code(), Some(2), "{output:?}");
 }
 
-/// A drill on a running fleet, followed to its scorecard.
+/// A `vedette drill --live` process on a running fleet.
 struct Live {
     child: Child,
 }
@@ -120,7 +119,7 @@ impl Live {
         Live { child }
     }
 
-    /// Calls `meanwhile` until it has ended.
+    /// Calls `meanwhile` repeatedly until the drill ends.
     fn follow(mut self, mut meanwhile: impl FnMut()) -> Output {
         let began = Instant::now();
         while self.child.try_wait().unwrap().is_none() {
@@ -163,9 +162,9 @@ fn live_kill_passes_and_restores_master() {
     let cards = cards(&output);
     assert_eq!(cards[0]["verdict"], "passed", "{}\n{}", cards[0]["summary"], fleet.logs());
     assert_eq!((output.status.code(), ended), (Some(0), 1));
-    assert_eq!(fleet.master(), Some(master), "the old master has its place back");
+    assert_eq!(fleet.master(), Some(master), "the old master is master again");
     assert_eq!(keys_left(&fleet), 0);
-    fleet.wait("the fleet says how it ended", PATIENCE, || {
+    fleet.wait("the status shows the verdict", PATIENCE, || {
         let drills = status(&fleet)["drills"].clone();
         drills["results"][0]["verdict"] == "passed" && drills["running"].is_null()
     });
@@ -200,7 +199,7 @@ fn a_lost_write_fails_a_live_drill() {
     assert_eq!(cards[0]["verdict"], "failed", "{}", cards[0]["summary"]);
     assert!(broken(&cards[0]).contains(&"no-loss"), "{}", cards[0]["summary"]);
     assert_eq!(output.status.code(), Some(1));
-    eventually("the fleet tells of it", || {
+    eventually("+drill-failed is emitted", || {
         let status = status(&fleet);
         let events = status["events"].as_array().cloned().unwrap_or_default();
         events.iter().any(|event| event["kind"] == "+drill-failed")
@@ -215,7 +214,7 @@ fn cli_follows_drill_after_its_sentinel_dies() {
     let asked = (leader + 1) % fleet.sentinels.len();
     let (leader, port) = (fleet.sentinels[leader].port, fleet.sentinels[asked].port);
     let live = Live::start_at(&fleet, port, &["planned", "--cool-down", "0", "--stay"]);
-    fleet.wait("the drill runs, as far as the one that was asked knows", PATIENCE, || {
+    fleet.wait("the contacted sentinel reports the drill as running", PATIENCE, || {
         Wire::once(port, &["SENTINEL", "DRILL", "STATUS"]).is_some_and(|reply| reply.as_str().is_some())
     });
     // By then the CLI has its reply and the canary is still warming up.
@@ -234,7 +233,7 @@ fn drill_is_refused_if_canary_lacks_permission() {
     let extra = "users: [\"default on nopass ~* &* +@all -sentinel|status\"]\n";
     let fleet = Fleet::start(&Plan { extra: extra.to_owned(), ..Plan::default() });
     let port = fleet.sentinels[0].port;
-    fleet.wait("it is refused, with the remedy", PATIENCE, || {
+    fleet.wait("the drill is refused with a hint", PATIENCE, || {
         let start = ["SENTINEL", "DRILL", "START", GROUP, "planned", "COOL-DOWN-SECONDS", "0"];
         let reply = Wire::once(port, &start);
         reply
@@ -246,7 +245,7 @@ fn drill_is_refused_if_canary_lacks_permission() {
     assert!(drills["running"].is_null() && drills["results"] == serde_json::json!([]), "{drills}");
 }
 
-/// From sentinel.yaml: the leader runs it by itself, and a missed objective is an event.
+/// The leader runs a drill scheduled in sentinel.yaml, and a missed SLO emits an event.
 #[test]
 fn scheduled_drill_runs_and_reports_missed_slo() {
     let extra = "drills:\n  - name: often\n    group: mymaster\n    scenario: planned\n    schedule: \"*/5 * * * * *\"\n    cool-down-seconds: 0\n    slo-gap-ms: 1\n    return-master: no\n";
@@ -267,7 +266,7 @@ fn scheduled_drill_runs_and_reports_missed_slo() {
         std::thread::sleep(Duration::from_millis(100));
     };
     assert_eq!((&result["name"], &result["verdict"]), (&"often".into(), &"slo-missed".into()), "{result}");
-    fleet.wait("it is told, and when the next one is due", PATIENCE, || {
+    fleet.wait("the event is emitted and the next drill is scheduled", PATIENCE, || {
         let status = status(&fleet);
         let mut events = status["events"].as_array().into_iter().flatten();
         events.any(|event| event["kind"] == "+drill-slo-missed")

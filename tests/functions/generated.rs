@@ -3,7 +3,7 @@
 use super::*;
 use vedette::stdx::Rng;
 
-/// Shows what a script returns, byte for byte.
+/// Lua helper that prints a script's result byte for byte.
 const SHOW: &str = include_str!("../../src/server/script/lua/libraries/show.lua");
 
 struct ScriptGenerator(Rng);

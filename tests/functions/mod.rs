@@ -12,7 +12,7 @@ pub fn library(text: &str) -> String {
     text.replace('|', "\n")
 }
 
-/// All words of a reply.
+/// Concatenates all strings in a reply.
 pub fn all_text(reply: &Reply) -> String {
     match reply.as_array() {
         Some(items) => items.iter().map(|item| all_text(item) + " ").collect(),
@@ -28,7 +28,7 @@ pub fn alike(ours: &mut Wire, theirs: &mut Wire, words: &[&str], different: &mut
     }
 }
 
-/// Each of these is loaded; the reply is what is compared. `FLUSH` stands between groups.
+/// Each library is loaded on both servers, and the replies are compared.
 const LIBRARIES: &[&str] = &[
     "return 1",
     "#!lua|return 1",
@@ -208,7 +208,7 @@ fn endless_library_load_times_out_and_endless_function_is_killed() {
     assert_eq!(wire.ask(&["FUNCTION", "LOAD", &library(text)]).as_str(), Some("a"));
     wire.send(&["FCALL", "spin", "1", "key"]).expect("a connection");
     let mut other = server.connect();
-    super::support::eventually("others are told BUSY", || {
+    super::support::eventually("other clients get BUSY", || {
         other.ask(&["GET", "x"]).error().is_some_and(|error| {
             error.starts_with("BUSY Redis is busy running a script. You can only call FUNCTION KILL")
         })

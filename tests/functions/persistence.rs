@@ -24,14 +24,14 @@ fn functions_survive_in_the_snapshot_and_in_the_log() {
     for directives in [&["--save", "3600 100000"][..], &["--appendonly", "yes"]] {
         let mut server = Process::vedette(directives);
         load(&mut server.connect());
-        assert!(server.connect().line("FLUSHALL").is_ok(), "which leaves functions alone");
+        assert!(server.connect().line("FLUSHALL").is_ok(), "FLUSHALL keeps functions");
         assert_eq!(server.connect().line("FCALL bump 1 n"), Reply::Integer(1));
         server.terminate();
         server.restart();
         works(&mut server.connect(), 1);
         if directives[0].starts_with("--append") {
             assert!(server.connect().line("BGREWRITEAOF").error().is_none());
-            eventually("the new base counts", || {
+            eventually("the rewrite finishes", || {
                 let info = server.connect().line("INFO persistence");
                 let text = info.as_str().unwrap_or("").to_owned();
                 text.contains("aof_rewrite_in_progress:0") && text.contains("aof_rewrite_scheduled:0")
@@ -59,7 +59,7 @@ fn functions_reach_replicas_of_either_kind() {
         load(&mut master.connect());
         follow(&replica, &master);
         // Through the RDB snapshot.
-        eventually("the image brings the function", || {
+        eventually("the full sync transfers the function", || {
             replica.connect().line("FCALL_RO look 1 n").as_str() == Some("1")
         });
         let refused = replica.connect().line("FCALL bump 1 n");
@@ -72,12 +72,12 @@ fn functions_reach_replicas_of_either_kind() {
         );
         assert_eq!(master.connect().ask(&["FUNCTION", "LOAD", &more]).as_str(), Some("more"));
         assert_eq!(master.connect().line("FCALL bump 1 n"), Reply::Integer(2));
-        eventually("the stream brings the other one", || {
+        eventually("the second library is replicated", || {
             replica.connect().line("FCALL_RO late 0").as_str() == Some("here")
                 && replica.connect().line("FCALL_RO look 1 n").as_str() == Some("2")
         });
         assert!(master.connect().line("FUNCTION FLUSH").is_ok());
-        eventually("and takes them away", || {
+        eventually("FUNCTION FLUSH is replicated", || {
             replica.connect().line("FUNCTION LIST").as_array().is_some_and(<[Reply]>::is_empty)
         });
     }

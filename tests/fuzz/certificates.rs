@@ -1,4 +1,4 @@
-//! The reader of X.509 fields, which sees whatever a TLS peer presents.
+//! Fuzzes the X.509 field parser, which reads any certificate that a TLS peer presents.
 
 use super::Verdict;
 use base64::Engine;

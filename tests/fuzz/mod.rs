@@ -75,7 +75,7 @@ impl Target {
         let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("fuzz-{}-{file}-{seed}", self.name));
         std::fs::write(&kept, input).unwrap();
         panic!(
-            "{} of {file} with seed {seed}: {complaint}; mend it and move {} into {}",
+            "{} of {file} with seed {seed}: {complaint}; fix the bug and move {} into {}",
             self.name,
             kept.display(),
             folder(self.name).display()

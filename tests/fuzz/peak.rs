@@ -35,30 +35,30 @@ pub fn of<T>(work: impl FnOnce() -> T) -> (T, u64) {
     (answer, HELD.with(|held| u64::try_from(held.get().1 - before).unwrap_or(0)))
 }
 
-// SAFETY: every call goes to the allocator of the daemon with the arguments it came with; counting
-// allocates nothing, for the cell is const and needs no destructor.
+// SAFETY: every call is forwarded unchanged to the daemon's allocator. Counting does not allocate, because
+// the thread-local is const-initialized and has no destructor.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         note(layout.size() as i64);
-        // SAFETY: the caller's promise is passed on.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract for these arguments.
         unsafe { MiMalloc.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         note(-(layout.size() as i64));
-        // SAFETY: the caller's promise is passed on.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract for these arguments.
         unsafe { MiMalloc.dealloc(block, layout) };
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         note(layout.size() as i64);
-        // SAFETY: the caller's promise is passed on.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract for these arguments.
         unsafe { MiMalloc.alloc_zeroed(layout) }
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         note(size as i64 - layout.size() as i64);
-        // SAFETY: the caller's promise is passed on.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract for these arguments.
         unsafe { MiMalloc.realloc(block, layout, size) }
     }
 }

@@ -1,4 +1,4 @@
-//! The readers of a server's group: its state file, its role file, and the reply to `REPLCONF vedette-group`.
+//! Fuzzes the parsers for a server's state file, its role file, and the reply to `REPLCONF vedette-group`.
 
 use super::bench::Bench;
 use super::{Target, Verdict};

@@ -96,7 +96,7 @@ fn snapshot(input: &[u8], rng: &mut Rng) -> Verdict {
     }
 }
 
-/// Reads and writes that walk through a value of any type.
+/// Reads and writes that exercise a value of any type.
 const WALK: &[&str] = &[
     "TYPE k",
     "OBJECT ENCODING k",
@@ -148,7 +148,7 @@ fn restore(input: &[u8], rng: &mut Rng) -> Verdict {
         Ok(value) => {
             let dumped = rdb::dump(&value);
             if let Err(error) = rdb::restore(&dumped, keyspace.seed()) {
-                return Err(format!("what was dumped is not read back: {error}"));
+                return Err(format!("the dumped value cannot be restored: {error}"));
             }
         }
     }
@@ -265,7 +265,7 @@ fn master(input: &[u8], rng: &mut Rng) -> Verdict {
     followed(input, rng).map(drop)
 }
 
-/// What a replica says to its master.
+/// Feeds a replica's requests to a master.
 fn replica(input: &[u8], _: &mut Rng) -> Verdict {
     let mut bench = Bench::new();
     bench.ask(&[b"SET", b"key", b"value"]);
@@ -317,7 +317,7 @@ fn acl(input: &[u8], _: &mut Rng) -> Verdict {
             let mut again = Acl::default();
             again
                 .load(&written, "again")
-                .map_err(|error| format!("what was written is not read: {error}"))?;
+                .map_err(|error| format!("the saved ACL file cannot be loaded: {error}"))?;
             same("read back", again.text(), written)
         }
     }
@@ -330,7 +330,7 @@ fn pattern(input: &[u8], _: &mut Rng) -> Verdict {
     if glob::matches(&[b"*", pattern].concat(), text) || !matched {
         return Ok(());
     }
-    Err("a star in front unmatches".into())
+    Err("a leading * made a matching pattern fail".into())
 }
 
 fn sentinel_conf(input: &[u8], _: &mut Rng) -> Verdict {
@@ -346,7 +346,7 @@ fn sentinel_conf(input: &[u8], _: &mut Rng) -> Verdict {
 
 fn sentinel_yaml(input: &[u8], _: &mut Rng) -> Verdict {
     match vedette::config::sentinel::parse(&String::from_utf8_lossy(input)) {
-        Err(errors) if errors.is_empty() => Err("refused without a word".into()),
+        Err(errors) if errors.is_empty() => Err("rejected without an error message".into()),
         Err(errors) => errors.iter().try_for_each(|error| check_error(error, &[])),
         Ok(_) => Ok(()),
     }
@@ -393,7 +393,7 @@ fn peers(input: &[u8], _: &mut Rng) -> Verdict {
     }
 }
 
-/// The readers that look at a version marker before anything else.
+/// Fuzzes the decoders that check a version marker first.
 fn versioned(input: &[u8], _: &mut Rng) -> Verdict {
     use vedette::sentinel::fleet::bootstrap::Statement;
     use vedette::sentinel::ledger::Ledger;
@@ -432,8 +432,8 @@ macro_rules! targets {
     )* };
 }
 
-// The cap is flat: no corpus file is larger than some kilobytes, and a server of its own takes about
-// one or two megabytes.
+// Columns: corpus name, check function, mutations per file, memory limit in MiB. The limit does not scale
+// with the input, because corpus files are a few KB and a server takes 1 to 2 MB.
 targets! {
     resp_requests: requests, 40, 16;
     rdb_snapshots: snapshot, 100, 32;

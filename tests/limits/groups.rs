@@ -1,4 +1,5 @@
-//! Groups that do not fit a running fleet are reported, and as many as are allowed fit a snapshot.
+//! Groups that a running fleet cannot add are reported, and the maximum number of groups fits in a Raft
+//! snapshot.
 
 use super::{head, host, masters};
 use crate::processes::fleet::{Process, vedette};

@@ -1,4 +1,5 @@
-//! The memory budget of webhook templates: it stops every way to grow, and changes no output.
+//! Tests the memory budget of webhook templates: it bounds every kind of growth and does not change the
+//! output.
 
 use crate::fuzz::peak;
 use vedette::alerts::{Files, Target, request};
@@ -59,7 +60,7 @@ fn every_way_to_grow_meets_a_limit() {
         "{{ range(30000)|join('x' * 500000) }}".into(),
         "{{ (['x'] * 30000)|map('replace', 'x', 'y' * 500000)|list }}".into(),
         "{% for i in range(9) %}{{ 'x' * 100000 }}{% endfor %}".into(),
-        // Harmless for the event that is tried at the start.
+        // Passes the trial render at startup, which uses a different group name.
         "{% if group == 'cache' %}{{ 'x' * 100000000 }}{% endif %}".into(),
     ] {
         let (result, held) = peak::of(|| render(&template));

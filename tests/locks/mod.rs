@@ -1,4 +1,4 @@
-//! Locks: mutual exclusion and fences in a simulated world, and `vedette lock` over real servers.
+//! Tests mutual exclusion and fencing tokens in a simulation, and `vedette lock` on real servers.
 
 mod processes;
 mod simulation;

@@ -111,7 +111,7 @@ fn assert_no_lost_updates(servers: &[Process]) {
         assert_eq!(
             server.connect().ask(&["EXISTS", "count"]).as_integer(),
             Some(0),
-            "it is given back everywhere"
+            "the lock is released on every server"
         );
     }
 }
@@ -176,7 +176,7 @@ fn a_minority_of_the_servers_may_die_while_it_is_held() {
     servers[0].restart();
     let mut back = servers[0].connect();
     back.ask(&["AUTH", "secret"]);
-    eventually("it has the key again, and the fence", || {
+    eventually("the restarted server has the key and the fencing token again", || {
         back.ask(&["EXISTS", "job", "{job}:fence"]).as_integer() == Some(2)
     });
     std::fs::write(&go, "").unwrap();
@@ -206,7 +206,11 @@ fn lost_majority_stops_command_before_next_holder() {
     let error = std::fs::read_to_string(log.with_extension("err")).unwrap();
     assert!(error.contains("the lock job was lost") && error.contains("stopped"), "{error}");
     std::thread::sleep(Duration::from_millis(200));
-    assert_eq!(lines(&log).last().map(String::as_str), Some("B"), "it went on under somebody else's lock");
+    assert_eq!(
+        lines(&log).last().map(String::as_str),
+        Some("B"),
+        "the command kept running under another holder's lock"
+    );
 }
 
 /// A paused holder cannot stop its command. Another holder gets the lock, and only the fencing token
@@ -219,7 +223,7 @@ fn paused_holder_has_older_fencing_token() {
     let script = format!("while :; do echo $VEDETTE_FENCING_TOKEN >> {}; sleep 0.05; done", log.display());
     let mut holder = Holder::start(lock(&servers, "job", &["--ttl", "3"]), &script, &log);
     holder.signal(Signal::STOP);
-    eventually("it stands still", || all_threads_stopped(holder.0.id()));
+    eventually("the holder is stopped", || all_threads_stopped(holder.0.id()));
     let second_log = dir.path().join("second");
     let second = format!("echo $VEDETTE_FENCING_TOKEN $VEDETTE_LOCK_TOKEN >> {}", second_log.display());
     let output = lock(&servers, "job", &["--ttl", "10", "-w", "60", "-c", &second]).output().unwrap();
@@ -244,11 +248,11 @@ fn signals_reach_the_command_and_nothing_outlives_its_holder() {
     let log = dir.path().join("log");
     let script = format!("trap 'exit 5' TERM; echo ready >> {}; while :; do sleep 0.02; done", log.display());
     let mut holder = Holder::start(lock(&servers, "job", &[]), &script, &log);
-    eventually("the command is ready for it", || lines(&log).len() == 2);
+    eventually("the command has installed its signal handler", || lines(&log).len() == 2);
     holder.signal(Signal::TERM);
     assert_eq!(holder.ended().code(), Some(5));
     let output = lock(&servers, "job", &["-n", "--", "true"]).output().unwrap();
-    assert_eq!(code(&output), Some(0), "it was given back: {}", said(&output));
+    assert_eq!(code(&output), Some(0), "the lock must have been released: {}", said(&output));
 
     let log = dir.path().join("killed");
     let script = format!("while :; do echo A >> {}; sleep 0.02; done", log.display());
@@ -265,7 +269,7 @@ fn signals_reach_the_command_and_nothing_outlives_its_holder() {
     let mut first =
         Holder::start(lock(&servers, "job", &[]), "while :; do sleep 0.02; done", &dir.path().join("first"));
     let mut waiter = Holder(lock(&servers, "job", &["--", "true"]).spawn().unwrap());
-    eventually("it is ready for it", || handles_term(waiter.0.id()));
+    eventually("the waiter has installed its signal handler", || handles_term(waiter.0.id()));
     waiter.signal(Signal::TERM);
     assert_eq!(waiter.ended().code(), Some(143));
     first.signal(Signal::INT);

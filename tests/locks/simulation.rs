@@ -26,7 +26,11 @@ fn exclusive_and_fenced(world: &World, seed: u64) {
 }
 
 fn fenced(world: &World, seed: u64) {
-    assert!(world.misfenced().is_empty(), "seed {seed}: fences do not grow: {:?}", world.misfenced());
+    assert!(
+        world.misfenced().is_empty(),
+        "seed {seed}: fencing tokens do not increase: {:?}",
+        world.misfenced()
+    );
 }
 
 /// Covers bounded clock drift, late and lost messages, and holders paused for longer than the TTL.
@@ -35,11 +39,11 @@ fn lock_is_exclusive_under_bounded_drift() {
     for (servers, pause_ms) in [(3, 0), (3, 5000), (5, 5000), (1, 3000)] {
         let weather = FaultProfile { servers, pause_ms, ..FaultProfile::default() };
         let held = every_world(&weather, exclusive_and_fenced);
-        assert!(held > 100, "{held} tenures with {servers} servers are no test");
+        assert!(held > 100, "too few acquisitions to be meaningful: {held} with {servers} servers");
     }
 }
 
-/// Servers restart and have forgotten every lock; they keep their fences (appendonly).
+/// Restarted servers lose every lock but keep their fencing tokens (`appendonly`).
 #[test]
 fn restarted_server_is_ignored_until_lost_locks_expire() {
     let weather = FaultProfile {
@@ -50,16 +54,16 @@ fn restarted_server_is_ignored_until_lost_locks_expire() {
         ..FaultProfile::default()
     };
     let held = every_world(&weather, exclusive_and_fenced);
-    println!("{held} tenures while servers forget");
-    assert!(held > 100, "{held} tenures are no test");
+    println!("{held} acquisitions while servers lose locks");
+    assert!(held > 100, "too few acquisitions to be meaningful: {held}");
     // Without the restart guard, such a server allows two holders.
     let trusting = FaultProfile { guard_ms: 0, ..weather };
     let overlaps: usize = (0..seeds()).map(|seed| World::run(seed, trusting.clone()).overlaps().len()).sum();
-    assert!(overlaps > 0, "restarts without a guard harmed nobody: the check sees nothing");
+    assert!(overlaps > 0, "no overlap without the restart guard: the check is ineffective");
 }
 
-/// With clocks at half or double speed, expiry no longer ensures exclusion, but fencing tokens still order
-/// the holders.
+/// With up to 60% clock drift, expiry no longer ensures exclusion, but fencing tokens still order the
+/// holders.
 #[test]
 fn fences_grow_whatever_the_clocks_do() {
     for servers in [3, 5] {
@@ -77,8 +81,8 @@ fn fences_grow_whatever_the_clocks_do() {
             overlaps += world.overlaps().len();
             held += world.tenures.len();
         }
-        println!("wild clocks, {servers} servers: {overlaps} overlaps in {held} tenures");
-        assert!(overlaps > 0, "wild clocks harmed nobody: the check sees nothing");
+        println!("extreme drift, {servers} servers: {overlaps} overlaps in {held} acquisitions");
+        assert!(overlaps > 0, "no overlap under extreme drift: the check is ineffective");
     }
 }
 
@@ -93,7 +97,7 @@ fn fences_need_a_majority_that_keeps_its_data() {
         ..FaultProfile::default()
     };
     let wrong: usize = (0..seeds()).map(|seed| World::run(seed, weather.clone()).misfenced().len()).sum();
-    assert!(wrong > 0, "lost fences were not noticed: the check sees nothing");
+    assert!(wrong > 0, "lost fencing tokens were not detected: the check is ineffective");
 }
 
 /// The resource must check the fencing token, because a write sent in time can arrive after the next

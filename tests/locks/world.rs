@@ -14,18 +14,18 @@ pub struct FaultProfile {
     pub holders: usize,
     /// Maximum clock drift, in parts per 10,000.
     pub pace_error: u64,
-    /// One in so many messages is lost.
+    /// One in this many messages is lost.
     pub loss: u64,
-    /// Most messages take some milliseconds; one in ten takes up to this.
+    /// Maximum delay of 1 message in 10. The others take up to 5 ms.
     pub late_ms: u64,
     /// Maximum length of a holder's random pauses.
     pub pause_ms: u64,
     /// Servers restart at random.
     pub restarts: bool,
-    /// A restart loses locks. Fencing tokens survive unless `forgets_fences` is set.
+    /// A restart loses locks. Fencing tokens survive unless `loses_fences` is set.
     pub forgets: bool,
     pub forgets_fences: bool,
-    /// In milliseconds; zero trusts servers that restarted.
+    /// The restart guard in milliseconds. With 0, restarted servers count immediately.
     pub guard_ms: u64,
     pub run_ms: u64,
 }

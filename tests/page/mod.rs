@@ -36,7 +36,7 @@ fn page_shows_and_triggers_a_failover() {
     );
     let mut fleet = Fleet::start(&Plan { extra, down_after_ms: 5000, ..Plan::default() });
     let first = fleet.master().unwrap();
-    // A page of a follower shows the same, and passes actions on.
+    // Use a follower: its page shows the same state and forwards actions to the leader.
     let follower = (fleet.leader() + 1) % 3;
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/page/person.py");
     let child = Command::new("python3")
@@ -62,7 +62,7 @@ fn page_shows_and_triggers_a_failover() {
     assert!(status.success(), "{}\n{}", said.join("\n"), fleet.logs());
     assert_eq!(said.last().map(String::as_str), Some("done"), "{said:?}");
     let moved: u16 = said.iter().find_map(|line| line.strip_prefix("moved to ")).unwrap().parse().unwrap();
-    fleet.wait("every sentinel names what the page shows", PATIENCE, || {
+    fleet.wait("every sentinel reports the master that the page shows", PATIENCE, || {
         fleet.sentinels.iter().all(|sentinel| fleet.named_by(sentinel) == Some(moved))
     });
 }

@@ -106,7 +106,8 @@ fn a_master_whose_address_went_to_another_group_is_replaced() {
     assert_apart(&ours, &theirs);
 }
 
-/// Both have an append-only file and as many keys as we have, and each sees the other inside our group.
+/// Both foreign servers have an AOF and as many keys as our master, and each one's replication peer is at an
+/// address of our group.
 #[test]
 fn a_stock_pair_at_two_of_our_addresses_is_left_alone() {
     let plan = Plan { append_only: true, ..plan(Data::Stock) };
@@ -145,7 +146,7 @@ fn an_address_passes_to_another_group_of_the_same_fleet() {
     fleet.write(second, &["SET", "owner", "second"]);
     fleet.data[2].kill();
     fleet.add_server(&plan, reused, Some(second));
-    fleet.wait("it is in the sync set of the second group", PATIENCE, || {
+    fleet.wait("the server joins the sync set of the second group", PATIENCE, || {
         fleet.status().groups[1].sync_set.iter().any(|member| member.port == reused)
     });
     assert_eq!(get(reused, "owner").as_deref(), Some("second"));
@@ -170,11 +171,14 @@ fn an_empty_stock_master_that_another_fleet_watches_is_left_alone() {
         clients.is_some_and(|list| list.as_str().unwrap_or("").matches("name=sentinel-").count() == 3)
     });
     ours.sentinels.iter_mut().for_each(Process::start);
-    ours.wait("it is reported", PATIENCE, || ours.has_logged("sentinels of another fleet watch it"));
+    ours.wait("the foreign server is reported", PATIENCE, || {
+        ours.has_logged("sentinels of another fleet watch it")
+    });
     assert_eq!(info(port, "role").as_deref(), Some("master"));
 }
 
-/// Down-after is long until the master has stopped: no old address may wait for it to leave the sync set.
+/// down-after stays long until the master has stopped, to check that old addresses leave the sync set without
+/// waiting for it.
 fn a_rollout_with_the_master_last(data: Data) {
     let plan = Plan { down_after_ms: 600_000, ..plan(data) };
     let mut fleet = Fleet::start(&plan);
@@ -187,7 +191,7 @@ fn a_rollout_with_the_master_last(data: Data) {
         fleet.add_server(&plan, replicas[index], Some(master));
         fleet.await_sync_set(&replicas);
     }
-    fleet.wait("the old addresses do not make the group unwell", PATIENCE, || {
+    fleet.wait("the group is healthy despite the old addresses", PATIENCE, || {
         let explained = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "EXPLAIN", GROUP]);
         let rule_is_met = explained.is_some_and(|text| text.as_str().unwrap_or("").contains("rule is met"));
         rule_is_met && fleet.group_status().situation == "ok"
@@ -215,7 +219,9 @@ fn a_quorum_raised_by_live_servers_is_reported() {
     let mut fleet = Fleet::start(&Plan::default());
     fleet.add_server(&Plan::default(), free_port(), Some(fleet.data[0].port));
     fleet.wait("the warning is logged", PATIENCE, || fleet.has_logged("+sync-quorum-raised"));
-    fleet.wait("the status says so", PATIENCE, || fleet.group_status().summary.contains("needs WAIT 2"));
+    fleet.wait("the status reports the raised quorum", PATIENCE, || {
+        fleet.group_status().summary.contains("needs WAIT 2")
+    });
 }
 
 fn durable() -> Plan {
@@ -243,9 +249,7 @@ fn everything_restarts_with_its_directories_at_other_addresses() {
     fleet.data.iter_mut().chain(&mut fleet.sentinels).for_each(Process::start);
     fleet.wait("the master keeps its role", PATIENCE, || fleet.has_logged("+master-reconfirmed"));
     fleet.await_sync_set(&[fleet.data[1].port, fleet.data[2].port]);
-    fleet.wait("the address that was left is forgotten", PATIENCE, || {
-        fleet.group_status().replicas.len() == 2
-    });
+    fleet.wait("the vacated address is removed", PATIENCE, || fleet.group_status().replicas.len() == 2);
     assert_eq!(get(master, "k").as_deref(), Some("v"));
     assert!(!fleet.has_logged("+data-loss-risk"), "{}", fleet.logs());
 }
@@ -280,7 +284,7 @@ fn stock_servers_that_resynced_before_their_sentinels_returned_are_kept() {
     fleet.await_replicas(master);
     fleet.sentinels.iter_mut().for_each(Process::start);
     fleet.wait("the master keeps its role", PATIENCE, || fleet.has_logged("+master-reconfirmed"));
-    fleet.wait("every sentinel names it", PATIENCE, || {
+    fleet.wait("every sentinel reports the master", PATIENCE, || {
         fleet.sentinels.iter().all(|s| fleet.named_by(s) == Some(master))
     });
     assert!(!fleet.has_logged("+foreign-data"), "{}", fleet.logs());

@@ -28,13 +28,13 @@ fn sentinel(fleet: &Fleet, master: u16, number: usize) -> (Process, PathBuf, Str
     (process, file, text)
 }
 
-/// Id and address of every voter, as the sentinel at this port has it.
+/// ID and address of every voter, according to the sentinel at `port`.
 fn voters(port: u16) -> Vec<(u64, String)> {
     peers(port).into_iter().filter(|peer| peer.2 == "voter").map(|(id, address, _)| (id, address)).collect()
 }
 
 fn await_log(fleet: &Fleet, at: usize, words: &str) {
-    fleet.wait(&format!("sentinel {} says: {words}", at + 1), LONG, || {
+    fleet.wait(&format!("sentinel {} logs: {words}", at + 1), LONG, || {
         fleet.sentinels[at].log().contains(words)
     });
 }
@@ -69,7 +69,7 @@ fn three_unmodified_configs_bootstrap_and_a_fourth_joins_as_non_voter() {
     files.push((file, text));
     fleet.await_ready(2);
     let mut agreed = Vec::new();
-    fleet.wait("all know the same three voters", LONG, || {
+    fleet.wait("all sentinels report the same three voters", LONG, || {
         agreed = voters(fleet.sentinels[0].port);
         agreed.len() == 3 && fleet.sentinels.iter().all(|sentinel| voters(sentinel.port) == agreed)
     });

@@ -127,7 +127,7 @@ fn redis_rs_goes_through_a_failover() {
         fleet.sentinels.iter().map(|sentinel| format!("redis://127.0.0.1:{}/", sentinel.port)).collect();
     let mut client =
         SentinelClient::build(nodes, GROUP.to_owned(), None, SentinelServerType::Master).unwrap();
-    fleet.wait("a first write is taken", PATIENCE, || {
+    fleet.wait("the first write is accepted", PATIENCE, || {
         let connection = client.get_connection();
         connection.and_then(|mut it| redis::cmd("SET").arg("story").arg("before").exec(&mut it)).is_ok()
     });
@@ -165,11 +165,13 @@ fn redis_cli_asks_and_watches_a_failover() {
             cli(sentinel, &["sentinel", alias, GROUP]) == format!("127.0.0.1\n{old}\n")
         });
     }
-    fleet.wait("three are usable", PATIENCE, || {
+    fleet.wait("CKQUORUM reports three usable sentinels", PATIENCE, || {
         cli(sentinel, &["sentinel", "ckquorum", GROUP]).starts_with("OK 3 usable Sentinels")
     });
     assert_eq!(cli(sentinel, &["role"]), format!("sentinel\n{GROUP}\n"));
-    fleet.wait("the group is well", PATIENCE, || cli(sentinel, &["info", "sentinel"]).contains("status=ok"));
+    fleet.wait("the group is healthy", PATIENCE, || {
+        cli(sentinel, &["info", "sentinel"]).contains("status=ok")
+    });
     let mut subscriber = Command::new("redis-cli")
         .args(["-p", &sentinel.to_string(), "psubscribe", "*"])
         .stdout(Stdio::piped())

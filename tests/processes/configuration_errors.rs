@@ -7,7 +7,7 @@ use std::fs;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-/// Runs to its end, which must come by itself.
+/// Runs `vedette` and returns its output. Panics if it does not exit on its own.
 fn run(args: &[&str]) -> Output {
     let child = Command::new(vedette())
         .args(args)
@@ -27,7 +27,7 @@ fn run(args: &[&str]) -> Output {
     output
 }
 
-/// Asserts that the command fails without a panic and prints all of `words`.
+/// Asserts that the command fails without a panic and prints every string in `expected`.
 fn refused(args: &[&str], words: &[&str]) {
     let output = run(args);
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -123,21 +123,21 @@ fn a_corrupted_log_and_a_foreign_cluster_are_refused() {
     assert_eq!(status.code(), Some(2), "{text}");
     assert!(text.contains("raft.redb"), "the file is named:\n{text}");
     assert!(!text.contains("panicked"), "{text}");
-    assert_eq!(
-        fs::read(&log_file).unwrap(),
-        bad,
-        "a corrupted log is left as it is, for whoever looks into it"
-    );
+    assert_eq!(fs::read(&log_file).unwrap(), bad, "a corrupted log is left unchanged for inspection");
     // The log of another fleet's sentinel.
     let other = Fleet::start(&Plan::default());
     let foreign = other.dir.path().join(&other.sentinels[2].name).join("raft.redb");
     fs::write(&log_file, fs::read(foreign).unwrap()).unwrap();
     drop(other);
     fleet.sentinels[2].start();
-    fleet.wait("it is told that its log is of another cluster", PATIENCE, || {
+    fleet.wait("the sentinel logs that its Raft log belongs to another cluster", PATIENCE, || {
         fleet.sentinels[2].log().contains("belongs to another cluster")
     });
-    assert_eq!(fleet.named_by(&fleet.sentinels[2]), None, "it belongs to nobody here and must name nobody");
+    assert_eq!(
+        fleet.named_by(&fleet.sentinels[2]),
+        None,
+        "a sentinel with a foreign log must not report a master"
+    );
     fleet.wait("the others name a master", PATIENCE, || fleet.named_by(&fleet.sentinels[0]).is_some());
     fleet.sentinels[2].kill();
     // With its own log restored, it rejoins.
@@ -156,11 +156,11 @@ fn remaining_failover_blockers_are_reported() {
         (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
     };
     fleet.wait("maintenance begins", PATIENCE, || ask("pause").0);
-    fleet.wait("what is known ends no maintenance", PATIENCE, || {
+    fleet.wait("acknowledge does not end maintenance", PATIENCE, || {
         let (_, said) = ask("acknowledge");
         said.contains("still held back") && said.contains("in maintenance")
     });
-    fleet.wait("nothing else stands in the way", PATIENCE, || ask("resume").1.contains("enabled again"));
+    fleet.wait("resume enables failovers again", PATIENCE, || ask("resume").1.contains("enabled again"));
 }
 
 pub(super) fn ended(process: &mut Process) -> std::process::ExitStatus {
@@ -209,7 +209,7 @@ fn sentinel_without_quorum_answers_ping_and_names_no_master() {
     }
     assert!(took < Duration::from_secs(2), "no PONG within two seconds: {took:?}\n{}", sentinel.log());
     let answer = Wire::once(ports[0], &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "m"]);
-    assert_eq!(answer, Some(vedette::resp::Reply::Null), "it cannot confirm, so it must not name anybody");
+    assert_eq!(answer, Some(vedette::resp::Reply::Null), "without a quorum it must not report a master");
     assert!(sentinel.ended().is_none());
 }
 

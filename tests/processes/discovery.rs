@@ -1,4 +1,4 @@
-//! What a sentinel answers just after its start, without its majority, and with many groups.
+//! Discovery replies of a sentinel right after startup, without a quorum, and with many groups.
 
 use super::fleet::{Data, Fleet, GROUP, Plan, field, free_ports};
 use super::wire::Wire;
@@ -28,7 +28,7 @@ fn discovery_waits_for_the_majority_and_flags_what_may_be_out_of_date() {
         wire.unwrap()
     };
 
-    // A busy machine may need longer than a request waits, so the restart may be repeated.
+    // On a busy machine, startup may outlast the time for which a request is held, so retry the restart.
     let answered_at_once = (0..5).any(|_| {
         fleet.sentinels[index].kill();
         fleet.sentinels[index].start();
@@ -76,7 +76,7 @@ fn config_set_takes_settings_of_every_scope_at_once() {
     fleet.wait("every setting has changed", PATIENCE, || values() == ["no", "ops", "warning"]);
 }
 
-/// More groups than one turn of the loop reads, and a master that is watched by its host name.
+/// Uses more groups than one event loop iteration reads, and a master that is monitored by host name.
 #[test]
 fn http_shows_every_group_and_knows_a_host_name_by_its_ip_address() {
     let mut fleet = Fleet::launch(&Plan { data: Data::Stock, nodes: 1, ..Plan::default() });

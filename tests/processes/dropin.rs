@@ -1,7 +1,7 @@
 //! Compares Vedette with Redis Sentinel: replies before and after a failover, and published events. Types,
 //! shapes, field names and order, flags, error texts and event payloads must match; numbers, run-specific
-//! names and times are masked. Intended differences are listed with reasons in [`WANTED`] and
-//! [`EVENTS_ONLY_THERE`].
+//! names and times are masked. Intended differences are listed with reasons in [`KNOWN_DIFFERENCES`] and
+//! [`REDIS_ONLY_EVENTS`].
 
 use super::fleet::{Data, Fleet, GROUP, Plan, Process, free_ports};
 use super::wire::Wire;
@@ -19,7 +19,7 @@ const DOWN_AFTER_MS: u64 = 3000;
 
 struct KnownDifference {
     request: &'static str,
-    /// How our answer begins, masked.
+    /// Expected prefix of Vedette's masked reply.
     ours: &'static str,
     why: &'static str,
 }
@@ -146,7 +146,7 @@ const EXACT: &[&str] = &[
     "mode",
 ];
 
-/// A reply without what differs from run to run.
+/// Renders a reply with run-specific values masked.
 fn masked(reply: &Reply) -> String {
     match reply {
         Reply::Error(text) => format!("-{}", numbers_masked(text)),
@@ -167,7 +167,7 @@ fn masked(reply: &Reply) -> String {
                     // Redis Sentinel reports the master as down for a few seconds after the switch.
                     Some(value) if name == "flags" => value.replace(",master_down", ""),
                     Some(value) if EXACT.contains(&name) => value.to_owned(),
-                    // The time since the fault, and whether it is known yet.
+                    // The link status depends on whether the sentinel has noticed the fault yet.
                     _ if name == "master-link-status" => "$".to_owned(),
                     _ => masked(value),
                 };
@@ -219,7 +219,7 @@ fn ask(port: u16, protocol: &str, request: &str) -> Reply {
     wire.call(&words).unwrap_or_else(|| panic!("{request} is not answered on port {port}"))
 }
 
-/// The fleet of Redis' own sentinels.
+/// A fleet of stock Redis servers and Redis Sentinels.
 struct Stock {
     data: Vec<Process>,
     sentinels: Vec<Process>,
@@ -286,7 +286,7 @@ fn wait(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-/// The flags of all replicas as this sentinel shows them, sorted; and whether all links are as they should be.
+/// The sorted flags of all replicas, according to the sentinel at `port`.
 fn replica_flags(port: u16) -> Vec<String> {
     let reply = ask(port, "2", "SENTINEL REPLICAS mymaster");
     let maps = reply.as_array().unwrap_or_default().iter();
@@ -429,7 +429,7 @@ fn answers_and_events_are_those_of_redis_sentinel() {
     let mut stock = Stock::start(ours.dir.path());
     let (their_port, our_port) = (stock.sentinels[0].port, ours.sentinels[0].port);
     let healthy = vec!["slave".to_owned(); 2];
-    wait("both fleets know all of theirs", || {
+    wait("both fleets have discovered all replicas and sentinels", || {
         stock.sentinels.iter().all(|sentinel| {
             Wire::once(sentinel.port, &["PING"]).is_some() && counted(sentinel.port) == (2, 2)
         }) && counted(our_port) == (2, 2)
@@ -442,7 +442,7 @@ fn answers_and_events_are_those_of_redis_sentinel() {
 
     let theirs_heard = Listener::to(stock.sentinels.iter().map(|sentinel| sentinel.port));
     let ours_heard = Listener::to([our_port]);
-    // A replica goes and comes back.
+    // A replica is killed and restarted.
     stock.data[2].kill();
     ours.data[2].kill();
     wait("+sdown of the replica", || theirs_heard.count("+sdown") >= 3 && ours_heard.has("+sdown"));
@@ -451,7 +451,7 @@ fn answers_and_events_are_those_of_redis_sentinel() {
     wait("-sdown of the replica", || {
         theirs_heard.count("-sdown") >= 3 && ours_heard.has("-sdown") && ours_heard.has("+reboot")
     });
-    // The master goes.
+    // The master is killed.
     stock.data[0].kill();
     let old = ours.index_of(first.1);
     ours.data[old].kill();
@@ -467,15 +467,17 @@ fn answers_and_events_are_those_of_redis_sentinel() {
     let second = (stock.master().unwrap(), ours.master().unwrap());
     compare("after a failover", (their_port, second.0), (our_port, second.1), &mut complaints);
 
-    // An operator changes things. The second failover comes by plan.
+    // An operator changes settings and then requests a manual failover.
     for port in [their_port, our_port] {
-        wait("SET is taken", || {
+        wait("SENTINEL SET is accepted", || {
             ask(port, "2", "SENTINEL SET mymaster quorum 1 down-after-milliseconds 3500").is_ok()
         });
     }
-    wait("the settings are told", || theirs_heard.count("+set") >= 2 && ours_heard.count("+set") >= 2);
+    wait("the +set events are published", || {
+        theirs_heard.count("+set") >= 2 && ours_heard.count("+set") >= 2
+    });
     for (port, heard, switches) in [(their_port, &theirs_heard, 6), (our_port, &ours_heard, 2)] {
-        wait("FAILOVER is taken", || {
+        wait("SENTINEL FAILOVER is accepted", || {
             let reply = ask(port, "2", "SENTINEL FAILOVER mymaster");
             // The sentinel's server information may briefly be stale.
             reply.is_ok() || reply.error().is_some_and(|text| text.starts_with("INPROG"))
@@ -485,15 +487,15 @@ fn answers_and_events_are_those_of_redis_sentinel() {
         });
     }
     for port in [their_port, our_port] {
-        wait("RESET is taken", || ask(port, "2", "SENTINEL RESET *").as_integer() == Some(1));
+        wait("SENTINEL RESET is accepted", || ask(port, "2", "SENTINEL RESET *").as_integer() == Some(1));
         let (host, mut named) = ("127.0.0.1", None);
         wait("a master is named", || {
             named = named_by(port);
             named.is_some()
         });
         let master = named.unwrap();
-        wait("REMOVE is taken", || ask(port, "2", "SENTINEL REMOVE mymaster").is_ok());
-        wait("MONITOR is taken", || {
+        wait("SENTINEL REMOVE is accepted", || ask(port, "2", "SENTINEL REMOVE mymaster").is_ok());
+        wait("SENTINEL MONITOR is accepted", || {
             ask(port, "2", &format!("SENTINEL MONITOR mymaster {host} {master} 2")).is_ok()
         });
     }
@@ -542,9 +544,9 @@ fn answers_and_events_are_those_of_redis_sentinel() {
     }
     // Only the Redis Sentinel leader publishes the full sequence, possibly after split votes.
     if !stock.sentinels.iter().any(|sentinel| theirs_heard.published_in_order(sentinel.port, &order)) {
-        complaints.push(format!("none of theirs told {order:?}"));
+        complaints.push(format!("no Redis Sentinel published {order:?}"));
     }
-    // What two clients listen to instead.
+    // Alternative event names that two client libraries subscribe to.
     for also in ["switch-master", "+replica-reconf-done"] {
         assert!(ours_heard.has(also), "{also} is published too");
     }

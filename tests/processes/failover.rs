@@ -16,7 +16,7 @@ fn sentinel_ports(fleet: &Fleet) -> Vec<u16> {
     fleet.sentinels.iter().map(|sentinel| sentinel.port).collect()
 }
 
-/// Writes until both replicas have it all: on a busy machine the master may refuse for a moment.
+/// Retries until both replicas have all writes, because on a busy machine the master may briefly refuse them.
 fn write_to_all(fleet: &Fleet, port: u16, keys: &[String], value: &str) {
     fleet.wait("both replicas have the writes", PATIENCE, || {
         let Some(mut client) = Wire::connect(port, PATIENCE) else { return false };
@@ -34,7 +34,7 @@ fn twenty_killed_masters_lose_no_promised_write() {
     for round in 1..=20 {
         let master = fleet.master().expect("a master is named");
         let before = promised(&writer.acknowledged());
-        fleet.wait("the writer gets on", PATIENCE, || {
+        fleet.wait("the writer makes progress", PATIENCE, || {
             promised(&writer.acknowledged()) > before + 20 && writer.last_port() == Some(master)
         });
         let index = fleet.index_of(master);
@@ -44,7 +44,11 @@ fn twenty_killed_masters_lose_no_promised_write() {
         fleet.await_replicas(successor);
         fleet.await_ready(2);
         let missing = lost(successor, &writer.acknowledged());
-        assert!(missing.is_empty(), "round {round}: promised writes are gone: {missing:?}\n{}", fleet.logs());
+        assert!(
+            missing.is_empty(),
+            "round {round}: confirmed writes are lost: {missing:?}\n{}",
+            fleet.logs()
+        );
     }
     let acknowledged = writer.finish();
     let promised = promised(&acknowledged);
@@ -61,11 +65,11 @@ fn a_resumed_master_acknowledges_nothing() {
     let index = fleet.index_of(old);
     // Retry until a write is accepted, so that no reply is left pending.
     let mut queued = Wire::connect(old, PATIENCE).unwrap();
-    fleet.wait("a first write is taken", PATIENCE, || {
+    fleet.wait("the first write is accepted", PATIENCE, || {
         queued.call(&["SET", "before", "1"]).is_some_and(|reply| reply.is_ok())
     });
     fleet.data[index].stop();
-    // These lie in the socket of the stopped process.
+    // These requests queue up in the socket of the stopped process.
     for value in 0..50 {
         queued.send(&["SET", "queued", &value.to_string()]).unwrap();
     }
@@ -81,7 +85,7 @@ fn a_resumed_master_acknowledges_nothing() {
     assert!(reply.is_some_and(|reply| reply.error().is_some_and(|text| text.starts_with("READONLY"))));
     // The link is up before the sync completes. Writers get disconnected, so each check uses a new
     // connection.
-    fleet.wait("it has what was written meanwhile", PATIENCE, || {
+    fleet.wait("the old master has the write made on the new master", PATIENCE, || {
         Wire::once(old, &["GET", "after"]).is_some_and(|reply| reply.as_str() == Some("2"))
     });
     assert_eq!(Wire::once(old, &["EXISTS", "queued"]).and_then(|reply| reply.as_integer()), Some(0));
@@ -98,7 +102,7 @@ fn a_master_that_restarts_empty_at_once_wipes_nobody() {
         let index = fleet.index_of(old);
         fleet.data[index].kill();
         if round % 2 == 1 {
-            // The whole directory is gone, the epoch with it.
+            // Delete the whole directory, including the stored epoch.
             let home = fleet.dir.path().join(&fleet.data[index].name);
             std::fs::remove_dir_all(&home).unwrap();
             std::fs::create_dir_all(&home).unwrap();
@@ -148,14 +152,14 @@ fn master_lookup_during_election_waits_for_new_leader() {
         info.as_ref().and_then(Reply::as_str).is_some_and(|text| text.contains("raft_role:leader"))
     };
     let asked = Cell::new(0);
-    fleet.wait("another one leads", PATIENCE, || {
+    fleet.wait("another sentinel becomes leader", PATIENCE, || {
         for port in &others {
             let began = Instant::now();
             let reply = Wire::once(*port, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP]);
             let named = reply.as_ref().and_then(Reply::as_array).and_then(|items| items.get(1)?.as_str());
             // On a busy machine the election may outlast the request's wait.
             let waited = began.elapsed() >= Duration::from_millis(900);
-            assert!(named == Some(&master.to_string()) || waited, "{port} says {reply:?} at once");
+            assert!(named == Some(&master.to_string()) || waited, "{port} replied {reply:?} without waiting");
         }
         asked.set(asked.get() + 1);
         asked.get() > 1 && others.iter().any(leads)
@@ -225,7 +229,7 @@ fn fleet_state(fleet: &Fleet) -> FleetState {
 fn a_healthy_fleet_is_left_alone() {
     let fleet =
         Fleet::start(&Plan { down_after_ms: 5000, extra: PATIENT_RAFT.to_owned(), ..Plan::default() });
-    fleet.wait("all that belongs to the start is told", PATIENCE, || {
+    fleet.wait("all startup events are published", PATIENCE, || {
         let told = fleet_state(&fleet).events;
         let count = |name: &str| told.iter().filter(|event| event.contains(name)).count();
         (count(" +sentinel "), count(" +slave ")) == (3, 2)

@@ -24,7 +24,7 @@ pub const PATIENT_RAFT: &str = "raft: { heartbeat-milliseconds: 100, election-mi
 pub enum Data {
     Bundled,
     Stock,
-    /// With a redis.conf of its own, which it may rewrite, and an append-only file.
+    /// Stock Redis with its own redis.conf, which it may rewrite, and an AOF.
     StockWithFile,
 }
 
@@ -50,7 +50,7 @@ impl Process {
         self.port = port;
     }
 
-    /// Further directives, from its next start on.
+    /// Adds command-line arguments, effective from the next start.
     pub fn add_arguments(&mut self, arguments: &[&str]) {
         self.args.extend(arguments.iter().map(|word| (*word).to_owned()));
     }
@@ -90,7 +90,7 @@ impl Process {
     pub fn stop(&self) {
         rustix::process::kill_process(self.pid(), rustix::process::Signal::STOP).unwrap();
         let pid = self.child.as_ref().expect("the process runs").id();
-        eventually("every thread stands still", || all_threads_stopped(pid));
+        eventually("all threads are stopped", || all_threads_stopped(pid));
     }
 
     pub fn resume(&self) {
@@ -101,7 +101,7 @@ impl Process {
         self.child.is_some()
     }
 
-    /// Its exit status, if it ended by itself.
+    /// The exit status, if the process has exited on its own.
     pub fn ended(&mut self) -> Option<std::process::ExitStatus> {
         self.child.as_mut().and_then(|child| child.try_wait().ok().flatten())
     }
@@ -160,7 +160,7 @@ pub fn vedette() -> PathBuf {
 }
 
 impl Fleet {
-    /// Starts all and waits until every sentinel names the master and counts its replicas.
+    /// Starts all processes and waits until every sentinel reports the master and all its replicas.
     pub fn start(plan: &Plan) -> Self {
         let fleet = Self::launch(plan);
         fleet.await_ready(plan.nodes - 1);
@@ -204,7 +204,7 @@ impl Fleet {
         });
     }
 
-    /// The sync set size that the master reports: the replicas that count for WAIT and promotion.
+    /// The sync set size that the first sentinel reports: the replicas that count for WAIT and promotion.
     fn sync_set_size(&self) -> usize {
         let reply = Wire::once(self.sentinels[0].port, &["SENTINEL", "REPLICAS", GROUP]);
         let in_set = |map: &Reply| field(map, "vedette-in-sync").as_deref() == Some("yes");
@@ -214,7 +214,7 @@ impl Fleet {
             .map_or(0, |maps| maps.iter().filter(|map| in_set(map)).count())
     }
 
-    /// The data port this sentinel names, or none.
+    /// The master's port according to `sentinel`, if it reports a master.
     pub fn named_by(&self, sentinel: &Process) -> Option<u16> {
         let reply = Wire::once(sentinel.port, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP])?;
         reply.as_array()?.get(1)?.as_integer().map(|port| port as u16)
@@ -223,7 +223,7 @@ impl Fleet {
     /// A field of `SENTINEL MASTER`. Retries, because a sentinel without a leader withholds the reply.
     pub fn group_field(&self, sentinel: u16, name: &str) -> String {
         let mut said = None;
-        self.wait(&format!("the sentinel says {name}"), PATIENCE, || {
+        self.wait(&format!("the sentinel reports {name}"), PATIENCE, || {
             let map = Wire::once(sentinel, &["SENTINEL", "MASTER", GROUP]);
             said = map.as_ref().and_then(|map| field(map, name));
             said.is_some()
@@ -283,7 +283,7 @@ impl Fleet {
 
     /// Retries the write until it is accepted, because a master whose lease lapsed refuses writes briefly.
     pub fn write(&self, port: u16, words: &[&str]) {
-        self.wait(&format!("{words:?} is taken"), PATIENCE, || {
+        self.wait(&format!("{words:?} is accepted"), PATIENCE, || {
             Wire::once(port, words).is_some_and(|reply| reply.error().is_none())
         });
     }
@@ -291,7 +291,7 @@ impl Fleet {
     /// Retries a sentinel command until it is accepted, because the fleet may have no leader or lose it
     /// before the reply.
     pub fn order(&self, port: u16, words: &[&str]) {
-        self.wait(&format!("{words:?} is taken in hand"), PATIENCE, || {
+        self.wait(&format!("{words:?} is accepted or already in progress"), PATIENCE, || {
             let reply = Wire::once(port, words);
             reply.is_some_and(|reply| {
                 reply.is_ok() || reply.error().is_some_and(|why| why.contains("already in progress"))
@@ -303,7 +303,8 @@ impl Fleet {
         self.data.iter().position(|process| process.port == port).expect("a data server of this fleet")
     }
 
-    /// Waits until every running sentinel names another master than `old`; how long it took.
+    /// Waits until every running sentinel reports the same master other than `old`. Returns its port and the
+    /// time taken.
     pub fn await_switch(&self, old: u16, within: Duration) -> (u16, Duration) {
         let started = Instant::now();
         let mut named = None;
@@ -326,7 +327,7 @@ impl Fleet {
         self.await_replicas(successor);
     }
 
-    /// Which sentinel leads the Raft group.
+    /// Index of the sentinel that is the Raft leader.
     pub fn leader(&self) -> usize {
         let mut leader = None;
         self.wait("a Raft leader", PATIENCE, || {
@@ -469,7 +470,7 @@ pub fn field(map: &Reply, name: &str) -> Option<String> {
     items.get(at * 2 + 1)?.as_str().map(str::to_owned)
 }
 
-/// Id, address and state of every sentinel, as the one at this port says in SENTINEL PEERS.
+/// ID, address and state of every sentinel, from `SENTINEL PEERS` on `port`.
 pub fn peers(port: u16) -> Vec<(u64, String, String)> {
     let Some(reply) = Wire::once(port, &["SENTINEL", "PEERS"]) else { return Vec::new() };
     let one =

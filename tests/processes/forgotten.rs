@@ -27,8 +27,10 @@ fn a_forgotten_redis_sentinel_is_told_of_until_it_is_stopped() {
     let log = dir.path().join("sentinel.log");
     let mut forgotten = Process::new("redis-sentinel".into(), port, "redis-server".into(), args, log);
     forgotten.start();
-    fleet.wait("it is told of", PATIENCE, || status().contains("\"+other-sentinels\""));
-    fleet.wait("the group says so", PATIENCE, || status().contains("\"situation\":\"other-sentinels\""));
+    fleet.wait("the leftover sentinel is reported", PATIENCE, || status().contains("\"+other-sentinels\""));
+    fleet.wait("the group's situation shows the leftover sentinel", PATIENCE, || {
+        status().contains("\"situation\":\"other-sentinels\"")
+    });
     forgotten.kill();
-    fleet.wait("that is over", PATIENCE, || status().contains("\"-other-sentinels\""));
+    fleet.wait("the warning is cleared", PATIENCE, || status().contains("\"-other-sentinels\""));
 }

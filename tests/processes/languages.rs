@@ -1,7 +1,7 @@
-//! Clients of other languages go through a failover while they write: ioredis, node-redis, phpredis,
-//! Predis, the redis libraries of Ruby and Perl, and fred. Each finds the master through the sentinels, loses it to a SIGKILL, and must have a
-//! write acknowledged by the successor. The programs are in tests/clients; what they say is checked
-//! against the servers.
+//! Failover during writes with ioredis, node-redis, phpredis, Predis, the Ruby and Perl libraries, and fred.
+//! Each client finds the master through the sentinels and, after the master is killed, must get a write
+//! acknowledged by the new one. The programs are in `tests/clients`; their output is checked against the
+//! servers.
 
 use super::fleet::{Fleet, GROUP, PATIENCE, Plan};
 use super::wire::Wire;
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 /// Clients start slowly on a busy machine.
 const START_MAX: Duration = Duration::from_secs(40);
-/// Generous against the second that the failover takes.
+/// Far longer than a failover takes, to allow for busy machines.
 const SWITCH_MAX: Duration = Duration::from_secs(20);
 const KEY: &str = "client:key";
 
@@ -45,7 +45,7 @@ impl Client {
             });
         let stdout = BufReader::new(child.stdout.take().unwrap());
         let (sender, lines) = channel();
-        // Ends with the process, whose end closes the pipe.
+        // The thread ends when the process exits and closes the pipe.
         std::thread::spawn(move || {
             for line in stdout.lines().map_while(Result::ok) {
                 if sender.send(line).is_err() {
@@ -88,7 +88,7 @@ fn run_client_failover(interpreter: &str, package: &str, script: &str) {
     fleet.data[index].kill();
     let switched = client.expect_line("switched", SWITCH_MAX, &fleet);
     let (successor, _) = fleet.await_switch(old, SWITCH_MAX);
-    // The client ends with that write, so that it is the last.
+    // The client exits after that write, so the key still holds its value.
     let written = value_at(successor, KEY).expect("the successor serves");
     assert_eq!(switched, [u64::from(successor), written.parse().unwrap()], "{}", fleet.logs());
 }
@@ -158,7 +158,7 @@ fn fred_goes_through_a_failover() {
         .expect("fred connects in time")
         .unwrap();
     let mut number = 0;
-    fleet.wait("a first write is taken", PATIENCE, || {
+    fleet.wait("the first write is accepted", PATIENCE, || {
         number += 1;
         write(number).is_ok()
     });

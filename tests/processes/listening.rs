@@ -34,7 +34,7 @@ fn sentinel_conf_binds_the_same_addresses_as_redis() {
         let mut one = Process::new(name.to_owned(), port, vedette(), args.to_vec(), home.join("log"));
         one.start();
         for host in heard.iter().filter(|host| has_ipv6 || !host.contains(':')) {
-            eventually_telling(&format!("{name}: heard at {host}"), || one.log(), || answers(host, port));
+            eventually_telling(&format!("{name}: listens on {host}"), || one.log(), || answers(host, port));
         }
         assert!(!unheard.iter().any(|host| answers(host, port)), "{}", one.log());
     }

@@ -7,12 +7,12 @@ use std::fs;
 use std::process::Command;
 use vedette::resp::Reply;
 
-/// What `SENTINEL PEERS` of this port says of each sentinel: its id and its state.
+/// ID and state of each sentinel, from `SENTINEL PEERS` on `port`.
 fn members(port: u16) -> Vec<(u64, String)> {
     peers(port).into_iter().map(|(id, _, state)| (id, state)).collect()
 }
 
-/// A sentinel that waits to be added: its file names the fleet and no peers.
+/// Starts a sentinel that waits to be added: its configuration has `join` and no `peers`.
 fn newcomer(fleet: &Fleet, id: u64) -> Process {
     let port = free_ports(1)[0];
     let name = format!("sentinel-{id}");
@@ -32,7 +32,7 @@ fn newcomer(fleet: &Fleet, id: u64) -> Process {
 
 fn await_members(fleet: &Fleet, expected: &[u64]) {
     let expected: Vec<(u64, String)> = expected.iter().map(|id| (*id, "voter".to_owned())).collect();
-    fleet.wait(&format!("all say that the fleet is {expected:?}"), PATIENCE, || {
+    fleet.wait(&format!("all sentinels report the members {expected:?}"), PATIENCE, || {
         fleet.sentinels.iter().filter(|s| s.is_running()).all(|s| members(s.port) == expected)
     });
 }
@@ -68,13 +68,13 @@ fn three_grow_to_five_under_a_writer_with_a_failover_between() {
     let port = named[0];
     assert!(promised(&acknowledged) > 0);
     let missing = lost(port, &acknowledged);
-    assert!(missing.is_empty(), "promised writes are gone: {missing:?}\n{}", fleet.logs());
+    assert!(missing.is_empty(), "confirmed writes are lost: {missing:?}\n{}", fleet.logs());
 }
 
 /// Waits until one more write is confirmed by WAIT.
 fn await_confirmed_write(fleet: &Fleet, writer: &Writer) {
     let before = promised(&writer.acknowledged());
-    fleet.wait("a write is promised", PATIENCE, || promised(&writer.acknowledged()) > before);
+    fleet.wait("a write is confirmed by WAIT", PATIENCE, || promised(&writer.acknowledged()) > before);
 }
 
 fn continue_after(fleet: &Fleet, expected: &[u64]) {
@@ -95,8 +95,10 @@ fn removed_leader_stops_serving_and_others_continue() {
         fleet.sentinels.iter().enumerate().filter(|(at, _)| *at != leader).map(|(_, s)| s).collect();
     fleet.wait("two are left", PATIENCE, || others.iter().all(|s| members(s.port) == left));
     let gone = &fleet.sentinels[leader];
-    fleet.wait("the removed one says so", PATIENCE, || gone.log().contains("was removed from the fleet"));
-    fleet.wait("and names nobody", PATIENCE, || fleet.named_by(gone).is_none());
+    fleet.wait("the removed sentinel logs its removal", PATIENCE, || {
+        gone.log().contains("was removed from the fleet")
+    });
+    fleet.wait("the removed sentinel reports no master", PATIENCE, || fleet.named_by(gone).is_none());
     let refused = Wire::once(gone.port, &["SENTINEL", "SET", super::fleet::GROUP, "quorum", "1"]);
     assert!(refused.is_some_and(|reply| reply.error().is_some_and(|text| text.contains("removed"))));
     fleet.wait("the others name the master", PATIENCE, || others.iter().all(|s| fleet.named_by(s).is_some()));
@@ -121,7 +123,9 @@ fn a_damaged_log_rejoins_by_the_printed_command() {
     fleet.sentinels[2].kill();
     fs::write(fleet.dir.path().join("sentinel-3/raft.redb"), "").unwrap();
     fleet.sentinels[2].start();
-    fleet.wait("it ends with a remedy", PATIENCE, || fleet.sentinels[2].log().contains("--no-wait && "));
+    fleet.wait("the sentinel logs the recovery command", PATIENCE, || {
+        fleet.sentinels[2].log().contains("--no-wait && ")
+    });
     let log = fleet.sentinels[2].log();
     let line = log.lines().rev().find(|line| line.contains("--no-wait && ")).unwrap();
     let command = &line[line.find("vedette peer replace").expect("the command")..];
@@ -169,8 +173,8 @@ fn rolling_restart_keeps_committed_state() {
     assert_eq!(fleet.master(), Some(master), "no failover was needed");
 }
 
-/// A file as Debian's package installs it, for three sentinels on this machine: started as it stands,
-/// watched through a failover, and not one byte of it changed.
+/// Three sentinels start from the sentinel.conf that Debian's package installs and perform a failover. The
+/// files must remain unchanged.
 #[test]
 fn an_unmodified_sentinel_conf_starts_a_fleet() {
     let mut fleet = Fleet::start(&Plan::default());
@@ -250,7 +254,7 @@ fn follower_sees_other_follower_as_alive() {
         field(map, "last-ok-ping-reply")?.parse().ok()
     };
     let mut longest = 0;
-    fleet.wait("it is heard again", PATIENCE, || {
+    fleet.wait("last-ok-ping-reply is reset", PATIENCE, || {
         let now = silence_ms().unwrap_or(longest);
         longest = longest.max(now);
         now < longest
@@ -270,7 +274,7 @@ fn a_sentinel_that_joined_takes_its_announced_address_back() {
     for (said, host) in [("localhost", "localhost"), ("", "127.0.0.1")] {
         fleet.order(port, &["SENTINEL", "CONFIG", "SET", "announce-ip", said]);
         let told = (4, format!("{host}:{port}"), "voter".to_owned());
-        fleet.wait(&format!("all name it at {host}"), PATIENCE, || {
+        fleet.wait(&format!("all sentinels list the new member at {host}"), PATIENCE, || {
             fleet.sentinels.iter().all(|sentinel| peers(sentinel.port).contains(&told))
         });
     }
@@ -297,7 +301,7 @@ fn sentinels_that_all_moved_find_each_other_by_their_files() {
     }
     fleet.await_ready(2);
     let expected: Vec<String> = moved.iter().map(|(_, port)| format!("127.0.0.1:{port}")).collect();
-    fleet.wait("the new addresses are agreed", PATIENCE, || {
+    fleet.wait("the new addresses are committed", PATIENCE, || {
         let told = |s: &Process| peers(s.port).into_iter().map(|(_, at, _)| at).collect::<Vec<_>>();
         fleet.sentinels.iter().all(|sentinel| told(sentinel) == expected)
     });

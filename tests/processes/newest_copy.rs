@@ -1,4 +1,5 @@
-//! The newest copy of the data survives Redis' own commands, restarts, and replicas that may not be master.
+//! The newest copy of the data survives Redis's FAILOVER command, restarts, and being held by a replica that
+//! cannot be promoted.
 
 use super::addresses::{confirm, get, info, plan};
 use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan};
@@ -28,7 +29,8 @@ fn the_fleet_follows_redis_own_failover_command() {
     assert_eq!(fleet.group_status().policy.failovers_counted, 0);
 }
 
-/// The lead of 30 MB is larger than the socket buffers. With a smaller backlog only a full sync can fetch it.
+/// The replica is 30 MB ahead, more than the socket buffers hold. With a smaller backlog, only a full sync
+/// can fetch that data.
 fn a_replica_with_priority_zero_is_ahead(master: Data, behind: Data, ahead: Data, backlog: &str) {
     let mut fleet = Fleet::start(&Plan { nodes: 1, down_after_ms: 20_000, ..plan(master) });
     let [old, local, remote] = [fleet.data[0].port, free_port(), free_port()];
@@ -91,7 +93,8 @@ fn the_tail_is_fetched_from_a_stock_replica_by_a_partial_sync() {
     a_replica_with_priority_zero_is_ahead(Data::Stock, Data::Stock, Data::Stock, "64mb");
 }
 
-/// The stopped servers stay away, so only the announcement of the shutdown keeps the failovers out of the count.
+/// The stopped servers are not restarted, so only their shutdown announcement keeps the failovers from being
+/// counted.
 #[test]
 fn clean_stops_do_not_use_up_the_failover_limit() {
     let mut fleet = Fleet::start(&Plan::default());
@@ -135,7 +138,7 @@ fn a_replica_that_cannot_apply_leaves_the_sync_set_and_says_why() {
     fleet.await_sync_set(&[sound, limited]);
     let mut wire = Wire::connect(master, PATIENCE).unwrap();
     assert!(wire.call(&["SELECT", "5"]).unwrap().is_ok());
-    fleet.wait("the write is taken", PATIENCE, || wire.call(&["SET", "k", "v"]).unwrap().is_ok());
+    fleet.wait("the write is accepted", PATIENCE, || wire.call(&["SET", "k", "v"]).unwrap().is_ok());
     fleet.await_sync_set(&[sound]);
     fleet.wait("the reason is reported", PATIENCE, || {
         fleet.has_logged("+replica-apply-error")
@@ -146,7 +149,7 @@ fn a_replica_that_cannot_apply_leaves_the_sync_set_and_says_why() {
     fleet.data[2].kill();
     fleet.add_server(&Plan::default(), limited, Some(master));
     fleet.await_sync_set(&[sound, limited]);
-    fleet.wait("its end is reported", PATIENCE, || fleet.has_logged("-replica-apply-error"));
+    fleet.wait("the apply error is cleared", PATIENCE, || fleet.has_logged("-replica-apply-error"));
 }
 
 /// Clients may write to the emptied master before a sentinel polls it. It must not then be classified as

@@ -26,8 +26,8 @@ fn redis_py_is_notified_of_planned_switchover() {
     fleet.await_switch(master, PATIENCE);
 }
 
-/// With a long down-after a script may take long: the lease is renewed under it, so its answer comes and the
-/// master stays.
+/// With a long down-after, the write lease is renewed while a slow script runs, so the script's reply is
+/// delivered and there is no failover.
 #[test]
 fn a_master_whose_script_is_slow_stays_master_for_down_after() {
     let fleet = Fleet::start(&Plan { down_after_ms: 60_000, ..Plan::default() });
@@ -38,7 +38,7 @@ fn a_master_whose_script_is_slow_stays_master_for_down_after() {
     // Sentinel connections are served during the script. This command is stale, so it changes nothing.
     let mut sentinel = Wire::connect(master, PATIENCE).unwrap();
     let mut busy_since = None;
-    fleet.wait("it is leased while its script runs", PATIENCE, || {
+    fleet.wait("the lease is renewed while the script runs", PATIENCE, || {
         let ping = Wire::once(master, &["PING"]);
         if !ping.as_ref().and_then(Reply::error).is_some_and(|why| why.starts_with("BUSY")) {
             return false;
@@ -48,7 +48,7 @@ fn a_master_whose_script_is_slow_stays_master_for_down_after() {
         assert!(stale.starts_with("STALEEPOCH"), "{stale}");
         let info = Wire::call(&mut sentinel, &["INFO", "replication"]);
         let info = info.as_ref().and_then(Reply::as_str).unwrap_or_default();
-        // By then the lease that it had before is over.
+        // After 1 s, the lease granted before the script has expired.
         busy_since.get_or_insert_with(Instant::now).elapsed() > Duration::from_secs(1)
             && info.contains("vedette_vouched_by:lease")
     });

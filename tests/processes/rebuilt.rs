@@ -13,8 +13,8 @@ fn replicas(sentinel: &Process) -> Vec<String> {
     reply.as_ref().and_then(Reply::as_array).map_or(Vec::new(), ports)
 }
 
-/// Containers without volumes for the sentinels: their files name the first master, which is a replica since a failover,
-/// and no replica at all.
+/// Models sentinel containers without volumes. Their configuration lists no replicas and names the original
+/// master, which a failover has made a replica.
 #[test]
 fn sentinels_without_memory_find_the_last_master_and_all_its_replicas() {
     let mut fleet = Fleet::start(&Plan { append_only: true, ..Plan::default() });
@@ -94,7 +94,9 @@ fn stale_master_starting_first_waits_for_newer_servers() {
         sentinel.start();
     }
     fleet.data[first].start();
-    fleet.wait("it is said who is missed", PATIENCE, || situation(&fleet).contains("may hold the most"));
+    fleet.wait("the status names the missing server", PATIENCE, || {
+        situation(&fleet).contains("may hold the most")
+    });
     for server in fleet.data.iter_mut().filter(|server| server.child.is_none()) {
         server.start();
     }
@@ -102,7 +104,7 @@ fn stale_master_starting_first_waits_for_newer_servers() {
     let serves = fleet.master().unwrap();
     fleet.await_replicas(serves);
     for server in &fleet.data {
-        fleet.wait("all have what was promised", PATIENCE, || {
+        fleet.wait("every server has the confirmed write", PATIENCE, || {
             let reply = Wire::once(server.port, &["GET", "promised"]);
             reply.is_some_and(|reply| reply.as_str() == Some("yes"))
         });
@@ -118,15 +120,17 @@ fn operator_accepts_loss_of_unknown_last_master() {
     for server in fleet.data.iter_mut().filter(|server| server.port != master) {
         server.start();
     }
-    fleet.wait("it is said who is missed", PATIENCE, || situation(&fleet).contains("may hold the most"));
+    fleet.wait("the status names the missing server", PATIENCE, || {
+        situation(&fleet).contains("may hold the most")
+    });
     let refused = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP]).unwrap();
     assert!(refused.error().is_some_and(|why| why.contains("--force")), "{refused:?}");
     fleet.order(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP, "FORCE"]);
-    fleet.wait("somebody serves", PATIENCE, || {
+    fleet.wait("a master accepts writes", PATIENCE, || {
         let named = fleet.sentinels.iter().find_map(|sentinel| fleet.named_by(sentinel));
         named.is_some_and(|port| Wire::once(port, &["SET", "after", "1"]).is_some_and(|reply| reply.is_ok()))
     });
-    // When it returns, its divergent writes are preserved.
+    // The last master returns and rejoins as a replica.
     let at = fleet.index_of(master);
     fleet.data[at].start();
     fleet.await_ready(2);
@@ -200,7 +204,8 @@ fn cleanly_restarted_master_keeps_its_role() {
     }
 }
 
-/// Both servers stopped and only the master returned. The operator confirms that the replica will not.
+/// Both servers stopped and only the master returned. With `--force`, the operator confirms that the replica
+/// will not return.
 #[test]
 fn forced_failover_restores_restarted_master_without_replicas() {
     let mut fleet = Fleet::start(&Plan { append_only: true, nodes: 2, ..Plan::default() });
@@ -209,7 +214,7 @@ fn forced_failover_restores_restarted_master_without_replicas() {
     fleet.data.iter_mut().for_each(Process::kill);
     let at = fleet.index_of(master);
     fleet.data[at].start();
-    fleet.wait("it is refused a role", PATIENCE, || situation(&fleet).contains("--force"));
+    fleet.wait("the status suggests --force", PATIENCE, || situation(&fleet).contains("--force"));
     let sentinel = format!("127.0.0.1:{}", fleet.sentinels[0].port);
     let told = Command::new(vedette()).args(["failover", GROUP, "--force", "--sentinel", &sentinel]).output();
     let told = told.unwrap();

@@ -117,7 +117,7 @@ fn recover_refuses_until_it_is_needed_and_confirmed() {
     expect(recover(&fleet, 1, &["--yes"]), 1, "holds no Raft log");
     assert!(!home.exists());
 
-    // No refusal changed anything: the two that have their logs are a majority.
+    // The refused commands changed nothing: the two sentinels that kept their logs form a majority.
     fleet.sentinels[0].start();
     fleet.sentinels[2].start();
     assert_eq!(fleet.master(), Some(fleet.data[0].port));
@@ -174,7 +174,7 @@ fn replacements_with_empty_directories_get_their_votes_and_the_quorum_returns() 
         lost.kill();
         fs::remove_dir_all(fleet.dir.path().join(&lost.name)).unwrap();
     }
-    // As a pod that is restarted at once, one replacement runs already.
+    // One replacement is already running, like a pod that restarted immediately.
     fleet.sentinels[1].start();
     fleet.wait("it waits for a majority", PATIENCE, || fleet.sentinels[1].log().contains("vedette recover"));
     fleet.sentinels[0].kill();

@@ -30,16 +30,16 @@ fn switchover_without_the_right_to_pause(data: Data) {
     let old = fleet.master().unwrap();
     set_rule(&fleet, "-client|pause");
     let writer = PlainWriter::start(fleet.sentinels.iter().map(|sentinel| sentinel.port).collect());
-    fleet.wait("the writer gets on", PATIENCE, || writes(old) > Some(50));
+    fleet.wait("the writer makes progress", PATIENCE, || writes(old) > Some(50));
     let reply = plain_failover(&fleet);
     assert!(reply.is_ok(), "{reply:?}\n{}", fleet.logs());
     let (new, _) = fleet.await_switch(old, PATIENCE);
     let before = writes(new);
-    fleet.wait("the writer goes on at the new master", PATIENCE, || writes(new) > before);
+    fleet.wait("the writer continues on the new master", PATIENCE, || writes(new) > before);
     let acknowledged = writer.finish().acknowledged;
     assert!(acknowledged.is_subset(&members(new)), "{}", fleet.logs());
     fleet.await_replicas(new);
-    fleet.wait("the missing right is named", PATIENCE, || {
+    fleet.wait("the status names the missing permission", PATIENCE, || {
         fleet.group_status().summary.contains("+client|pause")
     });
 }
@@ -54,13 +54,14 @@ fn a_bundled_master_is_moved_without_the_right_to_pause_it() {
     switchover_without_the_right_to_pause(Data::Bundled);
 }
 
-/// As a stop hook does it. The pause has held a hello message of the leader by the time of the failover.
+/// Pauses clients before the switchover, as a pre-stop hook does. By the time of the failover, the pause has
+/// blocked one of the leader's hello messages.
 fn switchover_after_a_pause(data: Data, mode: &str, delay: Duration) {
     let fleet = start(data);
     let old = fleet.master().unwrap();
     fleet.write(old, &["SET", "last", "1"]);
     if matches!(data, Data::Stock) {
-        fleet.wait("it pings every second", PATIENCE, || {
+        fleet.wait("the master pings its replicas every second", PATIENCE, || {
             ["repl-ping-replica-period", "min-replicas-to-write"]
                 .iter()
                 .all(|name| setting(old, name).as_deref() == Some("1"))
@@ -106,7 +107,7 @@ fn a_failover_that_the_acl_prevents_is_an_error_until_the_right_is_granted() {
     let reply = plain_failover(&fleet);
     assert!(reply.error().is_some_and(|error| error.contains("needs +slaveof")), "{reply:?}");
     fleet.write(old, &["SET", "k", "v"]);
-    fleet.wait("status names it", PATIENCE, || {
+    fleet.wait("the status names the missing permission", PATIENCE, || {
         let group = fleet.group_status();
         group.situation == "command-refused" && group.summary.contains("needs +slaveof")
     });
@@ -131,7 +132,7 @@ fn refusals_of_a_bundled_group_that_was_never_supervised_are_named() {
         }
         set_rule(&fleet, &format!("-{right}"));
         fleet.sentinels.iter_mut().for_each(|sentinel| sentinel.start());
-        fleet.wait("status names the right", PATIENCE, || {
+        fleet.wait("the status names the missing permission", PATIENCE, || {
             let status = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);
             status.as_ref().and_then(Reply::as_str).is_some_and(|text| {
                 text.contains(r#""situation":"command-refused""#) && text.contains(&format!("needs +{right}"))
@@ -151,12 +152,12 @@ fn a_config_right_is_reported_only_while_it_is_missing_and_needed() {
         fleet.order(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, "manage-min-replicas", value])
     };
     set_rule(&fleet, "-config|get");
-    fleet.wait("it is reported", PATIENCE, is_reported);
+    fleet.wait("the missing permission is reported", PATIENCE, is_reported);
     assert_eq!(fleet.group_status().situation, "ok");
     manage("no");
-    fleet.wait("it is no longer needed", PATIENCE, || !is_reported());
+    fleet.wait("the permission is no longer needed", PATIENCE, || !is_reported());
     manage("yes");
-    fleet.wait("it is needed again", PATIENCE, is_reported);
+    fleet.wait("the permission is needed again", PATIENCE, is_reported);
     set_rule(&fleet, "+config|get");
     fleet.wait("the grant is noticed", PATIENCE, || !is_reported());
 }
@@ -166,12 +167,12 @@ fn a_config_right_is_reported_only_while_it_is_missing_and_needed() {
 fn a_quiet_stock_master_is_not_failed_over_while_its_replicas_hear_it() {
     let fleet = start(Data::Stock);
     let master = fleet.master().unwrap();
-    fleet.wait("it pings every second", PATIENCE, || {
+    fleet.wait("the master pings its replicas every second", PATIENCE, || {
         setting(master, "repl-ping-replica-period").as_deref() == Some("1")
     });
     assert!(Wire::once(master, &["CLIENT", "PAUSE", "8000", "ALL"]).unwrap().is_ok());
-    fleet.wait("the sentinels lose it", PATIENCE, || fleet.has_logged("+sdown master"));
-    fleet.wait("it is back", PATIENCE, || {
+    fleet.wait("the sentinels mark the master down", PATIENCE, || fleet.has_logged("+sdown master"));
+    fleet.wait("the master is up again or a failover starts", PATIENCE, || {
         fleet.has_logged("-sdown master") || fleet.has_logged("+try-failover")
     });
     assert!(!fleet.has_logged("+try-failover"), "{}", fleet.logs());

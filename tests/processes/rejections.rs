@@ -62,6 +62,7 @@ fn a_server_that_closes_each_connection_after_the_login_is_redialled_with_back_o
             let _ = stream.write_all(b"+OK\r\n");
         }
     }
-    // A lower bound, which a busy machine cannot break: one of the three sentinels waited 14 times, mostly for 100 ms or more.
+    // A lower bound, so a busy machine cannot break it: at least one of the three sentinels backed off 14
+    // times, mostly for 100 ms or more.
     assert!(began.elapsed() > Duration::from_secs(1), "{CONNECTIONS} connections in {:?}", began.elapsed());
 }

@@ -117,7 +117,7 @@ fn two_emptied_sentinels_wait_beside_the_survivor() {
     wipe(&mut fleet, 2);
     fleet.sentinels[1..].iter_mut().for_each(Process::start);
     for sentinel in &fleet.sentinels[1..] {
-        fleet.wait("it names the remedy", PATIENCE, || {
+        fleet.wait("the sentinel logs the recovery command", PATIENCE, || {
             sentinel
                 .log()
                 .lines()
@@ -125,7 +125,7 @@ fn two_emptied_sentinels_wait_beside_the_survivor() {
         });
         assert_eq!((fleet.named_by(sentinel), states(sentinel.port)), (None, Vec::new()));
     }
-    // With the last directory gone there is nothing to wait for.
+    // Once the last directory is wiped too, no state is left to protect, so the fleet bootstraps again.
     wipe(&mut fleet, 0);
     fleet.sentinels[0].start();
     await_states(&fleet, &["voter"; 3]);
@@ -155,7 +155,7 @@ fn added_sentinels_answer_clients_and_vote_only_after_peer_add() {
 
     // Three of five sentinels are left, but only two of four voters.
     fleet.sentinels[..2].iter_mut().for_each(Process::kill);
-    fleet.wait("nobody names a master", PATIENCE, || {
+    fleet.wait("no sentinel reports a master", PATIENCE, || {
         fleet.sentinels[2..].iter().all(|sentinel| fleet.named_by(sentinel).is_none())
     });
 }

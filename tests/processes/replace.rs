@@ -1,5 +1,5 @@
-//! A sentinel that is gone for good gets a successor, and one that moved keeps its id: real processes,
-//! with a failover behind each.
+//! Replacing a permanently lost sentinel, and moving one to a new address under the same ID. Each is followed
+//! by a failover on real processes.
 
 use super::fleet::{Fleet, Plan, Process, free_ports, peers, vedette};
 use std::fs;
@@ -11,12 +11,12 @@ const LONG: Duration = Duration::from_secs(60);
 fn await_voters(fleet: &Fleet, expected: &[(u64, u16)]) {
     let expected: Vec<_> =
         expected.iter().map(|(id, port)| (*id, format!("127.0.0.1:{port}"), "voter".to_owned())).collect();
-    fleet.wait(&format!("all say that the fleet is {expected:?}"), LONG, || {
+    fleet.wait(&format!("all sentinels report the members {expected:?}"), LONG, || {
         fleet.sentinels.iter().filter(|s| s.is_running()).all(|s| peers(s.port) == expected)
     });
 }
 
-/// The command of the documentation, as a person types it: it waits until the fleet has done it.
+/// Runs the documented command, which blocks until the replacement is complete.
 #[test]
 fn a_dead_sentinel_is_replaced_and_the_fleet_fails_over_without_it() {
     let mut fleet = Fleet::start(&Plan::default());
@@ -52,13 +52,13 @@ fn a_dead_sentinel_is_replaced_and_the_fleet_fails_over_without_it() {
     await_voters(&fleet, &expected);
     fleet.await_ready(2);
     fleet.fail_over(LONG);
-    // Its vote counts: with another one gone, the two that are left are it and one founder.
+    // The new sentinel's vote counts: after another kill, the quorum consists of it and one original member.
     let third = (leader + 2) % 3;
     fleet.sentinels[third].kill();
     fleet.fail_over(LONG);
 }
 
-/// Only the own file of the one that moves changes; those of the others still name its old place.
+/// Only the moved sentinel's file is updated; the other files still have its old address.
 #[test]
 fn moved_sentinel_keeps_id_and_announces_address() {
     let mut fleet = Fleet::start(&Plan::default());
@@ -80,14 +80,14 @@ fn moved_sentinel_keeps_id_and_announces_address() {
     let ports: Vec<u16> = fleet.sentinels.iter().map(|sentinel| sentinel.port).collect();
     let expected = [(1, ports[0]), (2, ports[1]), (3, new)];
     await_voters(&fleet, &expected);
-    // The others come back from files that are out of date: what was agreed counts.
+    // The others restart with stale files; the committed addresses take precedence.
     for at in 0..2 {
         fleet.sentinels[at].kill();
         fleet.sentinels[at].start();
         fleet.await_ready(2);
     }
     await_voters(&fleet, &expected);
-    // Each of the three is needed in turn.
+    // With one sentinel down, the quorum needs the moved one.
     fleet.sentinels[0].kill();
     fleet.fail_over(LONG);
 }

@@ -92,7 +92,7 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
     // The leader crashes during the next failover; its successor completes it, including the scripts.
     fleet.data[index].start();
     fleet.await_replicas(second);
-    fleet.wait("both replicas count again", PATIENCE, || {
+    fleet.wait("both replicas are in the sync set again", PATIENCE, || {
         let reply = Wire::once(fleet.sentinels[fleet.leader()].port, &["SENTINEL", "MASTER", GROUP]);
         reply
             .and_then(|map| super::fleet::field(&map, "vedette-in-sync-set"))
@@ -101,7 +101,7 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
     let leader = fleet.leader();
     let port = fleet.sentinels[leader].port;
     let follower = fleet.sentinels[(leader + 1) % 3].port;
-    fleet.wait("the fleet agrees that only what failed is left", PATIENCE, || {
+    fleet.wait("only the failing script is still pending", PATIENCE, || {
         let left = Wire::once(follower, &["SENTINEL", "PENDING-SCRIPTS"]);
         matches!(left, Some(Reply::Array(scripts)) if scripts.len() == 1)
     });
@@ -123,11 +123,7 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
     let (third, _) = fleet.await_switch(second, PATIENCE);
     let switched = format!("{GROUP} leader start 127.0.0.1 {second} 127.0.0.1 {third}");
     fleet.wait("the next leader runs the script", PATIENCE, || lines(&at("moved.log")).contains(&switched));
-    assert_eq!(
-        lines(&at("moved.log")),
-        [expected, switched],
-        "clients are not told of the first switch again"
-    );
+    assert_eq!(lines(&at("moved.log")), [expected, switched], "the script is not rerun for the first switch");
 
     // It restarts with the same ID.
     fleet.sentinels[leader].start();
@@ -181,7 +177,7 @@ fn a_sentinel_that_hangs_is_told_and_leaves_the_fleet_unwell_until_it_is_back() 
         let said = Command::new(vedette()).args(["status", "--sentinel", &address]).output().unwrap();
         (said.status.code(), String::from_utf8_lossy(&said.stdout).into_owned())
     };
-    fleet.wait("all is well", PATIENCE, || status().0 == Some(0));
+    fleet.wait("the fleet is healthy", PATIENCE, || status().0 == Some(0));
     let subject = format!(
         "sentinel {} 127.0.0.1 {} @ {GROUP} 127.0.0.1 {master}",
         my_id(hung.port).unwrap(),
@@ -189,13 +185,13 @@ fn a_sentinel_that_hangs_is_told_and_leaves_the_fleet_unwell_until_it_is_back() 
     );
     hung.stop();
     let down = format!("+sdown|{subject}");
-    fleet.wait("its silence is told", PATIENCE, || lines(&log).contains(&down));
-    fleet.wait("and shown, with what it means", PATIENCE, || {
+    fleet.wait("the script receives +sdown", PATIENCE, || lines(&log).contains(&down));
+    fleet.wait("the status shows the down sentinel and the remaining quorum", PATIENCE, || {
         let (code, said) = status();
         code == Some(1) && said.contains("is down: 2 of 3 are left, and a failover needs 2.")
     });
     hung.resume();
     let back = format!("-sdown|{subject}");
-    fleet.wait("its return is told", PATIENCE, || lines(&log).contains(&back));
-    fleet.wait("all is well again", PATIENCE, || status().0 == Some(0));
+    fleet.wait("the script receives -sdown", PATIENCE, || lines(&log).contains(&back));
+    fleet.wait("the fleet is healthy again", PATIENCE, || status().0 == Some(0));
 }

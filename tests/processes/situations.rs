@@ -32,7 +32,7 @@ fn a_sentinel_with_a_full_disk_says_so_and_ends() {
     let home = fleet.dir.path().join(&name);
     let config = fleet.dir.path().join(format!("{name}.yaml"));
     fleet.sentinels[2].kill();
-    // The same sentinel, its directory on a small disk of its own that nobody else sees.
+    // Restart the same sentinel with its directory on a small tmpfs in a private mount namespace.
     let script = r#"cp -a "$1" "$1.kept" && mount -t tmpfs -o size=16m tmpfs "$1" && cp -a "$1.kept/." "$1/" &&
         shift && exec "$@""#;
     let mut args: Vec<String> = Vec::new();
@@ -47,19 +47,19 @@ fn a_sentinel_with_a_full_disk_says_so_and_ends() {
         Process::new("sentinel-3-full".into(), fleet.sentinels[2].port, "unshare".into(), args, log);
     full.start();
     let master = fleet.master().unwrap();
-    fleet.wait("it is back, on its small disk", PATIENCE, || {
+    fleet.wait("the sentinel is running on the tmpfs", PATIENCE, || {
         assert!(full.ended().is_none(), "it ended (unshare is of the package util-linux):\n{}", full.log());
         fleet.named_by(&full) == Some(master)
     });
     let pid = full.pid().as_raw_nonzero();
     let inside = format!("/proc/{pid}/root{}", home.display());
-    // Keeps the disk when the process is gone.
+    // An open handle keeps the tmpfs alive after the process exits.
     let disk = fs::File::open(&inside).unwrap();
     let mut ballast = fs::File::create(format!("{inside}/ballast")).unwrap();
     while ballast.write(&[1; 4096]).is_ok_and(|written| written > 0) {}
     // Every entry committed now must also be written by this sentinel.
     let mut value = 1000;
-    fleet.wait("it ends", PATIENCE, || {
+    fleet.wait("the sentinel exits", PATIENCE, || {
         value = 2001 - value;
         let words = ["SENTINEL", "SET", GROUP, "down-after-milliseconds", &value.to_string()];
         Wire::once(fleet.sentinels[0].port, &words);
@@ -71,7 +71,7 @@ fn a_sentinel_with_a_full_disk_says_so_and_ends() {
         assert!(text.contains(words), "it should say '{words}':\n{text}");
     }
     assert!(!text.contains("panicked"), "{text}");
-    fleet.wait("the others know why it is gone", PATIENCE, || {
+    fleet.wait("the other sentinels report the disk failure", PATIENCE, || {
         fleet.sentinels[..2].iter().all(|sentinel| has_event(sentinel.port, "+sentinel-disk-failed"))
     });
     let index = fleet.index_of(master);
@@ -85,7 +85,7 @@ fn a_sentinel_with_a_full_disk_says_so_and_ends() {
     fs::remove_file(home.join("ballast")).unwrap();
     fleet.sentinels.push(stopped);
     fleet.sentinels[2].start();
-    fleet.wait("it is one of them again", PATIENCE, || fleet.named_by(&fleet.sentinels[2]) == Some(new));
+    fleet.wait("the sentinel has rejoined", PATIENCE, || fleet.named_by(&fleet.sentinels[2]) == Some(new));
 }
 
 /// A cloned sentinel is rejected and reported while the original runs. A second process on the same directory
@@ -122,15 +122,15 @@ fn a_copied_sentinel_is_turned_away_and_told_of() {
         .replace(&fleet.sentinels[2].port.to_string(), &ports[0].to_string());
     fs::write(&copied_config, text).unwrap();
     clone.start();
-    fleet.wait("the fleet is told", PATIENCE, || {
+    fleet.wait("every sentinel reports the duplicate ID", PATIENCE, || {
         fleet.sentinels.iter().all(|sentinel| has_event(sentinel.port, "+sentinel-duplicate-id"))
     });
-    assert_eq!(fleet.named_by(&clone), None, "the copy must name nobody");
+    assert_eq!(fleet.named_by(&clone), None, "the clone must not report a master");
     let master = fleet.master().unwrap();
     let index = fleet.index_of(master);
     fleet.data[index].kill();
     fleet.await_switch(master, PATIENCE);
-    assert_eq!(fleet.named_by(&clone), None, "the copy must name nobody");
+    assert_eq!(fleet.named_by(&clone), None, "the clone must not report a master");
     assert!(!clone.log().contains("panicked"), "{}", clone.log());
 }
 
@@ -142,7 +142,7 @@ fn role(port: u16) -> Option<String> {
     Wire::once(port, &["ROLE"])?.as_array()?.first()?.as_str().map(str::to_owned)
 }
 
-/// A stock server that was started with nothing but a directory.
+/// A standalone stock server on `dir`, without `replicaof`. The caller starts it.
 fn stock(name: &str, port: u16, dir: &Path, more: &[&str]) -> Process {
     let port_text = port.to_string();
     let home = dir.display().to_string();
@@ -166,7 +166,7 @@ fn a_foreign_stock_server_is_left_alone_and_a_restarted_one_is_not() {
     let index = fleet.data.iter().position(|process| process.port != master).unwrap();
     let port = fleet.data[index].port;
     fill(&fleet, master, 20, "ours:");
-    fleet.wait("the replica has it all", PATIENCE, || integer(port, &["DBSIZE"]) == Some(20));
+    fleet.wait("the replica has all keys", PATIENCE, || integer(port, &["DBSIZE"]) == Some(20));
 
     let elsewhere = fleet.dir.path().join("elsewhere");
     fs::create_dir(&elsewhere).unwrap();
@@ -179,25 +179,28 @@ fn a_foreign_stock_server_is_left_alone_and_a_restarted_one_is_not() {
     fleet.data[index].kill();
     let mut foreign = stock("foreign", port, &elsewhere, &[]);
     foreign.start();
-    fleet.wait("the fleet says whose data it is not", PATIENCE, || {
+    fleet.wait("every sentinel reports foreign data", PATIENCE, || {
         fleet.sentinels.iter().all(|sentinel| has_event(sentinel.port, "+foreign-data"))
     });
     assert_eq!(role(port).as_deref(), Some("master"));
-    assert_eq!(integer(port, &["DBSIZE"]), Some(50), "nobody may touch it");
+    assert_eq!(integer(port, &["DBSIZE"]), Some(50), "the foreign server must keep its data");
     foreign.kill();
 
     fleet.data[index].start();
     fleet.await_replicas(master);
-    fleet.wait("that is over", PATIENCE, || has_event(fleet.sentinels[0].port, "-foreign-data"));
+    fleet.wait("the foreign data warning is cleared", PATIENCE, || {
+        has_event(fleet.sentinels[0].port, "-foreign-data")
+    });
     let home = fleet.dir.path().join(&fleet.data[index].name);
     let taken_back = |fleet: &Fleet| {
         fleet.await_replicas(master);
         fleet.wait("it has the group's data", PATIENCE, || integer(port, &["DBSIZE"]) == Some(20));
     };
     assert!(Wire::once(port, &["SAVE"]).unwrap().is_ok());
-    // The sentinels count keys with INFO; what decides below is what they saw before.
+    // The sentinels read key counts from INFO. The decisions below depend on the counts from before each
+    // restart.
     assert!(Wire::once(port, &["CONFIG", "SET", "appendonly", "yes"]).unwrap().is_ok());
-    fleet.wait("the append-only file is whole", PATIENCE, || {
+    fleet.wait("the AOF rewrite is complete", PATIENCE, || {
         let reply = Wire::once(port, &["INFO", "persistence"]);
         reply.as_ref().and_then(|reply| reply.as_str()).is_some_and(|text| {
             text.contains("aof_enabled:1")
@@ -216,7 +219,11 @@ fn a_foreign_stock_server_is_left_alone_and_a_restarted_one_is_not() {
     }
     let told_again = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);
     let text = told_again.as_ref().and_then(|reply| reply.as_str()).unwrap_or("").to_owned();
-    assert_eq!(text.matches("\"+foreign-data\"").count(), 1, "only once was anything foreign: {text}");
+    assert_eq!(
+        text.matches("\"+foreign-data\"").count(),
+        1,
+        "expected exactly one +foreign-data event: {text}"
+    );
 }
 
 /// A master returns empty and receives a few writes before any sentinel polls it, under an unknown
@@ -246,11 +253,11 @@ fn an_emptied_stock_master_that_was_written_to_is_taken_back() {
     // It has no data file. Pause the sentinels so that a client writes to it first.
     fleet.sentinels.iter().for_each(Process::stop);
     fleet.data[index].start();
-    fleet.wait("clients write to the emptied one", PATIENCE, || taken.load(Ordering::Relaxed) > 0);
+    fleet.wait("a client writes to the emptied master", PATIENCE, || taken.load(Ordering::Relaxed) > 0);
     fleet.sentinels.iter().for_each(Process::resume);
     let started = Instant::now();
     fleet.wait("it follows the new master", PATIENCE, || role(old).as_deref() == Some("slave"));
-    println!("an emptied stock master was demoted {:?} after they could look", started.elapsed());
+    println!("an emptied stock master was demoted {:?} after the sentinels resumed", started.elapsed());
     fleet.await_replicas(new);
     over.store(true, Ordering::Relaxed);
     staying.join().unwrap();
@@ -273,7 +280,7 @@ fn a_stock_server_that_moved_here_with_its_data_is_left_alone() {
     let index = fleet.data.iter().position(|process| process.port != master).unwrap();
     let port = fleet.data[index].port;
     fill(&fleet, first_port, 50, "theirs:");
-    fleet.wait("it is there for a while", PATIENCE, || {
+    fleet.wait("the foreign server has been up for more than 11 s", PATIENCE, || {
         let reply = Wire::once(first_port, &["INFO", "server"]);
         let text = reply.as_ref().and_then(|reply| reply.as_str()).unwrap_or("");
         let uptime = text.lines().find_map(|line| line.strip_prefix("uptime_in_seconds:"));
@@ -281,9 +288,9 @@ fn a_stock_server_that_moved_here_with_its_data_is_left_alone() {
     });
     fleet.data[index].kill();
     assert!(Wire::once(first_port, &["CONFIG", "SET", "port", &port.to_string()]).unwrap().is_ok());
-    fleet.wait("the fleet says whose data it is not", PATIENCE, || {
+    fleet.wait("every sentinel reports foreign data", PATIENCE, || {
         fleet.sentinels.iter().all(|sentinel| has_event(sentinel.port, "+foreign-data"))
     });
     assert_eq!(role(port).as_deref(), Some("master"));
-    assert_eq!(integer(port, &["DBSIZE"]), Some(50), "nobody may touch it");
+    assert_eq!(integer(port, &["DBSIZE"]), Some(50), "the foreign server must keep its data");
 }

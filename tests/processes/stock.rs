@@ -14,8 +14,8 @@ fn role(port: u16) -> Option<String> {
     Wire::once(port, &["ROLE"])?.as_array()?.first()?.as_str().map(str::to_owned)
 }
 
-/// A master that was taken for dead is the same process when it returns: it is made a replica at once,
-/// and gets its operator's own setting back.
+/// A hung master that resumes after a failover is demoted at once, and its original `min-replicas-*` settings
+/// are restored.
 #[test]
 fn a_returned_stock_master_is_demoted_and_given_back_its_own_setting() {
     let fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
@@ -30,12 +30,12 @@ fn a_returned_stock_master_is_demoted_and_given_back_its_own_setting() {
     let resumed = Instant::now();
     fleet.wait("it follows the new master", PATIENCE, || role(old).as_deref() == Some("slave"));
     println!("a returned stock master was demoted after {:?}", resumed.elapsed());
-    fleet.wait("it has its own setting again", PATIENCE, || {
+    fleet.wait("the old master has its original settings again", PATIENCE, || {
         setting(old, "min-replicas-to-write").as_deref() == Some("0")
             && setting(old, "min-replicas-max-lag").as_deref() == Some("10")
     });
     fleet.await_replicas(new);
-    fleet.wait("the new one is bounded like the old one was", PATIENCE, || {
+    fleet.wait("the new master has min-replicas-to-write 1", PATIENCE, || {
         setting(new, "min-replicas-to-write").as_deref() == Some("1")
     });
 }
@@ -54,7 +54,7 @@ fn a_stock_master_whose_replicas_are_gone_takes_writes_and_an_operators_value_st
         to_write().as_deref() == Some("0")
             && Wire::once(master, &["SET", "k", "v"]).is_some_and(|reply| reply.is_ok())
     });
-    fleet.wait("that is told", PATIENCE, || {
+    fleet.wait("-min-replicas is published", PATIENCE, || {
         let told = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);
         told.as_ref().and_then(|reply| reply.as_str()).is_some_and(|text| text.contains("-min-replicas"))
     });
@@ -63,7 +63,7 @@ fn a_stock_master_whose_replicas_are_gone_takes_writes_and_an_operators_value_st
     // Wait until the setting has been read and verified, so that a later change counts as the operator's.
     std::thread::sleep(Duration::from_secs(1));
     assert!(Wire::once(master, &["CONFIG", "SET", "min-replicas-to-write", "2"]).unwrap().is_ok());
-    fleet.wait("it was read again", PATIENCE, || {
+    fleet.wait("the operator's value is in effect", PATIENCE, || {
         let status = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);
         status.is_some() && to_write().as_deref() == Some("2")
     });
@@ -93,24 +93,30 @@ fn an_agent_fences_its_server_while_nobody_vouches_for_it() {
         let mut client = Wire::connect(master, Duration::from_millis(300))?;
         client.call(&["SET", "k", "v"])
     };
-    fleet.wait("a vouched server takes writes", PATIENCE, || writes().is_some_and(|reply| reply.is_ok()));
+    fleet.wait("a server with a lease accepts writes", PATIENCE, || {
+        writes().is_some_and(|reply| reply.is_ok())
+    });
     for sentinel in &mut fleet.sentinels {
         sentinel.kill();
     }
-    fleet.wait("nobody vouches for it", PATIENCE, || agent.log().contains("no sentinel grants a lease"));
-    fleet.wait("its writes wait", PATIENCE, || writes().is_none());
+    fleet.wait("the agent logs the lost lease", PATIENCE, || {
+        agent.log().contains("no sentinel grants a lease")
+    });
+    fleet.wait("writes are paused", PATIENCE, || writes().is_none());
     // A single sentinel has no quorum, so it cannot grant a lease.
     fleet.sentinels[0].start();
-    fleet.wait("a lonely sentinel answers", PATIENCE, || {
+    fleet.wait("a single sentinel answers", PATIENCE, || {
         Wire::once(fleet.sentinels[0].port, &["PING"]).is_some()
     });
     std::thread::sleep(Duration::from_secs(1));
     assert!(writes().is_none(), "{}", agent.log());
     fleet.sentinels[1].start();
-    fleet.wait("two of three vouch again", PATIENCE, || writes().is_some_and(|reply| reply.is_ok()));
+    fleet.wait("two of three sentinels grant a lease again", PATIENCE, || {
+        writes().is_some_and(|reply| reply.is_ok())
+    });
 }
 
-/// A misspelt group is no reason to stop a healthy master.
+/// A misspelled group name must not fence a healthy master.
 #[test]
 fn rejected_agent_reports_it_and_does_not_fence() {
     let fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
@@ -122,7 +128,7 @@ fn rejected_agent_reports_it_and_does_not_fence() {
     let args = vec!["agent".into(), "--config".into(), config.display().to_string()];
     let mut agent = Process::new("agent".into(), 0, vedette(), args, fleet.dir.path().join("agent.log"));
     agent.start();
-    fleet.wait("it says what is wrong", PATIENCE, || {
+    fleet.wait("the agent logs the error", PATIENCE, || {
         let log = agent.log();
         log.contains("No such master") && log.contains("NOT GUARDED")
     });
@@ -142,7 +148,7 @@ fn after_a_power_cut_the_newest_master_has_its_role_and_every_write() {
     let file = |process: &Process| {
         std::fs::read_to_string(fleet.dir.path().join(format!("{}.conf", process.name))).unwrap()
     };
-    fleet.wait("every file knows the new master", PATIENCE, || {
+    fleet.wait("every configuration file reflects the new master", PATIENCE, || {
         let follows = format!("replicaof 127.0.0.1 {new}");
         fleet.data.iter().all(|process| match process.port == new {
             true => !file(process).contains("replicaof"),
@@ -150,8 +156,11 @@ fn after_a_power_cut_the_newest_master_has_its_role_and_every_write() {
         })
     });
     let lent = |process: &Process| file(process).contains("min-replicas-to-write 1");
-    assert!(!fleet.data.iter().any(lent), "no file keeps what only sentinels would lower");
-    fleet.wait("the new master's log counts, which a full sync had it write anew", PATIENCE, || {
+    assert!(
+        !fleet.data.iter().any(lent),
+        "the min-replicas-to-write value set by the sentinels must not be persisted"
+    );
+    fleet.wait("the AOF rewrite after the new master's full sync is complete", PATIENCE, || {
         let info = Wire::once(new, &["INFO", "persistence"]);
         let says =
             |words: &str| info.as_ref().and_then(Reply::as_str).is_some_and(|text| text.contains(words));
@@ -180,17 +189,18 @@ fn replicas_keep_newer_data_when_master_restarts_without_failover() {
     for (name, value) in [("failovers-max", "1"), ("failovers-window", "600000")] {
         fleet.order(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, name, value]);
     }
-    // A hang, because a failover is taken off the count once the old process is gone and the group is whole again.
+    // Use a hang, because a failover no longer counts toward the limit once the old process is gone and all
+    // servers are back.
     fleet.data[index].stop();
     let (successor, _) = fleet.await_switch(first, PATIENCE);
     fleet.data[index].resume();
     let others: Vec<u16> =
         fleet.data.iter().map(|process| process.port).filter(|p| *p != successor).collect();
     fleet.await_sync_set(&others);
-    // Started again, only this one is a master by its command line.
+    // Switch back, because only the first server restarts as a master from its command line.
     let to = format!("127.0.0.1:{first}");
     let back = ["SENTINEL", "FAILOVER", GROUP, "COORDINATED", "TO", &to];
-    fleet.wait("the failover has ended, and another is taken in hand", PATIENCE, || {
+    fleet.wait("the failover has ended and the next request is accepted", PATIENCE, || {
         Wire::once(fleet.sentinels[0].port, &back).is_some_and(|reply| reply.is_ok())
     });
     fleet.await_switch(successor, PATIENCE);
@@ -209,8 +219,12 @@ fn replicas_keep_newer_data_when_master_restarts_without_failover() {
         let info = Wire::once(*port, &["INFO", "replication"]);
         info.as_ref().and_then(Reply::as_str).is_some_and(|text| text.contains("master_port:1\r\n"))
     };
-    fleet.wait("the replicas stand still", PATIENCE, || replicas.iter().all(seeks_nobody));
-    assert_eq!(fleet.group_field(fleet.sentinels[0].port, "port"), first.to_string(), "nobody succeeded it");
+    fleet.wait("the replicas are detached from the master", PATIENCE, || replicas.iter().all(seeks_nobody));
+    assert_eq!(
+        fleet.group_field(fleet.sentinels[0].port, "port"),
+        first.to_string(),
+        "no failover took place"
+    );
     fleet.data[index].start();
     fleet.wait("the master has everything", PATIENCE, || fleet.master().and_then(keys) == Some(200));
     fleet.await_replicas(fleet.master().unwrap());

@@ -14,7 +14,7 @@ use vedette::resp::Reply;
 #[derive(Default)]
 pub(super) struct WriteResults {
     pub acknowledged: BTreeSet<u64>,
-    /// Neither OK nor READONLY.
+    /// Replies other than success and READONLY.
     strange: Vec<String>,
 }
 
@@ -35,7 +35,7 @@ impl PlainWriter {
                     wire = sentinels.iter().find_map(|&port| {
                         let found = Wire::once(port, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP])?;
                         let port = found.as_array()?.get(1)?.as_integer()?;
-                        // Longer than any pause: a write that waits is waited for.
+                        // The timeout exceeds any pause, so that a paused write is not abandoned.
                         Wire::connect(port as u16, PATIENCE)
                     });
                     continue;
@@ -80,7 +80,8 @@ fn there_and_back(data: Data) {
     for round in 0..4 {
         let old = fleet.master().unwrap();
         let before = writes(old).unwrap_or(0);
-        fleet.wait("the writer gets on", PATIENCE, || writes(old).is_some_and(|now| now > before + 50));
+        fleet
+            .wait("the writer makes progress", PATIENCE, || writes(old).is_some_and(|now| now > before + 50));
         let target = fleet.data.iter().map(|process| process.port).find(|&port| port != old).unwrap();
         // The previous sync set must settle, and a machine stall may roll a switchover back, so retry. A
         // repeated request is harmless during a switchover and refused after it.
@@ -91,7 +92,7 @@ fn there_and_back(data: Data) {
             fleet.master() == Some(target)
         });
         let (new, _) = fleet.await_switch(old, PATIENCE);
-        fleet.wait("the writer goes on at the new master", PATIENCE, || {
+        fleet.wait("the writer continues on the new master", PATIENCE, || {
             writes(new).is_some_and(|now| now > before + 100)
         });
         fleet.await_replicas(new);
@@ -99,7 +100,7 @@ fn there_and_back(data: Data) {
     }
     let told = writer.finish();
     let missing: Vec<_> = told.acknowledged.difference(&members(fleet.master().unwrap())).copied().collect();
-    assert!(missing.is_empty(), "acknowledged and gone: {missing:?}\n{}", fleet.logs());
+    assert!(missing.is_empty(), "acknowledged writes are lost: {missing:?}\n{}", fleet.logs());
     assert!(told.strange.is_empty(), "{:?}", told.strange);
     assert!(told.acknowledged.len() > 200, "{}", told.acknowledged.len());
 }
@@ -121,7 +122,7 @@ fn assert_rolled_back(data: Data) {
     let old = fleet.master().unwrap();
     let standby = fleet.data.iter().find(|process| process.port != old).unwrap();
     let mut client = Wire::connect(old, PATIENCE).unwrap();
-    fleet.wait("a first write is taken", PATIENCE, || {
+    fleet.wait("the first write is accepted", PATIENCE, || {
         client.call(&["SET", "before", "1"]).is_some_and(|reply| reply.is_ok())
     });
     let epoch = || fleet.group_field(fleet.sentinels[0].port, "config-epoch");
@@ -129,7 +130,7 @@ fn assert_rolled_back(data: Data) {
     standby.stop();
     let to = format!("127.0.0.1:{}", standby.port);
     fleet.order(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP, "TO", &to, "TIMEOUT", "300"]);
-    fleet.wait("it is undone, and told with its reason", PATIENCE, || {
+    fleet.wait("the rollback and its reason are reported", PATIENCE, || {
         let reply = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);
         reply
             .as_ref()
@@ -137,11 +138,11 @@ fn assert_rolled_back(data: Data) {
             .is_some_and(|text| text.contains("-switchover-rolled-back") && text.contains("does not answer"))
     });
     // A machine stall longer than the lease may cause a refusal regardless of the rollback.
-    fleet.wait("writes go on on the same connection", PATIENCE, || {
+    fleet.wait("writes continue on the same connection", PATIENCE, || {
         client.call(&["SET", "after", "2"]).is_some_and(|reply| reply.is_ok())
     });
     assert_eq!(fleet.master(), Some(old));
-    assert_eq!(epoch(), before, "no server heard of the switchover");
+    assert_eq!(epoch(), before, "the epoch is unchanged");
     standby.resume();
     fleet.await_replicas(old);
 }
@@ -156,13 +157,13 @@ fn failed_stock_switchover_is_rolled_back() {
     assert_rolled_back(Data::Stock);
 }
 
-/// Begun by itself when its time comes.
+/// The switchover starts without a further request.
 #[test]
 fn a_scheduled_switchover_begins_at_its_time() {
     let fleet = Fleet::start(&Plan::default());
     let old = fleet.master().unwrap();
     let wall = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
-    // Time enough to look at what is scheduled before it begins.
+    // Leaves enough time to list the schedule before the switchover starts.
     let at = (wall.as_secs() + 10).to_string();
     let sentinel = fleet.sentinels[1].port;
     fleet.order(sentinel, &["SENTINEL", "FAILOVER", GROUP, "AT", &at]);
@@ -184,7 +185,8 @@ fn assert_clients_disconnected(data: Data) {
     let writers: Vec<_> = (0..10)
         .map(|_| {
             let mut wire = Wire::connect(old, PATIENCE).unwrap();
-            // Ends when the connection does, or when nothing comes for so long; the latter fails below.
+            // Returns `true` on a disconnect or read timeout, and `false` if it is still being served at the
+            // deadline.
             std::thread::spawn(move || {
                 let began = std::time::Instant::now();
                 while wire.call(&["SET", "k", "v"]).is_some() {
@@ -199,8 +201,12 @@ fn assert_clients_disconnected(data: Data) {
         .collect();
     fleet.order(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP]);
     fleet.await_switch(old, PATIENCE);
-    assert!(writers.into_iter().all(|writer| writer.join().unwrap()), "a writer stayed\n{}", fleet.logs());
-    assert!(listener.drain(PATIENCE).1, "the listener stayed\n{}", fleet.logs());
+    assert!(
+        writers.into_iter().all(|writer| writer.join().unwrap()),
+        "a writer was not disconnected\n{}",
+        fleet.logs()
+    );
+    assert!(listener.drain(PATIENCE).1, "the subscriber was not disconnected\n{}", fleet.logs());
 }
 
 #[test]

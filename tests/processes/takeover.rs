@@ -64,7 +64,7 @@ fn the_old_master_is_made_a_replica(by_each_other: bool) {
             fleet.named_by(sentinel) == Some(new) && count == Some(2)
         })
     });
-    // As it was started first: as a master.
+    // It restarts with its original arguments, so as a master.
     fleet.data[0].start();
     fleet.wait("the old master is a replica", PATIENCE, || role(old).as_deref() == Some("slave"));
     fleet.await_replicas(new);
@@ -83,7 +83,8 @@ fn bootstrapped_sentinels_demote_returning_old_master() {
     the_old_master_is_made_a_replica(true);
 }
 
-/// The same, and the old master has followed the new one since: the files are older than that.
+/// Like `switched`, but the old master has returned as a replica. Also returns the ports of the old and the
+/// new master.
 fn returned() -> (Fleet, u16, u16) {
     let mut fleet = switched();
     let (old, new) = (fleet.data[0].port, fleet.data[1].port);
@@ -100,7 +101,7 @@ fn a_file_that_is_older_than_the_last_failover_leads_to_the_master_of_now() {
     let (mut fleet, old, new) = returned();
     let third = fleet.data[2].port;
     take_over(&mut fleet, old, &[new, third], false);
-    fleet.wait("all name the master of now", PATIENCE, || {
+    fleet.wait("all sentinels report the current master", PATIENCE, || {
         fleet.sentinels.iter().all(|sentinel| fleet.named_by(sentinel) == Some(new))
     });
     fleet.await_ready(2);
@@ -114,7 +115,7 @@ fn a_first_master_that_is_a_replica_is_held_to_be_down_and_the_remedy_helps() {
     let (mut fleet, old, new) = returned();
     take_over(&mut fleet, old, &[], false);
     let remedy = ["SENTINEL", "MONITOR", GROUP, "127.0.0.1", &new.to_string(), "2"];
-    fleet.wait("it is down for all of them, and they say what to do", PATIENCE, || {
+    fleet.wait("all sentinels mark the master down and suggest the fix", PATIENCE, || {
         fleet.sentinels.iter().all(|sentinel| {
             let master = Wire::once(sentinel.port, &["SENTINEL", "MASTER", GROUP]);
             let flags = master.as_ref().and_then(|map| field(map, "flags"));
@@ -124,7 +125,7 @@ fn a_first_master_that_is_a_replica_is_held_to_be_down_and_the_remedy_helps() {
             flags.is_some_and(|flags| flags.starts_with("s_down,o_down,master")) && said
         })
     });
-    assert_eq!(role(old).as_deref(), Some("slave"), "nobody touched it");
+    assert_eq!(role(old).as_deref(), Some("slave"), "its role is unchanged");
     let asked = fleet.sentinels[0].port;
     fleet.order(asked, &["SENTINEL", "REMOVE", GROUP]);
     fleet.order(asked, &remedy);

@@ -1,5 +1,5 @@
-//! Bundled servers under a stock Redis Sentinel: it sends `MULTI`, `REPLICAOF`, `CONFIG REWRITE` and `CLIENT KILL`, and
-//! counts on a server that returns to know its master by its file.
+//! Bundled servers under a stock Redis Sentinel, which sends `MULTI`, `REPLICAOF`, `CONFIG REWRITE` and
+//! `CLIENT KILL`, and relies on a restarted server reading its master from its configuration file.
 
 use super::fleet::{GROUP, Process, vedette};
 use crate::security::flat;
@@ -60,13 +60,13 @@ fn failover_updates_replicaof_in_config_files() {
     master.kill();
     eventually_telling("the replica takes over", logs, || role(ports[1]).as_deref() == Some("master"));
     assert_eq!(Wire::connect(ports[1]).line("GET kept").as_str(), Some("1"));
-    eventually_telling("its file says so", logs, || {
+    eventually_telling("replicaof is removed from the new master's file", logs, || {
         !fs::read_to_string(file(1)).unwrap().contains("replicaof")
     });
     master.start();
     let follows = format!("replicaof 127.0.0.1 {}\n", ports[1]);
     eventually_telling("the old master follows", logs, || role(ports[0]).as_deref() == Some("slave"));
-    eventually_telling("and will after the next start", logs, || {
+    eventually_telling("replicaof is written to the old master's file", logs, || {
         fs::read_to_string(file(0)).unwrap().contains(&follows)
     });
     master.kill();

@@ -22,12 +22,13 @@ impl Wire {
         Some(Wire { stream, buffer: Vec::new() })
     }
 
-    /// Connects, asks, closes. None when anything goes wrong; a busy machine may take seconds to answer.
+    /// Sends one command on a new connection. Returns `None` on any failure. The timeout is long to allow for
+    /// busy machines.
     pub fn once(port: u16, argv: &[&str]) -> Option<Reply> {
         Self::connect(port, Duration::from_secs(10))?.call(argv)
     }
 
-    /// None: closed, reset or late; the connection is of no more use.
+    /// Returns `None` on EOF, reset or timeout; the connection is then unusable.
     pub fn call(&mut self, argv: &[&str]) -> Option<Reply> {
         self.send(argv)?;
         self.receive()
@@ -57,7 +58,7 @@ impl Wire {
         }
     }
 
-    /// Everything that comes until the other side closes or `within` has passed; true if it closed.
+    /// Reads until the peer closes or `within` has passed. Returns the bytes and whether the peer closed.
     pub fn drain(&mut self, within: Duration) -> (Vec<u8>, bool) {
         let deadline = Instant::now() + within;
         let mut all = std::mem::take(&mut self.buffer);

@@ -12,12 +12,12 @@ use vedette::resp::Reply;
 
 const DEADLINE: Duration = Duration::from_millis(700);
 
-/// One write that was acknowledged, and by whom.
+/// An acknowledged write and the server that acknowledged it.
 #[derive(Clone, Copy, Debug)]
 pub struct Acknowledged {
     pub value: u64,
     pub port: u16,
-    /// Replicas that had it, as WAIT said.
+    /// The replica count that WAIT returned.
     pub replicas: i64,
 }
 

@@ -12,7 +12,7 @@ fn redis_benchmark_runs_its_whole_set() {
             let words = ["-p", &port, "-n", "500", "-c", "10", "-P", pipeline, "--csv"];
             let output_text = run(Command::new("redis-benchmark").args(words));
             assert!(!output_text.to_lowercase().contains("error"), "{output_text}");
-            // A line a test: its name, then figures.
+            // One line per test: its name, then the results.
             let names =
                 output_text.lines().map(|line| line.split("\",").next().unwrap_or_default().to_owned());
             names.collect::<Vec<_>>()
@@ -23,7 +23,7 @@ fn redis_benchmark_runs_its_whole_set() {
     assert_eq!(ours, theirs);
 }
 
-/// A script of redis-cli; `$c` is redis-cli with its port.
+/// A shell script of redis-cli calls; `$c` is redis-cli with the port option.
 const SCRIPT: &str = r#"
 exec 2>&1; c="redis-cli -p $1"; cd "$2"
 counts() { sed -nE 's/^([0-9]+ [a-z]+ with [0-9]+ (fields|members|entries|items|bytes)).*/\1/p'; }

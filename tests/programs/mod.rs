@@ -46,7 +46,7 @@ fn run(command: &mut Command) -> String {
 }
 
 fn read(path: &Path) -> String {
-    String::from_utf8_lossy(&std::fs::read(path).expect("what it said")).into_owned()
+    String::from_utf8_lossy(&std::fs::read(path).expect("readable program output")).into_owned()
 }
 
 /// Calls `run` concurrently against our server and stock Redis.

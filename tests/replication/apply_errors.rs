@@ -205,7 +205,7 @@ fn the_backoff_doubles_up_to_a_minute_and_resets_after_a_healthy_minute_or_for_a
     assert_eq!(delays, [1, 2, 4, 8, 16, 32, 60, 60, 1, 2]);
 
     assert_eq!(follow(&mut bench, b"9"), None);
-    assert!(!bench.server.link_retry_delay(bench.now).is_zero(), "the same order again");
+    assert!(!bench.server.link_retry_delay(bench.now).is_zero(), "repeating REPLICAOF keeps the backoff");
     let generation = follow(&mut bench, b"10").unwrap();
     assert!(bench.server.link_retry_delay(bench.now).is_zero());
     assert_eq!(fail_after(&mut bench, generation, 0), 1);

@@ -18,7 +18,7 @@ fn snapshot() -> Vec<u8> {
 fn answer_handshake(link: &mut TcpStream) {
     let (mut heard, mut buffer) = (Vec::new(), [0; 1024]);
     loop {
-        let count = link.read(&mut buffer).expect("the replica speaks");
+        let count = link.read(&mut buffer).expect("a handshake request from the replica");
         assert_ne!(count, 0, "the replica hung up: {}", heard.escape_ascii());
         heard.extend_from_slice(&buffer[..count]);
         if !heard.ends_with(b"\r\n") {
@@ -50,7 +50,7 @@ fn corrupt_snapshot_keeps_data_and_next_one_is_loaded() {
     assert!(wire.line("SET kept 1").is_ok());
     assert!(wire.line(&format!("REPLICAOF 127.0.0.1 {port}")).is_ok());
     for bad in [wrong_sum, cut_off, no_image] {
-        let (mut link, _) = master.accept().expect("the replica comes");
+        let (mut link, _) = master.accept().expect("the replica connects");
         answer_handshake(&mut link);
         write!(link, "$EOF:{MARK}\r\n").expect("the replica reads");
         // It may hang up in the middle.
@@ -59,11 +59,11 @@ fn corrupt_snapshot_keeps_data_and_next_one_is_loaded() {
         assert_eq!(wire.line("GET kept").as_str(), Some("1"));
         assert_eq!(info(&mut wire, "master_link_status").as_deref(), Some("down"));
     }
-    let (mut link, _) = master.accept().expect("the replica comes");
+    let (mut link, _) = master.accept().expect("the replica connects");
     answer_handshake(&mut link);
     write!(link, "${}\r\n", whole.len()).expect("the replica reads");
     link.write_all(&whole).expect("the replica reads");
-    eventually("the image is taken", || follows(&replica));
+    eventually("the snapshot is loaded", || follows(&replica));
     assert_eq!(wire.line("GET sent").as_str(), Some("whole"));
     assert_eq!(wire.line("EXISTS kept").as_integer(), Some(0));
 }

@@ -1,4 +1,5 @@
-//! FAILOVER: a master hands its role to a replica that has everything, beside Debian's redis-server.
+//! FAILOVER between bundled servers and Debian's redis-server: a master hands its role to a replica that has
+//! caught up.
 
 use super::*;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ fn handed_over(master: Process, replica: Process) {
             while !stop.load(Ordering::SeqCst) {
                 match wire.try_ask(&["INCR", "count"]) {
                     Some(reply) if reply.error().is_none() => acknowledged.fetch_add(1, Ordering::SeqCst),
-                    // READONLY: it is no master any more.
+                    // READONLY: the server is no longer a master.
                     _ => return,
                 };
             }
@@ -45,11 +46,11 @@ fn handed_over(master: Process, replica: Process) {
     assert_eq!(state(&master).as_deref(), Some("no-failover"));
     same_content(&replica, &master);
     let count = replica.connect().line("GET count").as_str().unwrap().parse::<i64>().unwrap();
-    assert_eq!(count, acknowledged.load(Ordering::SeqCst), "what was acknowledged, and nothing else");
+    assert_eq!(count, acknowledged.load(Ordering::SeqCst), "exactly the acknowledged writes are applied");
     assert!(replica.connect().line("SET after handover").is_ok());
     same_content(&replica, &master);
     let stats = replica.connect().line("INFO stats");
-    assert!(stats.as_str().unwrap().contains("sync_full:0"), "the old master goes on from where it is");
+    assert!(stats.as_str().unwrap().contains("sync_full:0"), "the old master needs no full sync");
 }
 
 #[test]
@@ -112,7 +113,7 @@ fn a_replica_that_does_not_catch_up_leaves_the_role_where_it_was() {
     silent.line("REPLCONF listening-port 7777 capa eof capa psync2");
     silent.send(&["PSYNC", "?", "-1"]);
     let mut wire = master.connect();
-    eventually("it is there", || info(&mut wire, "connected_slaves").as_deref() == Some("1"));
+    eventually("the replica is connected", || info(&mut wire, "connected_slaves").as_deref() == Some("1"));
     for (begin, end) in [("FAILOVER", Some("FAILOVER ABORT")), ("FAILOVER TIMEOUT 3000", None)] {
         assert!(wire.line(begin).is_ok());
         assert_eq!(state(&master).as_deref(), Some("waiting-for-sync"));
@@ -125,7 +126,7 @@ fn a_replica_that_does_not_catch_up_leaves_the_role_where_it_was() {
             assert_ne!(wire.line("GET key").as_str(), Some(begin), "a write waits");
             assert!(wire.line(end).is_ok());
         }
-        assert!(writer.next().is_some_and(|reply| reply.is_ok()), "it is carried out afterwards");
+        assert!(writer.next().is_some_and(|reply| reply.is_ok()), "the paused write runs afterwards");
         assert_eq!(state(&master).as_deref(), Some("no-failover"));
         assert_eq!(wire.line("GET key").as_str(), Some(begin));
     }

@@ -1,4 +1,4 @@
-//! The group id in orders, in the state file and in the replication handshake.
+//! The group ID in `VEDETTE` commands, in the state file and in the replication handshake.
 
 use super::mock_master::MockMaster;
 use super::*;
@@ -196,7 +196,7 @@ fn a_waiting_server_is_listed_by_every_peer_but_itself_and_other_groups() {
         assert!(!lists(refusing, &waiting.process));
     }
     assert_accepted(&waiting.process.connect().line(&format!("VEDETTE FENCE g 2 GROUPID {OURS}")));
-    eventually("an order ends it", || {
+    eventually("no peer lists the server after FENCE", || {
         !lists(&ours, &waiting.process) && !lists(&unsupervised, &waiting.process)
     });
 }

@@ -9,7 +9,7 @@ use vedette::server::{Action, Input, Server};
 use vedette::session::{Outbox, SessionId};
 use vedette::stdx::time::{Duration, Now};
 
-/// A master of 20 MB that has begun to send or to save them.
+/// A master with 20 MB of data that has started a full sync or a save.
 struct Master {
     server: Server,
     now: Now,
@@ -52,7 +52,7 @@ impl Master {
         sent.len()
     }
 
-    /// Bytes sent in idle periods and on ticks over `milliseconds`, with `lull_steps` idle steps per
+    /// Bytes sent in idle periods and on ticks over `milliseconds`, with `idle_steps` idle steps per
     /// millisecond.
     fn pass(&mut self, milliseconds: usize, lull_steps: usize) -> (usize, usize) {
         let (mut in_lulls, mut by_ticks) = (0, 0);

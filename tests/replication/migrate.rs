@@ -27,11 +27,11 @@ fn move_all(from: &Process, to: &Process) {
     let head = ["MIGRATE", "127.0.0.1", &port, "", "0", "20000"];
     let moved = |wire: &mut Wire, more: &[&str]| wire.ask(&[&head[..], more, &["KEYS"], &all].concat());
     assert!(moved(&mut source, &["COPY"]).is_ok());
-    assert_eq!(content(from), before, "a copy leaves them");
+    assert_eq!(content(from), before, "COPY keeps the source keys");
     let again = moved(&mut source, &[]);
     let busy = "ERR Target instance replied with error: BUSYKEY Target key name already exists.";
     assert_eq!(again.error(), Some(busy));
-    assert_eq!(content(from), before, "what was refused stays");
+    assert_eq!(content(from), before, "refused keys stay on the source");
     assert!(moved(&mut source, &["REPLACE"]).is_ok());
     assert_eq!(source.line("DBSIZE"), Reply::Integer(0));
     assert_eq!(target.line("DBSIZE"), Reply::Integer(before.len() as i64));
@@ -74,7 +74,11 @@ fn failed_migrate_keeps_keys_and_matches_redis() {
         "MIGRATE 127.0.0.1".to_owned(),
     ] {
         let replies = ours.connect().line(&line);
-        assert_eq!(target.line("DBSIZE"), Reply::Integer(0), "nothing is left where it was refused: {line}");
+        assert_eq!(
+            target.line("DBSIZE"),
+            Reply::Integer(0),
+            "a failed MIGRATE leaves nothing on the target: {line}"
+        );
         assert_eq!(replies, theirs.connect().line(&line), "{line}");
         // Redis sends the keys even when the database was refused.
         assert!(target.line("FLUSHALL").is_ok());

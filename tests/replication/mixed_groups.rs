@@ -8,7 +8,8 @@ fn lease(wire: &mut Wire, ttl_ms: u64, echo: i64, set: &str) -> i64 {
     reply.as_array().unwrap_or_else(|| panic!("{reply:?}"))[0].as_integer().unwrap()
 }
 
-/// A connection that acts as a replica on `port`. `epoch`: what a bundled replica would show.
+/// A connection that acts as a replica on `port`. With `epoch`, it announces that epoch as a bundled replica
+/// does.
 fn scripted_replica(master: &Process, port: u16, epoch: Option<u64>) -> Wire {
     let mut wire = master.connect();
     if let Some(epoch) = epoch {
@@ -39,7 +40,7 @@ fn a_stock_replica_of_the_sync_set_counts_for_wait_but_never_vouches() {
     assert_eq!(wire.line("WAIT 1 0"), Reply::Integer(1));
     assert_eq!(replica.connect().line("GET k").as_str(), Some("v"));
     let reply = wire.line(&format!("VEDETTE LEASE g 2 60000 0 1 1 {}", replica.address()));
-    assert_eq!(reply.as_array().unwrap()[2], Reply::Integer(1), "2 would mean that replicas vouch");
+    assert_eq!(reply.as_array().unwrap()[2], Reply::Integer(1), "2 would mean that replicas renew the lease");
 }
 
 #[test]

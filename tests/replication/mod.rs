@@ -95,7 +95,8 @@ pub fn follow(replica: &Process, master: &Process) {
     eventually("the link comes up", || follows(replica));
 }
 
-/// Everything in a server, comparable between kinds.
+/// All keys of a server with their values and expiry times, in a form that is comparable between bundled and
+/// stock servers.
 pub fn content(process: &Process) -> Vec<String> {
     let mut wire = process.connect();
     let keys = wire.line("KEYS *");
@@ -133,5 +134,7 @@ fn items(reply: Reply) -> Vec<Reply> {
 }
 
 pub fn same_content(a: &Process, b: &Process) {
-    eventually("both hold the same", || offset(a) == offset(b) && content(a) == content(b));
+    eventually("both servers have the same offset and data", || {
+        offset(a) == offset(b) && content(a) == content(b)
+    });
 }

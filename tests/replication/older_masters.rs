@@ -17,14 +17,14 @@ fn replica() -> (Bench, u64) {
     let generation = followed.expect("it follows");
     let replid = ReplId::parse("0123456789abcdef0123456789abcdef01234567").expect("a replication id");
     let installed = bench.server.link_install(bench.now, generation, Keyspace::new(1), 0, replid, 0);
-    installed.expect("an empty image is taken");
+    installed.expect("an empty snapshot is installed");
     (bench, generation)
 }
 
 fn stream(bench: &mut Bench, generation: u64, lines: &[&[&[u8]]]) {
     let mut bytes = Vec::new();
     lines.iter().for_each(|words| encode::command(&mut bytes, words));
-    let applied = bench.server.link_stream(bench.now, generation, &bytes).expect("the link goes on");
+    let applied = bench.server.link_stream(bench.now, generation, &bytes).expect("the stream is applied");
     assert_eq!(applied.consumed, bytes.len());
 }
 

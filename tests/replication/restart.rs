@@ -20,7 +20,7 @@ fn redis() -> Process {
     Process::redis(&[SAVED, &["--repl-diskless-sync-delay", "0"]].concat())
 }
 
-/// What makes a replica of `master`, now and after its restart.
+/// Arguments that make a server a replica of `master`, also after a restart.
 fn following(master: &Process) -> Vec<String> {
     let words = [SAVED, &["--replicaof", "127.0.0.1"]].concat();
     words.into_iter().map(str::to_owned).chain([master.port.to_string()]).collect()
@@ -56,7 +56,7 @@ fn replica_restarts(master: Process, start: fn(&[&str]) -> Process) {
     replica.restart();
     eventually("the link comes up again", || follows(&replica));
     same_content(&master, &replica);
-    assert_eq!(field(&master, "sync_full"), "1", "the rest of the stream was enough");
+    assert_eq!(field(&master, "sync_full"), "1", "a partial resync was enough");
     assert_eq!(field(&master, "sync_partial_ok"), "1");
     change(&master);
     same_content(&master, &replica);
@@ -76,7 +76,7 @@ fn master_restarts(mut master: Process, replica: Process) {
     assert_eq!(master.terminate(), Some(0));
     master.restart();
     until_back(&master, &replica);
-    assert_eq!(field(&master, "sync_full"), "0", "its second history was enough");
+    assert_eq!(field(&master, "sync_full"), "0", "replid2 allowed a partial resync");
     assert_eq!(info(&mut replica.connect(), "master_replid2"), history);
     change(&master);
     same_content(&master, &replica);
@@ -115,7 +115,7 @@ fn keys_expired_during_master_downtime_are_deleted_on_replicas() {
     master.restart();
     until_back(&master, &replica);
     let size = |process: &Process| process.connect().line("DBSIZE");
-    eventually("both have let go of it", || {
+    eventually("both servers have deleted the expired key", || {
         offset(&master) == offset(&replica) && size(&master) == size(&replica)
     });
     assert_eq!(field(&master, "sync_full"), "0");
@@ -150,11 +150,11 @@ fn sigterm_during_a_snapshot_loses_nothing_that_was_acknowledged() {
         acknowledged
     });
     let acknowledged = writer.join().unwrap();
-    eventually("it ended", || Wire::try_connect(port).is_none());
+    eventually("the server has exited", || Wire::try_connect(port).is_none());
     server.kill();
     server.restart();
     let mut wire = server.connect();
-    // The last one may have been carried out, and its reply cut off by the end.
+    // The last write may have been applied even though the shutdown cut off its reply.
     let more = wire.line(&format!("EXISTS late:{acknowledged}")).as_integer().unwrap();
     assert_eq!(wire.line("DBSIZE"), Reply::Integer(50_000 + acknowledged + more));
 }

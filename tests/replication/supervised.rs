@@ -17,7 +17,7 @@ fn lease(wire: &mut Wire, epoch: u64, ttl_ms: u64, echo: i64, quorum: usize, set
         &quorum.to_string(),
         "1",
         set,
-        // Writes without a lease are refused after this.
+        // Without a lease, writes are held this long and then refused.
         "DOWNAFTER",
         "300",
     ];
@@ -38,7 +38,7 @@ fn is_readonly(reply: &Reply) -> bool {
 /// until the lease is renewed.
 #[track_caller]
 fn await_lease_expiry(wire: &mut Wire) {
-    eventually("nobody vouches", || info(wire, "vedette_vouched_by").as_deref() == Some("none"));
+    eventually("the lease expires", || info(wire, "vedette_vouched_by").as_deref() == Some("none"));
     let reply = wire.line("SET refused 1");
     assert!(is_readonly(&reply), "{reply:?}");
 }
@@ -52,8 +52,8 @@ fn a_stopped_master_whose_lease_ran_out_acknowledges_nothing_when_it_resumes() {
     assert!(vouched);
     assert!(client.line("SET a 1").is_ok());
     signal(&master, "-STOP");
-    eventually("every thread stands still", || all_threads_stopped(master.pid()));
-    // This one waits in its socket while the lease runs out.
+    eventually("all threads are stopped", || all_threads_stopped(master.pid()));
+    // This write waits in the socket while the lease expires.
     client.send(&["SET", "a", "2"]);
     std::thread::sleep(std::time::Duration::from_millis(2100));
     signal(&master, "-CONT");
@@ -77,7 +77,7 @@ fn switchover_keeps_clients_until_new_master_exists() {
     lease(&mut sentinel, 1, 60_000, 0, 0, "");
     let mut popping = master.connect();
     popping.send(&["BLPOP", "jobs", "0"]);
-    eventually("it waits for a job", || {
+    eventually("BLPOP is blocked", || {
         sentinel.line("INFO clients").as_str().is_some_and(|text| text.contains("blocked_clients:1\r\n"))
     });
     assert!(writer.line("SET a 1").is_ok());
@@ -85,23 +85,23 @@ fn switchover_keeps_clients_until_new_master_exists() {
     writer.send(&["SET", "a", "2"]);
     assert_eq!(reader.line("GET a").as_str(), Some("1"));
     assert!(sentinel.line("VEDETTE FENCE g 2").as_array().is_some());
-    assert!(popping.next().is_none(), "job queues give up at an error");
+    assert!(popping.next().is_none(), "BLPOP is disconnected, because job queues give up on an error");
     reader.send(&["GET", "a"]);
-    eventually("requests for data wait", || {
+    eventually("data commands are blocked", || {
         sentinel.line("INFO clients").as_str().is_some_and(|text| text.contains("blocked_clients:2\r\n"))
     });
     assert_eq!(idle.line("PING").as_str(), Some("PONG"));
     assert!(sentinel.line(&format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", successor.port)).is_ok());
-    assert!(is_readonly(&writer.next().expect("it is known that nothing was written")));
+    assert!(is_readonly(&writer.next().expect("a reply to the paused write")));
     assert!(reader.next().is_some());
     for wire in [&mut idle, &mut writer, &mut reader] {
-        assert!(wire.next().is_none(), "all look for the new master");
+        assert!(wire.next().is_none(), "every client is disconnected");
     }
     // A client sent here by a sentinel with stale information.
     for write in [&["SET", "a", "3"][..], &["EVAL", "return redis.call('SET', 'a', '3')", "0"]] {
         let mut stray = master.connect();
         assert!(is_readonly(&stray.ask(write)));
-        assert!(stray.next().is_none(), "it would hear that for ever");
+        assert!(stray.next().is_none(), "the client is disconnected instead of getting READONLY forever");
     }
 }
 
@@ -113,7 +113,7 @@ fn fenced_master_without_successor_releases_clients() {
     lease(&mut sentinel, 1, 60_000, 0, 0, "");
     assert!(sentinel.line("CLIENT PAUSE 600000 WRITE").is_ok());
     writer.send(&["SET", "k", "1"]);
-    eventually("it waits", || {
+    eventually("the write is blocked", || {
         sentinel.line("INFO clients").as_str().is_some_and(|text| text.contains("blocked_clients:1\r\n"))
     });
     assert!(sentinel.line("VEDETTE FENCE g 2").error().is_none());
@@ -143,11 +143,14 @@ fn a_fenced_master_is_silent_and_stale_orders_are_refused() {
     assert!(is_readonly(&sentinel.line("SET a 2")));
     assert_eq!(sentinel.line("VEDETTE PROMOTE g 3").error(), Some("STALEEPOCH 4"));
     assert!(sentinel.line("VEDETTE PROMOTE g 5").is_ok());
-    assert!(is_readonly(&sentinel.line("SET a 2")), "master, and nobody vouches yet");
+    assert!(is_readonly(&sentinel.line("SET a 2")), "promoted, but without a lease yet");
     let (stamp, _) = lease(&mut sentinel, 5, 60_000, 0, 0, "");
     assert!(lease(&mut sentinel, 5, 60_000, stamp, 0, "").1);
     assert!(sentinel.line("SET a 2").is_ok());
-    assert!(sentinel.line("VEDETTE FENCE g 5").error().is_some(), "a late freeze of its own reign");
+    assert!(
+        sentinel.line("VEDETTE FENCE g 5").error().is_some(),
+        "a late FENCE for the epoch in which it is master is refused"
+    );
     assert!(sentinel.line("SET a 3").is_ok());
 }
 
@@ -170,8 +173,11 @@ fn an_epoch_that_no_fleet_can_reach_is_refused_and_changes_nothing() {
         }
     }
     assert_eq!(info(&mut sentinel, "vedette_epoch").as_deref(), Some("3"));
-    assert!(client.line("SET a 1").is_ok(), "the master of before, and vouched for");
-    assert!(sentinel.line("VEDETTE FENCE g 9007199254740992").error().is_none(), "the highest that there is");
+    assert!(client.line("SET a 1").is_ok(), "still master with a valid lease");
+    assert!(
+        sentinel.line("VEDETTE FENCE g 9007199254740992").error().is_none(),
+        "the maximum epoch is accepted"
+    );
 }
 
 #[test]
@@ -181,7 +187,7 @@ fn replicas_vouch_when_the_sentinels_are_gone_and_stop_when_frozen() {
     lease(&mut to_master, 2, 300, 0, 1, &replica.address());
     let order = format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", master.port);
     assert!(to_replica.line(&order).is_ok());
-    eventually("the replica vouches", || {
+    eventually("the replica renews the lease", || {
         info(&mut to_master, "vedette_vouched_by").as_deref() == Some("replicas")
     });
     std::thread::sleep(std::time::Duration::from_millis(700));
@@ -203,12 +209,12 @@ fn a_replica_gets_the_end_of_a_fenced_masters_stream() {
     assert!(to_replica.line(&format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", master.port)).is_ok());
     eventually("it follows", || follows(&replica));
     signal(&replica, "-STOP");
-    eventually("every thread stands still", || all_threads_stopped(replica.pid()));
+    eventually("all threads are stopped", || all_threads_stopped(replica.pid()));
     assert!(master.connect().ask(&["SET", "big", &"x".repeat(BIG_BYTES)]).is_ok());
     let report = sentinel.line("VEDETTE FENCE g 3");
     let end = report.as_array().and_then(|items| items[2].as_integer()).expect("an offset");
     signal(&replica, "-CONT");
-    eventually("it has all of it", || offset(&replica) == end as u64);
+    eventually("the replica reaches the final offset", || offset(&replica) == end as u64);
 }
 
 #[test]
@@ -217,7 +223,7 @@ fn a_master_calls_for_a_lease_when_its_replica_hangs() {
     let (mut sentinel, mut client) = (master.connect(), master.connect());
     lease(&mut sentinel, 2, 500, 0, 1, &replica.address());
     assert!(replica.connect().line(&format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", master.port)).is_ok());
-    eventually("the replica vouches", || {
+    eventually("the replica renews the lease", || {
         info(&mut client, "vedette_vouched_by").as_deref() == Some("replicas")
     });
     let set = replica.address();
@@ -247,7 +253,9 @@ fn a_master_that_cannot_show_the_epoch_does_not_wipe_a_replica() {
     assert_eq!(info(&mut to_replica, "master_link_status").as_deref(), Some("down"));
     assert_eq!(to_replica.line("GET precious").as_str(), Some("data"));
     assert!(to_replica.line(&format!("VEDETTE FOLLOW g 3 127.0.0.1 {} STOCK", empty.port)).is_ok());
-    eventually("the supervisor vouched for it", || to_replica.line("DBSIZE") == Reply::Integer(0));
+    eventually("with STOCK, the replica syncs from the empty master", || {
+        to_replica.line("DBSIZE") == Reply::Integer(0)
+    });
 }
 
 /// Sets up a master with a large value and one lease of `ttl_ms`, and a client with an unread transaction
@@ -265,7 +273,7 @@ fn unread_acknowledgement(ttl_ms: u64) -> (Process, Wire, i64, Wire) {
     (master, sentinel, stamp, client)
 }
 
-/// More than sockets hold on both sides together.
+/// Larger than the send and receive socket buffers together.
 const BIG_BYTES: usize = 48 << 20;
 const QUIET: std::time::Duration = std::time::Duration::from_millis(500);
 
@@ -274,7 +282,11 @@ fn buffered_reply_is_sent_only_under_valid_lease() {
     let (_master, mut sentinel, stamp, mut client) = unread_acknowledgement(3000);
     await_lease_expiry(&mut sentinel);
     let early = client.bytes_until_silent_for(QUIET);
-    assert!(early.len() < BIG_BYTES, "the rest is held at the gate, {} bytes came", early.len());
+    assert!(
+        early.len() < BIG_BYTES,
+        "the rest must be held without a lease, but {} bytes arrived",
+        early.len()
+    );
     assert!(lease(&mut sentinel, 1, 60_000, stamp, 0, "").0 > 0);
     let (stamp, _) = lease(&mut sentinel, 1, 60_000, 0, 0, "");
     assert!(lease(&mut sentinel, 1, 60_000, stamp, 0, "").1);
@@ -288,7 +300,11 @@ fn a_fenced_master_never_sends_the_reply_that_was_ready() {
     let (master, mut sentinel, _, mut client) = unread_acknowledgement(60_000);
     assert!(sentinel.line("VEDETTE FENCE g 2").error().is_none());
     let bytes = client.rest();
-    assert!(bytes.len() < BIG_BYTES, "closed without it, {} bytes came", bytes.len());
+    assert!(
+        bytes.len() < BIG_BYTES,
+        "the connection must close before the reply completes, but {} bytes arrived",
+        bytes.len()
+    );
     assert_eq!(master.connect().line("GET a").as_str(), Some("1"), "the write itself was done");
 }
 
@@ -317,7 +333,7 @@ fn a_replica_that_restarts_with_its_snapshot_awaits_its_role_and_goes_on_where_i
     // Read these first, because the master's pings advance the offset.
     let (history, saved_at) = (info(&mut to_replica, "master_replid"), offset(&replica));
     assert!(to_replica.line("SAVE").is_ok());
-    // Written after the snapshot: the replica has it, and loses it.
+    // Written after the snapshot, so the replica loses it in the restart.
     to_master.line("SET later 1");
     eventually("the replica has this too", || to_replica.line("GET later").as_str() == Some("1"));
     replica.kill();
@@ -327,17 +343,17 @@ fn a_replica_that_restarts_with_its_snapshot_awaits_its_role_and_goes_on_where_i
     assert_eq!(info(&mut to_replica, "vedette_role").as_deref(), Some("awaiting"));
     assert_eq!(info(&mut to_replica, "vedette_epoch").as_deref(), Some("2"));
     assert_eq!(info(&mut to_replica, "vedette_synced").as_deref(), Some("1"));
-    assert_eq!(info(&mut to_replica, "master_replid"), history, "the history is kept");
-    assert!(offset(&replica) >= saved_at, "and the place in it");
+    assert_eq!(info(&mut to_replica, "master_replid"), history, "the replication ID is kept");
+    assert!(offset(&replica) >= saved_at, "the offset is kept");
     assert!(is_readonly(&to_replica.line("SET here 2")));
     // Clients that connected meanwhile may take it for the master and would read stale data forever.
     let mut client = replica.connect();
     assert_eq!(client.line("GET here").as_str(), Some("1"));
     assert!(to_replica.line(&order).is_ok());
-    eventually("the client has to ask its sentinel again", || client.try_ask(&["PING"]).is_none());
+    eventually("the client is disconnected", || client.try_ask(&["PING"]).is_none());
     let mut reader = replica.connect();
     assert!(to_replica.line(&order).is_ok());
-    assert_eq!(reader.line("PING").as_str(), Some("PONG"), "readers of a replica stay");
+    assert_eq!(reader.line("PING").as_str(), Some("PONG"), "readers of a replica stay connected");
     same_content(&master, &replica);
     assert_eq!(to_replica.line("GET missed").as_str(), Some("1"));
     let counts = ["sync_full", "sync_partial_ok", "sync_partial_err"].map(|name| counter(&master, name));
@@ -362,7 +378,7 @@ fn a_returned_master_keeps_what_only_it_has_before_it_is_resynced() {
     assert!(to_new.line(&format!("VEDETTE FOLLOW g 1 127.0.0.1 {}", old.port)).is_ok());
     assert!(to_old.line("SET shared 1").is_ok());
     assert_eq!(to_old.line("WAIT 1 20000"), Reply::Integer(1));
-    // Frozen, chosen, promoted, while the old one still writes.
+    // The replica is fenced and promoted while the old master still accepts writes.
     let frozen = to_new.line("VEDETTE FENCE g 2");
     let frozen = frozen.as_array().unwrap();
     let history = frozen[1].as_str().unwrap().to_owned();
@@ -375,17 +391,20 @@ fn a_returned_master_keeps_what_only_it_has_before_it_is_resynced() {
     let order = format!("VEDETTE FOLLOW g 2 127.0.0.1 {} FORK {history} {fork}", new.port);
     assert!(to_old.line(&order).is_ok());
     let mut to_old = old.connect();
-    eventually("it says what it kept", || info(&mut to_old, "vedette_diverged").is_some());
+    eventually("INFO reports the divergent writes", || info(&mut to_old, "vedette_diverged").is_some());
     let report = info(&mut to_old, "vedette_diverged").unwrap();
     assert!(report.contains(&format!("replid={history},from={fork},")), "{report}");
-    assert!(report.contains(",commands=1,"), "words between servers do not count: {report}");
+    assert!(report.contains(",commands=1,"), "replication control messages are not counted: {report}");
     let file = report.rsplit_once("file=").unwrap().1;
     let kept = std::fs::read_to_string(old.dir().join(file)).unwrap();
     assert!(kept.contains("only-here") && kept.contains("42"), "{kept}");
     assert!(!kept.contains("GETACK") && !kept.contains("shared"), "{kept}");
     eventually("it holds what the new master holds", || to_old.line("GET elsewhere").as_str() == Some("1"));
     assert_eq!(to_old.line("GET only-here"), Reply::Null, "gone from the data, kept in the file");
-    assert!(to_old.line(&format!("{order} FORK x")).error().is_some(), "half an option is none");
+    assert!(
+        to_old.line(&format!("{order} FORK x")).error().is_some(),
+        "an incomplete FORK option is rejected"
+    );
 }
 
 /// The script's writes are not in the replication stream, so a partial resync would keep them on the old
@@ -402,7 +421,7 @@ fn what_a_script_does_after_its_master_was_fenced_does_not_stay() {
                   local function now() local t = redis.call('time') return t[1] * 1000 + t[2] / 1000 end \
                   local stop = now() + 1500 while now() < stop do end redis.call('incr', 'ghost')";
     caller.send(&["EVAL", script, "0"]);
-    eventually("it takes long", || {
+    eventually("the server replies BUSY", || {
         old.connect().line("PING").error().is_some_and(|text| text.starts_with("BUSY"))
     });
     assert!(to_old.line("VEDETTE FENCE g 2").as_array().is_some());
@@ -417,7 +436,7 @@ fn what_a_script_does_after_its_master_was_fenced_does_not_stay() {
     assert_eq!(old.connect().line("GET ghost"), Reply::Null);
 }
 
-/// The newest writes are with one server alone, which is fenced and may not be promoted.
+/// Only one replica has the newest writes. It is fenced and must not be promoted.
 #[test]
 fn a_fenced_replica_gives_its_tail_to_one_of_its_own_epoch_and_to_nobody_else() {
     let (mut master, holder, heir) = (Process::vedette(&[]), Process::vedette(&[]), Process::vedette(&[]));
@@ -430,7 +449,7 @@ fn a_fenced_replica_gives_its_tail_to_one_of_its_own_epoch_and_to_nobody_else() 
     eventually("both follow", || to_heir.line("GET both").as_str() == Some("1"));
     assert!(to_heir.line("VEDETTE FENCE g 2").as_array().is_some());
     assert!(to_master.line("SET tail 1").is_ok());
-    eventually("one alone has it", || to_holder.line("GET tail").as_str() == Some("1"));
+    eventually("only one replica has the write", || to_holder.line("GET tail").as_str() == Some("1"));
     master.kill();
     let frozen = to_holder.line("VEDETTE FENCE g 2");
     let offset = frozen.as_array().unwrap()[2].clone();
@@ -446,14 +465,14 @@ fn a_fenced_replica_gives_its_tail_to_one_of_its_own_epoch_and_to_nobody_else() 
     assert!(to_heir.line(&format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", holder.port)).is_ok());
     // Includes the master's last message, which is not a write.
     let end = offset.as_integer().map(|end| end.to_string());
-    eventually("it has what the other has", || info(&mut to_heir, "master_repl_offset") == end);
+    eventually("the candidate has caught up", || info(&mut to_heir, "master_repl_offset") == end);
     assert_eq!(to_heir.line("GET tail").as_str(), Some("1"));
     // The supplier's offset is unchanged and both servers report it.
     for wire in [&mut to_holder, &mut to_heir] {
         let frozen = wire.line("VEDETTE FENCE g 3");
         assert_eq!(frozen.as_array().unwrap()[2], offset, "{frozen:?}");
     }
-    assert_eq!(to_stranger.line("DBSIZE"), Reply::Integer(0), "it asked for everything and got nothing");
+    assert_eq!(to_stranger.line("DBSIZE"), Reply::Integer(0), "the full sync was refused");
     assert!(to_heir.line("VEDETTE PROMOTE g 3").is_ok());
 }
 
@@ -464,11 +483,11 @@ fn a_master_with_a_long_script_keeps_its_lease_for_as_long_as_it_is_given() {
     let (mut sentinel, mut client, mut other) = (master.connect(), master.connect(), master.connect());
     let (mut stamp, _) = lease(&mut sentinel, 1, 60_000, 0, 0, "");
     client.send(&["EVAL", UNTIL_CLIENTS_CAME, "1", "key", "20"]);
-    eventually("clients are told BUSY", || {
+    eventually("clients get BUSY", || {
         stamp = lease(&mut sentinel, 1, 60_000, stamp, 0, "").0;
         other.line("PING").error().is_some_and(|why| why.starts_with("BUSY"))
     });
-    // More than one grant, each counted from the answer to the one before.
+    // Several renewals, each echoing the stamp from the previous reply.
     for _ in 0..3 {
         let (next, vouched) = lease(&mut sentinel, 1, 60_000, stamp, 0, "");
         assert!(vouched && next >= stamp);
@@ -479,7 +498,7 @@ fn a_master_with_a_long_script_keeps_its_lease_for_as_long_as_it_is_given() {
     let follow = sentinel.line("VEDETTE FOLLOW g 2 127.0.0.1 1");
     assert!(
         follow.error().is_some_and(|why| why.starts_with("BUSY")),
-        "no other data under a script: {follow:?}"
+        "FOLLOW must not replace the data during a script: {follow:?}"
     );
     let _first: Vec<Wire> = (0..20).map(|_| master.connect()).collect();
     assert_eq!(client.next().expect("an answer").as_str(), Some("over"));
@@ -487,7 +506,7 @@ fn a_master_with_a_long_script_keeps_its_lease_for_as_long_as_it_is_given() {
 
     // If the master is fenced during the script, its writes are not acknowledged.
     client.send(&["EVAL", UNTIL_CLIENTS_CAME, "1", "key", "60"]);
-    eventually("clients are told BUSY again", || {
+    eventually("clients get BUSY again", || {
         other.line("PING").error().is_some_and(|why| why.starts_with("BUSY"))
     });
     let report = sentinel.line("VEDETTE FENCE g 2");
@@ -520,10 +539,10 @@ fn reconnected_replica_counts_once() {
         }
         client.line("WAIT 2 300")
     };
-    eventually("one has it", || have(&mut twice) == Reply::Integer(1));
+    eventually("WAIT counts one replica", || have(&mut twice) == Reply::Integer(1));
     assert_eq!(have(&mut twice), Reply::Integer(1));
     let mut other = [come(7002)];
-    eventually("two have it", || have(&mut other) == Reply::Integer(2));
+    eventually("WAIT counts two replicas", || have(&mut other) == Reply::Integer(2));
 }
 
 /// Otherwise replica readers would stay on the new master indefinitely.
@@ -544,7 +563,7 @@ fn promoted_replica_disconnects_readers_if_another_replica_exists() {
     let (stamp, _) = lease(&mut to_new, 2, 60_000, 0, 0, "");
     lease(&mut to_new, 2, 60_000, stamp, 0, "");
     assert!(writer.line("SET a 1").is_ok());
-    assert_eq!(reader.line("GET a").as_str(), Some("1"), "there is nobody else to read from");
+    assert_eq!(reader.line("GET a").as_str(), Some("1"), "the reader stays while there is no other replica");
     assert!(to_old.line(&format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", new.port)).is_ok());
     assert!(reader.rest().is_empty(), "its connection ends");
     assert!(writer.line("SET a 2").is_ok());

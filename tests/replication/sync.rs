@@ -52,7 +52,7 @@ fn both_ways(master: &Process, replica: &Process) {
     cut(master);
     change_a_little(master);
     same_content(master, replica);
-    assert_eq!(backlog_start(replica), began, "a cut needs no full sync");
+    assert_eq!(backlog_start(replica), began, "a disconnect needs no full sync");
     assert_eq!(master.connect().line("WAIT 1 20000"), Reply::Integer(1));
 }
 
@@ -83,7 +83,7 @@ fn partial_resync_after_disconnect() {
     follow(&middle, &master);
     follow(&last, &middle);
     let replid = |process: &Process| info(&mut process.connect(), "master_replid");
-    assert_eq!(replid(&master), replid(&last), "a chain has one history");
+    assert_eq!(replid(&master), replid(&last), "a chain shares one replication ID");
     let began = (backlog_start(&middle), backlog_start(&last));
     for _ in 0..3 {
         cut(&master);
@@ -91,7 +91,7 @@ fn partial_resync_after_disconnect() {
         same_content(&master, &middle);
         same_content(&master, &last);
     }
-    assert_eq!((backlog_start(&middle), backlog_start(&last)), began, "a cut needs no full sync");
+    assert_eq!((backlog_start(&middle), backlog_start(&last)), began, "a disconnect needs no full sync");
 }
 
 fn change_a_little(master: &Process) {
@@ -144,7 +144,7 @@ fn a_replica_that_does_not_read_is_cut_off_and_the_master_stays() {
     slow.send(&["PSYNC", "?", "-1"]);
     let mut wire = master.connect();
     let value = "x".repeat(1 << 20);
-    eventually("it is cut off", || {
+    eventually("the replica is disconnected", || {
         assert!(wire.ask(&["SET", "big", &value]).is_ok());
         wire.line("INFO replication").as_str().is_some_and(|text| text.contains("connected_slaves:0"))
     });
@@ -176,8 +176,8 @@ fn unused_backlog_is_freed_after_ttl() {
     let mut wire = master.connect();
     let before = info(&mut wire, "master_replid");
     replica.kill();
-    eventually("it is given up", || info(&mut wire, "repl_backlog_active").as_deref() == Some("0"));
-    assert_ne!(info(&mut wire, "master_replid"), before, "what comes now is another history");
+    eventually("the backlog is freed", || info(&mut wire, "repl_backlog_active").as_deref() == Some("0"));
+    assert_ne!(info(&mut wire, "master_replid"), before, "the replication ID changes");
     change_a_little(&master);
     replica.restart();
     follow(&replica, &master);

@@ -101,7 +101,7 @@ const SAME: &[&str] = &[
     "ACL USERS",
 ];
 
-/// Redis 7.0 writes single commands in the order of a hash table with a random seed.
+/// Sorts ACL rules, because Redis 7.0 lists individual commands in random hash table order.
 fn sorted(reply: Reply) -> Reply {
     match reply {
         Reply::Array(items) => Reply::Array(items.into_iter().map(sorted).collect()),
@@ -125,7 +125,7 @@ fn acl_replies_match_redis() {
     // Errors never echo a password.
     let refusal = our_wire.line("ACL SETUSER default <wrong");
     assert!(refusal.error().is_some_and(|text| text.contains("does not exist") && !text.contains("wrong")));
-    // Both name the same commands in each category, where both have them.
+    // Each category has the same commands on both servers, among those that both support.
     let words = |reply: Reply| -> Vec<String> {
         reply.as_array().unwrap().iter().map(|word| word.as_str().unwrap().to_owned()).collect()
     };
@@ -135,7 +135,7 @@ fn acl_replies_match_redis() {
         let mut theirs = words(their_wire.line(&format!("ACL CAT {category}")));
         let here = |name: &String| known.contains(&name.split('|').next().unwrap().to_owned());
         theirs.retain(here);
-        // Of Redis 7.2 and later.
+        // Commands added in Redis 7.2 or later.
         let newer = [
             "waitaof",
             "client|no-touch",
@@ -185,7 +185,7 @@ fn denials_are_logged_and_deleted_users_disconnected() {
     admin.line("ACL SETUSER app allkeys");
     assert_eq!(app.line("SUBSCRIBE app").as_array().map(<[Reply]>::len), Some(3));
     admin.line("ACL SETUSER app resetchannels");
-    eventually("who may not listen any more is cut off", || app.try_ask(&["PING"]).is_none());
+    eventually("a subscriber that lost channel access is disconnected", || app.try_ask(&["PING"]).is_none());
     let mut app = server.connect();
     app.line("AUTH app s3cret");
     assert_eq!(admin.line("ACL DELUSER app"), Reply::Integer(1));
@@ -263,7 +263,7 @@ fn sentinel_port_supports_acl_users_and_reload() {
     assert!(String::from_utf8_lossy(&status.stderr).is_empty(), "{status:?}");
 
     std::fs::write(&path, format!("user default off\n{admin}user new on >n ~* &* +@all\n")).unwrap();
-    eventually("the changed file is taken up", || {
+    eventually("the changed file is reloaded", || {
         Wire::connect(port).line("AUTH new n") == Reply::Simple("OK".into())
     });
     assert!(Wire::connect(port).line("AUTH app app-pass").error().is_some());

@@ -49,7 +49,7 @@ fn announced_address_is_dialled_through_nat_map() {
 #[test]
 fn hung_resolver_does_not_delay_other_groups() {
     let dir = tempfile::tempdir().unwrap();
-    // Questions are taken and never answered. Port 53 needs root, as the mount does; tests/run says so.
+    // A resolver that never answers. Binding port 53 requires root, as does the mount; see `tests/run`.
     let mute =
         UdpSocket::bind("127.0.0.77:53").expect("port 53 of a loopback address can be bound (as root)");
     mute.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
@@ -83,9 +83,9 @@ fn a_name_is_refused_at_run_time_where_the_file_refuses_names() {
     let dir = tempfile::tempdir().unwrap();
     let one = sentinel(dir.path(), 1, &free_ports(1), "resolve-hostnames: no\n");
     let say = |words: &[&str]| one.ask(words).map(|reply| super::flat(&reply)).unwrap_or_default();
-    // An address is taken as soon as the fleet, of one, has a leader.
+    // An IP address is accepted once the single-sentinel fleet has a leader.
     let monitor = ["SENTINEL", "MONITOR", "near", "127.0.0.1", "7001", "1"];
-    eventually_telling("an address is taken", || one.process.log(), || say(&monitor) == "OK");
+    eventually_telling("an IP address is accepted", || one.process.log(), || say(&monitor) == "OK");
     assert_eq!(say(&["SENTINEL", "CONFIG", "GET", "resolve-hostnames"]).trim(), "resolve-hostnames no");
     let named = ["SENTINEL", "MONITOR", "named", "localhost", "7002", "1"];
     assert!(say(&named).contains("Invalid IP address or hostname"), "{}", say(&named));

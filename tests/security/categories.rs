@@ -42,7 +42,7 @@ fn is_subcommand_name(word: &str) -> bool {
     word.starts_with(|c: char| c.is_ascii_uppercase()) && !word.contains(|c: char| c.is_ascii_lowercase())
 }
 
-/// What COMMAND LIST names, and the subcommands in the help of each container, which COMMAND LIST may lack.
+/// The names in COMMAND LIST, plus the subcommands in each container's help, which COMMAND LIST may omit.
 fn commands(port: u16) -> BTreeSet<String> {
     let mut wire = Wire::connect(port);
     let mut names: BTreeSet<String> =

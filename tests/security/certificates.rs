@@ -29,12 +29,13 @@ impl Authority {
         Authority { issuer: Issuer::new(parameters, key), ca, dir: dir.to_owned() }
     }
 
-    /// For 127.0.0.1 and `localhost`, good for long.
+    /// Issues a certificate for 127.0.0.1 and `localhost`, valid until 2090.
     pub fn issue(&self, name: &str) -> Pair {
         self.issue_for(name, &["127.0.0.1", "localhost"], 2090)
     }
 
-    /// For these names, until the start of this year. A file of that name is replaced.
+    /// Issues a certificate for `names` that expires on 1 January of the year `end`. Replaces existing files
+    /// of the same name.
     pub fn issue_for(&self, name: &str, names: &[&str], end: i32) -> Pair {
         let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
         let mut parameters = CertificateParams::new(names).unwrap();
@@ -50,7 +51,7 @@ impl Authority {
         pair
     }
 
-    /// redis-cli's flags, with a certificate of its own.
+    /// TLS flags for redis-cli, with an optional client certificate.
     pub fn cli(&self, own: Option<&Pair>) -> Vec<String> {
         let mut flags = vec!["--tls".to_owned(), "--cacert".to_owned(), self.ca.display().to_string()];
         if let Some(own) = own {
@@ -60,7 +61,7 @@ impl Authority {
         flags
     }
 
-    /// A server's directives, as Redis and we name them.
+    /// TLS directives that both redis-server and the bundled server accept.
     pub fn directives(&self, own: &Pair, tls_port: u16) -> Vec<String> {
         let text = |path: &Path| path.display().to_string();
         [
@@ -76,7 +77,7 @@ impl Authority {
     }
 }
 
-/// Mode 0600, replaced in one step as careful tools do.
+/// Writes the file with mode 0600 and renames it into place, so that a reload never sees a partial file.
 fn write_private(path: &Path, text: &str) {
     use std::os::unix::fs::PermissionsExt;
     let fresh = path.with_extension("new");

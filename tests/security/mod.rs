@@ -33,7 +33,7 @@ pub fn redis_cli(port: u16, flags: &[String], words: &[&str]) -> String {
     String::from_utf8_lossy(&text).trim_end().to_owned()
 }
 
-/// All words of a reply, a space behind each.
+/// Flattens a reply to text, with a space after each array element.
 pub fn flat(reply: &Reply) -> String {
     match reply {
         Reply::Array(items) => items.iter().map(|item| flat(item) + " ").collect(),

@@ -45,7 +45,7 @@ pub fn sentinel_by(
 }
 
 impl TestSentinel {
-    /// `None` while it does not answer.
+    /// Returns `None` if the sentinel does not reply.
     pub fn ask(&self, words: &[&str]) -> Option<Reply> {
         Wire::try_connect(self.port)?.try_ask(words)
     }

@@ -15,13 +15,13 @@ fn an_announced_address_is_changed_at_run_time_and_stays_after_a_restart() {
     let (moved, others) = (ports[2], [ports[0], ports[1]]);
     let set = |fleet: &Fleet, words: &[&str]| {
         let words: Vec<&str> = ["SENTINEL", "CONFIG", "SET"].iter().chain(words).copied().collect();
-        fleet.wait("the fleet agrees", PATIENCE, || {
+        fleet.wait("the setting is committed", PATIENCE, || {
             Wire::once(moved, &words).is_some_and(|reply| reply.is_ok())
         });
     };
     let told_as = |fleet: &Fleet, host: &str| {
         let words = format!("ip {host} port {moved} ");
-        fleet.wait(&format!("the others name it at {host}"), PATIENCE, || {
+        fleet.wait(&format!("the other sentinels list it at {host}"), PATIENCE, || {
             others.iter().all(|port| ask(*port, &["SENTINEL", "SENTINELS", GROUP]).contains(&words))
         });
     };
@@ -33,12 +33,12 @@ fn an_announced_address_is_changed_at_run_time_and_stays_after_a_restart() {
     for words in ["announce-hostnames no", "sentinel-user watcher"] {
         assert!(config.contains(words), "{config}");
     }
-    // The setting of one is not that of another.
+    // The settings apply to that sentinel only.
     assert!(ask(ports[0], &["SENTINEL", "CONFIG", "GET", "*"]).contains("announce-hostnames yes"));
 
     fleet.sentinels[2].kill();
     fleet.sentinels[2].start();
-    fleet.wait("it still says so", PATIENCE, || {
+    fleet.wait("the settings survive the restart", PATIENCE, || {
         let config = ask(moved, &["SENTINEL", "CONFIG", "GET", "*"]);
         ["announce-ip localhost", "announce-hostnames no", "sentinel-user watcher"]
             .iter()

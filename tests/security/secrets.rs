@@ -27,7 +27,7 @@ fn is_healthy(one: &TestSentinel) -> bool {
     status.contains("\"situation\":\"no-replicas\"") || status.contains("\"situation\":\"ok\"")
 }
 
-/// Whether any file below holds this text.
+/// Whether any file under `dir` contains `text`.
 fn dir_contains(dir: &Path, text: &str) -> bool {
     fs::read_dir(dir).unwrap().flatten().any(|entry| {
         let path = entry.path();
@@ -51,19 +51,19 @@ fn a_password_set_at_run_time_reaches_every_sentinel_and_no_disk() {
         one.await_status("master-refuses-us");
     }
     let set = |one: &TestSentinel| one.ask(&["SENTINEL", "SET", "m", "auth-pass", PASSWORD]);
-    eventually("it is agreed on", || set(&fleet[1]) == Some(Reply::Simple("OK".into())));
+    eventually("the password is committed", || set(&fleet[1]) == Some(Reply::Simple("OK".into())));
     // Automation sends the same command to every sentinel.
-    eventually("and again, harmlessly", || set(&fleet[2]) == Some(Reply::Simple("OK".into())));
+    eventually("repeating the command succeeds", || set(&fleet[2]) == Some(Reply::Simple("OK".into())));
     for one in &fleet {
         eventually("every sentinel logs in", || is_healthy(one));
         assert!(!one.status().contains(PASSWORD));
     }
     fleet[0].await_log("auth-pass ******");
     assert!(dir_contains(&fleet[0].home, "sealed-v2:"), "a fleet at feature level 6 seals with AES-SIV");
-    // A sentinel that starts anew knows it from the log.
+    // A restarted sentinel recovers the password from its Raft log.
     fleet[0].process.kill();
     fleet[0].process.start();
-    eventually("after a restart too", || is_healthy(&fleet[0]));
+    eventually("the restarted sentinel authenticates", || is_healthy(&fleet[0]));
     for one in &fleet {
         let log = one.process.log();
         assert!(!log.contains(PASSWORD), "{log}");
@@ -85,8 +85,8 @@ fn without_cluster_secret_password_is_set_only_by_file() {
     assert!(refusal.contains("cluster-secret-file") && !refusal.contains(PASSWORD), "{refusal}");
 
     fs::write(&file, format!("{PASSWORD}\n")).unwrap();
-    eventually("the file is read again by itself", || is_healthy(&one));
-    // The server's password changes under connections that are up, then they break.
+    eventually("the file is reloaded automatically", || is_healthy(&one));
+    // Change the server's password, then close the authenticated connections.
     let mut admin = Wire::connect(master.port);
     admin.ask(&["AUTH", PASSWORD]);
     admin.ask(&["CONFIG", "SET", "requirepass", SECOND]);
@@ -95,7 +95,7 @@ fn without_cluster_secret_password_is_set_only_by_file() {
     fs::write(&file, "").unwrap();
     one.await_log("is empty; write the secret into it; keeping the previous secrets");
     fs::write(&file, format!("{SECOND}\n")).unwrap();
-    eventually("and again", || is_healthy(&one));
+    eventually("the second password is loaded", || is_healthy(&one));
     let log = one.process.log();
     assert!(!log.contains(PASSWORD) && !log.contains(SECOND), "{log}");
     assert!(!log.contains("+try-failover"), "{log}");
@@ -118,7 +118,7 @@ fn a_cluster_secret_that_is_refused_changes_nothing() {
         .collect();
     let one = &fleet[0];
     one.await_status("master-refuses-us");
-    eventually("the password is agreed on", || {
+    eventually("the password is committed", || {
         one.ask(&["SENTINEL", "SET", "m", "auth-pass", PASSWORD]) == Some(Reply::Simple("OK".into()))
     });
     eventually("it logs in", || is_healthy(one));
@@ -126,7 +126,7 @@ fn a_cluster_secret_that_is_refused_changes_nothing() {
     fs::write(secret(1), "too short\n").unwrap();
     hangup(&one.process);
     one.await_log("keeping the previous cluster secret");
-    // It has to log in anew, and is seen to fail while the server wants another password.
+    // Force the sentinel to authenticate again. It fails while the server requires a different password.
     let mut admin = Wire::connect(master.port);
     admin.ask(&["AUTH", PASSWORD]);
     admin.ask(&["CONFIG", "SET", "requirepass", SECOND]);
@@ -141,7 +141,7 @@ fn unauthenticated_client_is_disconnected() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("pass");
     fs::write(&file, PASSWORD).unwrap();
-    // As Redis writes it into every sentinel.conf: the password counts all the same.
+    // Redis writes this user into every sentinel.conf. The password must still be required.
     let open = "users: [\"default on nopass ~* &* +@all\"]";
     let extra = format!("requirepass-file: {}\n{open}\n", file.display());
     let one = sentinel(dir.path(), 1, &free_ports(1), &extra);
@@ -150,6 +150,6 @@ fn unauthenticated_client_is_disconnected() {
     assert!(stranger.ask(&["PING"]).error().is_some_and(|text| text.starts_with("NOAUTH")));
     assert_eq!(member.ask(&["AUTH", PASSWORD]), Reply::Simple("OK".into()));
     // Sending commands does not extend the deadline.
-    eventually("the stranger's connection ends", || stranger.try_ask(&["PING"]).is_none());
+    eventually("the unauthenticated connection is closed", || stranger.try_ask(&["PING"]).is_none());
     assert_eq!(member.ask(&["PING"]), Reply::Simple("PONG".into()));
 }

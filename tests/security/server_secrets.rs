@@ -1,4 +1,4 @@
-//! Passwords of the bundled server in files: renewed under a server that runs, and under its replica.
+//! Password files of the bundled server are reloaded at runtime, on a master and on its replica.
 
 use super::redis_cli;
 use super::tls_server::hangup;
@@ -47,7 +47,7 @@ fn passwords_in_files_are_renewed_without_a_restart() {
     // An invalid file is reported and changes nothing.
     fs::write(&pass, "\n").unwrap();
     hangup(&master);
-    eventually("the empty file is told", || master.log().contains("is empty"));
+    eventually("the empty file is reported", || master.log().contains("is empty"));
     assert_eq!(login(master_port, "first", &["PING"]), "PONG");
 
     fs::write(&pass, "second\n").unwrap();
@@ -56,7 +56,7 @@ fn passwords_in_files_are_renewed_without_a_restart() {
     eventually("both have read it again", || {
         [&master, &replica].iter().all(|process| process.log().contains("new secrets loaded"))
     });
-    eventually("the new password counts", || login(master_port, "second", &["PING"]) == "PONG");
+    eventually("the new password is in effect", || login(master_port, "second", &["PING"]) == "PONG");
     assert!(login(master_port, "first", &["PING"]).contains("WRONGPASS"));
     // An established link stays authenticated; the next one uses the file's new password.
     assert_eq!(login(master_port, "second", &["SET", "k", "v"]), "OK");
@@ -76,7 +76,7 @@ fn users_of_an_aclfile_are_read_again_when_asked() {
     eventually("it answers", || redis_cli(port, &[], &["PING"]) == "PONG");
     fs::write(&users, "user default on nopass ~* &* +@all\nuser bob on >secret ~* +ping\n").unwrap();
     hangup(&process);
-    eventually("bob is let in", || {
+    eventually("bob can authenticate", || {
         redis_cli(
             port,
             &["--no-auth-warning", "--user", "bob", "--pass", "secret"].map(str::to_owned),
@@ -85,7 +85,7 @@ fn users_of_an_aclfile_are_read_again_when_asked() {
     });
     fs::write(&users, "nonsense\n").unwrap();
     hangup(&process);
-    eventually("the mistake is told", || process.log().contains("keeping the previous users"));
+    eventually("the invalid file is reported", || process.log().contains("keeping the previous users"));
     assert!(redis_cli(port, &[], &["ACL", "USERS"]).contains("bob"));
 }
 

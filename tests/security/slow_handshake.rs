@@ -11,7 +11,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// The head of a TLS record that announces 512 bytes, and a few of them.
+/// A TLS record header that announces 512 bytes, followed by only 2 of them.
 const BEGUN: &[u8] = &[0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00];
 
 fn begin(port: u16) -> TcpStream {
@@ -26,7 +26,7 @@ fn is_closed(stream: &mut TcpStream) -> bool {
     loop {
         match stream.read(&mut bytes) {
             Ok(0) => return true,
-            // An alert, and the end behind it.
+            // A TLS alert precedes EOF.
             Ok(_) => {}
             Err(error) => return !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut),
         }
@@ -56,12 +56,12 @@ fn handshakes_count_against_a_quarter_of_maxclients() {
     let directives = ca.directives(&ca.issue("server"), port);
     let process = server("vedette", dir.path(), "data", &directives, &["--maxclients", "8"]);
     eventually("it answers", || redis_cli(port, &member, &["PING"]) == "PONG");
-    eventually(&format!("two have places, the third none\n{}", process.log()), || {
+    eventually(&format!("two handshakes are admitted and the third is refused\n{}", process.log()), || {
         let (mut first, mut second) = (begin(port), begin(port));
         let mut third = begin(port);
         let refused = (0..50).any(|_| is_closed(&mut third));
         // After a machine stall the first two may have timed out too, so retry.
         refused && !is_closed(&mut first) && !is_closed(&mut second)
     });
-    eventually("their places are free again", || redis_cli(port, &member, &["PING"]) == "PONG");
+    eventually("their slots are free again", || redis_cli(port, &member, &["PING"]) == "PONG");
 }

@@ -30,7 +30,7 @@ fn an_agent_vouches_and_fences_by_tls() {
     let mut agent = Process::new("agent".into(), 0, vedette(), args, dir.path().join("agent.log"));
     agent.start();
     let flags = fleet.flags.clone();
-    // A fenced server holds it back for as long as it is asked to wait.
+    // A fenced server blocks the write instead of rejecting it, so the client needs a timeout.
     let writes = || {
         let output = Command::new("timeout")
             .args(["3", "redis-cli", "-h", "127.0.0.1", "-p", &master.to_string()])
@@ -39,16 +39,16 @@ fn an_agent_vouches_and_fences_by_tls() {
             .output();
         output.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).trim() == "OK")
     };
-    eventually(&format!("a vouched server takes writes\n{}", agent.log()), writes);
+    eventually(&format!("a server with a lease accepts writes\n{}", agent.log()), writes);
     for sentinel in &mut fleet.sentinels {
         sentinel.kill();
     }
-    eventually("its writes wait", || !writes());
-    eventually("and the agent says why", || agent.log().contains("no sentinel grants a lease"));
+    eventually("writes block", || !writes());
+    eventually("the agent logs the reason", || agent.log().contains("no sentinel grants a lease"));
     for sentinel in &mut fleet.sentinels {
         sentinel.start();
     }
-    eventually(&format!("it is vouched for again\n{}", agent.log()), writes);
+    eventually(&format!("the lease is granted again\n{}", agent.log()), writes);
 }
 
 #[test]

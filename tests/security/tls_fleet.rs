@@ -88,7 +88,7 @@ impl TlsFleet {
 
     pub(super) fn await_master(&self, port: u16) {
         eventually_telling(
-            &format!("all name {port} as master"),
+            &format!("all sentinels report {port} as master"),
             || self.logs(),
             || {
                 self.sentinels.iter().all(|sentinel| {
@@ -119,7 +119,7 @@ fn stock_redis_fails_over_with_tls_only() {
         (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
     };
     eventually_telling(
-        "it is told by TLS that all is well",
+        "`vedette status` succeeds over TLS",
         || fleet.logs(),
         || {
             let (code, said) = status(&fleet.flags);
@@ -177,7 +177,7 @@ fn a_master_that_cannot_be_verified_is_a_named_situation_and_no_failover() {
     };
     let mut said = String::new();
     eventually_telling(
-        "the situation is named",
+        "the status reports master-tls",
         || one.log(),
         || {
             said = status();
@@ -185,7 +185,7 @@ fn a_master_that_cannot_be_verified_is_a_named_situation_and_no_failover() {
         },
     );
     assert!(said.contains("not signed by a CA of ours"), "{said}");
-    eventually("the log names it", || one.log().contains("not signed by a CA of ours"));
+    eventually("the log gives the cause", || one.log().contains("not signed by a CA of ours"));
     assert!(!one.log().contains("+try-failover"), "{}", one.log());
     drop(data);
 }

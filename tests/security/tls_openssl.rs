@@ -18,7 +18,7 @@ const NO_ALT_NAME: &str = "keyUsage=digitalSignature,keyEncipherment";
 struct Files(tempfile::TempDir);
 
 impl Files {
-    /// With the CAs `ca` and `stranger`, which have the same name.
+    /// Creates the CAs `ca` and `stranger`, which have the same subject name.
     fn new() -> Self {
         let files = Files(tempfile::tempdir().unwrap());
         for ca in ["ca", "stranger"] {

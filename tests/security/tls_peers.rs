@@ -27,7 +27,7 @@ fn connect_as_peer(port: u16, tls: Option<Connector>) -> Result<(), HandshakeErr
     runtime.block_on(connect(&at, &way, &identity, &Secret::none(), ANYONE, &|_| Ok(()))).map(drop)
 }
 
-/// A peer with this certificate is let in at this port.
+/// Asserts that a peer with this certificate is accepted on this port.
 pub fn assert_tls_peer_accepted(port: u16, ca: &Authority, own: &Pair) {
     let read = |path| fs::read(path).unwrap();
     let pems = ClientPems {
@@ -36,18 +36,18 @@ pub fn assert_tls_peer_accepted(port: u16, ca: &Authority, own: &Pair) {
         rules: Default::default(),
     };
     // A busy sentinel may take longer than a peer waits.
-    eventually("a peer is let in by TLS", || {
+    eventually("a TLS peer is accepted", || {
         connect_as_peer(port, Some(Connector::new(&pems, None).unwrap())).is_ok()
     });
 }
 
 /// Asserts that the same peer is disconnected without TLS.
 pub fn assert_plaintext_peer_rejected(port: u16) {
-    eventually("a peer in plain text is cut off", || match connect_as_peer(port, None) {
-        Ok(()) => panic!("port {port} lets a peer in that comes in plain text"),
+    eventually("a plaintext peer is disconnected", || match connect_as_peer(port, None) {
+        Ok(()) => panic!("port {port} accepted a plaintext peer"),
         Err(HandshakeError::Io(_)) => true,
         Err(HandshakeError::Timeout) => false,
-        Err(said) => panic!("port {port} speaks to a peer in plain text: {said}"),
+        Err(said) => panic!("port {port} replied to a plaintext peer: {said}"),
     });
 }
 

@@ -59,14 +59,14 @@ fn only_trusted_tls_clients_connect() {
     assert!(!plain.contains('v') || plain.contains("Error"), "plain text: {plain}");
     for (what, flags) in [
         ("without a certificate", ours.cli(None)),
-        ("with a stranger's", ours.cli(Some(&stranger))),
+        ("with an untrusted certificate", ours.cli(Some(&stranger))),
         ("expecting another CA", theirs.cli(Some(&client))),
     ] {
         let said = redis_cli(port, &flags, &["GET", "k"]);
         assert!(said != "v" && !said.is_empty(), "{what}: {said}");
     }
     // Consecutive rejected clients share one log line.
-    eventually("the log names the strangers", || {
+    eventually("the log reports the rejected clients", || {
         redis_cli(port, &ours.cli(None), &["GET", "k"]);
         let log = process.log();
         log.contains("no TLS session") && log.contains("certificate")
@@ -84,13 +84,13 @@ fn renewed_certificate_applies_and_invalid_one_is_rejected() {
     let flags = ca.cli(None);
     eventually("it serves", || process.log().contains("ready to accept"));
     assert!(process.log().contains("has expired"), "{}", process.log());
-    assert_ne!(redis_cli(port, &flags, &["PING"]), "PONG", "nobody believes an expired certificate");
+    assert_ne!(redis_cli(port, &flags, &["PING"]), "PONG", "an expired certificate must not be trusted");
 
     ca.issue("server");
     hangup(&process);
     answers(&process, &flags);
 
-    // Half a file: what was good stays in force, and the log says so.
+    // A truncated file is rejected and logged, and the previous certificate stays in use.
     fs::write(&expired.certificate, "-----BEGIN CERTIFICATE-----\nnonsense").unwrap();
     eventually("the change is seen and refused", || {
         process.log().contains("keeping the previous certificates")
@@ -124,7 +124,10 @@ fn tls_replication_with_redis_works_both_ways() {
             || redis_cli(replica.port, &flags, &["GET", "k"]) == "over-tls",
         );
         let info = redis_cli(master.port, &flags, &["INFO", "replication"]);
-        assert!(info.contains(&format!("port={},", replica.port)), "it is told by its TLS port: {info}");
+        assert!(
+            info.contains(&format!("port={},", replica.port)),
+            "the replica must be listed with its TLS port: {info}"
+        );
         kept.push((master, replica));
     }
     // A replica does not sync from a master with an untrusted certificate.
@@ -135,7 +138,7 @@ fn tls_replication_with_redis_works_both_ways() {
     let mut tls = strangers.directives(&own, port);
     tls.extend(["--tls-auth-clients".to_owned(), "no".to_owned()]);
     let lost = server("vedette", dir.path(), "lost", &tls, &more);
-    eventually("it says why it does not follow", || lost.log().contains("not signed by a CA of ours"));
+    eventually("the replica logs why it cannot sync", || lost.log().contains("not signed by a CA of ours"));
     assert_eq!(redis_cli(port, &strangers.cli(None), &["GET", "k"]), "");
 }
 
@@ -168,7 +171,7 @@ fn tls_is_turned_on_renewed_and_narrowed_while_it_runs() {
     assert!(set(&["tls-cert-file", &files[0], "tls-key-file", &files[1]]).is_ok());
     assert_eq!(redis_cli(port, &flags, &["PING"]), "PONG");
 
-    // Clients are judged by the CAs of a directory.
+    // Client certificates are verified against a directory of CAs.
     let (cas, member) = (dir.path().join("cas"), ca.issue("member"));
     fs::create_dir(&cas).unwrap();
     fs::copy(&ca.ca, cas.join("ours.pem")).unwrap();

@@ -1,4 +1,4 @@
-//! What dials by TLS besides links: `vedette lock` with its servers, and MIGRATE with `tls-cluster`.
+//! TLS connections made by `vedette lock`, and by MIGRATE with `tls-cluster`.
 
 use super::certificates::Authority;
 use super::redis_cli;
@@ -77,7 +77,7 @@ fn migrate_uses_tls_as_redis_does() {
     assert_eq!(ask(&redis, &["GET", "key"]), "value");
     assert_eq!(migrate(&redis, &by_tls), "OK");
     assert_eq!(ask(&by_tls, &["GET", "key"]), "value");
-    // Plain text is not understood on a port of TLS, and nothing is lost by the attempt.
+    // A plaintext MIGRATE to a TLS port fails and keeps the key.
     assert_eq!(ask(&in_plain, &["SET", "key", "mine"]), "OK");
     assert!(migrate(&in_plain, &redis).contains("IOERR"));
     assert_eq!(ask(&in_plain, &["GET", "key"]), "mine");

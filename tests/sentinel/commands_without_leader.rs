@@ -42,7 +42,7 @@ fn waiting_commands_are_limited_in_time_and_number() {
     answers(&mut world);
     world.command(&down_after("1234"));
     world.run(1000);
-    assert!(answers(&mut world).is_empty(), "there may be a leader yet");
+    assert!(answers(&mut world).is_empty(), "a leader may still be elected");
     world.run(300);
     let refused = answers(&mut world);
     assert!(refused.len() == 1 && refused[0].contains("no sentinel leads"), "{refused:?}");
@@ -51,7 +51,7 @@ fn waiting_commands_are_limited_in_time_and_number() {
     let refused = answers(&mut world);
     assert!(
         refused.len() == 1 && refused[0].contains("no sentinel leads"),
-        "the last ones, at once: {refused:?}"
+        "commands over the limit are refused immediately: {refused:?}"
     );
 }
 

@@ -10,7 +10,10 @@ impl World {
         let most = self.sentinels.values().map(|s| s.ledger().applied).max().unwrap();
         let mut kept = self.sentinels.values().filter(|s| s.ledger().applied == most).map(|s| s.ledger());
         let first = kept.next().unwrap();
-        assert!(kept.all(|other| other.incidents == first.incidents), "one record for all");
+        assert!(
+            kept.all(|other| other.incidents == first.incidents),
+            "all sentinels must have the same records"
+        );
         let restored = Ledger::decode(&first.encode()).unwrap();
         assert_eq!(restored.incidents, first.incidents, "a snapshot keeps them");
         let mut records: Vec<_> = first.incidents.iter().collect();

@@ -32,7 +32,7 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
                 "\n    hooks: {{ pre-failover: {{ program: /ask, deadline-milliseconds: 300, on-error: {on_error} }} }}"
             ));
         }
-        // Servers that the file names beside the master, by their ports.
+        // Replicas listed in the configuration file, by port.
         let named = option("named", "");
         if !named.is_empty() {
             let each: Vec<String> = named.split(',').map(|port| format!("\"127.0.0.1:{port}\"")).collect();
@@ -138,7 +138,7 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
             let leader = world.leader();
             world.sentinels.get_mut(&leader).unwrap().simulate_failure(flags.parse().unwrap());
         }
-        // The server stays up but replies with errors; `none` clears the fault.
+        // Renames a command on every server, as `rename-command` does.
         ["rename", old, new] => {
             for node in world.nodes.values_mut() {
                 node.renamed.push(((*old).to_owned(), (*new).to_owned()));
@@ -176,7 +176,7 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
         ["isolate", "follower"] => world.isolate(if world.leader() == 3 { 2 } else { 3 }),
         ["asleep", ms] => world.sleep(ms.parse().unwrap()),
         ["failover", options @ ..] => {
-            // A port alone stands for its address, `AT` counts from now.
+            // `TO` takes a bare port, and `AT` takes milliseconds from now.
             let mut words: Vec<String> = Vec::new();
             for option in options {
                 words.push(match (words.last().map(String::as_str), option.parse::<u64>()) {
@@ -242,7 +242,7 @@ fn play(script: &str) -> String {
 fn stories_match_golden_output() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/sentinel");
     let mut paths: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    // `VEDETTE_STORY=held` plays only the stories with that in their name.
+    // `VEDETTE_STORY=held` runs only the scripts whose file name contains `held`.
     let wanted = std::env::var("VEDETTE_STORY").unwrap_or_default();
     paths.retain(|path| path.file_name().unwrap().to_string_lossy().contains(&wanted));
     paths.sort();
@@ -260,12 +260,13 @@ fn stories_match_golden_output() {
     assert!(different.is_empty(), "{}", different.join("\n"));
 }
 
-/// Regression: it kept publishing the old master with a high epoch, and Redis Sentinels followed it.
+/// Regression: an isolated sentinel kept publishing the old master with a high epoch, and Redis Sentinels
+/// followed it.
 #[test]
 fn sentinel_without_quorum_contact_publishes_no_hello() {
     let mut world = World::new(3, 2, true, "safe", 1, 0);
     world.run(3000);
-    assert_eq!(world.hellos.len(), 3, "in touch they all speak");
+    assert_eq!(world.hellos.len(), 3, "with quorum contact, all sentinels publish hellos");
     let alone = world.leader();
     world.isolate(alone);
     // Hellos sent before it detects the partition are still correct.
@@ -296,7 +297,7 @@ fn new_leader_waits_for_predecessors_longer_leases() {
         world.sentinels.values().map(|s| s.ledger().group("m").unwrap().master.port).collect()
     };
     world.run(4000);
-    assert_eq!(masters(&world), BTreeSet::from([6379]), "it may be vouched for still");
+    assert_eq!(masters(&world), BTreeSet::from([6379]), "the old master may still hold a lease");
     world.run(5000);
     assert!(!masters(&world).contains(&6379));
     // Once those leases expire, the shorter duration is committed and applies.

@@ -57,7 +57,7 @@ pub struct Node {
     pub min_replicas: (String, String),
     /// Lists its replicas but has not counted them since their sync. Redis counts every 100 ms.
     pub slow_to_count: bool,
-    /// Commands that it knows by another name only.
+    /// Renamed commands, as pairs of original and new name.
     pub renamed: Vec<(String, String)>,
     /// Commands that its ACL refuses.
     pub forbidden: Vec<String>,
@@ -351,7 +351,7 @@ impl Node {
         self.history = self.history * 10 + self.life;
     }
 
-    /// Another server took over this address: it holds data, and none of this group's.
+    /// Simulates another server taking over this address, with data that does not belong to this group.
     pub fn take_foreign_data(&mut self) {
         self.restart(false);
         self.master = !self.bundled;

@@ -27,7 +27,7 @@ impl ServerFault {
             "misconf" => ServerFault::CannotPersist,
             "no-descriptors" => ServerFault::NoDescriptors,
             "syncing" => ServerFault::Syncing,
-            other => panic!("unknown illness {other}"),
+            other => panic!("unknown fault {other}"),
         }
     }
 

@@ -1,4 +1,4 @@
-//! What the leader does for a master that asks for a switchover before it shuts down.
+//! How the leader handles a master that requests a switchover before it shuts down.
 
 use super::world::World;
 use vedette::model::Address;
@@ -16,7 +16,7 @@ fn fleet() -> World {
     world
 }
 
-/// The server at `port` repeats its request to every sentinel for so long.
+/// The server at `port` repeats its request to every sentinel for `ms` milliseconds.
 fn request_switchover(world: &mut World, port: u16, ms: u64) {
     for _ in 0..ms / 100 {
         for id in world.sentinels.keys().copied().collect::<Vec<_>>() {

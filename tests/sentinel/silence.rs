@@ -29,7 +29,7 @@ fn one_that_nobody_hears_is_told_once_for_every_group_and_so_is_its_return() {
         let others = world.sentinels.values().filter(|sentinel| sentinel.id() != lost);
         for sentinel in others {
             let status = sentinel.status(vedette::stdx::time::Now::at_millis(0));
-            assert_eq!(status.lost_sentinels().is_some(), sign == "+", "every sentinel says the same");
+            assert_eq!(status.lost_sentinels().is_some(), sign == "+", "every sentinel reports the same");
         }
         world.reunite();
         world.run(2000);
@@ -54,7 +54,7 @@ fn a_fleet_that_restarts_tells_nothing_false() {
     assert_eq!(sentinel_events(&mut world), [line("+", 3, "m", 6379)]);
     world.restart_fleet(&[1, 2]);
     world.run(15_000);
-    assert!(sentinel_events(&mut world).is_empty(), "it is known, and nobody heard it since");
+    assert!(sentinel_events(&mut world).is_empty(), "the outage was already reported and has not ended");
     world.restart_fleet(&[1, 2, 3]);
     world.run(3000);
     assert_eq!(sentinel_events(&mut world), [line("-", 3, "m", 6379)]);

@@ -1,5 +1,5 @@
-//! A thousand groups lose their masters in one moment: one leader decides for all of them, and every
-//! sentinel names every new master within seconds of virtual time.
+//! 1,000 groups lose their masters at once. One leader fails over all of them, and every sentinel reports
+//! every new master within 5 s of simulated time.
 
 use super::world::World;
 use vedette::model::Address;

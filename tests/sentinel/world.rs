@@ -24,7 +24,7 @@ pub struct World {
     /// Open command links, each with the incarnation of the remote process.
     links: BTreeMap<(u64, Address), u64>,
     told: u64,
-    /// When the script last did something to the world.
+    /// Time of the last script step other than `run`.
     step_began: u64,
     pub transcript: Vec<String>,
     isolated: BTreeSet<u64>,
@@ -40,7 +40,7 @@ pub struct World {
     disks: BTreeMap<u64, Stored>,
     /// A backup of the disks, and the last event ID that it contains.
     backup: (BTreeMap<u64, Stored>, u64),
-    /// Who published on the hello channel.
+    /// IDs of the sentinels that published on the hello channel.
     pub hellos: BTreeSet<u64>,
 }
 
@@ -57,7 +57,7 @@ impl World {
         Self::with_groups(sentinels, &all, bundled, mode, blast)
     }
 
-    /// Groups by name, their master's port, and how many replicas stand at the ports after it.
+    /// Each group is a name, the master's port, and the number of replicas on the following ports.
     pub fn with_groups(
         sentinels: u64,
         groups: &[(String, u16, u16)],
@@ -206,7 +206,7 @@ impl World {
         self.queue.insert((self.now + delay, self.sequence), (to, message));
     }
 
-    /// Unix seconds so many milliseconds from now.
+    /// The Unix time in seconds at `ms` milliseconds from now.
     pub fn wall_in(&self, ms: u64) -> String {
         let at = self.moment().wall.as_millis() + ms;
         format!("{}.{:03}", at / 1000, at % 1000)
@@ -398,7 +398,7 @@ impl World {
                     self.sentinels.remove(&id);
                     return;
                 }
-                // No drill is asked for in these stories; one that began would be seen in the events.
+                // These scripts request no drills. An unexpected one would show up in the events.
                 Action::Rehearse { .. } | Action::Drill(_) | Action::DrillAbort { .. } => {}
                 Action::Fatal { message, .. } => panic!("s{id}: {message}"),
                 Action::Persist(persist) => keep(self.disks.entry(id).or_default(), persist),
@@ -439,7 +439,7 @@ impl World {
         self.push(delay, id, Message::Input(input));
     }
 
-    /// Checks the invariants that hold throughout every story.
+    /// Checks the invariants that hold throughout every script.
     pub fn check(&self, told: &[String]) {
         let told = told.join("\n");
         let mut by_epoch: BTreeMap<u64, BTreeSet<&Address>> = BTreeMap::new();
@@ -451,7 +451,7 @@ impl World {
         assert!(by_epoch.values().all(|told| told.len() == 1), "one master per epoch: {by_epoch:?}\n{told}");
         assert!(
             self.nodes.values().all(|node| node.wiped == 0),
-            "somebody's longer history was replaced:\n{told}"
+            "a resync overwrote a server that had more data:\n{told}"
         );
     }
 
@@ -509,7 +509,7 @@ impl World {
         lines.collect()
     }
 
-    /// EXPLAIN of the leader, in short.
+    /// A summary of the leader's SENTINEL EXPLAIN.
     pub fn explain(&self) -> Vec<String> {
         let sentinel = &self.sentinels[&self.leader()];
         let said = sentinel.explain(self.moment(), "m").expect("the group is there");

@@ -34,9 +34,9 @@ fn info_fields_match_redis() {
     let lacking: Vec<&String> =
         other.difference(&own).filter(|name| !reasons.contains(name.as_str())).collect();
     // Redis reports some fields only during a save or with the AOF enabled.
-    assert!(lacking.is_empty(), "redis-server tells them, Vedette does not: {lacking:?}");
+    assert!(lacking.is_empty(), "INFO fields of redis-server that Vedette lacks: {lacking:?}");
     let told: Vec<&&str> = reasons.iter().filter(|name| own.contains(**name)).collect();
-    assert!(told.is_empty(), "told after all: {told:?}");
+    assert!(told.is_empty(), "listed as omitted but present: {told:?}");
     let text = ours.connect().line("INFO server");
     let text = text.as_str().unwrap_or_default().to_owned();
     assert!(text.contains("\nos:Linux ") && text.contains("/vedette\r\n"), "{text}");
@@ -55,7 +55,7 @@ fn every_directive_of_redis_is_known_by_name() {
     assert!(lacking.is_empty(), "{lacking:?}");
     // Replies to these commands must match.
     for line in [
-        // With a count that is no plain number Redis names the destination last.
+        // If numkeys is not a canonical integer, Redis lists the destination key last.
         "COMMAND GETKEYS ZDIFFSTORE to 02 a b",
         "COMMAND GETKEYS ZUNIONSTORE to 2 a b",
         "CONFIG SET maxmemory-clients 5%",
@@ -132,7 +132,7 @@ fn all_redis_commands_exist_and_reject_bad_args_alike() {
     let (own, other) = (names(&ours), names(&theirs));
     assert!(other.len() > 350 && other.is_subset(&own), "{:?}", other.difference(&own));
     let more: Vec<&str> = own.difference(&other).map(String::as_str).collect();
-    // Ours, and what is newer than Redis 7.0.
+    // Vedette's own command and those newer than Redis 7.0.
     assert_eq!(more, ["client|no-touch", "client|setinfo", "cluster|myshardid", "vedette", "waitaof"]);
     let (mut own, mut other) = (ours.connect(), theirs.connect());
     for line in [
@@ -178,7 +178,7 @@ fn stale_replica_refusals_match_redis() {
         assert_eq!(own.line(line), other.line(line), "{line}");
     }
     assert!(subcommands_in_help(&mut own, "XINFO").contains("STREAM"), "HELP needs no data");
-    // The flag lets a script run, and nothing stale be read.
+    // `allow-stale` lets the script run, but not read stale data.
     for call in ["'get', 'a'", "'echo', 'x'"] {
         let script = format!("#!lua flags=allow-stale,no-writes\nreturn redis.call({call})");
         let eval = ["EVAL", &script, "0"];
@@ -271,10 +271,10 @@ fn flushed_and_deleted_data_give_their_memory_back() {
         } else {
             assert!(wire.line(clear).is_ok());
         }
-        // Pages that still hold something stay.
+        // Pages that are still partly in use stay resident.
         let goal = before + (full - before) / 4;
         let told = || format!("{clear}: {before} MiB, then {full}, now {}", resident_mib());
-        crate::support::eventually_telling("the machine has its memory back", told, || {
+        crate::support::eventually_telling("the memory is returned to the OS", told, || {
             resident_mib() <= goal
         });
     }

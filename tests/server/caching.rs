@@ -28,7 +28,7 @@ fn tracking_client_gets_one_invalidation() {
     assert_eq!(keys(&cache.next().unwrap()), ["a"]);
     assert_eq!(keys(&cache.next().unwrap()), ["b"]);
     writer.line("SET a 2");
-    assert_eq!(cache.line("GET a").as_str(), Some("2"), "told once, then only what was read again counts");
+    assert_eq!(cache.line("GET a").as_str(), Some("2"), "no second invalidation until the key is read again");
     writer.line("FLUSHALL");
     assert_eq!(keys(&cache.next().unwrap()), ["everything"]);
     assert!(cache.line("CLIENT TRACKING OFF").is_ok());
@@ -36,7 +36,11 @@ fn tracking_client_gets_one_invalidation() {
     assert!(cache.line("CLIENT TRACKING ON BCAST PREFIX user: NOLOOP").is_ok());
     assert!(cache.line("SET user:0 mine").is_ok());
     writer.line("MSET user:1 x item:1 y user:2 z");
-    assert_eq!(keys(&cache.next().unwrap()), ["user:1", "user:2"], "of its prefix, and not its own");
+    assert_eq!(
+        keys(&cache.next().unwrap()),
+        ["user:1", "user:2"],
+        "only keys with the prefix, and not the client's own writes"
+    );
     let info = writer.line("INFO stats");
     assert!(info.as_str().unwrap().contains("tracking_total_prefixes:1"), "{info:?}");
 }
@@ -51,7 +55,11 @@ fn the_table_of_cached_keys_is_bounded() {
         cache.line(&format!("GET key{number}"));
     }
     cache.line("GET zebra");
-    assert_eq!(keys(&cache.next().unwrap()), ["key0"], "the one that was let go counts as changed");
+    assert_eq!(
+        keys(&cache.next().unwrap()),
+        ["key0"],
+        "the key evicted from the tracking table is invalidated"
+    );
     let info = cache.line("INFO stats");
     assert!(info.as_str().unwrap().contains("tracking_total_keys:10\r\n"), "{info:?}");
 }
@@ -107,7 +115,7 @@ fn monitor_shows_scripts_and_microsecond_times() {
             assert!(time.len() > 7 && time.as_bytes()[time.len() - 7] == b'.', "{line}");
             !time.ends_with("000")
         };
-        assert!((0..10).any(has_micros), "none of ten moments is other than a whole millisecond");
+        assert!((0..10).any(has_micros), "all ten timestamps are whole milliseconds");
     }
 }
 
@@ -136,7 +144,7 @@ fn a_monitor_sees_commands_and_no_passwords() {
 fn slow_operations_are_recorded() {
     let server = Process::vedette(&["--enable-debug-command", "local"]);
     let mut wire = server.connect();
-    // Nothing else takes so long, on a busy machine either.
+    // High enough that no other command reaches it, even on a busy machine.
     assert!(wire.line("CONFIG SET latency-monitor-threshold 1000").is_ok());
     wire.line("DEBUG SLEEP 1.1");
     assert_eq!(bulk(&wire.line("LATENCY LATEST").as_array().unwrap()[0], 0), "command");

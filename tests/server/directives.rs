@@ -114,7 +114,7 @@ fn values_are_taken_and_refused_as_by_redis() {
     assert_eq!(value(&mut own, "hz"), "20", "all or nothing");
 }
 
-/// Sets a port that nobody has; another process may take it first.
+/// Sets the directive to a free port. Retries, because another process may take the port first.
 fn move_to_free_port(wire: &mut Wire, name: &str) -> u16 {
     for _ in 0..20 {
         let port = free_port();
@@ -122,7 +122,7 @@ fn move_to_free_port(wire: &mut Wire, name: &str) -> u16 {
             return port;
         }
     }
-    panic!("no free port was taken");
+    panic!("CONFIG SET accepted none of the free ports");
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn the_port_moves_and_connections_stay() {
     let port = move_to_free_port(&mut old, "port");
     assert_eq!(Wire::connect(port).line("GET a").as_str(), Some("1"));
     assert!(Wire::try_connect(server.port).is_none(), "the old port is closed");
-    assert_eq!(old.line("GET a").as_str(), Some("1"), "whoever is there stays");
+    assert_eq!(old.line("GET a").as_str(), Some("1"), "existing connections stay open");
     let info = old.line("INFO server");
     assert!(info.as_str().unwrap().contains(&format!("tcp_port:{port}\r\n")));
 
@@ -146,7 +146,7 @@ fn the_port_moves_and_connections_stay() {
     assert_eq!((value(&mut old, "port"), value(&mut old, "hz")), (port.to_string(), "10".into()));
     assert_eq!(Wire::connect(port).line("GET a").as_str(), Some("1"));
 
-    // More addresses on the same port, one that is not of this machine, and all of them.
+    // Bind to several addresses, then to a non-local address, then to all addresses.
     assert!(set(&mut old, "bind", "127.0.0.1 127.0.0.2").is_ok());
     assert!(std::net::TcpStream::connect(("127.0.0.2", port)).is_ok());
     assert!(set(&mut old, "bind", "192.0.2.1").error().unwrap().contains("argument 'bind'"));
@@ -159,7 +159,7 @@ fn the_port_moves_and_connections_stay() {
     assert_eq!(old.line("GET a").as_str(), Some("1"));
 }
 
-/// The server's end of this connection, as the kernel's table writes it.
+/// The server side of this connection, in the format of `/proc/net/tcp`.
 fn server_end(server: &Process, wire: &mut Wire) -> String {
     let info = wire.line("CLIENT INFO");
     let client = info.as_str().unwrap().split("addr=127.0.0.1:").nth(1).unwrap();
@@ -167,7 +167,7 @@ fn server_end(server: &Process, wire: &mut Wire) -> String {
     format!(": 0100007F:{:04X} 0100007F:{client:04X} ", server.port)
 }
 
-/// What the kernel's timer there says: its kind, and its seconds.
+/// The kind and the remaining seconds of the socket's timer in `/proc/net/tcp`.
 fn keepalive_timer(end: &str) -> (u32, u64) {
     let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
     let line = table.lines().find(|line| line.contains(end)).expect("the connection is there");
@@ -186,11 +186,11 @@ fn tcp_keepalive_follows_latest_setting() {
     assert!(set(&mut first, "tcp-keepalive", "100").is_ok());
     let mut second = server.connect();
     let end = server_end(&server, &mut second);
-    eventually("they are asked sooner", || matches!(keepalive_timer(&end), (2, 0..=100)));
+    eventually("the shorter keepalive applies", || matches!(keepalive_timer(&end), (2, 0..=100)));
     assert!(set(&mut first, "tcp-keepalive", "0").is_ok());
     let mut third = server.connect();
     let end = server_end(&server, &mut third);
-    eventually("nobody is asked", || keepalive_timer(&end).0 == 0);
+    eventually("keepalive is disabled", || keepalive_timer(&end).0 == 0);
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn oom_score_adj_is_applied() {
     assert!(wire.ask(&scores).is_ok());
     assert_eq!(score(), 700);
     assert!(wire.line("REPLICAOF 127.0.0.1 1").is_ok());
-    eventually("a replica goes sooner", || score() == 800);
+    eventually("the replica score applies", || score() == 800);
     assert!(set(&mut wire, "oom-score-adj", "no").is_ok());
     assert_eq!(score(), initial);
 }
@@ -244,7 +244,11 @@ fn signal_handling_follows_config() {
     assert!(wire.ask(&["CONFIG", "SET", "save", "3600 1", "shutdown-on-sigterm", "nosave now"]).is_ok());
     assert_eq!(server.terminate(), Some(0));
     server.restart();
-    assert_eq!(server.connect().line("GET a").as_str(), Some("1"), "not saved, though there are");
+    assert_eq!(
+        server.connect().line("GET a").as_str(),
+        Some("1"),
+        "not saved, although there are save points"
+    );
 }
 
 #[test]
@@ -279,7 +283,7 @@ fn replica_uses_configured_source_address_and_announcement() {
     eventually("the master sees the address", || seen("127.0.0.3"));
     assert!(set(&mut wire, "bind-source-addr", "127.0.0.4").is_ok());
     assert!(master.connect().line("CLIENT KILL TYPE replica").error().is_none());
-    eventually("the next link comes from the other", || seen("127.0.0.4"));
+    eventually("the new link uses the new source address", || seen("127.0.0.4"));
     assert!(set(&mut wire, "replica-announced", "no").is_ok());
     let info = wire.line("INFO replication");
     assert!(info.as_str().unwrap().contains("replica_announced:0\r\n"), "{info:?}");

@@ -8,7 +8,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// What comes back for raw bytes until the server closes.
+/// Sends raw bytes and returns everything received until the server closes the connection.
 fn answer(server: &Process, bytes: &[u8]) -> String {
     let mut wire = server.connect();
     wire.send_raw(bytes);
@@ -30,7 +30,7 @@ fn malformed_requests_are_named_and_cost_only_their_connection() {
         assert!(got.starts_with("-ERR Protocol error") && got.contains(said), "{got:?} for {said}");
     }
     let got = answer(&server, b"PING\r\n*1\r\n:1\r\n");
-    assert!(got.starts_with("+PONG\r\n-ERR Protocol error"), "what came before is answered: {got:?}");
+    assert!(got.starts_with("+PONG\r\n-ERR Protocol error"), "earlier requests are answered: {got:?}");
     assert_eq!(server.connect().line("PING").as_str(), Some("PONG"));
 }
 
@@ -98,12 +98,12 @@ fn unauthenticated_output_buffer_is_bounded() {
     let mut member = server.connect();
     assert!(member.line("AUTH secret").is_ok());
     let mut stranger = server.connect();
-    // Short questions with long answers, more and more of them until the connection ends.
+    // Sends short requests with long error replies until the server disconnects.
     let flood = std::thread::spawn(move || {
         let many = "x\r\n".repeat(20_000);
         while stranger.try_send_raw(many.as_bytes()).is_some() {}
     });
-    crate::support::eventually("the stranger is cut off", || {
+    crate::support::eventually("the unauthenticated client is disconnected", || {
         let clients = member.line("CLIENT LIST");
         let waiting = clients.as_str().unwrap().split(' ').filter_map(|word| word.strip_prefix("omem="));
         let most = waiting.map(|bytes| bytes.parse::<usize>().unwrap()).max().unwrap();
@@ -142,7 +142,7 @@ fn a_listener_that_does_not_read_is_cut_off() {
     lazy.line("SUBSCRIBE news");
     let mut speaker = server.connect();
     let message = "x".repeat(100_000);
-    crate::support::eventually("the lazy listener is gone", || {
+    crate::support::eventually("the stalled subscriber is disconnected", || {
         speaker.ask(&["PUBLISH", "news", &message]) == Reply::Integer(0)
     });
 }

@@ -21,7 +21,7 @@ const DATA: [&str; 11] = [
     "XGROUP CREATE stream group 0",
 ];
 
-/// The counter of `key` after `requests`, over that of `known` before them.
+/// The LFU counter of `key` after `requests`, minus the counter of `known` before them.
 fn uses(wire: &mut Wire, known: &str, requests: &[&str], key: &str) -> i64 {
     let count = |wire: &mut Wire, key| match wire.ask(&["OBJECT", "FREQ", key]) {
         Reply::Integer(count) => count,

@@ -79,12 +79,12 @@ fn soft_limit_closes_stalled_subscriber_but_not_reader() {
         let line = client_line(&server, name)?;
         line.split(' ').find_map(|field| field.strip_prefix("omem=")?.parse::<usize>().ok())
     };
-    eventually("more waits for the lazy one than the soft limit", || {
+    eventually("the stalled subscriber's buffer exceeds the soft limit", || {
         publisher.ask(&["PUBLISH", "news", &message]);
         assert!(reader.next().is_some());
         omem("lazy").is_none_or(|bytes| bytes > 1 << 20)
     });
-    eventually("the lazy one is closed", || client_line(&server, "lazy").is_none());
+    eventually("the stalled subscriber is disconnected", || client_line(&server, "lazy").is_none());
     assert!(client_line(&server, "reader").is_some());
     assert_eq!(publisher.ask(&["PUBLISH", "news", "last"]), Reply::Integer(1));
 }
@@ -126,7 +126,7 @@ fn a_reply_is_not_made_beyond_the_hard_limit() {
         assert!(rest.len() < 4000, "{} bytes of {request:.30}", rest.len());
         assert_eq!(wire.line("PING").as_str(), Some("PONG"), "{request:.30}");
     }
-    assert_eq!(wire.line("GET done").as_str(), Some("1"), "what a transaction writes is written");
+    assert_eq!(wire.line("GET done").as_str(), Some("1"), "the transaction's writes are still applied");
     let refused =
         wire.ask(&["EVAL", "return #redis.call('srandmember', 'set', '-4611686018427387903')", "0"]);
     assert!(
@@ -140,7 +140,8 @@ fn a_pipeline_of_large_reads_is_answered_to_its_end() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
     assert!(wire.ask(&["SET", "large", &"x".repeat(700_000)]).is_ok());
-    // The replies go out in parts, and nothing more arrives that would remind the server of the rest.
+    // The replies are sent in parts, and no further input arrives to wake the server for the remaining
+    // requests.
     wire.send_raw("GET large\r\n".repeat(20).as_bytes());
     for number in 0..20 {
         let reply = wire.next().unwrap_or_else(|| panic!("reply {number} never came"));

@@ -1,5 +1,5 @@
-//! While a data set is read the port answers. The data file is a pipe here, so the test decides how
-//! long reading takes.
+//! The server answers while it loads its data set. The RDB file is a FIFO here, so the test controls how long
+//! loading takes.
 
 use crate::support::{DEADLINE, Process, Wire, eventually, free_port};
 use std::io::Write;
@@ -16,7 +16,7 @@ impl Drop for Server {
     }
 }
 
-/// A server that reads from the pipe `dump.rdb` of `dir`, and a connection to it.
+/// Starts a server that loads from the FIFO `dump.rdb` in `dir`. Returns it and its port.
 fn start(dir: &Path, more: &[&str]) -> (Server, u16) {
     for _ in 0..5 {
         let port = free_port();
@@ -77,10 +77,10 @@ fn clients_get_loading_error_during_load() {
     ] {
         assert!(text.contains(field), "{field} in {text}");
     }
-    assert!(wire.line("CONFIG SET maxclients 100").is_ok(), "what needs no data is answered");
+    assert!(wire.line("CONFIG SET maxclients 100").is_ok(), "commands that need no data are served");
     let mut pipe = std::fs::File::options().write(true).open(dir.path().join("dump.rdb")).unwrap();
     pipe.write_all(&image[..image.len() / 2]).unwrap();
-    eventually("it tells how far it is", || {
+    eventually("INFO reports the loading progress", || {
         info(&mut wire).contains(&format!("loading_loaded_bytes:{}\r\n", image.len() / 2))
     });
     is_loading(&mut wire, "GET a");
@@ -98,11 +98,11 @@ fn sigterm_during_load_exits_without_writing() {
     let (mut server, port) = start(dir.path(), &["--save", "1", "1"]);
     is_loading(&mut Wire::connect(port), "PING");
     let _ = Command::new("kill").args(["-TERM", &server.0.id().to_string()]).status();
-    eventually("it ended", || server.0.try_wait().unwrap().is_some());
+    eventually("the server has exited", || server.0.try_wait().unwrap().is_some());
     assert_eq!(server.0.wait().unwrap().code(), Some(0));
     let names: Vec<_> =
         std::fs::read_dir(dir.path()).unwrap().flatten().map(|entry| entry.file_name()).collect();
-    assert_eq!(names, ["dump.rdb"], "half a data set is not written");
+    assert_eq!(names, ["dump.rdb"], "a partly loaded data set is not saved");
 }
 
 #[test]
@@ -111,6 +111,6 @@ fn corrupt_data_file_exits_with_reason() {
     pipe(dir.path());
     let (mut server, _) = start(dir.path(), &[]);
     std::fs::write(dir.path().join("dump.rdb"), b"REDIS0010 and then something else").unwrap();
-    eventually("it ended", || server.0.try_wait().unwrap().is_some());
+    eventually("the server has exited", || server.0.try_wait().unwrap().is_some());
     assert_eq!(server.0.wait().unwrap().code(), Some(1));
 }

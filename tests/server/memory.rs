@@ -16,7 +16,7 @@ fn info_number(info: &Reply, name: &str) -> u64 {
 fn number(reply: &Reply) -> i64 {
     match reply {
         Reply::Integer(value) => *value,
-        other => panic!("{other:?} is no number"),
+        other => panic!("{other:?} is not an integer"),
     }
 }
 
@@ -41,7 +41,7 @@ fn evictions_keep_used_memory_at_maxmemory_and_reach_the_replica() {
         let reply = wire.ask(&["SET", &format!("key:{n}"), &value]);
         assert!(reply.is_ok(), "{reply:?}");
     }
-    // What waits for a replica that reads slowly does not count.
+    // The output buffer of a slow replica does not count toward `maxmemory`.
     let info = wire.line("INFO memory");
     let used = info_number(&info, "used_memory") - info_number(&info, "mem_not_counted_for_evict");
     assert!(used < max + (1 << 20), "{used} of {max}");
@@ -54,7 +54,7 @@ fn evictions_keep_used_memory_at_maxmemory_and_reach_the_replica() {
     });
     assert!((3_000..15_000).contains(&size), "four megabytes hold {size} keys of about 500 bytes");
     assert_eq!(number(&wire.line("EXISTS key:19999")), 1, "the newest stays");
-    eventually("the replica has let the same keys go", || number(&other.line("DBSIZE")) == size);
+    eventually("the replica has deleted the evicted keys", || number(&other.line("DBSIZE")) == size);
     assert_eq!(field(&mut other, "stats", "evicted_keys"), 0);
     // Lowering the limit evicts keys without any client request.
     assert!(wire.line(&format!("CONFIG SET maxmemory {}", max - (2 << 20))).is_ok());
@@ -97,7 +97,7 @@ fn replication_and_persistence_buffers_cause_no_eviction() {
     wire.ask(&["EVAL", "for n = 1, 30000 do redis.call('SET', 'key:1', ('z'):rep(1000)) end", "0"]);
     overwrite();
     eventually("the replica has all of it", || number(&wire.line("WAIT 1 100")) == 1);
-    // A little may go for what the connections themselves take.
+    // A few keys may be evicted for the memory of the connections themselves.
     let left = number(&wire.line("DBSIZE"));
     assert!(left > i64::from(KEYS) * 97 / 100, "{left} of {KEYS} are left");
 }
@@ -112,7 +112,7 @@ fn without_eviction_commands_that_need_memory_are_refused_inside_multi_too() {
     assert_eq!(wire.line("SET b 2").as_str(), Some("QUEUED"));
     let mut operator = server.connect();
     assert!(operator.line("CONFIG SET maxmemory 1").is_ok());
-    assert_eq!(wire.line("GET a").error(), Some(OOM), "what is queued needs memory too");
+    assert_eq!(wire.line("GET a").error(), Some(OOM), "queuing a command needs memory too");
     let aborted = wire.line("EXEC");
     assert_eq!(aborted.error(), Some(format!("EXECABORT Transaction discarded because of: {OOM}").as_str()));
     assert_eq!(wire.line("SET c 3").error(), Some(OOM));
@@ -181,8 +181,8 @@ fn hot_keys_survive_as_well_as_in_redis() {
 fn idletime_and_freq_follow_eviction_policy() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
-    // A second may begin between the two.
-    eventually("it was used just now", || {
+    // Retry, because the 1-second LRU clock may tick between the two commands.
+    eventually("the idle time is 0", || {
         assert!(wire.line("SET a 1").is_ok());
         number(&wire.line("OBJECT IDLETIME a")) == 0
     });
@@ -192,7 +192,7 @@ fn idletime_and_freq_follow_eviction_policy() {
     assert!(wire.line("CONFIG SET maxmemory-policy allkeys-lfu").is_ok());
     assert!(wire.line("SET b 1").is_ok());
     assert_eq!(number(&wire.line(&format!("EXISTS{}", " b".repeat(300)))), 300);
-    assert_eq!(number(&wire.line("OBJECT FREQ b")), 5, "asking whether it is there is no use");
+    assert_eq!(number(&wire.line("OBJECT FREQ b")), 5, "EXISTS does not count as an access");
     for _ in 0..300 {
         wire.line("GET b");
     }
@@ -263,7 +263,10 @@ fn large_values_are_freed_in_background() {
     }
     let usage = number(&wire.line("MEMORY USAGE large SAMPLES 0")) as u64;
     let grown = field(&mut wire, "memory", "used_memory") - before;
-    assert!(usage > grown / 2 && usage < grown * 2, "{usage} told of {grown}");
+    assert!(
+        usage > grown / 2 && usage < grown * 2,
+        "MEMORY USAGE reports {usage}, but memory grew by {grown}"
+    );
     assert_eq!(number(&wire.line("UNLINK large")), 1);
     eventually("the memory is free", || {
         field(&mut wire, "memory", "used_memory") < before + grown / 4
@@ -346,7 +349,8 @@ fn encodings_change_at_the_limits_that_are_set_as_in_redis() {
         "OBJECT ENCODING h",
         "HSET h2 a LONG",
         "OBJECT ENCODING h2",
-        // What stores nothing makes nothing large, and a lowered limit holds from a hash's next write on.
+        // A write that stores nothing does not convert the hash, and a lowered limit applies from its next
+        // write.
         "HSET h3 a 1 b 2",
         "HSETNX h3 a LONG",
         "OBJECT ENCODING h3",
@@ -355,7 +359,7 @@ fn encodings_change_at_the_limits_that_are_set_as_in_redis() {
         "OBJECT ENCODING h3",
         "ZADD old 1 LONG 2 b 3 c",
         "CONFIG SET zset-max-listpack-entries 2 zset-max-ziplist-value 10",
-        // For a sorted set, only from its next new member on.
+        // For a sorted set, a lowered limit applies only when a new member is added.
         "ZADD old 4 LONG",
         "OBJECT ENCODING old",
         "ZADD z 1 a 2.5 b",
@@ -421,12 +425,14 @@ fn flushed_memory_is_returned_to_os() {
     }
     assert_eq!(number(&wire.line("DBSIZE")), 60_000);
     let mut full = 0;
-    eventually("thirty megabytes show", || {
+    eventually("RSS reflects the 30 MB of data", || {
         full = resident(&mut wire);
         full > at_rest + (24 << 20)
     });
     assert!(wire.line("FLUSHALL").is_ok());
-    eventually("most of it was given back", || resident(&mut wire) < at_rest + (full - at_rest) / 3);
+    eventually("most of the memory is returned to the OS", || {
+        resident(&mut wire) < at_rest + (full - at_rest) / 3
+    });
 }
 
 /// Otherwise a later request would pay the latency of releasing the memory.
@@ -445,7 +451,7 @@ fn freed_memory_is_returned_to_os_while_idle() {
     let full = resident_bytes();
     // Too small a part for the engine to ask for a purge.
     assert_eq!(number(&wire.line("DEL 0 1 2 3 4 5 6 7")), 8);
-    eventually("most of it was given back", || resident_bytes() < full - 4_000_000);
+    eventually("most of the memory is returned to the OS", || resident_bytes() < full - 4_000_000);
 }
 
 /// Counting several in-flight copies of the value would evict the whole data set.

@@ -5,7 +5,7 @@ use crate::support::{Process, eventually, free_port};
 use std::process::Command;
 use vedette::resp::Reply;
 
-/// Seconds were signed numbers of four bytes.
+/// A far-future expiry time in seconds that fits the signed 32-bit field of old formats.
 const FAR_S: u32 = 2_000_000_000;
 
 /// A file under construction.
@@ -115,7 +115,7 @@ fn intset(width: u32, values: &[i64]) -> Vec<u8> {
     all
 }
 
-/// Lengths that fit one byte, and a value with room to grow.
+/// A zipmap with one-byte lengths only. Some values are followed by free bytes.
 fn zipmap(pairs: &[(&str, &str)]) -> Vec<u8> {
     let mut all = vec![pairs.len() as u8];
     for (index, (field, value)) in pairs.iter().enumerate() {
@@ -130,7 +130,7 @@ fn zipmap(pairs: &[(&str, &str)]) -> Vec<u8> {
     all
 }
 
-/// Small numbers and short texts only.
+/// A listpack that supports only 7-bit integers and short strings.
 fn listpack(items: &[&str]) -> Vec<u8> {
     let mut body = Vec::new();
     for item in items {
@@ -178,7 +178,7 @@ const MIXED: &[&str] = &[
     "z",
 ];
 
-/// Before 2.6: no sum at the end, hashes as zipmaps, times in seconds.
+/// Before Redis 2.6: no checksum, hashes as zipmaps, and expiry times in seconds.
 fn from_two_four() -> Vec<u8> {
     let mut file = File::new("0003").db(0);
     file.0.push(253);
@@ -189,7 +189,7 @@ fn from_two_four() -> Vec<u8> {
         .key(0, "n8", |out| out.extend([0xc0, 0x85]))
         .key(0, "n16", |out| out.extend([0xc1, 0x39, 0x30]))
         .key(0, "n32", |out| out.extend([0xc2, 0x00, 0x00, 0x00, 0x80]))
-        // Compressed, as it happens without a repetition: "compress"; and with one: ten times "ab".
+        // LZF-compressed strings: "compress" as a literal run, and "ab" ten times with a back reference.
         .key(0, "lzf", |out| {
             out.extend([0xc3, 9, 8, 7]);
             out.extend(b"compress");
@@ -262,7 +262,7 @@ fn from_three_two() -> Vec<u8> {
     .end(true)
 }
 
-/// 5.0: streams with groups, and how often and when keys were used.
+/// Redis 5.0: streams with consumer groups, and LFU and LRU metadata.
 fn from_five() -> Vec<u8> {
     let mut file = File::new("0009").db(0);
     file.0.extend([249, 200]);
@@ -272,7 +272,8 @@ fn from_five() -> Vec<u8> {
         length(out, 1);
         let id = |ms: u64, seq: u64| [ms.to_be_bytes(), seq.to_be_bytes()].concat();
         string(out, &id(1000, 1));
-        // Count, deleted, fields of the first; then flags, difference of the id, values, and how many words back.
+        // The master entry (count, deleted count, fields), then for each entry its flags, ID delta, values
+        // and element count.
         let node = [
             "2", "1", "2", "f", "g", "0", "2", "0", "0", "v", "w", "5", "3", "1", "0", "gone", "gone", "5",
             "0", "5", "2", "1", "other", "12", "6",
@@ -285,7 +286,7 @@ fn from_five() -> Vec<u8> {
         string(out, b"group");
         length(out, 1000);
         length(out, 1);
-        // Pending: handed out once, at some time.
+        // The pending entries list: one entry with its delivery time and delivery count.
         length(out, 1);
         out.extend(id(1000, 1));
         out.extend(1_500_000_000_000_u64.to_le_bytes());
@@ -341,7 +342,7 @@ fn old_rdb_versions_load_as_in_redis() {
                 }
             }
         }
-        // All at once as well: groups of streams among it.
+        // Also read all keys through `content`, which covers consumer groups.
         assert_eq!(content(&ours).len(), content(&theirs).len(), "{name}");
         let count: i64 = ["0", "3"]
             .iter()
@@ -377,14 +378,14 @@ fn old_rdb_versions_load_as_in_redis() {
 #[test]
 fn a_key_of_a_module_stops_the_start_and_is_named() {
     let module = |out: &mut Vec<u8>| {
-        // Its name and version in one number.
+        // The module ID, which encodes its name and version.
         out.push(0x81);
         out.extend(0x4242_4242_4242_4001_u64.to_be_bytes());
     };
     let mut file = File::new("0009");
     file.0.push(247);
     module(&mut file.0);
-    // When it was written, a number, the end.
+    // The `when` field, one unsigned integer, and the module EOF opcode.
     file.0.extend([2, 1, 2, 7, 0]);
     let file = file.db(0).key(0, "behind", |out| string(out, b"it"));
     let server = with_snapshot(Process::vedette(&[]), &file.end(true));

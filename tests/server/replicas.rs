@@ -11,7 +11,8 @@ fn info(server: &Process, section: &str) -> String {
     server.connect().line(&format!("INFO {section}")).as_str().unwrap_or_default().to_owned()
 }
 
-/// Names and counts of commands, but for what only this test asked and for PING, which comes at any moment.
+/// Command names and call counts, excluding this test's own INFO and CONFIG calls and the master's periodic
+/// PING.
 fn counted(server: &Process) -> Vec<String> {
     let text = info(server, "commandstats");
     let lines = text.lines().filter_map(|line| line.strip_prefix("cmdstat_")?.split(',').next());
@@ -22,12 +23,12 @@ fn counted(server: &Process) -> Vec<String> {
     lines
 }
 
-/// One stream for both, so both count the same.
+/// Both replicas get the same stream, so their counts must match.
 #[test]
 fn commands_of_a_master_are_counted_as_redis_counts_them() {
     let master = Process::redis(&["--repl-diskless-sync-delay", "0"]);
-    // A replica whose first acknowledgement comes too early is sent nothing for a second, and each look at it until
-    // then is one more entry.
+    // A replica whose first ACK arrives too early gets no data for 1 s, and each poll meanwhile adds a slow
+    // log entry, so the log must be large.
     let flags = ["--slowlog-log-slower-than", "0", "--slowlog-max-len", "100000"];
     let (ours, theirs) = (Process::vedette(&flags), Process::redis(&flags));
     for replica in [&ours, &theirs] {
@@ -53,7 +54,7 @@ fn commands_of_a_master_are_counted_as_redis_counts_them() {
     assert!(histogram.as_array().is_some_and(|commands| !commands.is_empty()), "{histogram:?}");
 }
 
-/// HAProxy's usual check looks for it anywhere in the reply.
+/// HAProxy's usual health check searches the whole reply for `role:master`.
 #[test]
 fn only_a_master_says_role_master() {
     let (mut server, replica) = (Process::vedette(&[]), Process::vedette(&[]));

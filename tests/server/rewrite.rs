@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use vedette::resp::Reply;
 
-/// A server that was given nothing but its file.
+/// Starts a server with its configuration file as the only argument, and connects to it.
 fn started(program: &str, file: &Path) -> (Process, Wire) {
     let text = fs::read_to_string(file).unwrap();
     let port = text.lines().find_map(|line| line.strip_prefix("port ")).unwrap().parse().unwrap();
@@ -79,7 +79,7 @@ fn rewritten_config_is_read_by_both_servers() {
         let (process, mut wire) = started(writer, &file);
         assert!(wire.line("CONFIG REWRITE").is_ok());
         if writer == "vedette" {
-            assert_eq!(fs::read_to_string(&file).unwrap(), text, "it said what is in force");
+            assert_eq!(fs::read_to_string(&file).unwrap(), text, "an up-to-date file is left unchanged");
         }
         for change in CHANGES {
             let reply = wire.ask(change);
@@ -89,7 +89,7 @@ fn rewritten_config_is_read_by_both_servers() {
         let asked = |wire: &mut Wire| -> Vec<(String, String)> {
             ASKED.iter().map(|name| ((*name).to_owned(), value(wire, name))).collect()
         };
-        // Redis says this of users that it read from a file.
+        // Redis adds this flag to users loaded from a file.
         let users = |wire: &mut Wire| flat(&wire.line("ACL LIST")).replace("sanitize-payload ", "");
         let (in_force, known) = (asked(&mut wire), users(&mut wire));
         drop(process);
@@ -141,7 +141,7 @@ fn rewrite_fails_as_in_redis_and_suggests_fix() {
     let file = dir.path().join("server.conf");
     fs::write(&file, format!("port {}\ndir {}\n", free_port(), dir.path().display())).unwrap();
     let (_process, mut wire) = started("vedette", &file);
-    // As Redis Sentinel has it: in a transaction, with the new master.
+    // As Redis Sentinel sends it: in one transaction with REPLICAOF.
     for line in ["MULTI", "REPLICAOF 127.0.0.1 1", "CONFIG REWRITE"] {
         assert!(wire.line(line).error().is_none());
     }

@@ -43,7 +43,7 @@ fn scripts_answer_as_those_of_redis() {
     }
 }
 
-/// As of Redis 7.2; 7.0 refuses them.
+/// This is the behaviour of Redis 7.2; 7.0 refuses these commands in scripts.
 #[test]
 fn blocking_commands_do_not_block_in_scripts() {
     let server = Process::vedette(&[]);
@@ -72,7 +72,7 @@ fn script_effects_reach_stock_replica_and_aof() {
     let mut master = Process::vedette(&["--appendonly", "yes"]);
     let port = master.port.to_string();
     let replica = Process::redis(&["--replicaof", &format!("127.0.0.1 {port}")]);
-    eventually("the replica is there", || {
+    eventually("the replica is connected", || {
         let info = replica.connect().line("INFO replication");
         info.as_str().is_some_and(|text| text.contains("master_link_status:up"))
     });
@@ -85,12 +85,12 @@ fn script_effects_reach_stock_replica_and_aof() {
     }
     wire.ask(&["EVAL", "redis.call('incr', 'count') redis.call('incr', 'count')", "0"]);
     wire.line("EXEC");
-    // Neither the log nor the replica gets what was kept from both.
+    // With `REPL_NONE`, the write reaches neither the AOF nor the replica.
     wire.ask(&["EVAL", "redis.set_repl(redis.REPL_NONE) redis.call('set', 'here', 1)", "0"]);
     wire.ask(&["DEL", "here"]);
     eventually("the replica caught up", || offset(&replica) == offset(&master));
     eventually("the key that lives for a millisecond is gone", || wire.line("GET gone") == Reply::Null);
-    eventually("the replica knows", || offset(&replica) == offset(&master));
+    eventually("the replica has the expiration", || offset(&replica) == offset(&master));
     assert_eq!(content(&replica), content(&master));
     assert_eq!(wire.line("GET count").as_str(), Some("23"));
     let before = content(&master);
@@ -105,7 +105,7 @@ fn script_effects_reach_stock_replica_and_aof() {
 fn nothing_overtakes_a_script_that_takes_long() {
     let mut master = Process::vedette(&["--appendonly", "yes", "--busy-reply-threshold", "50"]);
     let replica = Process::vedette(&["--replicaof", &format!("127.0.0.1 {}", master.port)]);
-    eventually("the replica is there", || follows(&replica));
+    eventually("the replica is connected", || follows(&replica));
     let (mut caller, mut other) = (master.connect(), master.connect());
     let memory = other.line("INFO memory");
     let used =
@@ -119,7 +119,7 @@ fn nothing_overtakes_a_script_that_takes_long() {
                   local function now() local t = redis.call('time') return t[1] * 1000 + t[2] / 1000 end \
                   local stop = now() + 1000 while now() < stop do end return redis.call('dbsize')";
     caller.send(&["EVAL", script, "0"]);
-    eventually("others are told BUSY", || other.line("PING").error().is_some());
+    eventually("other clients get BUSY", || other.line("PING").error().is_some());
     while other.line("PING").error().is_some() {
         assert!(other.line("WATCH k").is_ok());
         std::thread::sleep(std::time::Duration::from_millis(20));
@@ -150,7 +150,7 @@ fn a_log_without_what_a_script_kept_from_it_is_read() {
         server.kill();
         server.restart();
         let mut wire = server.connect();
-        eventually("it is read", || wire.line("MGET precious later").as_array().is_some());
+        eventually("the AOF is loaded", || wire.line("MGET precious later").as_array().is_some());
         assert_eq!(wire.line("EXISTS precious later there"), Reply::Integer(2));
     }
 }
@@ -172,8 +172,8 @@ fn long_script_reports_busy_and_can_be_killed() {
             caller.line("SET after 1");
             caller.send(&["EXEC"]);
         }
-        eventually("others are told BUSY", || busy(&other.line("PING")));
-        assert!(busy(&other.line("SHUTDOWN")), "half a script is not saved");
+        eventually("other clients get BUSY", || busy(&other.line("PING")));
+        assert!(busy(&other.line("SHUTDOWN")), "SHUTDOWN must not save a half-run script");
         assert_eq!(other.line("SCRIPT KILL"), Reply::Simple("OK".into()));
         let end = caller.next().expect("an answer");
         let killed = |reply: &Reply| {
@@ -191,7 +191,7 @@ fn long_script_reports_busy_and_can_be_killed() {
     assert_eq!(other.line("GET after").as_str(), Some("1"));
     // A script that has written can only finish or end with the process.
     caller.send(&["EVAL", "redis.call('set', 'a', 1) while true do end", "0"]);
-    eventually("others are told BUSY", || busy(&other.line("PING")));
+    eventually("other clients get BUSY", || busy(&other.line("PING")));
     let refused = other.line("SCRIPT KILL");
     assert!(refused.error().is_some_and(|text| text.starts_with("UNKILLABLE")), "{refused:?}");
     other.send(&["SHUTDOWN", "NOSAVE"]);
@@ -204,7 +204,7 @@ fn endless_chunked_load_can_be_killed() {
     let server = Process::vedette(&["--busy-reply-threshold", "50"]);
     let (mut caller, mut other) = (server.connect(), server.connect());
     caller.send(&["EVAL", "return load(function() return ' ' end)", "0"]);
-    eventually("others are told BUSY", || other.line("PING").error().is_some());
+    eventually("other clients get BUSY", || other.line("PING").error().is_some());
     assert!(other.line("SCRIPT KILL").is_ok());
     assert!(caller.next().is_some_and(|end| end.error().is_some()));
     assert_eq!(other.line("PING").as_str(), Some("PONG"));
@@ -223,5 +223,5 @@ fn pattern_with_too_many_repetitions_is_rejected_unless_plain() {
     let plain = "local text = string.rep('-', 200000) return string.find(text, text, 1, true)";
     assert_eq!(wire.ask(&["EVAL", plain, "0"]), Reply::Integer(1));
     let method = "return ('aaa'):find(('a?'):rep(20000))";
-    assert!(wire.ask(&["EVAL", method, "0"]).error().is_some(), "called as a method it is the same");
+    assert!(wire.ask(&["EVAL", method, "0"]).error().is_some(), "the limit also applies to the method form");
 }

@@ -7,7 +7,7 @@ fn both(directives: &[&str]) -> [Process; 2] {
     [Process::vedette(directives), Process::redis(directives)]
 }
 
-/// Asks both the same; what they say must be the same too.
+/// Sends each line to both servers and asserts that the replies are equal.
 fn alike(wires: &mut [Wire; 2], lines: &[&str]) {
     let [ours, theirs] = wires;
     for line in lines {
@@ -54,9 +54,9 @@ fn monitor_client_is_not_idle() {
     let mut idle = server.connect();
     assert!(idle.line("ECHO one").as_str().is_some());
     assert!(monitor.next().is_some());
-    assert_eq!(idle.next(), None, "it said nothing for a second");
+    assert_eq!(idle.next(), None, "the idle client is disconnected after 1 s");
     server.connect().line("ECHO two");
-    let shown = monitor.next().expect("the other one stays");
+    let shown = monitor.next().expect("the monitor stays connected");
     assert!(shown.as_str().is_some_and(|line| line.contains("two")), "{shown:?}");
 }
 
@@ -76,7 +76,7 @@ fn a_pause_of_writes_lets_scripts_run_that_promise_to_write_nothing() {
         assert_eq!(wire.ask(&["EVAL", script, "0"]).as_str(), Some("QUEUED"));
         assert_eq!(wire.line("EXEC"), Reply::Array(vec![Reply::Integer(1)]));
         writer.send(&["EVAL", "return 3", "0"]);
-        eventually("a script that says nothing of itself waits, and is counted", || {
+        eventually("a script without flags is blocked and counted", || {
             wire.line("INFO clients").as_str().unwrap_or_default().contains("blocked_clients:1\r\n")
         });
         assert!(wire.line("CLIENT UNPAUSE").is_ok());
@@ -90,11 +90,11 @@ fn pause_hides_expired_keys_without_deleting_them() {
         let mut wire = server.connect();
         assert!(wire.line("SET k v PX 50").is_ok());
         assert!(wire.line("CLIENT PAUSE 1000000 WRITE").is_ok());
-        eventually("its time is over", || wire.line("GET k") == Reply::Null);
-        assert_eq!(wire.line("DBSIZE"), Reply::Integer(1), "what reads does not delete");
+        eventually("the key has expired", || wire.line("GET k") == Reply::Null);
+        assert_eq!(wire.line("DBSIZE"), Reply::Integer(1), "a read does not delete the key during the pause");
         assert!(wire.line("INFO stats").as_str().unwrap().contains("expired_keys:0\r\n"));
         assert!(wire.line("CLIENT UNPAUSE").is_ok());
-        eventually("it goes", || wire.line("DBSIZE") == Reply::Integer(0));
+        eventually("the key is deleted", || wire.line("DBSIZE") == Reply::Integer(0));
     }
 }
 
@@ -105,7 +105,7 @@ fn self_publish_delivers_message_before_reply() {
         let mut wire = server.connect();
         wire.line("HELLO 3");
         wire.line("SUBSCRIBE k");
-        [wire.line("PUBLISH k v"), wire.next().expect("two things are said")]
+        [wire.line("PUBLISH k v"), wire.next().expect("both the message and the reply")]
     });
     assert_eq!(said[0], said[1]);
     assert_eq!(said[0][1], Reply::Integer(1));
@@ -114,7 +114,7 @@ fn self_publish_delivers_message_before_reply() {
 /// Long messages are written in chunks, and a reply must not be inserted between them.
 #[test]
 fn no_reply_stands_in_the_middle_of_a_long_message() {
-    // More than sockets hold.
+    // Larger than the socket buffers.
     let message = "x".repeat(20_000_000);
     for server in both(&[]) {
         let mut subscriber = server.connect();
@@ -132,9 +132,9 @@ fn no_reply_stands_in_the_stream_of_a_replica() {
     let (mut replica, mut writer) = (server.connect(), server.connect());
     replica.send(&["PSYNC", "?", "-1"]);
     let mut says = |section, what| writer.ask(&["INFO", section]).as_str().unwrap().contains(what);
-    eventually("it streams", || says("replication", "state=online"));
+    eventually("the replica is online", || says("replication", "state=online"));
     replica.send(&["ECHO", "a stray reply"]);
-    eventually("that was run", || says("commandstats", "cmdstat_echo"));
+    eventually("ECHO has run", || says("commandstats", "cmdstat_echo"));
     writer.line("SET the end");
     assert!(!String::from_utf8_lossy(&replica.bytes_until(b"end\r\n")).contains("a stray reply"));
 }

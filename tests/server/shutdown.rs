@@ -47,7 +47,7 @@ fn shutdown_options_match_redis() {
         assert!(wire.line("SHUTDOWN").error().is_some_and(|why| why.contains("not allowed inside")));
         assert!(wire.line("DISCARD").is_ok());
         assert!(wire.try_ask(&["SHUTDOWN", "NOSAVE", "NOW", "FORCE", "NOSAVE"]).is_none());
-        eventually("it has ended", || Wire::try_connect(server.port).is_none());
+        eventually("the server has exited", || Wire::try_connect(server.port).is_none());
     }
 }
 
@@ -58,19 +58,19 @@ fn shutdown_waits_for_replicas_and_can_be_aborted() {
         let (master, replica) = (start(&["--shutdown-timeout", "120"]), Process::vedette(&[]));
         follow(&replica, &master);
         signal(&replica, "-STOP");
-        eventually("it stands still", || crate::support::all_threads_stopped(replica.pid()));
+        eventually("the replica is stopped", || crate::support::all_threads_stopped(replica.pid()));
         let mut wire = master.connect();
         assert!(wire.line("SET late 1").is_ok());
         let (mut asking, mut writing) = (master.connect(), master.connect());
         asking.send(&["SHUTDOWN", "NOSAVE"]);
-        eventually("it is on its way", || {
+        eventually("the shutdown is in progress", || {
             let clients = wire.line("CLIENT LIST");
             clients.as_str().is_some_and(|list| list.contains("cmd=shutdown"))
         });
         writing.send(&["SET", "held", "1"]);
         assert_eq!(wire.line("GET late").as_str(), Some("1"), "reads go on");
         assert!(wire.line("SHUTDOWN ABORT").is_ok());
-        let told = asking.next().expect("who asked is told");
+        let told = asking.next().expect("a reply to the aborted SHUTDOWN");
         assert_eq!(told.error(), Some("ERR Errors trying to SHUTDOWN. Check logs."));
         assert!(writing.next().expect("writes go on").is_ok());
         // Once the replica resumes and catches up, the master exits. Use a new connection, because a second
@@ -78,7 +78,7 @@ fn shutdown_waits_for_replicas_and_can_be_aborted() {
         let mut asking = master.connect();
         asking.send(&["SHUTDOWN", "NOSAVE"]);
         signal(&replica, "-CONT");
-        eventually("it has ended", || Wire::try_connect(master.port).is_none());
+        eventually("the master has exited", || Wire::try_connect(master.port).is_none());
         let mut there = replica.connect();
         eventually("the replica has what was acknowledged", || {
             there.line("GET held").as_str() == Some("1") && there.line("GET late").as_str() == Some("1")
@@ -91,22 +91,24 @@ fn now_does_not_wait_and_force_ends_without_a_snapshot() {
     let (master, replica) = (Process::vedette(&["--shutdown-timeout", "120"]), Process::vedette(&[]));
     follow(&replica, &master);
     signal(&replica, "-STOP");
-    eventually("it stands still", || crate::support::all_threads_stopped(replica.pid()));
+    eventually("the replica is stopped", || crate::support::all_threads_stopped(replica.pid()));
     assert!(master.connect().line("SET late 1").is_ok());
     assert!(master.connect().try_ask(&["SHUTDOWN", "NOSAVE", "NOW"]).is_none());
-    eventually("it has ended", || Wire::try_connect(master.port).is_none());
+    eventually("the master has exited", || Wire::try_connect(master.port).is_none());
     signal(&replica, "-CONT");
 
     let server = Process::vedette(&["--save", "3600 1"]);
     let mut wire = server.connect();
     assert!(wire.line("SET a 1").is_ok());
-    // A directory stands where the snapshot is to be.
+    // A directory at the snapshot's path makes the save fail.
     std::fs::create_dir_all(server.path("dump.rdb/in-the-way")).unwrap();
     let refused = server.connect().line("SHUTDOWN");
     assert_eq!(refused.error(), Some("ERR Errors trying to SHUTDOWN. Check logs."));
-    eventually("it serves on", || wire.line("SET a 2").is_ok() || wire.line("PING").error().is_some());
+    eventually("the server is still running", || {
+        wire.line("SET a 2").is_ok() || wire.line("PING").error().is_some()
+    });
     assert!(server.connect().try_ask(&["SHUTDOWN", "SAVE", "FORCE"]).is_none());
-    eventually("it has ended", || Wire::try_connect(server.port).is_none());
+    eventually("the server has exited", || Wire::try_connect(server.port).is_none());
 }
 
 /// Debian's init script repeats SIGTERM every second, which must not interrupt the final snapshot.
@@ -117,7 +119,7 @@ fn repeated_sigterm_does_not_interrupt_final_snapshot() {
     assert!(wire.line("DEBUG POPULATE 200000 key 100").is_ok());
     assert!(wire.line("SET counted 1").is_ok());
     signal(&server, "-TERM");
-    eventually("it has ended", || {
+    eventually("the server has exited", || {
         signal(&server, "-TERM");
         Wire::try_connect(server.port).is_none()
     });
@@ -134,11 +136,11 @@ fn signal_after_failed_shutdown_retries() {
     assert!(wire.line("SET a 1").is_ok());
     std::fs::create_dir_all(server.path("dump.rdb/in-the-way")).unwrap();
     signal(&server, "-TERM");
-    eventually("it has tried", || {
+    eventually("the first shutdown attempt has failed", || {
         std::fs::read_to_string(server.path("log")).is_ok_and(|log| log.contains("not shutting down"))
     });
     std::fs::remove_dir_all(server.path("dump.rdb")).unwrap();
-    assert!(wire.line("SET b 1").is_ok(), "only whoever asked hears of a snapshot that failed");
+    assert!(wire.line("SET b 1").is_ok(), "a failed shutdown snapshot does not block writes");
     assert_eq!(server.terminate(), Some(0));
     server.restart();
     assert_eq!(server.connect().line("DBSIZE").as_integer(), Some(2));

@@ -1,4 +1,4 @@
-//! Starting, saving, stopping, and what a mistake at the start looks like.
+//! Startup, saving, shutdown, and the errors reported at startup.
 
 use crate::support::{Process, Wire, eventually, free_port};
 use std::io::Write;
@@ -182,7 +182,7 @@ fn standard_input_is_read_in_place_of_a_file() {
 fn daemonize_is_ignored_with_a_message() {
     let mut server = Process::vedette(&["--daemonize", "yes", "--logfile", "server.log"]);
     let log = || std::fs::read_to_string(server.path("server.log")).unwrap_or_default();
-    eventually("it says who puts it into the background", || log().contains("a service manager"));
+    eventually("the log suggests a service manager", || log().contains("a service manager"));
     assert_eq!(server.terminate(), Some(0), "it is still the process that was started");
 }
 
@@ -207,12 +207,12 @@ fn log_uses_configured_file_and_latest_level() {
     eventually("the next line is in a new file", || log().contains("DEBUG LOG: first"));
     assert!(wire.line("CONFIG SET loglevel nothing").is_ok());
     assert!(wire.line("DEBUG LOG second").is_ok());
-    // Done behind whatever was to be logged.
+    // The snapshot is written after pending log lines, so it serves as a barrier.
     assert!(wire.line("BGSAVE").error().is_none());
     eventually("a snapshot is there", || server.path("dump.rdb").exists());
     assert!(wire.line("CONFIG SET loglevel warning").is_ok());
     assert!(wire.line("DEBUG LOG third").is_ok());
-    eventually("warnings are told again", || log().contains("DEBUG LOG: third"));
+    eventually("warnings are logged again", || log().contains("DEBUG LOG: third"));
     assert!(!log().contains("second"), "{}", log());
 }
 

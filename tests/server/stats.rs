@@ -111,7 +111,7 @@ fn keys_of_scripts_are_tracked_as_in_redis() {
             client.ask(&["EVAL_RO", script, "1", &key]);
             other.ask(&["SET", &key, "changed"]);
             other.ask(&["SET", "undeclared", "changed"]);
-            // Pushes stand before the answer.
+            // Invalidation pushes arrive before the PING reply.
             client.send(&["PING"]);
             loop {
                 let reply = client.next().expect("an answer");
@@ -138,7 +138,7 @@ fn latency_events_cover_disk_and_background_cycles() {
     let mut wire = server.connect();
     assert!(wire.line("CONFIG SET latency-monitor-threshold 1").is_ok());
     let value = "x".repeat(8 << 20);
-    eventually("writing it down took a while", || {
+    eventually("the AOF latency events are recorded", || {
         assert!(wire.ask(&["SET", "large", &value]).is_ok());
         let latest = wire.line("LATENCY LATEST");
         let events = latest.as_array().unwrap_or_default().iter();
@@ -157,7 +157,7 @@ fn shape(docs: &Reply) -> Vec<String> {
             "summary" => name.to_owned(),
             "complexity" => {
                 let text = pair[1].as_str().unwrap_or_default();
-                // As far as it is a formula.
+                // Compare only the start of a big-O formula.
                 format!("{name} {}", if text.starts_with("O(") { &text[..4] } else { "" })
             }
             "history" => {
@@ -225,7 +225,9 @@ fn replication_bytes_are_reported_on_both_sides() {
         let reply = server.connect().line("INFO stats");
         let mut lines = reply.as_str().unwrap_or_default().lines();
         let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-        value.and_then(|text| text.trim().parse().ok()).unwrap_or_else(|| panic!("{name} is not told"))
+        value
+            .and_then(|text| text.trim().parse().ok())
+            .unwrap_or_else(|| panic!("{name} is missing from INFO"))
     };
     let has = |key: &str| replica.connect().line(&format!("EXISTS {key}")) == Reply::Integer(1);
     master.connect().line("SET first 1");

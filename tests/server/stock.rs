@@ -28,7 +28,7 @@ fn every_directive_of_redis_is_known_and_its_default_taken() {
     for pair in words.chunks_exact(2).filter(|pair| !OTHER.contains(&pair[0])) {
         let value = match pair {
             ["pidfile", _] => pid_path.to_str().unwrap(),
-            // Several words where it is set, one where it is shown.
+            // CONFIG GET shows one string, but the file needs separate, unquoted arguments.
             [name, value] if value.contains(' ') && !name.starts_with("proc-title") => {
                 text.push_str(&format!("{name} {value}\n"));
                 continue;
@@ -59,11 +59,11 @@ fn every_directive_of_redis_is_known_and_its_default_taken() {
         if child.try_wait().unwrap().is_some() {
             let mut said = String::new();
             std::io::Read::read_to_string(child.stderr.as_mut().unwrap(), &mut said).unwrap();
-            panic!("it ended: {said}");
+            panic!("the server exited: {said}");
         }
         ask("PING").is_some_and(|reply| reply.as_str() == Some("PONG"))
     });
-    // The file goes on behind what it includes.
+    // Directives after the `include` override the included file.
     let hz = ask("CONFIG GET hz").unwrap();
     assert_eq!(hz.as_array().unwrap()[1].as_str(), Some("10"));
     assert_eq!(std::fs::read_to_string(&pid_path).unwrap().trim(), child.id().to_string());
@@ -74,7 +74,7 @@ fn every_directive_of_redis_is_known_and_its_default_taken() {
     assert!(missing.is_empty(), "{missing:?}");
     ask("SHUTDOWN NOSAVE");
     assert!(child.wait().unwrap().success());
-    assert!(!pid_path.exists(), "it goes with the process");
+    assert!(!pid_path.exists(), "the pid file is removed on exit");
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn rename_command_is_applied() {
     let follower = Process::vedette(&["--replicaof", &format!("127.0.0.1 {}", writers[0].port)]);
     assert!(writers[0].connect().line("PUT c 5").is_ok());
     eventually("the replica has it", || follower.connect().line("GET c").as_str() == Some("5"));
-    eventually("and the other one too", || replica.connect().line("GET a").as_str() == Some("1"));
+    eventually("the other replica has its write", || replica.connect().line("GET a").as_str() == Some("1"));
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn huge_pages_are_given_up_unless_they_are_wanted() {
         let server = Process::vedette(flags);
         let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("THP_enabled:"));
-        // An older kernel does not tell.
+        // Older kernels do not report this field.
         assert!(line.is_none_or(|line| line.trim() == enabled), "{flags:?}: {line:?}");
     }
 }

@@ -34,7 +34,7 @@ fn transaction_is_atomic() {
     b.line("INCR x");
     a.line("MULTI");
     a.line("SET x 100");
-    assert_eq!(a.line("EXEC"), Reply::Null, "someone was faster");
+    assert_eq!(a.line("EXEC"), Reply::Null, "the watched key was modified");
     a.line("WATCH x");
     a.line("UNWATCH");
     b.line("INCR x");
@@ -52,7 +52,7 @@ fn transaction_is_atomic() {
 
 #[test]
 fn a_watched_key_that_did_not_change_fails_no_transaction() {
-    // What is there, what another client does, and whether EXEC runs.
+    // The setup command, another client's command after WATCH, and whether EXEC runs.
     let cases: &[(&str, &str, bool)] = &[
         ("PING", "FLUSHALL", true),
         ("PING", "FLUSHDB", true),
@@ -89,7 +89,7 @@ fn messages_reach_channels_and_patterns_in_both_protocols() {
     assert_eq!(words(&old.line("PING")), ["pong", ""]);
     new.line("HELLO 3");
     assert!(matches!(new.line("PSUBSCRIBE n*"), Reply::Push(_)));
-    assert_eq!(new.line("GET a"), Reply::Null, "RESP3 goes on talking");
+    assert_eq!(new.line("GET a"), Reply::Null, "a RESP3 subscriber can still run commands");
     assert_eq!(words(&speaker.line("PUBSUB NUMSUB news other")), ["news", "1", "other", "0"]);
     assert_eq!(speaker.line("PUBSUB NUMPAT"), Reply::Integer(1));
     assert_eq!(speaker.line("PUBLISH news hello"), Reply::Integer(2));
@@ -100,7 +100,9 @@ fn messages_reach_channels_and_patterns_in_both_protocols() {
     assert_eq!(words(&old.line("UNSUBSCRIBE")), ["unsubscribe", "news", "0"]);
     assert_eq!(old.line("GET a"), Reply::Null);
     new.close();
-    eventually("a closed listener is forgotten", || speaker.line("PUBLISH news again") == Reply::Integer(0));
+    eventually("the closed subscriber is removed", || {
+        speaker.line("PUBLISH news again") == Reply::Integer(0)
+    });
 }
 
 #[test]
@@ -196,7 +198,7 @@ fn unknown_commands_are_rejected_without_disconnect() {
         reply.error() == Some("OOM command not allowed when used memory > 'maxmemory'.")
     });
     assert_eq!(wire.line("GET a").error(), None, "reads go on");
-    assert_eq!(wire.line("DEL a").error(), None, "what frees memory goes on");
+    assert_eq!(wire.line("DEL a").error(), None, "commands that free memory are allowed");
 }
 
 #[test]

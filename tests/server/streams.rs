@@ -30,15 +30,15 @@ fn readers_of_a_stream_are_served_when_something_comes() {
     writer.line("XADD s 2-1 a 1");
     writer.line("XADD s 2-2 a 1");
     writer.line("EXEC");
-    assert_eq!(ids(&first.next().unwrap()), ["2-1", "2-2"], "behind the id that $ stood for");
-    assert_eq!(ids(&second.next().unwrap()), ["2-1"], "reading takes nothing from the next");
+    assert_eq!(ids(&first.next().unwrap()), ["2-1", "2-2"], "the entries after the ID that $ resolved to");
+    assert_eq!(ids(&second.next().unwrap()), ["2-1"], "XREAD does not consume entries");
 
     assert_eq!(first.line("XREAD BLOCK 50 STREAMS s $"), Reply::Null);
     assert_eq!(ids(&first.line("XREAD BLOCK 50 STREAMS s 2-1")), ["2-2"]);
     first.line("MULTI");
     first.line("XREAD BLOCK 0 STREAMS s $");
     assert_eq!(first.line("EXEC").as_array(), Some(&[Reply::Null][..]), "no waiting inside a transaction");
-    // A key of another type is waited out, and so is its absence.
+    // The client stays blocked while the key has another type or does not exist.
     first.send(&["XREAD", "BLOCK", "0", "STREAMS", "u", "$"]);
     waiting(&mut writer, 1);
     writer.line("SET u x");

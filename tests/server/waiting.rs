@@ -3,7 +3,7 @@
 use crate::support::{Process, eventually};
 use vedette::resp::Reply;
 
-/// All words of a reply, however deep.
+/// All elements of a possibly nested reply, joined by spaces.
 fn flat(reply: &Reply) -> String {
     match reply {
         Reply::Array(items) => items.iter().map(flat).collect::<Vec<_>>().join(" "),
@@ -67,7 +67,7 @@ fn consumer_is_notified_of_deleted_stream_behind_other_waiters() {
         second.send(&["XREADGROUP", "GROUP", "g", "c", "BLOCK", "0", "STREAMS", "s", ">"]);
         blocked(&mut writer, 2);
         writer.line("DEL s");
-        let told = second.next().expect("it is told");
+        let told = second.next().expect("a reply");
         assert_eq!(told.error(), Some("UNBLOCKED the stream key no longer exists"));
     }
 }
@@ -126,7 +126,7 @@ fn blocked_client_is_released_when_key_access_is_revoked() {
     for key in ["list:1", "list:2"] {
         writer.line(&format!("RPUSH {key} v"));
     }
-    let refused = waiting.next().expect("she is answered");
+    let refused = waiting.next().expect("a reply");
     assert!(refused.error().is_some_and(|text| text.starts_with("NOPERM")), "{refused:?}");
     assert_eq!(writer.line("LLEN list:1").as_integer(), Some(1));
     assert_eq!(other.next().map(|reply| flat(&reply)).as_deref(), Some("list:2 v"));

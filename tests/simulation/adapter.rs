@@ -71,7 +71,7 @@ pub fn answer(core: &Sentinel, now: Now, group: &str) -> Option<(Address, u64)> 
     core.is_fresh(now.mono).then(|| agreed(core, group)).flatten()
 }
 
-/// The fleet as this sentinel has it.
+/// The fleet membership in this sentinel's ledger.
 pub fn membership(host: &SentinelHost) -> Option<&Membership> {
     host.core.as_ref().map(|core| &core.ledger().membership)
 }

@@ -3,20 +3,20 @@
 //!
 //! | id | invariant | where |
 //! |---|---|---|
-//! | I1 | one promotion and one published address per epoch | `became_master`, `agreed` |
-//! | I2 | all clients get the same address per epoch | `client_told` |
+//! | I1 | one promotion and one published address per epoch | `became_master`, `committed` |
+//! | I2 | all clients get the same address per epoch | `client_got_address` |
 //! | I3a | writes confirmed by WAIT are on every later master | `became_master`, `at_rest` |
 //! | I3b | the same after power loss, with fsync | chaos tests, power-cut |
 //! | I3c | a switchover loses no acknowledged write | `handed_over` |
-//! | I4 | an old master acknowledges nothing once its successor is promoted or acknowledges | `acknowledged`, `still_vouched` |
+//! | I4 | an old master acks nothing once its successor is promoted or acks | `acknowledged`, `still_leased` |
 //! | I5 | a resync never wipes confirmed data | `resynced` |
-//! | I6 | with equal replication IDs, the shorter data set is a prefix | `same_history` |
+//! | I6 | with equal replication IDs, the shorter data set is a prefix | `same_replid` |
 //! | I7 | an authoritative read includes all earlier confirmed writes | `read_ends` |
 //! | I8 | event IDs have no gaps and one content each | `event` |
 //! | I9 | webhooks are delivered at least once | webhook tests |
 //! | I10 | no failover without cause, or while a witness sees the master | `check_cause` |
 //! | I11 | a healed majority converges | `converge` |
-//! | I12 | one vote and one leader per term, one log, one state per index | `persisted`, `role_changed`, `applied` |
+//! | I12 | one vote and leader per term, one log, one state per index | `persisted`, `role_changed`, `applied` |
 //! | I13 | locks | lock simulation |
 //! | I14 | refusals give a reason | `event` |
 //! | I15, I16 | authentication is required, and no secret leaks | security tests |
@@ -45,7 +45,7 @@ pub struct Checkers {
     /// Committed address per epoch, and when a sentinel first applied it.
     agreed: BTreeMap<u64, (Address, u64)>,
     told: BTreeMap<u64, Address>,
-    /// Values acknowledged with at least n replicas.
+    /// Values that WAIT confirmed on at least the sync quorum of replicas.
     promised: Values,
     acknowledged: Values,
     /// The epoch in which each recent value was acknowledged, for late replies.
@@ -73,7 +73,7 @@ pub struct Checkers {
     /// Servers removed by an operator. Their copies no longer count.
     pub forgotten: BTreeSet<Address>,
     lied: bool,
-    /// The failover that is open was asked for by an operator.
+    /// The failover in progress was requested by an operator.
     asked_for: bool,
     /// Counts of automatic failovers that changed the master, and of operator-requested ones.
     pub failovers: u64,
@@ -174,7 +174,7 @@ impl Checkers {
 
     /// I4: no promotion while the old master holds a write lease, unless an operator accepts the loss.
     ///
-    /// `reign` is the old master's epoch. After such a promotion it keeps serving until it is demoted,
+    /// `old_epoch` is the old master's epoch. After such a promotion it keeps serving until it is demoted,
     /// however many epochs follow.
     pub fn still_vouched(&mut self, (old, reign): (usize, u64), successor: usize, epoch: u64, why: &str) {
         if self.risky.range(reign + 1..=epoch).next().is_none() {
@@ -198,7 +198,8 @@ impl Checkers {
         self.masters.range(..epoch).next_back().map(|(_, node)| *node)
     }
 
-    /// I3c: `had` is what the old master had, fenced for this epoch.
+    /// I3c: a switchover loses no acknowledged write. `had` is the data of the old master when it was fenced
+    /// for this epoch, and `has` is that of the new one.
     pub fn handed_over(&mut self, epoch: u64, had: &[u64], has: &[u64]) {
         if !self.bundled || !self.planned.contains(&epoch) {
             return;
@@ -211,7 +212,7 @@ impl Checkers {
         }
     }
 
-    /// I5: a full resync never replaces promised data by data without it.
+    /// I5: a full resync never drops a write that WAIT confirmed.
     pub fn resynced(&mut self, node: usize, before: &[u64], after: &Rc<Vec<u64>>) {
         if !self.bundled {
             return;
@@ -461,13 +462,13 @@ impl Checkers {
         }
     }
 
-    /// The epoch of the failover that began last, as its own event said.
+    /// The epoch of the latest failover attempt, from its `+new-epoch` event.
     fn newest_attempt(&self) -> u64 {
         let news = self.events.values().rev().find(|event| event.kind == EventKind::NewEpoch);
         news.and_then(|event| event.payload.parse().ok()).unwrap_or(0)
     }
 
-    /// After the world is healed and quiet.
+    /// Checks I3a on the final master, once all faults have healed and the system is idle.
     pub fn at_rest(&mut self, master_data: &[u64], held: &Values) {
         self.holds_promised("I3a: the final master lacks", master_data, held);
     }

@@ -23,7 +23,7 @@ impl Client {
         self.rng.u64(5_000..40_000)
     }
 
-    /// Whether the next write may be sent: none is under way, or its deadline has passed.
+    /// Whether the next write may be sent: none is in flight, or its deadline has passed.
     pub fn ready(&mut self, now_us: u64) -> bool {
         match self.outstanding {
             Some((_, deadline_us)) if now_us < deadline_us => false,

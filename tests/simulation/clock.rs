@@ -27,7 +27,7 @@ impl Clock {
         self.since_us + ((left + rate - 1) / rate) as u64
     }
 
-    /// From now on it runs this much faster than the world.
+    /// From `now_us` on, the clock runs `ppm` parts per million faster than simulation time.
     pub fn drift(&mut self, now_us: u64, ppm: i64) {
         *self = Clock { base_us: self.read(now_us), since_us: now_us, ppm };
     }

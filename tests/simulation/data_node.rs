@@ -1,9 +1,8 @@
-//! A modelled data node: what a sentinel, a replica or a client could tell from outside. Bundled
-//! nodes keep the contract of docs/formats.md; stock ones do what Redis 7 does, restart as master
-//! included.
+//! A model of a data server, as seen by sentinels, replicas and clients. Bundled nodes follow
+//! `docs/formats.md`. Stock nodes behave like Redis 7, which includes restarting as master.
 //!
-//! A data set is the list of writes in it. Stream positions count list entries; keep-alives (entry 0)
-//! take a position too, as GETACK does in the real stream.
+//! A data set is a list of writes, and replication offsets count its entries. Keep-alives (entry 0) also take
+//! an offset, as GETACK does in the real stream.
 
 mod commands;
 mod failover;
@@ -11,7 +10,7 @@ mod presence;
 mod replication;
 mod write_lease;
 
-/// Known bugs of a bundled server, planted by tests.
+/// Bugs that tests inject into a bundled server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Bugs {
     /// The write lease is checked when a command arrives, but not when its reply is sent.
@@ -22,7 +21,7 @@ pub struct Bugs {
     pub fence_is_talk: bool,
     /// The epoch is forgotten when the process ends.
     pub epoch_in_memory: bool,
-    /// Comes back as the master it was.
+    /// A former master restarts as master instead of waiting for a role.
     pub boots_as_master: bool,
     /// Acknowledgements from outside the sync set count.
     pub counts_strangers: bool,
@@ -30,13 +29,13 @@ pub struct Bugs {
     pub counts_old_epochs: bool,
     /// A lease runs from its receipt instead of from the timestamp it echoes.
     pub lease_from_receipt: bool,
-    /// Orders of older epochs are obeyed.
+    /// Commands of older epochs are executed.
     pub obeys_the_past: bool,
-    /// What was written and not acknowledged yet is acknowledged when the master is fenced.
+    /// Pending writes are acknowledged when the master is fenced.
     pub acknowledges_when_fenced: bool,
-    /// The old history is continued whatever the offset.
+    /// A partial resync on the previous replication ID is accepted at any offset.
     pub second_offset_ignored: bool,
-    /// A replica acknowledges what it has not got yet.
+    /// A replica acknowledges data that it has not received yet.
     pub acknowledges_too_much: bool,
     /// Leases from replica acknowledgements never expire.
     pub replicas_vouch_for_ever: bool,
@@ -63,7 +62,7 @@ use vedette::resp::Reply;
 pub type Entry = u64;
 
 const KEEPALIVE_US: u64 = 100_000;
-/// Silence after which either side of a replication link gives it up.
+/// Either side closes a replication link after this long without traffic.
 const REPL_TIMEOUT_US: u64 = 5_000_000;
 const RETRY_US: u64 = 50_000;
 /// Backoff of a replica that could not apply a command.
@@ -79,7 +78,7 @@ pub enum Role {
     Awaiting,
 }
 
-/// The group that a bundled server belongs to. Either part is empty until an order has named it.
+/// The group that a bundled server belongs to. Each field is empty until a sentinel's command sets it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupName {
     pub name: String,
@@ -115,7 +114,7 @@ pub enum ApplyFault {
     Partial,
 }
 
-/// Node to node.
+/// A replication message between two nodes.
 #[derive(Clone, Debug)]
 pub enum ReplMessage {
     Sync(SyncRequest),
@@ -128,7 +127,7 @@ pub enum ReplMessage {
     Closed { link: u64 },
 }
 
-/// What a node wants done, in order.
+/// An effect that the caller must execute, in order.
 #[derive(Debug)]
 pub enum Output {
     Repl {
@@ -243,9 +242,9 @@ pub struct DataNode {
     pub fenced_at: Option<u64>,
     pub bugs: Bugs,
     seed: u64,
-    /// Also models key counts and uptime in INFO, the replication ids in an RDB file, chained replicas after a change of
-    /// id, `vedette-awaits`, held writes and DOWNAFTER. Off in ordinary and dense worlds, so that their kept schedules play as
-    /// recorded.
+    /// Also models key counts and uptime in INFO, the replication IDs in an RDB file, chained replicas after
+    /// an ID change, `vedette-awaits`, held writes and DOWNAFTER. Off in ordinary and dense worlds, so that
+    /// their saved schedules replay unchanged.
     pub detailed: bool,
     pub priority: u32,
     /// The longest round trip to another server: a sync request waits that much longer for its answer.
@@ -254,7 +253,7 @@ pub struct DataNode {
     pub backlog_size: Option<u64>,
     pub apply_fault: Option<ApplyFault>,
     apply_error: bool,
-    /// VEDETTE SUPPLY was accepted since the present fence began.
+    /// VEDETTE SUPPLY was accepted since the server was last fenced.
     supplies: bool,
     failover: Option<failover::Failover>,
     presence: presence::Presence,
@@ -366,8 +365,8 @@ impl DataNode {
         self.data.iter().copied().filter(|&entry| entry != 0)
     }
 
-    /// The process dies: all but the disk is gone, and without persistence the data set with it. The
-    /// caller resets connections.
+    /// Kills the process. The data set is lost unless `keep_data` is set. Returns the open links, which the
+    /// caller must reset.
     pub fn kill(&mut self, keep_data: bool) -> Vec<(Address, u64)> {
         self.alive = false;
         if !keep_data {
@@ -480,7 +479,7 @@ impl DataNode {
         }
     }
 
-    /// CLIENT UNPAUSE, or its time is up.
+    /// Ends a CLIENT PAUSE and runs the blocked writes.
     fn unpause(&mut self, now_us: u64, out: &mut Vec<Output>) {
         self.paused_until_us = 0;
         for (value, wait) in std::mem::take(&mut self.waiting) {
@@ -574,7 +573,7 @@ impl DataNode {
         now_us < self.vouched_until()
     }
 
-    /// How long it has had its stream without a break.
+    /// Microseconds for which the link to the master has been up without interruption.
     pub fn connected_for(&self, now_us: u64) -> u64 {
         let following = self.following.as_ref().filter(|following| following.connected);
         following.map_or(0, |following| now_us.saturating_sub(following.since_us))

@@ -94,7 +94,7 @@ impl Relay {
 }
 
 impl World {
-    /// Takes over the faults that have no time of their own.
+    /// Queues the faults that have no fixed time.
     pub fn begin_relay(&mut self) {
         let waits = |index: &usize| self.faults[*index].when != When::At;
         self.relay.waiting = (0..self.faults.len()).filter(waits).collect();

@@ -7,7 +7,7 @@ use super::world::World;
 use super::{Outcome, converge, heal, report};
 use vedette::model::event::EventKind;
 
-/// When the fault comes.
+/// The failover step at which the fault is injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// This event is first emitted, just after its decision was committed.
@@ -56,7 +56,7 @@ impl World {
         self.inject_fault(&Fault { who, ..fault });
     }
 
-    /// The first node was master when the failover began.
+    /// Resolves a role to a host. Node 0 was master when the failover began.
     fn player(&self, role: Role) -> Option<Who> {
         let named = || {
             let cores = self.sentinels.iter().filter_map(|host| host.core.as_ref());
@@ -225,10 +225,10 @@ fn every_step_with_every_fault_for_every_role() {
         }
     });
     let (failures, unmet) = (failures.into_inner().unwrap(), unmet.into_inner().unwrap());
-    println!("{} of {} points, moments that never came: {unmet:?}", chosen.len(), points.len());
+    println!("{} of {} points, steps never reached: {unmet:?}", chosen.len(), points.len());
     if let Some((name, text)) = failures.first() {
         let names: Vec<&str> = failures.iter().map(|(name, _)| name.as_str()).collect();
         panic!("{} points fail:\n{}\n\n{name}\n{text}", failures.len(), names.join("\n"));
     }
-    assert!(unmet.is_empty(), "a step that never comes is not looked at: {unmet:?}");
+    assert!(unmet.is_empty(), "these steps were never reached, so they were not tested: {unmet:?}");
 }

@@ -1,5 +1,5 @@
-//! Worlds with long round trips or slow sentinel disks that never heal, and default settings. All invariants are checked
-//! as in any other world. In addition the fleet must be calm while nothing fails, and each failover must finish at the
+//! Simulations with permanently long round trips or slow sentinel disks, and default settings. Besides the
+//! usual invariants, the fleet must stay stable while nothing fails, and each failover must finish at the
 //! first attempt.
 
 use super::schedule::{self, Fault, Kind, Plan, When, Who};
@@ -22,7 +22,7 @@ const LAYOUTS: [Distant; 4] = [Distant::Replicas, Distant::Servers, Distant::Sen
 /// A commit syncs twice.
 const SYNCS_PER_COMMIT: u64 = 2;
 
-/// `VEDETTE_LATENCY_SEEDS` asks for more, and `VEDETTE_FIRST` names the first.
+/// `VEDETTE_LATENCY_SEEDS` sets the number of seeds, and `VEDETTE_FIRST` the first one.
 fn seeds(usual: u64) -> std::ops::Range<u64> {
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let first = number("VEDETTE_FIRST").unwrap_or(0);
@@ -92,7 +92,7 @@ fn terms(world: &World) -> Vec<u64> {
     world.sentinels.iter().filter_map(|host| Some(host.core.as_ref()?.term())).collect()
 }
 
-/// At every moment all sentinels answer and the master may write, and there is no election.
+/// Checks that all sentinels keep answering, the master stays writable, and no election occurs.
 fn stays_calm(world: &mut World, seconds: u64) {
     let (terms_before, until) = (terms(world), world.now_us + seconds * SECOND);
     while !world.checkers.failed() && world.now_us < until {
@@ -114,7 +114,7 @@ fn forbid(world: &mut World, events: &[&str]) {
 }
 
 fn start_up(world: &mut World, seconds: u64) {
-    wait_for(world, "the group is whole", seconds, is_whole);
+    wait_for(world, "the group is healthy", seconds, is_whole);
     world.run_until(world.now_us + 10 * SECOND);
     stays_calm(world, 10);
     forbid(world, &["+sdown", "+odown", "+lease-lost", "+try-failover"]);
@@ -149,7 +149,7 @@ fn failovers_finish_at_round_trips_up_to_400_ms() {
             spread(&mut world, distant, round_trip_ms);
             start_up(&mut world, 30);
             replace_master(&mut world, Kind::Switchover, 10);
-            wait_for(&mut world, "the group is whole again", 30, is_whole);
+            wait_for(&mut world, "the group is healthy again", 30, is_whole);
             forbid(&mut world, &["+sdown", "+lease-lost"]);
             if seed % 3 == 1 {
                 strike(&mut world, Kind::Kill, Who::Leader);
@@ -179,7 +179,7 @@ fn elections_settle_and_failovers_finish_at_up_to_1_s_per_sync() {
 fn a_leader_whose_disk_turns_slow_or_hangs_is_replaced() {
     for (sync_ms, others_ms) in [(1000, 0), (500_000, 0), (500_000, 400)] {
         let mut world = World::new(with_defaults(1, true), Vec::new());
-        wait_for(&mut world, "the group is whole", 10, is_whole);
+        wait_for(&mut world, "the group is healthy", 10, is_whole);
         let leader = world.resolve_target(Who::Leader).unwrap();
         slow_down(&mut world, 0..3, others_ms);
         slow_down(&mut world, std::iter::once(leader), sync_ms);
@@ -197,7 +197,7 @@ fn leases_return_to_their_configured_length_when_the_latency_ends() {
     let longest =
         |world: &World| world.sentinels[0].core.as_ref().and_then(|core| core.ledger().fleet.lease_ms);
     let mut world = World::new(with_defaults(1, true), Vec::new());
-    wait_for(&mut world, "the group is whole", 10, is_whole);
+    wait_for(&mut world, "the group is healthy", 10, is_whole);
     spread(&mut world, Distant::Everything, 400);
     wait_for(&mut world, "leases are longer", 15, |world| longest(world) >= Some(2000) && is_whole(world));
     spread(&mut world, Distant::Everything, 0);

@@ -1,4 +1,5 @@
-//! Sentinels as pods: they lose their directories, are scaled up and move, while the usual faults go on.
+//! Simulates sentinels that run as pods: they lose their directories, scale up and move, while the usual
+//! faults continue.
 
 use super::schedule::{Fault, Kind, Plan, When, Who, draw_timed, write};
 use super::sweep::run_catching_panics;
@@ -100,7 +101,7 @@ fn an_unreachable_non_voter_expires_and_returns_with_its_directory() {
     assert!(world.answer(3).is_some());
 }
 
-/// Its log knows none of the directories that the others have now.
+/// The returning sentinel's log contains none of the other sentinels' current directory UUIDs.
 #[test]
 fn a_sentinel_that_missed_a_rolling_restart_catches_up() {
     let mut faults = vec![fault(0, 16_000, Kind::Kill, Who::Sentinel(4), 0)];

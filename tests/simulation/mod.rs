@@ -217,7 +217,7 @@ fn unsettled(world: &World) -> Option<String> {
     // An operator may have removed a server from the group while it was down.
     let first = world.voters().ok()?.first().copied()?;
     let group = world.sentinels[first].core.as_ref()?.ledger().group(world::GROUP)?;
-    // In operations worlds nobody runs SENTINEL RESET, and every server can be found at its new address.
+    // Operations worlds never run SENTINEL RESET, and every server can be found at its new address.
     let all_known = world.plan.deployment.is_some();
     for (index, host) in world.own_nodes().iter().enumerate() {
         let role = &host.node.role;

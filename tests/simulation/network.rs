@@ -10,7 +10,7 @@ use vedette::stdx::Rng;
 /// A host: sentinels, data nodes and the client each have their own.
 pub type Host = usize;
 const HOSTS_MAX: usize = 24;
-/// What a lost segment costs before it is sent again.
+/// Initial delay before a lost segment is retransmitted.
 const RETRANSMIT_US: u64 = 200_000;
 /// Maximum wait for one segment. A real connection would be replaced by then; the model continues the old one
 /// instead.
@@ -33,7 +33,7 @@ pub struct Network {
     holds: Vec<u16>,
     loses: Vec<u16>,
     slow_us: Vec<u64>,
-    /// A constant one-way delay that is no fault and never heals.
+    /// A constant one-way delay. It does not count as a fault and never heals.
     distance_us: Vec<u64>,
     extra_us: u64,
     loss: u32,
@@ -96,7 +96,7 @@ impl Network {
         !self.is_blocked(a, b) && !self.is_blocked(b, a)
     }
 
-    /// Nothing between these two is late, lost or blocked.
+    /// Whether the path between `a` and `b` is free of faults.
     pub fn is_sound(&self, a: Host, b: Host) -> bool {
         self.reachable(a, b)
             && self.slow_us[place(a, b)] + self.slow_us[place(b, a)] + self.extra_us == 0

@@ -1,20 +1,21 @@
 //! I18: the newest copy of the group's data is never overwritten without `+data-loss-risk`.
 //!
-//! The *lineage* is the writes that the group's master took: those of the present master, and those of earlier masters
-//! that their successor held. A decision chooses a server by promoting it, reconfirming it or following it after a role
-//! swap. It *passes over* every other server that the leader could read throughout the attempt and that holds strictly
-//! more of the lineage. A server that was passed over must not lose those writes by following a master on a sentinel's
-//! order, unless `+data-loss-risk` was told first.
+//! The *lineage* is the set of writes accepted by the group's master: those of the current master, and those
+//! of earlier masters that their successor held. A decision chooses a server by promoting it, reconfirming it
+//! or following it after a role swap. It *passes over* every other server that the leader could read
+//! throughout the attempt and that holds strictly more of the lineage. A server that was passed over must not
+//! lose those writes because a sentinel made it a replica, unless `+data-loss-risk` was emitted first.
 //!
-//! The master that is being replaced is exempt, because its unreplicated writes are reported by `+divergent-writes`.
+//! The master that is being replaced is exempt, because its unreplicated writes are reported by
+//! `+divergent-writes`.
 
 use super::data_node::{DataNode, Entry, Role};
 use super::schedule::Plan;
 use super::values::Values;
 use std::collections::BTreeMap;
 
-/// Connections and INFO replies are up to date this long after the last trouble: the longest retransmission in the
-/// network model, and a redial.
+/// Time after the last fault at which connections and INFO replies are up to date: the longest retransmission
+/// in the network model, plus a reconnect.
 const READABLE_AFTER_US: u64 = 2_500_000;
 
 pub struct NewestCopy {
@@ -28,7 +29,7 @@ pub struct NewestCopy {
     /// Since when the present leader could read each server without interruption.
     readable_since: Vec<Option<u64>>,
     attempt_began_us: Option<u64>,
-    /// Whether each server follows its present master on a sentinel's order.
+    /// Whether each server replicates its current master because of a sentinel's command.
     ordered: Vec<bool>,
     /// For each server that the last decision passed over: a write that the chosen one lacks, and the chosen one.
     passed_over: BTreeMap<usize, (Entry, usize)>,
@@ -140,7 +141,8 @@ impl NewestCopy {
         self.lineage.keep(&servers[node].writes().collect());
     }
 
-    /// P2 in a mixed group: a confirmed write of the lineage that is in `held` and not in `chosen`.
+    /// P2 (confirmed writes survive) in a mixed group: returns a confirmed write of the lineage that is in
+    /// `held` and not in `chosen`.
     pub fn confirmed_and_missing(&self, held: &Values, chosen: &DataNode) -> Option<Entry> {
         let mut confirmed = self.confirmed.clone();
         confirmed.keep(&self.lineage);

@@ -1,6 +1,6 @@
-//! Operations worlds: what happens to a group in ordinary operation. Servers come back at new addresses, another
-//! installation gets the old ones, an operator runs Redis' own FAILOVER, a replica cannot apply a command, or the only
-//! up-to-date replica has priority 0. In half of these worlds the usual faults happen as well.
+//! Operations worlds simulate routine operational events. Servers return at new addresses, another
+//! installation gets the old ones, an operator runs Redis' own FAILOVER, a replica cannot apply a command, or
+//! the only up-to-date replica has priority 0. Half of these worlds also get the usual faults.
 
 use super::data_node::DataNode;
 use super::schedule::{Fault, Kind, Plan, When, Who, draw_timed};
@@ -107,7 +107,8 @@ pub fn draw(plan: &Plan, deployment: &Deployment) -> Vec<Fault> {
     let mut draw = Draw { plan, deployment, rng, faults: Vec::new() };
     if draw.rng.bool() {
         draw.faults = draw_timed(plan, &mut draw.rng, 2_000, 9_000);
-        // A lying disk suspends the checks, and a server that SENTINEL RESET forgot need not be found again.
+        // A disk that fakes syncs suspends the checks, and a server removed by SENTINEL RESET need not be
+        // found again.
         draw.faults.retain(|fault| !matches!(fault.kind, Kind::DiskLies | Kind::Reset));
     }
     let mut at_ms = draw.rng.u64(500..3_000);
@@ -148,7 +149,7 @@ impl Draw<'_> {
                 takes_ms
             }
             8 => {
-                // With their directories: otherwise there is nothing left to protect.
+                // The servers keep their directories, or no data would be left to protect.
                 self.add(at_ms, down_ms, Kind::MoveAll, who, options & !1);
                 self.reuse(at_ms, Who::Nobody);
                 2 * down_ms
@@ -193,7 +194,8 @@ impl Draw<'_> {
         down_ms
     }
 
-    /// The other installation takes an address some time after `after_ms`, now and then while no sentinel runs.
+    /// The other installation takes an address some time after `after_ms`, sometimes while no sentinel is
+    /// running.
     fn reuse(&mut self, after_ms: u64, of: Who) {
         if self.deployment.other.is_none() {
             return;

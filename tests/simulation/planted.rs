@@ -143,10 +143,10 @@ fn named(name: &str) -> &'static Planted {
 #[test]
 fn rare_bugs_are_caught_by_their_schedules() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/simulation/planted");
-    let files = std::fs::read_dir(&folder).expect("tests/simulation/planted is there");
+    let files = std::fs::read_dir(&folder).expect("tests/simulation/planted exists");
     let mut paths: Vec<_> = files.map(|entry| entry.expect("it can be read").path()).collect();
     paths.sort();
-    assert!(!paths.is_empty(), "no schedule is kept in {}", folder.display());
+    assert!(!paths.is_empty(), "no schedules in {}", folder.display());
     for path in paths {
         let name = path.file_stem().and_then(|name| name.to_str()).unwrap_or_default();
         let bug = named(name);

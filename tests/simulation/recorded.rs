@@ -1,11 +1,15 @@
-//! The modelled data node against real servers: recorded scripts are played on the model, on Debian's
-//! redis-server and on `vedette server`, and what all of them answer must be the same. A wrong model would
-//! prove nothing, however many seeds it ran.
+//! Validates the modelled data node against real servers, because simulation results depend on the model
+//! being right. Scripts run on the model, on redis-server and on `vedette server`, and all replies must
+//! match.
 //!
-//! One step a line. `a WORDS` sends a command (`@b`: host and port of b as two words, `=b`: as one); `a set`
-//! writes, `a set 1` with WAIT 1; `lease a 3 1 2 =b` grants a lease twice, so that the second echoes the first
-//! one's stamp (epoch, n, version, members); `until b follows a`; `until b is awaiting`; `later 500`; `kill a`; `start a`;
-//! `look` compares what INFO and DBSIZE show of everybody.
+//! Each line is one step:
+//!
+//! - `a ARGS` sends a command to server a. `@b` expands to b's host and port as two arguments, `=b` as one.
+//! - `a set` writes a key, and `a set 1` adds WAIT 1.
+//! - `lease a 3 1 2 =b` (epoch, quorum, version, members) grants a lease twice, to echo the first stamp.
+//! - `until b follows a`, `until b is awaiting` and `later 500` wait.
+//! - `kill a` and `start a` stop and start a server.
+//! - `look` compares INFO and DBSIZE of every server.
 
 use super::data_node::{DataNode, Output, ReplMessage};
 use crate::support::{Process, Wire};
@@ -23,7 +27,7 @@ const LEASE_MS: &str = "2000";
 trait Side {
     fn address(&self, node: usize) -> Address;
     fn ask(&mut self, node: usize, words: &[String]) -> Reply;
-    /// A write of a value never used before; with how many acknowledgements WAIT came back.
+    /// Writes a new value. Returns `OK`, the error code or, with `wait`, the number of acknowledgements.
     fn write(&mut self, node: usize, wait: Option<usize>) -> String;
     fn keys(&mut self, node: usize) -> i64;
     fn kill(&mut self, node: usize);
@@ -380,7 +384,7 @@ fn shown(reply: &Reply, words: &[String], names: &mut Names) -> String {
     }
 }
 
-/// A line for each step and, where the script looks, for each server.
+/// Runs a script and returns one line of output per step. A `look` step adds a line per server.
 fn play(side: &mut dyn Side, count: usize, steps: &[&str], expected: &[String]) -> Vec<String> {
     let (mut names, mut told) = (Names::default(), Vec::new());
     let mut alive = vec![true; count];
@@ -480,7 +484,7 @@ fn play(side: &mut dyn Side, count: usize, steps: &[&str], expected: &[String]) 
                 let reply = side.ask(index_of(who), &sent);
                 shown(&reply, &sent, &mut names)
             }
-            _ => panic!("no step: {step}"),
+            _ => panic!("unknown step: {step}"),
         };
         told.push(format!("{step} -> {said}"));
     }

@@ -11,12 +11,12 @@ fn folder() -> PathBuf {
 #[test]
 fn regression_schedules_pass() {
     let mut files: Vec<PathBuf> = std::fs::read_dir(folder())
-        .expect("tests/simulation/regressions is there")
+        .expect("tests/simulation/regressions exists")
         .map(|entry| entry.expect("it can be read").path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "schedule"))
         .collect();
     files.sort();
-    assert!(!files.is_empty(), "no schedule is kept in {}", folder().display());
+    assert!(!files.is_empty(), "no schedules in {}", folder().display());
     for file in files {
         let text = std::fs::read_to_string(&file).expect("it can be read");
         let (plan, faults) = read(&text).unwrap_or_else(|why| panic!("{}: {why}", file.display()));

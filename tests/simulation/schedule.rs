@@ -17,7 +17,7 @@ pub enum Who {
     Sentinel(usize),
 }
 
-/// When a fault comes.
+/// The reference point for a fault's `at_ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum When {
     /// Relative to the end of the initial fault-free period.
@@ -55,11 +55,11 @@ pub enum Kind {
     Loss,
     Duplicate,
     Reorder,
-    /// Milliseconds that its wall clock jumps.
+    /// Wall clock jump, in ms.
     WallJump,
     /// Monotonic clock drift, in parts per million.
     Drift,
-    /// Milliseconds that a sync takes, at most.
+    /// Maximum duration of a sync, in ms.
     DiskSlow,
     DiskFull,
     /// Crashes during the next sync. 1: the write survives.
@@ -68,10 +68,10 @@ pub enum Kind {
     DiskLies,
     /// A spare sentinel joins.
     Add,
-    /// A spare takes the place of this one.
+    /// A spare sentinel replaces the target.
     Replace,
     Remove,
-    /// SENTINEL FAILOVER, to this one if it is named. 1: COORDINATED; 2: FORCE.
+    /// SENTINEL FAILOVER, to the target if there is one. 1: COORDINATED; 2: FORCE.
     Switchover,
     /// SENTINEL SET. The size selects the setting.
     Set,
@@ -87,17 +87,17 @@ pub enum Kind {
     Rollout,
     /// All servers stop at once. The named one starts at its old address and the others move. Same bits.
     MoveAll,
-    /// A server of the other installation takes the address that the named one left last. Bits: 1, its master instead
-    /// of its replica; 2, its sentinels are not connected to it.
+    /// A server of the other installation takes the address that the target vacated last. Bits: 1, its master
+    /// instead of its replica; 2, its sentinels are not connected to it.
     Reuse,
     /// Redis' own FAILOVER TO this replica, on a stock master. The client then writes to the new master.
     FailoverTo,
     /// This bundled replica cannot apply writes. 1: it applies a part, so it needs a full sync.
     ApplyError,
-    /// The sentinel starts again with an empty directory. Bits: 1, at a new address; 2, although another one has not
-    /// rejoined yet.
+    /// The sentinel restarts with an empty directory. Bits: 1, at a new address; 2, even if another one has
+    /// not rejoined yet.
     Wipe,
-    /// A spare sentinel starts without being announced. 1: an operator gives it a vote when the time is over.
+    /// A spare sentinel starts without being announced. 1: an operator makes it a voter after `for_ms`.
     Join,
     /// All sentinels stop, and start at new addresses with their directories and new peer lists.
     Relocate,
@@ -142,7 +142,7 @@ const OPERATION_KINDS: [(Kind, &str); 6] = [
     (Kind::ApplyError, "apply-error"),
 ];
 
-/// Drawn only in membership.rs.
+/// Drawn only by the membership simulation.
 const MEMBERSHIP_KINDS: [(Kind, &str); 3] =
     [(Kind::Wipe, "wipe"), (Kind::Join, "join"), (Kind::Relocate, "relocate")];
 
@@ -178,7 +178,7 @@ pub struct Plan {
     pub core: bool,
     /// Back-to-back failovers.
     pub dense: bool,
-    /// Set in operations worlds: operations.rs.
+    /// Set only in operations worlds.
     pub deployment: Option<Deployment>,
     pub bugs: InjectedBugs,
     pub node_bugs: super::data_node::Bugs,
@@ -230,7 +230,7 @@ impl Plan {
     }
 }
 
-/// Faults of one world. Each kind is on or off in a seed, and has a rate of its own where it is on.
+/// Draws the faults of one world. Each seed enables a random subset of the kinds, each with its own rate.
 pub fn draw(plan: &Plan) -> Vec<Fault> {
     if plan.dense {
         return super::dense::draw(plan);
@@ -361,7 +361,7 @@ impl FromStr for Who {
                 _ => None,
             },
         };
-        found.ok_or_else(|| format!("`{text}` is nobody: -, master, leader, n1, s1"))
+        found.ok_or_else(|| format!("`{text}` is not a valid target: use -, master, leader, n1 or s1"))
     }
 }
 
@@ -379,11 +379,11 @@ impl FromStr for Fault {
     fn from_str(line: &str) -> Result<Self, String> {
         let words: Vec<&str> = line.split_whitespace().collect();
         let [when, at, "for", long, name, who, with, size] = words.as_slice() else {
-            return Err(format!("`{line}` is no fault: at MS for MS KIND WHO WITH SIZE"));
+            return Err(format!("`{line}` is not a valid fault: expected at MS for MS KIND WHO WITH SIZE"));
         };
         let when = WHENS.iter().find(|(_, known)| known == when).map(|(when, _)| *when);
         let number =
-            |text: &str| text.parse::<i64>().map_err(|_| format!("`{text}` is no number in `{line}`"));
+            |text: &str| text.parse::<i64>().map_err(|_| format!("`{text}` is not a number in `{line}`"));
         let kind = kind_names().find(|(_, known)| known == name).map(|(kind, _)| *kind);
         Ok(Fault {
             when: when.ok_or_else(|| format!("`{line}` begins with none of at, whole, then"))?,
@@ -397,7 +397,7 @@ impl FromStr for Fault {
     }
 }
 
-/// A world and its faults as they are kept in `regressions`: comments, one line of the plan, the faults.
+/// Formats a plan and its faults as a file for `regressions`: one plan line, then one line per fault.
 pub fn write(plan: &Plan, faults: &[Fault]) -> String {
     let mut text = format!(
         "plan seed={} sentinels={} spares={} nodes={} bundled={} safe={} down-after={} lease={} chaos={} core={} dense={}",
@@ -433,7 +433,7 @@ pub fn read(text: &str) -> Result<(Plan, Vec<Fault>), String> {
         };
         for word in words.split_whitespace() {
             let (name, value) = word.split_once('=').ok_or_else(|| format!("`{word}` is not NAME=VALUE"))?;
-            let number = || value.parse::<u64>().map_err(|_| format!("`{word}`: no number"));
+            let number = || value.parse::<u64>().map_err(|_| format!("`{word}`: expected a number"));
             let truth = || value.parse::<bool>().map_err(|_| format!("`{word}`: true or false"));
             match name {
                 "seed" => plan.seed = number()?,

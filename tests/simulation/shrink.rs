@@ -52,14 +52,14 @@ impl Shrink {
         }
         let (chaos_ms, mut after) = (self.plan.chaos_ms, 0);
         self.faults.retain(|fault| fault.when != When::At || fault.at_ms < chaos_ms);
-        // One failover takes longer than this.
+        // A failover takes over 100 ms, so later chained faults would never be injected.
         self.faults.retain(|fault| {
             after += u64::from(fault.when != When::At);
             after <= chaos_ms / 100 + 1
         });
     }
 
-    /// Halves, then quarters, down to single ones.
+    /// Tries to remove half of the faults at a time, then a quarter, down to single faults.
     fn drop_faults(&mut self) {
         let mut size = self.faults.len().div_ceil(2);
         while size > 0 {
@@ -118,7 +118,7 @@ impl Shrink {
     }
 }
 
-/// With a planted bug a schedule of many faults comes down to a few that still show it.
+/// With an injected bug, a long schedule shrinks to a few faults that still expose it.
 #[test]
 fn failing_schedule_is_minimized() {
     let bugs = vedette::sentinel::InjectedBugs { restarted_master_kept: true, ..Default::default() };
@@ -128,8 +128,7 @@ fn failing_schedule_is_minimized() {
         (faults.len() > 4 && run_catching_panics(&plan, faults.clone()).failure.is_some())
             .then_some((plan, faults))
     });
-    let (plan, faults) =
-        failing.expect("a restarted master that keeps its role whatever it has is noticed within 200 seeds");
+    let (plan, faults) = failing.expect("the injected bug restarted_master_kept is caught within 200 seeds");
     let (smaller_plan, smaller) = shrink(&plan, &faults).expect("it fails");
     assert!(smaller.len() < faults.len() && smaller.len() <= 4, "{} of {}", smaller.len(), faults.len());
     assert!(run_catching_panics(&smaller_plan, smaller).failure.is_some(), "what is left still fails");

@@ -19,7 +19,7 @@ pub struct Totals {
     pub left_to_operator: u64,
 }
 
-/// A panic is a failure like any other.
+/// Runs a schedule and reports a panic as an ordinary failure.
 pub fn run_catching_panics(plan: &Plan, faults: Vec<Fault>) -> Outcome {
     let caught = std::panic::catch_unwind(|| run(plan.clone(), faults));
     caught.unwrap_or_else(|panic| Outcome {
@@ -107,7 +107,8 @@ pub fn shape_from_env(usual: fn(u64) -> Plan) -> fn(u64) -> Plan {
     }
 }
 
-/// `VEDETTE_SEEDS=<count>` or `VEDETTE_FAILOVERS=<count>` says how many; `VEDETTE_FIRST` where it begins.
+/// `VEDETTE_SEEDS=<count>` or `VEDETTE_FAILOVERS=<count>` sets the length of the run, and `VEDETTE_FIRST` the
+/// first seed.
 #[test]
 fn guarantees_hold_under_every_seed() {
     let (seeds, failovers) = (number("VEDETTE_SEEDS"), number("VEDETTE_FAILOVERS"));
@@ -147,7 +148,7 @@ fn guarantees_hold_under_every_seed() {
         fail_with_schedule(&plan, &outcome);
     }
     tell(&totals);
-    assert!(totals.failovers > totals.seeds / 4, "the swarm is too tame: {}", summary(&totals));
+    assert!(totals.failovers > totals.seeds / 4, "too few failovers: {}", summary(&totals));
 }
 
 /// Uses 1% of the sweep's seeds, and at least 12.

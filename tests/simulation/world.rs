@@ -34,7 +34,8 @@ pub const MS: u64 = 1000;
 const NODE_TICK_US: u64 = 20 * MS;
 const PROBE_US: u64 = 50 * MS;
 
-/// Channels between hosts that are not one connection each.
+/// Fixed channel IDs for peer, replication and client traffic. Each command connection gets its own ID, above
+/// `FIRST_LINK`.
 const PEERS: u64 = 1;
 const REPLICATION: u64 = 2;
 const CLIENT: u64 = 3;

@@ -3,7 +3,7 @@
 //!
 //! All waits poll a condition with a deadline instead of sleeping for a fixed time.
 
-// Each test file uses its share of this.
+// Each test file uses only some of these helpers.
 #![allow(dead_code)]
 
 pub mod wire;
@@ -25,8 +25,8 @@ pub const UNTIL_CLIENTS_CAME: &str = "redis.call('SET', KEYS[1], 'x') local came
     came = tonumber(string.match(redis.call('INFO', 'clients'), 'connected_clients:(%d+)')) \
     until came >= tonumber(ARGV[1]) return 'over'";
 
-/// A port on which nothing listens at this moment. Another process may take it before it is used, so
-/// starters try again with another one.
+/// A port that is currently free. Another process may take it before it is used, so callers retry with
+/// another port.
 pub fn free_port() -> u16 {
     // Stay below the ephemeral range, where an outgoing connection could take a killed process's port before
     // it restarts. A counter keeps tests from sharing a port.
@@ -68,9 +68,9 @@ pub fn eventually_telling(what: &str, logs: impl Fn() -> String, mut is_so: impl
     }
 }
 
-/// Whether no thread of the process runs any more. SIGSTOP is delivered to one thread and stops the
-/// others only when that one gets to run: on a busy machine they go on serving for milliseconds
-/// after `kill` has returned.
+/// Whether all threads of the process are stopped. SIGSTOP is delivered to one thread and stops the others
+/// only once that thread is scheduled, so on a busy machine they keep serving for milliseconds after `kill`
+/// returns.
 pub fn all_threads_stopped(pid: u32) -> bool {
     let Ok(tasks) = std::fs::read_dir(format!("/proc/{pid}/task")) else { return false };
     tasks.flatten().all(|task| {
@@ -79,7 +79,7 @@ pub fn all_threads_stopped(pid: u32) -> bool {
     })
 }
 
-/// A server process and its directory; both end with it.
+/// A server process and its temporary directory. Dropping it kills the process and removes the directory.
 pub struct Process {
     child: Child,
     pub port: u16,
@@ -96,7 +96,7 @@ enum Kind {
 }
 
 impl Process {
-    /// `vedette server` with these further directives, answering PING.
+    /// Starts `vedette server` with extra directives and waits until it answers PING.
     pub fn vedette(directives: &[&str]) -> Process {
         Process::start(Kind::Vedette, directives, &[])
     }
@@ -106,7 +106,7 @@ impl Process {
         Process::start(Kind::Vedette, directives, environment)
     }
 
-    /// Debian's redis-server likewise.
+    /// Like `vedette`, but starts Debian's redis-server.
     #[track_caller]
     pub fn redis(directives: &[&str]) -> Process {
         let present = Command::new("redis-server").arg("--version").stdout(Stdio::null()).status();
@@ -192,19 +192,19 @@ impl Process {
         Wire::connect(self.port)
     }
 
-    /// SIGKILL, as a crash.
+    /// Simulates a crash with SIGKILL.
     pub fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 
-    /// SIGTERM; the exit code.
+    /// Sends SIGTERM and returns the exit code.
     pub fn terminate(&mut self) -> Option<i32> {
         let _ = Command::new("kill").args(["-TERM", &self.child.id().to_string()]).status();
         self.wait()
     }
 
-    /// Until it has ended by itself; the exit code, `None` after a signal.
+    /// Waits for the process to exit. Returns the exit code, or `None` if a signal killed it.
     pub fn wait(&mut self) -> Option<i32> {
         let start = Instant::now();
         while start.elapsed() < DEADLINE {
@@ -213,12 +213,12 @@ impl Process {
             }
             std::thread::sleep(Duration::from_millis(5));
         }
-        panic!("it did not end");
+        panic!("the server did not exit");
     }
 
     /// Starts again on the same port and directory, after a kill or terminate.
     pub fn restart(&mut self) {
-        assert!(self.spawn(), "it did not start again on port {}", self.port);
+        assert!(self.spawn(), "the server did not restart on port {}", self.port);
     }
 }
 

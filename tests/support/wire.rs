@@ -24,7 +24,7 @@ impl Wire {
         Some(Wire { stream, buffer: Vec::new() })
     }
 
-    /// Sends words and waits for the reply.
+    /// Sends a command and waits for the reply.
     #[track_caller]
     pub fn ask(&mut self, words: &[&str]) -> Reply {
         self.try_ask(words).unwrap_or_else(|| panic!("no reply to {words:?}"))
@@ -71,7 +71,7 @@ impl Wire {
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
                 ended => {
                     eprintln!(
-                        "no more of a connection: {ended:?}; unread {:?}",
+                        "connection ended: {ended:?}; unread {:?}",
                         self.buffer.escape_ascii().to_string()
                     );
                     return None;
@@ -94,7 +94,7 @@ impl Wire {
         }
     }
 
-    /// All bytes up to these, which are the last that are expected.
+    /// Reads until the received bytes end with `end`, and returns them all.
     #[track_caller]
     pub fn bytes_until(&mut self, end: &[u8]) -> Vec<u8> {
         let mut bytes = std::mem::take(&mut self.buffer);
@@ -103,13 +103,13 @@ impl Wire {
             match self.stream.read(&mut piece) {
                 Ok(count) if count > 0 => bytes.extend_from_slice(&piece[..count]),
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
-                ended => panic!("{} bytes came and not their end: {ended:?}", bytes.len()),
+                ended => panic!("received {} bytes without the expected ending: {ended:?}", bytes.len()),
             }
         }
         bytes
     }
 
-    /// All bytes until none came for this long.
+    /// Reads until no byte has arrived for `duration`, and returns all bytes.
     pub fn bytes_until_silent_for(&mut self, while_: Duration) -> Vec<u8> {
         let mut bytes = std::mem::take(&mut self.buffer);
         let _ = self.stream.set_read_timeout(Some(while_));
@@ -121,7 +121,7 @@ impl Wire {
         bytes
     }
 
-    /// Whether no byte comes for this long.
+    /// Whether no byte arrives within `duration`.
     pub fn is_silent_for(&mut self, while_: Duration) -> bool {
         if !self.buffer.is_empty() {
             return false;

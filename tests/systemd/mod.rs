@@ -1,13 +1,13 @@
-//! The units in `systemd/`: hardened as promised, and at work under a real systemd.
+//! Tests that the units in `systemd/` are hardened and that they work under a real systemd.
 //!
-//! The second part boots systemd in throw-away namespaces (`tests/systemd/sandbox`), so it needs root
-//! and the packages that `tests/run` installs. Where that is missing it fails and says so.
+//! The second test boots systemd in temporary namespaces (`tests/systemd/sandbox`), so it needs root and the
+//! packages that `tests/run` installs. Without them it fails with an explanation.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const UNITS: [&str; 2] = ["vedette-sentinel@.service", "vedette-server@.service"];
-/// Of 10; `systemd-analyze` calls anything below 2 "OK" or better.
+/// On a scale to 10; `systemd-analyze` rates anything below 2 as "OK" or better.
 const EXPOSURE_MAX: f64 = 2.0;
 
 fn root() -> &'static Path {
@@ -41,8 +41,8 @@ fn units_are_hardened() {
 #[test]
 fn units_run_a_fleet_and_replace_what_dies_or_hangs() {
     let scratch = tempfile::Builder::new().prefix("vedette-units-").tempdir_in("/var/tmp").unwrap();
-    // The dynamic users of the units must reach the binary; in the sandbox it lies where a package
-    // would not put it, so only that path differs from the shipped units.
+    // The units' dynamic users must be able to execute the binary, which has a non-standard path in the
+    // sandbox. Only that path differs from the shipped units.
     let units = scratch.path().join("units");
     std::fs::create_dir(&units).unwrap();
     for unit in UNITS {

@@ -88,7 +88,7 @@ impl Webhook {
             300..=399 => (verdict(code), "; redirects are not followed"),
             _ => (verdict(code), ""),
         };
-        // The remedy takes the place of the reason, since the ledger keeps only a short text.
+        // Omit the reason to leave room for the remedy, because the ledger keeps only a short text.
         let reason = if verdict == Verdict::Gone { "" } else { &reason };
         (verdict, format!("the receiver answered {code}{note}{reason}"), retry_after)
     }

@@ -9,7 +9,7 @@ use crate::model::event::{Event, EventKind};
 use crate::model::webhook::{DEAD_LETTERS_MAX, DeadLetter, shorten};
 use std::collections::BTreeMap;
 
-/// A dropped drop notice is not reported, because that would loop forever.
+/// Dropping a `WebhookDropped` event is not reported, because that would loop forever.
 fn is_reported_when_dropped(kind: EventKind) -> bool {
     kind != EventKind::WebhookDropped
 }
@@ -30,7 +30,7 @@ impl Webhook {
         if self.cursor + 1 >= first {
             return;
         }
-        // A webhook without a committed cursor is new: it starts with what is there.
+        // A webhook without a committed cursor is new, so it starts at the oldest buffered event.
         if self.cursor > 0 {
             self.give_up(self.cursor + 1, first - 1, Vec::new(), first - 1 - self.cursor, actions);
         } else {

@@ -29,9 +29,9 @@ pub const RING: usize = 2048;
 
 #[derive(Debug)]
 pub enum Input {
-    /// The cluster's name, a part of every message's id; nothing is sent before it is known.
+    /// The cluster name, which is part of every message id. Nothing is sent until it is known.
     Named { cluster: String },
-    /// The moment named by `next_wakeup` has come.
+    /// The time returned by `next_wakeup` has been reached.
     Tick,
     /// A committed event, in id order. Includes replayed events.
     Event(Event),
@@ -41,7 +41,7 @@ pub enum Input {
     Disown { webhook: String },
     /// New content of the webhook's secret file, used to sign later requests.
     Renew { webhook: String, secret: crate::config::Secret },
-    /// The one answer to the one request in flight.
+    /// The result of the request in flight.
     Answered { webhook: String, answer: Answer },
 }
 
@@ -51,9 +51,9 @@ pub enum Answer {
         code: u16,
         retry_after: Option<Duration>,
     },
-    /// No answer; the text is fit for logs.
+    /// No response was received. The text is safe to log.
     Failed(String),
-    /// An error status with a reason from the response body, fit for logs.
+    /// An error status, with a reason from the response body that is safe to log.
     Error {
         code: u16,
         retry_after: Option<Duration>,
@@ -83,19 +83,19 @@ pub struct Delivery {
     rng: Rng,
     /// Stays empty unless a receiver keeps alerts open.
     problems: Problems,
-    /// Since when this sentinel has no contact with a majority.
+    /// Time at which this sentinel lost contact with a majority.
     majority_lost: Option<Instant>,
 }
 
 struct BufferedEvent {
     event: Event,
     arrived: Instant,
-    /// The problems that it ended without being their own end event.
+    /// The problems that this event ended implicitly, without being their regular end event.
     ended: Vec<ProblemId>,
 }
 
 impl Delivery {
-    /// `cluster` may still be empty: a fleet gets its name when its sentinels first agree.
+    /// `cluster` may still be empty, because the fleet's name is first committed through Raft.
     pub fn new(cluster: String, targets: Vec<Target>, rng: Rng) -> Delivery {
         let webhooks = targets.into_iter().map(Webhook::new).collect();
         Delivery {
@@ -123,7 +123,8 @@ impl Delivery {
         self.majority_lost = since;
     }
 
-    /// The webhook's URL or secrets changed. They may be what it was failing for, so it is tried at once.
+    /// Applies a changed URL or changed secrets. The old values may have caused the failures, so the backoff
+    /// is cancelled.
     pub(crate) fn replace_target(&mut self, now: Now, target: Target) {
         if let Some(webhook) = self.find(&target.name) {
             webhook.target = target;
@@ -143,7 +144,7 @@ impl Delivery {
                 }
             }
             Input::Renew { webhook, secret } => {
-                // Checked before it came here; one that does not parse changes nothing.
+                // The caller has validated the secret. If parsing fails anyway, the old secrets are kept.
                 if let Ok(secrets) = Target::read_secrets(&webhook, secret.expose())
                     && let Some(webhook) = self.find(&webhook)
                 {

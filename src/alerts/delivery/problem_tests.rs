@@ -1,4 +1,4 @@
-//! Receivers that keep alerts open, in virtual time.
+//! Tests of receivers that keep alerts open, in virtual time.
 
 use super::renewal::{ALERTS_PER_REQUEST, FIRST_AFTER, INTERVAL, STANDBY_FROM, STANDBY_UNTIL};
 use super::*;

@@ -13,12 +13,14 @@ use crate::model::problem_id::{ProblemId, Scope};
 use crate::stdx::time::{Duration, Instant, Now};
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(30);
-/// A new leader waits this long, so that its list of problems has been compared with the ledger.
+/// Delay before a new leader's first renewal, so that its list of problems is reconciled with the ledger
+/// first.
 pub(super) const FIRST_AFTER: Duration = Duration::from_secs(2);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 pub(super) const ALERTS_PER_REQUEST: usize = 200;
-/// Without a majority there is no owner, so every sentinel renews the alerts that it knows. It starts late, but
-/// before they expire, and stops again: it may be the only one that is cut off, and then its list is stale.
+/// Without a majority the webhook has no owner, so every sentinel renews the alerts that it knows, starting
+/// before they expire. It stops after `STANDBY_UNTIL`, because it may be the only one partitioned, and then
+/// its list is stale.
 pub(super) const STANDBY_FROM: Duration = Duration::from_millis(alertmanager::LIFETIME_MS / 2);
 pub(super) const STANDBY_UNTIL: Duration = Duration::from_secs(3600);
 
@@ -63,7 +65,7 @@ impl Webhook {
         self.renewal.due = now.mono + INTERVAL;
         let after = self.renewal.resume_after.take();
         let standby = self.owned_since.is_none();
-        // Only the owner is told that the webhook is disabled.
+        // Only the owner has the `disabled` flag, so a standby checks the open problems instead.
         let scope = Scope::Webhook(self.target.name.clone());
         if standby
             && problems.is_open(&ProblemId { kind: EventKind::WebhookDisabled, scope, group: String::new() })

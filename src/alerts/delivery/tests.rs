@@ -67,7 +67,7 @@ impl Harness {
 
     /// Advances to the next wakeup and returns the elapsed time.
     fn sleep(&mut self) -> (u64, Vec<Action>) {
-        let at = self.delivery.next_wakeup().expect("something is to come").as_micros().div_ceil(1000);
+        let at = self.delivery.next_wakeup().expect("a wakeup is scheduled").as_micros().div_ceil(1000);
         let slept = at.saturating_sub(self.now_ms);
         self.now_ms = at.max(self.now_ms);
         (slept, self.give(Input::Tick))
@@ -114,7 +114,10 @@ fn to(webhook: &str, id: u64) -> Vec<(String, u64)> {
 #[test]
 fn events_go_out_one_at_a_time_and_in_order() {
     let mut story = Harness::with(&["ops"]);
-    assert!(story.event(1, EventKind::Monitor).is_empty(), "not ours: nothing happens");
+    assert!(
+        story.event(1, EventKind::Monitor).is_empty(),
+        "a node that does not own the webhook sends nothing"
+    );
     assert_eq!(sent(&story.own("ops", 1)), to("ops", 1));
     assert!(sent(&story.event(2, EventKind::ODown)).is_empty(), "one request in flight");
     let after = story.answer("ops", 200);
@@ -188,8 +191,8 @@ fn after_a_day_an_event_is_given_up_and_the_next_gets_its_try() {
     assert!(story.now_ms >= 24 * 3_600_000 && story.now_ms <= 24 * 3_600_000 + 300_000);
     assert!((288..600).contains(&tries), "{tries}");
     assert!(story.notices().len() < 60, "the log is not flooded: {}", story.notices().len());
-    // The notice of the drop waits for the receiver like everything else, and once there is nothing
-    // to do, nothing wakes us.
+    // The drop notice is subject to the same backoff as other events. With nothing left to send, no wakeup is
+    // scheduled.
     story.sleep();
     assert_eq!(story.delivery.next_wakeup(), None);
     assert_eq!(sent(&story.event(2, EventKind::WebhookDropped)), to("ops", 2));
@@ -221,7 +224,7 @@ fn status_410_disables_webhook_until_enabled() {
     next.event(1, EventKind::SwitchMaster);
     assert!(
         next.give(Input::Own { webhook: "ops".into(), office: disabled }).is_empty(),
-        "nor by the next owner"
+        "the next owner does not send either"
     );
     assert_eq!(sent(&next.own("ops", 1)), to("ops", 1), "enabled: it goes on where it stopped");
     assert_eq!(sent(&next.answer("ops", 200)), []);
@@ -238,8 +241,8 @@ fn operator_request_skips_backoff() {
         assert_eq!(sent(&story.sleep().1), to("ops", 1));
     }
     story.answer("ops", 500);
-    assert!(sent(&story.event(2, EventKind::SwitchMaster)).is_empty(), "it waits for its time");
-    assert!(sent(&story.own("ops", 1)).is_empty(), "nobody asked for anything");
+    assert!(sent(&story.event(2, EventKind::SwitchMaster)).is_empty(), "the backoff still applies");
+    assert!(sent(&story.own("ops", 1)).is_empty(), "there was no operator request");
     let office = WebhookAssignment { from: 1, wake: true, ..WebhookAssignment::default() };
     assert_eq!(sent(&story.give(Input::Own { webhook: "ops".into(), office })), to("ops", 1));
     assert_eq!(sent(&story.answer("ops", 200)), to("ops", 2));
@@ -288,7 +291,7 @@ fn replay_follows_new_events_and_is_reported_once() {
     assert_eq!(story.delivery.status()[0].pending, 1);
     let done = story.answer("ops", 200);
     assert_eq!(reports(&done)[0].replayed, [1]);
-    assert!(story.give(again(&office)).is_empty(), "the log has not heard of it yet: not once more");
+    assert!(story.give(again(&office)).is_empty(), "a finished but uncommitted replay is not resent");
     assert!(story.give(again(&WebhookAssignment { from: 3, ..WebhookAssignment::default() })).is_empty());
     assert_eq!(sent(&story.give(again(&office))), to("ops", 1), "asked for a second time");
 }
@@ -304,7 +307,7 @@ fn a_replay_counts_what_the_filter_lets_through() {
         webhook: "ops".into(),
         office: WebhookAssignment { from: 3, replay, ..WebhookAssignment::default() },
     });
-    assert_eq!(story.delivery.status()[0].pending, 2, "the one on its way, and one of the two");
+    assert_eq!(story.delivery.status()[0].pending, 2, "the event in flight, and one of the two replays");
 }
 
 #[test]
@@ -335,12 +338,12 @@ fn a_new_owner_goes_on_at_the_committed_cursor() {
     let committed = progress(&old.answer("ops", 200))[0].0;
     // Event 2 is delivered too, but the old owner loses leadership before committing that.
     old.give(Input::Disown { webhook: "ops".into() });
-    assert!(old.answer("ops", 200).is_empty(), "no business of ours any more");
+    assert!(old.answer("ops", 200).is_empty(), "a former owner ignores the response");
     assert!(old.event(4, EventKind::ODown).is_empty());
     assert_eq!(sent(&new.own("ops", committed + 1)), to("ops", 2), "at least once, same id");
     // On regaining leadership, delivery restarts from the cursor.
     assert_eq!(sent(&old.own("ops", 4)), to("ops", 4));
-    assert!(old.own("ops", 4).is_empty(), "owning twice is owning");
+    assert!(old.own("ops", 4).is_empty(), "taking ownership is idempotent");
 }
 
 #[test]
@@ -352,7 +355,7 @@ fn late_response_after_owner_change_unblocks_delivery() {
     story.give(Input::Disown { webhook: "ops".into() });
     assert!(sent(&story.own("ops", 2)).is_empty(), "the old request is still in flight");
     let actions = story.answer("ops", 200);
-    assert!(progress(&actions).is_empty(), "event 1 was another's to commit");
+    assert!(progress(&actions).is_empty(), "the other owner committed event 1");
     assert_eq!(sent(&actions), to("ops", 2));
 }
 
@@ -368,7 +371,7 @@ fn overflow_is_one_notice_and_memory_stays_bounded() {
     assert!((1..=6).contains(&reported.len()), "{reported:?}");
     let dropped: u64 = reported.iter().map(|(_, dropped)| *dropped).sum();
     assert_eq!(dropped, reported.last().unwrap().0, "every event given up is counted, once");
-    // The request in flight was about an event long gone; its answer moves nothing back.
+    // The request in flight carried an evicted event. Its response must not move the cursor back.
     let last = reported.last().unwrap().0;
     assert_eq!(sent(&story.answer("dead", 200)), to("dead", last + 1));
 }
@@ -378,7 +381,7 @@ fn only_existing_webhooks_count_missing_events_as_lost() {
     let mut new = Harness::with(&["new"]);
     new.event(900, EventKind::ODown);
     assert_eq!(sent(&new.own("new", 1)), to("new", 900));
-    assert!(new.notices().is_empty(), "nothing was promised to it");
+    assert!(new.notices().is_empty(), "a new webhook has not lost any events");
     let mut old = Harness::with(&["old"]);
     old.event(900, EventKind::ODown);
     let actions = old.own("old", 880);

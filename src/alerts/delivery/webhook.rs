@@ -51,7 +51,7 @@ pub(super) struct Webhook {
     pub(super) last_error: Option<String>,
     /// Set after status 410. Delivery stops until an operator enables the webhook.
     pub(super) disabled: Option<String>,
-    /// Events that an operator wants sent again, when nothing new waits.
+    /// Events that an operator asked to resend. They are sent when no new event is waiting.
     pub(super) replay: VecDeque<BufferedEvent>,
     /// Finished replays that are not yet committed.
     replayed: BTreeSet<u64>,
@@ -229,7 +229,8 @@ impl Webhook {
     }
 }
 
-/// The next request for an event. `ended` are the problems that it ended without being their own end event.
+/// The next request for an event. `ended` are the problems that the event ended implicitly, without being
+/// their regular end event.
 fn next_request(
     letter: &AlertContext<'_>,
     ended: &[ProblemId],

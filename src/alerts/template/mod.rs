@@ -12,7 +12,8 @@ use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value};
 use std::io;
 
 const NAME: &str = "template";
-/// Instructions of the instrumented template, which needs up to eight for one of the original.
+/// Instruction limit for the instrumented template, which runs up to 8 instructions for each one of the
+/// original.
 const STEPS_MAX: u64 = 400_000;
 const BODY_BYTES_MAX: usize = 256 * 1024;
 

@@ -17,7 +17,7 @@ impl Consensus {
         let behind = self.applied.saturating_sub(self.snapshot().index);
         let wanted = behind > 0 && self.node.store().snapshot_wanted();
         let is_allowed = !self.ended && !self.members.is_joint() && self.applied >= self.compact_next;
-        // An expired non-voter could not start from a snapshot that does not name it.
+        // A node that is no longer a member could not restart from a snapshot that does not list it.
         is_allowed && self.members.contains(self.id) && (wanted || behind >= self.compact_after)
     }
 

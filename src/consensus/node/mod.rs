@@ -55,7 +55,7 @@ pub struct Consensus {
     /// state it was chosen for.
     timeout: usize,
     drawn_for: RoleState,
-    /// Ended by [`Action::Fatal`].
+    /// Set after [`Action::Fatal`] or `leave`. The node then ignores all input.
     ended: bool,
     dropped: u64,
     logger: slog::Logger,
@@ -147,13 +147,13 @@ impl Consensus {
         self.process_ready(actions);
     }
 
-    /// From now on the shell does not wait for an [`Action::Persist`]. It writes them in order and reports
-    /// [`Input::Persisted`].
+    /// From now on the caller does not wait for an [`Action::Persist`] to complete. It performs the writes in
+    /// order and reports them with [`Input::Persisted`].
     pub(crate) fn write_in_background(&mut self) {
         self.writes.enable_background();
     }
 
-    /// A background write has been running for so long that the disk counts as hung.
+    /// Whether a background write has been running for so long that the disk counts as hung.
     pub(crate) fn is_disk_stalled(&self, now: Instant) -> bool {
         self.writes.is_stalled(now)
     }
@@ -335,8 +335,9 @@ impl Consensus {
         self.refresh_election_timeout();
     }
 
-    /// The crate assumes that a snapshot is durable before the next message, and the log before an election is won. Raft
-    /// tolerates the loss of these messages.
+    /// Whether the message must be dropped because a write is pending. The crate assumes that a snapshot is
+    /// durable before the next message, and that the log is durable before an election is won. Raft tolerates
+    /// the loss of these messages.
     fn is_premature(&self, message: &Message) -> bool {
         let log = &self.node.raft.raft_log;
         match message.get_msg_type() {

@@ -98,8 +98,8 @@ impl Consensus {
         }
     }
 
-    /// Nothing is sent in a term that a crash could still erase. A node with a hung disk sends nothing either, so that the
-    /// others elect a leader without it.
+    /// Whether messages must be held. Nothing is sent in a term that a crash could still erase. A node with a
+    /// hung disk sends nothing either, so that the others elect a leader without it.
     fn must_stay_silent(&self) -> bool {
         let vote_unsaved = self.changes_vote(self.hard_state()) || self.writes.vote_pending();
         self.writes.in_background() && (vote_unsaved || self.writes.is_stalled(self.now))

@@ -63,7 +63,8 @@ impl Consensus {
         }
     }
 
-    /// The crate checks for a quorum after a fixed number of ticks. Its counter is held back until the leader's timeout.
+    /// The crate checks for a quorum after a fixed number of ticks. This holds its counter back until the
+    /// leader's adaptive timeout has passed.
     fn postpone_quorum_check(&mut self) {
         let fixed = self.pace.min_ticks();
         let elapsed = &mut self.node.raft.election_elapsed;
@@ -75,7 +76,7 @@ impl Consensus {
         }
     }
 
-    /// The drawn timeout, lengthened for the measured latencies.
+    /// The randomized election timeout in ticks, scaled up for the measured latencies.
     fn election_ticks(&self) -> usize {
         let timeout = match self.node.raft.state {
             StateRole::Candidate => self.timeouts.candidate(self.writes.duration()),

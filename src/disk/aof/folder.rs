@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 /// The first bytes of an RDB file.
 const MAGIC: &[u8] = b"REDIS";
 
-/// The two cases have different remedies.
+/// Why the manifest could not be used. The two cases have different remedies.
 #[derive(Debug)]
 pub(crate) enum ManifestError {
     Newer(String),

@@ -1,5 +1,5 @@
-//! The manifest of the append-only file: which files it consists of, in which order. The text is
-//! Redis 7's, line by line, so either server reads what the other wrote.
+//! The AOF manifest, which lists the AOF's files in order. The format is that of Redis 7, so each server can
+//! read the other's manifest.
 
 use crate::stdx::split_args::split_words;
 

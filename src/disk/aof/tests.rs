@@ -34,7 +34,7 @@ fn base_replaces_files_before_its_rotation() {
     log.append(b"two").unwrap();
     assert_eq!(log.bytes(), 11);
     let listed = folder.manifest().unwrap().unwrap();
-    assert_eq!(listed.increments.len(), 2, "until the base is there both count");
+    assert_eq!(listed.increments.len(), 2, "both files are listed until the base is installed");
     fs::write(folder.new_base_path(), "REDIS!").unwrap();
     log.take_base().unwrap();
     assert_eq!(

@@ -80,7 +80,8 @@ pub(crate) fn fence_emptied_master(view: &GroupView, out: &mut Output, correctio
         && view.group.policy.pause.is_none()
         && naming::is_emptied(view.group, view.registry)
     {
-        // The lowest epoch: its replicas must go on refusing it as a master of an earlier one.
+        // Fence with the lowest epoch, so that the replicas still reject this empty server as an outdated
+        // master.
         let fence = Request::Fence { group: view.group.name.clone(), epoch: 1 };
         corrections.send(view, out, &view.group.master, fence);
     }

@@ -25,8 +25,8 @@ pub(crate) struct MasterFinder {
 }
 
 impl MasterFinder {
-    /// Moves the group to the master with the latest epoch and the most replicas. Returns whether anything
-    /// was proposed.
+    /// Moves the group to the master with the latest epoch and the most replicas. Returns true while a step
+    /// of finding the master is pending; the remaining rules must then be skipped.
     pub(crate) fn tick(
         &mut self,
         view: &GroupView,

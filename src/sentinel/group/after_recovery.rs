@@ -14,7 +14,7 @@ use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::Duration;
 use std::collections::BTreeMap;
 
-/// A server that is waited for wakes the group only if its answer is new.
+/// Poll interval while waiting for INFO replies. An unchanged reply does not trigger a group check.
 const RECHECK: Duration = Duration::from_millis(50);
 
 /// Whether the group has to wait, or something was proposed.

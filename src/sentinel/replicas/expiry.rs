@@ -84,7 +84,8 @@ fn obsolete_reason(view: &GroupView, configured: &[Address], replica: &Address) 
     is_unlisted(view, replica).then_some(reason)
 }
 
-/// The master's list would not bring it back. Another group of this fleet may list it, and is waiting for the address.
+/// Whether the master's recent INFO omits this replica, so that discovery will not add it again. Other
+/// masters are ignored: their group cannot monitor the address until this group removes it.
 fn is_unlisted(view: &GroupView, replica: &Address) -> bool {
     list_is_fresh(view) && !view.master_info().is_some_and(|info| info.lists(replica))
 }

@@ -103,8 +103,8 @@ impl Keyspace {
         }
     }
 
-    /// Takes over all data of another keyspace with as many databases (a replica's full sync). A running snapshot
-    /// goes on and gets the old data.
+    /// Replaces all data with that of `other`, which must have the same number of databases. Used for a
+    /// replica's full sync. A running snapshot continues with the old data.
     pub fn replace_data(&mut self, other: Keyspace) {
         debug_assert_eq!(self.databases(), other.databases());
         let Keyspace { dbs, opened, seed, mut garbage, .. } = other;

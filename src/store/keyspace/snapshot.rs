@@ -62,7 +62,7 @@ impl Keyspace {
         self.snapshot.as_mut().map(|snapshot| &mut *snapshot.sink)
     }
 
-    /// Ends the snapshot, done or not, and gives back its sink (`Box<dyn Any>` by upcast).
+    /// Ends the snapshot, complete or not, and returns its sink. The caller can upcast it to `Box<dyn Any>`.
     pub fn take_snapshot_sink(&mut self) -> Option<Box<dyn SnapshotSink>> {
         let snapshot = self.snapshot.take()?;
         for (_, table) in snapshot.detached {

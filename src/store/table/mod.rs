@@ -344,7 +344,8 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
         self.segments.len()
     }
 
-    /// Removes and returns the last segment.
+    /// Removes and returns the last segment. The directory is not updated, so this is only for freeing a
+    /// table piece by piece.
     pub fn pop_segment(&mut self) -> Option<Segment<T, M>> {
         let segment = self.segments.pop()?;
         self.len -= segment.len();

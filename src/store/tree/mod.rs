@@ -69,7 +69,7 @@ impl Tree {
         self.root.heap_bytes()
     }
 
-    /// The member must not be there with this score yet.
+    /// Inserts an entry, which must not already be in the tree.
     pub fn insert(&mut self, entry: Scored) {
         self.len += 1;
         if let Some(right) = self.root.insert(entry) {

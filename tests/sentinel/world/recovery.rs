@@ -1,4 +1,4 @@
-//! `vedette recover` in a story.
+//! Simulates `vedette recover` in a golden script.
 
 use super::{World, keep};
 use vedette::sentinel::Identity;

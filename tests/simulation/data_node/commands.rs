@@ -1,5 +1,5 @@
-//! What the modelled data node answers to sentinels: PING, INFO, REPLICAOF and, where it is bundled,
-//! the supervisor commands. Changes the node's role; the stream itself is the parent's.
+//! The modelled data node's replies to sentinels: PING, INFO, REPLICAOF and, for bundled nodes, the VEDETTE
+//! commands. These commands change the node's role; replication is modelled separately.
 
 use super::{DataNode, Following, GroupName, Output, Role};
 use vedette::model::Address;
@@ -346,7 +346,7 @@ impl DataNode {
         info.finish()
     }
 
-    /// The fields from which a sentinel judges where a stock server's data came from.
+    /// The fields from which a sentinel infers where a stock server's data came from.
     fn write_data_set_info(&self, info: &mut InfoWriter) {
         let keys = self.writes().count();
         info.field("rdb_changes_since_last_save", u8::from(self.dirty)).field("rdb_saves", 0);
@@ -359,7 +359,7 @@ impl DataNode {
     }
 }
 
-/// Forty characters, as servers show replication ids; all zeros for none.
+/// Formats a replication ID as 40 hex digits. All zeros means none.
 fn replid_text(id: u64) -> String {
     format!("{id:0>40x}")
 }

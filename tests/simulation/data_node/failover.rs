@@ -42,7 +42,7 @@ impl DataNode {
         }
     }
 
-    /// The target's side. Returns whether it accepts.
+    /// Handles `PSYNC ... FAILOVER` on the target. Returns whether it accepts the promotion.
     pub(super) fn take_over(&mut self, from: &Address, replid: u64, out: &mut Vec<Output>) -> bool {
         let accepts = self.role != Role::Master && replid == self.replid;
         if accepts {

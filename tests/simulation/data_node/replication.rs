@@ -153,7 +153,8 @@ impl DataNode {
                 self.synced = true;
             }
             ReplMessage::Full { replid, data, epoch, .. } => {
-                // P4: no full resync from a master that cannot show our epoch.
+                // P4 (a restarted master overwrites no replica): refuse a full resync from a master whose
+                // epoch is older than ours or unknown.
                 if !may(epoch) {
                     following.retry_us = now_us + RETRY_US * 10;
                     let message = ReplMessage::Closed { link };

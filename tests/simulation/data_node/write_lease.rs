@@ -5,7 +5,7 @@ use super::{Attached, DataNode, Entry, Output, Role};
 use vedette::model::{Address, lease};
 use vedette::resp::Reply;
 
-/// As `server::write_hold`.
+/// Models the server's hold on writes while it has no lease.
 pub(super) struct WriteHold {
     pub down_after_us: u64,
     /// Since when this master has had no lease.
@@ -19,7 +19,7 @@ impl Default for WriteHold {
 }
 
 impl DataNode {
-    /// SET value, then WAIT `wait`: both answered by one [`Output::Written`], or never.
+    /// Models SET followed by `WAIT wait`. Both get a single [`Output::Written`], or no reply at all.
     pub fn write(&mut self, now_us: u64, value: Entry, wait: usize, out: &mut Vec<Output>) {
         let refused = match self.role {
             Role::Master if self.disk_full => Some("MISCONF the disk is full"),
@@ -67,7 +67,8 @@ impl DataNode {
         self.lease_end_us.max(self.replicas_vouch_until())
     }
 
-    /// The n-th best of the members' acknowledgements, each counted from when its bytes were produced.
+    /// When the lease backed by replica acknowledgements expires. Uses the quorum-th newest acknowledgement
+    /// in the sync set, counted from when its bytes were produced.
     pub(super) fn replicas_vouch_until(&self) -> u64 {
         if self.quorum == 0 || self.ttl_us == 0 {
             return 0;
@@ -100,7 +101,7 @@ impl DataNode {
         }
     }
 
-    /// As `server::supervised::call`.
+    /// Asks the sentinel for a renewal when the lease is about to expire, as the real server does.
     pub(super) fn call_for_lease(&self, now_us: u64, out: &mut Vec<Output>) {
         let notice = lease::lease_request_threshold(std::time::Duration::from_micros(self.ttl_us));
         let lasts_us = self.vouched_until().saturating_sub(now_us);
@@ -118,7 +119,7 @@ impl DataNode {
         [(now_us / 1000) as i64, self.epoch as i64, vouched, self.set_version as i64].map(Reply::Integer)
     }
 
-    /// Why it may acknowledge, for the report of a failed seed.
+    /// Describes the remaining lease time, for the report of a failed seed.
     pub fn vouching(&self, now_us: u64) -> String {
         let left_ms = |until: u64| (until as i64 - now_us as i64) / 1000;
         format!(

@@ -149,8 +149,8 @@ impl World {
         }
     }
 
-    /// Servers are started with `replicaof` and a name that resolves to the master, as a start script or a compose file
-    /// does it. The master itself is started without.
+    /// Servers start with `replicaof` and a name that resolves to the master, as in a start script or a
+    /// compose file. The master itself starts without it.
     fn resolve_master_for(&mut self, node: usize) {
         let master = self.newest_copy.master();
         let address = (master != node).then(|| self.nodes[master].node.address.clone());
@@ -175,7 +175,8 @@ impl World {
         self.addresses.rollout = Some(rollout).filter(|rollout| !rollout.remaining.is_empty());
     }
 
-    /// What a readiness check sees: no trouble anywhere, every server is known, and all follow the agreed master.
+    /// Models a readiness check: no fault is active, every server is known, and all replicas follow the
+    /// committed master.
     fn is_healthy(&self) -> bool {
         let Some(group) = self.newest_group() else { return false };
         let in_place = |host: &super::NodeHost| {
@@ -194,7 +195,8 @@ impl World {
             && self.own_nodes().iter().all(in_place)
     }
 
-    /// I19, at rest: why the sync set still depends on a replaced address, if it does.
+    /// Checks I19 after convergence. Returns the violation if the sync set still depends on a replaced
+    /// address.
     pub fn replaced_address_counts(&self, group: &Group) -> Option<String> {
         if self.addresses.vacated.is_empty() {
             return None;

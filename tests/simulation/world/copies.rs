@@ -22,7 +22,7 @@ impl World {
         }
     }
 
-    /// Called when any sentinel first tells this event.
+    /// Called when any sentinel first emits this event.
     pub(super) fn check_decision(&mut self, event: &Event) {
         let (chooses, publishes) = match event.kind {
             EventKind::TryFailover => return self.newest_copy.attempt_begins(self.now_us),
@@ -70,8 +70,8 @@ impl World {
     }
 
     pub(super) fn check_overwrite(&mut self, node: usize, before: &[Entry], after: &[Entry]) {
-        // Only operations worlds show key counts. Without them a stock server that came back empty looks the same as
-        // one that loaded its append-only file.
+        // Only operations worlds report key counts. Without them, a stock server that restarted empty looks
+        // the same as one that loaded its AOF.
         let visible = self.plan.bundled || self.plan.deployment.is_some();
         if let Some((write, chosen)) = self.newest_copy.overwritten(node, before, after).filter(|_| visible) {
             self.checkers.fail(format!(

@@ -31,7 +31,7 @@ impl Disk {
         self.synced.is_some()
     }
 
-    /// The process died: what it had not written is gone.
+    /// Discards the writes that were pending when the process died.
     pub fn restart(&mut self) {
         self.queue.clear();
         (self.syncing, self.durable, self.reported) = (0, 0, 0);
@@ -39,7 +39,7 @@ impl Disk {
 }
 
 impl World {
-    /// As the daemon's log writer: writes queue up behind the running commit and share the next one.
+    /// Models the daemon's log writer: writes queue behind the running commit and share the next one.
     pub(super) fn persist(&mut self, index: usize, persist: Persist) {
         let disk = &mut self.sentinels[index].disk;
         disk.queue.push(persist);

@@ -147,7 +147,7 @@ impl Queue {
         self.order.push(Reverse((at_us, sequence, place)));
     }
 
-    /// The next one, if it is due by then.
+    /// Removes and returns the next event if it is due by `until_us`.
     pub(super) fn pop(&mut self, until_us: u64) -> Option<(u64, u64, Event)> {
         let &Reverse((at_us, sequence, place)) = self.order.peek()?;
         if at_us > until_us {

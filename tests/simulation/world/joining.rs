@@ -64,7 +64,8 @@ impl JoinEvent {
 }
 
 impl World {
-    /// Like a rolling restart, it waits until the previous sentinel answers clients, unless bit 2 is set.
+    /// Restarts a sentinel with an empty directory. As in a rolling restart, the wipe is skipped until the
+    /// previously wiped sentinel answers clients again, unless `options` has bit value 2.
     pub(super) fn wipe(&mut self, index: usize, options: i64, down_us: u64) {
         let waits = options & 2 == 0 && !self.joining.recovering.is_empty();
         if waits || !self.sentinels.get(index).is_some_and(|host| host.enrolled) {
@@ -96,7 +97,8 @@ impl World {
         }
     }
 
-    /// The links close however soon the next process starts.
+    /// Kills the sentinel and closes its peer links at once, so that they close even if the restart is
+    /// immediate.
     fn replace_process(&mut self, index: usize, down_us: u64) {
         self.kill_sentinel(index);
         for at in (0..self.sentinels.len()).filter(|at| *at != index) {
@@ -167,14 +169,15 @@ impl World {
         }
     }
 
-    /// What `at` says to `peer` in the handshake.
+    /// The reason, if any, for which `at` refuses `peer` in the handshake.
     pub(super) fn link_refusal(&self, at: usize, peer: usize) -> Option<LinkRefusal> {
         let (here, there) = (self.sentinels[at].core.as_ref()?, self.sentinels[peer].core.as_ref()?);
         let has_fleet = !there.ledger().cluster_id.is_empty();
         here.bindings().check(peer as u64 + 1, &self.joining.uuid(peer), has_fleet, LOG_VERSION).err()
     }
 
-    /// One of the two knows where the other is now, and neither refuses the other's directory.
+    /// Whether at least one of the two knows the other's current address, and neither refuses the other's
+    /// directory.
     pub(super) fn can_link(&mut self, a: usize, b: usize) -> bool {
         let dials = |from: usize, to: usize| {
             self.sentinels[from].core.as_ref().is_some_and(|core| {

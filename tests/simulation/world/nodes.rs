@@ -69,7 +69,8 @@ impl World {
                         before.len(),
                         after.len()
                     ));
-                    // Until its first order, a server at a new address is plain Redis and follows its start script.
+                    // Until its first VEDETTE command, a server at a new address acts as plain Redis and
+                    // follows its start script.
                     let unsupervised = self.plan.deployment.is_some() && self.nodes[node].node.epoch == 0;
                     if !self.note_foreign_data(node, &after) {
                         if !unsupervised {
@@ -163,7 +164,7 @@ impl World {
         }
     }
 
-    /// A supervised master that shuts down cleanly tells its sentinels first.
+    /// A supervised master that shuts down cleanly notifies its sentinels first.
     pub(super) fn announce_shutdown(&mut self, index: usize) {
         let NodeHost { node, paused, supervisors, .. } = &self.nodes[index];
         if !node.alive || *paused || node.epoch == 0 || node.role != Role::Master {

@@ -1,8 +1,8 @@
-//! A second installation with the same group name, and I17 (P10): the sentinels never adopt, re-point or overwrite its
-//! servers, and never point a server of theirs at it.
+//! A second installation with the same group name, used to check I17 (P10): the sentinels never adopt,
+//! re-point or overwrite its servers, and never point one of their own servers at it.
 //!
-//! It has a master and a replica, which run the same model as the group's servers. Its sentinels are not simulated: this
-//! file gives their orders and shows their connections.
+//! It has a master and a replica, which use the same model as the group's servers. Its sentinels are not
+//! simulated: this module sends their commands and lists their connections.
 
 use super::{Event, GROUP, MS, NODE_TICK_US, NodeHost, PROBE_US, World};
 use crate::simulation::clock::Clock;
@@ -22,7 +22,7 @@ const NO_SENTINELS: i64 = 2;
 
 #[derive(Default)]
 pub(super) struct OtherInstallation {
-    /// Of every process that its servers have run.
+    /// Run IDs of every process that its servers have run.
     run_ids: BTreeSet<String>,
     /// Its servers to which its sentinels are not connected.
     unwatched: BTreeSet<usize>,
@@ -137,8 +137,8 @@ impl World {
         }
     }
 
-    /// A sentinel sends a command. It may name a foreign server as master only if it cannot know yet that the address has
-    /// changed hands.
+    /// Checks a command that a sentinel sends. It may name a foreign server as master only if the sentinel
+    /// cannot know yet that the address was reused.
     pub(super) fn check_order_source(&mut self, sentinel: usize, to: &Address, argv: &[Vec<u8>]) {
         for node in (self.plan.nodes..self.nodes.len()).filter(|node| self.is_connected(sentinel, *node)) {
             let Address { host, port } = &self.nodes[node].node.address;
@@ -188,8 +188,9 @@ impl World {
             return false;
         }
         self.other.leaked_data = true;
-        // Between supervised bundled servers the group id prevents it. Any other server resyncs by itself from whoever
-        // took its master's address, and an order that leads there is caught when it is sent.
+        // Between supervised bundled servers, the group ID prevents this. Any other server resyncs on its own
+        // from the server that took its master's address. A sentinel command that causes it is caught when it
+        // is sent.
         let server = &self.nodes[node].node;
         if self.plan.bundled && server.epoch > 0 && self.nodes[self.plan.nodes].node.bundled {
             self.checkers.fail(format!("I17: {} took the other installation's data", server.address));

@@ -46,7 +46,8 @@ impl World {
         }
     }
 
-    /// States at one index of the log, and data at one offset of a history.
+    /// Compares the sentinels' states at equal log indexes, and the data of servers with equal replication
+    /// IDs.
     pub fn compare(&mut self) {
         for index in 0..self.sentinels.len() {
             if let Some(core) = &self.sentinels[index].core {

@@ -96,7 +96,7 @@ impl World {
         }
     }
 
-    /// Peers that can reach each other and are alive find each other within a redial.
+    /// Schedules a link between every pair of running sentinels within 100 ms. Reachability is checked then.
     pub(super) fn reconnect_peers(&mut self) {
         for a in 0..self.sentinels.len() {
             for b in 0..self.sentinels.len() {
@@ -244,7 +244,7 @@ impl World {
             return;
         } else if self.nodes[node].node.alive {
             self.next_channel += 1;
-            // A stopped process still has a kernel that accepts for it.
+            // The kernel accepts connections even while the process is paused.
             let run = self.nodes[node].node.run;
             Event::LinkUp { sentinel: index, life, channel: self.next_channel + FIRST_LINK, run, instance }
         } else {
