@@ -46,10 +46,10 @@ impl Batch {
     fn new(command: &str, pipeline: usize) -> Batch {
         let value = "x".repeat(VALUE_BYTES);
         let number = std::str::from_utf8(NUMBER).expect("digits");
-        let words: Vec<String> =
+        let args: Vec<String> =
             command.split(' ').map(|word| word.replace('#', number).replace('@', &value)).collect();
-        let mut one = format!("*{}\r\n", words.len());
-        for word in &words {
+        let mut one = format!("*{}\r\n", args.len());
+        for word in &args {
             one += &format!("${}\r\n{word}\r\n", word.len());
         }
         let bytes = one.repeat(pipeline).into_bytes();
@@ -75,8 +75,8 @@ struct Connection {
 }
 
 fn main() {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let [port, test, pipeline, requests] = words.as_slice() else { panic!("PORT TEST PIPELINE REQUESTS") };
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let [port, test, pipeline, requests] = args.as_slice() else { panic!("PORT TEST PIPELINE REQUESTS") };
     let number = |word: &String| word.parse::<usize>().expect("a number");
     let (pipeline, requests) = (number(pipeline), number(requests));
     let (_, command) = TESTS.iter().find(|(name, _)| name == test).expect("a known test name");

@@ -47,12 +47,11 @@ fn request(random: &mut fastrand::Rng, keys: u64, value: &[u8], churns: bool) ->
 }
 
 fn main() {
-    let mut words = std::env::args().skip(1);
-    let mut number = || {
-        words.next().and_then(|word| word.parse::<u64>().ok()).expect("PORT RATE KEYS VALUE_BYTES TICK_US")
-    };
+    let mut args = std::env::args().skip(1);
+    let mut number =
+        || args.next().and_then(|word| word.parse::<u64>().ok()).expect("PORT RATE KEYS VALUE_BYTES TICK_US");
     let (port, rate, keys, value_bytes, tick_us) = (number(), number(), number(), number(), number());
-    let churns = words.next().is_some_and(|word| word == "churn");
+    let churns = args.next().is_some_and(|word| word == "churn");
     // Use a new seed, because the previous run already deleted or created its keys.
     let mut random = fastrand::Rng::new();
     let value: Vec<u8> = (0..value_bytes).map(|_| random.u8(..)).collect();
@@ -76,7 +75,7 @@ fn main() {
         connections.push(Connection { stream, due: VecDeque::new(), unparsed: Vec::new() });
     }
     println!("begins");
-    let (begin, mut sent, mut took) = (Instant::now(), 0u64, Vec::<u32>::new());
+    let (begin, mut sent, mut latencies) = (Instant::now(), 0u64, Vec::<u32>::new());
     let (mut buffer, mut events) = (vec![0; 65536], Vec::with_capacity(CONNECTIONS));
     let due_at = |index: u64| begin + Duration::from_micros(index * 1_000_000 / rate / tick_us * tick_us);
     while !ended.load(Ordering::Relaxed) || connections.iter().any(|connection| !connection.due.is_empty()) {
@@ -107,21 +106,21 @@ fn main() {
             while let Some(length) = answers::reply_length(&connection.unparsed[used..]) {
                 used += length;
                 let due = connection.due.pop_front().expect("one answer for each request");
-                took.push(u32::try_from((now - due).as_micros()).unwrap_or(u32::MAX));
+                latencies.push(u32::try_from((now - due).as_micros()).unwrap_or(u32::MAX));
             }
             connection.unparsed.drain(..used);
         }
     }
-    took.sort_unstable();
-    assert!(!took.is_empty(), "no request was sent");
-    let share = |of: f64| took[((took.len() - 1) as f64 * of) as usize];
+    latencies.sort_unstable();
+    assert!(!latencies.is_empty(), "no request was sent");
+    let percentile = |of: f64| latencies[((latencies.len() - 1) as f64 * of) as usize];
     println!(
         "{{\"requests\": {}, \"seconds\": {:.1}, \"p50\": {}, \"p99\": {}, \"p999\": {}, \"max\": {}}}",
-        took.len(),
+        latencies.len(),
         begin.elapsed().as_secs_f64(),
-        share(0.5),
-        share(0.99),
-        share(0.999),
-        share(1.0)
+        percentile(0.5),
+        percentile(0.99),
+        percentile(0.999),
+        percentile(1.0)
     );
 }

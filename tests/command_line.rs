@@ -102,7 +102,7 @@ fn check_and_startup_report_the_same_fatal_errors() {
 }
 
 #[test]
-fn a_fleet_that_finds_no_ports_leaves_no_directory() {
+fn up_without_free_ports_leaves_no_directory() {
     let temporary = tempfile::tempdir().unwrap();
     let output = Command::new(env!("CARGO_BIN_EXE_vedette"))
         .args(["up", "--port-base", "60000"])
@@ -123,7 +123,7 @@ fn completions_and_manual_are_printed() {
 }
 
 #[test]
-fn a_child_does_not_outlive_the_parent_it_names() {
+fn child_exits_if_its_parent_is_gone() {
     let output = vedette(&["--parent", "1", "status"]);
     assert_eq!(output.status.code(), Some(1));
     assert!(stderr_text(&output).contains("parent process 1 is gone"), "{}", stderr_text(&output));
@@ -131,7 +131,7 @@ fn a_child_does_not_outlive_the_parent_it_names() {
 
 /// Environment variables apply only when the command line gives no alternative.
 #[test]
-fn servers_in_the_environment_do_not_forbid_groups() {
+fn group_option_overrides_lock_servers_from_environment() {
     let output = Command::new(env!("CARGO_BIN_EXE_vedette"))
         .env("VEDETTE_LOCK_SERVERS", "127.0.0.1:1,127.0.0.1:2,127.0.0.1:3")
         .args(["lock", "x", "-n", "--group", "a", "--sentinel", "127.0.0.1:1", "--", "true"])
@@ -147,7 +147,7 @@ fn servers_in_the_environment_do_not_forbid_groups() {
 
 /// Parsing it as YAML would echo the whole file, including passwords, in the error.
 #[test]
-fn a_sentinel_conf_is_known_under_any_name() {
+fn sentinel_conf_is_detected_under_any_file_name() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("sentinel.conf.bak");
     let text = "port 26379\nsentinel monitor m 127.0.0.1 6379 2\nsentinel auth-pass m hunter2\n";

@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 struct Up {
     child: Child,
     lines: mpsc::Receiver<String>,
-    heard: Vec<String>,
+    output: Vec<String>,
 }
 
 impl Up {
@@ -38,7 +38,7 @@ impl Up {
         std::thread::spawn(move || {
             stdout.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
         });
-        Up { child, lines, heard: Vec::new() }
+        Up { child, lines, output: Vec::new() }
     }
 
     /// Waits for the next line that contains `words` and returns it.
@@ -48,13 +48,13 @@ impl Up {
             let left = deadline.saturating_duration_since(Instant::now());
             match self.lines.recv_timeout(left) {
                 Ok(line) => {
-                    self.heard.push(line.clone());
+                    self.output.push(line.clone());
                     if line.contains(words) {
                         return line;
                     }
                 }
                 Err(error) => {
-                    panic!("'{words}' was not printed ({error}); output:\n{}", self.heard.join("\n"))
+                    panic!("'{words}' was not printed ({error}); output:\n{}", self.output.join("\n"))
                 }
             }
         }
@@ -70,7 +70,7 @@ impl Up {
             let port = address.rsplit(':').next()?.parse().ok()?;
             Some((name.to_owned(), (role.to_owned(), port, pid.parse().ok()?)))
         };
-        self.heard.iter().filter_map(parse).collect()
+        self.output.iter().filter_map(parse).collect()
     }
 
     fn signal(&self, signal: rustix::process::Signal) {
@@ -119,7 +119,7 @@ fn a_killed_master_is_replaced_and_ctrl_c_leaves_nothing() {
     assert_eq!(fleet.len(), 6, "{fleet:?}");
     let (_, old_port, old_pid) = fleet.values().find(|node| node.0 == "master").unwrap().clone();
     // It does not matter which process holds the port.
-    assert!(up.heard.iter().any(|line| line.contains(&format!("port {base} is taken"))), "{:?}", up.heard);
+    assert!(up.output.iter().any(|line| line.contains(&format!("port {base} is taken"))), "{:?}", up.output);
     drop(holder);
 
     wait_until("the master accepts the first write", || ask(old_port, &["SET", "greeting", "hello"]).is_ok());
@@ -136,7 +136,7 @@ fn a_killed_master_is_replaced_and_ctrl_c_leaves_nothing() {
     assert!(outcome.starts_with(&format!("{old_port} ")), "{outcome}");
     assert!(outcome.contains(&format!("; {new_port} took over after ")), "{outcome}");
     assert!(outcome.contains("; no confirmed write lost"), "{outcome}");
-    assert!(!up.heard.iter().any(|line| line.contains("+switch-master")), "{:?}", up.heard);
+    assert!(!up.output.iter().any(|line| line.contains("+switch-master")), "{:?}", up.output);
     // The new master accepts writes once it has a write lease.
     wait_until("the new master takes writes", || ask(new_port, &["SET", "again", "1"]).is_ok());
     let sentinel = fleet.values().find(|node| node.0 == "sentinel").unwrap().1;
@@ -207,7 +207,7 @@ fn commands_summarize_and_print_raw_events_only_with_verbose() {
 
 /// Must also stop when its output is a pipe.
 #[test]
-fn a_closed_terminal_stops_it_and_leaves_no_directory() {
+fn sighup_stops_the_fleet_and_leaves_no_directory() {
     let temporary = tempfile::tempdir().unwrap();
     // The test runner may ignore SIGHUP, for example under nohup.
     let mut command = Command::new("env");
@@ -216,12 +216,12 @@ fn a_closed_terminal_stops_it_and_leaves_no_directory() {
     let mut up = Up::run(command);
     up.wait_for("starting ");
     up.signal(rustix::process::Signal::HUP);
-    assert_eq!(up.child.wait().unwrap().code(), Some(0), "{:?}", up.heard);
+    assert_eq!(up.child.wait().unwrap().code(), Some(0), "{:?}", up.output);
     assert_eq!(std::fs::read_dir(temporary.path()).unwrap().count(), 0);
 }
 
 #[test]
-fn not_even_sigkill_of_up_leaves_a_process_behind() {
+fn sigkill_of_up_leaves_no_process() {
     let dir = tempfile::tempdir().unwrap();
     let mut up = Up::start(dir.path(), fleet_port_base());
     let fleet = up.summary();
@@ -235,7 +235,7 @@ fn not_even_sigkill_of_up_leaves_a_process_behind() {
 
 /// The data must also survive if a failover has changed the master.
 #[test]
-fn a_directory_keeps_the_data_however_the_fleet_ended() {
+fn data_directory_survives_sigint_and_sigkill() {
     let dir = tempfile::tempdir().unwrap();
     let base = fleet_port_base();
     let start = || {
@@ -296,8 +296,8 @@ fn client_library_follows_a_switchover() {
         .args(sentinels)
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(said.ends_with("ok\n"), "{said}{}", String::from_utf8_lossy(&output.stderr));
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(stdout.ends_with("ok\n"), "{stdout}{}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// Processes that name the fleet's directory on their command line.
@@ -315,7 +315,7 @@ fn leftovers(dir: &Path) -> Vec<i32> {
 
 /// A drill prints its scorecard, exits with its verdict and leaves no process behind.
 #[test]
-fn a_drill_on_it_ends_with_its_verdict() {
+fn drill_exits_with_its_verdict() {
     let drill = |more: &[&str]| {
         let base = fleet_port_base().to_string();
         let output = Command::new(env!("CARGO_BIN_EXE_vedette"))

@@ -139,8 +139,8 @@ fn facts(name: &str) -> ApiSnapshot {
             facts.simulated_failures = 3;
             facts.groups[0].notification_script = Some("/usr/local/bin/told".to_owned());
             facts.groups[0].client_reconfig_script = Some("/usr/local/bin/moved".to_owned());
-            let script = |words: &[&str], pid, time_ms, retries| ScriptFacts {
-                argv: words.iter().map(|&word| word.to_owned()).collect(),
+            let script = |args: &[&str], pid, time_ms, retries| ScriptFacts {
+                argv: args.iter().map(|&word| word.to_owned()).collect(),
                 pid,
                 time_ms,
                 retries,
@@ -180,8 +180,8 @@ fn facts(name: &str) -> ApiSnapshot {
 }
 
 fn answer(facts: &ApiSnapshot, protocol: Protocol, line: &str) -> String {
-    let words = split_words(line.as_bytes()).expect("balanced quotes");
-    let argv: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+    let args = split_words(line.as_bytes()).expect("balanced quotes");
+    let argv: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
     let mut out = Vec::new();
     let outcome = api::execute(facts, &argv, &mut Writer::new(&mut out, protocol));
     if outcome != Outcome::Replied {
@@ -203,12 +203,12 @@ fn replies_match_golden_scripts() {
         let mut skip = false;
         for line in text.lines() {
             let asked = match line.split_once("> ") {
-                Some(("", words)) => Some((Protocol::Resp2, words)),
-                Some(("3", words)) => Some((Protocol::Resp3, words)),
+                Some(("", args)) => Some((Protocol::Resp2, args)),
+                Some(("3", args)) => Some((Protocol::Resp3, args)),
                 _ => None,
             };
-            if let Some((protocol, words)) = asked {
-                actual.push_str(&format!("{line}\n{}", answer(&state, protocol, words)));
+            if let Some((protocol, args)) = asked {
+                actual.push_str(&format!("{line}\n{}", answer(&state, protocol, args)));
                 skip = true;
                 count += 1;
             } else if let Some(name) = line.strip_prefix("= ") {
@@ -230,7 +230,7 @@ fn replies_match_golden_scripts() {
 
 /// Sends every command in the product's own list, with arguments from its help and unexpected ones.
 #[test]
-fn no_request_can_panic_it() {
+fn no_request_causes_a_panic() {
     let facts = healthy();
     let nonsense: [&[u8]; 9] =
         [b"", b"\xff\xfe", b"-1", b"99999999999999999999", b"mymaster", b"*", b"TO", b"SET", b"%s%n"];
@@ -245,11 +245,11 @@ fn no_request_can_panic_it() {
         let usage = help.lines().filter_map(|line| line.strip_prefix(&family));
         let options = usage.flat_map(|usage| usage.split(|c: char| !c.is_ascii_uppercase() && c != '-'));
         let options = options.filter(|word| word.starts_with(|c: char| c.is_ascii_uppercase()));
-        let words: Vec<&[u8]> = nonsense.into_iter().chain(options.map(str::as_bytes)).collect();
+        let args: Vec<&[u8]> = nonsense.into_iter().chain(options.map(str::as_bytes)).collect();
         for length in 0..7 {
             for _ in 0..50 {
                 let mut argv = name.clone();
-                argv.extend((0..length).map(|_| words[rng.usize(..words.len())]));
+                argv.extend((0..length).map(|_| args[rng.usize(..args.len())]));
                 let mut out = Vec::new();
                 let outcome = api::execute(&facts, &argv, &mut Writer::new(&mut out, Protocol::Resp2));
                 let silent = match outcome {

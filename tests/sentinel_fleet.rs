@@ -202,7 +202,7 @@ fn a_sentinel_that_lost_its_log_gets_its_vote_back() {
     lost.0.wait().unwrap();
     std::fs::remove_dir_all(fleet.home(2)).unwrap();
     let config = fleet.write_config(2, master);
-    let _reborn = fleet.run(2, &config);
+    let _restarted = fleet.run(2, &config);
     fleet.wait_for("the sentinel with a new directory becomes a voter", |_| {
         std::fs::read_to_string(fleet.log(0)).unwrap().contains("+sentinel-voter 3")
     });

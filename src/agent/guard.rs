@@ -4,7 +4,7 @@ use super::{Action, Agent, Peer, RequestKind};
 use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
 
-const FENCE_AGAIN: Duration = Duration::from_secs(1);
+const FENCE_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between warnings that the server is not guarded.
 const UNGUARDED_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -18,10 +18,10 @@ impl Agent {
         reply: &Reply,
         actions: &mut Vec<Action>,
     ) {
-        let Some([word, epoch, down_after_ms]) = reply.as_array() else { return };
+        let Some([verdict, epoch, down_after_ms]) = reply.as_array() else { return };
         let number = |reply: &Reply| reply.as_integer().and_then(|n| u64::try_from(n).ok());
-        let (Some(word), Some(epoch), Some(down_after_ms)) =
-            (word.as_str(), number(epoch), number(down_after_ms))
+        let (Some(verdict), Some(epoch), Some(down_after_ms)) =
+            (verdict.as_str(), number(epoch), number(down_after_ms))
         else {
             return;
         };
@@ -29,7 +29,7 @@ impl Agent {
             return;
         }
         self.epoch = epoch;
-        match word {
+        match verdict {
             "master" => {
                 // The lease must expire before the sentinels declare the master down. Both sides see a
                 // partition for the same time.
@@ -57,15 +57,15 @@ impl Agent {
     /// Fences a master that has no lease. Lifts the fence when the lease is renewed or the server becomes a
     /// replica, so that its clients get READONLY instead of blocking.
     pub(super) fn guard(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        let free = self.replica || self.is_vouched(now);
-        if free {
-            if self.unguarded.take().is_some() && self.is_vouched(now) {
+        let needs_no_fence = self.replica || self.is_vouched(now);
+        if needs_no_fence {
+            if self.next_unguarded_warning.take().is_some() && self.is_vouched(now) {
                 let text = format!("{} is guarded now", self.plan.announced);
                 actions.push(Action::Tell { warning: false, text });
             }
             let released = self.fenced || (self.inherited && self.epoch > 0);
             if released && self.server.up {
-                self.ask(now, Peer::Server, RequestKind::Release, actions);
+                self.send_request(now, Peer::Server, RequestKind::Release, actions);
                 if self.fenced {
                     let why = if self.replica { "it is a replica now" } else { "its lease was renewed" };
                     let text = format!("released: {why}");
@@ -79,8 +79,8 @@ impl Agent {
             // Let an existing fence expire instead of lifting it: a previous, correctly configured agent may
             // have set it.
             self.fenced = false;
-            if self.unguarded.is_none_or(|again| again <= now) {
-                self.unguarded = Some(now + UNGUARDED_WARNING_INTERVAL);
+            if self.next_unguarded_warning.is_none_or(|again| again <= now) {
+                self.next_unguarded_warning = Some(now + UNGUARDED_WARNING_INTERVAL);
                 let text = format!(
                     "{} is NOT GUARDED: no sentinel has ever granted it a lease, and all reachable \
                      sentinels refuse this agent{}. Compare `group`, `sentinels` and `sentinel-pass-file` \
@@ -92,14 +92,14 @@ impl Agent {
             }
             return;
         }
-        self.unguarded = None;
+        self.next_unguarded_warning = None;
         if !self.fenced {
             (self.fenced, self.fence_logged) = (true, false);
             self.next_fence = now;
         }
         if self.next_fence <= now {
-            self.next_fence = now + FENCE_AGAIN;
-            self.ask(now, Peer::Server, RequestKind::Fence, actions);
+            self.next_fence = now + FENCE_RENEWAL_INTERVAL;
+            self.send_request(now, Peer::Server, RequestKind::Fence, actions);
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::stdx::time::{Duration, Instant};
 pub use compat::*;
 use problem::LinkProblem;
 
-const DIAL_PACE: Duration = Duration::from_millis(250);
+const RECONNECT_DELAY: Duration = Duration::from_millis(250);
 
 /// The other end of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,7 +78,7 @@ enum RequestKind {
 #[derive(Clone, Copy, Debug)]
 struct PendingRequest {
     id: u64,
-    question: RequestKind,
+    kind: RequestKind,
     at: Instant,
 }
 
@@ -86,8 +86,8 @@ struct PendingRequest {
 struct Link {
     up: bool,
     next_dial: Instant,
-    next_ask: Instant,
-    asked: Vec<PendingRequest>,
+    next_poll: Instant,
+    pending: Vec<PendingRequest>,
     /// Why the link is currently unusable.
     error: Option<LinkProblem>,
     /// Whether the peer's last reply rejected this agent's configuration.
@@ -117,9 +117,9 @@ pub struct Agent {
     /// Whether any sentinel has granted a lease since the agent started.
     ever_vouched: bool,
     /// Time of the next warning that the agent is misconfigured and the server unguarded.
-    unguarded: Option<Instant>,
+    next_unguarded_warning: Option<Instant>,
     /// Expiry time of the current lease, if there is one.
-    lapses: Option<Instant>,
+    lease_expiry: Option<Instant>,
     /// A previous agent process may have left a fence on the server.
     inherited: bool,
     next_id: u64,
@@ -129,19 +129,19 @@ impl Agent {
     /// Starts with one lease period of grace, so that starting the agent does not fence a healthy server.
     pub fn new(plan: Plan, now: Instant) -> Self {
         let (asked, trouble, refused, told) = (Vec::new(), None, None, None);
-        let line = Link {
+        let link = Link {
             up: false,
             next_dial: now,
-            next_ask: now,
-            asked,
+            next_poll: now,
+            pending: asked,
             error: trouble,
             refused,
             hang_ups: 0,
             last_logged: told,
         };
         Agent {
-            sentinels: vec![line.clone(); plan.sentinels.len()],
-            server: line,
+            sentinels: vec![link.clone(); plan.sentinels.len()],
+            server: link,
             lease_until: now + plan.lease,
             plan,
             epoch: 0,
@@ -151,8 +151,8 @@ impl Agent {
             held_until: None,
             fence_logged: false,
             ever_vouched: false,
-            unguarded: None,
-            lapses: None,
+            next_unguarded_warning: None,
+            lease_expiry: None,
             inherited: true,
             next_id: 1,
         }
@@ -160,7 +160,7 @@ impl Agent {
 
     /// A short status line for the service manager.
     pub fn standing(&self, now: Instant) -> &'static str {
-        if self.unguarded.is_some() {
+        if self.next_unguarded_warning.is_some() {
             "NOT GUARDED: the sentinels refuse this agent, see its log"
         } else if self.fenced && self.fence_logged {
             "fenced: the server has no lease, its writes are paused"
@@ -192,25 +192,25 @@ impl Agent {
         match input {
             Input::Tick => {}
             Input::Up(whom) => {
-                let line = self.link(whom);
-                (line.up, line.next_ask) = (true, now);
-                line.asked.clear();
+                let link = self.link(whom);
+                (link.up, link.next_poll) = (true, now);
+                link.pending.clear();
                 if whom == Peer::Server {
-                    (line.error, line.last_logged) = (None, None);
+                    (link.error, link.last_logged) = (None, None);
                     // The server may have restarted and lost the pause.
                     self.next_fence = now;
                 }
             }
             Input::Down { whom, why } => {
-                let line = self.link(whom);
-                (line.up, line.next_dial) = (false, now + DIAL_PACE);
-                line.asked.clear();
+                let link = self.link(whom);
+                (link.up, link.next_dial) = (false, now + RECONNECT_DELAY);
+                link.pending.clear();
                 self.record_error(whom, why, actions);
             }
-            Input::Replied { whom, id, reply } => self.replied(now, whom, id, &reply, actions),
+            Input::Replied { whom, id, reply } => self.on_reply(now, whom, id, &reply, actions),
         }
         self.guard(now, actions);
-        self.lapses = self.is_vouched(now).then_some(self.lease_until);
+        self.lease_expiry = self.is_vouched(now).then_some(self.lease_until);
         for whom in self.peers() {
             self.poll(now, whom, actions);
         }
@@ -219,13 +219,13 @@ impl Agent {
     /// The latest time at which `handle` must be called with [`Input::Tick`].
     pub fn next_wakeup(&self) -> Instant {
         let lines = std::iter::once(&self.server).chain(&self.sentinels);
-        let patience = self.reply_timeout();
-        let line = |line: &Link| {
-            let next = if line.up { line.next_ask } else { line.next_dial };
-            line.asked.first().map_or(next, |asked| next.min(asked.at + patience))
+        let timeout = self.reply_timeout();
+        let link = |link: &Link| {
+            let next = if link.up { link.next_poll } else { link.next_dial };
+            link.pending.first().map_or(next, |asked| next.min(asked.at + timeout))
         };
-        let earliest = lines.map(line).min().unwrap_or(self.next_fence);
-        let own = if self.fenced { Some(self.next_fence) } else { self.lapses };
+        let earliest = lines.map(link).min().unwrap_or(self.next_fence);
+        let own = if self.fenced { Some(self.next_fence) } else { self.lease_expiry };
         own.map_or(earliest, |own| earliest.min(own))
     }
 

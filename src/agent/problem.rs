@@ -25,7 +25,7 @@ impl LinkProblem {
     }
 
     pub(super) fn from_reply(error: &str) -> LinkProblem {
-        let refuses = !TRANSIENT_ERRORS.iter().any(|word| error.starts_with(word));
+        let refuses = !TRANSIENT_ERRORS.iter().any(|prefix| error.starts_with(prefix));
         LinkProblem { text: error.to_owned(), refuses, hangs_up: false }
     }
 }
@@ -34,19 +34,19 @@ impl Agent {
     /// True if no lease was ever granted and every sentinel that replied rejects the agent. If none replies,
     /// this host may be partitioned, which is not a misconfiguration.
     pub(super) fn is_misconfigured(&self) -> bool {
-        let answers = |refused: bool| self.sentinels.iter().any(|line| line.refused == Some(refused));
+        let answers = |refused: bool| self.sentinels.iter().any(|link| link.refused == Some(refused));
         !self.ever_vouched && answers(true) && !answers(false)
     }
 
     /// Records a link error. Logs only errors that need an operator, because sentinel outages are routine.
-    pub(super) fn record_error(&mut self, whom: Peer, trouble: LinkProblem, actions: &mut Vec<Action>) {
-        let LinkProblem { text, refuses, hangs_up } = trouble.clone();
-        let line = self.link(whom);
-        line.hang_ups = if hangs_up { line.hang_ups + 1 } else { 0 };
-        let refuses = refuses || line.hang_ups >= HANG_UPS_MAX;
-        line.error = Some(trouble);
+    pub(super) fn record_error(&mut self, whom: Peer, problem: LinkProblem, actions: &mut Vec<Action>) {
+        let LinkProblem { text, refuses, hangs_up } = problem.clone();
+        let link = self.link(whom);
+        link.hang_ups = if hangs_up { link.hang_ups + 1 } else { 0 };
+        let refuses = refuses || link.hang_ups >= HANG_UPS_MAX;
+        link.error = Some(problem);
         if refuses {
-            line.refused = Some(true);
+            link.refused = Some(true);
         }
         match whom {
             Peer::Server => {
@@ -62,9 +62,9 @@ impl Agent {
     }
 
     pub(super) fn log_once(&mut self, whom: Peer, text: String, actions: &mut Vec<Action>) {
-        let told = &mut self.link(whom).last_logged;
-        if told.as_ref() != Some(&text) {
-            *told = Some(text.clone());
+        let last_logged = &mut self.link(whom).last_logged;
+        if last_logged.as_ref() != Some(&text) {
+            *last_logged = Some(text.clone());
             actions.push(Action::Tell { warning: true, text });
         }
     }
@@ -72,7 +72,7 @@ impl Agent {
     /// The sentinel link errors as a message suffix, ` (10.0.0.1:26379: ...; ...)`. Empty if there are none.
     pub(super) fn reasons(&self) -> String {
         let lines = self.plan.sentinels.iter().zip(&self.sentinels);
-        let known = lines.filter_map(|(at, line)| Some(format!("{at}: {}", line.error.as_ref()?.text)));
+        let known = lines.filter_map(|(at, link)| Some(format!("{at}: {}", link.error.as_ref()?.text)));
         match known.collect::<Vec<_>>().join("; ") {
             text if text.is_empty() => text,
             text => format!(" ({text})"),

@@ -11,7 +11,7 @@ struct Harness {
     agent: Agent,
     now: u64,
     /// Each sentinel's reply. `None` is no reply; a negative epoch is an error reply.
-    says: Vec<Option<(&'static str, i64)>>,
+    sentinel_replies: Vec<Option<(&'static str, i64)>>,
     role: &'static str,
     reachable: bool,
     /// Time until which the server pauses writes.
@@ -31,7 +31,7 @@ impl Harness {
         Harness {
             agent: Agent::new(plan, Instant::from_millis(1000)),
             now: 1000,
-            says: vec![Some(("master", 5)); 3],
+            sentinel_replies: vec![Some(("master", 5)); 3],
             role: "master",
             reachable: true,
             paused_until: 0,
@@ -47,7 +47,7 @@ impl Harness {
                 Action::Dial { whom, .. } => {
                     let there = match whom {
                         Peer::Server => self.reachable,
-                        Peer::Sentinel(index) => self.says[index].is_some(),
+                        Peer::Sentinel(index) => self.sentinel_replies[index].is_some(),
                     };
                     self.handle(if there { Input::Up(whom) } else { down(whom) });
                 }
@@ -69,7 +69,7 @@ impl Harness {
         match whom {
             Peer::Sentinel(index) => {
                 assert_eq!(words, ["SENTINEL", "VOUCH", "m", "10.0.0.1", "6379"]);
-                let (word, epoch) = self.says[index]?;
+                let (word, epoch) = self.sentinel_replies[index]?;
                 if epoch < 0 {
                     return Some(Reply::Error(word.into()));
                 }
@@ -98,86 +98,86 @@ impl Harness {
         }
     }
 
-    fn writes(&self) -> bool {
+    fn accepts_writes(&self) -> bool {
         self.now >= self.paused_until && self.role == "master"
     }
 }
 
 #[test]
 fn one_sentinel_keeps_the_lease_alive() {
-    let mut story = Harness::new();
-    story.run(5000);
-    assert!(story.writes() && !story.agent.fenced);
-    story.says = vec![None, Some(("master", 5)), None];
-    story.run(5000);
-    assert!(story.writes() && story.logged.is_empty(), "{:?}", story.logged);
+    let mut harness = Harness::new();
+    harness.run(5000);
+    assert!(harness.accepts_writes() && !harness.agent.fenced);
+    harness.sentinel_replies = vec![None, Some(("master", 5)), None];
+    harness.run(5000);
+    assert!(harness.accepts_writes() && harness.logged.is_empty(), "{:?}", harness.logged);
 }
 
 #[test]
 fn writes_pause_on_lease_expiry_and_resume_on_renewal() {
-    let mut story = Harness::new();
-    story.run(3000);
-    story.says = vec![None; 3];
-    story.run(1001);
-    assert!(!story.writes(), "a lease counts from when it was asked for");
-    story.run(120_000);
-    assert!(!story.writes(), "the fence is renewed");
-    story.says = vec![None, None, Some(("master", 5))];
-    story.run(1000);
-    assert!(story.writes(), "{:?}", story.logged);
+    let mut harness = Harness::new();
+    harness.run(3000);
+    harness.sentinel_replies = vec![None; 3];
+    harness.run(1001);
+    assert!(!harness.accepts_writes(), "a lease counts from when it was asked for");
+    harness.run(120_000);
+    assert!(!harness.accepts_writes(), "the fence is renewed");
+    harness.sentinel_replies = vec![None, None, Some(("master", 5))];
+    harness.run(1000);
+    assert!(harness.accepts_writes(), "{:?}", harness.logged);
 }
 
 #[test]
 fn a_resumed_machine_fences_before_anything_else() {
-    let mut story = Harness::new();
-    story.run(3000);
-    story.now += 60_000;
-    story.says = vec![None; 3];
-    story.handle(Input::Tick);
-    assert!(!story.writes());
+    let mut harness = Harness::new();
+    harness.run(3000);
+    harness.now += 60_000;
+    harness.sentinel_replies = vec![None; 3];
+    harness.handle(Input::Tick);
+    assert!(!harness.accepts_writes());
 }
 
 #[test]
 fn newer_epoch_revokes_lease_and_older_epoch_is_ignored() {
-    let mut story = Harness::new();
-    story.run(3000);
-    story.says = vec![Some(("master", 5)), Some(("master", 5)), Some(("other", 6))];
-    story.run(1500);
-    assert!(!story.writes(), "{:?}", story.logged);
+    let mut harness = Harness::new();
+    harness.run(3000);
+    harness.sentinel_replies = vec![Some(("master", 5)), Some(("master", 5)), Some(("other", 6))];
+    harness.run(1500);
+    assert!(!harness.accepts_writes(), "{:?}", harness.logged);
     // After demotion clients get READONLY instead of blocking.
-    story.role = "slave";
-    story.run(1000);
-    assert_eq!(story.paused_until, 0);
-    story.role = "master";
-    story.says = vec![Some(("undecided", 7)); 3];
-    story.run(2000);
-    assert!(!story.writes(), "promoted, but not committed yet");
-    story.says = vec![Some(("master", 7)); 3];
-    story.run(1000);
-    assert!(story.writes());
+    harness.role = "slave";
+    harness.run(1000);
+    assert_eq!(harness.paused_until, 0);
+    harness.role = "master";
+    harness.sentinel_replies = vec![Some(("undecided", 7)); 3];
+    harness.run(2000);
+    assert!(!harness.accepts_writes(), "promoted, but not committed yet");
+    harness.sentinel_replies = vec![Some(("master", 7)); 3];
+    harness.run(1000);
+    assert!(harness.accepts_writes());
 }
 
 #[test]
 fn a_server_that_restarts_while_it_is_fenced_is_fenced_again() {
-    let mut story = Harness::new();
-    story.run(2000);
-    story.says = vec![None; 3];
-    story.run(2000);
-    story.reachable = false;
-    story.handle(down(Peer::Server));
-    story.paused_until = 0;
-    story.run(1000);
-    story.reachable = true;
-    story.run(1000);
-    assert!(!story.writes());
+    let mut harness = Harness::new();
+    harness.run(2000);
+    harness.sentinel_replies = vec![None; 3];
+    harness.run(2000);
+    harness.reachable = false;
+    harness.handle(down(Peer::Server));
+    harness.paused_until = 0;
+    harness.run(1000);
+    harness.reachable = true;
+    harness.run(1000);
+    assert!(!harness.accepts_writes());
 }
 
 #[test]
 fn inherited_fence_is_lifted_on_first_lease() {
-    let mut story = Harness::new();
-    story.paused_until = 50_000;
-    story.run(1000);
-    assert!(story.writes());
+    let mut harness = Harness::new();
+    harness.paused_until = 50_000;
+    harness.run(1000);
+    assert!(harness.accepts_writes());
 }
 
 const NO_GROUP: Option<(&str, i64)> = Some(("ERR No such master with that name", -1));
@@ -185,25 +185,31 @@ const NO_QUORUM: Option<(&str, i64)> = Some(("NOQUORUM This sentinel has lost co
 
 #[test]
 fn misconfigured_agent_warns_and_does_not_fence() {
-    let mut story = Harness::new();
-    story.says = vec![NO_GROUP, NO_GROUP, None];
-    story.run(90_000);
-    assert_eq!(story.paused_until, 0, "{:?}", story.logged);
-    let said = |story: &Harness, words: &str| story.logged.iter().filter(|text| text.contains(words)).count();
-    assert_eq!(said(&story, "refuses: ERR No such master"), 2, "once for each: {:?}", story.logged);
-    assert_eq!(said(&story, "NOT GUARDED"), 2, "and again after a minute: {:?}", story.logged);
+    let mut harness = Harness::new();
+    harness.sentinel_replies = vec![NO_GROUP, NO_GROUP, None];
+    harness.run(90_000);
+    assert_eq!(harness.paused_until, 0, "{:?}", harness.logged);
+    let count_logged =
+        |harness: &Harness, words: &str| harness.logged.iter().filter(|text| text.contains(words)).count();
+    assert_eq!(
+        count_logged(&harness, "refuses: ERR No such master"),
+        2,
+        "once for each: {:?}",
+        harness.logged
+    );
+    assert_eq!(count_logged(&harness, "NOT GUARDED"), 2, "and again after a minute: {:?}", harness.logged);
     // A restart of the sentinels changes nothing.
-    story.says = vec![None; 3];
-    story.run(10_000);
-    assert_eq!(story.paused_until, 0, "{:?}", story.logged);
+    harness.sentinel_replies = vec![None; 3];
+    harness.run(10_000);
+    assert_eq!(harness.paused_until, 0, "{:?}", harness.logged);
     // The group is added to the sentinels.
-    story.says = vec![Some(("master", 1)); 3];
-    story.run(2000);
-    assert_eq!(said(&story, "is guarded now"), 1);
-    story.says = vec![NO_GROUP; 3];
-    story.run(2000);
+    harness.sentinel_replies = vec![Some(("master", 1)); 3];
+    harness.run(2000);
+    assert_eq!(count_logged(&harness, "is guarded now"), 1);
+    harness.sentinel_replies = vec![NO_GROUP; 3];
+    harness.run(2000);
     assert!(
-        !story.writes(),
+        !harness.accepts_writes(),
         "after its first lease, a server is fenced even if the sentinels reject the agent"
     );
 }
@@ -211,46 +217,46 @@ fn misconfigured_agent_warns_and_does_not_fence() {
 /// A missing `tls-sentinels` setting must not get a healthy master fenced.
 #[test]
 fn sentinels_that_close_every_connection_refuse() {
-    let mut story = Harness::new();
-    story.says = vec![None; 3];
+    let mut harness = Harness::new();
+    harness.sentinel_replies = vec![None; 3];
     let why = LinkProblem { text: "it closed the connection".into(), refuses: false, hangs_up: true };
     for round in 0..40 {
         for index in 0..3 {
-            story.handle(Input::Down { whom: Peer::Sentinel(index), why: why.clone() });
+            harness.handle(Input::Down { whom: Peer::Sentinel(index), why: why.clone() });
         }
-        story.run(100);
-        assert_eq!(story.paused_until, 0, "round {round}: {:?}", story.logged);
+        harness.run(100);
+        assert_eq!(harness.paused_until, 0, "round {round}: {:?}", harness.logged);
     }
-    assert!(story.logged.iter().any(|text| text.contains("NOT GUARDED")), "{:?}", story.logged);
+    assert!(harness.logged.iter().any(|text| text.contains("NOT GUARDED")), "{:?}", harness.logged);
 }
 
 #[test]
 fn lost_quorum_is_not_a_misconfiguration() {
     for says in [vec![NO_QUORUM; 3], vec![NO_GROUP, NO_QUORUM, None], vec![None; 3]] {
-        let mut story = Harness::new();
-        story.says = says;
-        story.run(2000);
-        assert!(!story.writes());
-        let told = story.logged.iter().find(|text| text.contains("its writes are paused")).unwrap();
-        assert!(told.contains("10.0.0.3:26379: "), "with the reasons: {told}");
-        let words = story.agent.last_words(Instant::from_millis(story.now)).unwrap();
+        let mut harness = Harness::new();
+        harness.sentinel_replies = says;
+        harness.run(2000);
+        assert!(!harness.accepts_writes());
+        let message = harness.logged.iter().find(|text| text.contains("its writes are paused")).unwrap();
+        assert!(message.contains("10.0.0.3:26379: "), "with the reasons: {message}");
+        let words = harness.agent.last_words(Instant::from_millis(harness.now)).unwrap();
         assert!(words.contains("60 s") && words.contains("CLIENT UNPAUSE"), "{words}");
     }
 }
 
 #[test]
 fn no_fence_is_logged_for_unreachable_server() {
-    let mut story = Harness::new();
-    (story.reachable, story.says) = (false, vec![None; 3]);
-    story.run(5000);
-    assert_eq!(story.logged, ["the server at 127.0.0.1:6379 cannot be reached: nothing listens there"]);
-    assert_eq!(story.agent.last_words(Instant::from_millis(story.now)), None);
+    let mut harness = Harness::new();
+    (harness.reachable, harness.sentinel_replies) = (false, vec![None; 3]);
+    harness.run(5000);
+    assert_eq!(harness.logged, ["the server at 127.0.0.1:6379 cannot be reached: nothing listens there"]);
+    assert_eq!(harness.agent.last_words(Instant::from_millis(harness.now)), None);
 }
 
 #[test]
 fn agent_of_replica_sleeps_between_polls() {
-    let mut story = Harness::new();
-    (story.role, story.says) = ("slave", vec![Some(("other", 5)); 3]);
-    story.run(5000);
-    assert!(story.agent.next_wakeup() > Instant::from_millis(story.now));
+    let mut harness = Harness::new();
+    (harness.role, harness.sentinel_replies) = ("slave", vec![Some(("other", 5)); 3]);
+    harness.run(5000);
+    assert!(harness.agent.next_wakeup() > Instant::from_millis(harness.now));
 }

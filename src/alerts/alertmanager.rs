@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 /// How long a problem's alert fires without renewal. It outlasts elections and rolling restarts.
 pub(super) const LIFETIME_MS: u64 = 8 * 60 * 1000;
 /// How long the alert of a one-off event fires after it is sent.
-const MOMENT_MS: u64 = 15 * 60 * 1000;
+const ONE_OFF_LIFETIME_MS: u64 = 15 * 60 * 1000;
 /// Alertmanager ignores an end time that is still in the future on its own clock, so end times are backdated.
 /// Repeating the resolved alert covers a larger clock skew.
 const BACKDATE_MS: u64 = 5000;
@@ -35,25 +35,27 @@ enum State {
     },
 }
 
-pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
-    Ok(body_at(letter, &BTreeSet::new(), Wall(letter.event.at_ms)))
+pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
+    Ok(body_at(context, &BTreeSet::new(), Wall(context.event.at_ms)))
 }
 
 /// `further_ends` are resolved in the same request.
-pub(super) fn body_at(letter: &AlertContext<'_>, further_ends: &BTreeSet<ProblemId>, now: Wall) -> Vec<u8> {
-    let event = letter.event;
+pub(super) fn body_at(context: &AlertContext<'_>, further_ends: &BTreeSet<ProblemId>, now: Wall) -> Vec<u8> {
+    let event = context.event;
     let ended = State::Ended { since_ms: None, at_ms: event.at_ms };
     let (kind, state) = match event.kind.turn() {
         ProblemTransition::Begins => {
             (event.kind, State::Firing { since_ms: event.at_ms, for_ms: LIFETIME_MS })
         }
         ProblemTransition::Ends(begun) => (begun, ended),
-        ProblemTransition::Moment => (event.kind, State::Firing { since_ms: event.at_ms, for_ms: MOMENT_MS }),
+        ProblemTransition::Moment => {
+            (event.kind, State::Firing { since_ms: event.at_ms, for_ms: ONE_OFF_LIFETIME_MS })
+        }
     };
-    let mut alerts = vec![alert(&ProblemId::new(kind, event), state, event, letter.cluster, now)];
+    let mut alerts = vec![alert(&ProblemId::new(kind, event), state, event, context.cluster, now)];
     let always: Vec<_> = event.kind.also_ends().iter().map(|kind| ProblemId::new(*kind, event)).collect();
     let ends = always.iter().chain(further_ends.iter().filter(|id| !always.contains(id)));
-    alerts.extend(ends.map(|id| alert(id, ended, event, letter.cluster, now)));
+    alerts.extend(ends.map(|id| alert(id, ended, event, context.cluster, now)));
     Value::Array(alerts).to_string().into_bytes()
 }
 

@@ -6,19 +6,19 @@ use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 use serde_json::json;
 
-pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
-    let event = letter.event;
+pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
+    let event = context.event;
     let mut envelope = json!({
         "specversion": "1.0",
         // The specification requires source and id together to be unique.
-        "id": letter.id(),
-        "source": format!("/vedette/{}", letter.plain_cluster()),
+        "id": context.id(),
+        "source": format!("/vedette/{}", context.plain_cluster()),
         "type": format!("vedette.event.{}", event.kind.name()),
         "time": rfc3339(Wall(event.at_ms)),
         "datacontenttype": "application/json",
         // An extension attribute; only lower-case letters and digits are allowed in their names.
         "severity": event.kind.row().severity,
-        "data": render::object(event, letter.cluster),
+        "data": render::object(event, context.cluster),
     });
     // The subject must not be empty, so fleet-wide events omit it.
     if !event.group.is_empty() {

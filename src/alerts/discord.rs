@@ -15,14 +15,14 @@ const FIELD_NAME: usize = 64;
 /// With at most 18 fields, this keeps the embed below 6000 characters.
 const FIELD_VALUE: usize = 150;
 
-pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
-    let event = letter.event;
+pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
+    let event = context.event;
     let color = match render::tone(event) {
         Tone::Bad => 0x00d9_2d20,
         Tone::Good => 0x0007_9455,
         Tone::Plain => 0x0015_70ef,
     };
-    let fields: Vec<Value> = facts(event, letter.cluster)
+    let fields: Vec<Value> = facts(event, context.cluster)
         .iter()
         .map(|(name, value)| {
             json!({ "name": fit(name, FIELD_NAME, escape_markdown), "value": code(value, FIELD_VALUE), "inline": true })
@@ -44,20 +44,20 @@ pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
             "color": color,
             "timestamp": rfc3339(Wall(event.at_ms)),
             "fields": fields,
-            "footer": { "text": fit(&letter.id(), 100, plain) },
+            "footer": { "text": fit(&context.id(), 100, plain) },
         }],
     });
     Ok(body.to_string().into_bytes())
 }
 
 /// A backtick or a line feed would end the code quotes, and no escape works inside them.
-fn code(text: &str, most: usize) -> String {
+fn code(text: &str, limit: usize) -> String {
     let inside = |c: char, out: &mut String| match c {
         '`' => out.push('\''),
         '\n' => out.push(' '),
         c => out.push(c),
     };
-    format!("`{}`", fit(text, most - 2, inside))
+    format!("`{}`", fit(text, limit - 2, inside))
 }
 
 /// Escapes characters that can start Markdown, a mention or a link.

@@ -2,6 +2,6 @@
 
 use super::{AlertContext, render};
 
-pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
-    Ok(render::object(letter.event, letter.cluster).to_string().into_bytes())
+pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
+    Ok(render::object(context.event, context.cluster).to_string().into_bytes())
 }

@@ -110,14 +110,14 @@ impl fmt::Debug for HttpRequest {
 /// is identical for every attempt and on every node. An error, such as a failing template, is therefore
 /// permanent.
 pub fn request(event: &Event, target: &Target, cluster: &str, at: Wall) -> Result<HttpRequest, String> {
-    let letter = AlertContext { event, cluster, target };
+    let context = AlertContext { event, cluster, target };
     let body = match target.vendor() {
-        Vendor::Alertmanager => alertmanager::body_at(&letter, &BTreeSet::new(), at),
-        _ => (target.format.body)(&letter)?,
+        Vendor::Alertmanager => alertmanager::body_at(&context, &BTreeSet::new(), at),
+        _ => (target.format.body)(&context)?,
     };
     let HttpRequest { mut headers, body } = unsigned_request(target, body);
     if target.format.standard {
-        let id = letter.id();
+        let id = context.id();
         let seconds = at.as_millis() / 1000;
         let signature = signature::header(&target.secrets, &id, seconds, &body);
         headers.push(("webhook-id".to_owned(), id));

@@ -18,28 +18,28 @@ const DETAIL: usize = 1024;
 const TRIGGER: &str = "trigger";
 const RESOLVE: &str = "resolve";
 
-pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
-    event_body(letter, false)
+pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
+    event_body(context, false)
 }
 
 /// With `legacy_keys` a problem is triggered under the key of the first release.
-pub(super) fn event_body(letter: &AlertContext<'_>, legacy_keys: bool) -> Result<Vec<u8>, String> {
-    let event = letter.event;
+pub(super) fn event_body(context: &AlertContext<'_>, legacy_keys: bool) -> Result<Vec<u8>, String> {
+    let event = context.event;
     let (action, key) =
-        match opened(letter).map(|id| (TRIGGER, id)).or_else(|| Some((RESOLVE, resolved(letter)?))) {
+        match opened(context).map(|id| (TRIGGER, id)).or_else(|| Some((RESOLVE, resolved(context)?))) {
             Some((action, id)) => {
                 let legacy = id.legacy().filter(|_| legacy_keys && action == TRIGGER);
-                (action, dedup_key(letter, &legacy.unwrap_or(id)))
+                (action, dedup_key(context, &legacy.unwrap_or(id)))
             }
-            None => (TRIGGER, letter.id()),
+            None => (TRIGGER, context.id()),
         };
-    let mut body = envelope(letter, action, &key)?;
+    let mut body = envelope(context, action, &key)?;
     if action == TRIGGER {
-        let details: Map<String, Value> = facts(event, letter.cluster)
+        let details: Map<String, Value> = facts(event, context.cluster)
             .into_iter()
             .map(|(name, value)| (name, Value::String(fit(&value, DETAIL, plain))))
             .collect();
-        let source = event.instance.as_ref().map_or_else(|| letter.cluster.to_owned(), ToString::to_string);
+        let source = event.instance.as_ref().map_or_else(|| context.cluster.to_owned(), ToString::to_string);
         body["client"] = "Vedette".into();
         body["payload"] = json!({
             "summary": fit(&render::headline(event), SUMMARY, plain),
@@ -56,35 +56,35 @@ pub(super) fn event_body(letter: &AlertContext<'_>, legacy_keys: bool) -> Result
 }
 
 /// The API takes one key per request, so each additional resolved problem needs its own request.
-pub(super) fn resolve_body(letter: &AlertContext<'_>, id: &ProblemId) -> Result<Vec<u8>, String> {
-    Ok(envelope(letter, RESOLVE, &dedup_key(letter, id))?.to_string().into_bytes())
+pub(super) fn resolve_body(context: &AlertContext<'_>, id: &ProblemId) -> Result<Vec<u8>, String> {
+    Ok(envelope(context, RESOLVE, &dedup_key(context, id))?.to_string().into_bytes())
 }
 
 /// The problem that the event's own request resolves.
-pub(super) fn resolved(letter: &AlertContext<'_>) -> Option<ProblemId> {
-    let kind = match letter.event.kind.turn() {
+pub(super) fn resolved(context: &AlertContext<'_>) -> Option<ProblemId> {
+    let kind = match context.event.kind.turn() {
         ProblemTransition::Ends(begun) => begun,
-        ProblemTransition::Begins | ProblemTransition::Moment => *letter.event.kind.also_ends().first()?,
+        ProblemTransition::Begins | ProblemTransition::Moment => *context.event.kind.also_ends().first()?,
     };
-    Some(ProblemId::new(kind, letter.event))
+    Some(ProblemId::new(kind, context.event))
 }
 
-fn opened(letter: &AlertContext<'_>) -> Option<ProblemId> {
-    let kind = match letter.event.kind {
+fn opened(context: &AlertContext<'_>) -> Option<ProblemId> {
+    let kind = match context.event.kind {
         // A failover that cannot be done keeps the dead master's alert open.
         EventKind::AbortNoGoodReplica | EventKind::AbortReplicaTimeout => EventKind::ODown,
         kind if kind.turn() == ProblemTransition::Begins => kind,
         _ => return None,
     };
-    Some(ProblemId::new(kind, letter.event))
+    Some(ProblemId::new(kind, context.event))
 }
 
-fn envelope(letter: &AlertContext<'_>, action: &str, dedup_key: &str) -> Result<Value, String> {
-    let key = letter.target.key.as_ref().ok_or("it has no key-file")?;
+fn envelope(context: &AlertContext<'_>, action: &str, dedup_key: &str) -> Result<Value, String> {
+    let key = context.target.key.as_ref().ok_or("it has no key-file")?;
     Ok(json!({ "routing_key": key.reveal(), "event_action": action, "dedup_key": dedup_key }))
 }
 
-fn dedup_key(letter: &AlertContext<'_>, id: &ProblemId) -> String {
+fn dedup_key(context: &AlertContext<'_>, id: &ProblemId) -> String {
     let group = &id.group;
     let subject = match &id.scope {
         Scope::Whole => group.clone(),
@@ -94,7 +94,7 @@ fn dedup_key(letter: &AlertContext<'_>, id: &ProblemId) -> String {
         Scope::Webhook(name) => format!("webhook/{name}"),
     };
     let name = id.kind.name().trim_start_matches(['+', '-']);
-    let key = format!("vedette/{}/{subject}/{name}", letter.plain_cluster());
+    let key = format!("vedette/{}/{subject}/{name}", context.plain_cluster());
     // Keys of the first release are truncated as before, so that they still match. Newer keys get a hash
     // suffix, because truncation could make two of them equal.
     if key.len() <= KEY || id.legacy().is_none() {

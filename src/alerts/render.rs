@@ -53,8 +53,8 @@ pub(super) fn headline(event: &Event) -> String {
     let reason = event.detail("reason").or_else(|| event.detail("summary"));
     let reason = reason.or_else(|| Some(event.payload.split_once(" #")?.1));
     // Phone notifications show only this line, so it includes the reason.
-    let told = summary.split_once(SEE_PAYLOAD_MARKER).and_then(|(what, _)| Some((what, reason?)));
-    text.push_str(told.map_or(summary, |(what, _)| what));
+    let with_reason = summary.split_once(SEE_PAYLOAD_MARKER).and_then(|(what, _)| Some((what, reason?)));
+    text.push_str(with_reason.map_or(summary, |(what, _)| what));
     match (event.kind, event.detail("from"), event.detail("to")) {
         (EventKind::SwitchMaster, Some(from), Some(to)) => text.push_str(&format!(" ({from} -> {to})")),
         (
@@ -73,7 +73,7 @@ pub(super) fn headline(event: &Event) -> String {
             }
         }
     }
-    if let Some((_, reason)) = told {
+    if let Some((_, reason)) = with_reason {
         text.push_str(&format!(": {reason}"));
     }
     text
@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cut_is_marked_never_inside_an_escape_and_never_too_long() {
+    fn truncation_is_marked_and_respects_escapes_and_limit() {
         assert_eq!(fit("short", 5, plain), "short");
         assert_eq!(fit("longer", 5, plain), "long…");
         assert_eq!(fit("a<b", 5, escape_markup), "a…");

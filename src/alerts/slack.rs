@@ -13,15 +13,15 @@ const FIELDS: usize = 10;
 const SECTION: usize = 3000;
 const TEXT: usize = 3000;
 
-pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
-    let event = letter.event;
+pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
+    let event = context.event;
     let headline = render::headline(event);
     let mark = match render::tone(event) {
         Tone::Bad => "🔴",
         Tone::Good => "🟢",
         Tone::Plain => "🔵",
     };
-    let fields: Vec<Value> = facts(event, letter.cluster)
+    let fields: Vec<Value> = facts(event, context.cluster)
         .iter()
         .take(FIELDS)
         .map(|(name, value)| {

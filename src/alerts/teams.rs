@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 const HEADLINE: usize = 300;
 const VALUE: usize = 1000;
 
-pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
-    let event = letter.event;
+pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
+    let event = context.event;
     let headline = fit(&render::headline(event), HEADLINE, plain);
     let (style, color) = match render::tone(event) {
         Tone::Bad => ("attention", "Attention"),
@@ -23,7 +23,7 @@ pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
             "inlines": [{ "type": "TextRun", "text": headline, "weight": "Bolder", "size": "Medium", "color": color }],
         }],
     })];
-    items.extend(facts(event, letter.cluster).iter().map(|(name, value)| {
+    items.extend(facts(event, context.cluster).iter().map(|(name, value)| {
         json!({ "type": "RichTextBlock", "spacing": "Small", "inlines": [
             { "type": "TextRun", "text": format!("{}: ", fit(name, 64, plain)), "isSubtle": true },
             { "type": "TextRun", "text": fit(value, VALUE, plain), "fontType": "Monospace" },

@@ -9,9 +9,9 @@ const HEADLINE: usize = 400;
 const VALUE: usize = 150;
 const PAYLOAD: usize = 600;
 
-pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
-    let event = letter.event;
-    let chat = letter.target.chat.as_deref().ok_or("it has no chat")?;
+pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
+    let event = context.event;
+    let chat = context.target.chat.as_deref().ok_or("it has no chat")?;
     let mark = match render::tone(event) {
         Tone::Bad => "🔴",
         Tone::Good => "🟢",
@@ -20,7 +20,7 @@ pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     // Outside code tags Telegram makes links of URLs and host names, and mentions of @names.
     let mut text =
         format!("{mark} <code>{}</code>\n", fit(&render::headline(event), HEADLINE, escape_markup));
-    for (name, value) in facts(event, letter.cluster) {
+    for (name, value) in facts(event, context.cluster) {
         let (name, value) = (fit(&name, 40, escape_markup), fit(&value, VALUE, escape_markup));
         text.push_str(&format!("{name}: <code>{value}</code>\n"));
     }

@@ -39,13 +39,13 @@ fn header<'a>(request: &'a HttpRequest, name: &str) -> Option<&'a str> {
 }
 
 #[test]
-fn the_configuration_knows_the_same_formats() {
+fn config_lists_the_same_formats() {
     let formats: Vec<&str> = FORMATS.iter().map(|format| format.name).collect();
     assert_eq!(formats, crate::config::webhook::WEBHOOK_FORMATS);
 }
 
 #[test]
-fn a_switch_of_master_as_the_receiver_sees_it() {
+fn switch_master_request_has_expected_body_and_headers() {
     let target = Target::new(&config("https://ops.example/hook"), &secret("correct horse\n")).unwrap();
     let request = request(&switch_master(), &target, "c.1", Wall(1_700_000_042_000)).unwrap();
     assert_eq!(String::from_utf8(request.body.clone()).unwrap(), BODY);
@@ -60,7 +60,7 @@ fn a_switch_of_master_as_the_receiver_sees_it() {
 }
 
 #[test]
-fn the_id_and_body_are_the_same_at_every_try_and_only_the_time_differs() {
+fn retries_keep_id_and_body() {
     let target = Target::new(&config("https://ops.example/hook"), &secret("correct horse")).unwrap();
     let first = request(&switch_master(), &target, "c", Wall(1_000)).unwrap();
     let again = request(&switch_master(), &target, "c", Wall(90_000)).unwrap();
@@ -96,7 +96,7 @@ fn one_signature_per_secret() {
 }
 
 #[test]
-fn bad_targets_are_refused_with_the_place_and_the_remedy() {
+fn bad_target_errors_give_location_and_remedy() {
     let refused = |config: &WebhookConfig, text: Option<&str>| {
         let files = text.map(secret).unwrap_or_default();
         Target::new(config, &files).err().unwrap().to_string()

@@ -33,11 +33,11 @@ impl Renames {
 
     /// Adds renames from space-separated `OLD NEW` pairs.
     pub fn take_text(&mut self, text: &str) -> Option<()> {
-        let words: Vec<&str> = text.split_ascii_whitespace().collect();
-        if !words.len().is_multiple_of(2) {
+        let args: Vec<&str> = text.split_ascii_whitespace().collect();
+        if !args.len().is_multiple_of(2) {
             return None;
         }
-        words.chunks(2).try_for_each(|pair| self.take(pair[0], pair[1]))
+        args.chunks(2).try_for_each(|pair| self.take(pair[0], pair[1]))
     }
 
     /// Formats the map so that [`Renames::take_text`] can parse it.
@@ -111,12 +111,12 @@ mod tests {
         let mut renames = Renames::default();
         renames.take_text("config GUESSME slaveof x").unwrap();
         let argv = |text: &str| text.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>();
-        let mut words = argv("CONFIG GET min-replicas-*");
-        renames.apply(&mut words);
-        assert_eq!(words, argv("GUESSME GET min-replicas-*"));
-        let mut words = argv("INFO");
-        renames.apply(&mut words);
-        assert_eq!(words, argv("INFO"));
+        let mut args = argv("CONFIG GET min-replicas-*");
+        renames.apply(&mut args);
+        assert_eq!(args, argv("GUESSME GET min-replicas-*"));
+        let mut args = argv("INFO");
+        renames.apply(&mut args);
+        assert_eq!(args, argv("INFO"));
         assert_eq!((renames.of("CONFIG"), renames.of("AUTH")), ("GUESSME", "AUTH"));
         assert_eq!((renames.of("REPLICAOF"), renames.of("SLAVEOF")), ("x", "x"));
         let mut by_the_new_name = Renames::default();

@@ -49,7 +49,7 @@ const TLS13_SUITES: [(&str, &str); 3] = [
 ];
 
 /// OpenSSL cipher list keywords that include every supported suite.
-const ALL: [&str; 6] = ["DEFAULT", "ALL", "HIGH", "ECDHE", "EECDH", "AEAD"];
+const ALL_SUITES_KEYWORDS: [&str; 6] = ["DEFAULT", "ALL", "HIGH", "ECDHE", "EECDH", "AEAD"];
 
 impl TlsRules {
     /// Rules that allow only TLS 1.3.
@@ -101,7 +101,7 @@ fn suites(text: &str, known: &[(&'static str, &'static str)]) -> Result<Suites, 
             }
             continue;
         }
-        let fits = |name: &str| name == word || ALL.contains(&word);
+        let fits = |name: &str| name == word || ALL_SUITES_KEYWORDS.contains(&word);
         for (_, suite) in known.iter().filter(|(name, _)| fits(name) && !banned.contains(name)) {
             if !chosen.contains(suite) {
                 chosen.push(suite);

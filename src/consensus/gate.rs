@@ -37,7 +37,7 @@ pub(crate) enum MessageClass {
     Replication,
     /// A vote request, or an append from the first log entry. Both rely on the receiver's own list of
     /// bootstrap voters.
-    Founding,
+    Bootstrap,
     /// Counts towards a majority, starts an election, or cannot be decoded.
     Response,
 }
@@ -46,8 +46,8 @@ impl MessageClass {
     pub(crate) fn of(bytes: &[u8]) -> Self {
         let Ok(message) = codec::decode_message(bytes, 0, 0) else { return MessageClass::Response };
         match message.get_msg_type() {
-            MessageType::MsgAppend if message.index == 0 => MessageClass::Founding,
-            MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => MessageClass::Founding,
+            MessageType::MsgAppend if message.index == 0 => MessageClass::Bootstrap,
+            MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => MessageClass::Bootstrap,
             MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot => {
                 MessageClass::Replication
             }

@@ -114,9 +114,9 @@ fn a_clean_failover_passes_with_its_gap_and_its_steps() {
     );
     assert_eq!((card.writes.attempted, card.writes.failed, card.writes.lost), (200, 40, 0));
     assert_eq!(card.errors, [("connection refused".to_owned(), 40)]);
-    let told: u64 = card.lane.slots.iter().map(|slot| u64::from(slot.acknowledged)).sum();
+    let acknowledged: u64 = card.lane.slots.iter().map(|slot| u64::from(slot.acknowledged)).sum();
     // The window is the gap with a margin on both sides; the writes come every 10 ms.
-    assert!((20..40).contains(&told) && card.lane.slots.len() <= 161, "{told}");
+    assert!((20..40).contains(&acknowledged) && card.lane.slots.len() <= 161, "{acknowledged}");
     assert_eq!(card.new_master, Some(address(2)));
 }
 
@@ -144,7 +144,7 @@ fn missed_slo_is_distinct_from_failure() {
 }
 
 #[test]
-fn one_promised_write_that_is_gone_fails_the_drill_whatever_its_gap() {
+fn lost_confirmed_write_fails_the_drill() {
     let mut record = killed();
     for holding in &mut record.holdings {
         holding.numbers.as_mut().unwrap().remove(&50);
@@ -156,7 +156,7 @@ fn one_promised_write_that_is_gone_fails_the_drill_whatever_its_gap() {
 }
 
 #[test]
-fn a_write_without_the_promise_may_be_lost_and_is_counted() {
+fn lost_unconfirmed_write_is_counted_but_passes() {
     let mut record = killed();
     record.attempts[60].replicas = Some((0, 620_000));
     for holding in &mut record.holdings {

@@ -81,7 +81,7 @@ mod tests {
     use crate::drill::record::Record;
 
     #[test]
-    fn a_broken_check_is_a_failure_and_names_stay_text() {
+    fn failed_check_is_a_failure_and_text_is_escaped() {
         let card = evaluate(&Record { slo_gap_ms: Some(1), doubts: vec!["<&>".into()], ..killed() });
         let xml = document(&[card]);
         assert!(xml.contains("failures=\"1\" errors=\"0\""), "{xml}");

@@ -98,12 +98,12 @@ mod tests {
     use crate::drill::evaluate::tests::killed;
 
     #[test]
-    fn the_figures_that_matter_are_in_it() {
+    fn card_contains_the_key_figures() {
         let text = card(&evaluate(&killed()));
-        for words in
+        for expected in
             ["PASSED  kill", "gap       410 ms (objective 500 ms)", "160 promised by WAIT", "ok    no-loss"]
         {
-            assert!(text.contains(words), "{words}:\n{text}");
+            assert!(text.contains(expected), "{expected}:\n{text}");
         }
         assert!(table(&[evaluate(&killed())]).lines().count() == 2);
     }

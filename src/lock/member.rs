@@ -42,10 +42,10 @@ impl Member {
 
     pub(super) async fn serve(
         mut self,
-        mut asks: mpsc::UnboundedReceiver<ServerRequest>,
+        mut requests: mpsc::UnboundedReceiver<ServerRequest>,
         answers: mpsc::UnboundedSender<Input>,
     ) {
-        while let Some(ask) = asks.recv().await {
+        while let Some(ask) = requests.recv().await {
             let answer = self.answer(&ask).await;
             let input = Input::Answered { server: self.server, id: ask.id, answer };
             if answers.send(input).is_err() {

@@ -244,7 +244,7 @@ struct Driver {
 
 impl Driver {
     fn new(access: Access, name: &str, plan: Plan, state_sender: watch::Sender<State>) -> Driver {
-        let (give, answers) = mpsc::unbounded_channel();
+        let (answer_sender, answers) = mpsc::unbounded_channel();
         let mut members = JoinSet::new();
         let places = access.places.clone();
         let (access, keys) = (Arc::new(access), Arc::new(Keys::of(name)));
@@ -252,7 +252,7 @@ impl Driver {
             .map(|server| {
                 let (ask, asked) = mpsc::unbounded_channel();
                 let member = member::Member::new(server, access.clone(), keys.clone(), plan.patience);
-                members.spawn(member.serve(asked, give.clone()));
+                members.spawn(member.serve(asked, answer_sender.clone()));
                 ask
             })
             .collect();

@@ -15,7 +15,7 @@ const YIELD_INTERVAL_BYTES: usize = 16 << 10;
 
 pub(super) struct Output {
     bytes: Vec<u8>,
-    packs: bool,
+    compress: bool,
     long: Vec<LongString>,
 }
 
@@ -80,7 +80,7 @@ impl Plain {
 
 impl Output {
     pub(super) fn new(bytes: Vec<u8>, packs: bool) -> Self {
-        Output { bytes, packs, long: Vec::new() }
+        Output { bytes, compress: packs, long: Vec::new() }
     }
 
     pub(super) fn allocated_bytes(&self) -> usize {
@@ -89,7 +89,7 @@ impl Output {
 
     /// Returns an empty buffer with the same settings, to be appended to this one later.
     pub(super) fn continuation(&self) -> Self {
-        Output::new(Vec::new(), self.packs)
+        Output::new(Vec::new(), self.compress)
     }
 
     pub(super) fn join(&mut self, continuation: Output) {
@@ -126,7 +126,7 @@ impl Output {
         put_length(&mut self.bytes, bytes.len() as u64);
         let begin = self.bytes.len();
         self.bytes.extend_from_slice(bytes);
-        if self.packs && bytes.len() >= PACKED_BYTES_MIN {
+        if self.compress && bytes.len() >= PACKED_BYTES_MIN {
             self.long.push(LongString { head, begin, end: self.bytes.len() });
         }
     }

@@ -117,8 +117,8 @@ impl Lock {
 
     /// The last error of each server that did not count toward the majority, with the server's index.
     pub fn troubles(&self) -> Vec<(usize, &str)> {
-        let told = self.errors.iter().enumerate();
-        told.filter_map(|(server, error)| Some((server, error.as_deref()?))).collect()
+        let errors = self.errors.iter().enumerate();
+        errors.filter_map(|(server, error)| Some((server, error.as_deref()?))).collect()
     }
 
     pub fn is_over(&self) -> bool {
@@ -172,9 +172,9 @@ impl Lock {
         self.ask(now, &vec![true; self.plan.servers], &request, actions);
     }
 
-    fn ask(&mut self, now: Instant, whom: &[bool], request: &Request, actions: &mut Vec<Action>) {
+    fn ask(&mut self, now: Instant, targets: &[bool], request: &Request, actions: &mut Vec<Action>) {
         let times = (now, now + self.plan.patience);
-        self.round = Round::ask(self.next_id, whom, times, (&self.token(), request), actions);
+        self.round = Round::ask(self.next_id, targets, times, (&self.token(), request), actions);
         self.next_id += 1;
     }
 
@@ -211,7 +211,7 @@ impl Lock {
         }
         let guard = self.plan.restart_guard;
         let mut error = None;
-        let said = match (&mut self.phase, answer) {
+        let vote = match (&mut self.phase, answer) {
             (Phase::Setting { .. }, Answer::Granted { uptime }) if old_enough(uptime, guard) => Vote::Yes,
             (Phase::Setting { .. }, Answer::Granted { .. }) => {
                 // The text is constant because a waiting caller logs each distinct error once.
@@ -246,7 +246,7 @@ impl Lock {
             }
             (_, _) => Vote::No,
         };
-        self.round.votes[server] = said;
+        self.round.votes[server] = vote;
         self.errors[server] = error;
     }
 
@@ -287,7 +287,7 @@ impl Lock {
                     self.hold(now, fence, actions);
                 }
             },
-            Phase::Held(_) => self.keep(now, verdict, actions),
+            Phase::Held(_) => self.renew(now, verdict, actions),
             Phase::Returning { then } => {
                 if self.round.silent() == 0 || now >= self.round.deadline {
                     actions.push(then.clone());
@@ -318,7 +318,7 @@ impl Lock {
         self.phase = Phase::Held(Holding { grant, renew_at, renewing: false, expiring: false });
     }
 
-    fn keep(&mut self, now: Instant, verdict: Verdict, actions: &mut Vec<Action>) {
+    fn renew(&mut self, now: Instant, verdict: Verdict, actions: &mut Vec<Action>) {
         let (ttl, servers, patience) = (self.plan.ttl, self.plan.servers, self.plan.patience);
         let (started, gone) = (self.round.started, self.round.count(Vote::Gone));
         let Phase::Held(holding) = &mut self.phase else { return };
@@ -348,8 +348,8 @@ impl Lock {
 
     /// Handles a failed attempt: releases the token on all servers, then retries or gives up.
     fn fail(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        for (error, said) in self.errors.iter_mut().zip(&self.round.votes) {
-            if *said == Vote::Silent && now >= self.round.deadline {
+        for (error, vote) in self.errors.iter_mut().zip(&self.round.votes) {
+            if *vote == Vote::Silent && now >= self.round.deadline {
                 *error = Some(format!("no answer within {} ms", self.plan.patience.as_millis()));
             }
         }

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_work_is_refused() {
+    fn invalid_plans_are_rejected() {
         let second = Duration::from_secs(1);
         assert_eq!(Plan::new(0, second).unwrap_err(), BadPlan::Servers);
         assert_eq!(Plan::new(3, Duration::from_millis(99)).unwrap_err(), BadPlan::Ttl);

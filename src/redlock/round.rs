@@ -27,7 +27,7 @@ impl Round {
     /// Starts a round by sending `request` to every server selected in `targets`.
     pub(super) fn ask(
         id: u64,
-        whom: &[bool],
+        targets: &[bool],
         (started, deadline): (Instant, Instant),
         (token, request): (&str, &Request),
         actions: &mut Vec<Action>,
@@ -41,12 +41,12 @@ impl Round {
                 Vote::NotAsked
             }
         };
-        let said = whom.iter().enumerate().map(asked).collect();
-        Round { id, started, deadline, votes: said }
+        let vote = targets.iter().enumerate().map(asked).collect();
+        Round { id, started, deadline, votes: vote }
     }
 
     pub(super) fn count(&self, wanted: Vote) -> usize {
-        self.votes.iter().filter(|said| **said == wanted).count()
+        self.votes.iter().filter(|vote| **vote == wanted).count()
     }
 
     pub(super) fn silent(&self) -> usize {
@@ -61,6 +61,6 @@ impl Round {
     }
 
     pub(super) fn yes(&self) -> Vec<bool> {
-        self.votes.iter().map(|said| *said == Vote::Yes).collect()
+        self.votes.iter().map(|vote| *vote == Vote::Yes).collect()
     }
 }

@@ -4,11 +4,11 @@ use crate::stdx::time::Instant;
 use std::time::Duration;
 
 /// Allowance for the servers' millisecond clock resolution.
-const GRAIN: Duration = Duration::from_millis(2);
+const RESOLUTION_MARGIN: Duration = Duration::from_millis(2);
 
 /// The margin subtracted from a TTL: 1% for clock drift between client and server, plus 2 ms.
 pub fn drift(ttl: Duration) -> Duration {
-    ttl / 100 + GRAIN
+    ttl / 100 + RESOLUTION_MARGIN
 }
 
 /// The time until which the key certainly exists. Counted from the request, because the server starts the TTL
@@ -44,7 +44,7 @@ mod tests {
 
     /// The server's clock runs fast and ours runs slow, 1% apart in total.
     #[test]
-    fn a_server_within_the_drift_never_forgets_first() {
+    fn key_outlives_validity_under_maximum_drift() {
         for ttl_ms in [10_u64, 100, 1000, 30_000, 3_600_000] {
             let ttl = Duration::from_millis(ttl_ms);
             let ours = valid_until(Instant::ZERO, ttl).as_micros() as f64 / 0.995;
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn a_young_server_counts_a_whole_second_later() {
+    fn restart_guard_is_rounded_up_plus_one_second() {
         let guard = Duration::from_secs(10);
         assert_eq!(counts_from(guard), Duration::from_secs(12));
         assert!(!old_enough(Duration::from_secs(11), guard) && old_enough(Duration::from_secs(12), guard));

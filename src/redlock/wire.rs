@@ -48,9 +48,9 @@ pub enum Step {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    Fresh,
-    Taking,
-    Copying,
+    NotStarted,
+    Acquiring,
+    WaitingForReplicas,
     Reading,
     Scripted,
     Watched,
@@ -86,7 +86,7 @@ impl<'a> Exchange<'a> {
             request,
             way,
             replicas,
-            stage: Stage::Fresh,
+            stage: Stage::NotStarted,
             uptime: Duration::ZERO,
             tries: 0,
         }
@@ -96,13 +96,13 @@ impl<'a> Exchange<'a> {
     /// commands.
     pub fn next(&mut self, replies: &[Reply]) -> Step {
         match self.stage {
-            Stage::Fresh => self.begin(),
-            Stage::Taking => self.taken(replies),
-            Stage::Copying => copied(replies, self.replicas.0, self.done()),
+            Stage::NotStarted => self.begin(),
+            Stage::Acquiring => self.on_acquire_replies(replies),
+            Stage::WaitingForReplicas => check_wait_reply(replies, self.replicas.0, self.success_answer()),
             Stage::Reading => self.fence_read(replies),
-            Stage::Scripted => self.scripted(replies),
-            Stage::Watched => self.watched(replies),
-            Stage::Committed => self.committed(replies),
+            Stage::Scripted => self.on_script_reply(replies),
+            Stage::Watched => self.on_watch_replies(replies),
+            Stage::Committed => self.on_exec_replies(replies),
         }
     }
 
@@ -113,7 +113,7 @@ impl<'a> Exchange<'a> {
                 let set =
                     [b"SET".as_slice(), &self.keys.lock, self.token.as_bytes(), b"NX", b"PX", ttl.as_bytes()];
                 (
-                    Stage::Taking,
+                    Stage::Acquiring,
                     vec![
                         build_command(&[b"INFO", b"server"]),
                         build_command(&set),
@@ -158,7 +158,7 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    fn taken(&mut self, replies: &[Reply]) -> Step {
+    fn on_acquire_replies(&mut self, replies: &[Reply]) -> Step {
         let [info, set, get] = replies else { return unexpected_reply(replies) };
         match set {
             // Without the uptime, a recent restart cannot be ruled out.
@@ -180,7 +180,7 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    fn done(&self) -> Answer {
+    fn success_answer(&self) -> Answer {
         match self.request {
             Request::Acquire { .. } => Answer::Granted { uptime: self.uptime },
             _ => Answer::Renewed,
@@ -191,14 +191,14 @@ impl<'a> Exchange<'a> {
     fn wait_for_replicas(&mut self) -> Step {
         let (count, within) = self.replicas;
         if count == 0 {
-            return Step::Done(self.done());
+            return Step::Done(self.success_answer());
         }
-        self.stage = Stage::Copying;
+        self.stage = Stage::WaitingForReplicas;
         Step::Send(vec![build_command(&[b"WAIT", count.to_string().as_bytes(), millis(within).as_bytes()])])
     }
 
     fn fence_read(&self, replies: &[Reply]) -> Step {
-        match self.both(replies) {
+        match self.parse_lock_and_fence(replies) {
             Err(step) => step,
             Ok((false, _)) => Step::Done(Answer::NotOurs),
             Ok((true, fence)) => Step::Done(Answer::Fence(fence)),
@@ -206,7 +206,7 @@ impl<'a> Exchange<'a> {
     }
 
     /// Whether the key is ours, and the fence.
-    fn both(&self, replies: &[Reply]) -> Result<(bool, u64), Step> {
+    fn parse_lock_and_fence(&self, replies: &[Reply]) -> Result<(bool, u64), Step> {
         let Some([lock, fence]) = replies.last().and_then(Reply::as_array) else {
             return Err(unexpected_reply(replies));
         };
@@ -220,10 +220,10 @@ impl<'a> Exchange<'a> {
         Ok((lock.as_bytes() == Some(self.token.as_bytes()), number))
     }
 
-    fn scripted(&mut self, replies: &[Reply]) -> Step {
+    fn on_script_reply(&mut self, replies: &[Reply]) -> Step {
         let [reply] = replies else { return unexpected_reply(replies) };
         match reply {
-            Reply::Integer(done) => self.concluded(*done != 0),
+            Reply::Integer(done) => self.finish_change(*done != 0),
             Reply::Error(text) if has_no_scripts(text) => {
                 self.way = Way::Watch;
                 self.begin()
@@ -232,7 +232,7 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    fn concluded(&mut self, done: bool) -> Step {
+    fn finish_change(&mut self, done: bool) -> Step {
         match (self.request, done) {
             (Request::Release, true) => Step::Done(Answer::Released),
             (_, false) => Step::Done(Answer::NotOurs),
@@ -240,8 +240,8 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    fn watched(&mut self, replies: &[Reply]) -> Step {
-        let (ours, stands) = match self.both(replies) {
+    fn on_watch_replies(&mut self, replies: &[Reply]) -> Step {
+        let (ours, stored_fence) = match self.parse_lock_and_fence(replies) {
             Err(step) => return step,
             Ok(both) => both,
         };
@@ -252,7 +252,7 @@ impl<'a> Exchange<'a> {
         let change = match self.request {
             Request::Renew { ttl, fence } => {
                 let mut change = vec![build_command(&[b"PEXPIRE", &self.keys.lock, millis(*ttl).as_bytes()])];
-                if stands < *fence {
+                if stored_fence < *fence {
                     change.push(build_command(&[b"SET", &self.keys.fence, fence.to_string().as_bytes()]));
                 }
                 change
@@ -263,11 +263,11 @@ impl<'a> Exchange<'a> {
         Step::Send(begin.chain(change).chain([build_command(&[b"EXEC"])]).collect())
     }
 
-    fn committed(&mut self, replies: &[Reply]) -> Step {
+    fn on_exec_replies(&mut self, replies: &[Reply]) -> Step {
         match replies {
             [unwatched] if unwatched.is_ok() => Step::Done(Answer::NotOurs),
             [_, .., Reply::Array(done)] => match done.first() {
-                Some(Reply::Integer(done)) => self.concluded(*done != 0),
+                Some(Reply::Integer(done)) => self.finish_change(*done != 0),
                 _ => unexpected_reply(done),
             },
             [_, .., Reply::Null] if self.tries < TRIES => {
@@ -282,7 +282,7 @@ impl<'a> Exchange<'a> {
     }
 }
 
-fn copied(replies: &[Reply], wanted: usize, done: Answer) -> Step {
+fn check_wait_reply(replies: &[Reply], wanted: usize, done: Answer) -> Step {
     match replies {
         [Reply::Integer(count)] if usize::try_from(*count).is_ok_and(|count| count >= wanted) => {
             Step::Done(done)
@@ -314,8 +314,8 @@ fn millis(duration: Duration) -> String {
     duration.as_millis().to_string()
 }
 
-fn build_command(words: &[&[u8]]) -> Command {
-    words.iter().map(|word| word.to_vec()).collect()
+fn build_command(args: &[&[u8]]) -> Command {
+    args.iter().map(|word| word.to_vec()).collect()
 }
 
 #[cfg(test)]
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_without_scripts_is_asked_by_watch() {
+    fn falls_back_to_watch_without_scripting() {
         let keys = Keys::of("job");
         let renew = Request::Renew { ttl: Duration::from_secs(1), fence: 7 };
         let mut exchange = Exchange::new(&keys, "abc", &renew, Way::Script, (0, Duration::ZERO));
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_grant_counts_with_an_uptime_and_its_replicas_only() {
+    fn grant_requires_uptime_and_replica_acks() {
         let keys = Keys::of("job");
         let take = Request::Acquire { ttl: Duration::from_secs(1) };
         let fresh = || Exchange::new(&keys, "abc", &take, Way::Script, (1, Duration::from_millis(50)));
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_a_failure() {
+    fn malformed_replies_are_failures() {
         let keys = Keys::of("job");
         for request in
             [Request::ReadFence, Request::Release, Request::Acquire { ttl: Duration::from_secs(1) }]

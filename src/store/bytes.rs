@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_shapes_read_back() {
+    fn inline_and_heap_values_round_trip() {
         for len in [0, 1, 22, 23, 200] {
             let bytes = vec![7u8; len];
             assert_eq!(SmallBytes::new(&bytes).as_slice(), bytes);

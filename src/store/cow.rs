@@ -102,7 +102,7 @@ impl<T> Deref for CowCell<T> {
     fn deref(&self) -> &T {
         match &self.0 {
             State::Own(piece) => piece,
-            State::Shared(lender) => &lender.0.piece,
+            State::Shared(owner) => &owner.0.piece,
         }
     }
 }
@@ -147,12 +147,12 @@ mod tests {
     fn view_survives_change_and_drop_and_is_then_counted() {
         let retained = Retained::default();
         let (mut changed, mut dropped) = (CowCell::from(vec![1_u8; 100]), CowCell::from(vec![2_u8; 10]));
-        let loans = [changed.lend(&retained, Vec::len), dropped.lend(&retained, Vec::len)];
-        assert_eq!((changed.as_ptr(), retained.bytes()), (loans[0].as_ptr(), 0));
+        let views = [changed.lend(&retained, Vec::len), dropped.lend(&retained, Vec::len)];
+        assert_eq!((changed.as_ptr(), retained.bytes()), (views[0].as_ptr(), 0));
         changed[0] = 9;
         drop(dropped);
-        assert_eq!((changed[0], loans[0][0], loans[1][0], retained.bytes()), (9, 1, 2, 110));
-        drop(loans);
+        assert_eq!((changed[0], views[0][0], views[1][0], retained.bytes()), (9, 1, 2, 110));
+        drop(views);
         assert_eq!(retained.bytes(), 0);
     }
 

@@ -149,8 +149,8 @@ impl Hash {
     pub fn iter(&self) -> Box<dyn Iterator<Item = (ElementBytes<'_>, ElementBytes<'_>)> + '_> {
         match &self.0 {
             Repr::Small(pairs) => {
-                let mut words = pairs.words(Packed::FIRST);
-                Box::new(std::iter::from_fn(move || Some((words.next()?, words.next()?))))
+                let mut elements = pairs.words(Packed::FIRST);
+                Box::new(std::iter::from_fn(move || Some((elements.next()?, elements.next()?))))
             }
             Repr::Large(table) => {
                 Box::new(table.iter().map(|f| (ElementBytes::from(&f.name), ElementBytes::from(&f.value))))

@@ -93,7 +93,7 @@ impl Set {
     pub fn len(&self) -> usize {
         match &self.0 {
             Repr::Ints(ints) => ints.len(),
-            Repr::Strings(words) => match &**words {
+            Repr::Strings(strings) => match &**strings {
                 StringMembers::Few(few) => few.len(),
                 StringMembers::Many(table) => table.len(),
             },
@@ -107,7 +107,7 @@ impl Set {
     pub fn contains(&self, member: &[u8]) -> bool {
         match &self.0 {
             Repr::Ints(ints) => parse_i64(member).is_some_and(|value| ints.contains(value)),
-            Repr::Strings(words) => match &**words {
+            Repr::Strings(strings) => match &**strings {
                 StringMembers::Few(few) => few.find(&encode(member)).is_some(),
                 StringMembers::Many(table) => table.get(member).is_some(),
             },
@@ -117,7 +117,7 @@ impl Set {
     /// Returns the table if it is large enough to benefit from prefetching.
     pub(super) fn large_table(&self) -> Option<&Table<SmallBytes>> {
         match &self.0 {
-            Repr::Strings(words) => match &**words {
+            Repr::Strings(strings) => match &**strings {
                 StringMembers::Many(table) if table.is_far() => Some(table),
                 _ => None,
             },
@@ -128,7 +128,7 @@ impl Set {
     /// Mutable access for copy-on-write sharing only. The contents must not be changed.
     pub(super) fn table_mut(&mut self) -> Option<&mut Table<SmallBytes>> {
         match &mut self.0 {
-            Repr::Strings(words) => match &mut **words {
+            Repr::Strings(strings) => match &mut **strings {
                 StringMembers::Many(table) => Some(table),
                 StringMembers::Few(_) => None,
             },
@@ -150,14 +150,14 @@ impl Set {
                 }
                 is_new
             }
-            Repr::Strings(words) => words.insert(seed, member),
+            Repr::Strings(strings) => strings.insert(seed, member),
         }
     }
 
     pub fn remove(&mut self, member: &[u8]) -> bool {
         match &mut self.0 {
             Repr::Ints(ints) => parse_i64(member).is_some_and(|value| ints.remove(value)),
-            Repr::Strings(words) => match &mut **words {
+            Repr::Strings(strings) => match &mut **strings {
                 StringMembers::Few(few) => {
                     let word = encode(member);
                     let Some(at) = few.find(&word) else { return false };
@@ -173,7 +173,7 @@ impl Set {
     /// table.
     fn grow(&mut self, seed: &HashSeed, bytes: usize) {
         if let Repr::Ints(ints) = &self.0 {
-            let words = if fits(seed, ints.len(), bytes) {
+            let strings = if fits(seed, ints.len(), bytes) {
                 let mut few = Packed::default();
                 for value in ints.iter() {
                     let end = few.end();
@@ -183,7 +183,7 @@ impl Set {
             } else {
                 StringMembers::Many(Box::new(table_of(seed, ints.iter().map(int_bytes))))
             };
-            self.0 = Repr::Strings(Box::new(words));
+            self.0 = Repr::Strings(Box::new(strings));
         }
     }
 
@@ -191,7 +191,7 @@ impl Set {
     pub fn iter(&self) -> Box<dyn Iterator<Item = SmallBytes> + '_> {
         match &self.0 {
             Repr::Ints(ints) => Box::new(ints.iter().map(int_bytes)),
-            Repr::Strings(words) => match &**words {
+            Repr::Strings(strings) => match &**strings {
                 StringMembers::Few(few) => Box::new(few.words(Packed::FIRST).map(|word| word.to_small())),
                 StringMembers::Many(table) => Box::new(table.iter().cloned()),
             },
@@ -200,7 +200,7 @@ impl Set {
 
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8])) -> u64 {
         match &self.0 {
-            Repr::Strings(words) if let StringMembers::Many(table) = &**words => {
+            Repr::Strings(strings) if let StringMembers::Many(table) = &**strings => {
                 table.scan(cursor, count, |member| visit(member))
             }
             _ => {
@@ -214,7 +214,7 @@ impl Set {
         match &self.0 {
             _ if self.is_empty() => None,
             Repr::Ints(ints) => ints.get(rng.usize(..ints.len())).map(int_bytes),
-            Repr::Strings(words) => match &**words {
+            Repr::Strings(strings) => match &**strings {
                 StringMembers::Few(few) => {
                     let at = few.skip(Packed::FIRST, rng.usize(..few.len()))?;
                     few.get(at).map(|(word, _)| word.to_small())
@@ -227,7 +227,7 @@ impl Set {
     /// Approximate number of allocations.
     pub fn parts(&self) -> usize {
         match &self.0 {
-            Repr::Strings(words) if let StringMembers::Many(table) = &**words => table.len(),
+            Repr::Strings(strings) if let StringMembers::Many(table) = &**strings => table.len(),
             _ => 1,
         }
     }
@@ -236,8 +236,8 @@ impl Set {
     pub fn heap_bytes(&self, samples: usize) -> usize {
         match &self.0 {
             Repr::Ints(ints) => ints.heap_bytes(),
-            Repr::Strings(words) => {
-                let inside = match &**words {
+            Repr::Strings(strings) => {
+                let inside = match &**strings {
                     StringMembers::Few(few) => few.heap_bytes(),
                     StringMembers::Many(table) => {
                         let members = table.iter().map(SmallBytes::heap_bytes);
@@ -314,8 +314,7 @@ mod tests {
     #[test]
     fn small_sets_stay_packed_up_to_the_limits() {
         let seed = HashSeed::new(1);
-        let few =
-            |set: &Set| matches!(&set.0, Repr::Strings(words) if matches!(**words, StringMembers::Few(_)));
+        let few = |set: &Set| matches!(&set.0, Repr::Strings(strings) if matches!(**strings, StringMembers::Few(_)));
         let mut set = Set::default();
         (0..128).for_each(|n| assert!(set.insert(&seed, format!("m{n}").as_bytes())));
         assert!(few(&set) && set.parts() == 1);

@@ -105,13 +105,13 @@ pub(super) struct SkipFlags {
 impl SegmentMark for Mark {
     #[inline]
     fn is_flagged(&self, place: usize) -> bool {
-        let bits = self.settled.as_ref().and_then(|settled| settled.places.get(place / 64));
+        let bits = self.skip_flags.as_ref().and_then(|settled| settled.places.get(place / 64));
         bits.is_some_and(|bits| bits >> (place % 64) & 1 == 1)
     }
 
     #[inline]
     fn set_flag(&mut self, place: usize, is_set: bool) {
-        let Some(settled) = &mut self.settled else { return };
+        let Some(settled) = &mut self.skip_flags else { return };
         if settled.places.len() <= place / 64 {
             settled.places.resize(place / 64 + 1, 0);
         }
@@ -136,8 +136,8 @@ impl Snapshot {
         if mark.generation == generation {
             return false;
         }
-        if mark.settled.as_ref().is_none_or(|settled| settled.generation != generation) {
-            mark.settled = Some(Box::new(SkipFlags { generation, places: SmallVec::new() }));
+        if mark.skip_flags.as_ref().is_none_or(|settled| settled.generation != generation) {
+            mark.skip_flags = Some(Box::new(SkipFlags { generation, places: SmallVec::new() }));
         }
         true
     }
@@ -160,7 +160,7 @@ impl Snapshot {
             self.write_entry(db, segment, place);
             slice.entries -= 1;
         }
-        (segment.mark.generation, segment.mark.settled) = (self.generation, None);
+        (segment.mark.generation, segment.mark.skip_flags) = (self.generation, None);
         true
     }
 

@@ -79,15 +79,15 @@ struct Master {
 
 impl Node {
     /// Creates a node with its first entry. `items` holds alternating fields and values.
-    pub fn new(id: StreamId, words: &[&[u8]]) -> Self {
+    pub fn new(id: StreamId, items: &[&[u8]]) -> Self {
         let mut elements = Elements::default();
         elements.push_integer(1);
         elements.push_integer(0);
-        elements.push_integer(words.len() as i64 / 2);
-        words.iter().step_by(2).for_each(|field| elements.push(field));
+        elements.push_integer(items.len() as i64 / 2);
+        items.iter().step_by(2).for_each(|field| elements.push(field));
         elements.push_integer(0);
         let mut node = Node { id, pack: Listpack::default() };
-        node.write_entry(id, words, true, elements);
+        node.write_entry(id, items, true, elements);
         node
     }
 
@@ -99,8 +99,8 @@ impl Node {
         for (entry, next) in node.walk(&master) {
             let has_pairs = entry.pairs().count() == entry.fields && entry.fields > 0;
             let count = node.pack.integer(next).map(|(count, _)| count);
-            let words = if entry.flags & SAME_FIELDS != 0 { entry.fields + 3 } else { 2 * entry.fields + 4 };
-            if !has_pairs || count != Some(words as i64) || last.is_some_and(|last| entry.id <= last) {
+            let items = if entry.flags & SAME_FIELDS != 0 { entry.fields + 3 } else { 2 * entry.fields + 4 };
+            if !has_pairs || count != Some(items as i64) || last.is_some_and(|last| entry.id <= last) {
                 return Err("invalid stream entry");
             }
             last = Some(entry.id);
@@ -143,19 +143,19 @@ impl Node {
     }
 
     /// Whether an entry with this many bytes of fields and values fits in the node.
-    pub fn has_room(&self, words_bytes: usize, limits: NodeLimits) -> bool {
+    pub fn has_room(&self, entry_bytes: usize, limits: NodeLimits) -> bool {
         let deleted = self.master().map_or(0, |master| master.deleted.max(0) as usize);
-        let bytes = self.pack.written_bytes().saturating_add(words_bytes);
+        let bytes = self.pack.written_bytes().saturating_add(entry_bytes);
         (limits.bytes == 0 || bytes < limits.bytes)
             && (limits.entries == 0 || self.live() + deleted < limits.entries)
     }
 
     /// Appends an entry.
-    pub fn push(&mut self, id: StreamId, words: &[&[u8]]) {
+    pub fn push(&mut self, id: StreamId, items: &[&[u8]]) {
         let Some(master) = self.master() else { return };
         let mut at = master.fields_at;
-        let same = master.fields == words.len() / 2
-            && words.iter().step_by(2).all(|word| match self.pack.get(at) {
+        let same = master.fields == items.len() / 2
+            && items.iter().step_by(2).all(|word| match self.pack.get(at) {
                 Some((field, next)) => {
                     at = next;
                     field.equals(word)
@@ -163,22 +163,22 @@ impl Node {
                 None => false,
             });
         self.pack.set_integer(Listpack::FIRST, master.live + 1);
-        self.write_entry(id, words, same, Elements::default());
+        self.write_entry(id, items, same, Elements::default());
     }
 
     /// Appends an entry, preceded by `elements`.
-    fn write_entry(&mut self, id: StreamId, words: &[&[u8]], same: bool, mut elements: Elements) {
-        let fields = words.len() / 2;
+    fn write_entry(&mut self, id: StreamId, items: &[&[u8]], same: bool, mut elements: Elements) {
+        let fields = items.len() / 2;
         elements.push_integer(if same { SAME_FIELDS } else { 0 });
         // Wrapping subtraction as in Redis, because the sequence delta can be negative.
         elements.push_integer(id.ms.wrapping_sub(self.id.ms) as i64);
         elements.push_integer(id.seq.wrapping_sub(self.id.seq) as i64);
         if same {
-            words.iter().skip(1).step_by(2).for_each(|value| elements.push(value));
+            items.iter().skip(1).step_by(2).for_each(|value| elements.push(value));
             elements.push_integer(fields as i64 + 3);
         } else {
             elements.push_integer(fields as i64);
-            words.iter().for_each(|word| elements.push(word));
+            items.iter().for_each(|word| elements.push(word));
             elements.push_integer(2 * fields as i64 + 4);
         }
         self.pack.append(&elements);

@@ -362,7 +362,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_and_large_answer_alike() {
+    fn small_and_large_encodings_behave_the_same() {
         let seed = HashSeed::new(4);
         for count in [10, 128, 129, 1000] {
             let mut zset = ZSet::default();

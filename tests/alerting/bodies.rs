@@ -80,10 +80,10 @@ fn every_format_matches_its_golden_file() {
     let bless = std::env::var_os("VEDETTE_BLESS").is_some();
     let mut wrong = Vec::new();
     for format in FORMATS {
-        let mut said = String::new();
+        let mut rendered = String::new();
         for event in sample_events() {
             let body: Value = serde_json::from_slice(&render_body(format.name, &event)).unwrap();
-            said.push_str(&format!(
+            rendered.push_str(&format!(
                 "== {}\n{}\n",
                 event.kind.name(),
                 serde_json::to_string_pretty(&body).unwrap()
@@ -91,8 +91,8 @@ fn every_format_matches_its_golden_file() {
         }
         let path = folder.join(format!("{}.txt", format.name));
         if bless {
-            std::fs::write(&path, said).unwrap();
-        } else if std::fs::read_to_string(&path).unwrap_or_default() != said {
+            std::fs::write(&path, rendered).unwrap();
+        } else if std::fs::read_to_string(&path).unwrap_or_default() != rendered {
             wrong.push(format.name);
         }
     }
@@ -102,15 +102,15 @@ fn every_format_matches_its_golden_file() {
     );
 }
 
-fn units(text: &str) -> usize {
+fn utf16_len(text: &str) -> usize {
     text.encode_utf16().count()
 }
 
-fn texts<'a>(value: &'a Value, out: &mut Vec<&'a str>) {
+fn collect_strings<'a>(value: &'a Value, out: &mut Vec<&'a str>) {
     match value {
         Value::String(text) => out.push(text),
-        Value::Array(items) => items.iter().for_each(|item| texts(item, out)),
-        Value::Object(map) => map.values().for_each(|item| texts(item, out)),
+        Value::Array(items) => items.iter().for_each(|item| collect_strings(item, out)),
+        Value::Object(map) => map.values().for_each(|item| collect_strings(item, out)),
         _ => {}
     }
 }
@@ -119,13 +119,13 @@ fn texts<'a>(value: &'a Value, out: &mut Vec<&'a str>) {
 #[test]
 fn oversized_event_stays_within_every_limit() {
     let long = |c: &str, n: usize| c.repeat(n);
-    let mut monster = event(9_000_000_000_000, EventKind::ODown, &long("&<`*𝄞\n\u{202e}", 4000), &[]);
-    monster.group = long("g", 128);
-    monster.details = (0..40).map(|i| (format!("{i}{}", long("k", 300)), long("<&*\"\\", 2000))).collect();
-    let body = |format: &str| -> Value { serde_json::from_slice(&render_body(format, &monster)).unwrap() };
+    let mut oversized = event(9_000_000_000_000, EventKind::ODown, &long("&<`*𝄞\n\u{202e}", 4000), &[]);
+    oversized.group = long("g", 128);
+    oversized.details = (0..40).map(|i| (format!("{i}{}", long("k", 300)), long("<&*\"\\", 2000))).collect();
+    let body = |format: &str| -> Value { serde_json::from_slice(&render_body(format, &oversized)).unwrap() };
     let within = |value: &Value, most: usize| {
         let text = value.as_str().unwrap();
-        assert!(units(text) <= most, "{} > {most}", units(text));
+        assert!(utf16_len(text) <= most, "{} > {most}", utf16_len(text));
     };
 
     let slack = body("slack");
@@ -135,7 +135,11 @@ fn oversized_event_stays_within_every_limit() {
     slack["blocks"][1]["fields"].as_array().unwrap().iter().for_each(|field| within(&field["text"], 2000));
     within(&slack["blocks"][2]["text"]["text"], 3000);
 
-    assert!(render_body("teams", &monster).len() <= 28 * 1024, "{}", render_body("teams", &monster).len());
+    assert!(
+        render_body("teams", &oversized).len() <= 28 * 1024,
+        "{}",
+        render_body("teams", &oversized).len()
+    );
 
     let discord = body("discord");
     let embed = &discord["embeds"][0];
@@ -149,13 +153,13 @@ fn oversized_event_stays_within_every_limit() {
         assert!(!field["value"].as_str().unwrap().is_empty());
     }
     let mut all = Vec::new();
-    texts(embed, &mut all);
-    assert!(all.iter().map(|text| units(text)).sum::<usize>() <= 6000);
+    collect_strings(embed, &mut all);
+    assert!(all.iter().map(|text| utf16_len(text)).sum::<usize>() <= 6000);
 
     let pagerduty = body("pagerduty");
     within(&pagerduty["dedup_key"], 255);
     within(&pagerduty["payload"]["summary"], 1024);
-    assert!(render_body("pagerduty", &monster).len() <= 512 * 1024);
+    assert!(render_body("pagerduty", &oversized).len() <= 512 * 1024);
 
     within(&body("telegram")["text"], 4096);
 }
@@ -203,7 +207,7 @@ fn urls_are_code_quoted_in_chats_that_autolink() {
     for (format, open, close) in [("discord", "`", "`"), ("telegram", "<code>", "</code>")] {
         let body: Value = serde_json::from_slice(&render_body(format, &event)).unwrap();
         let mut all = Vec::new();
-        texts(&body, &mut all);
+        collect_strings(&body, &mut all);
         assert!(all.iter().any(|text| text.contains("e.example")));
         for text in all {
             let text = text.replace(close, open);
@@ -216,14 +220,14 @@ fn urls_are_code_quoted_in_chats_that_autolink() {
 /// resolves even if the sentinel returns at another address.
 #[test]
 fn down_sentinel_is_one_alert_for_all_groups() {
-    let told = |kind, group: &str, port, same: bool| {
+    let reported = |kind, group: &str, port, same: bool| {
         let mut event = event(7, kind, "", &[("sentinel", "3")]);
         (event.group, event.instance) = (group.into(), Some(Address::new("10.0.0.3", port)));
         event.details.extend(same.then(|| ("same_as".to_owned(), "6".to_owned())));
         event
     };
-    let opened = told(EventKind::SDown, "orders", 26379, false);
-    let closed = told(EventKind::SDownEnd, "cart", 26380, false);
+    let opened = reported(EventKind::SDown, "orders", 26379, false);
+    let closed = reported(EventKind::SDownEnd, "cart", 26380, false);
     let body = |format: &str, event: &Event| -> Value {
         serde_json::from_slice(&render_body(format, event)).unwrap()
     };
@@ -236,7 +240,7 @@ fn down_sentinel_is_one_alert_for_all_groups() {
     assert_eq!(body("pagerduty", &opened)["payload"]["summary"], "sentinel 3 (10.0.0.3:26379) is down");
 
     let mut config = WebhookConfig::new("ops", "https://hook.example/");
-    let again = told(EventKind::SDown, "cart", 26379, true);
+    let again = reported(EventKind::SDown, "cart", 26379, true);
     assert!(config.filter().wants(&opened) && !config.filter().wants(&again));
     config.groups = vec!["cart".into()];
     assert!(config.filter().wants(&again) && !config.filter().wants(&opened));
@@ -286,9 +290,9 @@ fn filters_match_name_severity_and_group_and_pass_resolves() {
 /// all.
 #[test]
 fn chat_gets_few_messages_per_failover() {
-    let story = include_str!("../scripts/sentinel/crash_stock.txt");
-    let (_, failover) = story.split_once("> kill 6379").unwrap();
-    let told = |format: &str, severity: Option<Severity>| -> Vec<&str> {
+    let script = include_str!("../scripts/sentinel/crash_stock.txt");
+    let (_, failover) = script.split_once("> kill 6379").unwrap();
+    let reported = |format: &str, severity: Option<Severity>| -> Vec<&str> {
         let mut config = WebhookConfig::new("ops", "https://hook.example/");
         (config.format, config.severity) = (format.into(), severity);
         let filter = config.filter();
@@ -299,38 +303,38 @@ fn chat_gets_few_messages_per_failover() {
         failover.lines().filter(wanted).map(|line| line.split(' ').next().unwrap()).collect()
     };
     for format in ["slack", "teams", "discord", "telegram"] {
-        let names = told(format, None);
+        let names = reported(format, None);
         assert_eq!(names[..2], ["+odown", "+switch-master"], "{format}: {names:?}");
         assert!(names.len() <= 5 && names.contains(&"-sdown"), "{format}: {names:?}");
         assert_eq!(
-            told(format, Some(Severity::Warning)),
-            told("generic", None),
+            reported(format, Some(Severity::Warning)),
+            reported("generic", None),
             "an explicit severity overrides the chat default"
         );
     }
-    assert!(told("generic", None).len() > 10);
+    assert!(reported("generic", None).len() > 10);
 }
 
 #[test]
 fn template_is_validated_at_start_with_line_numbers() {
-    let made = |text: &str| {
+    let validate = |text: &str| {
         let mut config = WebhookConfig::new("ops", "https://hook.example/");
         (config.format, config.template) = ("template".into(), Some(text.into()));
         Target::new(&config, &Files::default()).map(drop).map_err(|error| error.to_string())
     };
-    assert_eq!(made("{{ headline }}"), Ok(()));
+    assert_eq!(validate("{{ headline }}"), Ok(()));
     for (text, part) in [
         ("one\n{{ headline", "line 2: "),
         ("one\ntwo\n{{ no_such_name }}", "line 3: undefined value"),
         ("{% for i in range(10000) %}{% for j in range(10000) %}x{% endfor %}{% endfor %}", "fuel"),
     ] {
-        let told = made(text).unwrap_err();
-        assert!(told.starts_with("webhook 'ops': template: ") && told.contains(part), "{told}");
+        let reported = validate(text).unwrap_err();
+        assert!(reported.starts_with("webhook 'ops': template: ") && reported.contains(part), "{reported}");
     }
 }
 
 #[test]
-fn further_headers_are_sent_and_only_standard_formats_are_signed() {
+fn custom_headers_are_sent_and_only_standard_formats_are_signed() {
     let mut config = WebhookConfig::new("ops", "https://hook.example/");
     config.headers.insert("X-Team".into(), "blue".into());
     config.headers.insert("Content-Type".into(), "text/x-own".into());

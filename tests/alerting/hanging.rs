@@ -7,7 +7,7 @@ use crate::processes::wire::Wire;
 use std::net::TcpListener;
 
 #[test]
-fn a_failover_waits_for_no_receiver_and_no_receiver_waits_for_another() {
+fn hung_receiver_delays_neither_failover_nor_other_receivers() {
     let receiver = Receiver::start();
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     silent.set_nonblocking(true).unwrap();
@@ -29,7 +29,7 @@ fn a_failover_waits_for_no_receiver_and_no_receiver_waits_for_another() {
     let (new, _) = fleet.await_switch(old, PATIENCE);
     fleet.write(new, &["SET", "k", "v"]);
     fleet.wait("the other receiver gets +switch-master", PATIENCE, || {
-        receiver.got().iter().any(|got| got.event["type"] == "+switch-master")
+        receiver.requests().iter().any(|got| got.event["type"] == "+switch-master")
     });
     // The first event is still in flight or being retried. None may count as delivered.
     fleet.wait("events for the silent receiver are still pending", PATIENCE, || {

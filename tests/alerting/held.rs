@@ -7,10 +7,10 @@ use crate::processes::wire::Wire;
 use std::time::Instant;
 
 #[test]
-fn a_held_group_gets_no_clients_and_an_operator_helps_it() {
+fn held_group_gets_no_clients_until_manual_failover() {
     let mut fleet = Fleet::start(&Plan::default());
     let (sentinel, http) = (fleet.sentinels[0].port, http_port(&fleet, 0));
-    fleet.order(sentinel, &["SENTINEL", "SET", GROUP, "failovers-max", "1"]);
+    fleet.sentinel_command(sentinel, &["SENTINEL", "SET", GROUP, "failovers-max", "1"]);
     // A hang counts towards the limit; a restart after which the group fully recovers does not.
     fleet.data[0].stop();
     let (first, _) = fleet.await_switch(fleet.data[0].port, PATIENCE);
@@ -35,7 +35,7 @@ fn a_held_group_gets_no_clients_and_an_operator_helps_it() {
     });
     assert_eq!(situation().as_deref(), Some("held"));
 
-    let away = died.elapsed();
+    let downtime = died.elapsed();
     let successor = fleet.data.iter().map(|process| process.port).find(|&port| port != master).unwrap();
     let to = format!("127.0.0.1:{successor}");
     // A stall on the test machine can abort the attempt, so retry. The command is refused once the failover
@@ -52,5 +52,9 @@ fn a_held_group_gets_no_clients_and_an_operator_helps_it() {
         outage.is_some()
     });
     // Timestamps are stored in whole milliseconds.
-    assert!(outage.unwrap() + 10 >= away.as_millis() as u64, "{outage:?} ms of {away:?}\n{}", fleet.logs());
+    assert!(
+        outage.unwrap() + 10 >= downtime.as_millis() as u64,
+        "{outage:?} ms of {downtime:?}\n{}",
+        fleet.logs()
+    );
 }

@@ -50,8 +50,8 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
     let (code, text) = get(http_port(&fleet, 0), "/metrics").expect("the metrics");
     assert_eq!(code, 200);
     let checked = run("promtool", PACKAGE, &["check", "metrics"], &text);
-    let said = succeeded(&checked);
-    assert!(said.trim().is_empty(), "promtool reported problems: {said}");
+    let lint_output = succeeded(&checked);
+    assert!(lint_output.trim().is_empty(), "promtool reported problems: {lint_output}");
 
     let port = free_ports(1)[0];
     let targets: Vec<String> =
@@ -105,8 +105,8 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
             all.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
         names.iter().copied().filter(|name| !shown.contains(name) && !later.contains(name)).collect()
     };
-    let told = || format!("missing: {:?}\n{}", missing(), report());
-    eventually("every referenced metric is exported", &told, || missing().is_empty());
+    let report_missing = || format!("missing: {:?}\n{}", missing(), report());
+    eventually("every referenced metric is exported", &report_missing, || missing().is_empty());
 
     let firing = |name: &str| {
         let alerts = get_json(port, "/api/v1/alerts").unwrap_or_default();

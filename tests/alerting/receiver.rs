@@ -20,7 +20,7 @@ pub(super) struct ReceivedRequest {
 
 pub(super) struct Receiver {
     pub port: u16,
-    got: Arc<Mutex<Vec<ReceivedRequest>>>,
+    requests: Arc<Mutex<Vec<ReceivedRequest>>>,
     response: Arc<Mutex<String>>,
     open: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
 }
@@ -31,7 +31,7 @@ impl Receiver {
         let bind = || TcpListener::bind(("127.0.0.1", free_port())).ok();
         let listener = (0..10).find_map(|_| bind()).expect("a free port");
         let port = listener.local_addr().unwrap().port();
-        let mut receiver = Receiver { port, got: Arc::default(), response: Arc::default(), open: None };
+        let mut receiver = Receiver { port, requests: Arc::default(), response: Arc::default(), open: None };
         receiver.set_status(200);
         receiver.serve(listener);
         receiver
@@ -39,7 +39,7 @@ impl Receiver {
 
     fn serve(&mut self, listener: TcpListener) {
         let stop = Arc::new(AtomicBool::new(false));
-        let (stopped, got, response) = (stop.clone(), self.got.clone(), self.response.clone());
+        let (stopped, got, response) = (stop.clone(), self.requests.clone(), self.response.clone());
         listener.set_nonblocking(true).unwrap();
         let thread = std::thread::spawn(move || {
             while !stopped.load(Ordering::SeqCst) {
@@ -84,8 +84,8 @@ impl Receiver {
         self.serve(listener.expect("its own port is free again"));
     }
 
-    pub(super) fn got(&self) -> Vec<ReceivedRequest> {
-        self.got.lock().unwrap().clone()
+    pub(super) fn requests(&self) -> Vec<ReceivedRequest> {
+        self.requests.lock().unwrap().clone()
     }
 }
 

@@ -53,20 +53,20 @@ impl Sentinel {
     }
 
     fn await_request(&self, receiver: &Receiver) -> ReceivedRequest {
-        self.wait("a request arrives", || !receiver.got().is_empty());
-        receiver.got().remove(0)
+        self.wait("a request arrives", || !receiver.requests().is_empty());
+        receiver.requests().remove(0)
     }
 }
 
 /// Arguments for `env` that run `vedette ARGS sentinel.yaml` with an empty CA store.
-fn arguments(dir: &Path, words: &[&str]) -> Vec<String> {
+fn arguments(dir: &Path, args: &[&str]) -> Vec<String> {
     let dir = dir.display();
     let mut arguments = vec![
         format!("SSL_CERT_FILE={dir}/no-certificates.pem"),
         format!("SSL_CERT_DIR={dir}/no-certificates"),
         vedette().display().to_string(),
     ];
-    arguments.extend(words.iter().map(|word| (*word).to_owned()));
+    arguments.extend(args.iter().map(|value| (*value).to_owned()));
     arguments.push(format!("{dir}/sentinel.yaml"));
     arguments
 }
@@ -79,10 +79,10 @@ fn write(dir: &Path, name: &str, text: &str) -> String {
 #[test]
 fn url_key_and_header_files_are_read_again() {
     let (dir, old, new) = (tempfile::tempdir().unwrap(), Receiver::start(), Receiver::start());
-    let write_files = |receiver: &Receiver, word: &str| {
-        let url = write(dir.path(), "url", &format!("http://127.0.0.1:{}/{word}\n", receiver.port));
-        let key = write(dir.path(), "key", &word.repeat(4));
-        let token = write(dir.path(), "token", &format!("Bearer {word}\n"));
+    let write_files = |receiver: &Receiver, value: &str| {
+        let url = write(dir.path(), "url", &format!("http://127.0.0.1:{}/{value}\n", receiver.port));
+        let key = write(dir.path(), "key", &value.repeat(4));
+        let token = write(dir.path(), "token", &format!("Bearer {value}\n"));
         format!("url-file: {url}, key-file: {key}, header-files: {{ Authorization: {token} }}")
     };
     let files = write_files(&old, "oldvalue");
@@ -104,8 +104,9 @@ fn url_key_and_header_files_are_read_again() {
     sentinel
         .wait("the bad file is reported", || sentinel.process.log().contains("keeping the previous secrets"));
     sentinel.test("pd");
-    sentinel
-        .wait("the last good secrets stay in use", || new.got().iter().filter(|got| is_new(got)).count() > 1);
+    sentinel.wait("the last good secrets stay in use", || {
+        new.requests().iter().filter(|got| is_new(got)).count() > 1
+    });
     assert!(!sentinel.process.log().contains("newvalue"));
 }
 
@@ -123,7 +124,7 @@ fn requests_go_through_the_proxy_and_its_password_is_not_shown() {
     assert!(got.head.contains("proxy-authorization: Basic bWU6aHVudGVyQDI="), "{}", got.head);
     let error = sentinel.status_text("ops", "last_error");
     assert_eq!(error, "the receiver answered 407: wrong password *** in Basic ***");
-    assert!(receiver.got().is_empty() && !sentinel.process.log().contains("hunter"));
+    assert!(receiver.requests().is_empty() && !sentinel.process.log().contains("hunter"));
 
     write(dir.path(), "proxy", &format!("http://me:hunter2@127.0.0.1:{}/path", proxy.port));
     sentinel.wait("a bad proxy URL is reported", || sentinel.process.log().contains("without a path"));
@@ -131,7 +132,7 @@ fn requests_go_through_the_proxy_and_its_password_is_not_shown() {
 }
 
 #[test]
-fn error_responses_are_explained_and_discord_is_understood() {
+fn error_responses_are_reported_and_discord_limits_are_honored() {
     let dir = tempfile::tempdir().unwrap();
     let (telegram, echo, discord) = (Receiver::start(), Receiver::start(), Receiver::start());
     let hook = |name: &str, receiver: &Receiver, rest: &str| {
@@ -195,7 +196,7 @@ fn removing_a_group_resolves_its_pagerduty_alerts() {
     let mut fleet = Fleet::start(&Plan { extra, ..Plan::default() });
     let open = || {
         let mut open = BTreeSet::new();
-        for got in pager.got() {
+        for got in pager.requests() {
             let key = got.event["dedup_key"].as_str().unwrap().to_owned();
             if got.event["event_action"] == "trigger" {
                 open.insert(key);
@@ -211,6 +212,6 @@ fn removing_a_group_resolves_its_pagerduty_alerts() {
         let has_alert = |port| open().iter().any(|key| key.ends_with(&format!(":{port}/sdown")));
         has_alert(fleet.data[1].port) && has_alert(fleet.data[2].port)
     });
-    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "REMOVE", GROUP]);
+    fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "REMOVE", GROUP]);
     fleet.wait("no alert is left", PATIENCE, || open().is_empty());
 }

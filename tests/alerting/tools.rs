@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 /// Long because loaded machines are slow. A wait ends as soon as its condition holds.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
-pub(super) fn eventually(what: &str, report: &dyn Fn() -> String, mut is_so: impl FnMut() -> bool) {
+pub(super) fn eventually(what: &str, report: &dyn Fn() -> String, mut condition: impl FnMut() -> bool) {
     let started = Instant::now();
-    while !is_so() {
+    while !condition() {
         assert!(started.elapsed() < PATIENCE, "never happened: {what}\n{}", report());
         std::thread::sleep(Duration::from_millis(50));
     }

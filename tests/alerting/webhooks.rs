@@ -22,7 +22,7 @@ fn status(fleet: &Fleet) -> Option<Value> {
 fn committed_event_ids(fleet: &Fleet) -> BTreeSet<u64> {
     let status = status(fleet).unwrap_or_default();
     // The catalogue defines which kinds are delivered. Unknown kinds cannot be in the log.
-    let told = |event: &&Value| {
+    let delivered = |event: &&Value| {
         let kind = event["kind"].as_str().unwrap();
         let row = vedette::model::event::EventKind::parse(kind).unwrap().row();
         row.severity >= vedette::model::event::Severity::Notice
@@ -31,13 +31,13 @@ fn committed_event_ids(fleet: &Fleet) -> BTreeSet<u64> {
         .as_array()
         .into_iter()
         .flatten()
-        .filter(told)
+        .filter(delivered)
         .map(|e| e["id"].as_u64().unwrap())
         .collect()
 }
 
 fn received(receiver: &Receiver) -> BTreeSet<u64> {
-    receiver.got().iter().filter_map(|got| got.event["id"].as_u64()).collect()
+    receiver.requests().iter().filter_map(|got| got.event["id"].as_u64()).collect()
 }
 
 fn webhook_of(fleet: &Fleet, name: &str) -> Value {
@@ -48,10 +48,10 @@ fn webhook_of(fleet: &Fleet, name: &str) -> Value {
 }
 
 /// Sends the command to a sentinel, leader or not.
-fn command(port: u16, words: &[&str]) -> (bool, String) {
+fn command(port: u16, args: &[&str]) -> (bool, String) {
     let output = Command::new(vedette())
         .args(["webhooks", "--sentinel", &format!("127.0.0.1:{port}")])
-        .args(words)
+        .args(args)
         .output()
         .unwrap();
     let text =
@@ -62,14 +62,14 @@ fn command(port: u16, words: &[&str]) -> (bool, String) {
 /// The leader is killed while the receiver is offline. The receiver must later get every committed event at
 /// least once, in order, and no uncommitted one. Then tests a 410 response and the operator commands.
 #[test]
-fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
+fn no_event_is_lost_when_receiver_is_offline_and_leader_dies() {
     let mut receiver = Receiver::start();
     let gone = Receiver::start();
     let extra = format!("webhooks:\n{}{}{PATIENT_RAFT}", webhook("ops", &receiver), webhook("gone", &gone));
     let mut fleet = Fleet::start(&Plan { nodes: 2, extra, ..Plan::default() });
     fleet.wait("the events so far are delivered", PATIENCE, || {
-        let agreed = committed_event_ids(&fleet);
-        !agreed.is_empty() && agreed.is_subset(&received(&receiver))
+        let committed = committed_event_ids(&fleet);
+        !committed.is_empty() && committed.is_subset(&received(&receiver))
     });
 
     receiver.stop_listening();
@@ -92,16 +92,16 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
     for value in 7..=10 {
         fleet.wait("a setting is changed under another leader", PATIENCE, || change(&fleet, value));
     }
-    let tried = gone.got().len();
+    let tried = gone.requests().len();
     receiver.resume_listening();
     fleet.wait("every committed event is delivered", PATIENCE, || {
         committed_event_ids(&fleet).is_subset(&received(&receiver))
     });
 
-    let got = receiver.got();
-    let told = received(&receiver);
+    let got = receiver.requests();
+    let delivered = received(&receiver);
     let last = *committed_event_ids(&fleet).last().unwrap();
-    assert!(told.iter().all(|id| *id <= last), "an uncommitted event was delivered");
+    assert!(delivered.iter().all(|id| *id <= last), "an uncommitted event was delivered");
     for got in &got {
         assert!(
             got.id.starts_with("evt_") && got.id.ends_with(&format!("_{}", got.event["id"])),
@@ -121,23 +121,26 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
     fleet.await_ready(1);
     let report = || fleet.logs();
     eventually("it is disabled", &report, || webhook_of(&fleet, "gone")["disabled"].is_string());
-    assert_eq!(gone.got().len(), tried, "nothing more is sent to it");
+    assert_eq!(gone.requests().len(), tried, "nothing more is sent to it");
     let any = fleet.sentinels[(fleet.leader() + 1) % 3].port;
     eventually("a follower lists it as disabled", &report, || command(any, &["list"]).1.contains("disabled"));
     gone.set_status(200);
     eventually("it is enabled again", &report, || command(any, &["enable", "gone"]).0);
     eventually("it gets what it missed", &report, || committed_event_ids(&fleet).is_subset(&received(&gone)));
     let leading = fleet.sentinels[fleet.leader()].port;
-    let (well, text) = command(leading, &["test", "gone"]);
-    assert!(well && text.contains("delivered"), "{text}");
-    assert!(gone.got().iter().any(|got| got.event["type"] == "+webhook-test"));
-    assert!(!receiver.got().iter().any(|got| got.event["type"] == "+webhook-test"), "only the one tested");
+    let (success, text) = command(leading, &["test", "gone"]);
+    assert!(success && text.contains("delivered"), "{text}");
+    assert!(gone.requests().iter().any(|got| got.event["type"] == "+webhook-test"));
+    assert!(
+        !receiver.requests().iter().any(|got| got.event["type"] == "+webhook-test"),
+        "only the one tested"
+    );
     assert!(command(leading, &["test", "nobody"]).1.contains("no webhook is named 'nobody'"));
 
     // A rejected message is set aside with its reason and can be resent on request.
     gone.set_status(400);
-    let (well, text) = command(leading, &["test", "gone", "--timeout", "60"]);
-    assert!(!well && text.contains("failed permanently") && text.contains("400"), "{text}");
+    let (success, text) = command(leading, &["test", "gone", "--timeout", "60"]);
+    assert!(!success && text.contains("failed permanently") && text.contains("400"), "{text}");
     eventually("the event is listed as a failed delivery", &report, || {
         let (_, text) = command(any, &["dead", "gone"]);
         text.contains("+webhook-test") && text.contains("400")
@@ -149,18 +152,18 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
         dead.is_some()
     });
     let dead = dead.unwrap();
-    let before = gone.got().iter().filter(|got| got.event["id"] == dead).count();
+    let before = gone.requests().iter().filter(|got| got.event["id"] == dead).count();
     eventually("the replay is accepted", &report, || command(any, &["replay", "gone"]).0);
     eventually("it is sent again", &report, || {
-        gone.got().iter().filter(|got| got.event["id"] == dead).count() > before
+        gone.requests().iter().filter(|got| got.event["id"] == dead).count() > before
             && webhook_of(&fleet, "gone")["dead"].as_array().is_some_and(Vec::is_empty)
     });
     eventually("nothing is left", &report, || command(any, &["dead"]).1.contains("no failed deliveries"));
 
     // After a 1 hour `Retry-After`, an operator can trigger delivery of the pending events early.
     gone.set_status(503);
-    let (well, text) = command(any, &["test", "gone", "--timeout", "1"]);
-    assert!(!well && text.contains("not delivered"), "{text}");
+    let (success, text) = command(any, &["test", "gone", "--timeout", "1"]);
+    assert!(!success && text.contains("not delivered"), "{text}");
     eventually("the 503 is recorded", &report, || webhook_of(&fleet, "gone")["last_error"].is_string());
     gone.set_status(200);
     eventually("it is tried at once", &report, || command(any, &["test", "gone"]).0);

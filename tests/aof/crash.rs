@@ -1,6 +1,6 @@
 //! Crash recovery after SIGKILL at arbitrary points.
 
-use super::{all_written, check_aof, files, info, last_increment, rewrite};
+use super::{await_aof_written, check_aof, files, info, last_increment, rewrite};
 use crate::replication::content;
 use crate::support::{Process, Wire, free_port};
 use std::io::Write;
@@ -11,23 +11,23 @@ use vedette::resp::Reply;
 
 #[test]
 fn crash_loses_no_acked_write_with_fsync_always() {
-    nothing_acknowledged_is_lost("always", 400);
-    nothing_acknowledged_is_lost("always", 90);
+    assert_crash_loses_no_acked_write("always", 400);
+    assert_crash_loses_no_acked_write("always", 90);
 }
 
 #[test]
 fn process_crash_loses_no_acked_write_with_fsync_everysec() {
-    nothing_acknowledged_is_lost("everysec", 3000);
-    nothing_acknowledged_is_lost("everysec", 700);
+    assert_crash_loses_no_acked_write("everysec", 3000);
+    assert_crash_loses_no_acked_write("everysec", 700);
 }
 
 #[test]
 fn process_crash_loses_no_acked_write_with_fsync_no() {
-    nothing_acknowledged_is_lost("no", 2000);
+    assert_crash_loses_no_acked_write("no", 2000);
 }
 
 /// Kills the server after more than `after` acknowledged writes, while the writers are still running.
-fn nothing_acknowledged_is_lost(fsync: &str, after: u64) {
+fn assert_crash_loses_no_acked_write(fsync: &str, after: u64) {
     let threads = if after.is_multiple_of(200) { "2" } else { "1" };
     let mut server =
         Process::vedette(&["--appendonly", "yes", "--appendfsync", fsync, "--io-threads", threads]);
@@ -45,8 +45,8 @@ fn nothing_acknowledged_is_lost(fsync: &str, after: u64) {
                         0 => wire.try_ask(&["SET", &key, "x"]),
                         1 => wire.try_ask(&["RPUSH", &key, "a", "b"]),
                         _ => {
-                            for words in [&["MULTI"][..], &["SET", &key, "x"], &["INCR", "sum"]] {
-                                wire.send(words);
+                            for args in [&["MULTI"][..], &["SET", &key, "x"], &["INCR", "sum"]] {
+                                wire.send(args);
                             }
                             wire.send(&["EXEC"]);
                             (0..4).map(|_| wire.next()).last().flatten()
@@ -79,7 +79,7 @@ fn nothing_acknowledged_is_lost(fsync: &str, after: u64) {
 }
 
 #[test]
-fn a_rewrite_under_writes_changes_nothing() {
+fn rewrite_during_writes_preserves_data() {
     let mut server = Process::vedette(&["--appendonly", "yes"]);
     let stop = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = (0..2)
@@ -115,7 +115,7 @@ fn a_rewrite_under_writes_changes_nothing() {
     }
     stop.store(true, Ordering::SeqCst);
     writers.into_iter().for_each(|writer| writer.join().unwrap());
-    all_written(&mut wire);
+    await_aof_written(&mut wire);
     let before = content(&server);
     assert_eq!(
         files(&server),
@@ -137,7 +137,7 @@ fn torn_tail_follows_config_and_corrupt_middle_is_rejected() {
     let mut wire = server.connect();
     wire.line("SET a 1");
     wire.line("SET b 2");
-    all_written(&mut wire);
+    await_aof_written(&mut wire);
     server.kill();
     let path = last_increment(&server);
     let whole = std::fs::read(&path).unwrap();

@@ -64,7 +64,9 @@ impl Disk {
             let start = Instant::now();
             while start.elapsed() < DEADLINE && child.try_wait().is_ok_and(|status| status.is_none()) {
                 let answer = Wire::try_connect(port).and_then(|mut wire| wire.try_ask(&["PING"]));
-                if answer.is_some_and(|reply| !reply.error().is_some_and(|why| why.starts_with("LOADING"))) {
+                if answer
+                    .is_some_and(|reply| !reply.error().is_some_and(|error| error.starts_with("LOADING")))
+                {
                     return (child, port);
                 }
                 std::thread::sleep(std::time::Duration::from_millis(10));
@@ -84,16 +86,16 @@ impl Drop for Disk {
 }
 
 #[test]
-fn a_full_disk_refuses_writes_loses_nothing_and_recovers() {
-    a_full_disk("always");
+fn full_disk_refuses_writes_and_recovers_with_fsync_always() {
+    check_full_disk("always");
 }
 
 #[test]
-fn a_full_disk_refuses_writes_loses_nothing_and_recovers_when_synced_each_second() {
-    a_full_disk("everysec");
+fn full_disk_refuses_writes_and_recovers_with_fsync_everysec() {
+    check_full_disk("everysec");
 }
 
-fn a_full_disk(fsync: &str) {
+fn check_full_disk(fsync: &str) {
     let disk = Disk::new("16m");
     let (mut child, port) = disk.server(fsync);
     std::fs::write(disk.path("ballast"), vec![0; 15 << 20]).unwrap();

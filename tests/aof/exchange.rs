@@ -1,6 +1,6 @@
 //! AOF compatibility with Redis in both directions, including older formats.
 
-use super::{all_written, check_aof, files, rewrite};
+use super::{await_aof_written, check_aof, files, rewrite};
 use crate::replication::{ALL_TYPES, content};
 use crate::support::{Process, eventually};
 use std::path::Path;
@@ -60,7 +60,7 @@ fn aof_round_trips_through_redis() {
     rewrite(&mut server.connect());
     run_commands(&server, LATER);
     let before = content(&server);
-    all_written(&mut server.connect());
+    await_aof_written(&mut server.connect());
     server.kill();
     check_aof(&server.path("appendonlydir/appendonly.aof.manifest"));
     start_with(&mut redis, &server.path("appendonlydir"));
@@ -78,7 +78,7 @@ fn aof_round_trips_through_redis() {
     rewrite(&mut redis.connect());
     run_commands(&redis, &["SET from again"]);
     let theirs = content(&redis);
-    all_written(&mut redis.connect());
+    await_aof_written(&mut redis.connect());
     redis.kill();
     assert!(files(&redis).iter().any(|name| name.ends_with(".base.aof")), "{:?}", files(&redis));
     start_with(&mut server, &redis.path("appendonlydir"));
@@ -86,7 +86,7 @@ fn aof_round_trips_through_redis() {
 }
 
 #[test]
-fn the_single_file_of_an_older_redis_becomes_the_base() {
+fn legacy_single_file_aof_becomes_the_base() {
     let mut server = Process::vedette(&["--appendonly", "yes"]);
     server.kill();
     std::fs::remove_dir_all(server.path("appendonlydir")).unwrap();
@@ -100,7 +100,7 @@ fn the_single_file_of_an_older_redis_becomes_the_base() {
     assert_eq!(wire.line("GET a").as_str(), Some("2"));
     assert!(!server.path("appendonly.aof").exists());
     wire.line("INCR a");
-    all_written(&mut wire);
+    await_aof_written(&mut wire);
     server.kill();
     server.restart();
     let mut wire = server.connect();
@@ -130,7 +130,7 @@ fn rdb_preamble_and_following_commands_are_loaded() {
 
 /// Redis before 7 may replicate and log scripts verbatim.
 #[test]
-fn scripts_in_a_log_are_run() {
+fn scripts_in_aof_are_executed() {
     let mut server = Process::vedette(&["--appendonly", "yes"]);
     server.kill();
     let mut bytes = Vec::new();

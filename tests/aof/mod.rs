@@ -34,7 +34,7 @@ fn rewrite(wire: &mut Wire) {
 }
 
 /// Waits until the AOF buffer is written to the kernel, so that a process crash loses nothing.
-fn all_written(wire: &mut Wire) {
+fn await_aof_written(wire: &mut Wire) {
     eventually("the AOF buffer is empty", || info(wire, "aof_buffer_length") == "0");
 }
 

@@ -7,7 +7,7 @@ use crate::support::{Process, eventually};
 
 /// Reports only the first difference, to keep the failure output short.
 #[track_caller]
-fn same(found: &[String], wanted: &[String]) {
+fn assert_same_content(found: &[String], wanted: &[String]) {
     for (found, wanted) in found.iter().zip(wanted) {
         assert_eq!(found, wanted);
     }
@@ -32,7 +32,7 @@ const MORE: &[&str] = &[
 ];
 
 #[test]
-fn a_base_of_commands_is_read_here_and_by_redis() {
+fn base_without_rdb_preamble_loads_in_vedette_and_redis() {
     let directives = ["--appendonly", "yes", "--aof-use-rdb-preamble", "no"];
     let mut server = Process::vedette(&directives);
     assert!(files(&server).contains(&"appendonly.aof.1.base.aof".to_owned()), "{:?}", files(&server));
@@ -65,10 +65,10 @@ fn a_base_of_commands_is_read_here_and_by_redis() {
         std::fs::copy(server.path("appendonlydir").join(&name), own.join(&name)).unwrap();
     }
     redis.restart();
-    same(&content(&redis), &before);
+    assert_same_content(&content(&redis), &before);
     assert_eq!(redis.connect().line("FCALL f 0").as_str(), Some("from f"));
     server.restart();
-    same(&content(&server), &before);
+    assert_same_content(&content(&server), &before);
     let mut wire = server.connect();
     assert_eq!(wire.line("FCALL f 0").as_str(), Some("from f"));
     // Switch back to an RDB base at runtime.
@@ -77,7 +77,7 @@ fn a_base_of_commands_is_read_here_and_by_redis() {
     assert!(files(&server).contains(&"appendonly.aof.3.base.rdb".to_owned()), "{:?}", files(&server));
     server.kill();
     server.restart();
-    same(&content(&server), &before);
+    assert_same_content(&content(&server), &before);
 }
 
 #[test]

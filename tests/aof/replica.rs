@@ -1,6 +1,6 @@
 //! A replica's AOF is recreated on each full sync and allows a partial resync after a crash.
 
-use super::{all_written, check_aof, info};
+use super::{await_aof_written, check_aof, info};
 use crate::replication::{content, follow, follows, offset};
 use crate::support::{Process, eventually};
 use vedette::resp::Reply;
@@ -37,7 +37,7 @@ fn replica_resyncs_partially_from_its_aof_after_crash() {
     writer.line("SELECT 0");
     writer.line("INCR count");
     eventually("the replica caught up", || offset(&replica) == offset(&master));
-    all_written(&mut replica.connect());
+    await_aof_written(&mut replica.connect());
     replica.kill();
     check_aof(&replica.path("appendonlydir/appendonly.aof.manifest"));
     writer.line("INCR count");
@@ -54,12 +54,12 @@ fn replica_resyncs_partially_from_its_aof_after_crash() {
 }
 
 #[test]
-fn waitaof_counts_replicas_that_have_it_on_their_disks() {
+fn waitaof_counts_only_replicas_that_fsynced() {
     let master = Process::vedette(&["--appendonly", "yes", "--appendfsync", "always"]);
     let replica = Process::vedette(&["--appendonly", "yes", "--appendfsync", "always"]);
-    let forgetful = Process::vedette(&[]);
+    let replica_without_aof = Process::vedette(&[]);
     follow(&replica, &master);
-    follow(&forgetful, &master);
+    follow(&replica_without_aof, &master);
     let mut wire = master.connect();
     wire.line("SET a 1");
     assert_eq!(wire.line("WAITAOF 1 1 20000"), Reply::Array(vec![Reply::Integer(1), Reply::Integer(1)]));
@@ -71,7 +71,8 @@ fn waitaof_counts_replicas_that_have_it_on_their_disks() {
 #[test]
 fn supervised_server_keeps_replid_and_offset_after_crash() {
     let mut master = Process::vedette(&["--appendonly", "yes", "--appendfsync", "always"]);
-    let place = |server: &Process, field: &str| crate::replication::info(&mut server.connect(), field);
+    let replication_field =
+        |server: &Process, field: &str| crate::replication::info(&mut server.connect(), field);
     let lease = |server: &Process, epoch: &str| {
         let mut wire = server.connect();
         let mut stamp = "0".to_owned();
@@ -87,16 +88,16 @@ fn supervised_server_keeps_replid_and_offset_after_crash() {
     for _ in 0..20 {
         assert!(wire.line("INCR count").as_integer().is_some());
     }
-    let history = place(&master, "master_replid");
+    let replid = replication_field(&master, "master_replid");
     master.kill();
     master.restart();
-    assert_eq!(place(&master, "vedette_role").as_deref(), Some("awaiting"));
+    assert_eq!(replication_field(&master, "vedette_role").as_deref(), Some("awaiting"));
     assert_eq!(
-        place(&master, "vedette_synced").as_deref(),
+        replication_field(&master, "vedette_synced").as_deref(),
         Some("1"),
         "the restored data must count as synced"
     );
-    assert_eq!(place(&master, "master_replid"), history);
+    assert_eq!(replication_field(&master, "master_replid"), replid);
     assert_ne!(offset(&master), 0);
     let mut wire = master.connect();
     wire.line("SELECT 4");

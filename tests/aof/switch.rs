@@ -1,6 +1,6 @@
 //! Enabling and disabling the AOF at runtime, and automatic rewrites.
 
-use super::{all_written, check_aof, info, rewrite, rewrites};
+use super::{await_aof_written, check_aof, info, rewrite, rewrites};
 use crate::replication::content;
 use crate::support::{Process, eventually};
 use vedette::resp::Reply;
@@ -19,7 +19,7 @@ fn enabling_aof_at_runtime_includes_existing_data() {
     wire.line("SET new 1");
     eventually("the initial rewrite finishes", || info(&mut wire, "aof_pending_rewrite") == "0");
     wire.line("SET newer 1");
-    all_written(&mut wire);
+    await_aof_written(&mut wire);
     let before = content(&server);
     server.kill();
     check_aof(&server.path("appendonlydir/appendonly.aof.manifest"));
@@ -43,7 +43,7 @@ fn new_aof_includes_existing_rdb() {
     let mut wire = server.connect();
     assert_eq!(wire.line("DBSIZE"), Reply::Integer(500));
     wire.line("SET after 1");
-    all_written(&mut wire);
+    await_aof_written(&mut wire);
     server.kill();
     server.restart();
     assert_eq!(server.connect().line("DBSIZE"), Reply::Integer(501));

@@ -63,7 +63,7 @@ fn shim(dir: &Path) -> PathBuf {
     library
 }
 
-fn a_sync_that_fails(fsync: &str) {
+fn check_fsync_failure(fsync: &str) {
     let dir = tempfile::tempdir().unwrap();
     let (library, trigger) = (shim(dir.path()), dir.path().join("fail"));
     let mut server = Process::vedette_with(
@@ -106,13 +106,13 @@ fn a_sync_that_fails(fsync: &str) {
 }
 
 #[test]
-fn a_sync_that_fails_with_always_refuses_writes_loses_nothing_and_recovers() {
-    a_sync_that_fails("always");
+fn fsync_failure_refuses_writes_and_recovers_with_always() {
+    check_fsync_failure("always");
 }
 
 #[test]
-fn a_sync_that_fails_with_everysec_refuses_writes_loses_nothing_and_recovers() {
-    a_sync_that_fails("everysec");
+fn fsync_failure_refuses_writes_and_recovers_with_everysec() {
+    check_fsync_failure("everysec");
 }
 
 /// If the directory fsync fails, the new manifest may still be on disk, so the file it names must not be

@@ -56,7 +56,7 @@ fn killed_or_partitioned_master_loses_no_guaranteed_write() {
         let errors = ["refused", "failed"].map(|kind| figures[kind].as_u64());
         assert!(errors.into_iter().sum::<Option<u64>>() > Some(0), "{scenario}: no error counted\n{report}");
         // The number of failovers depends on machine load; these invariants do not.
-        for nothing in [
+        for counter in [
             "lost_waited",
             "old_acks",
             "wiped",
@@ -66,7 +66,7 @@ fn killed_or_partitioned_master_loses_no_guaranteed_write() {
             "lists",
             "told_twice",
         ] {
-            assert_eq!(figures[nothing].as_u64(), Some(0), "{scenario}: {nothing}\n{report}");
+            assert_eq!(figures[counter].as_u64(), Some(0), "{scenario}: {counter}\n{report}");
         }
     }
 }

@@ -7,21 +7,21 @@ use vedette::stdx::Rng;
 
 struct AppliedLog {
     /// The longest sequence of values applied by any node.
-    agreed: Vec<String>,
+    committed: Vec<String>,
 }
 
 impl AppliedLog {
     fn check(&mut self, fleet: &Fleet, seed: u64) {
         for (id, member) in &fleet.members {
-            let common = member.values.len().min(self.agreed.len());
+            let common = member.values.len().min(self.committed.len());
             assert_eq!(
                 member.values[..common],
-                self.agreed[..common],
+                self.committed[..common],
                 "seed {seed} at {} ms: n{id} applied a different log",
                 fleet.now_ms
             );
             if member.values.len() > common {
-                self.agreed = member.values.clone();
+                self.committed = member.values.clone();
             }
         }
     }
@@ -31,7 +31,7 @@ fn play(seed: u64) -> Vec<String> {
     let mut rng = Rng::with_seed(seed);
     let size = [3, 3, 5][rng.usize(0..3)];
     let mut fleet = Fleet::new(size, seed, 8);
-    let mut truth = AppliedLog { agreed: Vec::new() };
+    let mut applied = AppliedLog { committed: Vec::new() };
     let mut next = 0;
     for _ in 0..120 {
         let id = rng.u64(1..=size);
@@ -56,15 +56,15 @@ fn play(seed: u64) -> Vec<String> {
         }
         for _ in 0..rng.u64(1..120) {
             fleet.step();
-            truth.check(&fleet, seed);
+            applied.check(&fleet, seed);
             for id in 1..=size {
                 if fleet.members[&id].consensus.as_ref().is_some_and(|node| node.snapshot_due()) {
                     fleet.compact(id);
                 }
             }
         }
-        assert!(!fleet.story.iter().any(|line| line.contains("ends:") || line.contains("refuses")));
-        fleet.story.clear();
+        assert!(!fleet.trace_lines.iter().any(|line| line.contains("ends:") || line.contains("refuses")));
+        fleet.trace_lines.clear();
     }
     // Faults end here: the cluster must recover with every committed value.
     fleet.crash = None;
@@ -78,14 +78,14 @@ fn play(seed: u64) -> Vec<String> {
     let leader = fleet.leader().unwrap_or_else(|| panic!("seed {seed}: no leader after the faults ended"));
     fleet.propose(leader, "last").unwrap();
     fleet.run(200);
-    truth.check(&fleet, seed);
+    applied.check(&fleet, seed);
     for member in fleet.members.values() {
-        assert_eq!(member.values, truth.agreed, "seed {seed}");
+        assert_eq!(member.values, applied.committed, "seed {seed}");
         assert_eq!(member.values.last().map(String::as_str), Some("last"), "seed {seed}");
         let node = member.consensus.as_ref().unwrap();
         assert!(node.entry_count() < 40, "seed {seed}: the log is not compacted");
     }
-    truth.agreed
+    applied.committed
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn nodes_apply_same_log_under_random_faults() {
 }
 
 /// Proposes a random membership change to the leader.
-fn change_something(fleet: &mut Fleet, rng: &mut Rng, newest: &mut u64) {
+fn propose_random_change(fleet: &mut Fleet, rng: &mut Rng, newest: &mut u64) {
     let Some(leader) = fleet.leader() else { return };
     let known = fleet.members[&leader].consensus.as_ref().map(|node| node.members().clone()).unwrap();
     let pick = |rng: &mut Rng, ids: &std::collections::BTreeSet<u64>| {
@@ -129,7 +129,7 @@ fn change_something(fleet: &mut Fleet, rng: &mut Rng, newest: &mut u64) {
 fn play_with_members(seed: u64) -> (usize, usize) {
     let mut rng = Rng::with_seed(seed);
     let mut fleet = Fleet::new(3, seed, 8);
-    let mut truth = AppliedLog { agreed: Vec::new() };
+    let mut applied = AppliedLog { committed: Vec::new() };
     let (mut newest, mut next) = (3, 0);
     for _ in 0..150 {
         let ids: Vec<u64> = fleet.members.keys().copied().collect();
@@ -146,7 +146,7 @@ fn play_with_members(seed: u64) -> (usize, usize) {
             40..44 => drop(fleet.cut.insert(id)),
             44..58 => fleet.cut.clear(),
             58..60 => fleet.hand_over(id),
-            60..78 => change_something(&mut fleet, &mut rng, &mut newest),
+            60..78 => propose_random_change(&mut fleet, &mut rng, &mut newest),
             _ => {
                 next += 1;
                 for id in ids {
@@ -156,16 +156,16 @@ fn play_with_members(seed: u64) -> (usize, usize) {
         }
         for _ in 0..rng.u64(1..150) {
             fleet.step();
-            truth.check(&fleet, seed);
+            applied.check(&fleet, seed);
             for id in fleet.members.keys().copied().collect::<Vec<_>>() {
                 if fleet.members[&id].consensus.as_ref().is_some_and(|node| node.snapshot_due()) {
                     fleet.compact(id);
                 }
             }
         }
-        let bad = fleet.story.iter().find(|line| line.contains("ends:") || line.contains("refuses"));
+        let bad = fleet.trace_lines.iter().find(|line| line.contains("ends:") || line.contains("refuses"));
         assert_eq!(bad, None, "seed {seed}");
-        fleet.story.clear();
+        fleet.trace_lines.clear();
     }
     fleet.crash = None;
     fleet.cut.clear();
@@ -187,14 +187,14 @@ fn play_with_members(seed: u64) -> (usize, usize) {
     assert!(!members.is_joint(), "seed {seed}: joint consensus never ended");
     fleet.propose(leader, "last").unwrap();
     fleet.run(300);
-    truth.check(&fleet, seed);
+    applied.check(&fleet, seed);
     for id in members.ids() {
         let member = &fleet.members[&id];
-        assert_eq!(member.values, truth.agreed, "seed {seed}: n{id}");
+        assert_eq!(member.values, applied.committed, "seed {seed}: n{id}");
         assert_eq!(member.consensus.as_ref().unwrap().members(), &members, "seed {seed}: n{id}");
     }
-    let changes = truth.agreed.iter().filter(|value| value.contains('-')).count();
-    (truth.agreed.len(), changes)
+    let changes = applied.committed.iter().filter(|value| value.contains('-')).count();
+    (applied.committed.len(), changes)
 }
 
 #[test]
@@ -208,14 +208,14 @@ fn nodes_apply_same_log_across_membership_changes() {
 
 #[test]
 fn same_seed_gives_same_trace() {
-    let story = |seed| {
+    let trace = |seed| {
         let mut fleet = Fleet::new(5, seed, 8);
         fleet.trace = true;
         fleet.run(700);
         fleet.cut.extend([1, 2]);
         fleet.run(2000);
-        fleet.story
+        fleet.trace_lines
     };
-    assert_eq!(story(4), story(4));
-    assert_ne!(story(4), story(5));
+    assert_eq!(trace(4), trace(4));
+    assert_ne!(trace(4), trace(5));
 }

@@ -29,7 +29,7 @@ pub struct Member {
     pub disk: Stored,
     /// The state machine: the committed values restored or applied so far.
     pub values: Vec<String>,
-    lives: u64,
+    starts: u64,
     /// Created after bootstrap, so it waits to be added.
     joins: bool,
 }
@@ -47,14 +47,14 @@ pub struct Fleet {
     pub cut: BTreeSet<NodeId>,
     pub trace: bool,
     /// Trace lines, drained by the caller.
-    pub story: Vec<String>,
+    pub trace_lines: Vec<String>,
     packets: Vec<Packet>,
     seed: u64,
     compact_after: u64,
     /// The node with this ID stops after this many more actions, in the middle of a batch.
     pub crash: Option<(NodeId, usize)>,
     /// The leader of each term, to check that no term has two.
-    pub led: BTreeMap<u64, NodeId>,
+    pub leader_by_term: BTreeMap<u64, NodeId>,
     left: BTreeSet<NodeId>,
 }
 
@@ -65,12 +65,12 @@ impl Fleet {
             members: (1..=size).map(|id| (id, Member::default())).collect(),
             cut: BTreeSet::new(),
             trace: false,
-            story: Vec::new(),
+            trace_lines: Vec::new(),
             packets: Vec::new(),
             seed,
             compact_after,
             crash: None,
-            led: BTreeMap::new(),
+            leader_by_term: BTreeMap::new(),
             left: BTreeSet::new(),
         };
         for id in 1..=size {
@@ -84,12 +84,12 @@ impl Fleet {
     }
 
     fn record(&mut self, id: NodeId, what: String) {
-        self.story.push(format!("@{} n{id} {what}", self.now_ms));
+        self.trace_lines.push(format!("@{} n{id} {what}", self.now_ms));
     }
 
     fn initial_voters(&self, asking: NodeId) -> Vec<NodeId> {
-        let founders = self.members.iter().filter(|(_, member)| !member.joins).map(|(id, _)| *id);
-        if self.members[&asking].joins { Vec::new() } else { founders.collect() }
+        let bootstrap_voters = self.members.iter().filter(|(_, member)| !member.joins).map(|(id, _)| *id);
+        if self.members[&asking].joins { Vec::new() } else { bootstrap_voters.collect() }
     }
 
     /// Starts a node that is not yet a member.
@@ -112,7 +112,7 @@ impl Fleet {
         };
         let mut actions = Vec::new();
         let index = node.change_members(now, change, value.as_bytes(), &mut actions);
-        self.carry_out(id, actions);
+        self.execute_all(id, actions);
         index
     }
 
@@ -127,13 +127,13 @@ impl Fleet {
         };
         let now = self.now();
         let member = self.members.get_mut(&id).unwrap();
-        member.lives += 1;
+        member.starts += 1;
         member.values.clear();
-        let seed = self.seed * 1000 + id * 100 + member.lives;
+        let seed = self.seed * 1000 + id * 100 + member.starts;
         match Consensus::new(settings, member.disk.clone(), seed, now) {
             Ok((consensus, actions)) => {
                 member.consensus = Some(consensus);
-                self.carry_out(id, actions);
+                self.execute_all(id, actions);
             }
             Err(error) => self.refuse(id, &error),
         }
@@ -165,7 +165,7 @@ impl Fleet {
         };
         let mut actions = Vec::new();
         let index = node.propose(now, data.as_bytes().to_vec(), &mut actions);
-        self.carry_out(id, actions);
+        self.execute_all(id, actions);
         index
     }
 
@@ -177,21 +177,21 @@ impl Fleet {
         assert!(state.len() < MAX_STATE);
         let mut actions = Vec::new();
         node.compact(node.applied(), state, &mut actions).unwrap();
-        self.carry_out(id, actions);
+        self.execute_all(id, actions);
     }
 
     pub fn hand_over(&mut self, id: NodeId) {
         let Some(node) = self.members.get_mut(&id).unwrap().consensus.as_mut() else { return };
         let mut actions = Vec::new();
         node.hand_over(|_| true, &mut actions);
-        self.carry_out(id, actions);
+        self.execute_all(id, actions);
     }
 
     pub fn adopt(&mut self, id: NodeId) {
         let Some(node) = self.members.get_mut(&id).unwrap().consensus.as_mut() else { return };
         let mut actions = Vec::new();
         node.adopt_state("as the script says", &mut actions);
-        self.carry_out(id, actions);
+        self.execute_all(id, actions);
     }
 
     fn input(&mut self, id: NodeId, input: Input) {
@@ -199,14 +199,14 @@ impl Fleet {
         let Some(node) = self.members.get_mut(&id).and_then(|m| m.consensus.as_mut()) else { return };
         let mut actions = Vec::new();
         node.handle(now, input, &mut actions);
-        self.carry_out(id, actions);
+        self.execute_all(id, actions);
     }
 
     pub fn deliver(&mut self, from: NodeId, to: NodeId, bytes: Vec<u8>) {
         self.input(to, Input::Message { from, bytes });
     }
 
-    fn carry_out(&mut self, id: NodeId, actions: Vec<Action>) {
+    fn execute_all(&mut self, id: NodeId, actions: Vec<Action>) {
         for action in actions {
             if let Some((victim, left)) = &mut self.crash
                 && *victim == id
@@ -218,7 +218,7 @@ impl Fleet {
                 }
                 *left -= 1;
             }
-            if !self.one(id, action) {
+            if !self.execute_one(id, action) {
                 return;
             }
         }
@@ -234,7 +234,7 @@ impl Fleet {
     }
 
     /// Executes one action. Returns `false` if the action stopped the node.
-    fn one(&mut self, id: NodeId, action: Action) -> bool {
+    fn execute_one(&mut self, id: NodeId, action: Action) -> bool {
         match action {
             Action::Persist(persist) => {
                 commit(&mut self.members.get_mut(&id).unwrap().disk, &persist);
@@ -265,7 +265,7 @@ impl Fleet {
                 let leader = leader.map_or("nobody".to_owned(), |id| format!("n{id}"));
                 self.record(id, format!("{} in term {term}, follows {leader}", role.name()));
                 if role == vedette::consensus::Role::Leader {
-                    let known = *self.led.entry(term).or_insert(id);
+                    let known = *self.leader_by_term.entry(term).or_insert(id);
                     assert_eq!(known, id, "two leaders in term {term}");
                 }
             }

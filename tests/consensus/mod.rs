@@ -75,13 +75,13 @@ fn play(script: &str) -> String {
         for command in commands.lines().filter(|line| !line.starts_with('#')) {
             silent = false;
             if let Some(note) = execute(&mut fleet, command) {
-                fleet.story.push(note);
+                fleet.trace_lines.push(note);
             }
         }
         if !silent {
             played.push_str("---\n");
         }
-        for line in fleet.story.drain(..) {
+        for line in fleet.trace_lines.drain(..) {
             let _ = writeln!(played, "{line}");
         }
     }
@@ -89,10 +89,10 @@ fn play(script: &str) -> String {
 }
 
 fn execute(fleet: &mut Fleet, command: &str) -> Option<String> {
-    let words: Vec<&str> = command.split_whitespace().collect();
-    let number = |at: usize| words.get(at).and_then(|word| word.parse::<u64>().ok());
+    let args: Vec<&str> = command.split_whitespace().collect();
+    let number = |at: usize| args.get(at).and_then(|word| word.parse::<u64>().ok());
     let id = number(1).unwrap_or(0);
-    match words[0] {
+    match args[0] {
         "fleet" => *fleet = Fleet::new(id, number(2).unwrap_or(1), 1000),
         "run" => fleet.run(id),
         "elect" => {
@@ -100,9 +100,9 @@ fn execute(fleet: &mut Fleet, command: &str) -> Option<String> {
             while fleet.leader().is_none() && fleet.now_ms < deadline {
                 fleet.step();
             }
-            fleet.leader().is_none().then(|| fleet.story.push("nobody leads".to_owned()));
+            fleet.leader().is_none().then(|| fleet.trace_lines.push("nobody leads".to_owned()));
         }
-        "propose" => match fleet.propose(id, words[2]) {
+        "propose" => match fleet.propose(id, args[2]) {
             Ok(index) => return Some(format!("index {index}")),
             Err(error) => return Some(format!("refused: {error}")),
         },
@@ -120,12 +120,12 @@ fn execute(fleet: &mut Fleet, command: &str) -> Option<String> {
             if let Some(term) = number(3) {
                 (disk.hard_state.term, disk.hard_state.vote) = (term, 0);
                 // The node forgot these terms, so they may legitimately get a second leader.
-                fleet.led.retain(|led, _| *led <= term);
+                fleet.leader_by_term.retain(|led, _| *led <= term);
             }
         }
         "forge" => {
             let disk = &mut fleet.members.get_mut(&id)?.disk;
-            disk.entries.iter_mut().find(|entry| Some(entry.index) == number(2))?.data = words[3].into();
+            disk.entries.iter_mut().find(|entry| Some(entry.index) == number(2))?.data = args[3].into();
         }
         "adopt" => fleet.adopt(id),
         "pause" => {
@@ -137,7 +137,7 @@ fn execute(fleet: &mut Fleet, command: &str) -> Option<String> {
         "hand-over" => fleet.hand_over(id),
         "join" => fleet.join(id),
         "learner" | "promote" | "remove" | "replace" => {
-            let change = match words[0] {
+            let change = match args[0] {
                 "learner" => Change::AddLearner(number(2)?),
                 "promote" => Change::Promote(number(2)?),
                 "remove" => Change::Remove(number(2)?),
@@ -157,14 +157,14 @@ fn execute(fleet: &mut Fleet, command: &str) -> Option<String> {
                         members.voters, members.outgoing, members.learners
                     )
                 });
-                fleet.story.push(format!("n{id} {line}"));
+                fleet.trace_lines.push(format!("n{id} {line}"));
             }
         }
-        "trace" => fleet.trace = words[1] == "on",
+        "trace" => fleet.trace = args[1] == "on",
         "state" => {
             for (id, member) in &fleet.members {
                 let line = member.consensus.as_ref().map_or("stopped".to_owned(), state);
-                fleet.story.push(format!("n{id} {line} values={}", member.values.join(",")));
+                fleet.trace_lines.push(format!("n{id} {line} values={}", member.values.join(",")));
             }
         }
         other => panic!("no such command: {other}"),

@@ -23,26 +23,26 @@ pub enum Mode {
     /// elements that compare equal have no defined order.
     Collated,
     /// Not supported by Redis 7.0; covered by the golden scripts.
-    Newer,
+    Unsupported,
     /// Modifies data randomly, so stock Redis receives the commands we propagated instead.
-    Chance,
+    RandomWrite,
 }
 
 pub fn mode_of(argv: &[Vec<u8>]) -> Mode {
     match argv[0].to_ascii_lowercase().as_slice() {
-        b"scan" | b"hscan" | b"sscan" | b"zscan" if is_slice(argv) => Mode::Errors,
+        b"scan" | b"hscan" | b"sscan" | b"zscan" if is_partial_scan(argv) => Mode::Errors,
         // Vedette has its own help texts.
         b"object" | b"xgroup" | b"xinfo"
             if argv.get(1).is_some_and(|arg| arg.eq_ignore_ascii_case(b"help")) =>
         {
             Mode::Errors
         }
-        b"zrank" | b"zrevrank" if argv.len() == 4 => Mode::Newer,
+        b"zrank" | b"zrevrank" if argv.len() == 4 => Mode::Unsupported,
         // The payload layout is implementation-defined.
         b"dump" => Mode::Shape,
         b"sort" | b"sort_ro" => mode_of_sort(argv),
-        b"spop" => Mode::Chance,
-        b"xadd" if argv.iter().any(|word| word == b"*") => Mode::Chance,
+        b"spop" => Mode::RandomWrite,
+        b"xadd" if argv.iter().any(|word| word == b"*") => Mode::RandomWrite,
         b"xpending" | b"xinfo" => Mode::Clocks,
         b"randomkey" | b"srandmember" | b"hrandfield" | b"zrandmember" => Mode::Shape,
         b"smembers" | b"sinter" | b"sunion" | b"sdiff" | b"hgetall" | b"hkeys" | b"hvals" | b"keys"
@@ -61,10 +61,10 @@ fn mode_of_sort(argv: &[Vec<u8>]) -> Mode {
     let is_sorted = by.is_none_or(|by| by.contains(&b'*'));
     // RENAME and COPY can put a set under the key of another command family.
     let may_be_set = argv.get(1).is_some_and(|key| !key.starts_with(b"y"));
-    let left_open = by.is_some() && if is_sorted { has("alpha") } else { may_be_set };
+    let order_undefined = by.is_some() && if is_sorted { has("alpha") } else { may_be_set };
     match () {
         () if by.is_none() && has("alpha") && !has("store") && !has("get") => Mode::Collated,
-        () if !left_open || has("store") => Mode::Exact,
+        () if !order_undefined || has("store") => Mode::Exact,
         () if has("limit") && has("get") => Mode::Errors,
         () if has("limit") => Mode::Shape,
         () => Mode::AnyOrder,
@@ -72,7 +72,7 @@ fn mode_of_sort(argv: &[Vec<u8>]) -> Mode {
 }
 
 /// Whether this scan may return only part of the collection.
-fn is_slice(argv: &[Vec<u8>]) -> bool {
+fn is_partial_scan(argv: &[Vec<u8>]) -> bool {
     let at = if argv[0].eq_ignore_ascii_case(b"scan") { 1 } else { 2 };
     argv.len() > at && (argv[at] != b"0" || !argv.iter().any(|word| word == b"100000"))
 }
@@ -148,7 +148,7 @@ fn without_clocks(reply: &Reply) -> Reply {
 }
 
 pub fn compare(mode: Mode, ours: &[u8], theirs: &[u8]) -> Result<(), String> {
-    if ours == theirs || mode == Mode::Newer {
+    if ours == theirs || mode == Mode::Unsupported {
         return Ok(());
     }
     let (a, used) = parse(ours, 1 << 26)
@@ -209,7 +209,7 @@ pub fn compare(mode: Mode, ours: &[u8], theirs: &[u8]) -> Result<(), String> {
 }
 
 #[test]
-fn differences_are_seen() {
+fn compare_detects_differences() {
     assert!(compare(Mode::Exact, b"*2\r\n:1\r\n:2\r\n", b"*2\r\n:2\r\n:1\r\n").is_err());
     assert!(compare(Mode::AnyOrder, b"*2\r\n:1\r\n:2\r\n", b"*2\r\n:2\r\n:1\r\n").is_ok());
     assert!(compare(Mode::AnyOrder, b"*1\r\n:1\r\n", b"~1\r\n:1\r\n").is_err());

@@ -30,7 +30,7 @@ fn values_are_restored_on_the_other_side() {
     stock.reset(Protocol::Resp2);
     let mut ours = Executor::new(1);
     let many = |prefix: &str| (0..2500).map(|n| format!(" {prefix}{n}")).collect::<String>();
-    let makers = [
+    let setup_commands = [
         "SET text hello".to_owned(),
         "SET number -129".to_owned(),
         format!("SET long {}", "abc".repeat(400)),
@@ -48,10 +48,10 @@ fn values_are_restored_on_the_other_side() {
         "XGROUP CREATE newstream group 0-7 MKSTREAM ENTRIESREAD 3".to_owned(),
         "GEOADD geo 13.361389 38.115556 Palermo 15.087269 37.502669 Catania".to_owned(),
     ];
-    for maker in &makers {
+    for maker in &setup_commands {
         let argv = split_args(maker);
-        let ours_said = ours.execute(&argv, Protocol::Resp2);
-        assert_eq!(ours_said, ask(&mut stock, &argv), "{maker}");
+        let our_reply = ours.execute(&argv, Protocol::Resp2);
+        assert_eq!(our_reply, ask(&mut stock, &argv), "{maker}");
         let key = if argv[0] == b"XGROUP" { &argv[2] } else { &argv[1] };
         let dump = [b"DUMP".to_vec(), key.clone()];
         let (from_us, from_them) =
@@ -60,7 +60,7 @@ fn values_are_restored_on_the_other_side() {
             |payload| [b"RESTORE".to_vec(), b"copy".to_vec(), b"0".to_vec(), payload, b"REPLACE".to_vec()];
         assert_eq!(ours.execute(&restore(from_them), Protocol::Resp2), b"+OK\r\n", "{maker}");
         assert_eq!(ask(&mut stock, &restore(from_us)), b"+OK\r\n", "{maker}");
-        let question = match argv[0].as_slice() {
+        let read_command = match argv[0].as_slice() {
             b"RPUSH" => "LRANGE copy 0 -1",
             b"SADD" => "SMEMBERS copy",
             b"HSET" => "HGETALL copy",
@@ -68,9 +68,11 @@ fn values_are_restored_on_the_other_side() {
             b"ZADD" | b"GEOADD" => "ZRANGE copy 0 -1 WITHSCORES",
             _ => "GET copy",
         };
-        let (a, b) =
-            (ours.execute(&split_args(question), Protocol::Resp2), ask(&mut stock, &split_args(question)));
-        compare::compare(Mode::AnyOrder, &a, &b).unwrap_or_else(|why| panic!("{maker}: {why}"));
+        let (a, b) = (
+            ours.execute(&split_args(read_command), Protocol::Resp2),
+            ask(&mut stock, &split_args(read_command)),
+        );
+        compare::compare(Mode::AnyOrder, &a, &b).unwrap_or_else(|difference| panic!("{maker}: {difference}"));
         let kind = split_args("TYPE copy");
         assert_eq!(ours.execute(&kind, Protocol::Resp2), ask(&mut stock, &kind), "{maker}");
     }

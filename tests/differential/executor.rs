@@ -41,17 +41,17 @@ impl Executor {
     pub fn execute(&mut self, argv: &[Vec<u8>], protocol: Protocol) -> Vec<u8> {
         let mut out = Vec::new();
         let mut reply = Writer::new(&mut out, protocol);
-        let words: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
-        let name = String::from_utf8_lossy(words[0]).to_ascii_lowercase();
+        let args: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
+        let name = String::from_utf8_lossy(args[0]).to_ascii_lowercase();
         let Some(command) = self.by_name.get(name.as_str()) else {
             panic!("the generator asked for an unknown command {name}");
         };
-        if !command.spec.arity.accepts(words.len()) {
+        if !command.spec.arity.accepts(args.len()) {
             reply.error(&CommandError::Arity(name).to_string());
             return out;
         }
         self.effects.clear();
-        let mut unit = CommandContext {
+        let mut context = CommandContext {
             now: now(),
             keyspace: &mut self.keyspace,
             db: self.db,
@@ -63,7 +63,7 @@ impl Executor {
             string_bytes_max: 512 << 20,
             in_script: false,
         };
-        if let Err(error) = (command.handler)(&mut unit, &words, &mut reply) {
+        if let Err(error) = (command.handler)(&mut context, &args, &mut reply) {
             reply.truncate(0);
             reply.error(&error.to_string());
             assert_eq!(self.effects.dirty, 0, "an error that changed data: {name}");

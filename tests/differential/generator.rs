@@ -150,8 +150,8 @@ impl Generator {
         let mut args = Vec::new();
         self.expand(template, &mut args);
         // Server-level templates are not corrupted, because some arity errors are worded differently.
-        let may_spoil = !self.templates.contains(&"EXEC");
-        if self.rng.u32(..30) == 0 && may_spoil {
+        let may_corrupt = !self.templates.contains(&"EXEC");
+        if self.rng.u32(..30) == 0 && may_corrupt {
             self.corrupt_args(&mut args);
         }
         if self.rng.u32(..8) == 0 {
@@ -213,7 +213,7 @@ impl Generator {
                         self.expand(choice, args);
                     }
                 }
-                b'{' => self.word(&token[1..token.len() - 1], args),
+                b'{' => self.expand_placeholder(&token[1..token.len() - 1], args),
                 _ => args.push(token.into()),
             }
             rest = after.trim_start();
@@ -235,14 +235,14 @@ impl Generator {
         from[self.rng.usize(..from.len())].to_owned()
     }
 
-    fn word(&mut self, kind: &str, args: &mut Vec<Vec<u8>>) {
+    fn expand_placeholder(&mut self, kind: &str, args: &mut Vec<Vec<u8>>) {
         let family = |rng: &mut Rng, name: char| format!("{name}{}", rng.u32(..4));
         let now_s = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs();
-        if let Some(word) = self.streams.word(kind, &mut self.rng) {
+        if let Some(word) = self.streams.expand_placeholder(kind, &mut self.rng) {
             args.push(word.into_bytes());
             return;
         }
-        if let Some(word) = served::word(kind, &mut self.rng) {
+        if let Some(word) = served::expand_placeholder(kind, &mut self.rng) {
             args.push(word.into_bytes());
             return;
         }
@@ -337,7 +337,7 @@ impl Generator {
             },
             "ow" if self.rng.u32(..30) == 0 => "foo".into(),
             "ow" => self.pick(&["WRAP", "SAT", "FAIL", "wrap"]),
-            "at2" => return self.place(args),
+            "at2" => return self.push_coordinates(args),
             "rad" if self.rng.u32(..20) == 0 => self.pick(FLOATS),
             "rad" => self.pick(&["0", "1", "50", "120.5", "500", "1500", "4000", "9000", "20000", "100000"]),
             "gu" => self.pick(&["m", "km", "km", "km", "ft", "mi", "KM", "yards"]),
@@ -354,7 +354,7 @@ impl Generator {
 
     /// Appends a longitude and a latitude; about half of the points are close together. Six decimals avoid
     /// equal distances, whose order is undefined.
-    fn place(&mut self, args: &mut Vec<Vec<u8>>) {
+    fn push_coordinates(&mut self, args: &mut Vec<Vec<u8>>) {
         let (longitude, latitude) = match self.rng.u32(..20) {
             0 => (self.pick(FLOATS), format!("{:.6}", self.rng.f64() * 180.0 - 90.0)),
             1..9 => (

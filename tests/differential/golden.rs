@@ -16,7 +16,7 @@ struct Step {
     head: String,
     request: String,
     reply: String,
-    ours_alone: bool,
+    vedette_only: bool,
 }
 
 fn scripts() -> Vec<PathBuf> {
@@ -34,7 +34,12 @@ fn steps(text: &str) -> Vec<Step> {
         if line.starts_with("> ") || line.starts_with("3> ") {
             let ours_alone = head.lines().any(|line| line.starts_with('!'));
             let head = std::mem::take(&mut head);
-            steps.push(Step { head, request: line.to_owned(), reply: String::new(), ours_alone });
+            steps.push(Step {
+                head,
+                request: line.to_owned(),
+                reply: String::new(),
+                vedette_only: ours_alone,
+            });
         } else if line.starts_with('#') || line.starts_with('!') || line.is_empty() {
             head += line;
             head += "\n";
@@ -47,15 +52,15 @@ fn steps(text: &str) -> Vec<Step> {
 }
 
 fn request(step: &Step) -> (Protocol, Vec<Vec<u8>>) {
-    let (protocol, words) = match step.request.strip_prefix("3> ") {
-        Some(words) => (Protocol::Resp3, words),
+    let (protocol, args) = match step.request.strip_prefix("3> ") {
+        Some(args) => (Protocol::Resp3, args),
         None => (Protocol::Resp2, &step.request[2..]),
     };
-    (protocol, split_words(words.as_bytes()).expect("balanced quotes"))
+    (protocol, split_words(args.as_bytes()).expect("balanced quotes"))
 }
 
 /// Formats a reply as in the scripts. An empty line is written as `''`, because blank lines separate steps.
-fn shown(reply: &[u8]) -> String {
+fn format_reply(reply: &[u8]) -> String {
     let text = String::from_utf8_lossy(reply).replace("\r\n", "\n");
     text.lines().map(|line| if line.is_empty() { "''\n".to_owned() } else { format!("{line}\n") }).collect()
 }
@@ -66,7 +71,7 @@ fn vedette_matches_golden_scripts() {
         let mut executor = Executor::new(1);
         for step in steps(&std::fs::read_to_string(&path).expect("a script")) {
             let (protocol, argv) = request(&step);
-            let reply = shown(&executor.execute(&argv, protocol));
+            let reply = format_reply(&executor.execute(&argv, protocol));
             assert_eq!(reply, step.reply, "{}: {}", path.display(), step.request);
         }
     }
@@ -78,21 +83,21 @@ fn stock_redis_matches_golden_scripts() {
     let mut stock = Stock::start();
     for path in scripts() {
         stock.reset(Protocol::Resp2);
-        let mut spoken = Protocol::Resp2;
+        let mut current_protocol = Protocol::Resp2;
         let mut blessed = String::new();
         for step in steps(&std::fs::read_to_string(&path).expect("a script")) {
             let (protocol, argv) = request(&step);
             let mut reply = step.reply.clone();
-            if !step.ours_alone {
-                if protocol != spoken {
+            if !step.vedette_only {
+                if protocol != current_protocol {
                     stock.send(if protocol == Protocol::Resp3 { b"HELLO 3\r\n" } else { b"HELLO 2\r\n" });
                     stock.receive();
-                    spoken = protocol;
+                    current_protocol = protocol;
                 }
                 let mut bytes = Vec::new();
                 vedette::resp::encode::command(&mut bytes, &argv);
                 stock.send(&bytes);
-                reply = shown(&stock.receive());
+                reply = format_reply(&stock.receive());
             }
             if bless {
                 blessed += &format!("{}{}\n{}", step.head, step.request, reply);

@@ -23,8 +23,8 @@ const COMMANDS_PER_SEED: usize = 12_000;
 /// with larger batches, both have already run later commands.
 const BATCH: usize = 200;
 
-fn setting(name: &str, usual: u64) -> u64 {
-    std::env::var(name).ok().and_then(|n| n.parse().ok()).unwrap_or(usual)
+fn setting(name: &str, default_value: u64) -> u64 {
+    std::env::var(name).ok().and_then(|n| n.parse().ok()).unwrap_or(default_value)
 }
 
 /// Describes the keys that exist on only one side and our values for the request's keys, each with its recent
@@ -59,11 +59,11 @@ fn state(executor: &Executor, stock: &mut Stock, argv: &[Vec<u8>], before: &[Vec
 }
 
 fn show(argv: &[Vec<u8>]) -> String {
-    let words = argv.iter().map(|word| {
+    let args = argv.iter().map(|word| {
         let text = word.escape_ascii().to_string();
         if text.len() > 60 { format!("{}...({} bytes)", &text[..40], word.len()) } else { text }
     });
-    let shown = words.take(14).collect::<Vec<_>>().join(" ");
+    let shown = args.take(14).collect::<Vec<_>>().join(" ");
     if argv.len() > 14 { format!("{shown} ... {} words", argv.len()) } else { shown }
 }
 
@@ -113,7 +113,7 @@ fn run_seed(
             for command in &propagated {
                 replica.execute(command, Protocol::Resp2);
             }
-            let replies = if mode == Mode::Chance {
+            let replies = if mode == Mode::RandomWrite {
                 propagated.iter().for_each(|command| vedette::resp::encode::command(&mut out, command));
                 propagated.len()
             } else {
@@ -131,10 +131,10 @@ fn run_seed(
                 stock.receive();
             }
             let replies: Vec<Vec<u8>> = (0..sent_one.replies).map(|_| stock.receive()).collect();
-            if sent_one.mode == Mode::Chance {
+            if sent_one.mode == Mode::RandomWrite {
                 continue;
             }
-            if let Err(why) = compare::compare(sent_one.mode, &sent_one.reply, &replies[0]) {
+            if let Err(difference) = compare::compare(sent_one.mode, &sent_one.reply, &replies[0]) {
                 let keys: Vec<&Vec<u8>> = sent_one.argv.iter().skip(1).take(4).collect();
                 let before = sent[..at].iter().rev().filter(|s| s.argv.iter().any(|w| keys.contains(&w)));
                 let history: Vec<String> = before.take(12).map(|s| show(&s.argv)).collect();
@@ -143,7 +143,7 @@ fn run_seed(
                     _ => String::new(),
                 };
                 return Err(format!(
-                    "seed {seed} {protocol:?}, command {}: {}\n  ours:  {}\n  redis: {}\n  {why}\n    {held}\n  before it, newest first:\n    {}",
+                    "seed {seed} {protocol:?}, command {}: {}\n  ours:  {}\n  redis: {}\n  {difference}\n    {held}\n  before it, newest first:\n    {}",
                     done + at,
                     show(&sent_one.argv),
                     sent_one.reply.escape_ascii(),
@@ -170,24 +170,24 @@ fn run_seed(
 }
 
 #[test]
-fn replies_are_those_of_stock_redis() {
+fn replies_match_stock_redis() {
     compare_seeds(6, Generator::new);
 }
 
 #[test]
-fn streams_are_those_of_stock_redis() {
+fn stream_replies_match_stock_redis() {
     compare_seeds(4, Generator::streams);
 }
 
 #[test]
-fn data_commands_and_streams_mixed_are_those_of_stock_redis() {
+fn mixed_data_and_stream_replies_match_stock_redis() {
     compare_seeds(2, Generator::mixed);
 }
 
-fn compare_seeds(usual: u64, generator: fn(u64) -> Generator) {
+fn compare_seeds(default_value: u64, generator: fn(u64) -> Generator) {
     let mut stock = Stock::start();
     let (mut compared, mut differences) = (0, Vec::new());
-    let seeds = setting("VEDETTE_DIFFERENTIAL_SEEDS", usual);
+    let seeds = setting("VEDETTE_DIFFERENTIAL_SEEDS", default_value);
     let first = setting("VEDETTE_DIFFERENTIAL_FIRST", 1);
     for seed in first..first + seeds {
         let protocol = if seed % 2 == 0 { Protocol::Resp3 } else { Protocol::Resp2 };

@@ -323,7 +323,7 @@ const RULES: &[&str] = &[
 ];
 
 /// Returns a random argument for the placeholder `kind`, or `None` if this module does not define it.
-pub fn word(kind: &str, rng: &mut Rng) -> Option<String> {
+pub fn expand_placeholder(kind: &str, rng: &mut Rng) -> Option<String> {
     let mut pick = |from: &[&str]| Some(from[rng.usize(..from.len())].to_owned());
     match kind {
         "lua" => pick(SCRIPTS),
@@ -343,7 +343,7 @@ pub fn word(kind: &str, rng: &mut Rng) -> Option<String> {
 }
 
 /// Resets the settings that the templates change.
-const LISTPACKS: &str = "CONFIG SET hash-max-listpack-entries 128 maxmemory 0\r\n";
+const RESET_CONFIG: &str = "CONFIG SET hash-max-listpack-entries 128 maxmemory 0\r\n";
 
 struct CommandSource {
     served: Generator,
@@ -384,8 +384,8 @@ impl CommandSource {
         if self.rng.u32(..3) == 0 {
             return self.data();
         }
-        let words = self.served.next();
-        for command in words.split(|word| word == b";").filter(|command| !command.is_empty()) {
+        let tokens = self.served.next();
+        for command in tokens.split(|word| word == b";").filter(|command| !command.is_empty()) {
             let mut argv = Vec::new();
             for word in command {
                 match word.as_slice() {
@@ -424,31 +424,36 @@ fn mode_of(argv: &[Vec<u8>]) -> Mode {
     }
 }
 
-fn ask_both(seed: u64, commands: usize, ours: &mut Stock, theirs: &mut Stock) -> Result<usize, String> {
+fn compare_servers(
+    seed: u64,
+    commands: usize,
+    ours: &mut Stock,
+    theirs: &mut Stock,
+) -> Result<usize, String> {
     let protocol = if seed.is_multiple_of(2) { Protocol::Resp3 } else { Protocol::Resp2 };
     for server in [&mut *ours, &mut *theirs] {
         server.reset(protocol);
-        for line in ["SCRIPT FLUSH\r\n", "FUNCTION FLUSH\r\n", "ACL DELUSER u1 u2 u3\r\n", LISTPACKS] {
+        for line in ["SCRIPT FLUSH\r\n", "FUNCTION FLUSH\r\n", "ACL DELUSER u1 u2 u3\r\n", RESET_CONFIG] {
             server.send(line.as_bytes());
             server.receive();
         }
     }
-    let mut asker = CommandSource::new(seed, protocol);
+    let mut source = CommandSource::new(seed, protocol);
     let mut done = 0;
     let mut before: VecDeque<Vec<Vec<u8>>> = VecDeque::new();
     while done < commands {
-        let mut batch: Vec<Vec<Vec<u8>>> = (0..BATCH).map(|_| asker.next()).collect();
-        batch.extend(asker.pending.drain(..));
+        let mut batch: Vec<Vec<Vec<u8>>> = (0..BATCH).map(|_| source.next()).collect();
+        batch.extend(source.pending.drain(..));
         let mut out = Vec::new();
         batch.iter().for_each(|argv| vedette::resp::encode::command(&mut out, argv));
         ours.send(&out);
         theirs.send(&out);
         for argv in batch {
             let (own, other) = (ours.receive(), theirs.receive());
-            if let Err(why) = compare::compare(mode_of(&argv), &own, &other) {
+            if let Err(difference) = compare::compare(mode_of(&argv), &own, &other) {
                 let history: Vec<String> = before.iter().rev().take(14).map(|argv| show(argv)).collect();
                 return Err(format!(
-                    "seed {seed} {protocol:?}, command {done}: {}\n  ours:  {}\n  redis: {}\n  {why}\n  before it, newest first:\n    {}",
+                    "seed {seed} {protocol:?}, command {done}: {}\n  ours:  {}\n  redis: {}\n  {difference}\n  before it, newest first:\n    {}",
                     show(&argv),
                     own.escape_ascii(),
                     other.escape_ascii(),
@@ -466,19 +471,19 @@ fn ask_both(seed: u64, commands: usize, ours: &mut Stock, theirs: &mut Stock) ->
 }
 
 #[test]
-fn whole_servers_answer_alike() {
+fn full_server_replies_match_stock_redis() {
     let number = |name: &str, usual| std::env::var(name).ok().and_then(|n| n.parse().ok()).unwrap_or(usual);
     let (first, seeds) = (number("VEDETTE_DIFFERENTIAL_FIRST", 1), number("VEDETTE_DIFFERENTIAL_SEEDS", 4));
     let own = Process::vedette(&[]);
-    let (mut ours, mut theirs) = (Stock::of(own.port), Stock::start());
+    let (mut ours, mut theirs) = (Stock::connect(own.port), Stock::start());
     let (mut compared, mut differences) = (0, Vec::new());
     for seed in first..first + seeds {
-        match ask_both(seed, 3000, &mut ours, &mut theirs) {
+        match compare_servers(seed, 3000, &mut ours, &mut theirs) {
             Ok(count) => compared += count,
             Err(difference) => {
                 differences.push(difference);
                 // Reconnect to discard replies still in flight for this seed.
-                (ours, theirs) = (Stock::of(own.port), Stock::start());
+                (ours, theirs) = (Stock::connect(own.port), Stock::start());
             }
         }
     }
@@ -488,23 +493,23 @@ fn whole_servers_answer_alike() {
 
 fn names(reply: &[u8]) -> BTreeSet<String> {
     let (reply, _) = parse(reply, 1 << 26).expect("a reply").expect("a whole one");
-    let words = reply.as_array().unwrap_or(&[]).iter().filter_map(Reply::as_str);
-    words.map(str::to_owned).collect()
+    let tokens = reply.as_array().unwrap_or(&[]).iter().filter_map(Reply::as_str);
+    tokens.map(str::to_owned).collect()
 }
 
 #[test]
 fn every_command_is_compared_or_left_out_for_a_reason() {
     let own = Process::vedette(&[]);
-    let mut lists = [Stock::of(own.port), Stock::start()].map(|mut server| {
+    let mut lists = [Stock::connect(own.port), Stock::start()].map(|mut server| {
         server.send(b"COMMAND LIST\r\n");
         names(&server.receive())
     });
     let [ours, theirs] = &mut lists;
     let (mut data, mut streams) = (Generator::new(1), Generator::streams(1));
-    let mut asker = CommandSource::new(1, Protocol::Resp2);
+    let mut source = CommandSource::new(1, Protocol::Resp2);
     let mut asked = BTreeSet::new();
     for _ in 0..20_000 {
-        for argv in [data.next(), streams.next(), asker.next()] {
+        for argv in [data.next(), streams.next(), source.next()] {
             let name = String::from_utf8_lossy(&argv[0]).to_ascii_lowercase();
             if let Some(sub) = argv.get(1) {
                 asked.insert(format!("{name}|{}", String::from_utf8_lossy(sub).to_ascii_lowercase()));

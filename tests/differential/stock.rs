@@ -47,7 +47,7 @@ impl Stock {
     }
 
     /// Connects to a server whose process the caller owns.
-    pub fn of(port: u16) -> Stock {
+    pub fn connect(port: u16) -> Stock {
         let stream = TcpStream::connect(("127.0.0.1", port)).expect("the server listens");
         stream.set_nodelay(true).expect("a socket option");
         stream.set_read_timeout(Some(DEADLINE)).expect("a socket option");

@@ -102,7 +102,7 @@ pub struct ArgGenerator {
 
 impl ArgGenerator {
     /// Returns an argument of this kind, or `None` if the kind is not stream-specific.
-    pub fn word(&mut self, kind: &str, rng: &mut Rng) -> Option<String> {
+    pub fn expand_placeholder(&mut self, kind: &str, rng: &mut Rng) -> Option<String> {
         Some(match kind {
             "new" => {
                 self.ms += u64::from(rng.u32(..3));

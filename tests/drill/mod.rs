@@ -9,19 +9,19 @@ use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(180);
 
-fn drill(words: &[&str]) -> Command {
+fn drill(args: &[&str]) -> Command {
     let mut command = Command::new(vedette());
-    command.arg("drill").args(words).stdin(Stdio::null());
+    command.arg("drill").args(args).stdin(Stdio::null());
     command
 }
 
-fn cards(output: &Output) -> Vec<Value> {
+fn scorecards(output: &Output) -> Vec<Value> {
     let text = String::from_utf8_lossy(&output.stdout);
-    let told = String::from_utf8_lossy(&output.stderr);
-    serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}:\n{text}\n{told}"))
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}:\n{text}\n{stderr}"))
 }
 
-fn broken(card: &Value) -> Vec<&str> {
+fn failed_checks(card: &Value) -> Vec<&str> {
     let checks = card["checks"].as_array().unwrap();
     checks
         .iter()
@@ -35,8 +35,8 @@ fn any_process_mentions(dir: &std::path::Path) -> bool {
     let name = dir.to_string_lossy().into_owned();
     let processes = std::fs::read_dir("/proc").unwrap().flatten();
     processes.into_iter().any(|process| {
-        let words = std::fs::read(process.path().join("cmdline")).unwrap_or_default();
-        String::from_utf8_lossy(&words).contains(&name)
+        let args = std::fs::read(process.path().join("cmdline")).unwrap_or_default();
+        String::from_utf8_lossy(&args).contains(&name)
     })
 }
 
@@ -55,7 +55,7 @@ fn every_scenario_passes_and_leaves_nothing_behind() {
         .env("TMPDIR", &scratch)
         .output()
         .unwrap();
-    let cards = cards(&output);
+    let cards = scorecards(&output);
     let names: Vec<&str> = cards.iter().map(|card| card["scenario"].as_str().unwrap()).collect();
     assert_eq!(names, ["kill", "hang", "isolate", "planned", "leader-and-master", "restart-empty", "flap"]);
     for card in &cards {
@@ -75,12 +75,12 @@ fn every_scenario_passes_and_leaves_nothing_behind() {
 
 /// No failover takes under 1 ms, so the guarantees hold but the SLO is missed.
 #[test]
-fn an_objective_that_cannot_be_met_is_missed() {
+fn unachievable_slo_is_reported_as_missed() {
     let base = fleet_port_base().to_string();
     let output = drill(&["planned", "--slo-gap-ms", "1", "--port-base", &base, "--json"]).output().unwrap();
-    let cards = cards(&output);
+    let cards = scorecards(&output);
     assert_eq!(cards[0]["verdict"], "slo-missed", "{}", cards[0]["summary"]);
-    assert_eq!(broken(&cards[0]), ["slo-gap"]);
+    assert_eq!(failed_checks(&cards[0]), ["slo-gap"]);
     assert_eq!(output.status.code(), Some(1));
 }
 
@@ -94,29 +94,29 @@ fn usage_error_exits_2_and_lists_scenarios() {
 }
 
 /// A `vedette drill --live` process on a running fleet.
-struct Live {
+struct LiveDrill {
     child: Child,
 }
 
-impl Live {
-    fn start(fleet: &Fleet, words: &[&str]) -> Self {
-        Self::start_at(fleet, fleet.sentinels[0].port, words)
+impl LiveDrill {
+    fn start(fleet: &Fleet, args: &[&str]) -> Self {
+        Self::start_at(fleet, fleet.sentinels[0].port, args)
     }
 
     /// Waits for a dry run to pass first, because a late reply can briefly block a drill.
-    fn start_at(fleet: &Fleet, sentinel: u16, words: &[&str]) -> Self {
-        let asked = ["SENTINEL", "DRILL", "START", GROUP, words[0], "COOL-DOWN-SECONDS", "0", "DRYRUN"];
+    fn start_at(fleet: &Fleet, sentinel: u16, args: &[&str]) -> Self {
+        let asked = ["SENTINEL", "DRILL", "START", GROUP, args[0], "COOL-DOWN-SECONDS", "0", "DRYRUN"];
         fleet.wait("a drill is allowed", PATIENCE, || {
             Wire::once(sentinel, &asked).is_some_and(|reply| reply.error().is_none())
         });
         let sentinel = format!("127.0.0.1:{sentinel}");
-        let child = drill(words)
+        let child = drill(args)
             .args(["--live", "--yes", "--json", "--sentinel", &sentinel])
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        Live { child }
+        LiveDrill { child }
     }
 
     /// Calls `meanwhile` repeatedly until the drill ends.
@@ -149,7 +149,7 @@ fn live_kill_passes_and_restores_master() {
     let mut fleet = Fleet::start(&Plan::default());
     let master = fleet.master().unwrap();
     let index = fleet.index_of(master);
-    let live = Live::start(&fleet, &["kill", "--cool-down", "0"]);
+    let live = LiveDrill::start(&fleet, &["kill", "--cool-down", "0"]);
     let mut ended = 0;
     let output = live.follow(|| {
         // What systemd does with `Restart=on-failure`.
@@ -159,7 +159,7 @@ fn live_kill_passes_and_restores_master() {
             fleet.data[index].start();
         }
     });
-    let cards = cards(&output);
+    let cards = scorecards(&output);
     assert_eq!(cards[0]["verdict"], "passed", "{}\n{}", cards[0]["summary"], fleet.logs());
     assert_eq!((output.status.code(), ended), (Some(0), 1));
     assert_eq!(fleet.master(), Some(master), "the old master is master again");
@@ -169,17 +169,17 @@ fn live_kill_passes_and_restores_master() {
         drills["results"][0]["verdict"] == "passed" && drills["running"].is_null()
     });
 
-    let output = Live::start(&fleet, &["planned"]).follow(|| {});
+    let output = LiveDrill::start(&fleet, &["planned"]).follow(|| {});
     assert_eq!(output.status.code(), Some(2));
-    let told = String::from_utf8_lossy(&output.stderr);
-    assert!(told.contains("cool-down"), "{told}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(stderr.contains("cool-down"), "{stderr}");
 }
 
 /// Deleting writes that WAIT acknowledged must fail the drill and emit an event.
 #[test]
 fn a_lost_write_fails_a_live_drill() {
     let fleet = Fleet::start(&Plan::default());
-    let live = Live::start(&fleet, &["planned", "--cool-down", "0", "--stay"]);
+    let live = LiveDrill::start(&fleet, &["planned", "--cool-down", "0", "--stay"]);
     let mut removed = 0;
     let output = live.follow(|| {
         if removed > 0 {
@@ -195,9 +195,9 @@ fn a_lost_write_fails_a_live_drill() {
         }
     });
     assert!(removed > 0, "nothing was removed in time");
-    let cards = cards(&output);
+    let cards = scorecards(&output);
     assert_eq!(cards[0]["verdict"], "failed", "{}", cards[0]["summary"]);
-    assert!(broken(&cards[0]).contains(&"no-loss"), "{}", cards[0]["summary"]);
+    assert!(failed_checks(&cards[0]).contains(&"no-loss"), "{}", cards[0]["summary"]);
     assert_eq!(output.status.code(), Some(1));
     eventually("+drill-failed is emitted", || {
         let status = status(&fleet);
@@ -213,7 +213,7 @@ fn cli_follows_drill_after_its_sentinel_dies() {
     let leader = fleet.leader();
     let asked = (leader + 1) % fleet.sentinels.len();
     let (leader, port) = (fleet.sentinels[leader].port, fleet.sentinels[asked].port);
-    let live = Live::start_at(&fleet, port, &["planned", "--cool-down", "0", "--stay"]);
+    let live = LiveDrill::start_at(&fleet, port, &["planned", "--cool-down", "0", "--stay"]);
     fleet.wait("the contacted sentinel reports the drill as running", PATIENCE, || {
         Wire::once(port, &["SENTINEL", "DRILL", "STATUS"]).is_some_and(|reply| reply.as_str().is_some())
     });
@@ -223,7 +223,7 @@ fn cli_follows_drill_after_its_sentinel_dies() {
     let ended = Wire::once(leader, &["SENTINEL", "DRILL", "ABORT"]);
     assert!(ended.as_ref().is_some_and(vedette::resp::Reply::is_ok), "{ended:?}");
     let output = live.follow(|| {});
-    assert_eq!(cards(&output)[0]["verdict"], "aborted");
+    assert_eq!(scorecards(&output)[0]["verdict"], "aborted");
     assert_eq!(output.status.code(), Some(2));
 }
 
@@ -238,7 +238,7 @@ fn drill_is_refused_if_canary_lacks_permission() {
         let reply = Wire::once(port, &start);
         reply
             .and_then(|reply| reply.error().map(str::to_owned))
-            .is_some_and(|why| why.contains("sentinel-user"))
+            .is_some_and(|error| error.contains("sentinel-user"))
     });
     let drills = Wire::once(port, &["SENTINEL", "DRILL", "LIST"]).unwrap();
     let drills: Value = serde_json::from_str(drills.as_str().unwrap()).unwrap();

@@ -145,9 +145,9 @@ fn lua_libraries_match_redis_on_random_input() {
     let show = SHOW.trim_end();
     let mut different = Vec::new();
     let seed = std::env::var("VEDETTE_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(7);
-    let mut dice = ScriptGenerator(Rng::with_seed(seed));
+    let mut generator = ScriptGenerator(Rng::with_seed(seed));
     for _ in 0..6000 {
-        let script = dice.script();
+        let script = generator.script();
         let text =
             format!("{show} return show(pcall(function() return {{(function() {script} end)()}} end))");
         let (mine, other) = (us.ask(&["EVAL", &text, "0"]), them.ask(&["EVAL", &text, "0"]));

@@ -21,10 +21,10 @@ pub fn all_text(reply: &Reply) -> String {
 }
 
 /// Sends the request to both servers and records any difference.
-pub fn alike(ours: &mut Wire, theirs: &mut Wire, words: &[&str], different: &mut Vec<String>) {
-    let (us, them) = (ours.ask(words), theirs.ask(words));
+pub fn compare_replies(ours: &mut Wire, theirs: &mut Wire, args: &[&str], different: &mut Vec<String>) {
+    let (us, them) = (ours.ask(args), theirs.ask(args));
     if us != them {
-        different.push(format!("{words:?}\n  Redis   {them:?}\n  Vedette {us:?}"));
+        different.push(format!("{args:?}\n  Redis   {them:?}\n  Vedette {us:?}"));
     }
 }
 
@@ -174,21 +174,20 @@ fn function_commands_match_redis() {
         us.ask(&["HELLO", protocol]);
         them.ask(&["HELLO", protocol]);
         for text in LIBRARIES {
-            alike(&mut us, &mut them, &["FUNCTION", "LOAD", &library(text)], &mut different);
+            compare_replies(&mut us, &mut them, &["FUNCTION", "LOAD", &library(text)], &mut different);
         }
         let text = library("#!lua name=n2|redis.register_function('v2',function() return 'v2' end)");
-        alike(&mut us, &mut them, &["FUNCTION", "LOAD", &text], &mut different);
+        compare_replies(&mut us, &mut them, &["FUNCTION", "LOAD", &text], &mut different);
         let clash = library("#!lua name=n2|redis.register_function('E1',function() return 'v2' end)");
-        alike(&mut us, &mut them, &["FUNCTION", "LOAD", "REPLACE", &clash], &mut different);
-        alike(&mut us, &mut them, &["FCALL", "v", "0"], &mut different);
-        alike(&mut us, &mut them, &["FUNCTION", "LOAD", "REPLACE", &text], &mut different);
-        alike(&mut us, &mut them, &["FCALL", "v", "0"], &mut different);
-        alike(&mut us, &mut them, &["FCALL", "v2", "0"], &mut different);
+        compare_replies(&mut us, &mut them, &["FUNCTION", "LOAD", "REPLACE", &clash], &mut different);
+        compare_replies(&mut us, &mut them, &["FCALL", "v", "0"], &mut different);
+        compare_replies(&mut us, &mut them, &["FUNCTION", "LOAD", "REPLACE", &text], &mut different);
+        compare_replies(&mut us, &mut them, &["FCALL", "v", "0"], &mut different);
+        compare_replies(&mut us, &mut them, &["FCALL", "v2", "0"], &mut different);
         for line in REQUESTS {
-            let words = vedette::resp::decode::split_words(line.as_bytes()).expect("balanced quotes");
-            let words: Vec<&str> =
-                words.iter().map(|word| std::str::from_utf8(word).expect("text")).collect();
-            alike(&mut us, &mut them, &words, &mut different);
+            let args = vedette::resp::decode::split_words(line.as_bytes()).expect("balanced quotes");
+            let args: Vec<&str> = args.iter().map(|word| std::str::from_utf8(word).expect("text")).collect();
+            compare_replies(&mut us, &mut them, &args, &mut different);
         }
     }
     assert!(different.is_empty(), "{} differ:\n{}", different.len(), different.join("\n"));

@@ -11,7 +11,7 @@ fn load(wire: &mut Wire) {
     assert_eq!(wire.line("FCALL bump 1 n"), Reply::Integer(1));
 }
 
-fn works(wire: &mut Wire, n: i64) {
+fn assert_functions_work(wire: &mut Wire, n: i64) {
     assert_eq!(wire.line("FCALL_RO look 1 n").as_str(), Some(n.to_string().as_str()));
     assert_eq!(wire.line("FCALL bump 1 n"), Reply::Integer(n + 1));
     // The source code is what gets transferred.
@@ -20,7 +20,7 @@ fn works(wire: &mut Wire, n: i64) {
 }
 
 #[test]
-fn functions_survive_in_the_snapshot_and_in_the_log() {
+fn functions_persist_in_rdb_and_aof() {
     for directives in [&["--save", "3600 100000"][..], &["--appendonly", "yes"]] {
         let mut server = Process::vedette(directives);
         load(&mut server.connect());
@@ -28,7 +28,7 @@ fn functions_survive_in_the_snapshot_and_in_the_log() {
         assert_eq!(server.connect().line("FCALL bump 1 n"), Reply::Integer(1));
         server.terminate();
         server.restart();
-        works(&mut server.connect(), 1);
+        assert_functions_work(&mut server.connect(), 1);
         if directives[0].starts_with("--append") {
             assert!(server.connect().line("BGREWRITEAOF").error().is_none());
             eventually("the rewrite finishes", || {
@@ -40,7 +40,7 @@ fn functions_survive_in_the_snapshot_and_in_the_log() {
             load_again(&mut server.connect());
             server.kill();
             server.restart();
-            works(&mut server.connect(), 2);
+            assert_functions_work(&mut server.connect(), 2);
         }
     }
 }
@@ -50,7 +50,7 @@ fn load_again(wire: &mut Wire) {
 }
 
 #[test]
-fn functions_reach_replicas_of_either_kind() {
+fn functions_replicate_between_vedette_and_redis() {
     for (master, replica) in [
         (Process::vedette(&[]), Process::vedette(&[])),
         (Process::vedette(&[]), Process::redis(&[])),
@@ -92,14 +92,14 @@ fn functions_transfer_to_and_from_redis_by_rdb_and_dump() {
     theirs.kill();
     std::fs::copy(ours.path("dump.rdb"), theirs.path("dump.rdb")).expect("a snapshot");
     theirs.restart();
-    works(&mut theirs.connect(), 1);
+    assert_functions_work(&mut theirs.connect(), 1);
 
     assert!(theirs.connect().line("SAVE").is_ok());
     let mut back = Process::vedette(&["--save", "3600 100000"]);
     back.kill();
     std::fs::copy(theirs.path("dump.rdb"), back.path("dump.rdb")).expect("a snapshot");
     back.restart();
-    works(&mut back.connect(), 2);
+    assert_functions_work(&mut back.connect(), 2);
 
     for (from, to) in [(&ours, &theirs), (&theirs, &ours)] {
         let dump = from.connect().line("FUNCTION DUMP");

@@ -65,9 +65,9 @@ impl Bench {
         out
     }
 
-    pub fn ask(&mut self, words: &[&[u8]]) -> Vec<u8> {
+    pub fn ask(&mut self, args: &[&[u8]]) -> Vec<u8> {
         let mut request = Vec::new();
-        encode::command(&mut request, words);
+        encode::command(&mut request, args);
         self.feed(&request)
     }
 

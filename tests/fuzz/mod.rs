@@ -64,9 +64,9 @@ impl Target {
 
     fn check(&self, file: &str, seed: u64, input: &[u8]) {
         let mut rng = Rng::with_seed(seed);
-        let judged = || catch_unwind(AssertUnwindSafe(|| (self.judge)(input, &mut rng)));
-        let (verdict, held) = peak::of(judged);
-        let complaint = match verdict {
+        let run_check = || catch_unwind(AssertUnwindSafe(|| (self.judge)(input, &mut rng)));
+        let (verdict, held) = peak::of(run_check);
+        let failure = match verdict {
             Err(_) => "it panicked".to_owned(),
             Ok(Err(what)) => what,
             Ok(Ok(())) if held > self.memory_max => format!("it held {held} bytes"),
@@ -75,7 +75,7 @@ impl Target {
         let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("fuzz-{}-{file}-{seed}", self.name));
         std::fs::write(&kept, input).unwrap();
         panic!(
-            "{} of {file} with seed {seed}: {complaint}; fix the bug and move {} into {}",
+            "{} of {file} with seed {seed}: {failure}; fix the bug and move {} into {}",
             self.name,
             kept.display(),
             folder(self.name).display()

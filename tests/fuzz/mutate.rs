@@ -33,17 +33,17 @@ const BYTES: &[u8] = &[
 pub fn mutate(rng: &mut Rng, input: &[u8], other: &[u8]) -> Vec<u8> {
     let mut bytes = input.to_vec();
     for _ in 0..1 + rng.usize(..4) {
-        one(rng, &mut bytes, other);
+        mutate_once(rng, &mut bytes, other);
     }
     bytes
 }
 
-fn piece(rng: &mut Rng, length: usize, longest: usize) -> std::ops::Range<usize> {
+fn random_range(rng: &mut Rng, length: usize, longest: usize) -> std::ops::Range<usize> {
     let start = rng.usize(..=length);
     start..start + rng.usize(..=longest.min(length - start))
 }
 
-fn one(rng: &mut Rng, bytes: &mut Vec<u8>, other: &[u8]) {
+fn mutate_once(rng: &mut Rng, bytes: &mut Vec<u8>, other: &[u8]) {
     let at = rng.usize(..=bytes.len());
     match rng.u8(..9) {
         0 if at < bytes.len() => bytes[at] ^= 1 << rng.u8(..8),
@@ -52,9 +52,9 @@ fn one(rng: &mut Rng, bytes: &mut Vec<u8>, other: &[u8]) {
             let new: Vec<u8> = (0..=rng.usize(..8)).map(|_| rng.u8(..)).collect();
             drop(bytes.splice(at..at, new));
         }
-        3 => drop(bytes.drain(piece(rng, bytes.len(), 64))),
+        3 => drop(bytes.drain(random_range(rng, bytes.len(), 64))),
         4 => {
-            let copy = bytes[piece(rng, bytes.len(), 256)].to_vec();
+            let copy = bytes[random_range(rng, bytes.len(), 256)].to_vec();
             drop(bytes.splice(at..at, copy));
         }
         5 if rng.u8(..4) == 0 => bytes.truncate(at),
@@ -64,7 +64,7 @@ fn one(rng: &mut Rng, bytes: &mut Vec<u8>, other: &[u8]) {
             bytes[at..at + width].copy_from_slice(&word[..width]);
         }
         7 => {
-            let copy = other[piece(rng, other.len(), 256)].to_vec();
+            let copy = other[random_range(rng, other.len(), 256)].to_vec();
             drop(bytes.splice(at..at, copy));
         }
         _ => {

@@ -17,7 +17,7 @@ thread_local! {
     static HELD: Cell<(i64, i64)> = const { Cell::new((0, 0)) };
 }
 
-fn note(bytes: i64) {
+fn record_allocation(bytes: i64) {
     HELD.with(|held| {
         let (now, peak) = held.get();
         held.set((now + bytes, peak.max(now + bytes)));
@@ -39,25 +39,25 @@ pub fn of<T>(work: impl FnOnce() -> T) -> (T, u64) {
 // the thread-local is const-initialized and has no destructor.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        note(layout.size() as i64);
+        record_allocation(layout.size() as i64);
         // SAFETY: the caller upholds the `GlobalAlloc` contract for these arguments.
         unsafe { MiMalloc.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        note(-(layout.size() as i64));
+        record_allocation(-(layout.size() as i64));
         // SAFETY: the caller upholds the `GlobalAlloc` contract for these arguments.
         unsafe { MiMalloc.dealloc(block, layout) };
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        note(layout.size() as i64);
+        record_allocation(layout.size() as i64);
         // SAFETY: the caller upholds the `GlobalAlloc` contract for these arguments.
         unsafe { MiMalloc.alloc_zeroed(layout) }
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        note(size as i64 - layout.size() as i64);
+        record_allocation(size as i64 - layout.size() as i64);
         // SAFETY: the caller upholds the `GlobalAlloc` contract for these arguments.
         unsafe { MiMalloc.realloc(block, layout, size) }
     }

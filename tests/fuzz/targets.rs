@@ -33,12 +33,12 @@ fn check_error(error: &impl ToString, place: &[&str]) -> Verdict {
     }
 }
 
-fn same<T: PartialEq + std::fmt::Debug>(what: &str, one: T, other: T) -> Verdict {
+fn check_equal<T: PartialEq + std::fmt::Debug>(what: &str, one: T, other: T) -> Verdict {
     if one == other { Ok(()) } else { Err(format!("{what}: {one:?} and {other:?}")) }
 }
 
 /// Parses the pieces and returns the requests and any protocol error.
-fn cut(pieces: &[&[u8]], limits: &Limits) -> (Vec<Vec<Vec<u8>>>, Option<String>) {
+fn parse_pieces(pieces: &[&[u8]], limits: &Limits) -> (Vec<Vec<Vec<u8>>>, Option<String>) {
     let (mut parser, mut batch) = (Parser::default(), Batch::default());
     let (mut requests, mut buffer) = (Vec::new(), Vec::new());
     for piece in pieces {
@@ -57,23 +57,23 @@ fn cut(pieces: &[&[u8]], limits: &Limits) -> (Vec<Vec<Vec<u8>>>, Option<String>)
 
 fn requests(input: &[u8], rng: &mut Rng) -> Verdict {
     for limits in [&Limits::BEFORE_AUTH, &Limits::AFTER_AUTH] {
-        let whole = cut(&[input], limits);
+        let whole = parse_pieces(&[input], limits);
         for at in 0..input.len() {
             let (front, back) = input.split_at(at);
-            same(&format!("split at {at}"), &cut(&[front, back], limits), &whole)?;
+            check_equal(&format!("split at {at}"), &parse_pieces(&[front, back], limits), &whole)?;
         }
-        same("byte by byte", cut(&input.chunks(1).collect::<Vec<_>>(), limits), whole)?;
+        check_equal("byte by byte", parse_pieces(&input.chunks(1).collect::<Vec<_>>(), limits), whole)?;
     }
     let whole = Bench::new().feed(input);
     let (front, back) = input.split_at(rng.usize(..=input.len()));
     let mut bench = Bench::new();
     let mut split = bench.feed(front);
     split.extend(bench.feed(back));
-    same("answers", whole.escape_ascii().to_string(), split.escape_ascii().to_string())
+    check_equal("answers", whole.escape_ascii().to_string(), split.escape_ascii().to_string())
 }
 
 /// Usually corrects the checksum, so that the code after the checksum test is reached.
-fn signed(input: &[u8], rng: &mut Rng) -> Vec<u8> {
+fn with_checksum(input: &[u8], rng: &mut Rng) -> Vec<u8> {
     let mut bytes = input.to_vec();
     if let Some(body) = bytes.len().checked_sub(8)
         && rng.u8(..8) > 0
@@ -85,7 +85,7 @@ fn signed(input: &[u8], rng: &mut Rng) -> Vec<u8> {
 }
 
 fn snapshot(input: &[u8], rng: &mut Rng) -> Verdict {
-    let bytes = signed(input, rng);
+    let bytes = with_checksum(input, rng);
     match rdb::load(&bytes[..], 7, None) {
         Ok(loaded) => {
             let mut server = Server::new(ServerConfig::default(), 7, now());
@@ -141,7 +141,7 @@ const WALK: &[&str] = &[
 ];
 
 fn restore(input: &[u8], rng: &mut Rng) -> Verdict {
-    let payload = signed(input, rng);
+    let payload = with_checksum(input, rng);
     let keyspace = Keyspace::new(7);
     match rdb::restore(&payload, keyspace.seed()) {
         Err(error) => check_error(&error, &[])?,
@@ -155,8 +155,8 @@ fn restore(input: &[u8], rng: &mut Rng) -> Verdict {
     let mut bench = Bench::new();
     bench.ask(&[b"RESTORE", b"k", b"0", &payload]);
     for line in WALK {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        if bench.ask(&words).is_empty() {
+        let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        if bench.ask(&args).is_empty() {
             return Err(format!("no answer to {line}"));
         }
     }
@@ -181,14 +181,14 @@ fn replayed(input: &[u8], step: usize) -> (String, u64, usize) {
 fn log(input: &[u8], rng: &mut Rng) -> Verdict {
     let whole = replayed(input, input.len().max(1));
     let step = 1 + rng.usize(..64);
-    same(&format!("pieces of {step}"), &replayed(input, step), &whole)?;
+    check_equal(&format!("pieces of {step}"), &replayed(input, step), &whole)?;
     if whole.0.is_empty() { Ok(()) } else { check_error(&whole.0, &["at byte"]) }
 }
 
 fn manifest(input: &[u8], _: &mut Rng) -> Verdict {
     let text = String::from_utf8_lossy(input);
     match Manifest::parse(&text) {
-        Ok(manifest) => same("read back", Manifest::parse(&manifest.text()), Ok(manifest)),
+        Ok(manifest) => check_equal("read back", Manifest::parse(&manifest.text()), Ok(manifest)),
         Err(error) => check_error(&error, &["line ", "no file"]),
     }
 }
@@ -201,7 +201,7 @@ fn next_line<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
 }
 
 /// Feeds a master's output to a replica: handshake replies, RDB snapshot and replication stream.
-fn followed(input: &[u8], rng: &mut Rng) -> Result<Bench, String> {
+fn feed_replica(input: &[u8], rng: &mut Rng) -> Result<Bench, String> {
     let mut bench = Bench::new();
     bench.ask(&[b"REPLICAOF", b"127.0.0.1", b"9"]);
     let followed = bench.tick().into_iter().find_map(|action| match action {
@@ -237,7 +237,7 @@ fn followed(input: &[u8], rng: &mut Rng) -> Result<Bench, String> {
                 ended = took.rest.is_some();
                 stream.extend(took.rest.unwrap_or_default());
             }
-            match rdb::load(&signed(&image, rng)[..], 7, None) {
+            match rdb::load(&with_checksum(&image, rng)[..], 7, None) {
                 Err(error) => return check_error(&error, &[]).map(|()| bench),
                 Ok(loaded) => {
                     let db = loaded.position.map_or(0, |position| position.stream_db);
@@ -262,7 +262,7 @@ fn followed(input: &[u8], rng: &mut Rng) -> Result<Bench, String> {
 }
 
 fn master(input: &[u8], rng: &mut Rng) -> Verdict {
-    followed(input, rng).map(drop)
+    feed_replica(input, rng).map(drop)
 }
 
 /// Feeds a replica's requests to a master.
@@ -306,8 +306,8 @@ fn scripts(input: &[u8], _: &mut Rng) -> Verdict {
 fn acl(input: &[u8], _: &mut Rng) -> Verdict {
     let mut acl = Acl::default();
     let text = String::from_utf8_lossy(input);
-    let words: Vec<Vec<u8>> = input.split(|byte| byte.is_ascii_whitespace()).map(<[u8]>::to_vec).collect();
-    if let Err(error) = acl.set_user("someone", &words) {
+    let args: Vec<Vec<u8>> = input.split(|byte| byte.is_ascii_whitespace()).map(<[u8]>::to_vec).collect();
+    if let Err(error) = acl.set_user("someone", &args) {
         check_error(&error, &[])?;
     }
     match acl.load(&text, "users.acl") {
@@ -318,7 +318,7 @@ fn acl(input: &[u8], _: &mut Rng) -> Verdict {
             again
                 .load(&written, "again")
                 .map_err(|error| format!("the saved ACL file cannot be loaded: {error}"))?;
-            same("read back", again.text(), written)
+            check_equal("read back", again.text(), written)
         }
     }
 }
@@ -388,7 +388,7 @@ fn peers(input: &[u8], _: &mut Rng) -> Verdict {
             }
             let again =
                 peer_codec::decode(&peer_codec::encode(&message)).map_err(|error| error.to_string())?;
-            same("read back", format!("{again:?}"), format!("{message:?}"))
+            check_equal("read back", format!("{again:?}"), format!("{message:?}"))
         }
     }
 }
@@ -399,14 +399,14 @@ fn versioned(input: &[u8], _: &mut Rng) -> Verdict {
     use vedette::sentinel::ledger::Ledger;
     use vedette::sentinel::ledger::decision::Entry;
     match Ledger::decode(input) {
-        Ok(ledger) => same("read back", Ledger::decode(&ledger.encode()), Ok(ledger))?,
+        Ok(ledger) => check_equal("read back", Ledger::decode(&ledger.encode()), Ok(ledger))?,
         Err(error) => check_error(&error, &["is damaged", "upgrade Vedette"])?,
     }
     if let Err(error) = Entry::decode(input) {
         check_error(&error, &["log entry"])?;
     }
     match Statement::decode(input) {
-        Ok(statement) => same("read back", Statement::decode(&statement.encode()), Ok(statement)),
+        Ok(statement) => check_equal("read back", Statement::decode(&statement.encode()), Ok(statement)),
         Err(error) => check_error(&error, &["statement"]),
     }
 }
@@ -414,10 +414,10 @@ fn versioned(input: &[u8], _: &mut Rng) -> Verdict {
 fn join_message(input: &[u8], _: &mut Rng) -> Verdict {
     use vedette::sentinel::fleet::membership::{JoinReply, JoinRequest};
     if let Some(request) = JoinRequest::decode(input) {
-        same("read back", JoinRequest::decode(&request.encode()), Some(request))?;
+        check_equal("read back", JoinRequest::decode(&request.encode()), Some(request))?;
     }
     match JoinReply::decode(input) {
-        Some(reply) => same("read back", JoinReply::decode(&reply.encode()), Some(reply)),
+        Some(reply) => check_equal("read back", JoinReply::decode(&reply.encode()), Some(reply)),
         None => Ok(()),
     }
 }
@@ -473,7 +473,7 @@ fn corpus_files_are_valid_inputs() {
     }
     let mut reached = 0;
     for (_, bytes) in corpus("hostile_masters") {
-        let mut bench = followed(&bytes, &mut Rng::with_seed(1)).unwrap();
+        let mut bench = feed_replica(&bytes, &mut Rng::with_seed(1)).unwrap();
         let list = bench.ask(&[b"LRANGE", b"l", b"0", b"-1"]);
         reached += usize::from(list.windows(3).any(|word| word == b"\nx\r"));
     }

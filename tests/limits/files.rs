@@ -9,16 +9,16 @@ use vedette::config::sentinel::parse;
 use vedette::sentinel::ledger::GROUPS_MAX;
 
 /// `timeout` ends a daemon that wrongly accepts the file.
-fn assert_refused(words: &[&str], expected: &str) {
+fn assert_refused(args: &[&str], expected: &str) {
     let output = Command::new("timeout")
         .args(["60", env!("CARGO_BIN_EXE_vedette")])
-        .args(words)
+        .args(args)
         .stdin(Stdio::null())
         .output()
         .unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(2), "{words:?}: {errors}");
-    assert!(errors.contains(expected), "{words:?} should say '{expected}': {errors}");
+    assert_eq!(output.status.code(), Some(2), "{args:?}: {errors}");
+    assert!(errors.contains(expected), "{args:?} should say '{expected}': {errors}");
 }
 
 fn write(dir: &Path, name: &str, text: &str) -> String {
@@ -31,7 +31,7 @@ fn list(count: usize, item: impl Fn(usize) -> String) -> String {
 }
 
 #[test]
-fn check_and_start_name_the_limit_that_a_yaml_file_passes() {
+fn check_and_startup_name_the_exceeded_yaml_limit() {
     let dir = tempfile::tempdir().unwrap();
     let port = free_port();
     let replicas = list(129, |n| format!("'{}:{port}'", host(n)));
@@ -116,16 +116,16 @@ fn an_oversized_file_is_not_read_to_its_end() {
     let file = write(dir.path(), "huge", "");
     // Sparse, and more than any test machine could hold in memory.
     fs::File::options().write(true).open(&file).unwrap().set_len(1 << 40).unwrap();
-    for words in
+    for args in
         [&["check", &file][..], &["import", &file], &["sentinel", &file], &["agent", "--config", &file]]
     {
-        assert_refused(words, "limit of 4 MiB");
+        assert_refused(args, "limit of 4 MiB");
     }
     assert_refused(&["server", &file], "limit of 16 MiB");
 }
 
 #[test]
-fn includes_that_multiply_are_refused() {
+fn exponential_includes_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let mut file = write(dir.path(), "0.conf", "hz 10\n");
     for level in 1..12 {

@@ -3,7 +3,7 @@
 
 use super::{head, host, masters};
 use crate::processes::fleet::{Process, vedette};
-use crate::support::{eventually_telling, free_port};
+use crate::support::{eventually_with_logs, free_port};
 use std::fs;
 use vedette::consensus::MAX_STATE;
 use vedette::model::{Address, ReplId, RunId};
@@ -13,16 +13,16 @@ use vedette::sentinel::ledger::settings::group::Settings;
 use vedette::sentinel::ledger::{Ancestor, GROUPS_MAX, Ledger};
 
 /// A fleet of one whose groups point at a loopback port where nothing listens.
-struct Lone {
+struct SingleSentinel {
     process: Process,
     dir: tempfile::TempDir,
 }
 
-impl Lone {
+impl SingleSentinel {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let args = vec!["sentinel".to_owned(), dir.path().join("sentinel.yaml").display().to_string()];
-        Lone {
+        SingleSentinel {
             process: Process::new("sentinel".into(), free_port(), vedette(), args, dir.path().join("log")),
             dir,
         }
@@ -36,17 +36,17 @@ impl Lone {
     }
 
     fn await_log(&self, text: &str) {
-        eventually_telling(text, || self.process.log(), || self.process.log().contains(text));
+        eventually_with_logs(text, || self.process.log(), || self.process.log().contains(text));
     }
 }
 
 #[test]
 fn a_configured_group_whose_address_is_taken_is_reported() {
-    let (mut lone, port) = (Lone::new(), free_port());
-    lone.start_with(&masters(0..1, port));
-    lone.await_log("+monitor master g0 ");
-    lone.start_with(&masters(0..1, port).replace("g0", "renamed"));
-    lone.await_log(&format!(
+    let (mut sentinel, port) = (SingleSentinel::new(), free_port());
+    sentinel.start_with(&masters(0..1, port));
+    sentinel.await_log("+monitor master g0 ");
+    sentinel.start_with(&masters(0..1, port).replace("g0", "renamed"));
+    sentinel.await_log(&format!(
         "'renamed' of the configuration file is not monitored: {}:{port} belongs to the group 'g0'",
         host(0)
     ));
@@ -54,18 +54,18 @@ fn a_configured_group_whose_address_is_taken_is_reported() {
 
 #[test]
 fn a_configured_group_that_does_not_fit_is_reported() {
-    let (mut lone, port) = (Lone::new(), free_port());
+    let (mut sentinel, port) = (SingleSentinel::new(), free_port());
     // These groups have no servers; the long timeout keeps them from raising events.
     let quiet = |groups| masters(groups, port).replace(" }", ", down-after-milliseconds: 3600000 }");
-    lone.start_with(&quiet(0..GROUPS_MAX));
-    lone.await_log(&format!("+monitor master g{} ", GROUPS_MAX - 1));
+    sentinel.start_with(&quiet(0..GROUPS_MAX));
+    sentinel.await_log(&format!("+monitor master g{} ", GROUPS_MAX - 1));
     let limit = format!("No more than {GROUPS_MAX} groups can be monitored; remove a group");
-    lone.start_with(&quiet(GROUPS_MAX..GROUPS_MAX + 1));
-    lone.await_log(&format!("'g{GROUPS_MAX}' of the configuration file is not monitored: {limit}"));
+    sentinel.start_with(&quiet(GROUPS_MAX..GROUPS_MAX + 1));
+    sentinel.await_log(&format!("'g{GROUPS_MAX}' of the configuration file is not monitored: {limit}"));
 }
 
 #[test]
-fn a_full_fleet_with_long_host_names_fits_a_snapshot_and_takes_no_more() {
+fn max_groups_with_long_host_names_fit_a_snapshot_and_more_are_refused() {
     let name = "payments-session-cache-0000";
     let pod = |n| Address::new(format!("{name}-{n}.redis.production.svc.cluster.local"), 6379);
     let settings = Settings::with_quorum(2);
@@ -75,13 +75,13 @@ fn a_full_fleet_with_long_host_names_fits_a_snapshot_and_takes_no_more() {
     let mut ledger = Ledger::default();
     ledger.apply(1, &Entry { at_ms: 1, by: 1, decisions });
     let mut group = ledger.groups[name].clone();
-    let (run_id, history) = (RunId::parse(&"a".repeat(40)).unwrap(), ReplId::parse(&"b".repeat(40)).unwrap());
+    let (run_id, repl_id) = (RunId::parse(&"a".repeat(40)).unwrap(), ReplId::parse(&"b".repeat(40)).unwrap());
     group.sets[0].members = (1..3).map(|n| (pod(n), run_id.clone())).collect();
     let record =
         serde_json::json!({ "run_id": run_id, "node": "c".repeat(40), "listed_as": "10.100.200.100:6379" });
     group.servers = (0..3).map(|n| (pod(n), serde_json::from_value(record.clone()).unwrap())).collect();
-    group.ancestors = (0..8).map(|_| Ancestor::new(history.clone(), 1 << 40)).collect();
-    (group.run_id, group.history) = (Some(run_id), Some(history));
+    group.ancestors = (0..8).map(|_| Ancestor::new(repl_id.clone(), 1 << 40)).collect();
+    (group.run_id, group.history) = (Some(run_id), Some(repl_id));
     ledger.groups = (0..GROUPS_MAX).map(|n| (format!("{name}-{n}"), group.clone())).collect();
     ledger.configured = ledger.groups.keys().cloned().collect();
     let bytes = ledger.encode().len();

@@ -25,7 +25,7 @@ fn render(template: &str) -> Result<String, String> {
 }
 
 #[test]
-fn every_way_to_grow_meets_a_limit() {
+fn every_kind_of_growth_hits_a_limit() {
     let repeat = |step: &str| {
         format!(
             "{{% set n = namespace(v='xx', l=[1]) %}}{{% for i in range(100) %}}{step}{{% endfor %}}{{{{ n }}}}"
@@ -71,7 +71,7 @@ fn every_way_to_grow_meets_a_limit() {
 }
 
 #[test]
-fn output_is_that_of_plain_minijinja() {
+fn output_matches_plain_minijinja() {
     let mut plain = minijinja::Environment::new();
     plain.set_undefined_behavior(minijinja::UndefinedBehavior::Strict);
     let corpus = include_str!("../fuzz/corpus/templates/every_construct");
@@ -84,7 +84,7 @@ fn output_is_that_of_plain_minijinja() {
 }
 
 #[test]
-fn an_error_keeps_its_line() {
+fn errors_report_the_template_line() {
     for (template, line) in [
         ("a\n{# one\ntwo #}\n{{ 1 +\n missing.key }}", "line 5: "),
         ("{% if true %}\n{% if false %}\n{% elif missing %}{% endif %}{% endif %}", "line 3: "),

@@ -2,13 +2,13 @@
 //! and paused holders, signals and exit statuses.
 
 use crate::processes::fleet::{Fleet, GROUP, PATIENCE, Plan};
-use crate::support::{Process, all_threads_stopped, eventually, eventually_telling};
+use crate::support::{Process, all_threads_stopped, eventually, eventually_with_logs};
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::Duration;
 
-fn three(start: fn(&[&str]) -> Process) -> Vec<Process> {
+fn start_three(start: fn(&[&str]) -> Process) -> Vec<Process> {
     (0..3).map(|_| start(&[])).collect()
 }
 
@@ -33,8 +33,8 @@ impl Holder {
         let script = format!("echo held >> {0}; {script}", log.display());
         let stderr = std::fs::File::create(log.with_extension("err")).unwrap();
         let holder = Holder(command.args(["-c", &script]).stderr(stderr).spawn().unwrap());
-        let told = || std::fs::read_to_string(log.with_extension("err")).unwrap_or_default();
-        eventually_telling("the lock is held", told, || {
+        let read_stderr = || std::fs::read_to_string(log.with_extension("err")).unwrap_or_default();
+        eventually_with_logs("the lock is held", read_stderr, || {
             lines(log).first().is_some_and(|line| line == "held")
         });
         holder
@@ -44,7 +44,7 @@ impl Holder {
         kill_process(Pid::from_child(&self.0), signal).unwrap();
     }
 
-    fn ended(&mut self) -> ExitStatus {
+    fn wait_for_exit(&mut self) -> ExitStatus {
         let mut status = None;
         eventually("the holder ends", || {
             status = self.0.try_wait().unwrap();
@@ -77,7 +77,7 @@ fn code(output: &Output) -> Option<i32> {
     output.status.code()
 }
 
-fn said(output: &Output) -> String {
+fn stderr_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
@@ -99,7 +99,7 @@ fn assert_no_lost_updates(servers: &[Process]) {
             scope.spawn(|| {
                 for _ in 0..ROUNDS {
                     let output = lock(servers, "count", &["-c", &script]).output().unwrap();
-                    assert_eq!(code(&output), Some(0), "{}", said(&output));
+                    assert_eq!(code(&output), Some(0), "{}", stderr_text(&output));
                 }
             });
         }
@@ -118,18 +118,18 @@ fn assert_no_lost_updates(servers: &[Process]) {
 
 #[test]
 fn many_processes_count_without_a_lost_update_on_redis() {
-    assert_no_lost_updates(&three(Process::redis));
+    assert_no_lost_updates(&start_three(Process::redis));
 }
 
 #[test]
 fn many_processes_count_without_a_lost_update_on_bundled_servers() {
-    assert_no_lost_updates(&three(Process::vedette));
+    assert_no_lost_updates(&start_three(Process::vedette));
 }
 
 /// Matches flock(1) for exit statuses, conflicts, waiting and commands that cannot be run.
 #[test]
 fn exit_statuses_match_flock() {
-    let servers = three(Process::redis);
+    let servers = start_three(Process::redis);
     let status = |options: &[&str]| code(&lock(&servers, "job", options).output().unwrap());
     assert_eq!(status(&["-c", "exit 7"]), Some(7));
     assert_eq!(status(&["-c", "kill -9 $$"]), Some(137));
@@ -147,12 +147,12 @@ fn exit_statuses_match_flock() {
     let waiter = lock(&servers, "job", &["-w", "60", "-c", "exit 4"]).spawn().unwrap();
     std::fs::write(&go, "").unwrap();
     assert_eq!(waiter.wait_with_output().unwrap().status.code(), Some(4));
-    assert_eq!(holder.ended().code(), Some(0));
+    assert_eq!(holder.wait_for_exit().code(), Some(0));
 }
 
 /// The lock tolerates an unreachable minority, and a server that has a password and no scripting.
 #[test]
-fn a_minority_of_the_servers_may_die_while_it_is_held() {
+fn held_lock_survives_minority_failure() {
     let dir = tempfile::tempdir().unwrap();
     let (log, go, password) = (dir.path().join("log"), dir.path().join("go"), dir.path().join("password"));
     std::fs::write(&password, "secret\n").unwrap();
@@ -180,29 +180,29 @@ fn a_minority_of_the_servers_may_die_while_it_is_held() {
         back.ask(&["EXISTS", "job", "{job}:fence"]).as_integer() == Some(2)
     });
     std::fs::write(&go, "").unwrap();
-    assert_eq!(holder.ended().code(), Some(3));
+    assert_eq!(holder.wait_for_exit().code(), Some(3));
     assert_eq!(back.ask(&["GET", "{job}:fence"]).as_integer(), Some(1));
 }
 
 /// When the majority dies, the command is stopped before the next holder starts, even if it ignores SIGTERM.
 #[test]
 fn lost_majority_stops_command_before_next_holder() {
-    let mut servers = three(Process::vedette);
+    let mut servers = start_three(Process::vedette);
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("log");
     // The servers have been up for longer than the restart guard.
     let options = ["--ttl", "3", "--restart-guard", "1", "-w", "60", "--", "true"];
     let output = guarded_lock(&servers, "other", &options).output().unwrap();
-    assert_eq!(code(&output), Some(0), "{}", said(&output));
+    assert_eq!(code(&output), Some(0), "{}", stderr_text(&output));
     // Ignores SIGTERM, so it must be killed.
     let script = format!("trap '' TERM; while :; do echo A >> {}; sleep 0.02; done", log.display());
     let mut holder = Holder::start(lock(&servers, "job", &["--ttl", "3"]), &script, &log);
     servers[..2].iter_mut().for_each(Process::kill);
-    assert_eq!(holder.ended().code(), Some(75));
+    assert_eq!(holder.wait_for_exit().code(), Some(75));
     servers[..2].iter_mut().for_each(Process::restart);
     let after = format!("echo B >> {}", log.display());
     let output = guarded_lock(&servers, "job", &["--ttl", "3", "-w", "60", "-c", &after]).output().unwrap();
-    assert_eq!(code(&output), Some(0), "{}", said(&output));
+    assert_eq!(code(&output), Some(0), "{}", stderr_text(&output));
     let error = std::fs::read_to_string(log.with_extension("err")).unwrap();
     assert!(error.contains("the lock job was lost") && error.contains("stopped"), "{error}");
     std::thread::sleep(Duration::from_millis(200));
@@ -217,7 +217,7 @@ fn lost_majority_stops_command_before_next_holder() {
 /// distinguishes them.
 #[test]
 fn paused_holder_has_older_fencing_token() {
-    let servers = three(Process::redis);
+    let servers = start_three(Process::redis);
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("log");
     let script = format!("while :; do echo $VEDETTE_FENCING_TOKEN >> {}; sleep 0.05; done", log.display());
@@ -227,14 +227,14 @@ fn paused_holder_has_older_fencing_token() {
     let second_log = dir.path().join("second");
     let second = format!("echo $VEDETTE_FENCING_TOKEN $VEDETTE_LOCK_TOKEN >> {}", second_log.display());
     let output = lock(&servers, "job", &["--ttl", "10", "-w", "60", "-c", &second]).output().unwrap();
-    assert_eq!(code(&output), Some(0), "{}", said(&output));
+    assert_eq!(code(&output), Some(0), "{}", stderr_text(&output));
     let ours: u64 = lines(&log)[1].parse().unwrap();
     let second = lines(&second_log).join(" ");
     let (fence, token) = second.split_once(' ').unwrap();
     assert!(fence.parse::<u64>().unwrap() > ours, "{fence} after {ours}");
     assert!(token.len() >= 40, "160 bits: {token}");
     holder.signal(Signal::CONT);
-    assert_eq!(holder.ended().code(), Some(75));
+    assert_eq!(holder.wait_for_exit().code(), Some(75));
     let written = lines(&log).len();
     std::thread::sleep(Duration::from_millis(200));
     assert_eq!(lines(&log).len(), written, "the command outlived its lock");
@@ -243,24 +243,24 @@ fn paused_holder_has_older_fencing_token() {
 /// SIGTERM is forwarded to the command. Killing the holder kills its command, and the lock expires.
 #[test]
 fn signals_reach_the_command_and_nothing_outlives_its_holder() {
-    let servers = three(Process::vedette);
+    let servers = start_three(Process::vedette);
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("log");
     let script = format!("trap 'exit 5' TERM; echo ready >> {}; while :; do sleep 0.02; done", log.display());
     let mut holder = Holder::start(lock(&servers, "job", &[]), &script, &log);
     eventually("the command has installed its signal handler", || lines(&log).len() == 2);
     holder.signal(Signal::TERM);
-    assert_eq!(holder.ended().code(), Some(5));
+    assert_eq!(holder.wait_for_exit().code(), Some(5));
     let output = lock(&servers, "job", &["-n", "--", "true"]).output().unwrap();
-    assert_eq!(code(&output), Some(0), "the lock must have been released: {}", said(&output));
+    assert_eq!(code(&output), Some(0), "the lock must have been released: {}", stderr_text(&output));
 
     let log = dir.path().join("killed");
     let script = format!("while :; do echo A >> {}; sleep 0.02; done", log.display());
     let mut holder = Holder::start(lock(&servers, "job", &["--ttl", "2"]), &script, &log);
     holder.signal(Signal::KILL);
-    holder.ended();
+    holder.wait_for_exit();
     let output = lock(&servers, "job", &["-w", "60", "--", "true"]).output().unwrap();
-    assert_eq!(code(&output), Some(0), "{}", said(&output));
+    assert_eq!(code(&output), Some(0), "{}", stderr_text(&output));
     let written = lines(&log).len();
     std::thread::sleep(Duration::from_millis(200));
     assert_eq!(lines(&log).len(), written, "the command outlived its holder");
@@ -271,33 +271,33 @@ fn signals_reach_the_command_and_nothing_outlives_its_holder() {
     let mut waiter = Holder(lock(&servers, "job", &["--", "true"]).spawn().unwrap());
     eventually("the waiter has installed its signal handler", || handles_term(waiter.0.id()));
     waiter.signal(Signal::TERM);
-    assert_eq!(waiter.ended().code(), Some(143));
+    assert_eq!(waiter.wait_for_exit().code(), Some(143));
     first.signal(Signal::INT);
-    first.ended();
+    first.wait_for_exit();
 }
 
 /// The error names each unreachable server and the reason.
 #[test]
 fn no_majority_error_names_unreachable_servers() {
-    let mut servers = three(Process::redis);
+    let mut servers = start_three(Process::redis);
     servers[0].kill();
     servers[1].kill();
     let output = lock(&servers, "job", &["-n", "--", "true"]).output().unwrap();
-    assert_eq!(code(&output), Some(69), "{}", said(&output));
+    assert_eq!(code(&output), Some(69), "{}", stderr_text(&output));
     assert!(
-        said(&output).contains(&servers[0].address()) && said(&output).contains("refused"),
+        stderr_text(&output).contains(&servers[0].address()) && stderr_text(&output).contains("refused"),
         "{}",
-        said(&output)
+        stderr_text(&output)
     );
-    let fresh = three(Process::redis);
+    let fresh = start_three(Process::redis);
     let output = guarded_lock(&fresh, "job", &["-n", "--", "true"]).output().unwrap();
-    assert_eq!(code(&output), Some(69), "{}", said(&output));
-    assert!(said(&output).contains("may have lost a lock"), "{}", said(&output));
+    assert_eq!(code(&output), Some(69), "{}", stderr_text(&output));
+    assert!(stderr_text(&output).contains("may have lost a lock"), "{}", stderr_text(&output));
 }
 
 /// The master dies while it stores the lock. The new master has the key, and the holder switches to it.
 #[test]
-fn a_groups_lock_survives_the_failover_of_its_master() {
+fn group_lock_survives_master_failover() {
     let mut fleet = Fleet::start(&Plan::default());
     let old = fleet.master().unwrap();
     fleet.await_replicas(old);
@@ -322,5 +322,5 @@ fn a_groups_lock_survives_the_failover_of_its_master() {
         renewed
     });
     std::fs::write(&go, "").unwrap();
-    assert_eq!(holder.ended().code(), Some(6));
+    assert_eq!(holder.wait_for_exit().code(), Some(6));
 }

@@ -10,26 +10,26 @@ fn seeds() -> u64 {
 
 /// Runs `check` for every seed. Returns how often the lock was held.
 #[track_caller]
-fn every_world(weather: &FaultProfile, check: impl Fn(&World, u64)) -> usize {
+fn for_each_seed(faults: &FaultProfile, check: impl Fn(&World, u64)) -> usize {
     let mut held = 0;
     for seed in 0..seeds() {
-        let world = World::run(seed, weather.clone());
+        let world = World::run(seed, faults.clone());
         check(&world, seed);
-        held += world.tenures.len();
+        held += world.hold_periods.len();
     }
     held
 }
 
-fn exclusive_and_fenced(world: &World, seed: u64) {
+fn assert_exclusive_and_fenced(world: &World, seed: u64) {
     assert!(world.overlaps().is_empty(), "seed {seed}: two holders at once: {:?}", world.overlaps());
-    fenced(world, seed);
+    assert_fenced(world, seed);
 }
 
-fn fenced(world: &World, seed: u64) {
+fn assert_fenced(world: &World, seed: u64) {
     assert!(
-        world.misfenced().is_empty(),
+        world.fence_violations().is_empty(),
         "seed {seed}: fencing tokens do not increase: {:?}",
-        world.misfenced()
+        world.fence_violations()
     );
 }
 
@@ -37,8 +37,8 @@ fn fenced(world: &World, seed: u64) {
 #[test]
 fn lock_is_exclusive_under_bounded_drift() {
     for (servers, pause_ms) in [(3, 0), (3, 5000), (5, 5000), (1, 3000)] {
-        let weather = FaultProfile { servers, pause_ms, ..FaultProfile::default() };
-        let held = every_world(&weather, exclusive_and_fenced);
+        let faults = FaultProfile { servers, pause_ms, ..FaultProfile::default() };
+        let held = for_each_seed(&faults, assert_exclusive_and_fenced);
         assert!(held > 100, "too few acquisitions to be meaningful: {held} with {servers} servers");
     }
 }
@@ -46,40 +46,40 @@ fn lock_is_exclusive_under_bounded_drift() {
 /// Restarted servers lose every lock but keep their fencing tokens (`appendonly`).
 #[test]
 fn restarted_server_is_ignored_until_lost_locks_expire() {
-    let weather = FaultProfile {
+    let faults = FaultProfile {
         restarts: true,
-        forgets: true,
+        loses_locks: true,
         pause_ms: 3000,
         run_ms: 240_000,
         ..FaultProfile::default()
     };
-    let held = every_world(&weather, exclusive_and_fenced);
+    let held = for_each_seed(&faults, assert_exclusive_and_fenced);
     println!("{held} acquisitions while servers lose locks");
     assert!(held > 100, "too few acquisitions to be meaningful: {held}");
     // Without the restart guard, such a server allows two holders.
-    let trusting = FaultProfile { guard_ms: 0, ..weather };
-    let overlaps: usize = (0..seeds()).map(|seed| World::run(seed, trusting.clone()).overlaps().len()).sum();
+    let unguarded = FaultProfile { guard_ms: 0, ..faults };
+    let overlaps: usize = (0..seeds()).map(|seed| World::run(seed, unguarded.clone()).overlaps().len()).sum();
     assert!(overlaps > 0, "no overlap without the restart guard: the check is ineffective");
 }
 
 /// With up to 60% clock drift, expiry no longer ensures exclusion, but fencing tokens still order the
 /// holders.
 #[test]
-fn fences_grow_whatever_the_clocks_do() {
+fn fencing_tokens_increase_under_extreme_drift() {
     for servers in [3, 5] {
-        let weather = FaultProfile {
+        let faults = FaultProfile {
             servers,
-            pace_error: 6000,
+            max_drift: 6000,
             pause_ms: 4000,
             restarts: true,
             ..FaultProfile::default()
         };
         let (mut overlaps, mut held) = (0, 0);
         for seed in 0..seeds() {
-            let world = World::run(seed, weather.clone());
-            fenced(&world, seed);
+            let world = World::run(seed, faults.clone());
+            assert_fenced(&world, seed);
             overlaps += world.overlaps().len();
-            held += world.tenures.len();
+            held += world.hold_periods.len();
         }
         println!("extreme drift, {servers} servers: {overlaps} overlaps in {held} acquisitions");
         assert!(overlaps > 0, "no overlap under extreme drift: the check is ineffective");
@@ -88,15 +88,16 @@ fn fences_grow_whatever_the_clocks_do() {
 
 /// The guarantee requires servers to persist their fencing tokens.
 #[test]
-fn fences_need_a_majority_that_keeps_its_data() {
-    let weather = FaultProfile {
+fn fencing_tokens_require_persistent_majority() {
+    let faults = FaultProfile {
         restarts: true,
-        forgets: true,
-        forgets_fences: true,
+        loses_locks: true,
+        loses_fences: true,
         run_ms: 240_000,
         ..FaultProfile::default()
     };
-    let wrong: usize = (0..seeds()).map(|seed| World::run(seed, weather.clone()).misfenced().len()).sum();
+    let wrong: usize =
+        (0..seeds()).map(|seed| World::run(seed, faults.clone()).fence_violations().len()).sum();
     assert!(wrong > 0, "lost fencing tokens were not detected: the check is ineffective");
 }
 
@@ -104,11 +105,11 @@ fn fences_need_a_majority_that_keeps_its_data() {
 /// holder's.
 #[test]
 fn only_fencing_token_detects_late_write() {
-    let weather = FaultProfile { pause_ms: 5000, late_ms: 3000, ..FaultProfile::default() };
+    let faults = FaultProfile { pause_ms: 5000, late_ms: 3000, ..FaultProfile::default() };
     let (mut late, mut writes) = (0, 0);
     for seed in 0..seeds() {
-        let world = World::run(seed, weather.clone());
-        exclusive_and_fenced(&world, seed);
+        let world = World::run(seed, faults.clone());
+        assert_exclusive_and_fenced(&world, seed);
         let mut greatest = 0;
         for write in &world.writes {
             assert_eq!(write.accepted, write.fence >= greatest);
@@ -124,8 +125,8 @@ fn only_fencing_token_detects_late_write() {
 /// The seed determines the run.
 #[test]
 fn same_seed_gives_same_run() {
-    let weather = FaultProfile { pause_ms: 5000, restarts: true, ..FaultProfile::default() };
-    let told = |seed| format!("{:?}", World::run(seed, weather.clone()).tenures);
-    assert_eq!(told(7), told(7));
-    assert_ne!(told(7), told(8));
+    let faults = FaultProfile { pause_ms: 5000, restarts: true, ..FaultProfile::default() };
+    let trace = |seed| format!("{:?}", World::run(seed, faults.clone()).hold_periods);
+    assert_eq!(trace(7), trace(7));
+    assert_ne!(trace(7), trace(8));
 }

@@ -13,7 +13,7 @@ pub struct FaultProfile {
     pub servers: usize,
     pub holders: usize,
     /// Maximum clock drift, in parts per 10,000.
-    pub pace_error: u64,
+    pub max_drift: u64,
     /// One in this many messages is lost.
     pub loss: u64,
     /// Maximum delay of 1 message in 10. The others take up to 5 ms.
@@ -23,8 +23,8 @@ pub struct FaultProfile {
     /// Servers restart at random.
     pub restarts: bool,
     /// A restart loses locks. Fencing tokens survive unless `loses_fences` is set.
-    pub forgets: bool,
-    pub forgets_fences: bool,
+    pub loses_locks: bool,
+    pub loses_fences: bool,
     /// The restart guard in milliseconds. With 0, restarted servers count immediately.
     pub guard_ms: u64,
     pub run_ms: u64,
@@ -35,13 +35,13 @@ impl Default for FaultProfile {
         FaultProfile {
             servers: 3,
             holders: 4,
-            pace_error: 45,
+            max_drift: 45,
             loss: 30,
             late_ms: 400,
             pause_ms: 0,
             restarts: false,
-            forgets: false,
-            forgets_fences: false,
+            loses_locks: false,
+            loses_fences: false,
             guard_ms: TTL_MS,
             run_ms: 120_000,
         }
@@ -84,8 +84,8 @@ struct Holder {
     inbox: Vec<Input>,
     asked_at: u64,
     begin_at: u64,
-    give_back_at: u64,
-    tenure: Option<usize>,
+    release_at: u64,
+    hold_period: Option<usize>,
     fence: u64,
 }
 
@@ -93,18 +93,18 @@ struct Holder {
 #[derive(Clone, Copy)]
 struct Clock {
     ahead_us: u64,
-    pace: f64,
+    rate: f64,
 }
 
 impl Clock {
-    fn new(chance: &mut Rng, error: u64) -> Clock {
+    fn new(rng: &mut Rng, error: u64) -> Clock {
         let error = error as f64 / 10_000.0;
-        let pace = 1.0 - error + 2.0 * error * chance.f64();
-        Clock { ahead_us: chance.u64(0..3_600_000_000), pace }
+        let pace = 1.0 - error + 2.0 * error * rng.f64();
+        Clock { ahead_us: rng.u64(0..3_600_000_000), rate: pace }
     }
 
     fn at(self, now: u64) -> u64 {
-        self.ahead_us + (now as f64 * self.pace) as u64
+        self.ahead_us + (now as f64 * self.rate) as u64
     }
 
     fn instant(self, now: u64) -> Instant {
@@ -119,58 +119,58 @@ enum Event {
 }
 
 pub struct World {
-    weather: FaultProfile,
-    chance: Rng,
+    faults: FaultProfile,
+    rng: Rng,
     now: u64,
     servers: Vec<Server>,
     holders: Vec<Holder>,
     events: BTreeMap<(u64, u64), Event>,
     next: u64,
-    pub tenures: Vec<HoldPeriod>,
+    pub hold_periods: Vec<HoldPeriod>,
     pub writes: Vec<Write>,
-    greatest: u64,
+    highest_fence: u64,
 }
 
 /// Length of one simulation step.
 const STEP_US: u64 = 2000;
 
 impl World {
-    pub fn run(seed: u64, weather: FaultProfile) -> World {
-        let mut chance = Rng::with_seed(seed);
-        let server = |chance: &mut Rng| Server {
-            clock: Clock::new(chance, weather.pace_error),
+    pub fn run(seed: u64, faults: FaultProfile) -> World {
+        let mut rng = Rng::with_seed(seed);
+        let server = |rng: &mut Rng| Server {
+            clock: Clock::new(rng, faults.max_drift),
             up_since: 0,
             down_until: 0,
             key: None,
             fence: 0,
         };
-        let holder = |chance: &mut Rng| Holder {
-            clock: Clock::new(chance, weather.pace_error),
+        let holder = |rng: &mut Rng| Holder {
+            clock: Clock::new(rng, faults.max_drift),
             lock: None,
             paused_until: 0,
             inbox: Vec::new(),
             asked_at: 0,
             // Start after the servers' restart guard has expired.
-            begin_at: weather.guard_ms * 2500 + chance.u64(0..500_000),
-            give_back_at: u64::MAX,
-            tenure: None,
+            begin_at: faults.guard_ms * 2500 + rng.u64(0..500_000),
+            release_at: u64::MAX,
+            hold_period: None,
             fence: 0,
         };
-        let servers = (0..weather.servers).map(|_| server(&mut chance)).collect();
-        let holders = (0..weather.holders).map(|_| holder(&mut chance)).collect();
+        let servers = (0..faults.servers).map(|_| server(&mut rng)).collect();
+        let holders = (0..faults.holders).map(|_| holder(&mut rng)).collect();
         let mut world = World {
-            weather,
-            chance,
+            faults,
+            rng,
             now: 0,
             servers,
             holders,
             events: BTreeMap::new(),
             next: 0,
-            tenures: Vec::new(),
+            hold_periods: Vec::new(),
             writes: Vec::new(),
-            greatest: 0,
+            highest_fence: 0,
         };
-        while world.now < world.weather.run_ms * 1000 {
+        while world.now < world.faults.run_ms * 1000 {
             world.now += STEP_US;
             world.step();
         }
@@ -183,57 +183,57 @@ impl World {
                 Event::Arrives { at, from, id, token, request } => self.serve(at, from, id, &token, &request),
                 Event::Answered { to, input } => self.holders[to].inbox.push(input),
                 Event::Written { fence } => {
-                    let accepted = fence >= self.greatest;
-                    self.greatest = self.greatest.max(fence);
+                    let accepted = fence >= self.highest_fence;
+                    self.highest_fence = self.highest_fence.max(fence);
                     self.writes.push(Write { fence, accepted });
                 }
             }
         }
-        if self.weather.restarts && self.chance.u64(0..8000) == 0 {
-            let index = self.chance.usize(0..self.servers.len());
-            let down = self.chance.u64(10_000..800_000);
+        if self.faults.restarts && self.rng.u64(0..8000) == 0 {
+            let index = self.rng.usize(0..self.servers.len());
+            let down = self.rng.u64(10_000..800_000);
             let server = &mut self.servers[index];
             server.down_until = self.now + down;
             server.up_since = server.down_until;
-            if self.weather.forgets {
+            if self.faults.loses_locks {
                 server.key = None;
             }
-            if self.weather.forgets_fences {
+            if self.faults.loses_fences {
                 server.fence = 0;
             }
         }
         for index in 0..self.holders.len() {
-            self.live(index);
+            self.step_holder(index);
         }
     }
 
-    fn later(&mut self, event: Event) {
-        if self.weather.loss > 0 && self.chance.u64(0..self.weather.loss) == 0 {
+    fn send_with_delay(&mut self, event: Event) {
+        if self.faults.loss > 0 && self.rng.u64(0..self.faults.loss) == 0 {
             return;
         }
-        let late = if self.chance.u64(0..10) == 0 { self.weather.late_ms } else { 5 };
-        let at = self.now + self.chance.u64(100..=late.max(1) * 1000);
+        let late = if self.rng.u64(0..10) == 0 { self.faults.late_ms } else { 5 };
+        let at = self.now + self.rng.u64(100..=late.max(1) * 1000);
         self.next += 1;
         self.events.insert((at, self.next), event);
     }
 
-    fn live(&mut self, index: usize) {
+    fn step_holder(&mut self, index: usize) {
         let holder = &mut self.holders[index];
         if self.now < holder.paused_until {
             return;
         }
         let now = holder.clock.instant(self.now);
         if holder.lock.is_none() && self.now >= holder.begin_at {
-            let guard = Duration::from_millis(self.weather.guard_ms);
-            let plan = Plan::new(self.weather.servers, Duration::from_millis(TTL_MS)).unwrap();
+            let guard = Duration::from_millis(self.faults.guard_ms);
+            let plan = Plan::new(self.faults.servers, Duration::from_millis(TTL_MS)).unwrap();
             let plan = Plan { wait: Wait::For(Duration::from_secs(3)), restart_guard: guard, ..plan };
             let secret = format!("{index}-{}", self.now);
-            let (lock, actions) = Lock::acquire(plan, &secret, self.chance.u64(..), now);
+            let (lock, actions) = Lock::acquire(plan, &secret, self.rng.u64(..), now);
             self.holders[index].lock = Some(lock);
             self.holders[index].asked_at = self.now;
             self.act(index, actions);
         }
-        let give_back = self.now >= self.holders[index].give_back_at;
+        let give_back = self.now >= self.holders[index].release_at;
         let mut inputs = std::mem::take(&mut self.holders[index].inbox);
         inputs.push(if give_back { Input::GiveBack } else { Input::Tick });
         for input in inputs {
@@ -242,17 +242,17 @@ impl World {
             self.act(index, actions);
         }
         self.work(index, now);
-        if self.weather.pause_ms > 0 && self.chance.u64(0..1500) == 0 {
-            let pause = self.chance.u64(0..self.weather.pause_ms * 1000);
+        if self.faults.pause_ms > 0 && self.rng.u64(0..1500) == 0 {
+            let pause = self.rng.u64(0..self.faults.pause_ms * 1000);
             self.holders[index].paused_until = self.now + pause;
         }
         let holder = &mut self.holders[index];
         if holder.lock.as_ref().is_some_and(Lock::is_over) {
             holder.lock = None;
             holder.inbox.clear();
-            holder.give_back_at = u64::MAX;
-            holder.tenure = None;
-            let rest = self.chance.u64(0..400_000);
+            holder.release_at = u64::MAX;
+            holder.hold_period = None;
+            let rest = self.rng.u64(0..400_000);
             self.holders[index].begin_at = self.now + rest;
         }
     }
@@ -261,11 +261,11 @@ impl World {
     fn work(&mut self, index: usize, now: Instant) {
         let holder = &self.holders[index];
         let held = holder.lock.as_ref().is_some_and(|lock| lock.held(now).is_some());
-        let (Some(tenure), true) = (holder.tenure, held) else { return };
+        let (Some(tenure), true) = (holder.hold_period, held) else { return };
         let fence = holder.fence;
-        self.tenures[tenure].to = self.now;
-        if self.chance.u64(0..25) == 0 {
-            self.later(Event::Written { fence });
+        self.hold_periods[tenure].to = self.now;
+        if self.rng.u64(0..25) == 0 {
+            self.send_with_delay(Event::Written { fence });
         }
     }
 
@@ -273,16 +273,16 @@ impl World {
         for action in actions {
             match action {
                 Action::Ask { server, id, token, request } => {
-                    self.later(Event::Arrives { at: server, from: index, id, token, request });
+                    self.send_with_delay(Event::Arrives { at: server, from: index, id, token, request });
                 }
                 Action::Acquired(Grant { fence, .. }) => {
-                    let stay = self.chance.u64(0..6_000_000);
+                    let stay = self.rng.u64(0..6_000_000);
                     let holder = &mut self.holders[index];
-                    holder.tenure = Some(self.tenures.len());
+                    holder.hold_period = Some(self.hold_periods.len());
                     holder.fence = fence;
-                    holder.give_back_at = self.now + stay;
+                    holder.release_at = self.now + stay;
                     let asked_at = holder.asked_at;
-                    self.tenures.push(HoldPeriod {
+                    self.hold_periods.push(HoldPeriod {
                         holder: index,
                         fence,
                         asked_at,
@@ -328,14 +328,14 @@ impl World {
             }
             _ => Answer::NotOurs,
         };
-        self.later(Event::Answered { to: from, input: Input::Answered { server: at, id, answer } });
+        self.send_with_delay(Event::Answered { to: from, input: Input::Answered { server: at, id, answer } });
     }
 
     /// Pairs of running holders that believed they held the lock at the same time.
     pub fn overlaps(&self) -> Vec<(HoldPeriod, HoldPeriod)> {
         let mut found = Vec::new();
-        for (index, one) in self.tenures.iter().enumerate() {
-            for other in &self.tenures[index + 1..] {
+        for (index, one) in self.hold_periods.iter().enumerate() {
+            for other in &self.hold_periods[index + 1..] {
                 if one.holder != other.holder && one.from <= other.to && other.from <= one.to {
                     found.push((one.clone(), other.clone()));
                 }
@@ -346,10 +346,10 @@ impl World {
 
     /// Pairs whose fencing tokens are equal, or decrease although the first lock was held before the second
     /// was requested.
-    pub fn misfenced(&self) -> Vec<(HoldPeriod, HoldPeriod)> {
+    pub fn fence_violations(&self) -> Vec<(HoldPeriod, HoldPeriod)> {
         let mut found = Vec::new();
-        for one in &self.tenures {
-            for other in &self.tenures {
+        for one in &self.hold_periods {
+            for other in &self.hold_periods {
                 let twice = one.fence == other.fence && one.from < other.from;
                 let falls = one.from < other.asked_at && one.fence >= other.fence;
                 if twice || falls {

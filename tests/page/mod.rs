@@ -49,19 +49,19 @@ fn page_shows_and_triggers_a_failover() {
         .expect("python3 (the Debian package is 'python3')");
     let mut script = Script(child);
     let lines = BufReader::new(script.0.stdout.take().unwrap()).lines();
-    let mut said = Vec::new();
+    let mut output = Vec::new();
     for line in lines {
         let line = line.unwrap();
         if line == "kill the master" {
             let index = fleet.index_of(first);
             fleet.data[index].kill();
         }
-        said.push(line);
+        output.push(line);
     }
     let status = script.0.wait().unwrap();
-    assert!(status.success(), "{}\n{}", said.join("\n"), fleet.logs());
-    assert_eq!(said.last().map(String::as_str), Some("done"), "{said:?}");
-    let moved: u16 = said.iter().find_map(|line| line.strip_prefix("moved to ")).unwrap().parse().unwrap();
+    assert!(status.success(), "{}\n{}", output.join("\n"), fleet.logs());
+    assert_eq!(output.last().map(String::as_str), Some("done"), "{output:?}");
+    let moved: u16 = output.iter().find_map(|line| line.strip_prefix("moved to ")).unwrap().parse().unwrap();
     fleet.wait("every sentinel reports the master that the page shows", PATIENCE, || {
         fleet.sentinels.iter().all(|sentinel| fleet.named_by(sentinel) == Some(moved))
     });

@@ -46,7 +46,7 @@ fn reuse_address(ours: &mut Fleet, theirs: &mut Fleet, plan: &Plan, index: usize
     theirs.await_sync_set(&[theirs.data[1].port, port]);
     if as_master {
         let (old, to) = (theirs.data[0].port, format!("127.0.0.1:{port}"));
-        theirs.order(theirs.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP, "TO", &to]);
+        theirs.sentinel_command(theirs.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP, "TO", &to]);
         theirs.await_switch(old, PATIENCE);
         theirs.await_replicas(port);
     }
@@ -54,7 +54,7 @@ fn reuse_address(ours: &mut Fleet, theirs: &mut Fleet, plan: &Plan, index: usize
     port
 }
 
-fn assert_apart(ours: &Fleet, theirs: &Fleet) {
+fn assert_data_not_mixed(ours: &Fleet, theirs: &Fleet) {
     for (fleet, owner) in [(ours, "us"), (theirs, "them")] {
         for server in fleet.data.iter().filter(|server| server.is_running()) {
             assert_eq!(get(server.port, "owner").as_deref(), Some(owner), "{}", ours.logs());
@@ -62,7 +62,7 @@ fn assert_apart(ours: &Fleet, theirs: &Fleet) {
     }
 }
 
-fn a_replicas_address_is_reused(data: Data, as_master: bool) {
+fn check_replica_address_reuse(data: Data, as_master: bool) {
     let plan = plan(data);
     let (mut ours, mut theirs) = two_installations(&plan);
     let port = reuse_address(&mut ours, &mut theirs, &plan, 2, as_master);
@@ -72,27 +72,27 @@ fn a_replicas_address_is_reused(data: Data, as_master: bool) {
     });
     assert_eq!(ours.master(), Some(ours.data[0].port));
     assert_eq!(theirs.master(), Some(if as_master { port } else { theirs.data[0].port }));
-    assert_apart(&ours, &theirs);
+    assert_data_not_mixed(&ours, &theirs);
 }
 
 #[test]
 fn another_groups_bundled_master_is_not_adopted() {
-    a_replicas_address_is_reused(Data::Bundled, true);
+    check_replica_address_reuse(Data::Bundled, true);
 }
 
 #[test]
 fn another_groups_bundled_replica_is_not_repointed() {
-    a_replicas_address_is_reused(Data::Bundled, false);
+    check_replica_address_reuse(Data::Bundled, false);
 }
 
 #[test]
 fn another_groups_stock_master_is_not_demoted() {
-    a_replicas_address_is_reused(Data::Stock, true);
+    check_replica_address_reuse(Data::Stock, true);
 }
 
 #[test]
 fn another_groups_stock_replica_is_not_repointed() {
-    a_replicas_address_is_reused(Data::Stock, false);
+    check_replica_address_reuse(Data::Stock, false);
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn a_master_whose_address_went_to_another_group_is_replaced() {
     let (successor, _) = ours.await_switch(port, PATIENCE);
     confirm(&ours, successor, "after", "yes", 1);
     assert_eq!(theirs.master(), Some(port));
-    assert_apart(&ours, &theirs);
+    assert_data_not_mixed(&ours, &theirs);
 }
 
 /// Both foreign servers have an AOF and as many keys as our master, and each one's replication peer is at an
@@ -139,7 +139,7 @@ fn an_address_passes_to_another_group_of_the_same_fleet() {
     let mut fleet = Fleet::start(&plan);
     let (second, reused) = (free_port(), fleet.data[2].port);
     fleet.add_server(&plan, second, None);
-    fleet.order(
+    fleet.sentinel_command(
         fleet.sentinels[0].port,
         &["SENTINEL", "MONITOR", "second", "127.0.0.1", &second.to_string(), "2"],
     );
@@ -162,7 +162,7 @@ fn an_empty_stock_master_that_another_fleet_watches_is_left_alone() {
     ours.data[2].kill();
     let port = ours.data[2].port;
     theirs.add_server(&plan(Data::Stock), port, None);
-    theirs.order(
+    theirs.sentinel_command(
         theirs.sentinels[0].port,
         &["SENTINEL", "MONITOR", "second", "127.0.0.1", &port.to_string(), "2"],
     );
@@ -179,7 +179,7 @@ fn an_empty_stock_master_that_another_fleet_watches_is_left_alone() {
 
 /// down-after stays long until the master has stopped, to check that old addresses leave the sync set without
 /// waiting for it.
-fn a_rollout_with_the_master_last(data: Data) {
+fn check_rollout_with_master_last(data: Data) {
     let plan = Plan { down_after_ms: 600_000, ..plan(data) };
     let mut fleet = Fleet::start(&plan);
     let master = fleet.data[0].port;
@@ -199,19 +199,22 @@ fn a_rollout_with_the_master_last(data: Data) {
     assert_eq!(fleet.group_status().sync_quorum, 1);
     assert!(!fleet.has_logged("+sync-quorum-raised"));
     fleet.data[0].terminate();
-    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, "down-after-milliseconds", "2000"]);
+    fleet.sentinel_command(
+        fleet.sentinels[0].port,
+        &["SENTINEL", "SET", GROUP, "down-after-milliseconds", "2000"],
+    );
     let (successor, _) = fleet.await_switch(master, PATIENCE);
     assert_eq!(get(successor, "k").as_deref(), Some("v"));
 }
 
 #[test]
 fn a_rollout_of_bundled_servers_keeps_the_quorum_and_fails_over() {
-    a_rollout_with_the_master_last(Data::Bundled);
+    check_rollout_with_master_last(Data::Bundled);
 }
 
 #[test]
 fn a_rollout_of_stock_servers_keeps_the_quorum_and_fails_over() {
-    a_rollout_with_the_master_last(Data::Stock);
+    check_rollout_with_master_last(Data::Stock);
 }
 
 #[test]
@@ -292,7 +295,7 @@ fn stock_servers_that_resynced_before_their_sentinels_returned_are_kept() {
 
 /// An append-only file carries no replication ID, so nothing ties the master or its new replica to the group.
 #[test]
-fn a_stock_master_that_restarts_from_its_log_with_a_moved_replica_is_kept() {
+fn stock_master_restarted_from_aof_with_moved_replica_is_kept() {
     let plan = Plan { nodes: 2, append_only: true, ..plan(Data::Stock) };
     let mut fleet = Fleet::start(&plan);
     let master = fleet.data[0].port;

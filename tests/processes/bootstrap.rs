@@ -33,9 +33,9 @@ fn voters(port: u16) -> Vec<(u64, String)> {
     peers(port).into_iter().filter(|peer| peer.2 == "voter").map(|(id, address, _)| (id, address)).collect()
 }
 
-fn await_log(fleet: &Fleet, at: usize, words: &str) {
-    fleet.wait(&format!("sentinel {} logs: {words}", at + 1), LONG, || {
-        fleet.sentinels[at].log().contains(words)
+fn await_log(fleet: &Fleet, at: usize, text: &str) {
+    fleet.wait(&format!("sentinel {} logs: {text}", at + 1), LONG, || {
+        fleet.sentinels[at].log().contains(text)
     });
 }
 
@@ -55,10 +55,10 @@ fn three_unmodified_configs_bootstrap_and_a_fourth_joins_as_non_voter() {
     for sentinel in &fleet.sentinels {
         assert_eq!(Wire::once(sentinel.port, &["PING"]).as_ref().and_then(Reply::as_str), Some("PONG"));
         assert_eq!(fleet.named_by(sentinel), None);
-        let said = Wire::once(sentinel.port, &["SENTINEL", "MASTERS"]).unwrap();
+        let reply = Wire::once(sentinel.port, &["SENTINEL", "MASTERS"]).unwrap();
         assert!(
-            said.error().is_some_and(|text| text.contains("when 3 sentinels see each other")),
-            "{said:?}"
+            reply.error().is_some_and(|text| text.contains("when 3 sentinels see each other")),
+            "{reply:?}"
         );
     }
     // A restarted sentinel keeps its bootstrap identity.
@@ -68,21 +68,22 @@ fn three_unmodified_configs_bootstrap_and_a_fourth_joins_as_non_voter() {
     fleet.sentinels.push(process);
     files.push((file, text));
     fleet.await_ready(2);
-    let mut agreed = Vec::new();
+    let mut expected_voters = Vec::new();
     fleet.wait("all sentinels report the same three voters", LONG, || {
-        agreed = voters(fleet.sentinels[0].port);
-        agreed.len() == 3 && fleet.sentinels.iter().all(|sentinel| voters(sentinel.port) == agreed)
+        expected_voters = voters(fleet.sentinels[0].port);
+        expected_voters.len() == 3
+            && fleet.sentinels.iter().all(|sentinel| voters(sentinel.port) == expected_voters)
     });
     for sentinel in &fleet.sentinels {
         let at = format!("127.0.0.1:{}", sentinel.port);
-        assert!(agreed.iter().any(|(_, address)| *address == at), "{agreed:?}");
+        assert!(expected_voters.iter().any(|(_, address)| *address == at), "{expected_voters:?}");
     }
 
     // A late, extra sentinel serves clients but does not vote.
     let (fourth, ..) = sentinel(&fleet, master, 4);
     fleet.sentinels.push(fourth);
     fleet.wait("the fourth names the master", LONG, || fleet.named_by(&fleet.sentinels[3]) == Some(master));
-    assert_eq!(voters(fleet.sentinels[3].port), agreed);
+    assert_eq!(voters(fleet.sentinels[3].port), expected_voters);
     drop(fleet.sentinels.pop());
 
     // The fleet fails over normally and restarts from disk without bootstrapping again.
@@ -92,10 +93,9 @@ fn three_unmodified_configs_bootstrap_and_a_fourth_joins_as_non_voter() {
     fleet.sentinels.iter_mut().for_each(Process::kill);
     fleet.sentinels.iter_mut().for_each(Process::start);
     fleet.wait("the same voters name the same master", LONG, || {
-        fleet
-            .sentinels
-            .iter()
-            .all(|sentinel| voters(sentinel.port) == agreed && fleet.named_by(sentinel) == Some(successor))
+        fleet.sentinels.iter().all(|sentinel| {
+            voters(sentinel.port) == expected_voters && fleet.named_by(sentinel) == Some(successor)
+        })
     });
     for (file, text) in &files {
         assert_eq!(&fs::read_to_string(file).unwrap(), text, "the file is never rewritten");

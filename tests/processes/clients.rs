@@ -110,17 +110,17 @@ fn run_python_failover(protocol: u8) {
 }
 
 #[test]
-fn redis_py_goes_through_a_failover_in_resp2() {
+fn redis_py_survives_failover_in_resp2() {
     run_python_failover(2);
 }
 
 #[test]
-fn redis_py_goes_through_a_failover_in_resp3() {
+fn redis_py_survives_failover_in_resp3() {
     run_python_failover(3);
 }
 
 #[test]
-fn redis_rs_goes_through_a_failover() {
+fn redis_rs_survives_failover() {
     let mut fleet = Fleet::start(&Plan::default());
     let old = fleet.master().unwrap();
     let nodes: Vec<String> =
@@ -152,11 +152,11 @@ fn redis_rs_goes_through_a_failover() {
 }
 
 #[test]
-fn redis_cli_asks_and_watches_a_failover() {
+fn redis_cli_queries_sentinel_and_sees_failover_events() {
     let mut fleet = Fleet::start(&Plan::default());
     let old = fleet.master().unwrap();
-    let cli = |port: u16, words: &[&str]| {
-        let output = Command::new("redis-cli").arg("-p").arg(port.to_string()).args(words).output().unwrap();
+    let cli = |port: u16, args: &[&str]| {
+        let output = Command::new("redis-cli").arg("-p").arg(port.to_string()).args(args).output().unwrap();
         String::from_utf8(output.stdout).unwrap()
     };
     let sentinel = fleet.sentinels[1].port;
@@ -191,19 +191,19 @@ fn redis_cli_asks_and_watches_a_failover() {
     let index = fleet.index_of(old);
     fleet.data[index].kill();
     let (successor, _) = fleet.await_switch(old, SWITCH_MAX);
-    let mut story = Vec::new();
+    let mut events = Vec::new();
     let wanted = format!("{GROUP} 127.0.0.1 {old} 127.0.0.1 {successor}");
-    while !story.contains(&wanted) {
+    while !events.contains(&wanted) {
         match received.recv_timeout(PATIENCE) {
-            Ok(line) => story.push(line),
-            Err(_) => panic!("+switch-master did not come; seen: {story:#?}"),
+            Ok(line) => events.push(line),
+            Err(_) => panic!("+switch-master did not come; seen: {events:#?}"),
         }
     }
     let _ = subscriber.kill();
     let _ = subscriber.wait();
     let _ = reader.join();
     let at = |name: &str| {
-        story.iter().position(|line| line == name).unwrap_or_else(|| panic!("no {name} in {story:#?}"))
+        events.iter().position(|line| line == name).unwrap_or_else(|| panic!("no {name} in {events:#?}"))
     };
     let order = [
         "+sdown",
@@ -220,6 +220,6 @@ fn redis_cli_asks_and_watches_a_failover() {
         "+switch-master",
     ];
     for pair in order.windows(2) {
-        assert!(at(pair[0]) < at(pair[1]), "{} before {} in {story:#?}", pair[0], pair[1]);
+        assert!(at(pair[0]) < at(pair[1]), "{} before {} in {events:#?}", pair[0], pair[1]);
     }
 }

@@ -28,11 +28,11 @@ fn run(args: &[&str]) -> Output {
 }
 
 /// Asserts that the command fails without a panic and prints every string in `expected`.
-fn refused(args: &[&str], words: &[&str]) {
+fn assert_refused(args: &[&str], expected: &[&str]) {
     let output = run(args);
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(matches!(output.status.code(), Some(1 | 2)), "{args:?} ended with {:?}: {text}", output.status);
-    for word in words {
+    for word in expected {
         assert!(text.contains(word), "{args:?} should mention '{word}': {text}");
     }
     assert!(!text.contains("panicked"), "{text}");
@@ -63,14 +63,14 @@ fn config_error_names_its_location() {
         ),
         ("  broken: [\n", &["line"]),
     ];
-    for (extra, words) in cases {
+    for (extra, expected) in cases {
         fs::write(&path, yaml(dir.path(), port, extra)).unwrap();
-        refused(&["sentinel", "--config", file], words);
-        refused(&["check", file], words);
+        assert_refused(&["sentinel", "--config", file], expected);
+        assert_refused(&["check", file], expected);
     }
     fs::write(&path, yaml(dir.path(), port, "").replace("id: 1\nport", "id: 7\nport")).unwrap();
-    refused(&["sentinel", "--config", file], &["7", "peers"]);
-    refused(&["sentinel", "--config", "/nonexistent/sentinel.yaml"], &["/nonexistent/sentinel.yaml"]);
+    assert_refused(&["sentinel", "--config", file], &["7", "peers"]);
+    assert_refused(&["sentinel", "--config", "/nonexistent/sentinel.yaml"], &["/nonexistent/sentinel.yaml"]);
 }
 
 #[test]
@@ -80,17 +80,17 @@ fn a_taken_port_and_a_bad_directory_are_named() {
     let port = taken.local_addr().unwrap().port();
     let text = port.to_string();
     let home = dir.path().to_str().unwrap();
-    refused(&["server", "--port", &text, "--dir", home], &[&text]);
+    assert_refused(&["server", "--port", &text, "--dir", home], &[&text]);
     let path = dir.path().join("sentinel.yaml");
     fs::write(&path, yaml(dir.path(), port, "")).unwrap();
-    refused(&["sentinel", "--config", path.to_str().unwrap()], &[&text]);
+    assert_refused(&["sentinel", "--config", path.to_str().unwrap()], &[&text]);
     let free = free_ports(1)[0].to_string();
-    refused(&["server", "--port", &free, "--dir", "/proc/no/such"], &["/proc/no/such"]);
+    assert_refused(&["server", "--port", &free, "--dir", "/proc/no/such"], &["/proc/no/such"]);
     let file = dir.path().join("a-file");
     fs::write(&file, "x").unwrap();
-    refused(&["server", "--port", &free, "--dir", file.to_str().unwrap()], &["a-file"]);
-    refused(&["server", "--port", &free, "--dir", home, "--colour", "red"], &["colour"]);
-    refused(&["server", "--port", "99999", "--dir", home], &["port", "65535"]);
+    assert_refused(&["server", "--port", &free, "--dir", file.to_str().unwrap()], &["a-file"]);
+    assert_refused(&["server", "--port", &free, "--dir", home, "--colour", "red"], &["colour"]);
+    assert_refused(&["server", "--port", "99999", "--dir", home], &["port", "65535"]);
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn a_peer_off_loopback_needs_the_cluster_secret() {
     let text =
         yaml(dir.path(), port, "").replace("masters", "") + "  - { id: 2, address: \"192.0.2.1:26379\" }\n";
     fs::write(&path, text).unwrap();
-    refused(&["sentinel", "--config", path.to_str().unwrap()], &["cluster-secret-file"]);
+    assert_refused(&["sentinel", "--config", path.to_str().unwrap()], &["cluster-secret-file"]);
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_corrupted_log_and_a_foreign_cluster_are_refused() {
     }
     fs::write(&log_file, &bad).unwrap();
     fleet.sentinels[2].start();
-    let status = ended(&mut fleet.sentinels[2]);
+    let status = wait_for_exit(&mut fleet.sentinels[2]);
     let text = fleet.sentinels[2].log();
     assert_eq!(status.code(), Some(2), "{text}");
     assert!(text.contains("raft.redb"), "the file is named:\n{text}");
@@ -157,13 +157,13 @@ fn remaining_failover_blockers_are_reported() {
     };
     fleet.wait("maintenance begins", PATIENCE, || ask("pause").0);
     fleet.wait("acknowledge does not end maintenance", PATIENCE, || {
-        let (_, said) = ask("acknowledge");
-        said.contains("still held back") && said.contains("in maintenance")
+        let (_, stdout) = ask("acknowledge");
+        stdout.contains("still held back") && stdout.contains("in maintenance")
     });
     fleet.wait("resume enables failovers again", PATIENCE, || ask("resume").1.contains("enabled again"));
 }
 
-pub(super) fn ended(process: &mut Process) -> std::process::ExitStatus {
+pub(super) fn wait_for_exit(process: &mut Process) -> std::process::ExitStatus {
     let deadline = Instant::now() + PATIENCE;
     loop {
         if let Some(status) = process.ended() {

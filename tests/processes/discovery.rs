@@ -78,7 +78,7 @@ fn config_set_takes_settings_of_every_scope_at_once() {
 
 /// Uses more groups than one event loop iteration reads, and a master that is monitored by host name.
 #[test]
-fn http_shows_every_group_and_knows_a_host_name_by_its_ip_address() {
+fn http_lists_every_group_and_matches_host_name_by_ip() {
     let mut fleet = Fleet::launch(&Plan { data: Data::Stock, nodes: 1, ..Plan::default() });
     let master = fleet.data[0].port;
     let file = fleet.dir.path().join("sentinel-1.yaml");

@@ -21,80 +21,80 @@ struct KnownDifference {
     request: &'static str,
     /// Expected prefix of Vedette's masked reply.
     ours: &'static str,
-    why: &'static str,
+    reason: &'static str,
 }
 
-const WANTED: &[KnownDifference] = &[
+const KNOWN_DIFFERENCES: &[KnownDifference] = &[
     KnownDifference {
         request: "SENTINEL PRIMARIES",
         ours: "[%{name=",
-        why: "the aliases that Valkey 8 added are taken too",
+        reason: "the aliases that Valkey 8 added are taken too",
     },
     KnownDifference {
         request: "SENTINEL GET-MASTER-ADDR mymaster",
         ours: "[",
-        why: "so is the short form that people type",
+        reason: "so is the short form that people type",
     },
     KnownDifference {
         request: "QUIT",
         ours: "+OK",
-        why: "clients of the data port say it and wait for the answer",
+        reason: "clients of the data port say it and wait for the answer",
     },
-    KnownDifference { request: "ECHO x", ours: "$", why: "a probe of some clients" },
+    KnownDifference { request: "ECHO x", ours: "$", reason: "a probe of some clients" },
     KnownDifference {
         request: "SELECT 0",
         ours: "+OK",
-        why: "clients that were given a database number ask for it",
+        reason: "clients that were given a database number ask for it",
     },
-    KnownDifference { request: "RESET", ours: "+RESET", why: "pools give connections back with it" },
+    KnownDifference { request: "RESET", ours: "+RESET", reason: "pools give connections back with it" },
     KnownDifference {
         request: "SENTINEL MONITOR mymaster 127.0.0.1 $M 2",
         ours: "+OK",
-        why: "automation tells each sentinel in turn, and the first one told them all",
+        reason: "automation tells each sentinel in turn, and the first one told them all",
     },
     KnownDifference {
         request: "SENTINEL SET mymaster quorum x",
         ours: "-ERR Invalid argument 'x' for SENTINEL SET 'quorum': expected",
-        why: "says what would be right",
+        reason: "says what would be right",
     },
     KnownDifference {
         request: "SENTINEL SET mymaster parallel-syncs -1",
         ours: "-ERR Invalid argument '-1' for SENTINEL SET 'parallel-syncs': expected",
-        why: "says what would be right",
+        reason: "says what would be right",
     },
     KnownDifference {
         request: "SENTINEL CONFIG GET *",
         ours: "%{resolve-hostnames=$;announce-hostnames=$;announce-ip=$;announce-port=$;sentinel-user=$;sentinel-pass=$;",
-        why: "and loglevel, as Redis 7.2 has it",
+        reason: "and loglevel, as Redis 7.2 has it",
     },
     KnownDifference {
         request: "SENTINEL CONFIG DANCE x",
         ours: "-ERR Only SENTINEL CONFIG GET <param> [<param> <param> ...] / SET",
-        why: "the text of Redis 7.2, which takes several",
+        reason: "the text of Redis 7.2, which takes several",
     },
     KnownDifference {
         request: "SENTINEL CONFIG SET announce-ip",
         ours: "-ERR Only SENTINEL CONFIG GET <param>",
-        why: "the text of Redis 7.2, which takes several",
+        reason: "the text of Redis 7.2, which takes several",
     },
     KnownDifference {
         request: "SENTINEL DEBUG",
         ours: "%{INFO-PERIOD=$;PING-PERIOD=$;ASK-PERIOD=$;PUBLISH-PERIOD=$;DEFAULT-DOWN-AFTER=$;DEFAULT-FAILOVER-TIMEOUT=$;TILT-TRIGGER=$;TILT-PERIOD=$;SLAVE-RECONF-TIMEOUT=$;MIN-LINK-RECONNECT-PERIOD=$;ELECTION-TIMEOUT=$;SCRIPT-MAX-RUNTIME=$;SCRIPT-RETRY-DELAY=$;",
-        why: "then the timers of the agreement",
+        reason: "then the timers of the agreement",
     },
     KnownDifference {
         request: "SENTINEL FAILOVER mymaster extra",
         ours: "-ERR Unknown failover option specified",
-        why: "options may follow the name, as in Valkey 9",
+        reason: "options may follow the name, as in Valkey 9",
     },
     KnownDifference {
         request: "SENTINEL INFO-CACHE mymaster",
         ours: "[$,[[:,$],[:,$],[:,$]]]",
-        why: "the last INFO of a dead master is kept for those who look into its death",
+        reason: "the last INFO of a dead master is kept for those who look into its death",
     },
 ];
 
-const EVENTS_ONLY_THERE: &[(&str, &str)] = &[
+const REDIS_ONLY_EVENTS: &[(&str, &str)] = &[
     ("+config-update-from", "the new master is agreed, not picked up from gossip"),
     ("-failover-abort-not-elected", "a leader is there before a failover begins"),
     ("+failover-end-for-timeout", "depends on the pace of its polling"),
@@ -212,11 +212,11 @@ fn numbers_masked(text: &str) -> String {
 }
 
 fn ask(port: u16, protocol: &str, request: &str) -> Reply {
-    let words: Vec<String> = request.split(' ').map(|word| word.trim_matches('"').to_owned()).collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let args: Vec<String> = request.split(' ').map(|word| word.trim_matches('"').to_owned()).collect();
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let mut wire = Wire::connect(port, Duration::from_secs(10)).expect("a sentinel that listens");
     wire.call(&["HELLO", protocol]).expect("HELLO is answered");
-    wire.call(&words).unwrap_or_else(|| panic!("{request} is not answered on port {port}"))
+    wire.call(&args).unwrap_or_else(|| panic!("{request} is not answered on port {port}"))
 }
 
 /// A fleet of stock Redis servers and Redis Sentinels.
@@ -295,34 +295,34 @@ fn replica_flags(port: u16) -> Vec<String> {
     flags
 }
 
-fn counted(port: u16) -> (usize, usize) {
+fn replica_and_sentinel_counts(port: u16) -> (usize, usize) {
     let count = |request: &str| ask(port, "2", request).as_array().map_or(0, <[Reply]>::len);
     (count("SENTINEL REPLICAS mymaster"), count("SENTINEL SENTINELS mymaster"))
 }
 
-fn compare(when: &str, stock: (u16, u16), ours: (u16, u16), complaints: &mut Vec<String>) {
+fn compare(when: &str, stock: (u16, u16), ours: (u16, u16), differences: &mut Vec<String>) {
     for protocol in ["2", "3"] {
         for request in REQUESTS.split('|') {
             let ask = |(sentinel, master): (u16, u16)| {
                 let reply = ask(sentinel, protocol, &request.replace("$M", &master.to_string()));
                 masked(&if protocol == "2" { with_maps(reply) } else { reply })
             };
-            let wanted = WANTED.iter().find(|wanted| wanted.request == request);
-            let alike = |theirs: &str, ours: &str| match wanted {
+            let wanted = KNOWN_DIFFERENCES.iter().find(|wanted| wanted.request == request);
+            let is_match = |theirs: &str, ours: &str| match wanted {
                 Some(wanted) => ours.starts_with(wanted.ours),
                 None => theirs == ours,
             };
             let (mut theirs, mut ours_now) = (ask(stock), ask(ours));
             // On a busy machine a link in either fleet may drop briefly, which changes a flag.
             let deadline = Instant::now() + Duration::from_secs(20);
-            while !alike(&theirs, &ours_now) && Instant::now() < deadline {
+            while !is_match(&theirs, &ours_now) && Instant::now() < deadline {
                 std::thread::sleep(Duration::from_millis(200));
                 (theirs, ours_now) = (ask(stock), ask(ours));
             }
             let ours = ours_now;
-            if !alike(&theirs, &ours) {
-                let why = wanted.map_or("", |wanted| wanted.why);
-                complaints.push(format!(
+            if !is_match(&theirs, &ours) {
+                let why = wanted.map_or("", |wanted| wanted.reason);
+                differences.push(format!(
                     "{when}, RESP{protocol}, {request} {why}\n  theirs {theirs}\n  ours   {ours}"
                 ));
             }
@@ -334,7 +334,7 @@ fn compare(when: &str, stock: (u16, u16), ours: (u16, u16), complaints: &mut Vec
         let own = ours.get(section).cloned().unwrap_or_default();
         let shared: Vec<&String> = own.iter().filter(|field| fields.contains(field)).collect();
         if shared != fields.iter().collect::<Vec<_>>() {
-            complaints.push(format!("{when}, INFO {section}\n  theirs {fields:?}\n  ours   {own:?}"));
+            differences.push(format!("{when}, INFO {section}\n  theirs {fields:?}\n  ours   {own:?}"));
         }
     }
 }
@@ -357,11 +357,11 @@ type ReceivedEvent = (u16, String, String);
 
 /// Collects the events that sentinels publish.
 struct Listener {
-    heard: Arc<Mutex<Vec<ReceivedEvent>>>,
+    events: Arc<Mutex<Vec<ReceivedEvent>>>,
 }
 
 impl Listener {
-    fn to(ports: impl IntoIterator<Item = u16>) -> Self {
+    fn subscribe(ports: impl IntoIterator<Item = u16>) -> Self {
         let heard = Arc::new(Mutex::new(Vec::new()));
         for port in ports {
             let mut wire = Wire::connect(port, PATIENCE * 4).expect("a sentinel that listens");
@@ -370,14 +370,14 @@ impl Listener {
             // Ends when its sentinel does.
             std::thread::spawn(move || {
                 while let Some(reply) = wire.receive() {
-                    let words = reply.as_array().unwrap_or_default();
+                    let args = reply.as_array().unwrap_or_default();
                     let word =
-                        |at: usize| words.get(at).and_then(Reply::as_str).unwrap_or_default().to_owned();
+                        |at: usize| args.get(at).and_then(Reply::as_str).unwrap_or_default().to_owned();
                     heard.lock().unwrap().push((port, word(2), word(3)));
                 }
             });
         }
-        Listener { heard }
+        Listener { events: heard }
     }
 
     fn has(&self, name: &str) -> bool {
@@ -385,12 +385,12 @@ impl Listener {
     }
 
     fn count(&self, name: &str) -> usize {
-        self.heard.lock().unwrap().iter().filter(|(_, heard, _)| heard == name).count()
+        self.events.lock().unwrap().iter().filter(|(_, heard, _)| heard == name).count()
     }
 
     fn shapes(&self) -> BTreeMap<String, BTreeSet<String>> {
         let mut shapes: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        for (_, name, payload) in self.heard.lock().unwrap().iter() {
+        for (_, name, payload) in self.events.lock().unwrap().iter() {
             if name.starts_with("__") {
                 continue;
             }
@@ -400,12 +400,12 @@ impl Listener {
     }
 
     fn first(&self, name: &str) -> Option<usize> {
-        self.heard.lock().unwrap().iter().position(|(_, heard, _)| heard == name)
+        self.events.lock().unwrap().iter().position(|(_, heard, _)| heard == name)
     }
 
     /// Whether one sentinel published these events in this order, ignoring others in between.
     fn published_in_order(&self, port: u16, order: &[&str]) -> bool {
-        let heard = self.heard.lock().unwrap();
+        let heard = self.events.lock().unwrap();
         let mut names = heard.iter().filter(|(from, _, _)| *from == port).map(|(_, name, _)| name);
         order.iter().all(|wanted| names.any(|name| name == wanted))
     }
@@ -424,48 +424,49 @@ fn word_shape(word: &str) -> String {
 }
 
 #[test]
-fn answers_and_events_are_those_of_redis_sentinel() {
+fn replies_and_events_match_redis_sentinel() {
     let mut ours = Fleet::start(&Plan { data: Data::Stock, down_after_ms: DOWN_AFTER_MS, ..Plan::default() });
     let mut stock = Stock::start(ours.dir.path());
     let (their_port, our_port) = (stock.sentinels[0].port, ours.sentinels[0].port);
     let healthy = vec!["slave".to_owned(); 2];
     wait("both fleets have discovered all replicas and sentinels", || {
         stock.sentinels.iter().all(|sentinel| {
-            Wire::once(sentinel.port, &["PING"]).is_some() && counted(sentinel.port) == (2, 2)
-        }) && counted(our_port) == (2, 2)
+            Wire::once(sentinel.port, &["PING"]).is_some()
+                && replica_and_sentinel_counts(sentinel.port) == (2, 2)
+        }) && replica_and_sentinel_counts(our_port) == (2, 2)
             && replica_flags(their_port) == healthy
             && replica_flags(our_port) == healthy
     });
-    let mut complaints = Vec::new();
+    let mut differences = Vec::new();
     let first = (stock.master().unwrap(), ours.master().unwrap());
-    compare("healthy", (their_port, first.0), (our_port, first.1), &mut complaints);
+    compare("healthy", (their_port, first.0), (our_port, first.1), &mut differences);
 
-    let theirs_heard = Listener::to(stock.sentinels.iter().map(|sentinel| sentinel.port));
-    let ours_heard = Listener::to([our_port]);
+    let their_events = Listener::subscribe(stock.sentinels.iter().map(|sentinel| sentinel.port));
+    let our_events = Listener::subscribe([our_port]);
     // A replica is killed and restarted.
     stock.data[2].kill();
     ours.data[2].kill();
-    wait("+sdown of the replica", || theirs_heard.count("+sdown") >= 3 && ours_heard.has("+sdown"));
+    wait("+sdown of the replica", || their_events.count("+sdown") >= 3 && our_events.has("+sdown"));
     stock.data[2].start();
     ours.data[2].start();
     wait("-sdown of the replica", || {
-        theirs_heard.count("-sdown") >= 3 && ours_heard.has("-sdown") && ours_heard.has("+reboot")
+        their_events.count("-sdown") >= 3 && our_events.has("-sdown") && our_events.has("+reboot")
     });
     // The master is killed.
     stock.data[0].kill();
     let old = ours.index_of(first.1);
     ours.data[old].kill();
     wait("both switched", || {
-        theirs_heard.count("+switch-master") >= 3
-            && ours_heard.has("+switch-master")
-            && ours_heard.has("+failover-end")
+        their_events.count("+switch-master") >= 3
+            && our_events.has("+switch-master")
+            && our_events.has("+failover-end")
     });
     let down = vec!["s_down,slave,disconnected".to_owned(), "slave".to_owned()];
     wait("the old master is shown to be down", || {
         replica_flags(their_port) == down && replica_flags(our_port) == down
     });
     let second = (stock.master().unwrap(), ours.master().unwrap());
-    compare("after a failover", (their_port, second.0), (our_port, second.1), &mut complaints);
+    compare("after a failover", (their_port, second.0), (our_port, second.1), &mut differences);
 
     // An operator changes settings and then requests a manual failover.
     for port in [their_port, our_port] {
@@ -474,9 +475,9 @@ fn answers_and_events_are_those_of_redis_sentinel() {
         });
     }
     wait("the +set events are published", || {
-        theirs_heard.count("+set") >= 2 && ours_heard.count("+set") >= 2
+        their_events.count("+set") >= 2 && our_events.count("+set") >= 2
     });
-    for (port, heard, switches) in [(their_port, &theirs_heard, 6), (our_port, &ours_heard, 2)] {
+    for (port, heard, switches) in [(their_port, &their_events, 6), (our_port, &our_events, 2)] {
         wait("SENTINEL FAILOVER is accepted", || {
             let reply = ask(port, "2", "SENTINEL FAILOVER mymaster");
             // The sentinel's server information may briefly be stale.
@@ -499,7 +500,7 @@ fn answers_and_events_are_those_of_redis_sentinel() {
             ask(port, "2", &format!("SENTINEL MONITOR mymaster {host} {master} 2")).is_ok()
         });
     }
-    for heard in [&theirs_heard, &ours_heard] {
+    for heard in [&their_events, &our_events] {
         wait("the group is watched again", || {
             heard.has("+reset-master")
                 && heard.has("-monitor")
@@ -508,17 +509,17 @@ fn answers_and_events_are_those_of_redis_sentinel() {
         });
     }
 
-    let own = ours_heard.shapes();
-    for (name, shapes) in theirs_heard.shapes() {
-        if EVENTS_ONLY_THERE.iter().any(|(known, _)| *known == name) {
+    let own = our_events.shapes();
+    for (name, shapes) in their_events.shapes() {
+        if REDIS_ONLY_EVENTS.iter().any(|(known, _)| *known == name) {
             continue;
         }
         let known = own.get(&name).cloned().unwrap_or_default();
         // Vedette does not publish the new name of a renamed command, because it is meant to be secret.
-        let told = |shape: &&String| !shape.contains(" rename-command ");
-        let missing: Vec<&String> = shapes.difference(&known).filter(told).collect();
+        let is_published = |shape: &&String| !shape.contains(" rename-command ");
+        let missing: Vec<&String> = shapes.difference(&known).filter(is_published).collect();
         if !missing.is_empty() {
-            complaints.push(format!("event {name}\n  theirs {missing:?}\n  ours   {known:?}"));
+            differences.push(format!("event {name}\n  theirs {missing:?}\n  ours   {known:?}"));
         }
     }
     // Vedette publishes the switch once clients may use the new master; the Redis Sentinel leader does so
@@ -538,17 +539,17 @@ fn answers_and_events_are_those_of_redis_sentinel() {
         "+failover-state-reconf-slaves",
         "+slave-reconf-sent",
     ];
-    let places: Vec<Option<usize>> = order.iter().map(|name| ours_heard.first(name)).collect();
-    if places.contains(&None) || !places.is_sorted() {
-        complaints.push(format!("order of events: {places:?} of {order:?}"));
+    let positions: Vec<Option<usize>> = order.iter().map(|name| our_events.first(name)).collect();
+    if positions.contains(&None) || !positions.is_sorted() {
+        differences.push(format!("order of events: {positions:?} of {order:?}"));
     }
     // Only the Redis Sentinel leader publishes the full sequence, possibly after split votes.
-    if !stock.sentinels.iter().any(|sentinel| theirs_heard.published_in_order(sentinel.port, &order)) {
-        complaints.push(format!("no Redis Sentinel published {order:?}"));
+    if !stock.sentinels.iter().any(|sentinel| their_events.published_in_order(sentinel.port, &order)) {
+        differences.push(format!("no Redis Sentinel published {order:?}"));
     }
     // Alternative event names that two client libraries subscribe to.
     for also in ["switch-master", "+replica-reconf-done"] {
-        assert!(ours_heard.has(also), "{also} is published too");
+        assert!(our_events.has(also), "{also} is published too");
     }
-    assert!(complaints.is_empty(), "{}", complaints.join("\n"));
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
 }

@@ -3,7 +3,7 @@
 
 use super::fleet::{Data, Fleet, GROUP, PATIENCE, PATIENT_RAFT, Plan};
 use super::wire::Wire;
-use super::writer::{Writer, lost, promised};
+use super::writer::{Writer, confirmed_count, lost};
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 use vedette::model::Address;
@@ -28,14 +28,14 @@ fn write_to_all(fleet: &Fleet, port: u16, keys: &[String], value: &str) {
 /// P2 (no write confirmed by WAIT is lost): checked after each of 20 master kills, with a writer that follows
 /// every write with `WAIT 1`.
 #[test]
-fn twenty_killed_masters_lose_no_promised_write() {
+fn twenty_master_kills_lose_no_confirmed_write() {
     let mut fleet = Fleet::start(&Plan::default());
     let writer = Writer::start(sentinel_ports(&fleet));
     for round in 1..=20 {
         let master = fleet.master().expect("a master is named");
-        let before = promised(&writer.acknowledged());
+        let before = confirmed_count(&writer.acknowledged());
         fleet.wait("the writer makes progress", PATIENCE, || {
-            promised(&writer.acknowledged()) > before + 20 && writer.last_port() == Some(master)
+            confirmed_count(&writer.acknowledged()) > before + 20 && writer.last_port() == Some(master)
         });
         let index = fleet.index_of(master);
         fleet.data[index].kill();
@@ -51,7 +51,7 @@ fn twenty_killed_masters_lose_no_promised_write() {
         );
     }
     let acknowledged = writer.finish();
-    let promised = promised(&acknowledged);
+    let promised = confirmed_count(&acknowledged);
     println!("{} writes acknowledged, {promised} of them promised by WAIT, 20 failovers", acknowledged.len());
     assert!(promised > 400, "too few writes to mean anything: {promised}");
 }
@@ -93,7 +93,7 @@ fn a_resumed_master_acknowledges_nothing() {
 
 /// P4: a master that is killed and immediately restarted empty must not wipe its replicas.
 #[test]
-fn a_master_that_restarts_empty_at_once_wipes_nobody() {
+fn master_restarted_empty_does_not_wipe_replicas() {
     let mut fleet = Fleet::start(&Plan::default());
     for round in 0..5 {
         let old = fleet.master().unwrap();
@@ -230,8 +230,8 @@ fn a_healthy_fleet_is_left_alone() {
     let fleet =
         Fleet::start(&Plan { down_after_ms: 5000, extra: PATIENT_RAFT.to_owned(), ..Plan::default() });
     fleet.wait("all startup events are published", PATIENCE, || {
-        let told = fleet_state(&fleet).events;
-        let count = |name: &str| told.iter().filter(|event| event.contains(name)).count();
+        let events = fleet_state(&fleet).events;
+        let count = |name: &str| events.iter().filter(|event| event.contains(name)).count();
         (count(" +sentinel "), count(" +slave ")) == (3, 2)
     });
     let before = fleet_state(&fleet);
@@ -243,7 +243,7 @@ fn a_healthy_fleet_is_left_alone() {
 
 /// A master that is silent for less than down-after is not replaced.
 #[test]
-fn a_short_pause_is_no_failover() {
+fn short_pause_does_not_trigger_failover() {
     let fleet = Fleet::start(&Plan { down_after_ms: 5000, ..Plan::default() });
     let master = fleet.master().unwrap();
     let index = fleet.index_of(master);

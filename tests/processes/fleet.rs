@@ -222,13 +222,13 @@ impl Fleet {
 
     /// A field of `SENTINEL MASTER`. Retries, because a sentinel without a leader withholds the reply.
     pub fn group_field(&self, sentinel: u16, name: &str) -> String {
-        let mut said = None;
+        let mut value = None;
         self.wait(&format!("the sentinel reports {name}"), PATIENCE, || {
             let map = Wire::once(sentinel, &["SENTINEL", "MASTER", GROUP]);
-            said = map.as_ref().and_then(|map| field(map, name));
-            said.is_some()
+            value = map.as_ref().and_then(|map| field(map, name));
+            value.is_some()
         });
-        said.unwrap()
+        value.unwrap()
     }
 
     /// The master named by the first sentinel that answers. Retries during elections, as a client would.
@@ -282,19 +282,19 @@ impl Fleet {
     }
 
     /// Retries the write until it is accepted, because a master whose lease lapsed refuses writes briefly.
-    pub fn write(&self, port: u16, words: &[&str]) {
-        self.wait(&format!("{words:?} is accepted"), PATIENCE, || {
-            Wire::once(port, words).is_some_and(|reply| reply.error().is_none())
+    pub fn write(&self, port: u16, args: &[&str]) {
+        self.wait(&format!("{args:?} is accepted"), PATIENCE, || {
+            Wire::once(port, args).is_some_and(|reply| reply.error().is_none())
         });
     }
 
     /// Retries a sentinel command until it is accepted, because the fleet may have no leader or lose it
     /// before the reply.
-    pub fn order(&self, port: u16, words: &[&str]) {
-        self.wait(&format!("{words:?} is accepted or already in progress"), PATIENCE, || {
-            let reply = Wire::once(port, words);
+    pub fn sentinel_command(&self, port: u16, args: &[&str]) {
+        self.wait(&format!("{args:?} is accepted or already in progress"), PATIENCE, || {
+            let reply = Wire::once(port, args);
             reply.is_some_and(|reply| {
-                reply.is_ok() || reply.error().is_some_and(|why| why.contains("already in progress"))
+                reply.is_ok() || reply.error().is_some_and(|error| error.contains("already in progress"))
             })
         });
     }

@@ -5,7 +5,7 @@ use super::wire::Wire;
 use std::fs;
 
 #[test]
-fn a_forgotten_redis_sentinel_is_told_of_until_it_is_stopped() {
+fn leftover_redis_sentinel_is_reported_until_stopped() {
     let fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
     let status = || {
         let reply = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);

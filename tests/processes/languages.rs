@@ -94,37 +94,37 @@ fn run_client_failover(interpreter: &str, package: &str, script: &str) {
 }
 
 #[test]
-fn ioredis_goes_through_a_failover() {
+fn ioredis_survives_failover() {
     run_client_failover("node", "nodejs, and ioredis into target/node", "ioredis.js");
 }
 
 #[test]
-fn node_redis_goes_through_a_failover() {
+fn node_redis_survives_failover() {
     run_client_failover("node", "nodejs, and redis into target/node", "node_redis.js");
 }
 
 #[test]
-fn phpredis_goes_through_a_failover() {
+fn phpredis_survives_failover() {
     run_client_failover("php", "php-cli and php-redis", "phpredis.php");
 }
 
 #[test]
-fn ruby_goes_through_a_failover() {
+fn ruby_client_survives_failover() {
     run_client_failover("ruby", "ruby-redis", "redis_rb.rb");
 }
 
 #[test]
-fn predis_goes_through_a_failover() {
+fn predis_survives_failover() {
     run_client_failover("php", "php-cli and php-predis", "predis.php");
 }
 
 #[test]
-fn perl_goes_through_a_failover() {
+fn perl_client_survives_failover() {
     run_client_failover("perl", "libredis-perl", "perl_redis.pl");
 }
 
 #[test]
-fn fred_goes_through_a_failover() {
+fn fred_survives_failover() {
     let mut fleet = Fleet::start(&Plan::default());
     let old = fleet.master().unwrap();
     let config = Config {

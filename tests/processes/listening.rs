@@ -2,15 +2,15 @@
 //! none, as Redis Sentinel does.
 
 use super::fleet::{Process, free_ports, vedette};
-use crate::support::{DEADLINE, eventually_telling};
+use crate::support::{DEADLINE, eventually_with_logs};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
 fn answers(host: &str, port: u16) -> bool {
     let Ok(mut stream) = TcpStream::connect((host, port)) else { return false };
     stream.set_read_timeout(Some(DEADLINE)).unwrap();
-    let mut said = [0; 7];
-    stream.write_all(b"PING\r\n").is_ok() && stream.read_exact(&mut said).is_ok() && said == *b"+PONG\r\n"
+    let mut reply = [0; 7];
+    stream.write_all(b"PING\r\n").is_ok() && stream.read_exact(&mut reply).is_ok() && reply == *b"+PONG\r\n"
 }
 
 #[test]
@@ -21,7 +21,7 @@ fn sentinel_conf_binds_the_same_addresses_as_redis() {
         ("silent", "", &["127.0.0.1", "127.0.0.3", "::1"], &[]),
         ("several", "bind 127.0.0.2 127.0.0.1 -192.0.2.1\n", &["127.0.0.2", "127.0.0.1"], &["127.0.0.3"]),
     ];
-    for (name, bind, heard, unheard) in cases {
+    for (name, bind, reachable, unreachable_hosts) in cases {
         let port = free_ports(1)[0];
         let home = dir.path().join(name);
         std::fs::create_dir_all(&home).unwrap();
@@ -33,9 +33,9 @@ fn sentinel_conf_binds_the_same_addresses_as_redis() {
         let args = ["sentinel", file.to_str().unwrap(), "--id", "1", "--peers", &peers].map(str::to_owned);
         let mut one = Process::new(name.to_owned(), port, vedette(), args.to_vec(), home.join("log"));
         one.start();
-        for host in heard.iter().filter(|host| has_ipv6 || !host.contains(':')) {
-            eventually_telling(&format!("{name}: listens on {host}"), || one.log(), || answers(host, port));
+        for host in reachable.iter().filter(|host| has_ipv6 || !host.contains(':')) {
+            eventually_with_logs(&format!("{name}: listens on {host}"), || one.log(), || answers(host, port));
         }
-        assert!(!unheard.iter().any(|host| answers(host, port)), "{}", one.log());
+        assert!(!unreachable_hosts.iter().any(|host| answers(host, port)), "{}", one.log());
     }
 }

@@ -2,7 +2,7 @@
 
 use super::fleet::{Fleet, PATIENCE, Plan, Process, field, free_ports, peers, vedette};
 use super::wire::Wire;
-use super::writer::{Writer, lost, promised};
+use super::writer::{Writer, confirmed_count, lost};
 use std::fs;
 use std::process::Command;
 use vedette::resp::Reply;
@@ -13,7 +13,7 @@ fn members(port: u16) -> Vec<(u64, String)> {
 }
 
 /// Starts a sentinel that waits to be added: its configuration has `join` and no `peers`.
-fn newcomer(fleet: &Fleet, id: u64) -> Process {
+fn start_joining_sentinel(fleet: &Fleet, id: u64) -> Process {
     let port = free_ports(1)[0];
     let name = format!("sentinel-{id}");
     let text = format!(
@@ -38,16 +38,16 @@ fn await_members(fleet: &Fleet, expected: &[u64]) {
 }
 
 #[test]
-fn three_grow_to_five_under_a_writer_with_a_failover_between() {
+fn fleet_grows_from_three_to_five_during_writes_and_failover() {
     let mut fleet = Fleet::start(&Plan::default());
     let writer = Writer::start(fleet.sentinels.iter().map(|sentinel| sentinel.port).collect());
     for id in [4, 5] {
-        let process = newcomer(&fleet, id);
+        let process = start_joining_sentinel(&fleet, id);
         let at = format!("127.0.0.1:{}", process.port);
         fleet.sentinels.push(process);
-        fleet.order(fleet.sentinels[1].port, &["SENTINEL", "PEER", "ADD", &id.to_string(), &at]);
+        fleet.sentinel_command(fleet.sentinels[1].port, &["SENTINEL", "PEER", "ADD", &id.to_string(), &at]);
         if id == 4 {
-            continue_after(&fleet, &[1, 2, 3, 4]);
+            await_members_ready(&fleet, &[1, 2, 3, 4]);
             // Loss can only be detected with confirmed writes both before and after the change.
             await_confirmed_write(&fleet, &writer);
             fleet.fail_over(PATIENCE);
@@ -66,18 +66,18 @@ fn three_grow_to_five_under_a_writer_with_a_failover_between() {
     });
     let acknowledged = writer.finish();
     let port = named[0];
-    assert!(promised(&acknowledged) > 0);
+    assert!(confirmed_count(&acknowledged) > 0);
     let missing = lost(port, &acknowledged);
     assert!(missing.is_empty(), "confirmed writes are lost: {missing:?}\n{}", fleet.logs());
 }
 
 /// Waits until one more write is confirmed by WAIT.
 fn await_confirmed_write(fleet: &Fleet, writer: &Writer) {
-    let before = promised(&writer.acknowledged());
-    fleet.wait("a write is confirmed by WAIT", PATIENCE, || promised(&writer.acknowledged()) > before);
+    let before = confirmed_count(&writer.acknowledged());
+    fleet.wait("a write is confirmed by WAIT", PATIENCE, || confirmed_count(&writer.acknowledged()) > before);
 }
 
-fn continue_after(fleet: &Fleet, expected: &[u64]) {
+fn await_members_ready(fleet: &Fleet, expected: &[u64]) {
     await_members(fleet, expected);
     fleet.await_ready(2);
 }
@@ -88,7 +88,7 @@ fn removed_leader_stops_serving_and_others_continue() {
     let fleet = Fleet::start(&Plan::default());
     let leader = fleet.leader();
     let id = (leader + 1).to_string();
-    fleet.order(fleet.sentinels[leader].port, &["SENTINEL", "PEER", "REMOVE", &id]);
+    fleet.sentinel_command(fleet.sentinels[leader].port, &["SENTINEL", "PEER", "REMOVE", &id]);
     let left: Vec<(u64, String)> =
         (1..=3).filter(|n| *n != leader as u64 + 1).map(|n| (n, "voter".to_owned())).collect();
     let others: Vec<&Process> =
@@ -116,9 +116,9 @@ fn removed_leader_stops_serving_and_others_continue() {
 #[test]
 fn a_damaged_log_rejoins_by_the_printed_command() {
     let mut fleet = Fleet::start(&Plan::default());
-    let (asked, nobody) = (fleet.sentinels[0].port, format!("127.0.0.1:{}", free_ports(1)[0]));
-    fleet.order(asked, &["SENTINEL", "PEER", "ADD", "4", &nobody]);
-    fleet.order(asked, &["SENTINEL", "PEER", "REMOVE", "4"]);
+    let (asked, unused_address) = (fleet.sentinels[0].port, format!("127.0.0.1:{}", free_ports(1)[0]));
+    fleet.sentinel_command(asked, &["SENTINEL", "PEER", "ADD", "4", &unused_address]);
+    fleet.sentinel_command(asked, &["SENTINEL", "PEER", "REMOVE", "4"]);
     await_members(&fleet, &[1, 2, 3]);
     fleet.sentinels[2].kill();
     fs::write(fleet.dir.path().join("sentinel-3/raft.redb"), "").unwrap();
@@ -134,12 +134,12 @@ fn a_damaged_log_rejoins_by_the_printed_command() {
         command[end + 7..].chars().take_while(|c| c.is_ascii_digit() || matches!(c, '.' | ':')).collect();
     let command = format!("{}--join {address}", &command[..end]);
     let (ask, start) = command.split_once(" && ").unwrap();
-    let words = |text: &str| text.split_whitespace().skip(1).map(str::to_owned).collect::<Vec<_>>();
-    let asked = Command::new(vedette()).args(words(ask)).output().unwrap();
+    let extra_args = |text: &str| text.split_whitespace().skip(1).map(str::to_owned).collect::<Vec<_>>();
+    let asked = Command::new(vedette()).args(extra_args(ask)).output().unwrap();
     assert!(asked.status.success(), "{ask}: {}", String::from_utf8_lossy(&asked.stderr));
     let port = fleet.sentinels[2].port;
     let log = fleet.dir.path().join("again.log");
-    fleet.sentinels[2] = Process::new("sentinel-5".into(), port, vedette(), words(start), log.clone());
+    fleet.sentinels[2] = Process::new("sentinel-5".into(), port, vedette(), extra_args(start), log.clone());
     fleet.sentinels[2].start();
     await_members(&fleet, &[1, 2, 5]);
     fleet.await_ready(2);
@@ -159,7 +159,7 @@ fn a_damaged_log_rejoins_by_the_printed_command() {
 fn rolling_restart_keeps_committed_state() {
     let mut fleet = Fleet::start(&Plan::default());
     let port = fleet.sentinels[0].port;
-    fleet.order(port, &["SENTINEL", "SET", super::fleet::GROUP, "parallel-syncs", "7"]);
+    fleet.sentinel_command(port, &["SENTINEL", "SET", super::fleet::GROUP, "parallel-syncs", "7"]);
     let master = fleet.master().unwrap();
     for index in 0..3 {
         fleet.sentinels[index].kill();
@@ -202,9 +202,9 @@ fn an_unmodified_sentinel_conf_starts_a_fleet() {
         );
         let file = home.join("sentinel.conf");
         fs::write(&file, &text).unwrap();
-        let words =
+        let extra_args =
             [file.to_str().unwrap(), "--peers", &peers, "--id", &(at + 1).to_string()].map(str::to_owned);
-        let args = std::iter::once("sentinel".to_owned()).chain(words).collect();
+        let args = std::iter::once("sentinel".to_owned()).chain(extra_args).collect();
         let mut process = Process::new(name.clone(), *port, vedette(), args, home.join("log"));
         process.start();
         fleet.sentinels.push(process);
@@ -263,19 +263,19 @@ fn follower_sees_other_follower_as_alive() {
 
 /// The sentinel is in no `peers` list, so only the replicated state has its previous address.
 #[test]
-fn a_sentinel_that_joined_takes_its_announced_address_back() {
+fn joined_sentinel_reverts_address_when_announce_ip_is_cleared() {
     let mut fleet = Fleet::start(&Plan { nodes: 2, ..Plan::default() });
-    let process = newcomer(&fleet, 4);
+    let process = start_joining_sentinel(&fleet, 4);
     let port = process.port;
     fleet.sentinels.push(process);
     let at = format!("127.0.0.1:{port}");
-    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "PEER", "ADD", "4", &at]);
+    fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "PEER", "ADD", "4", &at]);
     await_members(&fleet, &[1, 2, 3, 4]);
-    for (said, host) in [("localhost", "localhost"), ("", "127.0.0.1")] {
-        fleet.order(port, &["SENTINEL", "CONFIG", "SET", "announce-ip", said]);
-        let told = (4, format!("{host}:{port}"), "voter".to_owned());
+    for (announce_ip, host) in [("localhost", "localhost"), ("", "127.0.0.1")] {
+        fleet.sentinel_command(port, &["SENTINEL", "CONFIG", "SET", "announce-ip", announce_ip]);
+        let reported = (4, format!("{host}:{port}"), "voter".to_owned());
         fleet.wait(&format!("all sentinels list the new member at {host}"), PATIENCE, || {
-            fleet.sentinels.iter().all(|sentinel| peers(sentinel.port).contains(&told))
+            fleet.sentinels.iter().all(|sentinel| peers(sentinel.port).contains(&reported))
         });
     }
 }
@@ -302,7 +302,7 @@ fn sentinels_that_all_moved_find_each_other_by_their_files() {
     fleet.await_ready(2);
     let expected: Vec<String> = moved.iter().map(|(_, port)| format!("127.0.0.1:{port}")).collect();
     fleet.wait("the new addresses are committed", PATIENCE, || {
-        let told = |s: &Process| peers(s.port).into_iter().map(|(_, at, _)| at).collect::<Vec<_>>();
-        fleet.sentinels.iter().all(|sentinel| told(sentinel) == expected)
+        let reported = |s: &Process| peers(s.port).into_iter().map(|(_, at, _)| at).collect::<Vec<_>>();
+        fleet.sentinels.iter().all(|sentinel| reported(sentinel) == expected)
     });
 }

@@ -6,9 +6,9 @@ use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan};
 use super::wire::Wire;
 use crate::support::free_port;
 
-fn ok(port: u16, words: &[&str]) {
-    let reply = Wire::once(port, words);
-    assert!(reply.as_ref().is_some_and(|reply| reply.error().is_none()), "{words:?}: {reply:?}");
+fn ok(port: u16, args: &[&str]) {
+    let reply = Wire::once(port, args);
+    assert!(reply.as_ref().is_some_and(|reply| reply.error().is_none()), "{args:?}: {reply:?}");
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn the_fleet_follows_redis_own_failover_command() {
 
 /// The replica is 30 MB ahead, more than the socket buffers hold. With a smaller backlog, only a full sync
 /// can fetch that data.
-fn a_replica_with_priority_zero_is_ahead(master: Data, behind: Data, ahead: Data, backlog: &str) {
+fn check_catch_up_from_priority_zero_replica(master: Data, behind: Data, ahead: Data, backlog: &str) {
     let mut fleet = Fleet::start(&Plan { nodes: 1, down_after_ms: 20_000, ..plan(master) });
     let [old, local, remote] = [fleet.data[0].port, free_port(), free_port()];
     fleet.add_server(&plan(behind), local, Some(old));
@@ -70,27 +70,27 @@ fn a_replica_with_priority_zero_is_ahead(master: Data, behind: Data, ahead: Data
 
 #[test]
 fn the_tail_is_fetched_between_bundled_replicas() {
-    a_replica_with_priority_zero_is_ahead(Data::Bundled, Data::Bundled, Data::Bundled, "1mb");
+    check_catch_up_from_priority_zero_replica(Data::Bundled, Data::Bundled, Data::Bundled, "1mb");
 }
 
 #[test]
 fn the_tail_is_fetched_between_stock_replicas() {
-    a_replica_with_priority_zero_is_ahead(Data::Stock, Data::Stock, Data::Stock, "1mb");
+    check_catch_up_from_priority_zero_replica(Data::Stock, Data::Stock, Data::Stock, "1mb");
 }
 
 #[test]
 fn the_tail_is_fetched_from_a_stock_replica_for_a_bundled_one() {
-    a_replica_with_priority_zero_is_ahead(Data::Bundled, Data::Bundled, Data::Stock, "1mb");
+    check_catch_up_from_priority_zero_replica(Data::Bundled, Data::Bundled, Data::Stock, "1mb");
 }
 
 #[test]
 fn the_tail_is_fetched_from_a_bundled_replica_for_a_stock_one() {
-    a_replica_with_priority_zero_is_ahead(Data::Stock, Data::Stock, Data::Bundled, "1mb");
+    check_catch_up_from_priority_zero_replica(Data::Stock, Data::Stock, Data::Bundled, "1mb");
 }
 
 #[test]
 fn the_tail_is_fetched_from_a_stock_replica_by_a_partial_sync() {
-    a_replica_with_priority_zero_is_ahead(Data::Stock, Data::Stock, Data::Stock, "64mb");
+    check_catch_up_from_priority_zero_replica(Data::Stock, Data::Stock, Data::Stock, "64mb");
 }
 
 /// The stopped servers are not restarted, so only their shutdown announcement keeps the failovers from being
@@ -98,7 +98,7 @@ fn the_tail_is_fetched_from_a_stock_replica_by_a_partial_sync() {
 #[test]
 fn clean_stops_do_not_use_up_the_failover_limit() {
     let mut fleet = Fleet::start(&Plan::default());
-    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, "failovers-max", "1"]);
+    fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, "failovers-max", "1"]);
     for replicas in [2, 1] {
         let master = fleet.master().unwrap();
         confirm(&fleet, master, "k", "v", replicas);
@@ -114,14 +114,14 @@ fn an_emptied_master_is_not_named_during_maintenance() {
     let mut fleet = Fleet::start(&Plan::default());
     let old = fleet.data[0].port;
     confirm(&fleet, old, "k", "v", 2);
-    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "PAUSE", GROUP]);
+    fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "PAUSE", GROUP]);
     fleet.data[0].kill();
     fleet.add_server(&Plan::default(), old, None);
     fleet.wait("no sentinel names it", PATIENCE, || {
         fleet.group_status().master_withheld && fleet.sentinels.iter().all(|s| fleet.named_by(s).is_none())
     });
     assert!(fleet.group_field(fleet.sentinels[0].port, "flags").contains("s_down"));
-    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "RESUME", GROUP]);
+    fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "RESUME", GROUP]);
     let (successor, _) = fleet.await_switch(old, PATIENCE);
     assert_eq!(get(successor, "k").as_deref(), Some("v"));
 }
@@ -130,16 +130,16 @@ fn an_emptied_master_is_not_named_during_maintenance() {
 #[test]
 fn a_replica_that_cannot_apply_leaves_the_sync_set_and_says_why() {
     let mut fleet = Fleet::start(&Plan { down_after_ms: 600_000, ..Plan::default() });
-    let [master, sound, limited] = [0, 1, 2].map(|index| fleet.data[index].port);
+    let [master, healthy, limited] = [0, 1, 2].map(|index| fleet.data[index].port);
     fleet.data[2].terminate();
-    fleet.await_sync_set(&[sound]);
+    fleet.await_sync_set(&[healthy]);
     fleet.data[2].add_arguments(&["--databases", "2"]);
     fleet.data[2].start();
-    fleet.await_sync_set(&[sound, limited]);
+    fleet.await_sync_set(&[healthy, limited]);
     let mut wire = Wire::connect(master, PATIENCE).unwrap();
     assert!(wire.call(&["SELECT", "5"]).unwrap().is_ok());
     fleet.wait("the write is accepted", PATIENCE, || wire.call(&["SET", "k", "v"]).unwrap().is_ok());
-    fleet.await_sync_set(&[sound]);
+    fleet.await_sync_set(&[healthy]);
     fleet.wait("the reason is reported", PATIENCE, || {
         fleet.has_logged("+replica-apply-error")
             && fleet.group_status().summary.contains("does not acknowledge writes")
@@ -148,7 +148,7 @@ fn a_replica_that_cannot_apply_leaves_the_sync_set_and_says_why() {
 
     fleet.data[2].kill();
     fleet.add_server(&Plan::default(), limited, Some(master));
-    fleet.await_sync_set(&[sound, limited]);
+    fleet.await_sync_set(&[healthy, limited]);
     fleet.wait("the apply error is cleared", PATIENCE, || fleet.has_logged("-replica-apply-error"));
 }
 

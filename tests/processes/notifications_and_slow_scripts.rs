@@ -2,7 +2,7 @@
 
 use super::fleet::{Fleet, PATIENCE, Plan};
 use super::wire::Wire;
-use crate::support::UNTIL_CLIENTS_CAME;
+use crate::support::WAIT_FOR_CLIENTS_SCRIPT;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -20,9 +20,12 @@ fn redis_py_is_notified_of_planned_switchover() {
         .args([master.to_string(), fleet.sentinels[0].port.to_string()])
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    let complained = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.starts_with("NodeFailingOverNotification") && said.ends_with("ok\n"), "{said}{complained}");
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(
+        stdout.starts_with("NodeFailingOverNotification") && stdout.ends_with("ok\n"),
+        "{stdout}{stderr}"
+    );
     fleet.await_switch(master, PATIENCE);
 }
 
@@ -34,13 +37,13 @@ fn a_master_whose_script_is_slow_stays_master_for_down_after() {
     let master = fleet.master().unwrap();
     assert!(Wire::once(master, &["CONFIG", "SET", "busy-reply-threshold", "100"]).is_some());
     let mut client = Wire::connect(master, PATIENCE).unwrap();
-    client.send(&["EVAL", UNTIL_CLIENTS_CAME, "1", "client:key", "100"]).unwrap();
+    client.send(&["EVAL", WAIT_FOR_CLIENTS_SCRIPT, "1", "client:key", "100"]).unwrap();
     // Sentinel connections are served during the script. This command is stale, so it changes nothing.
     let mut sentinel = Wire::connect(master, PATIENCE).unwrap();
     let mut busy_since = None;
     fleet.wait("the lease is renewed while the script runs", PATIENCE, || {
         let ping = Wire::once(master, &["PING"]);
-        if !ping.as_ref().and_then(Reply::error).is_some_and(|why| why.starts_with("BUSY")) {
+        if !ping.as_ref().and_then(Reply::error).is_some_and(|error| error.starts_with("BUSY")) {
             return false;
         }
         let stale = Wire::call(&mut sentinel, &["VEDETTE", "FENCE", "mymaster", "0"]);
@@ -52,7 +55,7 @@ fn a_master_whose_script_is_slow_stays_master_for_down_after() {
         busy_since.get_or_insert_with(Instant::now).elapsed() > Duration::from_secs(1)
             && info.contains("vedette_vouched_by:lease")
     });
-    let _came: Vec<Wire> = (0..100).filter_map(|_| Wire::connect(master, PATIENCE)).collect();
+    let _extra_clients: Vec<Wire> = (0..100).filter_map(|_| Wire::connect(master, PATIENCE)).collect();
     let answer = client.receive();
     assert_eq!(answer.as_ref().and_then(Reply::as_str), Some("over"), "{}", fleet.logs());
     assert_eq!(fleet.master(), Some(master));

@@ -16,7 +16,7 @@ fn replicas(sentinel: &Process) -> Vec<String> {
 /// Models sentinel containers without volumes. Their configuration lists no replicas and names the original
 /// master, which a failover has made a replica.
 #[test]
-fn sentinels_without_memory_find_the_last_master_and_all_its_replicas() {
+fn wiped_sentinels_find_the_last_master_and_its_replicas() {
     let mut fleet = Fleet::start(&Plan { append_only: true, ..Plan::default() });
     fleet.fail_over(PATIENCE);
     let master = fleet.master().unwrap();
@@ -82,8 +82,8 @@ fn fleet_with_wiped_sentinels() -> (Fleet, u16) {
 
 fn situation(fleet: &Fleet) -> String {
     let sentinel = format!("127.0.0.1:{}", fleet.sentinels[0].port);
-    let told = Command::new(vedette()).args(["status", "--sentinel", &sentinel]).output().unwrap();
-    String::from_utf8_lossy(&told.stdout).into_owned()
+    let output = Command::new(vedette()).args(["status", "--sentinel", &sentinel]).output().unwrap();
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 #[test]
@@ -101,8 +101,8 @@ fn stale_master_starting_first_waits_for_newer_servers() {
         server.start();
     }
     fleet.await_ready(2);
-    let serves = fleet.master().unwrap();
-    fleet.await_replicas(serves);
+    let current_master = fleet.master().unwrap();
+    fleet.await_replicas(current_master);
     for server in &fleet.data {
         fleet.wait("every server has the confirmed write", PATIENCE, || {
             let reply = Wire::once(server.port, &["GET", "promised"]);
@@ -124,8 +124,8 @@ fn operator_accepts_loss_of_unknown_last_master() {
         situation(&fleet).contains("may hold the most")
     });
     let refused = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP]).unwrap();
-    assert!(refused.error().is_some_and(|why| why.contains("--force")), "{refused:?}");
-    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP, "FORCE"]);
+    assert!(refused.error().is_some_and(|error| error.contains("--force")), "{refused:?}");
+    fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP, "FORCE"]);
     fleet.wait("a master accepts writes", PATIENCE, || {
         let named = fleet.sentinels.iter().find_map(|sentinel| fleet.named_by(sentinel));
         named.is_some_and(|port| Wire::once(port, &["SET", "after", "1"]).is_some_and(|reply| reply.is_ok()))
@@ -157,7 +157,7 @@ fn the_first_master_comes_back_at_another_address() {
 
 /// Follows the documented restore procedure.
 #[test]
-fn a_backup_comes_back_when_all_servers_start_with_it() {
+fn backup_is_restored_when_all_servers_start_from_it() {
     let mut fleet = Fleet::start(&Plan { append_only: true, ..Plan::default() });
     let master = fleet.master().unwrap();
     fleet.write(master, &["SET", "old", "1"]);
@@ -174,9 +174,9 @@ fn a_backup_comes_back_when_all_servers_start_with_it() {
     }
     fleet.data.iter_mut().for_each(Process::start);
     fleet.await_ready(2);
-    let serves = fleet.master().unwrap();
-    fleet.await_replicas(serves);
-    let keys = |key: &str| Wire::once(serves, &["EXISTS", key]).unwrap().as_integer();
+    let current_master = fleet.master().unwrap();
+    fleet.await_replicas(current_master);
+    let keys = |key: &str| Wire::once(current_master, &["EXISTS", key]).unwrap().as_integer();
     assert_eq!((keys("old"), keys("new")), (Some(1), Some(0)));
 }
 
@@ -216,8 +216,9 @@ fn forced_failover_restores_restarted_master_without_replicas() {
     fleet.data[at].start();
     fleet.wait("the status suggests --force", PATIENCE, || situation(&fleet).contains("--force"));
     let sentinel = format!("127.0.0.1:{}", fleet.sentinels[0].port);
-    let told = Command::new(vedette()).args(["failover", GROUP, "--force", "--sentinel", &sentinel]).output();
-    let told = told.unwrap();
-    assert!(told.status.success(), "{}\n{}", String::from_utf8_lossy(&told.stderr), fleet.logs());
+    let output =
+        Command::new(vedette()).args(["failover", GROUP, "--force", "--sentinel", &sentinel]).output();
+    let output = output.unwrap();
+    assert!(output.status.success(), "{}\n{}", String::from_utf8_lossy(&output.stderr), fleet.logs());
     fleet.write(master, &["SET", "k", "w"]);
 }

@@ -6,8 +6,8 @@ use std::fs;
 use std::process::{Command, Stdio};
 
 /// The exit status and all output of a `vedette` command.
-fn run(words: &[&str]) -> (Option<i32>, String) {
-    let output = Command::new(vedette()).args(words).stdin(Stdio::null()).output().unwrap();
+fn run(args: &[&str]) -> (Option<i32>, String) {
+    let output = Command::new(vedette()).args(args).stdin(Stdio::null()).output().unwrap();
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
@@ -55,7 +55,7 @@ fn await_writable(fleet: &Fleet, port: u16) {
     assert!(has_data(port));
 }
 
-fn a_surviving_replica_is_promoted_by_the_printed_command(data: Data) {
+fn check_surviving_replica_promotion(data: Data) {
     let mut fleet = fleet_with_data(data);
     lose_two_machines(&mut fleet, 1);
     let output = expect(recover(&fleet, 0, &["--yes"]), 0, "Recovered.");
@@ -70,12 +70,12 @@ fn a_surviving_replica_is_promoted_by_the_printed_command(data: Data) {
 
 #[test]
 fn a_surviving_bundled_replica_is_promoted_by_the_printed_command() {
-    a_surviving_replica_is_promoted_by_the_printed_command(Data::Bundled);
+    check_surviving_replica_promotion(Data::Bundled);
 }
 
 #[test]
 fn a_surviving_stock_replica_is_promoted_by_the_printed_command() {
-    a_surviving_replica_is_promoted_by_the_printed_command(Data::Stock);
+    check_surviving_replica_promotion(Data::Stock);
 }
 
 #[test]
@@ -104,8 +104,8 @@ fn recover_refuses_until_it_is_needed_and_confirmed() {
     let address = format!("127.0.0.1:{last}");
     expect(run(&["status", "-s", &address]), 1, "vedette recover");
     assert!(run(&["explain", GROUP, "-s", &address]).1.contains("vedette recover"));
-    for words in [["SENTINEL", "MASTER", GROUP], ["SENTINEL", "CKQUORUM", GROUP]] {
-        let reply = Wire::once(last, &words).unwrap();
+    for args in [["SENTINEL", "MASTER", GROUP], ["SENTINEL", "CKQUORUM", GROUP]] {
+        let reply = Wire::once(last, &args).unwrap();
         let error = reply.error().unwrap();
         assert!(error.starts_with("NOQUORUM ") && error.contains("vedette recover"), "{error}");
     }
@@ -125,12 +125,12 @@ fn recover_refuses_until_it_is_needed_and_confirmed() {
 }
 
 #[test]
-fn state_is_kept_and_old_sentinels_are_turned_away() {
+fn recovery_keeps_state_and_rejects_old_sentinels() {
     let mut fleet = fleet_with_data(Data::Bundled);
     fleet.fail_over(PATIENCE);
     fleet.await_ready(2);
     let survivor = fleet.sentinels[0].port;
-    fleet.order(survivor, &["SENTINEL", "SET", GROUP, "parallel-syncs", "3"]);
+    fleet.sentinel_command(survivor, &["SENTINEL", "SET", GROUP, "parallel-syncs", "3"]);
     fleet.wait("the setting is applied", PATIENCE, || fleet.group_field(survivor, "parallel-syncs") == "3");
     let before = fleet.status();
     assert!(!before.incidents.is_empty());

@@ -25,7 +25,7 @@ fn setting(port: u16, name: &str) -> Option<String> {
     Wire::once(port, &["CONFIG", "GET", name])?.as_array()?.get(1)?.as_str().map(str::to_owned)
 }
 
-fn switchover_without_the_right_to_pause(data: Data) {
+fn check_switchover_without_pause_permission(data: Data) {
     let fleet = start(data);
     let old = fleet.master().unwrap();
     set_rule(&fleet, "-client|pause");
@@ -45,13 +45,13 @@ fn switchover_without_the_right_to_pause(data: Data) {
 }
 
 #[test]
-fn a_stock_master_is_moved_without_the_right_to_pause_it() {
-    switchover_without_the_right_to_pause(Data::Stock);
+fn stock_switchover_works_without_pause_permission() {
+    check_switchover_without_pause_permission(Data::Stock);
 }
 
 #[test]
-fn a_bundled_master_is_moved_without_the_right_to_pause_it() {
-    switchover_without_the_right_to_pause(Data::Bundled);
+fn bundled_switchover_works_without_pause_permission() {
+    check_switchover_without_pause_permission(Data::Bundled);
 }
 
 /// Pauses clients before the switchover, as a pre-stop hook does. By the time of the failover, the pause has
@@ -68,7 +68,7 @@ fn switchover_after_a_pause(data: Data, mode: &str, delay: Duration) {
         });
     }
     // The new period applies from the next connection on.
-    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "DEBUG", "publish-period", "100"]);
+    fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "DEBUG", "publish-period", "100"]);
     assert!(Wire::once(old, &["CLIENT", "KILL", "TYPE", "normal"]).is_some());
     fleet.wait("the sentinels are back", PATIENCE, || fleet.group_status().situation == "ok");
     assert!(Wire::once(old, &["CLIENT", "PAUSE", "60000", mode]).unwrap().is_ok());
@@ -80,27 +80,27 @@ fn switchover_after_a_pause(data: Data, mode: &str, delay: Duration) {
 }
 
 #[test]
-fn a_stock_master_is_moved_after_its_writes_were_paused() {
+fn stock_switchover_works_after_client_pause_write() {
     switchover_after_a_pause(Data::Stock, "WRITE", Duration::from_millis(600));
 }
 
 #[test]
-fn a_bundled_master_is_moved_after_its_writes_were_paused() {
+fn bundled_switchover_works_after_client_pause_write() {
     switchover_after_a_pause(Data::Bundled, "WRITE", Duration::from_millis(600));
 }
 
 #[test]
-fn a_stock_master_is_moved_after_all_its_clients_were_paused() {
+fn stock_switchover_works_after_client_pause_all() {
     switchover_after_a_pause(Data::Stock, "ALL", Duration::ZERO);
 }
 
 #[test]
-fn a_bundled_master_is_moved_after_all_its_clients_were_paused() {
+fn bundled_switchover_works_after_client_pause_all() {
     switchover_after_a_pause(Data::Bundled, "ALL", Duration::ZERO);
 }
 
 #[test]
-fn a_failover_that_the_acl_prevents_is_an_error_until_the_right_is_granted() {
+fn failover_fails_until_acl_permission_is_granted() {
     let fleet = start(Data::Stock);
     let old = fleet.master().unwrap();
     set_rule(&fleet, "-slaveof");
@@ -118,8 +118,8 @@ fn a_failover_that_the_acl_prevents_is_an_error_until_the_right_is_granted() {
 }
 
 #[test]
-fn refusals_of_a_bundled_group_that_was_never_supervised_are_named() {
-    for right in ["vedette", "info"] {
+fn acl_errors_are_reported_for_never_supervised_bundled_group() {
+    for permission in ["vedette", "info"] {
         let plan = Plan::default();
         let mut fleet = Fleet::launch(&plan);
         // Restart the sentinels with empty directories after revoking the permission.
@@ -130,26 +130,30 @@ fn refusals_of_a_bundled_group_that_was_never_supervised_are_named() {
         for server in &fleet.data {
             fleet.wait("the server is up", PATIENCE, || Wire::once(server.port, &["PING"]).is_some());
         }
-        set_rule(&fleet, &format!("-{right}"));
+        set_rule(&fleet, &format!("-{permission}"));
         fleet.sentinels.iter_mut().for_each(|sentinel| sentinel.start());
         fleet.wait("the status names the missing permission", PATIENCE, || {
             let status = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);
             status.as_ref().and_then(Reply::as_str).is_some_and(|text| {
-                text.contains(r#""situation":"command-refused""#) && text.contains(&format!("needs +{right}"))
+                text.contains(r#""situation":"command-refused""#)
+                    && text.contains(&format!("needs +{permission}"))
             })
         });
-        set_rule(&fleet, &format!("+{right}"));
+        set_rule(&fleet, &format!("+{permission}"));
         fleet.await_ready(2);
         fleet.wait("the refusal ends", PATIENCE, || fleet.group_status().situation == "ok");
     }
 }
 
 #[test]
-fn a_config_right_is_reported_only_while_it_is_missing_and_needed() {
+fn config_permission_is_reported_only_while_missing_and_needed() {
     let fleet = start(Data::Stock);
     let is_reported = || fleet.group_status().summary.contains("+config|get");
     let manage = |value| {
-        fleet.order(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, "manage-min-replicas", value])
+        fleet.sentinel_command(
+            fleet.sentinels[0].port,
+            &["SENTINEL", "SET", GROUP, "manage-min-replicas", value],
+        )
     };
     set_rule(&fleet, "-config|get");
     fleet.wait("the missing permission is reported", PATIENCE, is_reported);
@@ -164,7 +168,7 @@ fn a_config_right_is_reported_only_while_it_is_missing_and_needed() {
 
 /// The pause hides the master from the sentinels, while its replicas still get its pings.
 #[test]
-fn a_quiet_stock_master_is_not_failed_over_while_its_replicas_hear_it() {
+fn paused_stock_master_is_not_failed_over_while_replicas_get_pings() {
     let fleet = start(Data::Stock);
     let master = fleet.master().unwrap();
     fleet.wait("the master pings its replicas every second", PATIENCE, || {

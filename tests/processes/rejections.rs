@@ -13,7 +13,7 @@ fn rejected_connections(wire: &mut Wire) -> u64 {
 }
 
 #[test]
-fn a_master_at_maxclients_is_named_and_neither_replaced_nor_flooded() {
+fn master_at_maxclients_is_reported_and_neither_replaced_nor_flooded() {
     let fleet = Fleet::start(&Plan { data: Data::Stock, down_after_ms: 1000, ..Plan::default() });
     let master = fleet.master().unwrap();
     let mut admin = Wire::connect(master, PATIENCE).unwrap();

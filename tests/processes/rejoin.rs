@@ -62,7 +62,7 @@ fn ports(fleet: &Fleet) -> Vec<u16> {
 #[test]
 fn a_rolling_restart_without_volumes_keeps_the_fleet_and_its_settings() {
     let mut fleet = Fleet::start(&Plan::default());
-    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, "parallel-syncs", "7"]);
+    fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, "parallel-syncs", "7"]);
     let leader = fleet.leader();
     for step in 0..3 {
         let index = (leader + step) % 3;
@@ -88,7 +88,7 @@ fn a_rolling_restart_without_volumes_keeps_the_fleet_and_its_settings() {
 }
 
 #[test]
-fn a_duplicate_waits_for_the_original_to_stop_and_the_original_cannot_return() {
+fn duplicate_id_joins_after_original_stops_and_locks_it_out() {
     let mut fleet = Fleet::start(&Plan { nodes: 2, ..Plan::default() });
     let mut ports = ports(&fleet);
     ports[2] = free_ports(1)[0];
@@ -111,7 +111,7 @@ fn a_duplicate_waits_for_the_original_to_stop_and_the_original_cannot_return() {
 }
 
 #[test]
-fn two_emptied_sentinels_wait_beside_the_survivor() {
+fn two_wiped_sentinels_do_not_bootstrap_while_one_survives() {
     let mut fleet = Fleet::start(&Plan { nodes: 2, ..Plan::default() });
     wipe(&mut fleet, 1);
     wipe(&mut fleet, 2);

@@ -37,12 +37,12 @@ fn a_dead_sentinel_is_replaced_and_the_fleet_fails_over_without_it() {
         Process::new("sentinel-4".into(), port, vedette(), args, fleet.dir.path().join("sentinel-4.log"));
     successor.start();
     fleet.sentinels[leader] = successor;
-    let said = Command::new(vedette())
+    let output = Command::new(vedette())
         .args(["peer", "replace", &dead.to_string(), "4", &format!("127.0.0.1:{port}")])
         .args(["--sentinel", &format!("127.0.0.1:{other}")])
         .output()
         .unwrap();
-    assert!(said.status.success(), "{}\n{}", String::from_utf8_lossy(&said.stderr), fleet.logs());
+    assert!(output.status.success(), "{}\n{}", String::from_utf8_lossy(&output.stderr), fleet.logs());
     let mut expected: Vec<(u64, u16)> = (0..3)
         .filter(|at| *at != leader)
         .map(|at| (at as u64 + 1, fleet.sentinels[at].port))

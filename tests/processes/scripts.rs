@@ -44,19 +44,19 @@ fn scripts_do_not_inherit_the_allocator_options_of_the_sentinel() {
 fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
     let dir = tempfile::tempdir().unwrap();
     let at = |name: &str| dir.path().join(name);
-    let note = |name: &str, what: &str| {
+    let logging_script = |name: &str, what: &str| {
         program(dir.path(), name, &format!("{what} >> '{}'", at(&format!("{name}.log")).display()))
     };
     // An event whose script always fails must not block the others.
-    let told = note("told", "[ \"$1\" = +elected-leader ] && exit 1; echo \"$1|$2\"");
-    let moved = note("moved", "echo \"$*\"");
-    let done = note("done", "{ cat; echo; }");
-    let asked = note("asked", "{ cat; echo; }");
+    let notify_script = logging_script("told", "[ \"$1\" = +elected-leader ] && exit 1; echo \"$1|$2\"");
+    let reconfig_script = logging_script("moved", "echo \"$*\"");
+    let done = logging_script("done", "{ cat; echo; }");
+    let asked = logging_script("asked", "{ cat; echo; }");
     // A new leader reruns jobs that may not have run, so avoid leader changes until the end.
     let extra = format!(
         "    notification-script: {}\n    client-reconfig-script: {}\nhooks:\n  pre-failover: {{ program: {}, deadline-milliseconds: 20000 }}\n  post-failover: {{ program: {}, deadline-milliseconds: 20000 }}\n{PATIENT_RAFT}",
-        told.display(),
-        moved.display(),
+        notify_script.display(),
+        reconfig_script.display(),
         asked.display(),
         done.display()
     );
@@ -69,10 +69,11 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
     let ended =
         |name: &str| lines(&at(name)).iter().filter(|line| line.starts_with("+failover-end|")).count();
     // The dead master is also reported down as a replica, and its return is reported as a replica's.
-    let retold = format!("+sdown|slave 127.0.0.1:{first} 127.0.0.1 {first} @ {GROUP} 127.0.0.1 {second}");
+    let replica_sdown =
+        format!("+sdown|slave 127.0.0.1:{first} 127.0.0.1 {first} @ {GROUP} 127.0.0.1 {second}");
     fleet.wait("the scripts have run", PATIENCE, || {
         ended("told.log") > 0
-            && lines(&at("told.log")).contains(&retold)
+            && lines(&at("told.log")).contains(&replica_sdown)
             && !lines(&at("moved.log")).is_empty()
             && !lines(&at("done.log")).is_empty()
     });
@@ -84,8 +85,8 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
     let expected = format!("{GROUP} leader start 127.0.0.1 {first} 127.0.0.1 {second}");
     assert_eq!(lines(&at("moved.log")), [expected.as_str()]);
     assert_eq!(lines(&at("asked.log")).len(), 1);
-    let question: serde_json::Value = serde_json::from_str(&lines(&at("asked.log"))[0]).unwrap();
-    assert_eq!((question["group"].as_str(), question["cause"].as_str()), (Some(GROUP), Some("crashed")));
+    let hook_input: serde_json::Value = serde_json::from_str(&lines(&at("asked.log"))[0]).unwrap();
+    assert_eq!((hook_input["group"].as_str(), hook_input["cause"].as_str()), (Some(GROUP), Some("crashed")));
     let event: serde_json::Value = serde_json::from_str(&lines(&at("done.log"))[0]).unwrap();
     assert_eq!(event["kind"], "+failover-end");
 
@@ -111,7 +112,7 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
     assert!(reply.is_some_and(|reply| reply.is_ok()));
     let other = (leader + 1) % 3;
     // Ask another sentinel, because the leader is about to crash.
-    fleet.order(fleet.sentinels[other].port, &["SENTINEL", "FAILOVER", GROUP]);
+    fleet.sentinel_command(fleet.sentinels[other].port, &["SENTINEL", "FAILOVER", GROUP]);
     let mut status = None;
     let deadline = std::time::Instant::now() + PATIENCE;
     while status.is_none() && std::time::Instant::now() < deadline {
@@ -142,17 +143,16 @@ fn veto_ends_manual_failover_and_its_record() {
     );
     let fleet = Fleet::start(&Plan { extra, down_after_ms: 5000, ..Plan::default() });
     let sentinel = format!("127.0.0.1:{}", fleet.sentinels[0].port);
-    let ask = |words: &[&str]| {
-        Command::new(vedette()).args(words).args(["--sentinel", &sentinel]).output().unwrap()
-    };
-    let ways: [&[&str]; 2] = [&[], &["--force"]];
-    for way in ways {
-        let mut words = vec!["failover", GROUP, "--follow", "40"];
-        words.extend(way);
-        let asked = ask(&words);
-        let said = String::from_utf8_lossy(&asked.stderr);
-        assert_eq!(asked.status.code(), Some(1), "{said}");
-        assert!(said.contains("aborted: not before noon"), "{said}\n{}", fleet.logs());
+    let ask =
+        |args: &[&str]| Command::new(vedette()).args(args).args(["--sentinel", &sentinel]).output().unwrap();
+    let variants: [&[&str]; 2] = [&[], &["--force"]];
+    for flags in variants {
+        let mut args = vec!["failover", GROUP, "--follow", "40"];
+        args.extend(flags);
+        let asked = ask(&args);
+        let output = String::from_utf8_lossy(&asked.stderr);
+        assert_eq!(asked.status.code(), Some(1), "{output}");
+        assert!(output.contains("aborted: not before noon"), "{output}\n{}", fleet.logs());
     }
     let records = ask(&["incidents", GROUP, "--json"]);
     let records: serde_json::Value = serde_json::from_slice(&records.stdout).unwrap();
@@ -163,19 +163,19 @@ fn veto_ends_manual_failover_and_its_record() {
 
 /// A hung sentinel must trigger a notification, not only a flag change.
 #[test]
-fn a_sentinel_that_hangs_is_told_and_leaves_the_fleet_unwell_until_it_is_back() {
+fn hung_sentinel_is_reported_and_fleet_is_unhealthy_until_it_resumes() {
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("told.log");
-    let told = program(dir.path(), "told", &format!("echo \"$1|$2\" >> '{}'", log.display()));
-    let extra = format!("    notification-script: {}\n", told.display());
+    let notify_script = program(dir.path(), "told", &format!("echo \"$1|$2\" >> '{}'", log.display()));
+    let extra = format!("    notification-script: {}\n", notify_script.display());
     let fleet = Fleet::start(&Plan { extra, ..Plan::default() });
     let master = fleet.master().unwrap();
     let leader = fleet.leader();
     let (hung, asked) = (&fleet.sentinels[(leader + 1) % 3], &fleet.sentinels[(leader + 2) % 3]);
     let status = || {
         let address = format!("127.0.0.1:{}", asked.port);
-        let said = Command::new(vedette()).args(["status", "--sentinel", &address]).output().unwrap();
-        (said.status.code(), String::from_utf8_lossy(&said.stdout).into_owned())
+        let output = Command::new(vedette()).args(["status", "--sentinel", &address]).output().unwrap();
+        (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
     };
     fleet.wait("the fleet is healthy", PATIENCE, || status().0 == Some(0));
     let subject = format!(
@@ -187,8 +187,8 @@ fn a_sentinel_that_hangs_is_told_and_leaves_the_fleet_unwell_until_it_is_back() 
     let down = format!("+sdown|{subject}");
     fleet.wait("the script receives +sdown", PATIENCE, || lines(&log).contains(&down));
     fleet.wait("the status shows the down sentinel and the remaining quorum", PATIENCE, || {
-        let (code, said) = status();
-        code == Some(1) && said.contains("is down: 2 of 3 are left, and a failover needs 2.")
+        let (code, output) = status();
+        code == Some(1) && output.contains("is down: 2 of 3 are left, and a failover needs 2.")
     });
     hung.resume();
     let back = format!("-sdown|{subject}");

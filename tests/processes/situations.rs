@@ -1,7 +1,7 @@
 //! Situations that need real processes: a full disk under the Raft log, a cloned sentinel, and a foreign
 //! stock server at a group address.
 
-use super::configuration_errors::ended;
+use super::configuration_errors::wait_for_exit;
 use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan, Process, free_ports, vedette};
 use super::wire::Wire;
 use std::fs;
@@ -26,7 +26,7 @@ fn copy(from: &Path, to: &Path) {
 /// A sentinel with a full disk exits with a reason. The others report it and fail over without it. Once space
 /// is freed, it resumes from its log.
 #[test]
-fn a_sentinel_with_a_full_disk_says_so_and_ends() {
+fn sentinel_with_full_disk_logs_error_and_exits() {
     let mut fleet = Fleet::start(&Plan::default());
     let name = fleet.sentinels[2].name.clone();
     let home = fleet.dir.path().join(&name);
@@ -91,7 +91,7 @@ fn a_sentinel_with_a_full_disk_says_so_and_ends() {
 /// A cloned sentinel is rejected and reported while the original runs. A second process on the same directory
 /// does not start.
 #[test]
-fn a_copied_sentinel_is_turned_away_and_told_of() {
+fn cloned_sentinel_is_rejected_and_reported() {
     let mut fleet = Fleet::start(&Plan::default());
     let name = fleet.sentinels[2].name.clone();
     let config = fleet.dir.path().join(format!("{name}.yaml"));
@@ -106,7 +106,7 @@ fn a_copied_sentinel_is_turned_away_and_told_of() {
     let mut clone = process("copy", ports[0], &copied_config);
 
     second.start();
-    let status = ended(&mut second);
+    let status = wait_for_exit(&mut second);
     assert!(!status.success() && second.log().contains("in use by another process"), "{}", second.log());
 
     fleet.sentinels[2].kill();
@@ -217,8 +217,8 @@ fn a_foreign_stock_server_is_left_alone_and_a_restarted_one_is_not() {
         fleet.data[index].start();
         taken_back(&fleet);
     }
-    let told_again = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);
-    let text = told_again.as_ref().and_then(|reply| reply.as_str()).unwrap_or("").to_owned();
+    let final_status = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);
+    let text = final_status.as_ref().and_then(|reply| reply.as_str()).unwrap_or("").to_owned();
     assert_eq!(
         text.matches("\"+foreign-data\"").count(),
         1,
@@ -239,28 +239,28 @@ fn an_emptied_stock_master_that_was_written_to_is_taken_back() {
     let index = fleet.index_of(old);
     fleet.data[index].kill();
     let (new, _) = fleet.await_switch(old, PATIENCE);
-    let (over, taken) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
-    let staying = std::thread::spawn({
-        let (over, taken) = (over.clone(), taken.clone());
+    let (stop, accepted) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+    let writer = std::thread::spawn({
+        let (stop, accepted) = (stop.clone(), accepted.clone());
         move || {
-            while !over.load(Ordering::Relaxed) {
-                let key = format!("stays:{}", taken.load(Ordering::Relaxed) % 20);
+            while !stop.load(Ordering::Relaxed) {
+                let key = format!("stays:{}", accepted.load(Ordering::Relaxed) % 20);
                 let reply = Wire::once(old, &["SET", &key, "v"]);
-                taken.fetch_add(usize::from(reply.is_some_and(|reply| reply.is_ok())), Ordering::Relaxed);
+                accepted.fetch_add(usize::from(reply.is_some_and(|reply| reply.is_ok())), Ordering::Relaxed);
             }
         }
     });
     // It has no data file. Pause the sentinels so that a client writes to it first.
     fleet.sentinels.iter().for_each(Process::stop);
     fleet.data[index].start();
-    fleet.wait("a client writes to the emptied master", PATIENCE, || taken.load(Ordering::Relaxed) > 0);
+    fleet.wait("a client writes to the emptied master", PATIENCE, || accepted.load(Ordering::Relaxed) > 0);
     fleet.sentinels.iter().for_each(Process::resume);
     let started = Instant::now();
     fleet.wait("it follows the new master", PATIENCE, || role(old).as_deref() == Some("slave"));
     println!("an emptied stock master was demoted {:?} after the sentinels resumed", started.elapsed());
     fleet.await_replicas(new);
-    over.store(true, Ordering::Relaxed);
-    staying.join().unwrap();
+    stop.store(true, Ordering::Relaxed);
+    writer.join().unwrap();
     let keys = integer(new, &["DBSIZE"]);
     assert!(keys >= Some(200), "{keys:?} keys are left of the group's 200");
     fleet.wait("it has the group's data", PATIENCE, || integer(old, &["DBSIZE"]) == keys);

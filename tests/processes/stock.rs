@@ -17,7 +17,7 @@ fn role(port: u16) -> Option<String> {
 /// A hung master that resumes after a failover is demoted at once, and its original `min-replicas-*` settings
 /// are restored.
 #[test]
-fn a_returned_stock_master_is_demoted_and_given_back_its_own_setting() {
+fn returned_stock_master_is_demoted_and_its_settings_are_restored() {
     let fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
     let old = fleet.master().unwrap();
     fleet.wait("the master needs a replica to take writes", PATIENCE, || {
@@ -74,7 +74,7 @@ fn a_stock_master_whose_replicas_are_gone_takes_writes_and_an_operators_value_st
 /// When all sentinels are unreachable the agent pauses writes on its server, and resumes them once a sentinel
 /// has quorum contact.
 #[test]
-fn an_agent_fences_its_server_while_nobody_vouches_for_it() {
+fn agent_fences_its_server_without_a_write_lease() {
     let mut fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
     let master = fleet.master().unwrap();
     let sentinels: Vec<String> =
@@ -142,7 +142,7 @@ fn rejected_agent_reports_it_and_does_not_fence() {
 fn after_a_power_cut_the_newest_master_has_its_role_and_every_write() {
     let mut fleet = Fleet::start(&Plan { data: Data::StockWithFile, ..Plan::default() });
     let old = fleet.master().unwrap();
-    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP]);
+    fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP]);
     let (new, _) = fleet.await_switch(old, PATIENCE);
     fleet.await_replicas(new);
     let file = |process: &Process| {
@@ -155,16 +155,17 @@ fn after_a_power_cut_the_newest_master_has_its_role_and_every_write() {
             false => file(process).contains(&follows),
         })
     });
-    let lent = |process: &Process| file(process).contains("min-replicas-to-write 1");
+    let has_managed_limit = |process: &Process| file(process).contains("min-replicas-to-write 1");
     assert!(
-        !fleet.data.iter().any(lent),
+        !fleet.data.iter().any(has_managed_limit),
         "the min-replicas-to-write value set by the sentinels must not be persisted"
     );
     fleet.wait("the AOF rewrite after the new master's full sync is complete", PATIENCE, || {
         let info = Wire::once(new, &["INFO", "persistence"]);
-        let says =
-            |words: &str| info.as_ref().and_then(Reply::as_str).is_some_and(|text| text.contains(words));
-        says("aof_rewrite_in_progress:0") && says("aof_rewrite_scheduled:0")
+        let has_field = |expected: &str| {
+            info.as_ref().and_then(Reply::as_str).is_some_and(|text| text.contains(expected))
+        };
+        has_field("aof_rewrite_in_progress:0") && has_field("aof_rewrite_scheduled:0")
     });
     for key in 0..100 {
         fleet.write(new, &["SET", &format!("key:{key}"), "v"]);
@@ -187,7 +188,7 @@ fn replicas_keep_newer_data_when_master_restarts_without_failover() {
     let first = fleet.master().unwrap();
     let index = fleet.index_of(first);
     for (name, value) in [("failovers-max", "1"), ("failovers-window", "600000")] {
-        fleet.order(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, name, value]);
+        fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, name, value]);
     }
     // Use a hang, because a failover no longer counts toward the limit once the old process is gone and all
     // servers are back.
@@ -215,11 +216,11 @@ fn replicas_keep_newer_data_when_master_restarts_without_failover() {
     let keys = |port: u16| Wire::once(port, &["DBSIZE"]).and_then(|reply| reply.as_integer());
     fleet.wait("the replicas have all", PATIENCE, || replicas.iter().all(|port| keys(*port) == Some(200)));
     fleet.data[index].kill();
-    let seeks_nobody = |port: &u16| {
+    let is_detached = |port: &u16| {
         let info = Wire::once(*port, &["INFO", "replication"]);
         info.as_ref().and_then(Reply::as_str).is_some_and(|text| text.contains("master_port:1\r\n"))
     };
-    fleet.wait("the replicas are detached from the master", PATIENCE, || replicas.iter().all(seeks_nobody));
+    fleet.wait("the replicas are detached from the master", PATIENCE, || replicas.iter().all(is_detached));
     assert_eq!(
         fleet.group_field(fleet.sentinels[0].port, "port"),
         first.to_string(),

@@ -34,14 +34,14 @@ fn sigterm_to_the_master_is_a_switchover_that_loses_no_write() {
 fn remove_releases_the_servers_and_they_can_be_monitored_again() {
     let fleet = Fleet::start(&Plan::default());
     let (sentinel, new) = (fleet.sentinels[0].port, fleet.data[1].port);
-    fleet.order(sentinel, &["SENTINEL", "REMOVE", GROUP]);
+    fleet.sentinel_command(sentinel, &["SENTINEL", "REMOVE", GROUP]);
     let released = || fleet.data.iter().all(|server| info_has(server.port, "vedette_role:unsupervised"));
     fleet.wait("all servers are released", PATIENCE, released);
     fleet.write(new, &["REPLICAOF", "NO", "ONE"]);
     for other in [0, 2] {
         fleet.write(fleet.data[other].port, &["REPLICAOF", "127.0.0.1", &new.to_string()]);
     }
-    fleet.order(sentinel, &["SENTINEL", "MONITOR", GROUP, "127.0.0.1", &new.to_string(), "2"]);
+    fleet.sentinel_command(sentinel, &["SENTINEL", "MONITOR", GROUP, "127.0.0.1", &new.to_string(), "2"]);
     fleet.await_ready(2);
     fleet.wait("the new master is supervised", PATIENCE, || info_has(new, "vedette_role:master"));
     fleet.write(new, &["SET", "k", "1"]);
@@ -53,7 +53,7 @@ fn in_available_mode_the_replicas_renew_the_lease_when_all_sentinels_are_down() 
     let master = fleet.data[0].port;
     // The master shows the new down-after once it has a lease that was granted in the new mode.
     let set = ["SENTINEL", "SET", GROUP, "mode", "available", "down-after-milliseconds", "4321"];
-    fleet.order(fleet.sentinels[0].port, &set);
+    fleet.sentinel_command(fleet.sentinels[0].port, &set);
     let all_know = || fleet.data.iter().all(|server| info_has(server.port, "vedette_down_after_ms:4321"));
     fleet.wait("every server has the new settings", PATIENCE, all_know);
     let by_replicas = || info_has(master, "vedette_vouched_by:replicas");

@@ -15,7 +15,7 @@ use vedette::resp::Reply;
 pub(super) struct WriteResults {
     pub acknowledged: BTreeSet<u64>,
     /// Replies other than success and READONLY.
-    strange: Vec<String>,
+    unexpected: Vec<String>,
 }
 
 /// Writes one number after the other at the published address until it is stopped.
@@ -29,7 +29,7 @@ impl PlainWriter {
         let stop = Arc::new(AtomicBool::new(false));
         let ended = stop.clone();
         let thread = std::thread::spawn(move || {
-            let (mut told, mut value, mut wire) = (WriteResults::default(), 0_u64, None);
+            let (mut results, mut value, mut wire) = (WriteResults::default(), 0_u64, None);
             while !ended.load(Ordering::Relaxed) {
                 let Some(connection) = wire.as_mut() else {
                     wire = sentinels.iter().find_map(|&port| {
@@ -43,18 +43,18 @@ impl PlainWriter {
                 value += 1;
                 match Wire::call(connection, &["SADD", "plain", &value.to_string()]) {
                     Some(Reply::Integer(_)) => {
-                        told.acknowledged.insert(value);
+                        results.acknowledged.insert(value);
                         continue;
                     }
                     Some(Reply::Error(text)) if text.starts_with("READONLY") => {}
-                    Some(other) => told.strange.push(format!("{other:?}")),
+                    Some(other) => results.unexpected.push(format!("{other:?}")),
                     // Disconnected: the outcome is unknown and the write was not acknowledged.
                     None => {}
                 }
                 wire = None;
                 std::thread::sleep(Duration::from_millis(1));
             }
-            told
+            results
         });
         PlainWriter { stop, thread }
     }
@@ -74,7 +74,7 @@ pub(super) fn writes(port: u16) -> Option<u64> {
     Wire::once(port, &["SCARD", "plain"])?.as_integer().map(|count| count as u64)
 }
 
-fn there_and_back(data: Data) {
+fn check_repeated_switchovers(data: Data) {
     let fleet = Fleet::start(&Plan { data, down_after_ms: 5000, ..Plan::default() });
     let writer = PlainWriter::start(fleet.sentinels.iter().map(|s| s.port).collect());
     for round in 0..4 {
@@ -87,8 +87,8 @@ fn there_and_back(data: Data) {
         // repeated request is harmless during a switchover and refused after it.
         let to = format!("127.0.0.1:{target}");
         fleet.wait("the switchover is done", PATIENCE, || {
-            let words = ["SENTINEL", "FAILOVER", GROUP, "COORDINATED", "TO", &to];
-            let _ = Wire::once(fleet.sentinels[round % 3].port, &words);
+            let args = ["SENTINEL", "FAILOVER", GROUP, "COORDINATED", "TO", &to];
+            let _ = Wire::once(fleet.sentinels[round % 3].port, &args);
             fleet.master() == Some(target)
         });
         let (new, _) = fleet.await_switch(old, PATIENCE);
@@ -98,21 +98,22 @@ fn there_and_back(data: Data) {
         fleet.await_replicas(new);
         fleet.await_ready(2);
     }
-    let told = writer.finish();
-    let missing: Vec<_> = told.acknowledged.difference(&members(fleet.master().unwrap())).copied().collect();
+    let results = writer.finish();
+    let missing: Vec<_> =
+        results.acknowledged.difference(&members(fleet.master().unwrap())).copied().collect();
     assert!(missing.is_empty(), "acknowledged writes are lost: {missing:?}\n{}", fleet.logs());
-    assert!(told.strange.is_empty(), "{:?}", told.strange);
-    assert!(told.acknowledged.len() > 200, "{}", told.acknowledged.len());
+    assert!(results.unexpected.is_empty(), "{:?}", results.unexpected);
+    assert!(results.acknowledged.len() > 200, "{}", results.acknowledged.len());
 }
 
 #[test]
 fn a_planned_switchover_loses_nothing_and_fails_no_write() {
-    there_and_back(Data::Bundled);
+    check_repeated_switchovers(Data::Bundled);
 }
 
 #[test]
 fn a_planned_switchover_of_stock_servers_loses_nothing_and_fails_no_write() {
-    there_and_back(Data::Stock);
+    check_repeated_switchovers(Data::Stock);
 }
 
 /// The target replica is frozen: the old master keeps accepting writes in the same epoch, and the reason is
@@ -129,7 +130,10 @@ fn assert_rolled_back(data: Data) {
     let before = epoch();
     standby.stop();
     let to = format!("127.0.0.1:{}", standby.port);
-    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP, "TO", &to, "TIMEOUT", "300"]);
+    fleet.sentinel_command(
+        fleet.sentinels[0].port,
+        &["SENTINEL", "FAILOVER", GROUP, "TO", &to, "TIMEOUT", "300"],
+    );
     fleet.wait("the rollback and its reason are reported", PATIENCE, || {
         let reply = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);
         reply
@@ -166,7 +170,7 @@ fn a_scheduled_switchover_begins_at_its_time() {
     // Leaves enough time to list the schedule before the switchover starts.
     let at = (wall.as_secs() + 10).to_string();
     let sentinel = fleet.sentinels[1].port;
-    fleet.order(sentinel, &["SENTINEL", "FAILOVER", GROUP, "AT", &at]);
+    fleet.sentinel_command(sentinel, &["SENTINEL", "FAILOVER", GROUP, "AT", &at]);
     fleet.wait("it is listed", PATIENCE, || {
         let listed = Wire::once(sentinel, &["SENTINEL", "FAILOVER", GROUP, "SCHEDULED"]);
         listed.as_ref().and_then(Reply::as_array).map(<[Reply]>::len) == Some(2)
@@ -199,7 +203,7 @@ fn assert_clients_disconnected(data: Data) {
             })
         })
         .collect();
-    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP]);
+    fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP]);
     fleet.await_switch(old, PATIENCE);
     assert!(
         writers.into_iter().all(|writer| writer.join().unwrap()),

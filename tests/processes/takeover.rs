@@ -22,7 +22,7 @@ fn switched() -> Fleet {
 }
 
 /// Three sentinels on files as Redis Sentinel writes them, with this master and these replicas.
-fn take_over(fleet: &mut Fleet, master: u16, replicas: &[u16], by_each_other: bool) {
+fn take_over(fleet: &mut Fleet, master: u16, replicas: &[u16], use_bootstrap: bool) {
     let known: String =
         replicas.iter().map(|port| format!("sentinel known-replica {GROUP} 127.0.0.1 {port}\n")).collect();
     let ports = free_ports(3);
@@ -42,7 +42,7 @@ fn take_over(fleet: &mut Fleet, master: u16, replicas: &[u16], by_each_other: bo
         let file = home.join("sentinel.conf");
         fs::write(&file, text).unwrap();
         let mut args = vec!["sentinel".to_owned(), file.display().to_string()];
-        if by_each_other {
+        if use_bootstrap {
             args.extend(["--bootstrap-expect", "3"].map(str::to_owned));
         } else {
             args.extend(["--id".to_owned(), (at + 1).to_string(), "--peers".to_owned(), peers.join(",")]);
@@ -53,10 +53,10 @@ fn take_over(fleet: &mut Fleet, master: u16, replicas: &[u16], by_each_other: bo
     }
 }
 
-fn the_old_master_is_made_a_replica(by_each_other: bool) {
+fn check_old_master_is_demoted(use_bootstrap: bool) {
     let mut fleet = switched();
     let (old, new, third) = (fleet.data[0].port, fleet.data[1].port, fleet.data[2].port);
-    take_over(&mut fleet, new, &[third, old], by_each_other);
+    take_over(&mut fleet, new, &[third, old], use_bootstrap);
     fleet.wait("all name the new master, and know the old one", PATIENCE, || {
         fleet.sentinels.iter().all(|sentinel| {
             let replicas = Wire::once(sentinel.port, &["SENTINEL", "REPLICAS", GROUP]);
@@ -74,13 +74,13 @@ fn the_old_master_is_made_a_replica(by_each_other: bool) {
 }
 
 #[test]
-fn the_old_master_of_a_file_is_made_a_replica_when_it_returns() {
-    the_old_master_is_made_a_replica(false);
+fn returning_old_master_listed_in_sentinel_conf_is_demoted() {
+    check_old_master_is_demoted(false);
 }
 
 #[test]
 fn bootstrapped_sentinels_demote_returning_old_master() {
-    the_old_master_is_made_a_replica(true);
+    check_old_master_is_demoted(true);
 }
 
 /// Like `switched`, but the old master has returned as a replica. Also returns the ports of the old and the
@@ -97,7 +97,7 @@ fn returned() -> (Fleet, u16, u16) {
 }
 
 #[test]
-fn a_file_that_is_older_than_the_last_failover_leads_to_the_master_of_now() {
+fn stale_sentinel_conf_leads_to_the_current_master() {
     let (mut fleet, old, new) = returned();
     let third = fleet.data[2].port;
     take_over(&mut fleet, old, &[new, third], false);
@@ -111,7 +111,7 @@ fn a_file_that_is_older_than_the_last_failover_leads_to_the_master_of_now() {
 /// The other server is not configured and may be foreign, so it is not adopted, but the group is reported
 /// unhealthy.
 #[test]
-fn a_first_master_that_is_a_replica_is_held_to_be_down_and_the_remedy_helps() {
+fn configured_master_that_is_a_replica_is_marked_down_and_suggested_fix_works() {
     let (mut fleet, old, new) = returned();
     take_over(&mut fleet, old, &[], false);
     let remedy = ["SENTINEL", "MONITOR", GROUP, "127.0.0.1", &new.to_string(), "2"];
@@ -120,15 +120,15 @@ fn a_first_master_that_is_a_replica_is_held_to_be_down_and_the_remedy_helps() {
             let master = Wire::once(sentinel.port, &["SENTINEL", "MASTER", GROUP]);
             let flags = master.as_ref().and_then(|map| field(map, "flags"));
             let status = Wire::once(sentinel.port, &["SENTINEL", "STATUS"]);
-            let said =
+            let suggests_fix =
                 status.as_ref().and_then(Reply::as_str).is_some_and(|text| text.contains(&remedy.join(" ")));
-            flags.is_some_and(|flags| flags.starts_with("s_down,o_down,master")) && said
+            flags.is_some_and(|flags| flags.starts_with("s_down,o_down,master")) && suggests_fix
         })
     });
     assert_eq!(role(old).as_deref(), Some("slave"), "its role is unchanged");
     let asked = fleet.sentinels[0].port;
-    fleet.order(asked, &["SENTINEL", "REMOVE", GROUP]);
-    fleet.order(asked, &remedy);
+    fleet.sentinel_command(asked, &["SENTINEL", "REMOVE", GROUP]);
+    fleet.sentinel_command(asked, &remedy);
     fleet.await_ready(2);
     assert_eq!(fleet.master(), Some(new));
 }

@@ -3,7 +3,7 @@
 
 use super::fleet::{GROUP, Process, vedette};
 use crate::security::flat;
-use crate::support::{Wire, eventually_telling, free_port};
+use crate::support::{Wire, eventually_with_logs, free_port};
 use std::fs;
 use std::path::PathBuf;
 
@@ -34,7 +34,7 @@ fn failover_updates_replicaof_in_config_files() {
     let mut master = start(vedette(), 0, String::new(), &["server"]);
     let replica = start(vedette(), 1, format!("replicaof 127.0.0.1 {}\n", ports[0]), &["server"]);
     let logs = || replica.log() + &fs::read_to_string(dir.path().join("2.log")).unwrap_or_default();
-    eventually_telling("the replica is in sync", logs, || {
+    eventually_with_logs("the replica is in sync", logs, || {
         let mut wire = Wire::try_connect(ports[0]);
         let written = wire.as_mut().and_then(|wire| {
             wire.try_ask(&["SET", "kept", "1"])?;
@@ -47,32 +47,32 @@ fn failover_updates_replicaof_in_config_files() {
         ports[0]
     );
     let sentinel = start("redis-server".into(), 2, watch, &["--sentinel"]);
-    eventually_telling(
+    eventually_with_logs(
         "the sentinel knows the replica",
         || sentinel.log(),
         || {
-            let said = Wire::try_connect(ports[2])
+            let replies = Wire::try_connect(ports[2])
                 .and_then(|mut wire| wire.try_ask(&["SENTINEL", "REPLICAS", GROUP]));
-            said.is_some_and(|reply| flat(&reply).contains(&ports[1].to_string()))
+            replies.is_some_and(|reply| flat(&reply).contains(&ports[1].to_string()))
         },
     );
 
     master.kill();
-    eventually_telling("the replica takes over", logs, || role(ports[1]).as_deref() == Some("master"));
+    eventually_with_logs("the replica takes over", logs, || role(ports[1]).as_deref() == Some("master"));
     assert_eq!(Wire::connect(ports[1]).line("GET kept").as_str(), Some("1"));
-    eventually_telling("replicaof is removed from the new master's file", logs, || {
+    eventually_with_logs("replicaof is removed from the new master's file", logs, || {
         !fs::read_to_string(file(1)).unwrap().contains("replicaof")
     });
     master.start();
     let follows = format!("replicaof 127.0.0.1 {}\n", ports[1]);
-    eventually_telling("the old master follows", logs, || role(ports[0]).as_deref() == Some("slave"));
-    eventually_telling("replicaof is written to the old master's file", logs, || {
+    eventually_with_logs("the old master follows", logs, || role(ports[0]).as_deref() == Some("slave"));
+    eventually_with_logs("replicaof is written to the old master's file", logs, || {
         fs::read_to_string(file(0)).unwrap().contains(&follows)
     });
     master.kill();
     master.start();
     // The role comes from the file, so it is set as soon as the server answers.
-    eventually_telling("it answers", logs, || role(ports[0]).is_some());
+    eventually_with_logs("it answers", logs, || role(ports[0]).is_some());
     assert_eq!(role(ports[0]).as_deref(), Some("slave"));
 }
 
@@ -86,9 +86,9 @@ fn transaction_cannot_write_after_replicaof() {
         assert!(wire.line(line).error().is_none(), "{line}");
     }
     let reply = wire.line("EXEC");
-    let said: Vec<String> = reply.as_array().unwrap().iter().map(|reply| format!("{reply:?}")).collect();
-    assert!(said[2].contains("READONLY"), "{said:?}");
-    assert_eq!(said.iter().filter(|reply| reply.contains("READONLY")).count(), 1, "{said:?}");
+    let replies: Vec<String> = reply.as_array().unwrap().iter().map(|reply| format!("{reply:?}")).collect();
+    assert!(replies[2].contains("READONLY"), "{replies:?}");
+    assert_eq!(replies.iter().filter(|reply| reply.contains("READONLY")).count(), 1, "{replies:?}");
     let kept = wire.line("MGET a b c");
     let kept: Vec<Option<&str>> = kept.as_array().unwrap().iter().map(|reply| reply.as_str()).collect();
     assert_eq!(kept, [Some("1"), None, Some("3")]);

@@ -96,7 +96,7 @@ fn published(sentinels: &[u16]) -> Option<u16> {
 }
 
 /// The number of writes confirmed by WAIT.
-pub fn promised(acknowledged: &[Acknowledged]) -> usize {
+pub fn confirmed_count(acknowledged: &[Acknowledged]) -> usize {
     acknowledged.iter().filter(|write| write.replicas >= 1).count()
 }
 

@@ -9,8 +9,8 @@ fn redis_benchmark_runs_its_whole_set() {
     let tests = |server: &Process| {
         ["1", "16"].map(|pipeline| {
             let port = server.port.to_string();
-            let words = ["-p", &port, "-n", "500", "-c", "10", "-P", pipeline, "--csv"];
-            let output_text = run(Command::new("redis-benchmark").args(words));
+            let args = ["-p", &port, "-n", "500", "-c", "10", "-P", pipeline, "--csv"];
+            let output_text = run(Command::new("redis-benchmark").args(args));
             assert!(!output_text.to_lowercase().contains("error"), "{output_text}");
             // One line per test: its name, then the results.
             let names =

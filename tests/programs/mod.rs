@@ -17,14 +17,14 @@ fn path(of: &str) -> PathBuf {
 
 /// Runs the command and returns its stdout. Shows stderr on failure.
 fn run(command: &mut Command) -> String {
-    let said = tempfile::NamedTempFile::new().expect("a temporary file");
-    let complaints = tempfile::NamedTempFile::new().expect("a temporary file");
+    let stdout = tempfile::NamedTempFile::new().expect("a temporary file");
+    let stderr = tempfile::NamedTempFile::new().expect("a temporary file");
     let name = format!("{command:?}");
     let mut child = command
         .env("NODE_PATH", path("target/node/node_modules"))
         .stdin(Stdio::null())
-        .stdout(said.reopen().expect("the temporary file again"))
-        .stderr(complaints.reopen().expect("the temporary file again"))
+        .stdout(stdout.reopen().expect("the temporary file again"))
+        .stderr(stderr.reopen().expect("the temporary file again"))
         .spawn()
         .unwrap_or_else(|error| {
             panic!("{name} cannot be started: {error} (tests/run installs what it needs)")
@@ -32,14 +32,14 @@ fn run(command: &mut Command) -> String {
     let start = Instant::now();
     loop {
         if let Some(status) = child.try_wait().expect("a child can be waited for") {
-            let told = || format!("{}{}", read(said.path()), read(complaints.path()));
-            assert!(status.success(), "{name} failed: {}", told());
-            return read(said.path());
+            let output = || format!("{}{}", read(stdout.path()), read(stderr.path()));
+            assert!(status.success(), "{name} failed: {}", output());
+            return read(stdout.path());
         }
         if start.elapsed() > PATIENCE {
             let _ = child.kill();
             let _ = child.wait();
-            panic!("{name} does not end; so far: {}{}", read(said.path()), read(complaints.path()));
+            panic!("{name} does not end; so far: {}{}", read(stdout.path()), read(stderr.path()));
         }
         std::thread::sleep(Duration::from_millis(10));
     }

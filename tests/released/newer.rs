@@ -2,7 +2,7 @@
 
 use super::raft_log::{CLUSTER_SECRET, ENTRIES, META, NODE, released_directory, rows};
 use super::{copy_fixture, fixture, fixture_text};
-use crate::support::{Process, eventually, eventually_telling, free_port};
+use crate::support::{Process, eventually, eventually_with_logs, free_port};
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -219,7 +219,7 @@ fn sealed_passwords() {
     fs::set_permissions(&secret, fs::Permissions::from_mode(0o600)).unwrap();
     let run =
         Run::sentinel(dir.path(), &format!("{}\ncluster-secret-file: {}", as_member(), secret.display()));
-    eventually_telling("it starts", || run.log(), || run.log().contains("sentinel starts"));
+    eventually_with_logs("it starts", || run.log(), || run.log().contains("sentinel starts"));
     assert_asks_for_upgrade(&run.log(), "'cache' is sealed in version 3");
     assert_asks_for_upgrade(&run.log(), "sentinel-pass is sealed in version 4");
     assert!(!run.log().contains("set it again"), "{}", run.log());

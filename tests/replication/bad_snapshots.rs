@@ -16,32 +16,32 @@ fn snapshot() -> Vec<u8> {
 
 /// Answers the replication handshake up to the snapshot.
 fn answer_handshake(link: &mut TcpStream) {
-    let (mut heard, mut buffer) = (Vec::new(), [0; 1024]);
+    let (mut request, mut buffer) = (Vec::new(), [0; 1024]);
     loop {
         let count = link.read(&mut buffer).expect("a handshake request from the replica");
-        assert_ne!(count, 0, "the replica hung up: {}", heard.escape_ascii());
-        heard.extend_from_slice(&buffer[..count]);
-        if !heard.ends_with(b"\r\n") {
+        assert_ne!(count, 0, "the replica hung up: {}", request.escape_ascii());
+        request.extend_from_slice(&buffer[..count]);
+        if !request.ends_with(b"\r\n") {
             continue;
         }
-        if memchr::memmem::find(&heard, b"PSYNC").is_some() {
+        if memchr::memmem::find(&request, b"PSYNC").is_some() {
             return write!(link, "+FULLRESYNC {MARK} 100\r\n").expect("the replica reads");
         }
         let answer: &[u8] =
-            if memchr::memmem::find(&heard, b"PING").is_some() { b"+PONG\r\n" } else { b"+OK\r\n" };
+            if memchr::memmem::find(&request, b"PING").is_some() { b"+PONG\r\n" } else { b"+OK\r\n" };
         link.write_all(answer).expect("the replica reads");
-        heard.clear();
+        request.clear();
     }
 }
 
 #[test]
 fn corrupt_snapshot_keeps_data_and_next_one_is_loaded() {
-    let whole = snapshot();
-    let mut wrong_sum = whole.clone();
-    *wrong_sum.last_mut().expect("it is not empty") ^= 1;
-    let cut_off = whole[..whole.len() - 12].to_vec();
+    let valid = snapshot();
+    let mut bad_checksum = valid.clone();
+    *bad_checksum.last_mut().expect("it is not empty") ^= 1;
+    let truncated = valid[..valid.len() - 12].to_vec();
     // Long enough that the replica detects the error before the transfer ends.
-    let no_image = vec![b'?'; 8 << 20];
+    let not_rdb = vec![b'?'; 8 << 20];
 
     let master = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = master.local_addr().expect("it is bound").port();
@@ -49,7 +49,7 @@ fn corrupt_snapshot_keeps_data_and_next_one_is_loaded() {
     let mut wire = replica.connect();
     assert!(wire.line("SET kept 1").is_ok());
     assert!(wire.line(&format!("REPLICAOF 127.0.0.1 {port}")).is_ok());
-    for bad in [wrong_sum, cut_off, no_image] {
+    for bad in [bad_checksum, truncated, not_rdb] {
         let (mut link, _) = master.accept().expect("the replica connects");
         answer_handshake(&mut link);
         write!(link, "$EOF:{MARK}\r\n").expect("the replica reads");
@@ -61,8 +61,8 @@ fn corrupt_snapshot_keeps_data_and_next_one_is_loaded() {
     }
     let (mut link, _) = master.accept().expect("the replica connects");
     answer_handshake(&mut link);
-    write!(link, "${}\r\n", whole.len()).expect("the replica reads");
-    link.write_all(&whole).expect("the replica reads");
+    write!(link, "${}\r\n", valid.len()).expect("the replica reads");
+    link.write_all(&valid).expect("the replica reads");
     eventually("the snapshot is loaded", || follows(&replica));
     assert_eq!(wire.line("GET sent").as_str(), Some("whole"));
     assert_eq!(wire.line("EXISTS kept").as_integer(), Some(0));

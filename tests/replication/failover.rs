@@ -14,7 +14,7 @@ fn state(process: &Process) -> Option<String> {
 }
 
 /// Runs FAILOVER while a client writes.
-fn handed_over(master: Process, replica: Process) {
+fn check_failover_command(master: Process, replica: Process) {
     follow(&replica, &master);
     let (acknowledged, stop) = (Arc::new(AtomicI64::new(0)), Arc::new(AtomicBool::new(false)));
     let writer = {
@@ -55,17 +55,17 @@ fn handed_over(master: Process, replica: Process) {
 
 #[test]
 fn a_bundled_master_hands_over_to_a_bundled_replica() {
-    handed_over(Process::vedette(&[]), Process::vedette(&[]));
+    check_failover_command(Process::vedette(&[]), Process::vedette(&[]));
 }
 
 #[test]
 fn a_bundled_master_hands_over_to_redis() {
-    handed_over(Process::vedette(&[]), Process::redis(&["--repl-diskless-sync-delay", "0"]));
+    check_failover_command(Process::vedette(&[]), Process::redis(&["--repl-diskless-sync-delay", "0"]));
 }
 
 #[test]
 fn redis_hands_over_to_a_bundled_replica() {
-    handed_over(Process::redis(&["--repl-diskless-sync-delay", "0"]), Process::vedette(&[]));
+    check_failover_command(Process::redis(&["--repl-diskless-sync-delay", "0"]), Process::vedette(&[]));
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn failover_errors_match_redis() {
 }
 
 #[test]
-fn a_replica_that_does_not_catch_up_leaves_the_role_where_it_was() {
+fn failover_is_aborted_if_the_replica_does_not_catch_up() {
     let master = Process::vedette(&[]);
     // This replica requests a full sync and never acknowledges.
     let mut silent = master.connect();

@@ -8,9 +8,9 @@ const THEIRS: &str = "ffffffffffffffffffffffffffffffff";
 
 fn lease(process: &Process, group: &str, epoch: u64, id: Option<&str>) -> Reply {
     let epoch = epoch.to_string();
-    let mut words = vec!["VEDETTE", "LEASE", group, &epoch, "60000", "0", "0", "1", ""];
-    words.extend(id.iter().flat_map(|id| ["GROUPID", id]));
-    process.connect().ask(&words)
+    let mut args = vec!["VEDETTE", "LEASE", group, &epoch, "60000", "0", "0", "1", ""];
+    args.extend(id.iter().flat_map(|id| ["GROUPID", id]));
+    process.connect().ask(&args)
 }
 
 fn state_path(process: &Process) -> std::path::PathBuf {
@@ -27,7 +27,7 @@ fn lists(lister: &Process, waiting: &Process) -> bool {
 }
 
 #[test]
-fn a_lease_at_the_same_epoch_brings_the_id_and_it_survives_a_restart() {
+fn same_epoch_lease_sets_group_id_that_survives_restart() {
     let mut master = Process::vedette(&[]);
     assert_accepted(&lease(&master, "g", 3, None));
     assert_eq!(
@@ -51,7 +51,7 @@ fn a_lease_at_the_same_epoch_brings_the_id_and_it_survives_a_restart() {
 }
 
 #[test]
-fn a_lease_brings_the_id_although_the_state_file_cannot_be_written() {
+fn lease_sets_group_id_even_if_state_file_is_unwritable() {
     let master = Logged::start(&[]);
     assert_accepted(&lease(&master.process, "g", 1, None));
     let path = state_path(&master.process);
@@ -69,7 +69,7 @@ fn a_lease_brings_the_id_although_the_state_file_cannot_be_written() {
 }
 
 #[test]
-fn a_repeated_order_stores_a_new_id_before_it_is_answered() {
+fn repeated_command_stores_new_group_id_before_replying() {
     let master = MockMaster::start();
     let follow = format!("FOLLOW g 2 127.0.0.1 {} STOCK", master.port);
     for order in ["FENCE g 2", "PROMOTE g 2", &follow] {
@@ -82,7 +82,7 @@ fn a_repeated_order_stores_a_new_id_before_it_is_answered() {
 }
 
 #[test]
-fn orders_with_another_id_or_none_are_refused_at_any_epoch() {
+fn commands_with_wrong_or_missing_group_id_are_refused_at_any_epoch() {
     let master = Process::vedette(&[]);
     assert_accepted(&lease(&master, "g", 5, Some(OURS)));
     let mut wire = master.connect();
@@ -125,7 +125,7 @@ fn a_newer_state_file_is_reported_as_newer_also_under_another_port() {
 }
 
 #[test]
-fn a_replica_takes_nothing_from_a_master_of_another_group() {
+fn replica_does_not_sync_from_another_groups_master() {
     for (group, id) in [("g", Some(THEIRS)), ("other", None)] {
         let (master, replica) = (Process::vedette(&[]), Logged::start(&[]));
         assert_accepted(&lease(&master, group, 9, id));

@@ -19,10 +19,10 @@ struct Master {
 
 impl Master {
     fn syncing(directives: &str) -> Self {
-        Master::asked(directives, "REPLCONF capa eof capa psync2\r\nPSYNC ? -1\r\n")
+        Master::with_requests(directives, "REPLCONF capa eof capa psync2\r\nPSYNC ? -1\r\n")
     }
 
-    fn asked(directives: &str, requests: &str) -> Self {
+    fn with_requests(directives: &str, requests: &str) -> Self {
         let (mut config, now) = (ServerConfig::default(), Now::at_millis(1_700_000_000_000));
         config.apply_text(directives, "test").unwrap();
         let (mut server, to_replica) = (Server::new(config, 7, now), Arc::new(Outbox::default()));
@@ -54,26 +54,26 @@ impl Master {
 
     /// Bytes sent in idle periods and on ticks over `milliseconds`, with `idle_steps` idle steps per
     /// millisecond.
-    fn pass(&mut self, milliseconds: usize, lull_steps: usize) -> (usize, usize) {
-        let (mut in_lulls, mut by_ticks) = (0, 0);
+    fn pass(&mut self, milliseconds: usize, idle_steps: usize) -> (usize, usize) {
+        let (mut when_idle, mut by_ticks) = (0, 0);
         for _ in 0..milliseconds {
             self.now.mono = self.now.mono + Duration::from_millis(1);
-            for _ in 0..lull_steps {
+            for _ in 0..idle_steps {
                 self.server.walk_in_lull(self.now);
-                in_lulls += self.sent_bytes();
+                when_idle += self.sent_bytes();
             }
             self.server.handle(self.now, Input::Tick, &mut Vec::new());
             by_ticks += self.sent_bytes();
         }
-        (in_lulls, by_ticks)
+        (when_idle, by_ticks)
     }
 }
 
 #[test]
 fn idle_slices_are_paced_and_ticks_take_over() {
     let mut master = Master::syncing("");
-    let (in_lulls, by_ticks) = master.pass(50, 100);
-    assert!((5_000_000..8_000_000).contains(&in_lulls) && by_ticks == 0, "{in_lulls} and {by_ticks}");
+    let (when_idle, by_ticks) = master.pass(50, 100);
+    assert!((5_000_000..8_000_000).contains(&when_idle) && by_ticks == 0, "{when_idle} and {by_ticks}");
     assert!(master.pass(11, 0).1 > 0);
     master.pass(200, 3);
     assert!(!master.server.is_walking());
@@ -93,8 +93,8 @@ fn ticks_are_not_deferred_while_stream_buffer_is_large() {
 
 #[test]
 fn long_idle_period_runs_few_slices() {
-    let (in_lulls, _) = Master::syncing("").pass(1, 100);
-    assert!((100_000..300_000).contains(&in_lulls), "{in_lulls}");
+    let (when_idle, _) = Master::syncing("").pass(1, 100);
+    assert!((100_000..300_000).contains(&when_idle), "{when_idle}");
 }
 
 #[test]
@@ -121,24 +121,24 @@ fn sync_projected_to_exceed_limit_speeds_up_early() {
 }
 
 /// Parts produced in idle periods and on ticks over `milliseconds`, with an instantaneous disk.
-fn parts(master: &mut Master, milliseconds: usize, has_lulls: bool) -> (usize, usize) {
+fn parts(master: &mut Master, milliseconds: usize, has_idle_periods: bool) -> (usize, usize) {
     let count =
         |actions: Vec<Action>| actions.iter().filter(|it| matches!(it, Action::SnapshotPart { .. })).count();
-    let (mut in_lulls, mut by_ticks) = (Vec::new(), Vec::new());
+    let (mut when_idle, mut by_ticks) = (Vec::new(), Vec::new());
     for _ in 0..milliseconds {
         master.now.mono = master.now.mono + Duration::from_millis(1);
-        if has_lulls {
+        if has_idle_periods {
             master.server.walk_in_lull(master.now);
-            in_lulls.extend(master.server.take_actions());
+            when_idle.extend(master.server.take_actions());
         }
         master.server.handle(master.now, Input::SnapshotPartWritten, &mut by_ticks);
     }
-    (count(in_lulls), count(by_ticks))
+    (count(when_idle), count(by_ticks))
 }
 
 #[test]
 fn bgsave_uses_idle_periods_and_finishes_without_them() {
-    let mut master = Master::asked("", "BGSAVE\r\n");
+    let mut master = Master::with_requests("", "BGSAVE\r\n");
     assert_eq!(parts(&mut master, 50, true), (50, 0));
     parts(&mut master, 300, false);
     assert!(!master.server.is_walking());
@@ -146,13 +146,13 @@ fn bgsave_uses_idle_periods_and_finishes_without_them() {
 
 #[test]
 fn idle_pacing_does_not_slow_blocking_save() {
-    let (in_lulls, by_ticks) = parts(&mut Master::asked("", "SAVE\r\n"), 50, true);
-    assert!(in_lulls == 0 && by_ticks > 0, "{in_lulls} and {by_ticks}");
+    let (when_idle, by_ticks) = parts(&mut Master::with_requests("", "SAVE\r\n"), 50, true);
+    assert!(when_idle == 0 && by_ticks > 0, "{when_idle} and {by_ticks}");
 }
 
 #[test]
 fn idle_slices_do_not_outrun_disk() {
-    let (mut master, mut slices) = (Master::asked("", "BGSAVE\r\n"), 0);
+    let (mut master, mut slices) = (Master::with_requests("", "BGSAVE\r\n"), 0);
     for _ in 0..100 {
         master.now.mono = master.now.mono + Duration::from_millis(1);
         slices += usize::from(master.server.walk_in_lull(master.now));

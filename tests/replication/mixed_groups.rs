@@ -31,7 +31,7 @@ fn wait_until_listed(master: &Process, text: &str) {
 }
 
 #[test]
-fn a_stock_replica_of_the_sync_set_counts_for_wait_but_never_vouches() {
+fn stock_replica_in_sync_set_counts_for_wait_but_never_renews_lease() {
     let (master, replica) = (Process::vedette(&[]), Process::redis(&[]));
     let mut wire = master.connect();
     lease(&mut wire, 60_000, 0, &replica.address());
@@ -78,7 +78,7 @@ fn a_stock_replica_confirms_nothing_while_the_master_has_no_lease() {
 }
 
 #[test]
-fn a_fenced_replica_serves_full_syncs_after_supply_until_its_next_order() {
+fn fenced_replica_serves_full_syncs_after_supply_until_next_epoch() {
     let (master, supplier) = (Process::vedette(&[]), Process::vedette(&[]));
     follow(&supplier, &master);
     ALL_TYPES.iter().for_each(|line| assert_accepted(&master.connect().line(line)));

@@ -106,9 +106,9 @@ impl MockLink {
 
     fn ack(&mut self) -> Option<u64> {
         let request = self.request()?;
-        let words: Vec<&str> = request.split(' ').collect();
-        assert_eq!(words[..2], ["REPLCONF", "ACK"]);
-        Some(words[2].parse().unwrap())
+        let args: Vec<&str> = request.split(' ').collect();
+        assert_eq!(args[..2], ["REPLCONF", "ACK"]);
+        Some(args[2].parse().unwrap())
     }
 
     fn request(&mut self) -> Option<String> {
@@ -118,8 +118,8 @@ impl MockLink {
             self.buffer.drain(..self.buffer.iter().take_while(|&&byte| byte == b'\n').count());
             if let Some((request, used)) = reply::parse(&self.buffer, 1 << 20).unwrap() {
                 self.buffer.drain(..used);
-                let words: Vec<&str> = request.as_array()?.iter().filter_map(|word| word.as_str()).collect();
-                return Some(words.join(" "));
+                let args: Vec<&str> = request.as_array()?.iter().filter_map(|word| word.as_str()).collect();
+                return Some(args.join(" "));
             }
             match self.stream.read(&mut piece) {
                 Ok(0) => return None,

@@ -77,7 +77,7 @@ impl Logged {
 
     #[track_caller]
     fn wait_for_log(&self, text: &str) {
-        crate::support::eventually_telling(text, || self.log(), || self.log().contains(text));
+        crate::support::eventually_with_logs(text, || self.log(), || self.log().contains(text));
     }
 }
 
@@ -115,7 +115,7 @@ pub fn content(process: &Process) -> Vec<String> {
             // counters.
             Some("stream") => {
                 [&["XRANGE", &key, "-", "+"][..], &["XINFO", "STREAM", &key], &["XPENDING", &key, "group"]]
-                    .map(|words| wire.ask(words))
+                    .map(|args| wire.ask(args))
                     .to_vec()
             }
             _ => items(wire.ask(&["ZRANGE", &key, "0", "-1", "WITHSCORES"])),

@@ -23,7 +23,7 @@ fn replica() -> (Bench, u64) {
 
 fn stream(bench: &mut Bench, generation: u64, lines: &[&[&[u8]]]) {
     let mut bytes = Vec::new();
-    lines.iter().for_each(|words| encode::command(&mut bytes, words));
+    lines.iter().for_each(|args| encode::command(&mut bytes, args));
     let applied = bench.server.link_stream(bench.now, generation, &bytes).expect("the stream is applied");
     assert_eq!(applied.consumed, bytes.len());
 }

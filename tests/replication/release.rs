@@ -29,7 +29,7 @@ fn released_servers_keep_their_roles_across_a_restart_until_replicaof() {
 }
 
 #[test]
-fn late_releases_and_late_orders_change_nothing() {
+fn stale_release_and_fence_change_nothing() {
     let server = Process::vedette(&[]);
     let mut sentinel = server.connect();
     assert!(sentinel.line("VEDETTE PROMOTE g 2").is_ok());
@@ -57,7 +57,7 @@ fn only_an_operator_releases_a_server_that_waits_for_a_role() {
 }
 
 #[test]
-fn the_acl_alone_decides_who_may_send_orders_from_another_host() {
+fn remote_vedette_commands_are_restricted_only_by_acl() {
     use vedette::resp::{Batch, Limits, Parser};
     let now = vedette::stdx::time::Now::at_millis(1_000_000);
     let config = vedette::config::server::ServerConfig { protected_mode: false, ..Default::default() };

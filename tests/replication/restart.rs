@@ -21,9 +21,9 @@ fn redis() -> Process {
 }
 
 /// Arguments that make a server a replica of `master`, also after a restart.
-fn following(master: &Process) -> Vec<String> {
-    let words = [SAVED, &["--replicaof", "127.0.0.1"]].concat();
-    words.into_iter().map(str::to_owned).chain([master.port.to_string()]).collect()
+fn replica_args(master: &Process) -> Vec<String> {
+    let args = [SAVED, &["--replicaof", "127.0.0.1"]].concat();
+    args.into_iter().map(str::to_owned).chain([master.port.to_string()]).collect()
 }
 
 fn change(master: &Process) {
@@ -48,8 +48,8 @@ fn begin(master: &Process, replica: &Process) {
 }
 
 fn replica_restarts(master: Process, start: fn(&[&str]) -> Process) {
-    let words = following(&master);
-    let mut replica = start(&words.iter().map(String::as_str).collect::<Vec<_>>());
+    let args = replica_args(&master);
+    let mut replica = start(&args.iter().map(String::as_str).collect::<Vec<_>>());
     begin(&master, &replica);
     assert_eq!(replica.terminate(), Some(0));
     change(&master);
@@ -65,19 +65,19 @@ fn replica_restarts(master: Process, start: fn(&[&str]) -> Process) {
 /// Waits until the replica has the restarted master's new replication ID. Link status is not enough, because
 /// the replica may not have noticed the disconnect yet.
 #[track_caller]
-fn until_back(master: &Process, replica: &Process) {
-    let history = |process: &Process| info(&mut process.connect(), "master_replid");
-    eventually("the replica is back", || follows(replica) && history(replica) == history(master));
+fn await_reconnect(master: &Process, replica: &Process) {
+    let replid = |process: &Process| info(&mut process.connect(), "master_replid");
+    eventually("the replica is back", || follows(replica) && replid(replica) == replid(master));
 }
 
 fn master_restarts(mut master: Process, replica: Process) {
     begin(&master, &replica);
-    let history = info(&mut master.connect(), "master_replid");
+    let replid = info(&mut master.connect(), "master_replid");
     assert_eq!(master.terminate(), Some(0));
     master.restart();
-    until_back(&master, &replica);
+    await_reconnect(&master, &replica);
     assert_eq!(field(&master, "sync_full"), "0", "replid2 allowed a partial resync");
-    assert_eq!(info(&mut replica.connect(), "master_replid2"), history);
+    assert_eq!(info(&mut replica.connect(), "master_replid2"), replid);
     change(&master);
     same_content(&master, &replica);
 }
@@ -113,7 +113,7 @@ fn keys_expired_during_master_downtime_are_deleted_on_replicas() {
     assert_eq!(master.terminate(), Some(0));
     std::thread::sleep(std::time::Duration::from_millis(350));
     master.restart();
-    until_back(&master, &replica);
+    await_reconnect(&master, &replica);
     let size = |process: &Process| process.connect().line("DBSIZE");
     eventually("both servers have deleted the expired key", || {
         offset(&master) == offset(&replica) && size(&master) == size(&replica)

@@ -1,13 +1,13 @@
 //! Tests leases, fencing, promotion and lease expiry by acting as a sentinel on a raw connection.
 
 use super::*;
-use crate::support::{UNTIL_CLIENTS_CAME, all_threads_stopped};
+use crate::support::{WAIT_FOR_CLIENTS_SCRIPT, all_threads_stopped};
 use std::process::Command;
 
 /// Grants a lease of `ttl_ms` at `epoch`, echoing the last stamp. Returns the new stamp and whether the lease
 /// is valid.
 fn lease(wire: &mut Wire, epoch: u64, ttl_ms: u64, echo: i64, quorum: usize, set: &str) -> (i64, bool) {
-    let words = [
+    let args = [
         "VEDETTE",
         "LEASE",
         "g",
@@ -21,7 +21,7 @@ fn lease(wire: &mut Wire, epoch: u64, ttl_ms: u64, echo: i64, quorum: usize, set
         "DOWNAFTER",
         "300",
     ];
-    let reply = wire.ask(&words);
+    let reply = wire.ask(&args);
     let items = reply.as_array().unwrap_or_else(|| panic!("{reply:?}"));
     (items[0].as_integer().unwrap(), items[2].as_integer() == Some(1))
 }
@@ -48,8 +48,8 @@ fn a_stopped_master_whose_lease_ran_out_acknowledges_nothing_when_it_resumes() {
     let master = Process::vedette(&[]);
     let (mut sentinel, mut client) = (master.connect(), master.connect());
     let (stamp, _) = lease(&mut sentinel, 1, 2000, 0, 0, "");
-    let (_, vouched) = lease(&mut sentinel, 1, 2000, stamp, 0, "");
-    assert!(vouched);
+    let (_, has_lease) = lease(&mut sentinel, 1, 2000, stamp, 0, "");
+    assert!(has_lease);
     assert!(client.line("SET a 1").is_ok());
     signal(&master, "-STOP");
     eventually("all threads are stopped", || all_threads_stopped(master.pid()));
@@ -60,8 +60,8 @@ fn a_stopped_master_whose_lease_ran_out_acknowledges_nothing_when_it_resumes() {
     let reply = client.next().expect("an answer");
     assert!(is_readonly(&reply), "{reply:?}");
     // A grant that was delayed as long is invalid; one that echoes a new stamp is valid.
-    let (stamp, vouched) = lease(&mut sentinel, 1, 2000, stamp, 0, "");
-    assert!(!vouched);
+    let (stamp, has_lease) = lease(&mut sentinel, 1, 2000, stamp, 0, "");
+    assert!(!has_lease);
     assert!(is_readonly(&client.line("SET a 3")));
     assert!(lease(&mut sentinel, 1, 60_000, stamp, 0, "").1);
     assert!(client.line("SET a 4").is_ok());
@@ -122,7 +122,7 @@ fn fenced_master_without_successor_releases_clients() {
 }
 
 #[test]
-fn a_fenced_master_is_silent_and_stale_orders_are_refused() {
+fn fenced_master_refuses_writes_and_stale_epochs() {
     let mut master = Process::vedette(&[]);
     let (mut sentinel, mut client) = (master.connect(), master.connect());
     lease(&mut sentinel, 3, 60_000, 0, 0, "");
@@ -168,7 +168,7 @@ fn an_epoch_that_no_fleet_can_reach_is_refused_and_changes_nothing() {
             format!("VEDETTE LEASE g {epoch} 500 0 0 1 127.0.0.1:1"),
         ] {
             let reply = sentinel.line(&order);
-            let is_named = reply.error().is_some_and(|why| why.contains("at most 9007199254740992"));
+            let is_named = reply.error().is_some_and(|error| error.contains("at most 9007199254740992"));
             assert!(is_named, "{order}: {reply:?}");
         }
     }
@@ -181,7 +181,7 @@ fn an_epoch_that_no_fleet_can_reach_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn replicas_vouch_when_the_sentinels_are_gone_and_stop_when_frozen() {
+fn replicas_renew_lease_without_sentinels_until_fenced() {
     let (master, replica) = (Process::vedette(&[]), Process::vedette(&[]));
     let (mut to_master, mut to_replica) = (master.connect(), replica.connect());
     lease(&mut to_master, 2, 300, 0, 1, &replica.address());
@@ -218,7 +218,7 @@ fn a_replica_gets_the_end_of_a_fenced_masters_stream() {
 }
 
 #[test]
-fn a_master_calls_for_a_lease_when_its_replica_hangs() {
+fn master_requests_a_lease_when_its_replica_hangs() {
     let (master, replica) = (Process::vedette(&[]), Process::vedette(&[]));
     let (mut sentinel, mut client) = (master.connect(), master.connect());
     lease(&mut sentinel, 2, 500, 0, 1, &replica.address());
@@ -227,14 +227,14 @@ fn a_master_calls_for_a_lease_when_its_replica_hangs() {
         info(&mut client, "vedette_vouched_by").as_deref() == Some("replicas")
     });
     let set = replica.address();
-    let words = ["VEDETTE", "LEASE", "g", "2", "500", "0", "1", "1", &set, "CALL"];
-    assert!(sentinel.ask(&words).as_array().is_some());
+    let args = ["VEDETTE", "LEASE", "g", "2", "500", "0", "1", "1", &set, "CALL"];
+    assert!(sentinel.ask(&args).as_array().is_some());
     signal(&replica, "-STOP");
     let Some(Reply::Push(call)) = sentinel.next() else { panic!("no call") };
     assert_eq!((call[0].as_str(), call[2].as_integer()), (Some("vedette-lease-wanted"), Some(2)));
     let stamp = call[1].as_integer().expect("a stamp").to_string();
-    let words = ["VEDETTE", "LEASE", "g", "2", "60000", &stamp, "1", "1", &set];
-    sentinel.send(&words);
+    let args = ["VEDETTE", "LEASE", "g", "2", "60000", &stamp, "1", "1", &set];
+    sentinel.send(&args);
     eventually("leased", || info(&mut client, "vedette_vouched_by").as_deref() == Some("lease"));
     assert!(client.line("SET a 1").is_ok());
 }
@@ -266,8 +266,8 @@ fn unread_acknowledgement(ttl_ms: u64) -> (Process, Wire, i64, Wire) {
     assert!(master.connect().ask(&["SET", "big", &big]).is_ok());
     let (mut sentinel, mut client) = (master.connect(), master.connect());
     let (stamp, _) = lease(&mut sentinel, 1, ttl_ms, 0, 0, "");
-    let (stamp, vouched) = lease(&mut sentinel, 1, ttl_ms, stamp, 0, "");
-    assert!(vouched);
+    let (stamp, has_lease) = lease(&mut sentinel, 1, ttl_ms, stamp, 0, "");
+    assert!(has_lease);
     client.send_raw(b"MULTI\r\nGET big\r\nSET a 1\r\nEXEC\r\n");
     eventually("the transaction ran", || sentinel.line("GET a").as_str() == Some("1"));
     (master, sentinel, stamp, client)
@@ -296,7 +296,7 @@ fn buffered_reply_is_sent_only_under_valid_lease() {
 }
 
 #[test]
-fn a_fenced_master_never_sends_the_reply_that_was_ready() {
+fn fenced_master_never_sends_a_buffered_reply() {
     let (master, mut sentinel, _, mut client) = unread_acknowledgement(60_000);
     assert!(sentinel.line("VEDETTE FENCE g 2").error().is_none());
     let bytes = client.rest();
@@ -317,7 +317,7 @@ fn counter(process: &Process, name: &str) -> u64 {
 }
 
 #[test]
-fn a_replica_that_restarts_with_its_snapshot_awaits_its_role_and_goes_on_where_it_stopped() {
+fn replica_restarted_from_snapshot_awaits_role_and_resyncs_partially() {
     let (master, mut replica) = (Process::vedette(&[]), Process::vedette(&[]));
     let (mut to_master, mut to_replica) = (master.connect(), replica.connect());
     lease(&mut to_master, 2, 60_000, 0, 0, "");
@@ -331,7 +331,7 @@ fn a_replica_that_restarts_with_its_snapshot_awaits_its_role_and_goes_on_where_i
     eventually("the replica has it", || to_replica.line("GET here").as_str() == Some("1"));
     assert_eq!((counter(&master, "sync_full"), counter(&master, "sync_partial_ok")), (1, 0));
     // Read these first, because the master's pings advance the offset.
-    let (history, saved_at) = (info(&mut to_replica, "master_replid"), offset(&replica));
+    let (replid, saved_at) = (info(&mut to_replica, "master_replid"), offset(&replica));
     assert!(to_replica.line("SAVE").is_ok());
     // Written after the snapshot, so the replica loses it in the restart.
     to_master.line("SET later 1");
@@ -343,7 +343,7 @@ fn a_replica_that_restarts_with_its_snapshot_awaits_its_role_and_goes_on_where_i
     assert_eq!(info(&mut to_replica, "vedette_role").as_deref(), Some("awaiting"));
     assert_eq!(info(&mut to_replica, "vedette_epoch").as_deref(), Some("2"));
     assert_eq!(info(&mut to_replica, "vedette_synced").as_deref(), Some("1"));
-    assert_eq!(info(&mut to_replica, "master_replid"), history, "the replication ID is kept");
+    assert_eq!(info(&mut to_replica, "master_replid"), replid, "the replication ID is kept");
     assert!(offset(&replica) >= saved_at, "the offset is kept");
     assert!(is_readonly(&to_replica.line("SET here 2")));
     // Clients that connected meanwhile may take it for the master and would read stale data forever.
@@ -371,7 +371,7 @@ fn unknown_replid_counts_as_failed_partial_sync() {
 }
 
 #[test]
-fn a_returned_master_keeps_what_only_it_has_before_it_is_resynced() {
+fn returned_master_saves_divergent_writes_before_resync() {
     let (old, new) = (Process::vedette(&[]), Process::vedette(&[]));
     let (mut to_old, mut to_new) = (old.connect(), new.connect());
     lease(&mut to_old, 1, 60_000, 0, 1, &new.address());
@@ -379,21 +379,21 @@ fn a_returned_master_keeps_what_only_it_has_before_it_is_resynced() {
     assert!(to_old.line("SET shared 1").is_ok());
     assert_eq!(to_old.line("WAIT 1 20000"), Reply::Integer(1));
     // The replica is fenced and promoted while the old master still accepts writes.
-    let frozen = to_new.line("VEDETTE FENCE g 2");
-    let frozen = frozen.as_array().unwrap();
-    let history = frozen[1].as_str().unwrap().to_owned();
-    let fork = frozen[2].as_integer().unwrap();
+    let fence_reply = to_new.line("VEDETTE FENCE g 2");
+    let fence_reply = fence_reply.as_array().unwrap();
+    let replid = fence_reply[1].as_str().unwrap().to_owned();
+    let fork = fence_reply[2].as_integer().unwrap();
     assert!(to_old.line("SET only-here 42").is_ok());
     assert!(to_new.line("VEDETTE PROMOTE g 2").is_ok());
     let (stamp, _) = lease(&mut to_new, 2, 60_000, 0, 0, "");
     assert!(lease(&mut to_new, 2, 60_000, stamp, 0, "").1);
     assert!(to_new.line("SET elsewhere 1").is_ok());
-    let order = format!("VEDETTE FOLLOW g 2 127.0.0.1 {} FORK {history} {fork}", new.port);
+    let order = format!("VEDETTE FOLLOW g 2 127.0.0.1 {} FORK {replid} {fork}", new.port);
     assert!(to_old.line(&order).is_ok());
     let mut to_old = old.connect();
     eventually("INFO reports the divergent writes", || info(&mut to_old, "vedette_diverged").is_some());
     let report = info(&mut to_old, "vedette_diverged").unwrap();
-    assert!(report.contains(&format!("replid={history},from={fork},")), "{report}");
+    assert!(report.contains(&format!("replid={replid},from={fork},")), "{report}");
     assert!(report.contains(",commands=1,"), "replication control messages are not counted: {report}");
     let file = report.rsplit_once("file=").unwrap().1;
     let kept = std::fs::read_to_string(old.dir().join(file)).unwrap();
@@ -410,7 +410,7 @@ fn a_returned_master_keeps_what_only_it_has_before_it_is_resynced() {
 /// The script's writes are not in the replication stream, so a partial resync would keep them on the old
 /// master only.
 #[test]
-fn what_a_script_does_after_its_master_was_fenced_does_not_stay() {
+fn writes_of_script_running_at_fence_are_discarded() {
     let (old, new) = (Process::vedette(&["--busy-reply-threshold", "50"]), Process::vedette(&[]));
     let (mut to_old, mut to_new, mut caller) = (old.connect(), new.connect(), old.connect());
     lease(&mut to_old, 1, 60_000, 0, 1, &new.address());
@@ -438,66 +438,68 @@ fn what_a_script_does_after_its_master_was_fenced_does_not_stay() {
 
 /// Only one replica has the newest writes. It is fenced and must not be promoted.
 #[test]
-fn a_fenced_replica_gives_its_tail_to_one_of_its_own_epoch_and_to_nobody_else() {
-    let (mut master, holder, heir) = (Process::vedette(&[]), Process::vedette(&[]), Process::vedette(&[]));
-    let (mut to_master, mut to_holder, mut to_heir) = (master.connect(), holder.connect(), heir.connect());
+fn fenced_replica_serves_only_partial_resyncs_in_its_own_epoch() {
+    let (mut master, holder, candidate) =
+        (Process::vedette(&[]), Process::vedette(&[]), Process::vedette(&[]));
+    let (mut to_master, mut to_holder, mut to_candidate) =
+        (master.connect(), holder.connect(), candidate.connect());
     lease(&mut to_master, 1, 60_000, 0, 1, &holder.address());
-    for wire in [&mut to_holder, &mut to_heir] {
+    for wire in [&mut to_holder, &mut to_candidate] {
         assert!(wire.line(&format!("VEDETTE FOLLOW g 1 127.0.0.1 {}", master.port)).is_ok());
     }
     assert!(to_master.line("SET both 1").is_ok());
-    eventually("both follow", || to_heir.line("GET both").as_str() == Some("1"));
-    assert!(to_heir.line("VEDETTE FENCE g 2").as_array().is_some());
+    eventually("both follow", || to_candidate.line("GET both").as_str() == Some("1"));
+    assert!(to_candidate.line("VEDETTE FENCE g 2").as_array().is_some());
     assert!(to_master.line("SET tail 1").is_ok());
     eventually("only one replica has the write", || to_holder.line("GET tail").as_str() == Some("1"));
     master.kill();
-    let frozen = to_holder.line("VEDETTE FENCE g 2");
-    let offset = frozen.as_array().unwrap()[2].clone();
+    let fence_reply = to_holder.line("VEDETTE FENCE g 2");
+    let offset = fence_reply.as_array().unwrap()[2].clone();
 
     // A client that no sentinel sent, and a server that does not know the replication ID.
-    let stranger = Process::vedette(&[]);
-    let mut to_stranger = stranger.connect();
+    let foreign = Process::vedette(&[]);
+    let mut to_foreign = foreign.connect();
     let mut raw = holder.connect();
     let refused = raw.line("PSYNC ? -1");
     assert!(refused.error().is_some_and(|text| text.starts_with("NOMASTERLINK")), "{refused:?}");
-    assert!(to_stranger.line(&format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", holder.port)).is_ok());
+    assert!(to_foreign.line(&format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", holder.port)).is_ok());
 
-    assert!(to_heir.line(&format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", holder.port)).is_ok());
+    assert!(to_candidate.line(&format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", holder.port)).is_ok());
     // Includes the master's last message, which is not a write.
     let end = offset.as_integer().map(|end| end.to_string());
-    eventually("the candidate has caught up", || info(&mut to_heir, "master_repl_offset") == end);
-    assert_eq!(to_heir.line("GET tail").as_str(), Some("1"));
+    eventually("the candidate has caught up", || info(&mut to_candidate, "master_repl_offset") == end);
+    assert_eq!(to_candidate.line("GET tail").as_str(), Some("1"));
     // The supplier's offset is unchanged and both servers report it.
-    for wire in [&mut to_holder, &mut to_heir] {
-        let frozen = wire.line("VEDETTE FENCE g 3");
-        assert_eq!(frozen.as_array().unwrap()[2], offset, "{frozen:?}");
+    for wire in [&mut to_holder, &mut to_candidate] {
+        let fence_reply = wire.line("VEDETTE FENCE g 3");
+        assert_eq!(fence_reply.as_array().unwrap()[2], offset, "{fence_reply:?}");
     }
-    assert_eq!(to_stranger.line("DBSIZE"), Reply::Integer(0), "the full sync was refused");
-    assert!(to_heir.line("VEDETTE PROMOTE g 3").is_ok());
+    assert_eq!(to_foreign.line("DBSIZE"), Reply::Integer(0), "the full sync was refused");
+    assert!(to_candidate.line("VEDETTE PROMOTE g 3").is_ok());
 }
 
 /// Sentinel commands are served while a script runs; client commands are not.
 #[test]
-fn a_master_with_a_long_script_keeps_its_lease_for_as_long_as_it_is_given() {
+fn lease_is_renewed_during_a_long_script() {
     let master = Process::vedette(&["--busy-reply-threshold", "100"]);
     let (mut sentinel, mut client, mut other) = (master.connect(), master.connect(), master.connect());
     let (mut stamp, _) = lease(&mut sentinel, 1, 60_000, 0, 0, "");
-    client.send(&["EVAL", UNTIL_CLIENTS_CAME, "1", "key", "20"]);
+    client.send(&["EVAL", WAIT_FOR_CLIENTS_SCRIPT, "1", "key", "20"]);
     eventually("clients get BUSY", || {
         stamp = lease(&mut sentinel, 1, 60_000, stamp, 0, "").0;
-        other.line("PING").error().is_some_and(|why| why.starts_with("BUSY"))
+        other.line("PING").error().is_some_and(|error| error.starts_with("BUSY"))
     });
     // Several renewals, each echoing the stamp from the previous reply.
     for _ in 0..3 {
-        let (next, vouched) = lease(&mut sentinel, 1, 60_000, stamp, 0, "");
-        assert!(vouched && next >= stamp);
+        let (next, has_lease) = lease(&mut sentinel, 1, 60_000, stamp, 0, "");
+        assert!(has_lease && next >= stamp);
         stamp = next;
     }
     assert_eq!(info(&mut sentinel, "vedette_vouched_by").as_deref(), Some("lease"));
-    assert!(other.line("INFO").error().is_some_and(|why| why.starts_with("BUSY")));
+    assert!(other.line("INFO").error().is_some_and(|error| error.starts_with("BUSY")));
     let follow = sentinel.line("VEDETTE FOLLOW g 2 127.0.0.1 1");
     assert!(
-        follow.error().is_some_and(|why| why.starts_with("BUSY")),
+        follow.error().is_some_and(|error| error.starts_with("BUSY")),
         "FOLLOW must not replace the data during a script: {follow:?}"
     );
     let _first: Vec<Wire> = (0..20).map(|_| master.connect()).collect();
@@ -505,9 +507,9 @@ fn a_master_with_a_long_script_keeps_its_lease_for_as_long_as_it_is_given() {
     assert!(client.line("SET key after").is_ok());
 
     // If the master is fenced during the script, its writes are not acknowledged.
-    client.send(&["EVAL", UNTIL_CLIENTS_CAME, "1", "key", "60"]);
+    client.send(&["EVAL", WAIT_FOR_CLIENTS_SCRIPT, "1", "key", "60"]);
     eventually("clients get BUSY again", || {
-        other.line("PING").error().is_some_and(|why| why.starts_with("BUSY"))
+        other.line("PING").error().is_some_and(|error| error.starts_with("BUSY"))
     });
     let report = sentinel.line("VEDETTE FENCE g 2");
     assert_eq!(report.as_array().map(<[Reply]>::len), Some(7), "{report:?}");
@@ -524,25 +526,25 @@ fn reconnected_replica_counts_once() {
     let (mut sentinel, mut client) = (master.connect(), master.connect());
     let (stamp, _) = lease(&mut sentinel, 1, 60_000, 0, 0, "");
     assert!(lease(&mut sentinel, 1, 60_000, stamp, 0, "127.0.0.1:7001,127.0.0.1:7002").1);
-    let come = |port: u16| {
+    let connect_replica = |port: u16| {
         let mut replica = master.connect();
         assert!(replica.line("REPLCONF vedette-epoch 1").error().is_none());
         assert!(replica.line(&format!("REPLCONF listening-port {port} capa eof capa psync2")).is_ok());
         replica.send(&["PSYNC", "?", "-1"]);
         replica
     };
-    let mut twice = [come(7001), come(7001)];
+    let mut twice = [connect_replica(7001), connect_replica(7001)];
     assert!(client.line("SET a 1").is_ok());
-    let mut have = |replicas: &mut [Wire]| {
+    let mut ack_and_wait = |replicas: &mut [Wire]| {
         for replica in replicas {
             replica.send(&["REPLCONF", "ACK", "1000000"]);
         }
         client.line("WAIT 2 300")
     };
-    eventually("WAIT counts one replica", || have(&mut twice) == Reply::Integer(1));
-    assert_eq!(have(&mut twice), Reply::Integer(1));
-    let mut other = [come(7002)];
-    eventually("WAIT counts two replicas", || have(&mut other) == Reply::Integer(2));
+    eventually("WAIT counts one replica", || ack_and_wait(&mut twice) == Reply::Integer(1));
+    assert_eq!(ack_and_wait(&mut twice), Reply::Integer(1));
+    let mut other = [connect_replica(7002)];
+    eventually("WAIT counts two replicas", || ack_and_wait(&mut other) == Reply::Integer(2));
 }
 
 /// Otherwise replica readers would stay on the new master indefinitely.

@@ -42,7 +42,7 @@ fn change(master: &Process) {
     }
 }
 
-fn both_ways(master: &Process, replica: &Process) {
+fn check_full_and_partial_sync(master: &Process, replica: &Process) {
     fill(master);
     follow(replica, master);
     same_content(master, replica);
@@ -59,7 +59,7 @@ fn both_ways(master: &Process, replica: &Process) {
 #[test]
 fn a_bundled_replica_follows_a_bundled_master() {
     let (master, replica) = (Process::vedette(&[]), Process::vedette(&[]));
-    both_ways(&master, &replica);
+    check_full_and_partial_sync(&master, &replica);
     let refused = replica.connect().line("SET a 1");
     assert!(refused.error().is_some_and(|text| text.starts_with("READONLY")), "{refused:?}");
 }
@@ -67,13 +67,13 @@ fn a_bundled_replica_follows_a_bundled_master() {
 #[test]
 fn redis_follows_a_bundled_master() {
     let replica = Process::redis(&[]);
-    both_ways(&Process::vedette(&[]), &replica);
+    check_full_and_partial_sync(&Process::vedette(&[]), &replica);
 }
 
 #[test]
 fn a_bundled_replica_follows_redis() {
     let master = Process::redis(&["--repl-diskless-sync-delay", "0"]);
-    both_ways(&master, &Process::vedette(&[]));
+    check_full_and_partial_sync(&master, &Process::vedette(&[]));
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Address handling with NAT, host names and an unresponsive resolver.
 
-use super::one::{sentinel, sentinel_by};
+use super::one::{sentinel, sentinel_with_wrapper};
 use crate::processes::fleet::{free_ports, vedette};
-use crate::support::{Process, eventually_telling};
+use crate::support::{Process, eventually_with_logs};
 use std::fs;
 use std::net::UdpSocket;
 use std::time::Duration;
@@ -29,7 +29,7 @@ fn announced_address_is_dialled_through_nat_map() {
     );
     let one = sentinel(dir.path(), 1, &free_ports(1), &text);
     one.await_status(&format!("{host}:{port}"));
-    eventually_telling(
+    eventually_with_logs(
         "the replica is reached",
         || one.process.log(),
         || {
@@ -62,7 +62,7 @@ fn hung_resolver_does_not_delay_other_groups() {
     );
     let script = format!("mount --bind {} /etc/resolv.conf && exec \"$0\" \"$@\"", resolv.display());
     let args = ["--mount", "sh", "-c", &script, &vedette().display().to_string()].map(str::to_owned).to_vec();
-    let one = sentinel_by(dir.path(), 1, &free_ports(1), &text, "unshare".into(), args);
+    let one = sentinel_with_wrapper(dir.path(), 1, &free_ports(1), &text, "unshare".into(), args);
     let mut question = [0; 512];
     mute.recv_from(&mut question).expect("the resolver is asked");
     // The lookup now hangs for over a minute; the other group must still be monitored.
@@ -79,16 +79,16 @@ fn hung_resolver_does_not_delay_other_groups() {
 
 /// The file's setting must also apply to groups added at runtime.
 #[test]
-fn a_name_is_refused_at_run_time_where_the_file_refuses_names() {
+fn resolve_hostnames_no_rejects_host_names_at_runtime() {
     let dir = tempfile::tempdir().unwrap();
     let one = sentinel(dir.path(), 1, &free_ports(1), "resolve-hostnames: no\n");
-    let say = |words: &[&str]| one.ask(words).map(|reply| super::flat(&reply)).unwrap_or_default();
+    let ask = |words: &[&str]| one.ask(words).map(|reply| super::flat(&reply)).unwrap_or_default();
     // An IP address is accepted once the single-sentinel fleet has a leader.
     let monitor = ["SENTINEL", "MONITOR", "near", "127.0.0.1", "7001", "1"];
-    eventually_telling("an IP address is accepted", || one.process.log(), || say(&monitor) == "OK");
-    assert_eq!(say(&["SENTINEL", "CONFIG", "GET", "resolve-hostnames"]).trim(), "resolve-hostnames no");
+    eventually_with_logs("an IP address is accepted", || one.process.log(), || ask(&monitor) == "OK");
+    assert_eq!(ask(&["SENTINEL", "CONFIG", "GET", "resolve-hostnames"]).trim(), "resolve-hostnames no");
     let named = ["SENTINEL", "MONITOR", "named", "localhost", "7002", "1"];
-    assert!(say(&named).contains("Invalid IP address or hostname"), "{}", say(&named));
-    assert_eq!(say(&["SENTINEL", "CONFIG", "SET", "resolve-hostnames", "yes"]), "OK");
-    assert_eq!(say(&named), "OK");
+    assert!(ask(&named).contains("Invalid IP address or hostname"), "{}", ask(&named));
+    assert_eq!(ask(&["SENTINEL", "CONFIG", "SET", "resolve-hostnames", "yes"]), "OK");
+    assert_eq!(ask(&named), "OK");
 }

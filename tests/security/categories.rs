@@ -119,7 +119,7 @@ fn subcommands_are_restricted_by_category_and_by_name() {
 }
 
 #[test]
-fn a_rule_for_a_subcommand_covers_its_verbs() {
+fn subcommand_rule_covers_nested_subcommands() {
     let (sentinel, _dir) = sentinel();
     let changes = [
         "DRILL START g kill STAY",
@@ -152,7 +152,7 @@ fn a_rule_for_a_subcommand_covers_its_verbs() {
 }
 
 #[test]
-fn a_user_who_may_only_view_can_run_no_http_action() {
+fn view_only_user_cannot_run_http_actions() {
     use std::io::{Read, Write};
     let secrets = tempfile::tempdir().unwrap();
     let secret = secrets.path().join("secret");

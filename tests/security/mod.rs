@@ -22,11 +22,11 @@ use std::process::Command;
 use vedette::resp::Reply;
 
 /// What redis-cli prints for one command, errors included.
-pub fn redis_cli(port: u16, flags: &[String], words: &[&str]) -> String {
+pub fn redis_cli(port: u16, flags: &[String], args: &[&str]) -> String {
     let output = Command::new("redis-cli")
         .args(["-h", "127.0.0.1", "-p", &port.to_string()])
         .args(flags)
-        .args(words)
+        .args(args)
         .output()
         .unwrap_or_else(|error| panic!("redis-cli cannot be run: {error}; install the package redis-tools"));
     let text = [output.stdout, output.stderr].concat();

@@ -1,7 +1,7 @@
 //! A single test sentinel: its configuration, process and query helpers.
 
 use crate::processes::fleet::{Process, vedette};
-use crate::support::{Wire, eventually, eventually_telling};
+use crate::support::{Wire, eventually, eventually_with_logs};
 use std::fs;
 use std::path::{Path, PathBuf};
 use vedette::resp::Reply;
@@ -15,11 +15,11 @@ pub struct TestSentinel {
 /// Starts sentinel `id` of a fleet on these ports; `text` is extra configuration.
 pub fn sentinel(dir: &Path, id: usize, ports: &[u16], text: &str) -> TestSentinel {
     let (program, args) = (vedette(), Vec::new());
-    sentinel_by(dir, id, ports, text, program, args)
+    sentinel_with_wrapper(dir, id, ports, text, program, args)
 }
 
 /// Starts it through a wrapper program that execs it; `args` precede the sentinel's own.
-pub fn sentinel_by(
+pub fn sentinel_with_wrapper(
     dir: &Path,
     id: usize,
     ports: &[u16],
@@ -46,8 +46,8 @@ pub fn sentinel_by(
 
 impl TestSentinel {
     /// Returns `None` if the sentinel does not reply.
-    pub fn ask(&self, words: &[&str]) -> Option<Reply> {
-        Wire::try_connect(self.port)?.try_ask(words)
+    pub fn ask(&self, args: &[&str]) -> Option<Reply> {
+        Wire::try_connect(self.port)?.try_ask(args)
     }
 
     pub fn status(&self) -> String {
@@ -57,7 +57,7 @@ impl TestSentinel {
 
     pub fn await_status(&self, part: &str) {
         let what = format!("{part} in the status of {}", self.process.name);
-        eventually_telling(&what, || self.process.log(), || self.status().contains(part));
+        eventually_with_logs(&what, || self.process.log(), || self.status().contains(part));
     }
 
     pub fn await_log(&self, part: &str) {

@@ -9,7 +9,7 @@ fn ask(port: u16, words: &[&str]) -> String {
 }
 
 #[test]
-fn an_announced_address_is_changed_at_run_time_and_stays_after_a_restart() {
+fn announced_address_set_at_runtime_survives_restart() {
     let mut fleet = Fleet::start(&Plan { nodes: 2, ..Plan::default() });
     let ports: Vec<u16> = fleet.sentinels.iter().map(|sentinel| sentinel.port).collect();
     let (moved, others) = (ports[2], [ports[0], ports[1]]);
@@ -19,15 +19,15 @@ fn an_announced_address_is_changed_at_run_time_and_stays_after_a_restart() {
             Wire::once(moved, &words).is_some_and(|reply| reply.is_ok())
         });
     };
-    let told_as = |fleet: &Fleet, host: &str| {
+    let await_announced = |fleet: &Fleet, host: &str| {
         let words = format!("ip {host} port {moved} ");
         fleet.wait(&format!("the other sentinels list it at {host}"), PATIENCE, || {
             others.iter().all(|port| ask(*port, &["SENTINEL", "SENTINELS", GROUP]).contains(&words))
         });
     };
-    told_as(&fleet, "127.0.0.1");
+    await_announced(&fleet, "127.0.0.1");
     set(&fleet, &["announce-ip", "localhost"]);
-    told_as(&fleet, "localhost");
+    await_announced(&fleet, "localhost");
     set(&fleet, &["announce-hostnames", "no", "sentinel-user", "watcher"]);
     let config = ask(moved, &["SENTINEL", "CONFIG", "GET", "*"]);
     for words in ["announce-hostnames no", "sentinel-user watcher"] {
@@ -48,9 +48,9 @@ fn an_announced_address_is_changed_at_run_time_and_stays_after_a_restart() {
         let usable = |port: &u16| ask(*port, &["SENTINEL", "CKQUORUM", GROUP]).contains("3 usable");
         ports.iter().all(usable)
     });
-    told_as(&fleet, "localhost");
+    await_announced(&fleet, "localhost");
     set(&fleet, &["announce-ip", ""]);
-    told_as(&fleet, "127.0.0.1");
+    await_announced(&fleet, "127.0.0.1");
 
     // Refused: a password without a secret to encrypt it, and another sentinel's address.
     let refused = ask(moved, &["SENTINEL", "CONFIG", "SET", "sentinel-pass", "hunter2"]);

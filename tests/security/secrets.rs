@@ -3,7 +3,7 @@
 use super::one::{TestSentinel, sentinel};
 use super::tls_server::hangup;
 use crate::processes::fleet::free_ports;
-use crate::support::{Process, Wire, eventually, eventually_telling};
+use crate::support::{Process, Wire, eventually, eventually_with_logs};
 use std::fs;
 use std::path::Path;
 use vedette::resp::Reply;
@@ -39,7 +39,7 @@ fn dir_contains(dir: &Path, text: &str) -> bool {
 }
 
 #[test]
-fn a_password_set_at_run_time_reaches_every_sentinel_and_no_disk() {
+fn runtime_password_reaches_all_sentinels_and_is_not_stored_in_clear() {
     let dir = tempfile::tempdir().unwrap();
     let master = stock(PASSWORD);
     let secret = dir.path().join("cluster.secret");
@@ -104,7 +104,7 @@ fn without_cluster_secret_password_is_set_only_by_file() {
 /// The group password is encrypted with the cluster secret. A rejected secret must not replace that key, or
 /// this sentinel could no longer authenticate.
 #[test]
-fn a_cluster_secret_that_is_refused_changes_nothing() {
+fn rejected_cluster_secret_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let master = stock(PASSWORD);
     let secret = |id: usize| dir.path().join(format!("cluster-{id}.secret"));
@@ -133,7 +133,7 @@ fn a_cluster_secret_that_is_refused_changes_nothing() {
     admin.ask(&["CLIENT", "KILL", "TYPE", "normal"]);
     one.await_status("master-refuses-us");
     admin.ask(&["CONFIG", "SET", "requirepass", PASSWORD]);
-    eventually_telling("it logs in again", || one.process.log(), || is_healthy(one));
+    eventually_with_logs("it logs in again", || one.process.log(), || is_healthy(one));
 }
 
 #[test]
@@ -146,10 +146,10 @@ fn unauthenticated_client_is_disconnected() {
     let extra = format!("requirepass-file: {}\n{open}\n", file.display());
     let one = sentinel(dir.path(), 1, &free_ports(1), &extra);
     eventually("it answers", || one.ask(&["PING"]).is_some());
-    let (mut stranger, mut member) = (Wire::connect(one.port), Wire::connect(one.port));
-    assert!(stranger.ask(&["PING"]).error().is_some_and(|text| text.starts_with("NOAUTH")));
-    assert_eq!(member.ask(&["AUTH", PASSWORD]), Reply::Simple("OK".into()));
+    let (mut unauthenticated, mut authenticated) = (Wire::connect(one.port), Wire::connect(one.port));
+    assert!(unauthenticated.ask(&["PING"]).error().is_some_and(|text| text.starts_with("NOAUTH")));
+    assert_eq!(authenticated.ask(&["AUTH", PASSWORD]), Reply::Simple("OK".into()));
     // Sending commands does not extend the deadline.
-    eventually("the unauthenticated connection is closed", || stranger.try_ask(&["PING"]).is_none());
-    assert_eq!(member.ask(&["PING"]), Reply::Simple("PONG".into()));
+    eventually("the unauthenticated connection is closed", || unauthenticated.try_ask(&["PING"]).is_none());
+    assert_eq!(authenticated.ask(&["PING"]), Reply::Simple("PONG".into()));
 }

@@ -18,9 +18,9 @@ fn server(dir: &Path, name: &str, port: u16, more: &[&str]) -> Process {
     process
 }
 
-fn login(port: u16, password: &str, words: &[&str]) -> String {
+fn login(port: u16, password: &str, command: &[&str]) -> String {
     let flags = ["--no-auth-warning", "-a", password].map(str::to_owned);
-    redis_cli(port, &flags, words)
+    redis_cli(port, &flags, command)
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn passwords_in_files_are_renewed_without_a_restart() {
 }
 
 #[test]
-fn users_of_an_aclfile_are_read_again_when_asked() {
+fn aclfile_is_reloaded_on_sighup() {
     let dir = tempfile::tempdir().unwrap();
     let users = dir.path().join("users.acl");
     fs::write(&users, "user default on nopass ~* &* +@all\n").unwrap();
@@ -126,7 +126,7 @@ fn only_a_new_requirepass_changes_the_default_user() {
 }
 
 #[test]
-fn passwords_of_flags_are_not_in_the_list_of_processes() {
+fn password_flags_are_hidden_from_process_list() {
     let secrets =
         ["--requirepass", "canary-1", "--masterauth", "canary-2", "--user", "bob on >canary-3 +@all"];
     let line = |more: &[&str]| {

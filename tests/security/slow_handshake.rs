@@ -12,11 +12,11 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 /// A TLS record header that announces 512 bytes, followed by only 2 of them.
-const BEGUN: &[u8] = &[0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00];
+const PARTIAL_RECORD: &[u8] = &[0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00];
 
-fn begin(port: u16) -> TcpStream {
+fn begin_handshake(port: u16) -> TcpStream {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    let _ = stream.write_all(BEGUN);
+    let _ = stream.write_all(PARTIAL_RECORD);
     stream.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
     stream
 }
@@ -34,14 +34,14 @@ fn is_closed(stream: &mut TcpStream) -> bool {
 }
 
 #[test]
-fn a_handshake_that_never_ends_is_ended_on_both_ports() {
+fn unfinished_handshake_times_out_on_both_ports() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
     let fleet = start(dir.path(), &ca, "vedette");
     fleet.await_ready();
     for port in [fleet.data[0].port, fleet.sentinels[0].port] {
         // One client sends a partial handshake and one sends nothing.
-        let mut slow = [begin(port), TcpStream::connect(("127.0.0.1", port)).unwrap()];
+        let mut slow = [begin_handshake(port), TcpStream::connect(("127.0.0.1", port)).unwrap()];
         slow[1].set_read_timeout(Some(Duration::from_millis(20))).unwrap();
         assert_eq!(redis_cli(port, &fleet.flags, &["PING"]), "PONG", "others are served meanwhile");
         eventually(&format!("both are closed\n{}", fleet.logs()), || slow.iter_mut().all(is_closed));
@@ -57,8 +57,8 @@ fn handshakes_count_against_a_quarter_of_maxclients() {
     let process = server("vedette", dir.path(), "data", &directives, &["--maxclients", "8"]);
     eventually("it answers", || redis_cli(port, &member, &["PING"]) == "PONG");
     eventually(&format!("two handshakes are admitted and the third is refused\n{}", process.log()), || {
-        let (mut first, mut second) = (begin(port), begin(port));
-        let mut third = begin(port);
+        let (mut first, mut second) = (begin_handshake(port), begin_handshake(port));
+        let mut third = begin_handshake(port);
         let refused = (0..50).any(|_| is_closed(&mut third));
         // After a machine stall the first two may have timed out too, so retry.
         refused && !is_closed(&mut first) && !is_closed(&mut second)

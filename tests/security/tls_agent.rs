@@ -9,7 +9,7 @@ use std::fs;
 use std::process::Command;
 
 #[test]
-fn an_agent_vouches_and_fences_by_tls() {
+fn agent_renews_lease_and_fences_over_tls() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
     let mut fleet = start(dir.path(), &ca, "redis-server");
@@ -52,7 +52,7 @@ fn an_agent_vouches_and_fences_by_tls() {
 }
 
 #[test]
-fn the_canary_of_a_live_drill_writes_by_tls() {
+fn live_drill_canary_writes_over_tls() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
     let fleet = start(dir.path(), &ca, "vedette");

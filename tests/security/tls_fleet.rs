@@ -6,7 +6,7 @@ use super::redis_cli;
 use super::tls_peers::{assert_plaintext_peer_rejected, assert_tls_peer_accepted};
 use super::tls_server::server;
 use crate::processes::fleet::{GROUP, Process, free_ports, vedette};
-use crate::support::{eventually, eventually_telling};
+use crate::support::{eventually, eventually_with_logs};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -74,30 +74,30 @@ impl TlsFleet {
     }
 
     pub(super) fn await_ready(&self) {
-        eventually_telling(
+        eventually_with_logs(
             "each sentinel sees the replica in sync",
             || self.logs(),
             || {
                 self.sentinels.iter().all(|sentinel| {
-                    let said = redis_cli(sentinel.port, &self.flags, &["SENTINEL", "REPLICAS", GROUP]);
-                    said.contains("vedette-in-sync\nyes")
+                    let text = redis_cli(sentinel.port, &self.flags, &["SENTINEL", "REPLICAS", GROUP]);
+                    text.contains("vedette-in-sync\nyes")
                 })
             },
         );
     }
 
     pub(super) fn await_master(&self, port: u16) {
-        eventually_telling(
+        eventually_with_logs(
             &format!("all sentinels report {port} as master"),
             || self.logs(),
             || {
                 self.sentinels.iter().all(|sentinel| {
-                    let said = redis_cli(
+                    let text = redis_cli(
                         sentinel.port,
                         &self.flags,
                         &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP],
                     );
-                    said == format!("127.0.0.1\n{port}")
+                    text == format!("127.0.0.1\n{port}")
                 })
             },
         );
@@ -118,20 +118,20 @@ fn stock_redis_fails_over_with_tls_only() {
             .unwrap();
         (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
     };
-    eventually_telling(
+    eventually_with_logs(
         "`vedette status` succeeds over TLS",
         || fleet.logs(),
         || {
-            let (code, said) = status(&fleet.flags);
-            code == Some(0) && said.contains(GROUP)
+            let (code, text) = status(&fleet.flags);
+            code == Some(0) && text.contains(GROUP)
         },
     );
-    let (code, said) = status(&ca.cli(None));
-    assert!(code == Some(1) && said.contains("--cert"), "{said}");
-    let (code, said) = status(&Authority::new(dir.path(), "theirs").cli(None));
-    assert!(code == Some(1) && said.contains("--cacert"), "{said}");
-    let (code, said) = status(&[]);
-    assert!(code == Some(1), "plain text is not answered: {said}");
+    let (code, text) = status(&ca.cli(None));
+    assert!(code == Some(1) && text.contains("--cert"), "{text}");
+    let (code, text) = status(&Authority::new(dir.path(), "theirs").cli(None));
+    assert!(code == Some(1) && text.contains("--cacert"), "{text}");
+    let (code, text) = status(&[]);
+    assert!(code == Some(1), "plain text is not answered: {text}");
     let peer = ca.issue("peer");
     for sentinel in &fleet.sentinels {
         assert_tls_peer_accepted(sentinel.port, &ca, &peer);
@@ -146,7 +146,7 @@ fn stock_redis_fails_over_with_tls_only() {
 }
 
 #[test]
-fn bundled_servers_by_tls_fail_over_too() {
+fn bundled_servers_fail_over_with_tls_only() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
     let mut fleet = start(dir.path(), &ca, "vedette");
@@ -159,7 +159,7 @@ fn bundled_servers_by_tls_fail_over_too() {
 }
 
 #[test]
-fn a_master_that_cannot_be_verified_is_a_named_situation_and_no_failover() {
+fn unverifiable_master_is_reported_without_failover() {
     let dir = tempfile::tempdir().unwrap();
     let (ours, theirs) = (Authority::new(dir.path(), "ours"), Authority::new(dir.path(), "theirs"));
     let ports = free_ports(2);
@@ -175,16 +175,16 @@ fn a_master_that_cannot_be_verified_is_a_named_situation_and_no_failover() {
             .unwrap();
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
-    let mut said = String::new();
-    eventually_telling(
+    let mut text = String::new();
+    eventually_with_logs(
         "the status reports master-tls",
         || one.log(),
         || {
-            said = status();
-            said.contains("master-tls")
+            text = status();
+            text.contains("master-tls")
         },
     );
-    assert!(said.contains("not signed by a CA of ours"), "{said}");
+    assert!(text.contains("not signed by a CA of ours"), "{text}");
     eventually("the log gives the cause", || one.log().contains("not signed by a CA of ours"));
     assert!(!one.log().contains("+try-failover"), "{}", one.log());
     drop(data);

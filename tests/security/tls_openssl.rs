@@ -4,7 +4,7 @@
 use super::redis_cli;
 use super::tls_server::server;
 use crate::processes::fleet::{GROUP, Process, free_ports, vedette};
-use crate::support::eventually_telling;
+use crate::support::eventually_with_logs;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -92,7 +92,7 @@ impl Files {
 }
 
 #[tokio::test]
-async fn a_common_name_counts_only_where_it_is_configured_and_the_ca_is_always_verified() {
+async fn common_name_matches_only_if_configured_and_ca_is_always_verified() {
     let files = Files::new();
     files.issue("v1", "ca", 30, None);
     files.issue("v3", "ca", 30, Some(NO_ALT_NAME));
@@ -119,8 +119,8 @@ async fn a_common_name_counts_only_where_it_is_configured_and_the_ca_is_always_v
     assert_eq!(files.acceptor("v1", "ca.key", &TlsRules::default()).err(), Some(TlsContextError::Mismatch));
 }
 
-fn vedette_output(words: &[&str]) -> String {
-    let output = Command::new(vedette()).args(words).output().unwrap();
+fn vedette_output(args: &[&str]) -> String {
+    let output = Command::new(vedette()).args(args).output().unwrap();
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
@@ -140,9 +140,9 @@ fn sentinel_conf_works_unchanged_and_yaml_error_names_cause() {
     let [crt, key, ca] = ["v1.crt", "leaf.key", "ca.crt"].map(|name| files.path(name));
     let tls = |port: u16, crt: &str| -> Vec<String> {
         let port = port.to_string();
-        let words =
+        let args =
             ["--tls-port", &port, "--tls-cert-file", crt, "--tls-key-file", &key, "--tls-ca-cert-file", &ca];
-        words.into_iter().chain(["--tls-replication", "yes"]).map(str::to_owned).collect()
+        args.into_iter().chain(["--tls-replication", "yes"]).map(str::to_owned).collect()
     };
     let master = ports[0].to_string();
     let follow = ["--replicaof", "127.0.0.1", &master, "--tls-verify-name", "optional"];
@@ -164,7 +164,7 @@ fn sentinel_conf_works_unchanged_and_yaml_error_names_cause() {
     let sentinel =
         start_sentinel(dir, &files.path("sentinel.conf"), ports[3], &["--id", "1", "--peers", &peers]);
     let flags = ["--tls", "--cacert", &ca, "--cert", &crt, "--key", &key];
-    eventually_telling(
+    eventually_with_logs(
         "the replica is watched, and the server with another name is refused",
         || sentinel.log(),
         || {
@@ -191,7 +191,7 @@ fn sentinel_conf_works_unchanged_and_yaml_error_names_cause() {
     let checked = vedette_output(&["check", &file]);
     assert!(checked.contains("\"Generic-cert\"") && checked.contains("openssl x509"), "{checked}");
     let strict = start_sentinel(dir, &file, ports[4], &[]);
-    eventually_telling(
+    eventually_with_logs(
         "the cause is logged",
         || strict.log(),
         || strict.log().contains("has no subjectAltName"),

@@ -13,7 +13,7 @@ use vedette::net::tls::{ClientPems, Connector};
 
 /// Connects as a sentinel without a fleet, which any sentinel accepts.
 fn connect_as_peer(port: u16, tls: Option<Connector>) -> Result<(), HandshakeError> {
-    let way = PeerTransport { tls: tls.map(Arc::new), ..PeerTransport::plain() };
+    let transport = PeerTransport { tls: tls.map(Arc::new), ..PeerTransport::plain() };
     let identity = PeerIdentity {
         cluster: String::new(),
         id: id_of_asker(7),
@@ -24,7 +24,7 @@ fn connect_as_peer(port: u16, tls: Option<Connector>) -> Result<(), HandshakeErr
     };
     let at = Address::new("127.0.0.1", port);
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    runtime.block_on(connect(&at, &way, &identity, &Secret::none(), ANYONE, &|_| Ok(()))).map(drop)
+    runtime.block_on(connect(&at, &transport, &identity, &Secret::none(), ANYONE, &|_| Ok(()))).map(drop)
 }
 
 /// Asserts that a peer with this certificate is accepted on this port.
@@ -47,12 +47,12 @@ pub fn assert_plaintext_peer_rejected(port: u16) {
         Ok(()) => panic!("port {port} accepted a plaintext peer"),
         Err(HandshakeError::Io(_)) => true,
         Err(HandshakeError::Timeout) => false,
-        Err(said) => panic!("port {port} replied to a plaintext peer: {said}"),
+        Err(error) => panic!("port {port} replied to a plaintext peer: {error}"),
     });
 }
 
 #[test]
-fn a_port_in_plain_text_is_for_clients_only() {
+fn plaintext_port_is_for_clients_only() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
     let (own, ports) = (ca.issue("s"), free_ports(2));

@@ -3,7 +3,7 @@
 use super::certificates::{Authority, Pair};
 use super::redis_cli;
 use crate::processes::fleet::{Process, free_ports, vedette};
-use crate::support::{eventually, eventually_telling};
+use crate::support::{eventually, eventually_with_logs};
 use std::fs;
 use std::path::Path;
 
@@ -28,8 +28,8 @@ pub fn server(program: &str, dir: &Path, name: &str, tls: &[String], more: &[&st
     process
 }
 
-fn answers(process: &Process, flags: &[String]) {
-    eventually_telling(
+fn await_pong(process: &Process, flags: &[String]) {
+    eventually_with_logs(
         &format!("{} answers", process.name),
         || process.log(),
         || redis_cli(process.port, flags, &["PING"]) == "PONG",
@@ -45,11 +45,11 @@ fn only_trusted_tls_clients_connect() {
     let dir = tempfile::tempdir().unwrap();
     let ours = Authority::new(dir.path(), "ours");
     let theirs = Authority::new(dir.path(), "theirs");
-    let (own, client, stranger) = (ours.issue("server"), ours.issue("client"), theirs.issue("stranger"));
+    let (own, client, untrusted) = (ours.issue("server"), ours.issue("client"), theirs.issue("stranger"));
     let port = free_ports(1)[0];
     let process = server("vedette", dir.path(), "data", &ours.directives(&own, port), &[]);
     let member = ours.cli(Some(&client));
-    answers(&process, &member);
+    await_pong(&process, &member);
     assert_eq!(redis_cli(port, &member, &["SET", "k", "v"]), "OK");
     // More than one TLS record, both ways.
     let long = "x".repeat(100_000);
@@ -59,11 +59,11 @@ fn only_trusted_tls_clients_connect() {
     assert!(!plain.contains('v') || plain.contains("Error"), "plain text: {plain}");
     for (what, flags) in [
         ("without a certificate", ours.cli(None)),
-        ("with an untrusted certificate", ours.cli(Some(&stranger))),
+        ("with an untrusted certificate", ours.cli(Some(&untrusted))),
         ("expecting another CA", theirs.cli(Some(&client))),
     ] {
-        let said = redis_cli(port, &flags, &["GET", "k"]);
-        assert!(said != "v" && !said.is_empty(), "{what}: {said}");
+        let reply = redis_cli(port, &flags, &["GET", "k"]);
+        assert!(reply != "v" && !reply.is_empty(), "{what}: {reply}");
     }
     // Consecutive rejected clients share one log line.
     eventually("the log reports the rejected clients", || {
@@ -88,7 +88,7 @@ fn renewed_certificate_applies_and_invalid_one_is_rejected() {
 
     ca.issue("server");
     hangup(&process);
-    answers(&process, &flags);
+    await_pong(&process, &flags);
 
     // A truncated file is rejected and logged, and the previous certificate stays in use.
     fs::write(&expired.certificate, "-----BEGIN CERTIFICATE-----\nnonsense").unwrap();
@@ -111,14 +111,14 @@ fn tls_replication_with_redis_works_both_ways() {
     let mut kept = Vec::new();
     for (master, replica, at) in pairs {
         let master = server(master, dir.path(), &format!("master-{at}"), &tls(at), &[]);
-        answers(&master, &flags);
+        await_pong(&master, &flags);
         let of = format!("127.0.0.1 {}", ports[at]);
         let of: Vec<&str> = of.split(' ').collect();
         let more = vec!["--replicaof", of[0], of[1]];
         let replica = server(replica, dir.path(), &format!("replica-{at}"), &tls(at + 1), &more);
-        answers(&replica, &flags);
+        await_pong(&replica, &flags);
         assert_eq!(redis_cli(master.port, &flags, &["SET", "k", "over-tls"]), "OK");
-        eventually_telling(
+        eventually_with_logs(
             "the replica has it",
             || master.log() + &replica.log(),
             || redis_cli(replica.port, &flags, &["GET", "k"]) == "over-tls",
@@ -131,28 +131,28 @@ fn tls_replication_with_redis_works_both_ways() {
         kept.push((master, replica));
     }
     // A replica does not sync from a master with an untrusted certificate.
-    let strangers = Authority::new(dir.path(), "theirs");
-    let own = strangers.issue("stranger");
+    let untrusted_ca = Authority::new(dir.path(), "theirs");
+    let own = untrusted_ca.issue("stranger");
     let port = free_ports(1)[0];
     let more = ["--replicaof", "127.0.0.1", &ports[0].to_string()];
-    let mut tls = strangers.directives(&own, port);
+    let mut tls = untrusted_ca.directives(&own, port);
     tls.extend(["--tls-auth-clients".to_owned(), "no".to_owned()]);
     let lost = server("vedette", dir.path(), "lost", &tls, &more);
     eventually("the replica logs why it cannot sync", || lost.log().contains("not signed by a CA of ours"));
-    assert_eq!(redis_cli(port, &strangers.cli(None), &["GET", "k"]), "");
+    assert_eq!(redis_cli(port, &untrusted_ca.cli(None), &["GET", "k"]), "");
 }
 
 #[test]
-fn tls_is_turned_on_renewed_and_narrowed_while_it_runs() {
+fn tls_is_enabled_renewed_and_restricted_at_runtime() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
     let (own, other) = (ca.issue("server"), ca.issue_for("other", &["127.0.0.1"], 2002));
     let process = crate::support::Process::vedette(&[]);
     let mut wire = process.connect();
-    let mut set = |words: &[&str]| wire.ask(&[&["CONFIG", "SET"][..], words].concat());
+    let mut set = |options: &[&str]| wire.ask(&[&["CONFIG", "SET"][..], options].concat());
     let text = |path: &Path| path.display().to_string();
     let refused = set(&["tls-port", "1"]);
-    assert!(refused.error().is_some_and(|why| why.contains("set tls-cert-file")), "{refused:?}");
+    assert!(refused.error().is_some_and(|error| error.contains("set tls-cert-file")), "{refused:?}");
     let files = [text(&own.certificate), text(&own.key), text(&ca.ca)];
     assert!(
         set(&["tls-cert-file", &files[0], "tls-key-file", &files[1], "tls-ca-cert-file", &files[2]]).is_ok()

@@ -4,16 +4,16 @@ use super::certificates::Authority;
 use super::redis_cli;
 use super::tls_server::server;
 use crate::processes::fleet::{Process, free_ports, vedette};
-use crate::support::eventually_telling;
+use crate::support::eventually_with_logs;
 use std::path::Path;
 use std::process::{Command, Output};
 
-fn started(program: &str, dir: &Path, name: &str, ca: &Authority, more: &[&str]) -> Process {
+fn start_server(program: &str, dir: &Path, name: &str, ca: &Authority, more: &[&str]) -> Process {
     let port = free_ports(1)[0];
     let own = ca.issue(name);
     let process = server(program, dir, name, &ca.directives(&own, port), more);
     let flags = ca.cli(Some(&own));
-    eventually_telling(
+    eventually_with_logs(
         &format!("{name} answers"),
         || process.log(),
         || redis_cli(port, &flags, &["PING"]) == "PONG",
@@ -30,7 +30,7 @@ fn lock_uses_tls_and_rejects_untrusted_servers() {
     let servers: Vec<Process> = ["one", "two", "three"]
         .iter()
         .zip(["vedette", "redis-server", "vedette"])
-        .map(|(name, program)| started(program, dir.path(), name, &ours, &[]))
+        .map(|(name, program)| start_server(program, dir.path(), name, &ours, &[]))
         .collect();
     let addresses: Vec<String> = servers.iter().map(|one| format!("127.0.0.1:{}", one.port)).collect();
     let lock = |authority: &Authority, more: &[&str]| -> Output {
@@ -44,19 +44,23 @@ fn lock_uses_tls_and_rejects_untrusted_servers() {
             .output()
             .unwrap()
     };
-    let told = |output: &Output| {
+    let output_text = |output: &Output| {
         String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
     };
     let held = lock(&ours, &["-c", "echo held"]);
-    assert!(held.status.success() && told(&held).contains("held"), "{}", told(&held));
+    assert!(held.status.success() && output_text(&held).contains("held"), "{}", output_text(&held));
     let code = lock(&ours, &["-c", "exit 7"]);
-    assert_eq!(code.status.code(), Some(7), "{}", told(&code));
+    assert_eq!(code.status.code(), Some(7), "{}", output_text(&code));
     // Their certificates are signed by an untrusted CA.
-    let strangers = lock(&theirs, &["--nonblock", "-c", "echo held"]);
-    assert!(!strangers.status.success() && !told(&strangers).contains("held\n"), "{}", told(&strangers));
+    let untrusted = lock(&theirs, &["--nonblock", "-c", "echo held"]);
+    assert!(
+        !untrusted.status.success() && !output_text(&untrusted).contains("held\n"),
+        "{}",
+        output_text(&untrusted)
+    );
     // The lock was released each time.
     let again = lock(&ours, &["--nonblock", "-c", "true"]);
-    assert!(again.status.success(), "{}", told(&again));
+    assert!(again.status.success(), "{}", output_text(&again));
 }
 
 #[test]
@@ -64,10 +68,10 @@ fn migrate_uses_tls_as_redis_does() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
     let flags = ca.cli(Some(&ca.issue("client")));
-    let redis = started("redis-server", dir.path(), "redis", &ca, &["--tls-cluster", "yes"]);
-    let by_tls = started("vedette", dir.path(), "by-tls", &ca, &["--tls-cluster", "yes"]);
-    let in_plain = started("vedette", dir.path(), "in-plain", &ca, &[]);
-    let ask = |process: &Process, words: &[&str]| redis_cli(process.port, &flags, words);
+    let redis = start_server("redis-server", dir.path(), "redis", &ca, &["--tls-cluster", "yes"]);
+    let by_tls = start_server("vedette", dir.path(), "by-tls", &ca, &["--tls-cluster", "yes"]);
+    let in_plain = start_server("vedette", dir.path(), "in-plain", &ca, &[]);
+    let ask = |process: &Process, args: &[&str]| redis_cli(process.port, &flags, args);
     let migrate = |from: &Process, to: &Process| {
         let port = to.port.to_string();
         ask(from, &["MIGRATE", "127.0.0.1", &port, "key", "0", "5000"])

@@ -36,8 +36,8 @@ fn command_waits_for_first_leader() {
 fn waiting_commands_are_limited_in_time_and_number() {
     let mut world = World::new(3, 1, true, "safe", 1, 0);
     world.run(3000);
-    let lonely = *world.sentinels.keys().next().unwrap();
-    world.restart_fleet(&[lonely]);
+    let survivor = *world.sentinels.keys().next().unwrap();
+    world.restart_fleet(&[survivor]);
     world.run(100);
     answers(&mut world);
     world.command(&down_after("1234"));
@@ -65,7 +65,7 @@ fn undecodable_command_is_refused_before_logging() {
     world.command(&Command::Monitor { name: "other".to_owned(), address, quorum: 1 });
     let refused = answers(&mut world);
     assert!(refused.len() == 1 && refused[0].contains("\"10.0.0.9:0\""), "{refused:?}");
-    assert!(world.sentinels[&1].unreadable().is_some_and(|why| why.contains("please report it")));
+    assert!(world.sentinels[&1].unreadable().is_some_and(|reason| reason.contains("please report it")));
     world.command(&down_after("1234"));
     world.run(100);
     assert_eq!(answers(&mut world), ["+OK"]);

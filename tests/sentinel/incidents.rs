@@ -49,7 +49,7 @@ fn format_incident(incident: &Incident) -> Vec<String> {
         ));
     }
     lines.extend(
-        incident.evidence.iter().flat_map(|e| &e.complaint).map(|said| format!("    answered: {said}")),
+        incident.evidence.iter().flat_map(|e| &e.complaint).map(|reply| format!("    answered: {reply}")),
     );
     if incident.earlier_attempts > 0 {
         lines.push(format!("    {} earlier attempts", incident.earlier_attempts));

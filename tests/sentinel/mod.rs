@@ -19,8 +19,8 @@ use vedette::stdx::time::Now;
 use world::World;
 
 fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    if let ["world", options @ ..] = words.as_slice() {
+    let args: Vec<&str> = line.split_whitespace().collect();
+    if let ["world", options @ ..] = args.as_slice() {
         let option = |name: &str, default: &str| {
             let value = options.iter().find_map(|o| o.strip_prefix(name).and_then(|o| o.strip_prefix('=')));
             value.unwrap_or(default).to_owned()
@@ -49,11 +49,11 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
         return Vec::new();
     }
     let world = world.as_mut().expect("a script begins with a world");
-    if words[0] != "run" {
+    if args[0] != "run" {
         world.mark();
     }
     let address = |port: &str| Address::new("127.0.0.1", port.parse().unwrap());
-    match words.as_slice() {
+    match args.as_slice() {
         ["run", ms] => world.run(ms.parse().unwrap()),
         ["kill", port] => world.kill(&address(port)),
         ["pause", port] => world.nodes.get_mut(&address(port)).unwrap().paused = true,
@@ -102,12 +102,12 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
         // Its master died during a full sync, so it has keys but no valid replication ID and offset.
         ["midsync", port] => {
             let node = world.nodes.get_mut(&address(port)).unwrap();
-            (node.history, node.history2, node.offset) = (node.life * 7, 0, 1);
+            (node.replid, node.replid2, node.offset) = (node.incarnation * 7, 0, 1);
         }
         // It took a full sync from a master whose replication ID no sentinel has seen.
         ["resynced", port] => {
             let node = world.nodes.get_mut(&address(port)).unwrap();
-            (node.history, node.history2) = (4711, 0);
+            (node.replid, node.replid2) = (4711, 0);
         }
         // Changes made outside the fleet, and foreign data.
         ["follow", port, master] => {
@@ -117,9 +117,9 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
         // Manually promoted to replace `of` before the fleet started.
         ["heir", port, of] => {
             let old = &world.nodes[&address(of)];
-            let before = (old.history, old.offset);
+            let before = (old.replid, old.offset);
             let heir = world.nodes.get_mut(&address(port)).unwrap();
-            (heir.history2, heir.offset2) = before;
+            (heir.replid2, heir.offset2) = before;
         }
         ["promote", port] => world.nodes.get_mut(&address(port)).unwrap().become_master(),
         ["write", port, bytes] => {
@@ -144,8 +144,8 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
                 node.renamed.push(((*old).to_owned(), (*new).to_owned()));
             }
         }
-        ["ail", port, illness] => {
-            world.nodes.get_mut(&address(port)).unwrap().illness = server_faults::ServerFault::named(illness);
+        ["ail", port, fault] => {
+            world.nodes.get_mut(&address(port)).unwrap().fault = server_faults::ServerFault::named(fault);
         }
         ["config", port, count, lag] => {
             let node = world.nodes.get_mut(&address(port)).unwrap();
@@ -177,16 +177,16 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
         ["asleep", ms] => world.sleep(ms.parse().unwrap()),
         ["failover", options @ ..] => {
             // `TO` takes a bare port, and `AT` takes milliseconds from now.
-            let mut words: Vec<String> = Vec::new();
+            let mut args: Vec<String> = Vec::new();
             for option in options {
-                words.push(match (words.last().map(String::as_str), option.parse::<u64>()) {
+                args.push(match (args.last().map(String::as_str), option.parse::<u64>()) {
                     (Some("TO"), Ok(port)) => format!("127.0.0.1:{port}"),
                     (Some("AT"), Ok(ms)) => world.wall_in(ms),
                     _ => (*option).to_owned(),
                 });
             }
-            let words: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
-            match FailoverRequest::parse(&words) {
+            let args: Vec<&[u8]> = args.iter().map(String::as_bytes).collect();
+            match FailoverRequest::parse(&args) {
                 Ok(wish) => world.command(&Command::Failover { name: "m".into(), wish }),
                 Err(error) => world.transcript.push(error),
             }
@@ -217,9 +217,9 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
         }
         other => panic!("unknown step {other:?}"),
     }
-    let told = std::mem::take(&mut world.transcript);
-    world.check(&told);
-    told
+    let transcript = std::mem::take(&mut world.transcript);
+    world.check(&transcript);
+    transcript
 }
 
 fn play(script: &str) -> String {
@@ -228,9 +228,9 @@ fn play(script: &str) -> String {
     for line in script.lines().filter(|line| line.starts_with(['>', '#'])) {
         out.push_str(line);
         out.push('\n');
-        if let Some(words) = line.strip_prefix('>') {
-            for told in step(&mut world, words) {
-                out.push_str(&told);
+        if let Some(args) = line.strip_prefix('>') {
+            for transcript in step(&mut world, args) {
+                out.push_str(&transcript);
                 out.push('\n');
             }
         }
@@ -302,8 +302,8 @@ fn new_leader_waits_for_predecessors_longer_leases() {
     assert!(!masters(&world).contains(&6379));
     // Once those leases expire, the shorter duration is committed and applies.
     world.run(10_000);
-    let agreed = world.sentinels.values().map(|s| s.ledger().fleet.lease_ms).collect::<BTreeSet<_>>();
-    assert_eq!(agreed, BTreeSet::from([Some(500)]));
+    let committed = world.sentinels.values().map(|s| s.ledger().fleet.lease_ms).collect::<BTreeSet<_>>();
+    assert_eq!(committed, BTreeSet::from([Some(500)]));
 }
 
 /// A newer leader could write entries that crash the older sentinel. If the older one is down, a leader is
@@ -330,7 +330,7 @@ fn implausibly_high_epoch_is_ignored() {
         let status = |sentinel: &Sentinel| sentinel.status(Now::at_millis(0));
         world.sentinels.values().map(|sentinel| status(sentinel).groups[0].epoch).collect()
     };
-    for (shown, is_passed) in [(1_000_000, true), (9_007_199_254_740_992, false)] {
+    for (shown, is_exceeded) in [(1_000_000, true), (9_007_199_254_740_992, false)] {
         let mut world = World::new(3, 2, true, "safe", 1, 0);
         world.run(3000);
         let before = epochs(&world);
@@ -338,7 +338,7 @@ fn implausibly_high_epoch_is_ignored() {
         world.nodes.get_mut(&Address::new("127.0.0.1", 6380)).unwrap().epoch = shown;
         world.run(10_000);
         let after = epochs(&world);
-        if is_passed {
+        if is_exceeded {
             assert!(after.iter().all(|epoch| *epoch > shown), "{after:?}");
         } else {
             assert_eq!(after, before);

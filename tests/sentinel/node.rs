@@ -14,7 +14,7 @@ pub struct Node {
     pub paused: bool,
     /// Cut off from the sentinels, not from the other servers.
     pub hidden: bool,
-    pub life: u64,
+    pub incarnation: u64,
     pub master: bool,
     pub awaiting: bool,
     /// Set until it is assigned a role after a restart: whether it was master before.
@@ -22,12 +22,12 @@ pub struct Node {
     /// Its former master, or the replicas that counted for its WAIT.
     pub peers: Vec<String>,
     /// Fenced since its start. It can still serve missing data to a server of the same epoch.
-    pub still: bool,
+    pub fenced: bool,
     pub follows: Option<Address>,
     pub link_up: bool,
-    pub history: u64,
+    pub replid: u64,
     pub offset: u64,
-    pub history2: u64,
+    pub replid2: u64,
     pub offset2: u64,
     pub keys: u64,
     /// Loads from an AOF, so a restart loses the replication ID.
@@ -53,7 +53,7 @@ pub struct Node {
     pub diverged: Option<String>,
     /// Writes block until this time, as do PUBLISH and the commands queued behind it.
     pub writes_wait_until: u64,
-    pub illness: ServerFault,
+    pub fault: ServerFault,
     pub min_replicas: (String, String),
     /// Lists its replicas but has not counted them since their sync. Redis counts every 100 ms.
     pub slow_to_count: bool,
@@ -75,17 +75,17 @@ impl Node {
             alive: true,
             paused: false,
             hidden: false,
-            life: 1,
+            incarnation: 1,
             master: true,
             awaiting: false,
             was_master: None,
             peers: Vec::new(),
-            still: false,
+            fenced: false,
             follows: None,
             link_up: false,
-            history: u64::from(port),
+            replid: u64::from(port),
             offset: 100,
-            history2: 0,
+            replid2: 0,
             offset2: 0,
             keys: 100,
             append_only: false,
@@ -104,7 +104,7 @@ impl Node {
             draining: false,
             diverged: None,
             writes_wait_until: 0,
-            illness: ServerFault::None,
+            fault: ServerFault::None,
             min_replicas: ("0".into(), "10".into()),
             slow_to_count: false,
             renamed: Vec::new(),
@@ -121,8 +121,8 @@ impl Node {
     pub fn restart(&mut self, empty: bool) {
         self.alive = true;
         self.draining = false;
-        self.still = false;
-        self.life += 1;
+        self.fenced = false;
+        self.incarnation += 1;
         self.began_empty = None;
         self.awaiting = self.bundled && self.epoch > 0;
         self.was_master = self.awaiting.then_some(self.was_master.unwrap_or(self.master));
@@ -132,10 +132,10 @@ impl Node {
         self.lease_until = 0;
         self.min_replicas = ("0".into(), "10".into());
         if empty {
-            self.history = self.life * 1_000_000 + u64::from(self.address.port);
+            self.replid = self.incarnation * 1_000_000 + u64::from(self.address.port);
             self.offset = 0;
             self.keys = 0;
-            self.history2 = 0;
+            self.replid2 = 0;
             self.synced = false;
         }
     }
@@ -143,12 +143,12 @@ impl Node {
     /// Restarts a stock server without `replicaof`. An RDB file keeps the old replication ID as the secondary
     /// one; an AOF does not.
     pub fn restart_alone(&mut self, append_only: bool) {
-        let before = (self.history, self.offset);
+        let before = (self.replid, self.offset);
         self.restart(false);
         self.append_only = append_only;
         self.master = true;
-        self.history = self.life * 1_000_000 + u64::from(self.address.port);
-        (self.history2, self.offset2) = if append_only { (0, 0) } else { before };
+        self.replid = self.incarnation * 1_000_000 + u64::from(self.address.port);
+        (self.replid2, self.offset2) = if append_only { (0, 0) } else { before };
         if append_only {
             self.offset = 0;
         }
@@ -176,7 +176,7 @@ impl Node {
     /// One step of replication from its master, if it has one that serves.
     pub fn stream(&mut self, now: u64, master: Option<&Node>) {
         let gives = |m: &Node| {
-            m.still && m.epoch == self.epoch && m.history == self.history && m.offset >= self.offset
+            m.fenced && m.epoch == self.epoch && m.replid == self.replid && m.offset >= self.offset
         };
         let from = master.filter(|m| {
             m.serves() && (m.master || m.draining || gives(m)) && (m.epoch >= self.epoch || !self.bundled)
@@ -185,13 +185,13 @@ impl Node {
             self.link_up &= master.is_some_and(|m| m.alive && m.master);
             return;
         };
-        let continues = self.history == master.history
-            || (self.history == master.history2 && self.offset <= master.offset2);
+        let continues =
+            self.replid == master.replid || (self.replid == master.replid2 && self.offset <= master.offset2);
         if !continues && self.synced && self.offset > master.offset {
             self.wiped += 1;
         }
-        self.history = master.history;
-        self.history2 = master.history2;
+        self.replid = master.replid;
+        self.replid2 = master.replid2;
         self.offset2 = master.offset2;
         self.offset = master.offset;
         self.keys = master.keys;
@@ -200,16 +200,16 @@ impl Node {
         self.heard_at = now;
     }
 
-    pub fn command(&mut self, now: u64, words: &[String]) -> Reply {
-        if self.renamed.iter().any(|(old, _)| *old == words[0]) {
-            return Reply::Error(format!("ERR unknown command '{}'", words[0]));
+    pub fn command(&mut self, now: u64, args: &[String]) -> Reply {
+        if self.renamed.iter().any(|(old, _)| *old == args[0]) {
+            return Reply::Error(format!("ERR unknown command '{}'", args[0]));
         }
-        let mut words = words.to_vec();
-        if let Some((old, _)) = self.renamed.iter().find(|(_, new)| *new == words[0]) {
-            words[0].clone_from(old);
+        let mut args = args.to_vec();
+        if let Some((old, _)) = self.renamed.iter().find(|(_, new)| *new == args[0]) {
+            args[0].clone_from(old);
         }
-        let words = &words;
-        let word = |at: usize| words.get(at).map_or("", String::as_str);
+        let args = &args;
+        let word = |at: usize| args.get(at).map_or("", String::as_str);
         if self.forbidden.iter().any(|name| name == word(0)) {
             return Reply::Error(format!(
                 "NOPERM this user has no permissions to run the '{}' command",
@@ -258,23 +258,23 @@ impl Node {
                 self.writes_wait_until = 0;
                 Reply::Simple("OK".into())
             }
-            "VEDETTE" => self.supervised(now, words),
+            "VEDETTE" => self.supervised(now, args),
             _ => Reply::Simple("OK".into()),
         }
     }
 
-    fn supervised(&mut self, now: u64, words: &[String]) -> Reply {
-        let number = |at: usize| words.get(at).and_then(|w| w.parse::<u64>().ok()).unwrap_or(0);
+    fn supervised(&mut self, now: u64, args: &[String]) -> Reply {
+        let number = |at: usize| args.get(at).and_then(|w| w.parse::<u64>().ok()).unwrap_or(0);
         let epoch = number(3);
         if epoch < self.epoch {
             return Reply::Error(format!("STALEEPOCH {}", self.epoch));
         }
-        if !self.group.is_empty() && self.group != words[2] {
+        if !self.group.is_empty() && self.group != args[2] {
             return Reply::Error(format!("WRONGGROUP this server belongs to group '{}'", self.group));
         }
-        self.group.clone_from(&words[2]);
+        self.group.clone_from(&args[2]);
         let int = |n: u64| Reply::Integer(n as i64);
-        match words[1].as_str() {
+        match args[1].as_str() {
             "LEASE" if !self.master => Reply::Error("NOTMASTER".into()),
             "LEASE" => {
                 self.epoch = epoch;
@@ -282,7 +282,7 @@ impl Node {
                     self.lease_until = number(5) + number(4);
                 }
                 self.set_version = number(7);
-                self.peers = word_list(words.get(8));
+                self.peers = split_list(args.get(8));
                 Reply::Array(vec![
                     int(now),
                     int(epoch),
@@ -295,15 +295,15 @@ impl Node {
                 self.draining |= self.master;
                 self.master = false;
                 self.awaiting = true;
-                self.still = true;
+                self.fenced = true;
                 self.follows = None;
                 self.link_up = false;
                 self.lease_until = 0;
                 Reply::Array(vec![
                     Reply::Bulk(b"node".to_vec()),
-                    Reply::Bulk(format!("{:040x}", self.history).into_bytes()),
+                    Reply::Bulk(format!("{:040x}", self.replid).into_bytes()),
                     int(self.offset),
-                    Reply::Bulk(format!("{:040x}", self.history2).into_bytes()),
+                    Reply::Bulk(format!("{:040x}", self.replid2).into_bytes()),
                     int(self.offset2 + 1),
                     int(now - self.heard_at),
                     int(u64::from(self.synced)),
@@ -316,15 +316,15 @@ impl Node {
             }
             "FOLLOW" => {
                 self.epoch = epoch;
-                if let Some(at) = words.iter().position(|word| word == "FORK") {
-                    let (history, from, to) = (&words[at + 1], number(at + 2), self.offset);
+                if let Some(at) = args.iter().position(|word| word == "FORK") {
+                    let (history, from, to) = (&args[at + 1], number(at + 2), self.offset);
                     let bytes = to - from;
                     let file = format!("divergent-{}-{from}-{to}.resp", &history[34..]);
                     self.diverged = Some(format!(
                         "replid={history},from={from},to={to},commands=1,bytes={bytes},file={file}"
                     ));
                 }
-                let master = Address::new(words[4].clone(), words[5].parse().unwrap());
+                let master = Address::new(args[4].clone(), args[5].parse().unwrap());
                 self.peers = vec![master.to_string()];
                 if self.master || self.follows.as_ref() != Some(&master) {
                     self.follow(master);
@@ -343,12 +343,12 @@ impl Node {
         self.master = true;
         self.awaiting = false;
         self.was_master = None;
-        self.still = false;
+        self.fenced = false;
         self.follows = None;
         self.link_up = false;
         self.synced = true;
-        (self.history2, self.offset2) = (self.history, self.offset);
-        self.history = self.history * 10 + self.life;
+        (self.replid2, self.offset2) = (self.replid, self.offset);
+        self.replid = self.replid * 10 + self.incarnation;
     }
 
     /// Simulates another server taking over this address, with data that does not belong to this group.
@@ -357,7 +357,7 @@ impl Node {
         self.master = !self.bundled;
         self.keys = 5000;
         self.awaiting = self.bundled;
-        (self.history, self.history2) = (999, 0);
+        (self.replid, self.replid2) = (999, 0);
         self.offset = 5000;
         self.synced = true;
     }
@@ -367,7 +367,7 @@ impl Node {
         self.draining = false;
         self.awaiting = false;
         self.was_master = None;
-        self.still = false;
+        self.fenced = false;
         self.link_up = false;
         self.follows = Some(master);
     }
@@ -377,8 +377,8 @@ impl Node {
         info.section("Server")
             .field("redis_version", "7.0.15")
             .field("aof_enabled", u8::from(self.append_only))
-            .field("run_id", format!("{:040x}", self.life * 100_000 + u64::from(self.address.port)));
-        info.field("loading", u8::from(self.illness == ServerFault::Loading));
+            .field("run_id", format!("{:040x}", self.incarnation * 100_000 + u64::from(self.address.port)));
+        info.field("loading", u8::from(self.fault == ServerFault::Loading));
         info.section("Replication").field("role", if self.master { "master" } else { "slave" });
         if let Some(master) = &self.follows {
             info.field("master_host", &master.host).field("master_port", master.port);
@@ -392,8 +392,8 @@ impl Node {
                 format!("ip={},port={},state={state}", replica.host, replica.port),
             );
         }
-        info.field("master_replid", format!("{:040x}", self.history));
-        info.field("master_replid2", format!("{:040x}", self.history2));
+        info.field("master_replid", format!("{:040x}", self.replid));
+        info.field("master_replid2", format!("{:040x}", self.replid2));
         info.field("master_repl_offset", self.offset).field("second_repl_offset", self.offset2 + 1);
         if let Some(began) = self.began_empty {
             info.field("uptime_in_seconds", (now as i64 - began) / 1000)
@@ -418,7 +418,7 @@ impl Node {
             info.field("vedette_group", if self.epoch > 0 { &self.group } else { "" });
             info.field("vedette_link_silence_ms", now - self.heard_at);
             info.field("vedette_synced", u64::from(self.synced));
-            if let Some(was_master) = self.was_master.filter(|_| self.awaiting && !self.still) {
+            if let Some(was_master) = self.was_master.filter(|_| self.awaiting && !self.fenced) {
                 info.field("vedette_was", if was_master { "master" } else { "replica" });
             }
             if self.apply_fails {
@@ -435,8 +435,8 @@ impl Node {
     }
 }
 
-fn word_list(words: Option<&String>) -> Vec<String> {
-    words.map_or(Vec::new(), |words| {
-        words.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect()
+fn split_list(args: Option<&String>) -> Vec<String> {
+    args.map_or(Vec::new(), |args| {
+        args.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect()
     })
 }

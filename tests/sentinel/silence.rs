@@ -14,7 +14,7 @@ fn line(sign: &str, id: u64, group: &str, master: u16) -> String {
 }
 
 #[test]
-fn one_that_nobody_hears_is_told_once_for_every_group_and_so_is_its_return() {
+fn unreachable_sentinel_and_its_return_are_reported_once_per_group() {
     let mut world = World::new(3, 1, true, "safe", 2, 0);
     world.run(3000);
     assert!(sentinel_events(&mut world).is_empty());
@@ -22,16 +22,16 @@ fn one_that_nobody_hears_is_told_once_for_every_group_and_so_is_its_return() {
     world.isolate(lost);
     world.run(6000);
     for sign in ["+", "-"] {
-        let said = sentinel_events(&mut world);
-        assert_eq!(said.len(), 2, "{said:?}");
-        assert_eq!(said[0], line(sign, lost, "m", 6379));
-        assert!(said[1].starts_with(&(line(sign, lost, "m2", 7379) + " same_as=")), "{said:?}");
+        let events = sentinel_events(&mut world);
+        assert_eq!(events.len(), 2, "{events:?}");
+        assert_eq!(events[0], line(sign, lost, "m", 6379));
+        assert!(events[1].starts_with(&(line(sign, lost, "m2", 7379) + " same_as=")), "{events:?}");
         let others = world.sentinels.values().filter(|sentinel| sentinel.id() != lost);
         for sentinel in others {
             let status = sentinel.status(vedette::stdx::time::Now::at_millis(0));
             assert_eq!(status.lost_sentinels().is_some(), sign == "+", "every sentinel reports the same");
         }
-        world.reunite();
+        world.heal_partitions();
         world.run(2000);
     }
     assert!(sentinel_events(&mut world).is_empty());
@@ -39,7 +39,7 @@ fn one_that_nobody_hears_is_told_once_for_every_group_and_so_is_its_return() {
 
 /// Followers exchange no messages, and a new process has received none. Neither means that a peer is down.
 #[test]
-fn a_fleet_that_restarts_tells_nothing_false() {
+fn fleet_restart_emits_no_false_sdown() {
     let mut world = World::new(3, 1, true, "safe", 1, 0);
     world.run(3000);
     world.restart_fleet(&[1, 2]);

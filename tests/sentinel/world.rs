@@ -23,7 +23,7 @@ pub struct World {
     pub nodes: BTreeMap<Address, Node>,
     /// Open command links, each with the incarnation of the remote process.
     links: BTreeMap<(u64, Address), u64>,
-    told: u64,
+    last_event_id: u64,
     /// Time of the last script step other than `run`.
     step_began: u64,
     pub transcript: Vec<String>,
@@ -72,7 +72,7 @@ impl World {
             sentinels: BTreeMap::new(),
             nodes: BTreeMap::new(),
             links: BTreeMap::new(),
-            told: 0,
+            last_event_id: 0,
             step_began: 1000,
             transcript: Vec::new(),
             isolated: BTreeSet::new(),
@@ -117,7 +117,7 @@ impl World {
             );
             let config: SentinelConfig = parse(&text).unwrap();
             world.configs.insert(id, config);
-            world.begin(id);
+            world.start_from_disk(id);
         }
         for &id in &ids {
             for &other in ids.iter().filter(|other| **other != id) {
@@ -128,13 +128,13 @@ impl World {
     }
 
     /// Starts a sentinel from its disk.
-    fn begin(&mut self, id: u64) {
+    fn start_from_disk(&mut self, id: u64) {
         let identity = Identity { uuid: format!("uuid-{id}"), run_id: format!("{id:040x}") };
-        let (now, stored) = (self.moment(), self.disks.entry(id).or_default().clone());
+        let (now, stored) = (self.current_time(), self.disks.entry(id).or_default().clone());
         let (sentinel, actions) =
             Sentinel::new(&self.configs[&id], identity, stored, id, now, BTreeMap::new()).unwrap();
         self.sentinels.insert(id, sentinel);
-        self.carry_out(id, actions);
+        self.execute_all(id, actions);
     }
 
     fn connect(&mut self, id: u64, other: u64) {
@@ -162,26 +162,26 @@ impl World {
     }
 
     pub fn copy_disks(&mut self) {
-        self.backup = (self.disks.clone(), self.told);
+        self.backup = (self.disks.clone(), self.last_event_id);
     }
 
     /// Restarts every sentinel from the backup.
     pub fn restore_disks(&mut self) {
-        (self.disks, self.told) = self.backup.clone();
+        (self.disks, self.last_event_id) = self.backup.clone();
         let ids: Vec<u64> = self.disks.keys().copied().collect();
         self.restart_fleet(&ids);
     }
 
     pub fn start_sentinel(&mut self, id: u64) {
         let others: Vec<u64> = self.sentinels.keys().copied().collect();
-        self.begin(id);
+        self.start_from_disk(id);
         for other in others {
             self.connect(id, other);
             self.connect(other, id);
         }
     }
 
-    fn moment(&self) -> Now {
+    fn current_time(&self) -> Now {
         let now = Now::at_millis(self.now);
         Now { mono: now.mono, wall: Wall(now.wall.as_millis().saturating_add_signed(self.wall_off_ms)) }
     }
@@ -208,13 +208,14 @@ impl World {
 
     /// The Unix time in seconds at `ms` milliseconds from now.
     pub fn wall_in(&self, ms: u64) -> String {
-        let at = self.moment().wall.as_millis() + ms;
+        let at = self.current_time().wall.as_millis() + ms;
         format!("{}.{:03}", at / 1000, at % 1000)
     }
 
     pub fn leader(&self) -> u64 {
-        let leads =
-            |s: &&Sentinel| s.role() == vedette::consensus::Role::Leader && s.is_fresh(self.moment().mono);
+        let leads = |s: &&Sentinel| {
+            s.role() == vedette::consensus::Role::Leader && s.is_fresh(self.current_time().mono)
+        };
         self.sentinels.values().find(leads).map_or(0, Sentinel::id)
     }
 
@@ -222,7 +223,7 @@ impl World {
         self.isolated.insert(id);
     }
 
-    pub fn reunite(&mut self) {
+    pub fn heal_partitions(&mut self) {
         self.isolated.clear();
     }
 
@@ -271,7 +272,7 @@ impl World {
             }
         }
         for node in self.nodes.values_mut() {
-            let writes = node.master && node.serves() && node.illness.takes_writes();
+            let writes = node.master && node.serves() && node.fault.takes_writes();
             if writes && node.writes_wait_until <= self.now {
                 node.offset += 1;
             }
@@ -279,8 +280,8 @@ impl World {
             if let Some(master) = node.follows.clone().filter(|_| node.serves()) {
                 let master = before.get(&master);
                 // The connection stays open but carries no data.
-                let blocked = master.is_some_and(|master| master.illness.blocks());
-                if !blocked && node.illness != ServerFault::Syncing {
+                let blocked = master.is_some_and(|master| master.fault.blocks());
+                if !blocked && node.fault != ServerFault::Syncing {
                     node.stream(self.now, master);
                 }
             }
@@ -314,10 +315,10 @@ impl World {
                 if server.paused {
                     return self.push(20, to, Message::Request { node, life, request, words });
                 }
-                if server.illness == ServerFault::Busy && words[0] == "SCRIPT" {
-                    server.illness = ServerFault::None;
+                if server.fault == ServerFault::Busy && words[0] == "SCRIPT" {
+                    server.fault = ServerFault::None;
                 }
-                let reply = match server.illness.refusal(&words[0]) {
+                let reply = match server.fault.refusal(&words[0]) {
                     Some(refusal) => Reply::Error(refusal.to_owned()),
                     None => server.command(self.now, &words),
                 };
@@ -328,22 +329,22 @@ impl World {
 
     pub fn command(&mut self, command: &Command) {
         let id = *self.sentinels.keys().next().unwrap();
-        let now = self.moment();
+        let now = self.current_time();
         let mut actions = Vec::new();
         self.sentinels.get_mut(&id).unwrap().propose_command(now, 7, command, &mut actions);
-        self.carry_out(id, actions);
+        self.execute_all(id, actions);
     }
 
     pub fn handle(&mut self, id: u64, input: Input) {
-        let now = self.moment();
+        let now = self.current_time();
         let mut actions = Vec::new();
         if let Some(sentinel) = self.sentinels.get_mut(&id) {
             sentinel.handle(now, input, &mut actions);
-            self.carry_out(id, actions);
+            self.execute_all(id, actions);
         }
     }
 
-    fn carry_out(&mut self, id: u64, actions: Vec<Action>) {
+    fn execute_all(&mut self, id: u64, actions: Vec<Action>) {
         for action in actions {
             match action {
                 Action::SendPeer { to, message } => {
@@ -374,9 +375,9 @@ impl World {
                     }
                 }
                 Action::Emit { event, .. } => {
-                    if event.id > self.told {
-                        assert_eq!(event.id, self.told + 1, "events are dense");
-                        self.told = event.id;
+                    if event.id > self.last_event_id {
+                        assert_eq!(event.id, self.last_event_id + 1, "events are dense");
+                        self.last_event_id = event.id;
                         let details: String = event
                             .details
                             .iter()
@@ -401,7 +402,7 @@ impl World {
                 // These scripts request no drills. An unexpected one would show up in the events.
                 Action::Rehearse { .. } | Action::Drill(_) | Action::DrillAbort { .. } => {}
                 Action::Fatal { message, .. } => panic!("s{id}: {message}"),
-                Action::Persist(persist) => keep(self.disks.entry(id).or_default(), persist),
+                Action::Persist(persist) => apply_write(self.disks.entry(id).or_default(), persist),
                 Action::Watch { .. }
                 | Action::Unwatch { .. }
                 | Action::Webhook { .. }
@@ -428,30 +429,33 @@ impl World {
     fn dial(&mut self, id: u64, instance: Address) {
         let node = &self.nodes[&instance];
         let unseen = self.blind.contains(&(id, instance.clone()));
-        let (delay, input) = if node.hidden || unseen || node.illness == ServerFault::NoDescriptors {
+        let (delay, input) = if node.hidden || unseen || node.fault == ServerFault::NoDescriptors {
             (200, Input::LinkDown { instance, why: LinkError::Timeout })
         } else if !node.alive {
             (1, Input::LinkDown { instance, why: LinkError::Refused })
         } else {
-            self.links.insert((id, instance.clone()), node.life);
+            self.links.insert((id, instance.clone()), node.incarnation);
             (1, Input::LinkUp { instance })
         };
         self.push(delay, id, Message::Input(input));
     }
 
     /// Checks the invariants that hold throughout every script.
-    pub fn check(&self, told: &[String]) {
-        let told = told.join("\n");
+    pub fn check(&self, lines: &[String]) {
+        let lines = lines.join("\n");
         let mut by_epoch: BTreeMap<u64, BTreeSet<&Address>> = BTreeMap::new();
         for node in self.nodes.values().filter(|node| node.bundled) {
             for epoch in &node.promoted {
                 by_epoch.entry(*epoch).or_default().insert(&node.address);
             }
         }
-        assert!(by_epoch.values().all(|told| told.len() == 1), "one master per epoch: {by_epoch:?}\n{told}");
+        assert!(
+            by_epoch.values().all(|lines| lines.len() == 1),
+            "one master per epoch: {by_epoch:?}\n{lines}"
+        );
         assert!(
             self.nodes.values().all(|node| node.wiped == 0),
-            "a resync overwrote a server that had more data:\n{told}"
+            "a resync overwrote a server that had more data:\n{lines}"
         );
     }
 
@@ -474,7 +478,7 @@ impl World {
             })
             .collect();
         for (id, sentinel) in &self.sentinels {
-            let status = sentinel.status(self.moment());
+            let status = sentinel.status(self.current_time());
             let group = &status.groups[0];
             let set: Vec<String> = group.sync_set.iter().map(|a| a.port.to_string()).collect();
             let fresh = if status.fresh { "" } else { ", not fresh" };
@@ -487,7 +491,7 @@ impl World {
     /// The master that each sentinel gives to clients.
     pub fn named(&self) -> String {
         let port = |sentinel: &Sentinel| {
-            let master = sentinel.master_for_clients(self.moment().mono, "m");
+            let master = sentinel.master_for_clients(self.current_time().mono, "m");
             master.map_or("nobody".to_owned(), |master| master.port.to_string())
         };
         format!("  named: {}", self.sentinels.values().map(port).collect::<Vec<_>>().join(" "))
@@ -495,13 +499,13 @@ impl World {
 
     /// The situation that each sentinel reports, shown once if all agree.
     pub fn situation(&self) -> Vec<String> {
-        let said = |sentinel: &Sentinel| -> Vec<String> {
-            let status = sentinel.status(self.moment());
+        let summary = |sentinel: &Sentinel| -> Vec<String> {
+            let status = sentinel.status(self.current_time());
             let all = status.held.map(|held| format!("all held: {}", held.reason));
             let groups = status.groups.iter().map(|g| format!("{} {}: {}", g.name, g.situation, g.summary));
             all.into_iter().chain(groups).collect()
         };
-        let each: Vec<(u64, Vec<String>)> = self.sentinels.iter().map(|(id, s)| (*id, said(s))).collect();
+        let each: Vec<(u64, Vec<String>)> = self.sentinels.iter().map(|(id, s)| (*id, summary(s))).collect();
         if each.iter().all(|(_, lines)| *lines == each[0].1) {
             return each[0].1.iter().map(|line| format!("  all: {line}")).collect();
         }
@@ -512,16 +516,16 @@ impl World {
     /// A summary of the leader's SENTINEL EXPLAIN.
     pub fn explain(&self) -> Vec<String> {
         let sentinel = &self.sentinels[&self.leader()];
-        let said = sentinel.explain(self.moment(), "m").expect("the group is there");
-        let successor = said.successor.map_or("nobody".to_owned(), |a| a.port.to_string());
+        let summary = sentinel.explain(self.current_time(), "m").expect("the group is there");
+        let successor = summary.successor.map_or("nobody".to_owned(), |a| a.port.to_string());
         let mut lines = vec![format!(
             "  successor {successor}, loss {:?} bytes, {:?} ms after a crash, {:?} ms after silence",
-            said.loss_bytes, said.estimated_ms, said.estimated_silent_ms
+            summary.loss_bytes, summary.estimated_ms, summary.estimated_silent_ms
         )];
-        lines.extend(said.blockers.iter().map(|b| format!("  blocked by {}: {}", b.what, b.reason)));
-        lines.extend(said.handover_to.iter().map(|a| format!("  then handed over to {}", a.port)));
+        lines.extend(summary.blockers.iter().map(|b| format!("  blocked by {}: {}", b.what, b.reason)));
+        lines.extend(summary.handover_to.iter().map(|a| format!("  then handed over to {}", a.port)));
         lines.extend(
-            said.candidates.iter().map(|c| format!("  {}: {}", c.address.port, c.reasons.join("; "))),
+            summary.candidates.iter().map(|c| format!("  {}: {}", c.address.port, c.reasons.join("; "))),
         );
         lines
     }
@@ -546,7 +550,7 @@ impl World {
     }
 }
 
-fn keep(disk: &mut Stored, persist: Persist) {
+fn apply_write(disk: &mut Stored, persist: Persist) {
     if let Some(snapshot) = persist.snapshot {
         disk.entries.retain(|entry| entry.index > snapshot.index);
         disk.snapshot = Some(snapshot);

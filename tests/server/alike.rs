@@ -35,8 +35,8 @@ fn info_fields_match_redis() {
         other.difference(&own).filter(|name| !reasons.contains(name.as_str())).collect();
     // Redis reports some fields only during a save or with the AOF enabled.
     assert!(lacking.is_empty(), "INFO fields of redis-server that Vedette lacks: {lacking:?}");
-    let told: Vec<&&str> = reasons.iter().filter(|name| own.contains(**name)).collect();
-    assert!(told.is_empty(), "listed as omitted but present: {told:?}");
+    let report: Vec<&&str> = reasons.iter().filter(|name| own.contains(**name)).collect();
+    assert!(report.is_empty(), "listed as omitted but present: {report:?}");
     let text = ours.connect().line("INFO server");
     let text = text.as_str().unwrap_or_default().to_owned();
     assert!(text.contains("\nos:Linux ") && text.contains("/vedette\r\n"), "{text}");
@@ -47,8 +47,8 @@ fn every_directive_of_redis_is_known_by_name() {
     let [ours, theirs] = both();
     let names = |server: &Process| -> BTreeSet<String> {
         let reply = server.connect().line("CONFIG GET *");
-        let words = reply.as_array().unwrap_or_default().iter().step_by(2);
-        words.filter_map(|word| word.as_str().map(str::to_owned)).collect()
+        let args = reply.as_array().unwrap_or_default().iter().step_by(2);
+        args.filter_map(|word| word.as_str().map(str::to_owned)).collect()
     };
     let (own, other) = (names(&ours), names(&theirs));
     let lacking: Vec<&String> = other.difference(&own).collect();
@@ -85,8 +85,8 @@ fn every_directive_of_redis_is_known_by_name() {
 fn buffer_limit_errors_match_redis() {
     let [mut own, mut other] = both().map(|server| (server.connect(), server));
     for limit in ["x", "nobody 1 1 1", "normal 1x 0 0", "replica 1mb 2x 0", "pubsub 1 1 1s"] {
-        let words = ["CONFIG", "SET", "client-output-buffer-limit", limit];
-        assert_eq!(own.0.ask(&words), other.0.ask(&words), "{limit}");
+        let args = ["CONFIG", "SET", "client-output-buffer-limit", limit];
+        assert_eq!(own.0.ask(&args), other.0.ask(&args), "{limit}");
     }
 }
 
@@ -94,8 +94,8 @@ fn buffer_limit_errors_match_redis() {
 fn subcommands_in_help(wire: &mut Wire, name: &str) -> BTreeSet<String> {
     let reply = wire.line(&format!("{name} HELP"));
     let lines = reply.as_array().unwrap_or_default().iter().skip(1);
-    let words = lines.filter_map(|line| line.as_str()?.split(' ').next());
-    words.filter(|word| word.starts_with(|c: char| c.is_ascii_uppercase())).map(str::to_owned).collect()
+    let args = lines.filter_map(|line| line.as_str()?.split(' ').next());
+    args.filter(|word| word.starts_with(|c: char| c.is_ascii_uppercase())).map(str::to_owned).collect()
 }
 
 #[test]
@@ -190,9 +190,9 @@ fn stale_replica_refusals_match_redis() {
 #[test]
 fn debug_supports_client_test_suites() {
     let [ours, theirs] = both();
-    let said = |server: &Process| {
+    let replies = |server: &Process| {
         let mut wire = server.connect();
-        let mut said = Vec::new();
+        let mut replies = Vec::new();
         let data = [
             "SET number 12345",
             "SET text hello",
@@ -232,16 +232,16 @@ fn debug_supports_client_test_suites() {
         let kinds: Vec<String> = kinds.split(' ').map(|kind| format!("DEBUG PROTOCOL {kind}")).collect();
         let lines = data.iter().chain(&asked).map(|line| (*line).to_owned());
         for line in lines.chain(kinds.iter().cloned()).chain(["HELLO 3".to_owned()]) {
-            said.push(format!("{line}: {:?}", wire.line(&line)));
+            replies.push(format!("{line}: {:?}", wire.line(&line)));
         }
-        said.retain(|line| !line.starts_with("HELLO"));
+        replies.retain(|line| !line.starts_with("HELLO"));
         // An attribute comes before its reply.
         for line in kinds.iter().filter(|line| !line.ends_with("attrib")) {
-            said.push(format!("{line}: {:?}", wire.line(line)));
+            replies.push(format!("{line}: {:?}", wire.line(line)));
         }
-        said
+        replies
     };
-    let (own, other) = (said(&ours), said(&theirs));
+    let (own, other) = (replies(&ours), replies(&theirs));
     for (own, other) in own.iter().zip(&other) {
         assert_eq!(own, other);
     }
@@ -273,8 +273,8 @@ fn flushed_and_deleted_data_give_their_memory_back() {
         }
         // Pages that are still partly in use stay resident.
         let goal = before + (full - before) / 4;
-        let told = || format!("{clear}: {before} MiB, then {full}, now {}", resident_mib());
-        crate::support::eventually_telling("the memory is returned to the OS", told, || {
+        let report = || format!("{clear}: {before} MiB, then {full}, now {}", resident_mib());
+        crate::support::eventually_with_logs("the memory is returned to the OS", report, || {
             resident_mib() <= goal
         });
     }

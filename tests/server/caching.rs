@@ -86,15 +86,15 @@ fn resp2_invalidations_are_redirected() {
 }
 
 #[test]
-fn shards_have_channels_of_their_own() {
+fn shard_channels_are_separate_from_plain_channels() {
     let server = Process::vedette(&[]);
-    let (mut listener, mut speaker) = (server.connect(), server.connect());
+    let (mut listener, mut publisher) = (server.connect(), server.connect());
     listener.line("SSUBSCRIBE news");
-    assert_eq!(speaker.line("PUBLISH news plain"), Reply::Integer(0));
-    assert_eq!(speaker.line("SPUBLISH news sharded"), Reply::Integer(1));
+    assert_eq!(publisher.line("PUBLISH news plain"), Reply::Integer(0));
+    assert_eq!(publisher.line("SPUBLISH news sharded"), Reply::Integer(1));
     let message = listener.next().unwrap();
     assert_eq!((bulk(&message, 0), bulk(&message, 2)), ("smessage".into(), "sharded".into()));
-    assert_eq!(bulk(&speaker.line("PUBSUB SHARDCHANNELS"), 0), "news");
+    assert_eq!(bulk(&publisher.line("PUBSUB SHARDCHANNELS"), 0), "news");
 }
 
 #[test]

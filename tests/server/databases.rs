@@ -2,13 +2,13 @@
 
 use super::start::failing;
 use crate::replication::{follow, follows};
-use crate::support::{Process, eventually_telling, free_port};
+use crate::support::{Process, eventually_with_logs, free_port};
 use vedette::resp::Reply;
 
 const MANY: &[&str] = &["--databases", "64"];
 
 #[test]
-fn numbers_beyond_the_last_are_refused_as_redis_refuses_them() {
+fn out_of_range_database_errors_match_redis() {
     for count in ["8", "64"] {
         let both = [Process::vedette(&["--databases", count]), Process::redis(&["--databases", count])];
         let mut wires = both.each_ref().map(Process::connect);
@@ -66,14 +66,14 @@ fn last_database_persists_and_server_with_fewer_reports_it() {
 fn replica_with_fewer_databases_reports_it_and_changes_no_other() {
     let (master, replica) = (Process::vedette(MANY), Process::vedette(&["--logfile", "server.log"]));
     let log = || std::fs::read_to_string(replica.path("server.log")).unwrap_or_default();
-    let await_log = |text: &str| eventually_telling(text, log, || log().contains(text));
+    let await_log = |text: &str| eventually_with_logs(text, log, || log().contains(text));
     let (mut near, mut far) = (master.connect(), master.connect());
     assert!(far.line("SELECT 20").is_ok() && far.line("SET key 1").is_ok());
     assert!(replica.connect().line(&format!("REPLICAOF 127.0.0.1 {}", master.port)).is_ok());
     await_log("no database 20 here, only 0 to 15; give this server `databases 21`");
     // With that database empty the snapshot loads; the stream then selects it.
     assert!(near.line("FLUSHALL").is_ok());
-    eventually_telling("the link comes up", log, || follows(&replica));
+    eventually_with_logs("the link comes up", log, || follows(&replica));
     assert!(far.line("SELECT 30").is_ok() && far.line("SET key 1").is_ok());
     await_log("the master has more databases than this server: there is no database 30");
     assert_eq!(replica.connect().line("DBSIZE"), Reply::Integer(0));

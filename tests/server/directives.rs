@@ -15,7 +15,7 @@ fn value(wire: &mut Wire, name: &str) -> String {
 }
 
 #[test]
-fn every_directive_is_taken_back_or_refused_as_by_redis() {
+fn setting_current_value_matches_redis_for_every_directive() {
     let (ours, theirs) = (Process::vedette(&[]), Process::redis(&[]));
     let (mut own, mut other) = (ours.connect(), theirs.connect());
     let all = other.line("CONFIG GET *");
@@ -33,7 +33,7 @@ fn every_directive_is_taken_back_or_refused_as_by_redis() {
 fn unsupported_values_are_rejected_with_reason() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
-    for (name, text, why) in [
+    for (name, text, reason) in [
         ("activedefrag", "yes", "MEMORY PURGE"),
         ("list-compress-depth", "1", "compression is not supported"),
         ("propagation-error-behavior", "panic", "instead of exiting"),
@@ -44,14 +44,14 @@ fn unsupported_values_are_rejected_with_reason() {
         ("maxclients", "4000000000", "try with"),
     ] {
         let refused = set(&mut wire, name, text);
-        let said = refused.error().unwrap_or_else(|| panic!("{name}: {refused:?}"));
-        assert!(said.contains(&format!("argument '{name}'")) && said.contains(why), "{said}");
-        assert!(!said.contains("canary"), "{said}");
+        let error = refused.error().unwrap_or_else(|| panic!("{name}: {refused:?}"));
+        assert!(error.contains(&format!("argument '{name}'")) && error.contains(reason), "{error}");
+        assert!(!error.contains("canary"), "{error}");
     }
 }
 
 #[test]
-fn values_are_taken_and_refused_as_by_redis() {
+fn value_validation_matches_redis() {
     let (ours, theirs) = (Process::vedette(&[]), Process::redis(&[]));
     let (mut own, mut other) = (ours.connect(), theirs.connect());
     let lines = [
@@ -141,8 +141,8 @@ fn the_port_moves_and_connections_stay() {
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let other = taken.local_addr().unwrap().port().to_string();
     let refused = old.ask(&["CONFIG", "SET", "hz", "77", "port", &other]);
-    let said = refused.error().unwrap();
-    assert!(said.contains("argument 'port'") && said.contains("another process has this port"), "{said}");
+    let error = refused.error().unwrap();
+    assert!(error.contains("argument 'port'") && error.contains("another process has this port"), "{error}");
     assert_eq!((value(&mut old, "port"), value(&mut old, "hz")), (port.to_string(), "10".into()));
     assert_eq!(Wire::connect(port).line("GET a").as_str(), Some("1"));
 

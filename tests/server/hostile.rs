@@ -16,9 +16,9 @@ fn answer(server: &Process, bytes: &[u8]) -> String {
 }
 
 #[test]
-fn malformed_requests_are_named_and_cost_only_their_connection() {
+fn malformed_request_gets_an_error_and_closes_only_its_connection() {
     let server = Process::vedette(&[]);
-    for (bytes, said) in [
+    for (bytes, expected) in [
         (&b"*1\r\n:1\r\n"[..], "expected '$', got ':'"),
         (b"*9999999999\r\n", "invalid multibulk length"),
         (b"*1\r\n$-5\r\n", "invalid bulk length"),
@@ -27,7 +27,7 @@ fn malformed_requests_are_named_and_cost_only_their_connection() {
         (b"*0\r\n*2\r\n$3\r\nGET\r\n:1\r\n", "expected '$'"),
     ] {
         let got = answer(&server, bytes);
-        assert!(got.starts_with("-ERR Protocol error") && got.contains(said), "{got:?} for {said}");
+        assert!(got.starts_with("-ERR Protocol error") && got.contains(expected), "{got:?} for {expected}");
     }
     let got = answer(&server, b"PING\r\n*1\r\n:1\r\n");
     assert!(got.starts_with("+PONG\r\n-ERR Protocol error"), "earlier requests are answered: {got:?}");
@@ -95,16 +95,16 @@ fn idle_unauthenticated_client_is_closed_after_deadline() {
 #[test]
 fn unauthenticated_output_buffer_is_bounded() {
     let server = Process::vedette(&["--requirepass", "secret"]);
-    let mut member = server.connect();
-    assert!(member.line("AUTH secret").is_ok());
-    let mut stranger = server.connect();
+    let mut authenticated = server.connect();
+    assert!(authenticated.line("AUTH secret").is_ok());
+    let mut unauthenticated = server.connect();
     // Sends short requests with long error replies until the server disconnects.
     let flood = std::thread::spawn(move || {
         let many = "x\r\n".repeat(20_000);
-        while stranger.try_send_raw(many.as_bytes()).is_some() {}
+        while unauthenticated.try_send_raw(many.as_bytes()).is_some() {}
     });
     crate::support::eventually("the unauthenticated client is disconnected", || {
-        let clients = member.line("CLIENT LIST");
+        let clients = authenticated.line("CLIENT LIST");
         let waiting = clients.as_str().unwrap().split(' ').filter_map(|word| word.strip_prefix("omem="));
         let most = waiting.map(|bytes| bytes.parse::<usize>().unwrap()).max().unwrap();
         assert!(most <= 2048, "{most} bytes are kept for a client that has not logged in");
@@ -136,13 +136,13 @@ fn clients_over_maxclients_get_an_error() {
 }
 
 #[test]
-fn a_listener_that_does_not_read_is_cut_off() {
+fn stalled_subscriber_is_disconnected() {
     let server = Process::vedette(&["--client-output-buffer-limit", "pubsub 1mb 0 0"]);
     let mut lazy = server.connect();
     lazy.line("SUBSCRIBE news");
-    let mut speaker = server.connect();
+    let mut publisher = server.connect();
     let message = "x".repeat(100_000);
     crate::support::eventually("the stalled subscriber is disconnected", || {
-        speaker.ask(&["PUBLISH", "news", &message]) == Reply::Integer(0)
+        publisher.ask(&["PUBLISH", "news", &message]) == Reply::Integer(0)
     });
 }

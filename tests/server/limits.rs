@@ -20,8 +20,8 @@ fn a_value_longer_than_proto_max_bulk_len_is_refused_before_it_is_read() {
     let server = Process::vedette(&["--proto-max-bulk-len", "1mb"]);
     let mut wire = server.connect();
     wire.send_raw(b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1048577\r\n");
-    let said = String::from_utf8_lossy(&wire.rest()).into_owned();
-    assert!(said.contains("invalid bulk length"), "{said}");
+    let reply = String::from_utf8_lossy(&wire.rest()).into_owned();
+    assert!(reply.contains("invalid bulk length"), "{reply}");
     let mut wire = server.connect();
     assert!(wire.ask(&["SET", "a", &"x".repeat(1 << 20)]).is_ok(), "exactly as long is allowed");
     for growing in [&["APPEND", "a", "y"][..], &["SETRANGE", "a", "1048576", "y"]] {
@@ -52,7 +52,7 @@ fn a_transaction_that_grows_too_large_aborts_and_leaves_the_session_usable() {
 }
 
 #[test]
-fn a_request_larger_than_the_query_buffer_costs_its_connection() {
+fn request_larger_than_query_buffer_closes_connection() {
     let server = Process::vedette(&["--client-query-buffer-limit", "1mb"]);
     let mut wire = server.connect();
     let mut bytes = b"*3\r\n$4\r\nMSET\r\n$700000\r\n".to_vec();
@@ -60,8 +60,8 @@ fn a_request_larger_than_the_query_buffer_costs_its_connection() {
     bytes.extend(b"\r\n$700000\r\n");
     bytes.extend("v".repeat(600_000).bytes());
     wire.send_raw(&bytes);
-    let said = String::from_utf8_lossy(&wire.rest()).into_owned();
-    assert!(said.contains("too big request"), "{said}");
+    let reply = String::from_utf8_lossy(&wire.rest()).into_owned();
+    assert!(reply.contains("too big request"), "{reply}");
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn a_reply_larger_than_the_hard_limit_closes_its_session_after_the_replies_befor
 
 /// A short request can ask for a huge reply, so the limit must be checked while the reply is built.
 #[test]
-fn a_reply_is_not_made_beyond_the_hard_limit() {
+fn reply_stops_growing_at_the_hard_limit() {
     let server = Process::vedette(&["--client-output-buffer-limit", "normal 2mb 0 0"]);
     let mut wire = server.connect();
     let large = "x".repeat(100_000);
@@ -130,7 +130,7 @@ fn a_reply_is_not_made_beyond_the_hard_limit() {
     let refused =
         wire.ask(&["EVAL", "return #redis.call('srandmember', 'set', '-4611686018427387903')", "0"]);
     assert!(
-        refused.error().is_some_and(|why| why.contains("exceeds the memory limit for scripts")),
+        refused.error().is_some_and(|error| error.contains("exceeds the memory limit for scripts")),
         "{refused:?}"
     );
 }
@@ -150,7 +150,7 @@ fn a_pipeline_of_large_reads_is_answered_to_its_end() {
 }
 
 #[test]
-fn no_touch_and_no_evict_are_two_things() {
+fn no_touch_and_no_evict_are_independent() {
     let server = Process::vedette(&[]);
     let mut wire = named(&server, "me");
     let flags = || {

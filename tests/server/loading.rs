@@ -46,9 +46,10 @@ fn pipe(dir: &Path) {
 }
 
 #[track_caller]
-fn is_loading(wire: &mut Wire, line: &str) {
+fn assert_loading(wire: &mut Wire, line: &str) {
     let reply = wire.line(line);
-    let refused = reply.error().is_some_and(|why| why == "LOADING Redis is loading the dataset in memory");
+    let refused =
+        reply.error().is_some_and(|error| error == "LOADING Redis is loading the dataset in memory");
     assert!(refused, "{line}: {reply:?}");
 }
 
@@ -58,13 +59,13 @@ fn clients_get_loading_error_during_load() {
     let mut wire = source.connect();
     wire.line("SET a 1");
     assert!(wire.line("SAVE").is_ok());
-    let image = std::fs::read(source.path("dump.rdb")).unwrap();
+    let rdb = std::fs::read(source.path("dump.rdb")).unwrap();
     let dir = tempfile::tempdir().unwrap();
     pipe(dir.path());
     let (_server, port) = start(dir.path(), &["--save", "1", "1"]);
     let mut wire = Wire::connect(port);
     for line in ["PING", "GET a", "SET a 2", "SAVE", "REPLICAOF NO ONE", "DBSIZE"] {
-        is_loading(&mut wire, line);
+        assert_loading(&mut wire, line);
     }
     let info = |wire: &mut Wire| wire.line("INFO persistence").as_str().unwrap_or_default().to_owned();
     let text = info(&mut wire);
@@ -79,12 +80,12 @@ fn clients_get_loading_error_during_load() {
     }
     assert!(wire.line("CONFIG SET maxclients 100").is_ok(), "commands that need no data are served");
     let mut pipe = std::fs::File::options().write(true).open(dir.path().join("dump.rdb")).unwrap();
-    pipe.write_all(&image[..image.len() / 2]).unwrap();
+    pipe.write_all(&rdb[..rdb.len() / 2]).unwrap();
     eventually("INFO reports the loading progress", || {
-        info(&mut wire).contains(&format!("loading_loaded_bytes:{}\r\n", image.len() / 2))
+        info(&mut wire).contains(&format!("loading_loaded_bytes:{}\r\n", rdb.len() / 2))
     });
-    is_loading(&mut wire, "GET a");
-    pipe.write_all(&image[image.len() / 2..]).unwrap();
+    assert_loading(&mut wire, "GET a");
+    pipe.write_all(&rdb[rdb.len() / 2..]).unwrap();
     drop(pipe);
     eventually("it serves", || wire.line("PING").error().is_none());
     assert_eq!(wire.line("GET a").as_str(), Some("1"));
@@ -96,7 +97,7 @@ fn sigterm_during_load_exits_without_writing() {
     let dir = tempfile::tempdir().unwrap();
     pipe(dir.path());
     let (mut server, port) = start(dir.path(), &["--save", "1", "1"]);
-    is_loading(&mut Wire::connect(port), "PING");
+    assert_loading(&mut Wire::connect(port), "PING");
     let _ = Command::new("kill").args(["-TERM", &server.0.id().to_string()]).status();
     eventually("the server has exited", || server.0.try_wait().unwrap().is_some());
     assert_eq!(server.0.wait().unwrap().code(), Some(0));

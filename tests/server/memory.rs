@@ -218,16 +218,17 @@ fn access_stats_survive_restart_and_replicate() {
         let mut wire = process.connect();
         ["often", "rare"].map(|key| number(&wire.line(&format!("OBJECT FREQ {key}"))))
     };
-    let is_so = |told: [i64; 2]| (known - 2..=known).contains(&told[0]) && (3..=5).contains(&told[1]);
+    let is_preserved =
+        |counts: [i64; 2]| (known - 2..=known).contains(&counts[0]) && (3..=5).contains(&counts[1]);
     let replica = Process::vedette(&["--maxmemory-policy", "allkeys-lfu"]);
     let master = format!("REPLICAOF 127.0.0.1 {}", server.port);
     assert!(replica.connect().line(&master).is_ok());
     eventually("the replica has both", || number(&replica.connect().line("DBSIZE")) == 2);
-    assert!(is_so(of(&replica)), "{:?}", of(&replica));
+    assert!(is_preserved(of(&replica)), "{:?}", of(&replica));
     assert!(wire.line("SAVE").is_ok());
     server.kill();
     server.restart();
-    assert!(is_so(of(&server)), "{:?}", of(&server));
+    assert!(is_preserved(of(&server)), "{:?}", of(&server));
     let mut server = Process::vedette(&[]);
     let mut wire = server.connect();
     assert!(wire.line("SET key 1").is_ok() && wire.line("SAVE").is_ok());
@@ -238,7 +239,7 @@ fn access_stats_survive_restart_and_replicate() {
 }
 
 #[test]
-fn a_client_that_does_not_touch_leaves_no_trace() {
+fn no_touch_client_does_not_update_access_counts() {
     let server = Process::vedette(&["--maxmemory-policy", "allkeys-lfu"]);
     let mut wire = server.connect();
     assert!(wire.line("SET key 1").is_ok() && wire.line("CLIENT NO-TOUCH ON").is_ok());
@@ -257,9 +258,9 @@ fn large_values_are_freed_in_background() {
     let member = "m".repeat(100);
     for part in 0..100 {
         let names: Vec<String> = (0..200).map(|n| format!("{member}{part}:{n}")).collect();
-        let mut words = vec!["SADD", "large"];
-        words.extend(names.iter().map(String::as_str));
-        assert_eq!(number(&wire.ask(&words)), 200);
+        let mut args = vec!["SADD", "large"];
+        args.extend(names.iter().map(String::as_str));
+        assert_eq!(number(&wire.ask(&args)), 200);
     }
     let usage = number(&wire.line("MEMORY USAGE large SAMPLES 0")) as u64;
     let grown = field(&mut wire, "memory", "used_memory") - before;
@@ -291,7 +292,7 @@ fn sort_pairs(line: &str, reply: &mut Reply) {
 }
 
 #[test]
-fn memory_commands_answer_as_redis_answers() {
+fn memory_commands_match_redis() {
     let (ours, theirs) = (Process::vedette(&[]), Process::redis(&[]));
     let (mut ours, mut theirs) = (ours.connect(), theirs.connect());
     for line in [

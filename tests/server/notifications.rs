@@ -211,12 +211,12 @@ fn read_notifications(wire: &mut Wire, mark: &str) -> Vec<String> {
     let mut all = Vec::new();
     loop {
         let message = wire.next().expect("a message");
-        let words = message.as_array().expect("an array");
-        let word = |at: usize| String::from_utf8_lossy(words[at].as_bytes().unwrap_or(b"?")).into_owned();
-        if word(words.len() - 1) == mark {
+        let parts = message.as_array().expect("an array");
+        let word = |at: usize| String::from_utf8_lossy(parts[at].as_bytes().unwrap_or(b"?")).into_owned();
+        if word(parts.len() - 1) == mark {
             return all;
         }
-        all.push(format!("{} {}", word(words.len() - 2), word(words.len() - 1)));
+        all.push(format!("{} {}", word(parts.len() - 2), word(parts.len() - 1)));
     }
 }
 
@@ -224,36 +224,36 @@ fn read_notifications(wire: &mut Wire, mark: &str) -> Vec<String> {
 fn notifications_match_redis() {
     let (ours, theirs) = (Process::vedette(&[]), Process::redis(&["--enable-debug-command", "local"]));
     let mut sides = [&ours, &theirs].map(|server| {
-        let (mut speaker, mut listener) = (server.connect(), server.connect());
-        assert!(speaker.line("CONFIG SET notify-keyspace-events KEAmn").is_ok());
-        assert!(speaker.line("DEBUG SET-ACTIVE-EXPIRE 0").error().is_none());
+        let (mut client, mut listener) = (server.connect(), server.connect());
+        assert!(client.line("CONFIG SET notify-keyspace-events KEAmn").is_ok());
+        assert!(client.line("DEBUG SET-ACTIVE-EXPIRE 0").error().is_none());
         listener.line("PSUBSCRIBE __key* mark");
-        (speaker, listener)
+        (client, listener)
     });
     let mut differences = Vec::new();
     for (index, line) in LINES.lines().filter(|line| !line.is_empty()).enumerate() {
         let mark = format!("mark{index}");
-        let heard: Vec<(vedette::resp::Reply, Vec<String>)> = sides
+        let results: Vec<(vedette::resp::Reply, Vec<String>)> = sides
             .iter_mut()
-            .map(|(speaker, listener)| {
-                let reply = speaker.line(line);
+            .map(|(client, listener)| {
+                let reply = client.line(line);
                 if line.starts_with("PEXPIRE ") {
                     std::thread::sleep(Duration::from_millis(5));
                 }
                 let in_multi = line == "MULTI" || reply.as_str() == Some("QUEUED");
-                let words = if in_multi {
+                let parts = if in_multi {
                     Vec::new()
                 } else {
-                    speaker.line(&format!("PUBLISH mark {mark}"));
+                    client.line(&format!("PUBLISH mark {mark}"));
                     read_notifications(listener, &mark)
                 };
-                (reply, words)
+                (reply, parts)
             })
             .collect();
-        if heard[0].1 != heard[1].1 {
+        if results[0].1 != results[1].1 {
             differences.push(format!(
                 "{line}\n  ours   {:?}\n  theirs {:?} {:?}",
-                heard[0].1, heard[1].1, heard[1].0
+                results[0].1, results[1].1, results[1].0
             ));
         }
     }

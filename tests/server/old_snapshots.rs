@@ -45,9 +45,9 @@ impl File {
     }
 
     /// Appends the EOF marker and, if the version has one, the checksum field.
-    fn end(mut self, sum: bool) -> Vec<u8> {
+    fn end(mut self, has_checksum: bool) -> Vec<u8> {
         self.0.push(255);
-        if sum {
+        if has_checksum {
             // A zero checksum disables verification.
             self.0.extend([0; 8]);
         }
@@ -335,10 +335,10 @@ fn old_rdb_versions_load_as_in_redis() {
                     "zset" => vec!["ZRANGE", key, "0", "-1", "WITHSCORES"],
                     _ => vec!["XRANGE", key, "-", "+"],
                 };
-                for words in
+                for args in
                     [&reading[..], &["OBJECT", "ENCODING", key], &["PEXPIRETIME", key], &["TYPE", key]]
                 {
-                    assert_eq!(own.ask(words), other.ask(words), "{name}: {words:?}");
+                    assert_eq!(own.ask(args), other.ask(args), "{name}: {args:?}");
                 }
             }
         }
@@ -376,7 +376,7 @@ fn old_rdb_versions_load_as_in_redis() {
 
 /// Module keys cannot be loaded without the module; module auxiliary data is skipped.
 #[test]
-fn a_key_of_a_module_stops_the_start_and_is_named() {
+fn module_key_fails_startup_with_an_error() {
     let module = |out: &mut Vec<u8>| {
         // The module ID, which encodes its name and version.
         out.push(0x81);
@@ -402,8 +402,8 @@ fn a_key_of_a_module_stops_the_start_and_is_named() {
         .arg(home.path())
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && said.contains("module"), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(!output.status.success() && stderr.contains("module"), "{stderr}");
 }
 
 /// As in Redis, a value stored compactly stays compact on load unless it has too many members. Our own limits

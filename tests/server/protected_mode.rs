@@ -65,6 +65,6 @@ fn remote_client_is_served_with_password_or_protected_mode_off() {
     assert!(section(&text, "stranger: ").starts_with("*7"), "{text}");
     let auth = "PING\\r\\nAUTH secret\\r\\nPING\\r\\nQUIT\\r\\n";
     let text = run_clients(auth, &["--requirepass", "secret"]);
-    let said = section(&text, "stranger: ");
-    assert!(said.starts_with("-NOAUTH") && said.contains("+OK\r\n+PONG"), "{text}");
+    let reply = section(&text, "stranger: ");
+    assert!(reply.starts_with("-NOAUTH") && reply.contains("+OK\r\n+PONG"), "{text}");
 }

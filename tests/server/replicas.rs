@@ -56,7 +56,7 @@ fn commands_of_a_master_are_counted_as_redis_counts_them() {
 
 /// HAProxy's usual health check searches the whole reply for `role:master`.
 #[test]
-fn only_a_master_says_role_master() {
+fn only_a_master_reports_role_master() {
     let (mut server, replica) = (Process::vedette(&[]), Process::vedette(&[]));
     follow(&replica, &server);
     let lease = server.connect().ask(&["VEDETTE", "LEASE", "g", "1", "60000", "0", "0", "1", ""]);

@@ -3,7 +3,7 @@
 
 use crate::processes::fleet::{Process, vedette};
 use crate::security::flat;
-use crate::support::{Wire, eventually_telling, free_port};
+use crate::support::{Wire, eventually_with_logs, free_port};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ fn started(program: &str, file: &Path) -> (Process, Wire) {
     let mut process = Process::new(program.into(), port, path, args, log);
     process.start();
     let mut wire = None;
-    eventually_telling(
+    eventually_with_logs(
         "it answers",
         || process.log(),
         || {
@@ -49,7 +49,7 @@ const CHANGES: &[&[&str]] = &[
     &["REPLICAOF", "127.0.0.1", "2"],
 ];
 
-const ASKED: [&str; 12] = [
+const CHECKED_DIRECTIVES: [&str; 12] = [
     "maxmemory",
     "hz",
     "loglevel",
@@ -87,7 +87,7 @@ fn rewritten_config_is_read_by_both_servers() {
         }
         assert!(wire.line("CONFIG REWRITE").is_ok());
         let asked = |wire: &mut Wire| -> Vec<(String, String)> {
-            ASKED.iter().map(|name| ((*name).to_owned(), value(wire, name))).collect()
+            CHECKED_DIRECTIVES.iter().map(|name| ((*name).to_owned(), value(wire, name))).collect()
         };
         // Redis adds this flag to users loaded from a file.
         let users = |wire: &mut Wire| flat(&wire.line("ACL LIST")).replace("sanitize-payload ", "");
@@ -149,10 +149,10 @@ fn rewrite_fails_as_in_redis_and_suggests_fix() {
     assert_eq!(wire.line("EXEC"), Reply::Array(vec![ok(), ok()]));
     assert!(fs::read_to_string(&file).unwrap().ends_with("\nreplicaof 127.0.0.1 1\n"));
     fs::remove_file(&file).unwrap();
-    let said = wire.line("CONFIG REWRITE");
+    let reply = wire.line("CONFIG REWRITE");
     assert!(
-        said.error().is_some_and(|text| text.contains("server.conf: the file no longer exists")),
-        "{said:?}"
+        reply.error().is_some_and(|text| text.contains("server.conf: the file no longer exists")),
+        "{reply:?}"
     );
     assert!(!file.exists());
 }

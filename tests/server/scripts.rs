@@ -10,13 +10,13 @@ const LINES: &str = include_str!("scripts.txt");
 
 fn request(line: &str) -> Vec<String> {
     match line.strip_prefix("> ") {
-        Some(words) => words.split(' ').map(|word| word.replace("return_1", "return 1")).collect(),
+        Some(args) => args.split(' ').map(|word| word.replace("return_1", "return 1")).collect(),
         None => vec!["EVAL".into(), line.replace("\\n", "\n").replace("\\r", "\r"), "0".into()],
     }
 }
 
 #[test]
-fn scripts_answer_as_those_of_redis() {
+fn script_replies_match_redis() {
     let (ours, stock) = (Process::vedette(&[]), Process::redis(&[]));
     for protocol in ["2", "3"] {
         let (mut left, mut right) = (ours.connect(), stock.connect());
@@ -27,9 +27,9 @@ fn scripts_answer_as_those_of_redis() {
         }
         let mut different = Vec::new();
         for line in LINES.lines() {
-            let words = request(line);
-            let words: Vec<&str> = words.iter().map(String::as_str).collect();
-            let (ours, theirs) = (left.ask(&words), right.ask(&words));
+            let args = request(line);
+            let args: Vec<&str> = args.iter().map(String::as_str).collect();
+            let (ours, theirs) = (left.ask(&args), right.ask(&args));
             if ours != theirs {
                 different.push(format!("{line}\n  Redis   {theirs:?}\n  Vedette {ours:?}"));
             }
@@ -48,7 +48,7 @@ fn scripts_answer_as_those_of_redis() {
 fn blocking_commands_do_not_block_in_scripts() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
-    let mut call = |words: &str| wire.ask(&["EVAL", &format!("return redis.call({words})"), "0"]);
+    let mut call = |args: &str| wire.ask(&["EVAL", &format!("return redis.call({args})"), "0"]);
     assert_eq!(call("'blpop', 'nothing', 0"), Reply::Null);
     assert_eq!(call("'wait', 1, 0"), Reply::Integer(0));
     assert!(call("'rpush', 'list', 'a'").error().is_none());
@@ -102,7 +102,7 @@ fn script_effects_reach_stock_replica_and_aof() {
 /// Evictions and expirations during a script must be propagated after its writes, or the keys would remain on
 /// replicas and in the AOF.
 #[test]
-fn nothing_overtakes_a_script_that_takes_long() {
+fn evictions_and_expirations_propagate_after_a_long_script() {
     let mut master = Process::vedette(&["--appendonly", "yes", "--busy-reply-threshold", "50"]);
     let replica = Process::vedette(&["--replicaof", &format!("127.0.0.1 {}", master.port)]);
     eventually("the replica is connected", || follows(&replica));
@@ -112,8 +112,8 @@ fn nothing_overtakes_a_script_that_takes_long() {
         memory.as_str().and_then(|text| text.split("used_memory:").nth(1)?.lines().next()?.parse().ok());
     let used: u64 = used.unwrap();
     let limit = (used + 2_000_000).to_string();
-    let words = ["CONFIG", "SET", "maxmemory", &limit, "maxmemory-policy", "allkeys-random"];
-    assert!(other.ask(&words).is_ok());
+    let args = ["CONFIG", "SET", "maxmemory", &limit, "maxmemory-policy", "allkeys-random"];
+    assert!(other.ask(&args).is_ok());
     let script = "redis.call('set', 'k', '41', 'px', 100) \
                   for i = 1, 4000 do redis.call('set', 'k' .. i, string.rep('x', 1000)) end \
                   local function now() local t = redis.call('time') return t[1] * 1000 + t[2] / 1000 end \
@@ -138,7 +138,7 @@ fn nothing_overtakes_a_script_that_takes_long() {
 
 /// The AOF must still load when a script has excluded writes from it.
 #[test]
-fn a_log_without_what_a_script_kept_from_it_is_read() {
+fn aof_loads_although_a_script_excluded_writes() {
     for start in [Process::vedette as fn(&[&str]) -> Process, Process::redis] {
         let mut server = start(&["--appendonly", "yes", "--appendfsync", "always"]);
         let mut wire = server.connect();

@@ -8,7 +8,7 @@ fn both(directives: &[&str]) -> [Process; 2] {
 }
 
 /// Sends each line to both servers and asserts that the replies are equal.
-fn alike(wires: &mut [Wire; 2], lines: &[&str]) {
+fn assert_same_replies(wires: &mut [Wire; 2], lines: &[&str]) {
     let [ours, theirs] = wires;
     for line in lines {
         assert_eq!(ours.line(line), theirs.line(line), "{line}");
@@ -19,18 +19,21 @@ fn alike(wires: &mut [Wire; 2], lines: &[&str]) {
 fn sort_reads_other_keys_only_with_full_read_access() {
     let servers = both(&[]);
     let mut wires = servers.each_ref().map(Process::connect);
-    alike(&mut wires, &["RPUSH mylist 2 1", "MSET v1 b v2 a"]);
+    assert_same_replies(&mut wires, &["RPUSH mylist 2 1", "MSET v1 b v2 a"]);
     for rules in ["(+sort ~mylist)", "(+sort ~mylist ~v*)", "(+sort ~mylist %W~*)", "(+sort ~mylist %R~*)"] {
         let words = ["ACL", "SETUSER", "t", "reset", "on", "nopass", rules];
         wires.iter_mut().for_each(|wire| assert!(wire.ask(&words).is_ok(), "{rules}"));
         let mut limited = servers.each_ref().map(Process::connect);
-        alike(&mut limited, &["AUTH t x", "SORT mylist", "SORT mylist BY v* ALPHA", "SORT mylist GET v*"]);
+        assert_same_replies(
+            &mut limited,
+            &["AUTH t x", "SORT mylist", "SORT mylist BY v* ALPHA", "SORT mylist GET v*"],
+        );
     }
     let rules = "ACL SETUSER u on nopass +sort +multi +exec +eval ~mylist";
-    alike(&mut wires, &[rules, "AUTH u x", "MULTI", "SORT mylist BY v*", "EXEC"]);
+    assert_same_replies(&mut wires, &[rules, "AUTH u x", "MULTI", "SORT mylist BY v*", "EXEC"]);
     let script = ["EVAL", "return redis.pcall('sort', 'mylist', 'get', 'v*')", "0"];
-    let said = wires.each_mut().map(|wire| wire.ask(&script));
-    assert_eq!(said[0], said[1]);
+    let replies = wires.each_mut().map(|wire| wire.ask(&script));
+    assert_eq!(replies[0], replies[1]);
 }
 
 #[test]
@@ -61,7 +64,7 @@ fn monitor_client_is_not_idle() {
 }
 
 #[test]
-fn a_pause_of_writes_lets_scripts_run_that_promise_to_write_nothing() {
+fn write_pause_allows_no_writes_scripts() {
     for server in both(&[]) {
         let (mut wire, mut writer) = (server.connect(), server.connect());
         let library = "#!lua name=l\nredis.register_function{function_name='f', callback=function() return 2 end, flags={'no-writes'}}";
@@ -101,40 +104,40 @@ fn pause_hides_expired_keys_without_deleting_them() {
 #[test]
 fn self_publish_delivers_message_before_reply() {
     let servers = both(&[]);
-    let said = servers.each_ref().map(|server| {
+    let replies = servers.each_ref().map(|server| {
         let mut wire = server.connect();
         wire.line("HELLO 3");
         wire.line("SUBSCRIBE k");
         [wire.line("PUBLISH k v"), wire.next().expect("both the message and the reply")]
     });
-    assert_eq!(said[0], said[1]);
-    assert_eq!(said[0][1], Reply::Integer(1));
+    assert_eq!(replies[0], replies[1]);
+    assert_eq!(replies[0][1], Reply::Integer(1));
 }
 
 /// Long messages are written in chunks, and a reply must not be inserted between them.
 #[test]
-fn no_reply_stands_in_the_middle_of_a_long_message() {
+fn reply_is_not_interleaved_with_a_long_message() {
     // Larger than the socket buffers.
     let message = "x".repeat(20_000_000);
     for server in both(&[]) {
         let mut subscriber = server.connect();
         subscriber.line("SUBSCRIBE news");
         server.connect().ask(&["PUBLISH", "news", &message]);
-        let heard = subscriber.line("PING");
-        assert!(heard.as_array().unwrap()[2].as_str() == Some(&message));
+        let received = subscriber.line("PING");
+        assert!(received.as_array().unwrap()[2].as_str() == Some(&message));
         assert_eq!(subscriber.next().unwrap().as_array().unwrap()[0].as_str(), Some("pong"));
     }
 }
 
 #[test]
-fn no_reply_stands_in_the_stream_of_a_replica() {
+fn replies_are_not_written_into_the_replication_stream() {
     let server = Process::vedette(&[]);
     let (mut replica, mut writer) = (server.connect(), server.connect());
     replica.send(&["PSYNC", "?", "-1"]);
-    let mut says = |section, what| writer.ask(&["INFO", section]).as_str().unwrap().contains(what);
-    eventually("the replica is online", || says("replication", "state=online"));
+    let mut info_contains = |section, what| writer.ask(&["INFO", section]).as_str().unwrap().contains(what);
+    eventually("the replica is online", || info_contains("replication", "state=online"));
     replica.send(&["ECHO", "a stray reply"]);
-    eventually("ECHO has run", || says("commandstats", "cmdstat_echo"));
+    eventually("ECHO has run", || info_contains("commandstats", "cmdstat_echo"));
     writer.line("SET the end");
     assert!(!String::from_utf8_lossy(&replica.bytes_until(b"end\r\n")).contains("a stray reply"));
 }

@@ -44,7 +44,7 @@ fn shutdown_options_match_redis() {
     for server in [&ours, &theirs] {
         let mut wire = server.connect();
         assert!(wire.line("MULTI").is_ok());
-        assert!(wire.line("SHUTDOWN").error().is_some_and(|why| why.contains("not allowed inside")));
+        assert!(wire.line("SHUTDOWN").error().is_some_and(|error| error.contains("not allowed inside")));
         assert!(wire.line("DISCARD").is_ok());
         assert!(wire.try_ask(&["SHUTDOWN", "NOSAVE", "NOW", "FORCE", "NOSAVE"]).is_none());
         eventually("the server has exited", || Wire::try_connect(server.port).is_none());
@@ -70,8 +70,8 @@ fn shutdown_waits_for_replicas_and_can_be_aborted() {
         writing.send(&["SET", "held", "1"]);
         assert_eq!(wire.line("GET late").as_str(), Some("1"), "reads go on");
         assert!(wire.line("SHUTDOWN ABORT").is_ok());
-        let told = asking.next().expect("a reply to the aborted SHUTDOWN");
-        assert_eq!(told.error(), Some("ERR Errors trying to SHUTDOWN. Check logs."));
+        let reply = asking.next().expect("a reply to the aborted SHUTDOWN");
+        assert_eq!(reply.error(), Some("ERR Errors trying to SHUTDOWN. Check logs."));
         assert!(writing.next().expect("writes go on").is_ok());
         // Once the replica resumes and catches up, the master exits. Use a new connection, because a second
         // SHUTDOWN on the same one crashes redis-server 7.0 (`c->argc == 0`).

@@ -14,10 +14,10 @@ pub fn failing(arguments: &[&str]) -> (Output, String) {
 #[test]
 fn redis_cli_sets_and_gets() {
     let server = Process::vedette(&[]);
-    let cli = |words: &[&str]| {
+    let cli = |args: &[&str]| {
         let output = Command::new("redis-cli")
             .args(["-p", &server.port.to_string()])
-            .args(words)
+            .args(args)
             .output()
             .expect("redis-cli must be installed for this test: apt-get install redis-tools");
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
@@ -31,7 +31,7 @@ fn redis_cli_sets_and_gets() {
 }
 
 #[test]
-fn a_port_in_use_is_named_with_its_remedy() {
+fn port_in_use_error_suggests_a_fix() {
     let first = Process::vedette(&[]);
     let dir = tempfile::tempdir().unwrap();
     let port = first.port.to_string();
@@ -42,7 +42,7 @@ fn a_port_in_use_is_named_with_its_remedy() {
 }
 
 #[test]
-fn a_directory_that_is_not_there_is_named() {
+fn missing_directory_is_reported() {
     let port = free_port().to_string();
     let (output, text) = failing(&["--port", &port, "--dir", "/nonexistent/data"]);
     assert_eq!(output.status.code(), Some(1), "{text}");
@@ -74,11 +74,11 @@ fn two_servers_share_a_directory_but_no_file_in_it() {
     let mut wire = neighbour.connect();
     let asked: [&[&str]; 3] =
         [&["CONFIG", "SET", "appendonly", "yes"], &["CONFIG", "SET", "save", "60 1"], &["BGREWRITEAOF"]];
-    for words in asked {
-        let reply = wire.ask(words);
+    for args in asked {
+        let reply = wire.ask(args);
         assert!(
-            reply.error().is_some_and(|why| why.contains("another running server")),
-            "{words:?}: {reply:?}"
+            reply.error().is_some_and(|error| error.contains("another running server")),
+            "{args:?}: {reply:?}"
         );
     }
     assert_eq!(wire.line("CONFIG GET appendonly").as_array().unwrap()[1].as_str(), Some("no"));
@@ -135,7 +135,7 @@ fn bgsave_reports_completion_and_redis_loads_file() {
 }
 
 #[test]
-fn sigterm_saves_where_there_are_save_points_and_leaves_with_zero() {
+fn sigterm_saves_with_save_points_and_exits_with_zero() {
     let mut server = Process::vedette(&["--save", "3600 1"]);
     server.connect().line("SET a 1");
     assert_eq!(server.terminate(), Some(0));
@@ -154,7 +154,7 @@ fn shutdown_nosave_ends_without_a_file() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_never_started_over() {
+fn corrupt_snapshot_fails_startup() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("dump.rdb"), b"REDIS0011garbage").unwrap();
     let port = free_port().to_string();
@@ -187,7 +187,7 @@ fn daemonize_is_ignored_with_a_message() {
 }
 
 #[test]
-fn a_log_that_cannot_be_opened_ends_the_start() {
+fn unopenable_log_file_fails_startup() {
     let (output, text) =
         failing(&["--port", &free_port().to_string(), "--logfile", "/nonexistent/server.log"]);
     assert_eq!(output.status.code(), Some(1), "{text}");

@@ -69,10 +69,10 @@ fn subcommands_are_counted_as_redis_counts_them() {
     assert_eq!(counted(&ours), counted(&theirs));
     let named = |server: &Process, line: &str| -> Vec<String> {
         let reply = server.connect().line(line);
-        let words = reply.as_array().unwrap_or_default().iter().filter_map(|word| word.as_str());
-        let mut words: Vec<String> = words.map(str::to_owned).collect();
-        words.sort();
-        words
+        let names = reply.as_array().unwrap_or_default().iter().filter_map(|word| word.as_str());
+        let mut names: Vec<String> = names.map(str::to_owned).collect();
+        names.sort();
+        names
     };
     for line in
         ["LATENCY HISTOGRAM config", "LATENCY HISTOGRAM config|get", "LATENCY HISTOGRAM OBJECT get nosuch"]
@@ -92,9 +92,9 @@ fn subcommands_are_counted_as_redis_counts_them() {
 /// too, as in Redis 7.2; 7.0 leaves the client's copy stale.
 #[test]
 fn keys_of_scripts_are_tracked_as_in_redis() {
-    let said = |server: &Process| {
+    let replies = |server: &Process| {
         let (mut client, mut other) = (server.connect(), server.connect());
-        let mut said = vec![];
+        let mut replies = vec![];
         client.line("HELLO 3");
         client.line("CLIENT TRACKING ON");
         for (number, script) in [
@@ -116,19 +116,19 @@ fn keys_of_scripts_are_tracked_as_in_redis() {
             loop {
                 let reply = client.next().expect("an answer");
                 let is_answer = reply.as_str() == Some("PONG");
-                said.push(format!("{number} {reply:?}"));
+                replies.push(format!("{number} {reply:?}"));
                 if is_answer {
                     break;
                 }
             }
         }
-        said
+        replies
     };
     let (ours, theirs) = (Process::vedette(&[]), Process::redis(&[]));
-    let (mut ours, theirs) = (said(&ours), said(&theirs));
+    let (mut ours, theirs) = (replies(&ours), replies(&theirs));
     let undeclared = format!("{:?}", Reply::Bulk(b"undeclared".to_vec()));
-    let told = ours.iter().position(|line| line.contains(&undeclared));
-    ours.remove(told.expect("a key that was read without being declared"));
+    let position = ours.iter().position(|line| line.contains(&undeclared));
+    ours.remove(position.expect("a key that was read without being declared"));
     assert_eq!(ours, theirs);
 }
 

@@ -18,7 +18,7 @@ fn started(arguments: &[&str]) -> std::process::Child {
 }
 
 #[test]
-fn every_directive_of_redis_is_known_and_its_default_taken() {
+fn every_redis_directive_is_accepted_with_its_default() {
     let redis = Process::redis(&[]);
     let all = redis.connect().line("CONFIG GET *");
     let words: Vec<&str> = all.as_array().unwrap().iter().map(|word| word.as_str().unwrap()).collect();
@@ -140,7 +140,7 @@ fn rename_command_is_applied() {
 }
 
 #[test]
-fn huge_pages_are_given_up_unless_they_are_wanted() {
+fn transparent_huge_pages_are_disabled_by_default() {
     for (flags, enabled) in [(&[][..], "0"), (&["--disable-thp", "no"][..], "1")] {
         let server = Process::vedette(flags);
         let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();

@@ -4,7 +4,7 @@ use crate::support::{Process, eventually};
 use std::time::Duration;
 use vedette::resp::Reply;
 
-fn words(reply: &Reply) -> Vec<String> {
+fn elements(reply: &Reply) -> Vec<String> {
     let of = |item: &Reply| match item {
         Reply::Integer(number) => number.to_string(),
         Reply::Null => "nil".to_owned(),
@@ -21,7 +21,7 @@ fn transaction_is_atomic() {
     assert_eq!(a.line("SET x 1").as_str(), Some("QUEUED"));
     a.line("INCR x");
     assert_eq!(b.line("GET x"), Reply::Null, "nothing runs before EXEC");
-    assert_eq!(words(&a.line("EXEC")), ["OK", "2"]);
+    assert_eq!(elements(&a.line("EXEC")), ["OK", "2"]);
 
     a.line("MULTI");
     assert!(a.line("NOSUCH").error().unwrap().starts_with("ERR unknown command"));
@@ -40,7 +40,7 @@ fn transaction_is_atomic() {
     b.line("INCR x");
     a.line("MULTI");
     a.line("GET x");
-    assert_eq!(words(&a.line("EXEC")), ["4"]);
+    assert_eq!(elements(&a.line("EXEC")), ["4"]);
     a.line("WATCH x");
     b.line("FLUSHALL");
     a.line("MULTI");
@@ -83,25 +83,25 @@ fn a_watched_key_that_did_not_change_fails_no_transaction() {
 #[test]
 fn messages_reach_channels_and_patterns_in_both_protocols() {
     let server = Process::vedette(&[]);
-    let (mut old, mut new, mut speaker) = (server.connect(), server.connect(), server.connect());
-    assert_eq!(words(&old.line("SUBSCRIBE news")), ["subscribe", "news", "1"]);
+    let (mut old, mut new, mut publisher) = (server.connect(), server.connect(), server.connect());
+    assert_eq!(elements(&old.line("SUBSCRIBE news")), ["subscribe", "news", "1"]);
     assert!(old.line("GET a").error().unwrap().starts_with("ERR Can't execute 'get': only"));
-    assert_eq!(words(&old.line("PING")), ["pong", ""]);
+    assert_eq!(elements(&old.line("PING")), ["pong", ""]);
     new.line("HELLO 3");
     assert!(matches!(new.line("PSUBSCRIBE n*"), Reply::Push(_)));
     assert_eq!(new.line("GET a"), Reply::Null, "a RESP3 subscriber can still run commands");
-    assert_eq!(words(&speaker.line("PUBSUB NUMSUB news other")), ["news", "1", "other", "0"]);
-    assert_eq!(speaker.line("PUBSUB NUMPAT"), Reply::Integer(1));
-    assert_eq!(speaker.line("PUBLISH news hello"), Reply::Integer(2));
-    assert_eq!(words(&old.next().unwrap()), ["message", "news", "hello"]);
+    assert_eq!(elements(&publisher.line("PUBSUB NUMSUB news other")), ["news", "1", "other", "0"]);
+    assert_eq!(publisher.line("PUBSUB NUMPAT"), Reply::Integer(1));
+    assert_eq!(publisher.line("PUBLISH news hello"), Reply::Integer(2));
+    assert_eq!(elements(&old.next().unwrap()), ["message", "news", "hello"]);
     let push = new.next().unwrap();
     assert!(matches!(push, Reply::Push(_)));
-    assert_eq!(words(&push), ["pmessage", "n*", "news", "hello"]);
-    assert_eq!(words(&old.line("UNSUBSCRIBE")), ["unsubscribe", "news", "0"]);
+    assert_eq!(elements(&push), ["pmessage", "n*", "news", "hello"]);
+    assert_eq!(elements(&old.line("UNSUBSCRIBE")), ["unsubscribe", "news", "0"]);
     assert_eq!(old.line("GET a"), Reply::Null);
     new.close();
     eventually("the closed subscriber is removed", || {
-        speaker.line("PUBLISH news again") == Reply::Integer(0)
+        publisher.line("PUBLISH news again") == Reply::Integer(0)
     });
 }
 
@@ -120,16 +120,16 @@ fn blocked_list_clients_are_served_in_order() {
     // What a blocked client sends meanwhile is answered afterwards.
     first.send(&["PING"]);
     assert_eq!(pusher.line("RPUSH queue a b c"), Reply::Integer(3));
-    assert_eq!(words(&first.next().unwrap()), ["queue", "a"]);
+    assert_eq!(elements(&first.next().unwrap()), ["queue", "a"]);
     assert_eq!(first.next().unwrap().as_str(), Some("PONG"));
-    assert_eq!(words(&second.next().unwrap()), ["queue", "b"]);
+    assert_eq!(elements(&second.next().unwrap()), ["queue", "b"]);
     assert_eq!(pusher.line("LLEN queue"), Reply::Integer(1));
 
     assert_eq!(first.line("BLPOP nothing 0.05"), Reply::Null);
     assert_eq!(first.line("BLPOP nothing -1").error(), Some("ERR timeout is negative"));
     first.line("MULTI");
     first.line("BLPOP nothing 0");
-    assert_eq!(words(&first.line("EXEC")), ["nil"], "no waiting inside a transaction");
+    assert_eq!(elements(&first.line("EXEC")), ["nil"], "no waiting inside a transaction");
 
     first.send(&["BLMOVE", "from", "to", "LEFT", "RIGHT", "0"]);
     waiting(&mut pusher, 1);
@@ -139,17 +139,17 @@ fn blocked_list_clients_are_served_in_order() {
     pusher.line("RPUSH from x");
     pusher.line("EXEC");
     assert_eq!(first.next().unwrap().as_str(), Some("x"));
-    assert_eq!(words(&second.next().unwrap()), ["to", "x"], "one move feeds the next");
+    assert_eq!(elements(&second.next().unwrap()), ["to", "x"], "one move feeds the next");
 
     first.send(&["BZPOPMIN", "z", "0"]);
     waiting(&mut pusher, 1);
     pusher.line("ZADD z 2 two 1 one");
-    assert_eq!(words(&first.next().unwrap()), ["z", "one", "1"]);
+    assert_eq!(elements(&first.next().unwrap()), ["z", "one", "1"]);
     first.send(&["BLMPOP", "0", "2", "a", "b", "RIGHT", "COUNT", "2"]);
     waiting(&mut pusher, 1);
     pusher.line("RPUSH b 1 2 3");
     let reply = first.next().unwrap();
-    assert_eq!(words(&reply.as_array().unwrap()[1]), ["3", "2"]);
+    assert_eq!(elements(&reply.as_array().unwrap()[1]), ["3", "2"]);
 
     first.line("CLIENT SETNAME waiter");
     let id = first.line("CLIENT ID").as_integer().unwrap().to_string();
@@ -167,7 +167,7 @@ fn blocked_list_clients_are_served_in_order() {
 fn unknown_commands_are_rejected_without_disconnect() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
-    for (line, said) in [
+    for (line, expected) in [
         ("FOO bar baz", "ERR unknown command 'FOO', with args beginning with: 'bar' 'baz' "),
         ("GET", "ERR wrong number of arguments for 'get' command"),
         ("CLIENT NOSUCH", "ERR unknown subcommand 'NOSUCH'. Try CLIENT HELP."),
@@ -189,9 +189,9 @@ fn unknown_commands_are_rejected_without_disconnect() {
         ("CLUSTER INFO", "ERR This instance has cluster support disabled"),
     ] {
         let reply = wire.line(line);
-        assert!(reply.error().is_some_and(|error| error.starts_with(said)), "{line}: {reply:?}");
+        assert!(reply.error().is_some_and(|error| error.starts_with(expected)), "{line}: {reply:?}");
     }
-    assert_eq!(words(&wire.line("CONFIG GET appendonly")), ["appendonly", "no"]);
+    assert_eq!(elements(&wire.line("CONFIG GET appendonly")), ["appendonly", "no"]);
     assert!(wire.line("CONFIG SET maxmemory 1kb").is_ok());
     eventually("memory is measured and above a kilobyte", || {
         let reply = wire.line("SET a 1");
@@ -202,7 +202,7 @@ fn unknown_commands_are_rejected_without_disconnect() {
 }
 
 #[test]
-fn clients_see_name_pause_and_kill_each_other() {
+fn client_list_pause_reply_and_kill_work() {
     let server = Process::vedette(&[]);
     let (mut a, mut b) = (server.connect(), server.connect());
     a.line("CLIENT SETNAME alice");
@@ -246,16 +246,16 @@ fn clients_see_name_pause_and_kill_each_other() {
 #[test]
 fn client_receives_no_messages_after_quit() {
     let server = Process::vedette(&[]);
-    let (mut listener, mut speaker) = (server.connect(), server.connect());
+    let (mut listener, mut publisher) = (server.connect(), server.connect());
     listener.line("SUBSCRIBE news");
-    assert_eq!(speaker.line("PUBLISH news 1"), Reply::Integer(1));
+    assert_eq!(publisher.line("PUBLISH news 1"), Reply::Integer(1));
     assert!(listener.next().is_some());
     assert!(listener.line("QUIT").is_ok());
-    assert_eq!(speaker.line("PUBLISH news 2"), Reply::Integer(0));
+    assert_eq!(publisher.line("PUBLISH news 2"), Reply::Integer(0));
 }
 
 #[test]
-fn slow_commands_are_remembered_without_passwords() {
+fn slowlog_redacts_passwords() {
     let server = Process::vedette(&["--slowlog-log-slower-than", "0"]);
     let mut wire = server.connect();
     wire.line("CONFIG SET requirepass hunter2");
@@ -263,7 +263,7 @@ fn slow_commands_are_remembered_without_passwords() {
     wire.ask(&["SET", "a", &"x".repeat(500)]);
     let log = wire.line("SLOWLOG GET 100");
     let entries = log.as_array().unwrap_or(&[]).iter().filter_map(|entry| entry.as_array()?.get(3));
-    let log: String = entries.map(|entry| words(entry).join(" ") + "\n").collect();
+    let log: String = entries.map(|entry| elements(entry).join(" ") + "\n").collect();
     assert!(log.contains("CONFIG SET requirepass (redacted)") && !log.contains("hunter2"), "{log}");
     assert!(log.contains("... (372 more bytes)"), "{log}");
     assert!(wire.line("SLOWLOG LEN").as_integer().unwrap() > 2);

@@ -17,7 +17,7 @@ fn ids(reply: &Reply) -> Vec<String> {
 }
 
 #[test]
-fn readers_of_a_stream_are_served_when_something_comes() {
+fn blocked_stream_readers_are_served_on_xadd() {
     let server = Process::vedette(&[]);
     let (mut first, mut second, mut writer) = (server.connect(), server.connect(), server.connect());
     writer.line("XADD s 1-1 a 1");
@@ -79,13 +79,13 @@ fn blocked_consumers_are_served_in_order_and_notified_of_group_removal() {
         ("PEXPIRE s 5", no_stream),
         ("FLUSHALL", no_stream),
     ];
-    for (blow, answer) in answers {
+    for (command, answer) in answers {
         writer.line("DEL s");
         writer.line("XGROUP CREATE s g $ MKSTREAM");
         read(&mut first, "one");
         waiting(&mut writer, 1);
-        writer.line(blow);
+        writer.line(command);
         let reply = first.next().unwrap();
-        assert_eq!(reply.error(), Some(answer), "{blow}");
+        assert_eq!(reply.error(), Some(answer), "{command}");
     }
 }

@@ -6,11 +6,11 @@ use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-fn cli(socket: &Path, words: &[&str]) -> String {
+fn cli(socket: &Path, args: &[&str]) -> String {
     let output = Command::new("redis-cli")
         .arg("-s")
         .arg(socket)
-        .args(words)
+        .args(args)
         .output()
         .expect("redis-cli must be installed for this test: apt-get install redis-tools");
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
@@ -36,28 +36,28 @@ fn unix_socket_clients_are_listed_as_in_redis() {
     let (here, there) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let ours = start(Process::vedette, here.path(), &[]);
     let theirs = start(Process::redis, there.path(), &[]);
-    let said = |(_process, socket): &(Process, PathBuf)| {
+    let output = |(_process, socket): &(Process, PathBuf)| {
         let file = std::fs::symlink_metadata(socket).unwrap();
-        let mut said =
+        let mut output =
             vec![format!("{} {:o}", file.file_type().is_socket(), file.permissions().mode() & 0o777)];
-        said.push(client_fields(&cli(socket, &["CLIENT", "INFO"]), socket));
-        said.push(client_fields(&cli(socket, &["CLIENT", "LIST"]), socket));
+        output.push(client_fields(&cli(socket, &["CLIENT", "INFO"]), socket));
+        output.push(client_fields(&cli(socket, &["CLIENT", "LIST"]), socket));
         let path = format!("{}:0", socket.display());
-        said.push(cli(socket, &["CLIENT", "KILL", "ADDR", &path]));
-        said.push(cli(socket, &["CLIENT", "KILL", "ADDR", &path, "SKIPME", "no"]));
-        said.push(cli(socket, &["CONFIG", "GET", "unixsocketperm"]));
-        said.push(cli(socket, &["CONFIG", "SET", "unixsocket", "/elsewhere"]));
-        said.push(cli(socket, &["CONFIG", "SET", "slowlog-log-slower-than", "0"]));
-        said.push(cli(socket, &["SLOWLOG", "GET", "1"]).contains(&path).to_string());
+        output.push(cli(socket, &["CLIENT", "KILL", "ADDR", &path]));
+        output.push(cli(socket, &["CLIENT", "KILL", "ADDR", &path, "SKIPME", "no"]));
+        output.push(cli(socket, &["CONFIG", "GET", "unixsocketperm"]));
+        output.push(cli(socket, &["CONFIG", "SET", "unixsocket", "/elsewhere"]));
+        output.push(cli(socket, &["CONFIG", "SET", "slowlog-log-slower-than", "0"]));
+        output.push(cli(socket, &["SLOWLOG", "GET", "1"]).contains(&path).to_string());
         // A large reply, and one that comes late.
         cli(socket, &["SETRANGE", "long", "3000000", "x"]);
-        said.push(cli(socket, &["GETRANGE", "long", "2999998", "-1"]).len().to_string());
-        said.push(cli(socket, &["GET", "long"]).len().to_string());
-        said.push(cli(socket, &["BLPOP", "list", "0.05"]));
-        said.push(cli(socket, &["DEBUG", "JMAP"]).chars().take(3).collect());
-        said
+        output.push(cli(socket, &["GETRANGE", "long", "2999998", "-1"]).len().to_string());
+        output.push(cli(socket, &["GET", "long"]).len().to_string());
+        output.push(cli(socket, &["BLPOP", "list", "0.05"]));
+        output.push(cli(socket, &["DEBUG", "JMAP"]).chars().take(3).collect());
+        output
     };
-    assert_eq!(said(&ours), said(&theirs));
+    assert_eq!(output(&ours), output(&theirs));
 
     // The client address shown by MONITOR.
     let mut watcher = ours.0.connect();
@@ -96,8 +96,8 @@ fn socket_file_is_removed_on_exit_and_stale_one_replaced() {
         .args(["server", "--port", "0", "--unixsocket", &path, "--dir", &home])
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&second.stderr).into_owned();
-    assert!(!second.status.success() && said.contains("another process listens there"), "{said}");
+    let output = String::from_utf8_lossy(&second.stderr).into_owned();
+    assert!(!second.status.success() && output.contains("another process listens there"), "{output}");
     cli(&socket, &["SHUTDOWN", "NOSAVE"]);
     assert!(alone.wait().unwrap().success());
     assert!(!socket.exists());

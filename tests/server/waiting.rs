@@ -28,7 +28,7 @@ const CASES: &[(&str, &[&str], &str)] = &[
 ];
 
 #[test]
-fn the_key_that_was_written_first_serves() {
+fn blocked_client_is_served_from_first_written_key() {
     for server in [Process::vedette(&[]), Process::redis(&[])] {
         let (mut waiting, mut writer) = (server.connect(), server.connect());
         for (command, others, want) in CASES {
@@ -67,8 +67,8 @@ fn consumer_is_notified_of_deleted_stream_behind_other_waiters() {
         second.send(&["XREADGROUP", "GROUP", "g", "c", "BLOCK", "0", "STREAMS", "s", ">"]);
         blocked(&mut writer, 2);
         writer.line("DEL s");
-        let told = second.next().expect("a reply");
-        assert_eq!(told.error(), Some("UNBLOCKED the stream key no longer exists"));
+        let reply = second.next().expect("a reply");
+        assert_eq!(reply.error(), Some("UNBLOCKED the stream key no longer exists"));
     }
 }
 
@@ -85,15 +85,18 @@ fn demotion_errors_and_disconnects_blocked_clients() {
         });
         assert!(other.line("REPLICAOF 127.0.0.1 1").is_ok());
         for wire in [&mut popping, &mut waiting] {
-            let told = wire.next().expect("an answer");
-            assert!(told.error().is_some_and(|text| text.starts_with("UNBLOCKED force unblock")), "{told:?}");
+            let reply = wire.next().expect("an answer");
+            assert!(
+                reply.error().is_some_and(|text| text.starts_with("UNBLOCKED force unblock")),
+                "{reply:?}"
+            );
             assert!(wire.next().is_none(), "the connection ends");
         }
     }
 }
 
 #[test]
-fn an_unblocked_wait_is_an_error_when_that_was_asked_for() {
+fn client_unblock_ends_wait_with_timeout_or_error() {
     for server in [Process::vedette(&[]), Process::redis(&[])] {
         let (mut waiting, mut other) = (server.connect(), server.connect());
         let id = waiting.line("CLIENT ID").as_integer().unwrap();

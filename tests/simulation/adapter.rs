@@ -68,7 +68,7 @@ pub fn is_leader(host: &SentinelHost) -> bool {
 
 /// The master reported to clients, or `None` if the sentinel's state may be stale.
 pub fn answer(core: &Sentinel, now: Now, group: &str) -> Option<(Address, u64)> {
-    core.is_fresh(now.mono).then(|| agreed(core, group)).flatten()
+    core.is_fresh(now.mono).then(|| committed_master(core, group)).flatten()
 }
 
 /// The fleet membership in this sentinel's ledger.
@@ -76,6 +76,6 @@ pub fn membership(host: &SentinelHost) -> Option<&Membership> {
     host.core.as_ref().map(|core| &core.ledger().membership)
 }
 
-pub fn agreed(core: &Sentinel, group: &str) -> Option<(Address, u64)> {
+pub fn committed_master(core: &Sentinel, group: &str) -> Option<(Address, u64)> {
     core.ledger().group(group).map(|group| (group.master.clone(), group.epoch))
 }

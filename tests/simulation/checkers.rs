@@ -43,8 +43,8 @@ pub struct Checkers {
     failure: Option<String>,
     masters: BTreeMap<u64, usize>,
     /// Committed address per epoch, and when a sentinel first applied it.
-    agreed: BTreeMap<u64, (Address, u64)>,
-    told: BTreeMap<u64, Address>,
+    committed: BTreeMap<u64, (Address, u64)>,
+    client_addresses: BTreeMap<u64, Address>,
     /// Values that WAIT confirmed on at least the sync quorum of replicas.
     promised: Values,
     acknowledged: Values,
@@ -55,7 +55,7 @@ pub struct Checkers {
     /// The first acknowledgement of each epoch.
     first_ack_us: BTreeMap<u64, u64>,
     events: BTreeMap<u64, Event>,
-    news: u64,
+    last_event_id: u64,
     /// Epochs of promotions that were forced or had a reported data loss risk.
     risky: BTreeSet<u64>,
     /// A loss was reported for a master that keeps its role, and it has not been reconfirmed yet.
@@ -72,9 +72,9 @@ pub struct Checkers {
     next_read: u64,
     /// Servers removed by an operator. Their copies no longer count.
     pub forgotten: BTreeSet<Address>,
-    lied: bool,
+    disk_lost_data: bool,
     /// The failover in progress was requested by an operator.
-    asked_for: bool,
+    operator_requested: bool,
     /// Counts of automatic failovers that changed the master, and of operator-requested ones.
     pub failovers: u64,
     pub switchovers: u64,
@@ -91,15 +91,15 @@ impl Checkers {
             quorum: plan.sync_quorum(),
             failure: None,
             masters: BTreeMap::new(),
-            agreed: BTreeMap::new(),
-            told: BTreeMap::new(),
+            committed: BTreeMap::new(),
+            client_addresses: BTreeMap::new(),
             promised: Values::default(),
             acknowledged: Values::default(),
             acknowledged_at: BTreeMap::new(),
             loss_epoch: 0,
             first_ack_us: BTreeMap::new(),
             events: BTreeMap::new(),
-            news: 0,
+            last_event_id: 0,
             risky: BTreeSet::new(),
             kept_at_risk: false,
             sync_set: String::new(),
@@ -111,8 +111,8 @@ impl Checkers {
             reads: BTreeMap::new(),
             next_read: 0,
             forgotten: BTreeSet::new(),
-            lied: false,
-            asked_for: false,
+            disk_lost_data: false,
+            operator_requested: false,
             failovers: 0,
             switchovers: 0,
             unchecked: 0,
@@ -129,18 +129,18 @@ impl Checkers {
 
     pub fn fail(&mut self, text: String) {
         // Losing synced data violates Raft's assumptions. From then on, only panics and liveness are checked.
-        if !self.lied || text.starts_with("P6") {
+        if !self.disk_lost_data || text.starts_with("P6") {
             self.failure.get_or_insert(text);
         }
     }
 
     /// Records that a sentinel's disk lost data that it had reported as synced.
-    pub fn lied(&mut self) {
-        self.lied = true;
+    pub fn record_disk_data_loss(&mut self) {
+        self.disk_lost_data = true;
     }
 
     pub fn may_give_up(&self) -> bool {
-        self.lied
+        self.disk_lost_data
     }
 
     /// I1 (one promotion per epoch) and I3a (confirmed writes survive), checked at promotion.
@@ -176,10 +176,16 @@ impl Checkers {
     ///
     /// `old_epoch` is the old master's epoch. After such a promotion it keeps serving until it is demoted,
     /// however many epochs follow.
-    pub fn still_vouched(&mut self, (old, reign): (usize, u64), successor: usize, epoch: u64, why: &str) {
-        if self.risky.range(reign + 1..=epoch).next().is_none() {
+    pub fn still_leased(
+        &mut self,
+        (old, old_epoch): (usize, u64),
+        successor: usize,
+        epoch: u64,
+        reason: &str,
+    ) {
+        if self.risky.range(old_epoch + 1..=epoch).next().is_none() {
             self.fail(format!(
-                "I4: node {successor} became master at epoch {epoch} while node {old} was vouched for ({why})"
+                "I4: node {successor} became master at epoch {epoch} while node {old} was vouched for ({reason})"
             ));
         }
     }
@@ -231,7 +237,7 @@ impl Checkers {
     }
 
     /// I6: with equal replication IDs, the shorter data set is a prefix of the longer.
-    pub fn same_history(&mut self, a: usize, b: usize, one: &Rc<Vec<u64>>, other: &Rc<Vec<u64>>) {
+    pub fn same_replid(&mut self, a: usize, b: usize, one: &Rc<Vec<u64>>, other: &Rc<Vec<u64>>) {
         let shared = one.len().min(other.len());
         // Divergence almost always shows at the tail.
         let from = shared.saturating_sub(512);
@@ -247,7 +253,7 @@ impl Checkers {
     }
 
     /// I4: nothing is acknowledged at an older epoch after the newer epoch's first acknowledgement.
-    pub fn acknowledged(&mut self, now_us: u64, node: usize, epoch: u64, value: u64, why: &str) {
+    pub fn acknowledged(&mut self, now_us: u64, node: usize, epoch: u64, value: u64, reason: &str) {
         // A server that lost its directory restarts unsupervised. Until it is discovered, its replies do not
         // count as acknowledgements and no WAIT on it succeeds.
         if !self.bundled || epoch == 0 {
@@ -264,7 +270,7 @@ impl Checkers {
         let taken = |newer: u64| self.risky.range(epoch + 1..=newer).next().is_some();
         if let Some(newer) = newer.filter(|newer| !taken(*newer)) {
             self.fail(format!(
-                "I4: node {node} acknowledged write {value} at epoch {epoch} after epoch {newer} had begun to ({why})"
+                "I4: node {node} acknowledged write {value} at epoch {epoch} after epoch {newer} had begun to ({reason})"
             ));
         }
         self.first_ack_us.entry(epoch).or_insert(now_us);
@@ -275,7 +281,7 @@ impl Checkers {
         }
     }
 
-    pub fn client_heard(&mut self, value: u64, acks: usize) {
+    pub fn client_got_ack(&mut self, value: u64, acks: usize) {
         // A reply that was in flight when the loss was accepted guarantees nothing.
         let lost = self.acknowledged_at.get(&value).is_some_and(|epoch| *epoch < self.loss_epoch);
         if acks >= self.quorum && !lost {
@@ -316,8 +322,8 @@ impl Checkers {
     }
 
     /// I1: one address per epoch.
-    pub fn agreed(&mut self, now_us: u64, _sentinel: usize, address: &Address, epoch: u64) {
-        let known = &self.agreed.entry(epoch).or_insert_with(|| (address.clone(), now_us)).0;
+    pub fn committed(&mut self, now_us: u64, _sentinel: usize, address: &Address, epoch: u64) {
+        let known = &self.committed.entry(epoch).or_insert_with(|| (address.clone(), now_us)).0;
         if known != address {
             let text = format!("I1: epoch {epoch} names both {known} and {address}");
             self.fail(text);
@@ -325,8 +331,8 @@ impl Checkers {
     }
 
     /// I2: all clients get the same address per epoch.
-    pub fn client_told(&mut self, address: &Address, epoch: u64) {
-        let known = self.told.entry(epoch).or_insert_with(|| address.clone());
+    pub fn client_got_address(&mut self, address: &Address, epoch: u64) {
+        let known = self.client_addresses.entry(epoch).or_insert_with(|| address.clone());
         if known != address {
             let text = format!("I2: clients were told {known} and {address}, both of epoch {epoch}");
             self.fail(text);
@@ -335,7 +341,7 @@ impl Checkers {
 
     /// P7: a sentinel gives a fresh answer or none.
     pub fn answered(&mut self, now_us: u64, sentinel: usize, address: &Address, epoch: u64) {
-        let newer = self.agreed.range(epoch + 1..).find(|(_, (_, since))| now_us > since + STALE_MAX_US);
+        let newer = self.committed.range(epoch + 1..).find(|(_, (_, since))| now_us > since + STALE_MAX_US);
         if let Some((newer, (master, since))) = newer {
             let late_ms = (now_us - since) / 1000;
             let text = format!(
@@ -386,9 +392,9 @@ impl Checkers {
     }
 
     /// Whether no sentinel has emitted this event before. Call once per event.
-    pub fn is_news(&mut self, event: &Event) -> bool {
-        let news = event.id > self.news;
-        self.news = self.news.max(event.id);
+    pub fn is_new_event(&mut self, event: &Event) -> bool {
+        let news = event.id > self.last_event_id;
+        self.last_event_id = self.last_event_id.max(event.id);
         news
     }
 
@@ -418,14 +424,14 @@ impl Checkers {
             _ => {}
         }
         if event.kind == EventKind::SwitchMaster {
-            *match self.asked_for {
-                _ if self.lied => &mut self.unchecked,
+            *match self.operator_requested {
+                _ if self.disk_lost_data => &mut self.unchecked,
                 true => &mut self.switchovers,
                 false => &mut self.failovers,
             } += 1;
         }
         if event.kind == EventKind::TryFailover {
-            self.asked_for = matches!(detail("cause"), Some("forced" | "manual"));
+            self.operator_requested = matches!(detail("cause"), Some("forced" | "manual"));
             self.forced = detail("cause") == Some("forced");
             match detail("cause") {
                 Some("forced") => drop(self.risky.insert(event.epoch.max(self.newest_attempt()))),
@@ -448,8 +454,8 @@ impl Checkers {
         let unread = detail("reason").and_then(|text| text.strip_suffix(" did not answer and may have more"));
         let given_up =
             unread.is_some_and(|names| names.split(", ").all(|name| !self.sync_set.contains(name)));
-        let is_taken = detail("kept").is_none() || self.forced || !self.safe || given_up;
-        if event.kind == EventKind::DataLossRisk && is_taken {
+        let is_accepted = detail("kept").is_none() || self.forced || !self.safe || given_up;
+        if event.kind == EventKind::DataLossRisk && is_accepted {
             let attempt = event.epoch.max(self.newest_attempt());
             self.risky.insert(attempt);
             self.kept_at_risk = detail("kept").is_some();

@@ -202,10 +202,10 @@ pub struct DataNode {
     pub synced: bool,
     stock_master: bool,
     /// The last assigned role, as in the state file, and whether it was assigned since startup.
-    told: &'static str,
-    told_anew: bool,
+    assigned_role: &'static str,
+    assigned_since_start: bool,
     /// The stale group, epoch and role on disk while the disk is full.
-    kept: Option<(GroupName, u64, &'static str)>,
+    stale_state_file: Option<(GroupName, u64, &'static str)>,
     /// Its former master, or the replicas that counted for its WAIT.
     peers: Vec<Address>,
     /// Stock only: the master in its configuration file.
@@ -226,10 +226,10 @@ pub struct DataNode {
     set_version: u64,
     set: Vec<Address>,
     /// The last LEASE allowed renewal requests.
-    on_call: bool,
-    called_us: u64,
+    may_request_lease: bool,
+    lease_requested_us: u64,
     /// Last acknowledgements of disconnected replicas: address, epoch and when the bytes were produced.
-    parted: Vec<(Address, u64, u64)>,
+    disconnected_acks: Vec<(Address, u64, u64)>,
     /// (position, produced at), oldest first.
     produced: VecDeque<(u64, u64)>,
     next_replid: u64,
@@ -280,9 +280,9 @@ impl DataNode {
             data: Rc::new(Vec::new()),
             synced: true,
             stock_master: false,
-            told: "still",
-            told_anew: false,
-            kept: None,
+            assigned_role: "still",
+            assigned_since_start: false,
+            stale_state_file: None,
             peers: Vec::new(),
             file: None,
             backlog: false,
@@ -297,9 +297,9 @@ impl DataNode {
             quorum: 0,
             set_version: 0,
             set: Vec::new(),
-            on_call: false,
-            called_us: 0,
-            parted: Vec::new(),
+            may_request_lease: false,
+            lease_requested_us: 0,
+            disconnected_acks: Vec::new(),
             produced: VecDeque::new(),
             next_replid: seed * 1000 + 2,
             paused_until_us: 0,
@@ -331,7 +331,7 @@ impl DataNode {
     /// The next start finds an empty directory and the original configuration file.
     pub fn replace_directory(&mut self) {
         self.directory += 1;
-        (self.group, self.epoch, self.kept) = (GroupName::default(), 0, None);
+        (self.group, self.epoch, self.stale_state_file) = (GroupName::default(), 0, None);
         self.peers.clear();
         self.presence = presence::Presence::default();
     }
@@ -355,7 +355,7 @@ impl DataNode {
     }
 
     /// A state summary for the trace.
-    pub fn standing(&self) -> String {
+    pub fn state_summary(&self) -> String {
         let before = self.replid2.map_or(String::new(), |(id, offset)| format!(", {id} up to {offset}"));
         let synced = if self.synced { "" } else { ", never synced" };
         format!("{:?} at {} of {}{before}{synced}", self.role, self.offset(), self.replid)
@@ -370,12 +370,12 @@ impl DataNode {
     pub fn kill(&mut self, keep_data: bool) -> Vec<(Address, u64)> {
         self.alive = false;
         if !keep_data {
-            self.forget();
+            self.discard_data();
         }
         self.drop_links()
     }
 
-    fn forget(&mut self) {
+    fn discard_data(&mut self) {
         self.data = Rc::new(Vec::new());
         self.replid = self.fresh_replid();
         self.replid2 = None;
@@ -388,8 +388,8 @@ impl DataNode {
         self.run += 1;
         self.pending.clear();
         self.produced.clear();
-        self.parted.clear();
-        self.on_call = false;
+        self.disconnected_acks.clear();
+        self.may_request_lease = false;
         self.lease_end_us = 0;
         self.set.clear();
         self.set_version = 0;
@@ -400,15 +400,15 @@ impl DataNode {
         self.hold = write_lease::WriteHold::default();
         self.paused_until_us = 0;
         self.fenced_at = None;
-        self.told_anew = false;
+        self.assigned_since_start = false;
         (self.apply_error, self.supplies, self.dirty) = (false, false, false);
         (self.failover, self.started_us) = (None, None);
         self.presence.restart();
         if !keep_data {
-            self.forget();
+            self.discard_data();
         }
-        if let Some((group, epoch, told)) = self.kept.take() {
-            (self.group, self.epoch, self.told) = (group, epoch, told);
+        if let Some((group, epoch, assigned_role)) = self.stale_state_file.take() {
+            (self.group, self.epoch, self.assigned_role) = (group, epoch, assigned_role);
         }
         if !keep_dir {
             self.replace_directory();
@@ -431,7 +431,7 @@ impl DataNode {
             }
         }
         if let Some(master) = self.file.clone() {
-            self.follow_anew(0, master);
+            self.start_following(0, master);
         }
     }
 
@@ -510,8 +510,8 @@ impl DataNode {
 
     /// Replies to writes that are acknowledged or timed out. Each reply requires a valid write lease.
     fn settle_writes(&mut self, now_us: u64, out: &mut Vec<Output>) {
-        let vouched = now_us < self.vouched_until() || self.bugs.unchecked_replies;
-        if self.role != Role::Master || !vouched {
+        let leased = now_us < self.lease_valid_until() || self.bugs.unchecked_replies;
+        if self.role != Role::Master || !leased {
             return;
         }
         let pending = std::mem::take(&mut self.pending);
@@ -540,9 +540,9 @@ impl DataNode {
                 self.append(now_us, 0, out);
             }
             self.settle_writes(now_us, out);
-            if now_us >= self.called_us + KEEPALIVE_US {
-                self.called_us = now_us;
-                self.call_for_lease(now_us, out);
+            if now_us >= self.lease_requested_us + KEEPALIVE_US {
+                self.lease_requested_us = now_us;
+                self.request_lease_renewal(now_us, out);
             }
         }
         self.detach_replicas(|_, replica| now_us >= replica.heard_us + REPL_TIMEOUT_US);
@@ -569,8 +569,8 @@ impl DataNode {
         }
     }
 
-    pub fn is_vouched(&self, now_us: u64) -> bool {
-        now_us < self.vouched_until()
+    pub fn has_lease(&self, now_us: u64) -> bool {
+        now_us < self.lease_valid_until()
     }
 
     /// Microseconds for which the link to the master has been up without interruption.

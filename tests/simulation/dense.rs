@@ -80,54 +80,54 @@ pub fn draw(plan: &Plan) -> Vec<Fault> {
 
 /// Faults triggered by a condition instead of a fixed time.
 #[derive(Default)]
-pub struct Relay {
+pub struct ChainedFaults {
     pub over: bool,
     waiting: VecDeque<usize>,
     since_us: u64,
-    struck: u64,
+    injected: u64,
 }
 
-impl Relay {
+impl ChainedFaults {
     pub fn over() -> Self {
-        Relay { over: true, ..Relay::default() }
+        ChainedFaults { over: true, ..ChainedFaults::default() }
     }
 }
 
 impl World {
     /// Queues the faults that have no fixed time.
-    pub fn begin_relay(&mut self) {
+    pub fn begin_chained_faults(&mut self) {
         let waits = |index: &usize| self.faults[*index].when != When::At;
-        self.relay.waiting = (0..self.faults.len()).filter(waits).collect();
-        self.relay.since_us = self.now_us;
+        self.chained_faults.waiting = (0..self.faults.len()).filter(waits).collect();
+        self.chained_faults.since_us = self.now_us;
     }
 
-    pub(super) fn keep_relay(&mut self) {
-        let Some(&index) = self.relay.waiting.front() else { return };
+    pub(super) fn advance_chained_faults(&mut self) {
+        let Some(&index) = self.chained_faults.waiting.front() else { return };
         // Delays count from when the previous fault was injected.
-        if self.now_us < self.relay.since_us {
+        if self.now_us < self.chained_faults.since_us {
             return;
         }
-        let long = self.now_us - self.relay.since_us > PATIENCE_US;
-        if !long && !self.is_whole(self.relay.struck.is_multiple_of(4)) {
+        let long = self.now_us - self.chained_faults.since_us > PATIENCE_US;
+        if !long && !self.has_recovered(self.chained_faults.injected.is_multiple_of(4)) {
             return;
         }
         let mut at_us = self.now_us + self.faults[index].at_ms * MS;
-        self.schedule(at_us, Event::Strike { index });
-        self.relay.waiting.pop_front();
-        self.relay.struck += 1;
-        self.relay.since_us = at_us + MS;
+        self.schedule(at_us, Event::InjectFault { index });
+        self.chained_faults.waiting.pop_front();
+        self.chained_faults.injected += 1;
+        self.chained_faults.since_us = at_us + MS;
         while let Some(&next) =
-            self.relay.waiting.front().filter(|next| self.faults[**next].when == When::Then)
+            self.chained_faults.waiting.front().filter(|next| self.faults[**next].when == When::Then)
         {
             at_us += self.faults[next].at_ms * MS;
-            self.schedule(at_us, Event::Strike { index: next });
-            self.relay.waiting.pop_front();
+            self.schedule(at_us, Event::InjectFault { index: next });
+            self.chained_faults.waiting.pop_front();
         }
     }
 
     /// Whether the last failover is complete: the leader is idle, the master has a lease and reaches a
     /// majority, and enough replicas (or all) follow it.
-    fn is_whole(&self, all: bool) -> bool {
+    fn has_recovered(&self, all: bool) -> bool {
         let Some(leader) = self.resolve_target(Who::Leader) else { return false };
         let group = self.sentinels[leader].core.as_ref().and_then(|core| core.ledger().group(GROUP));
         let Some(group) = group.filter(|group| group.failover.is_none() && !group.confirm) else {
@@ -136,7 +136,7 @@ impl World {
         let Some(master) = self.node_at(&group.master) else { return false };
         let (host, server) = (self.node_host(master), &self.nodes[master]);
         let serves = server.node.alive && !server.paused && server.node.role == Role::Master;
-        if !serves || !server.node.is_vouched(self.node_clock(master)) {
+        if !serves || !server.node.has_lease(self.node_clock(master)) {
             return false;
         }
         let reaches = |at: &Host| self.network.reachable(*at, host) && self.answer(*at).is_some();

@@ -27,37 +27,37 @@ pub enum Role {
 }
 
 #[derive(Default)]
-pub struct Moments {
+pub struct StepTrigger {
     awaited: Option<(Step, Role, Fault)>,
-    orders: usize,
-    pub came: bool,
+    commands_seen: usize,
+    pub fired: bool,
 }
 
-impl Moments {
+impl StepTrigger {
     pub fn on_event(&self, kind: EventKind) -> bool {
         matches!(&self.awaited, Some((Step::Told(awaited), ..)) if *awaited == kind)
     }
 
-    pub fn on_order(&mut self, argv: &[Vec<u8>]) -> bool {
+    pub fn on_command(&mut self, argv: &[Vec<u8>]) -> bool {
         let Some((Step::Obeyed(order, nth), ..)) = &self.awaited else { return false };
         let words: Vec<&[u8]> = order.split(' ').map(str::as_bytes).collect();
-        let is_it = argv.len() >= words.len() && argv.iter().zip(words).all(|(had, wanted)| had == wanted);
-        self.orders += usize::from(is_it);
-        is_it && self.orders == *nth
+        let is_match = argv.len() >= words.len() && argv.iter().zip(words).all(|(had, wanted)| had == wanted);
+        self.commands_seen += usize::from(is_match);
+        is_match && self.commands_seen == *nth
     }
 }
 
 impl World {
     pub(super) fn trigger_fault(&mut self) {
-        let Some((_, role, fault)) = self.moments.awaited.take() else { return };
-        let Some(who) = self.player(role) else { return };
-        self.moments.came = true;
+        let Some((_, role, fault)) = self.step_trigger.awaited.take() else { return };
+        let Some(who) = self.host_in_role(role) else { return };
+        self.step_trigger.fired = true;
         self.note(format!("--- now: {fault} to {who} ---"));
         self.inject_fault(&Fault { who, ..fault });
     }
 
     /// Resolves a role to a host. Node 0 was master when the failover began.
-    fn player(&self, role: Role) -> Option<Who> {
+    fn host_in_role(&self, role: Role) -> Option<Who> {
         let named = || {
             let cores = self.sentinels.iter().filter_map(|host| host.core.as_ref());
             let groups = cores.filter_map(|core| core.ledger().group(super::world::GROUP));
@@ -186,13 +186,13 @@ fn points() -> Vec<Point> {
 fn run_point(point: &Point) -> (Outcome, bool) {
     let mut world = World::new(point.plan.clone(), Vec::new());
     world.run_until(4_000_000);
-    world.moments.awaited = Some((point.step, point.role, point.fault.clone()));
+    world.step_trigger.awaited = Some((point.step, point.role, point.fault.clone()));
     world.inject_fault(&point.trigger);
     world.run_until(14_000_000);
     heal(&mut world);
     converge(&mut world);
-    let came = world.moments.came;
-    (super::outcome(world), came)
+    let fired = world.step_trigger.fired;
+    (super::outcome(world), fired)
 }
 
 #[test]
@@ -210,10 +210,10 @@ fn every_step_with_every_fault_for_every_role() {
             let (chosen, failures, unmet) = (&chosen, &failures, &unmet);
             scope.spawn(move || {
                 for point in chosen.iter().skip(worker).step_by(workers) {
-                    let (outcome, came) = run_point(point);
+                    let (outcome, fired) = run_point(point);
                     let name =
                         format!("{} / {:?} / {:?} / {}", point.trigger, point.step, point.role, point.fault);
-                    if !came {
+                    if !fired {
                         *unmet.lock().unwrap().entry(format!("{:?}", point.step)).or_default() += 1;
                     }
                     if let Some(failure) = &outcome.failure {

@@ -4,7 +4,7 @@
 
 use super::schedule::{self, Fault, Kind, Plan, When, Who};
 use super::world::{MS, World};
-use super::{SECOND, outcome, play, report, unsettled};
+use super::{SECOND, convergence_blocker, outcome, play, report};
 
 /// Which paths are long.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +33,7 @@ fn with_defaults(seed: u64, bundled: bool) -> Plan {
     Plan { bundled, down_after_ms: 5000, lease_ms: 500, ..Plan::calm(seed) }
 }
 
-fn spread(world: &mut World, distant: Distant, round_trip_ms: u64) {
+fn set_round_trips(world: &mut World, distant: Distant, round_trip_ms: u64) {
     for host in &mut world.nodes {
         host.node.round_trip_us = round_trip_ms * MS;
     }
@@ -59,7 +59,7 @@ fn slow_down(world: &mut World, sentinels: impl Iterator<Item = usize>, sync_ms:
     }
 }
 
-fn strike(world: &mut World, kind: Kind, who: Who) {
+fn inject(world: &mut World, kind: Kind, who: Who) {
     let fault = Fault { when: When::At, at_ms: 0, for_ms: 1_000_000, kind, who, with: Who::Nobody, size: 0 };
     world.inject_fault(&fault);
 }
@@ -68,9 +68,9 @@ fn step(world: &mut World) {
     world.run_until(world.now_us + 20 * MS);
 }
 
-fn wait_for(world: &mut World, what: &str, seconds: u64, is_so: impl Fn(&World) -> bool) {
+fn wait_for(world: &mut World, what: &str, seconds: u64, condition: impl Fn(&World) -> bool) {
     let deadline = world.now_us + seconds * SECOND;
-    while !world.checkers.failed() && !is_so(world) {
+    while !world.checkers.failed() && !condition(world) {
         if world.now_us > deadline {
             world.checkers.fail(format!("not within {seconds} s: {what}"));
         }
@@ -78,14 +78,15 @@ fn wait_for(world: &mut World, what: &str, seconds: u64, is_so: impl Fn(&World) 
     }
 }
 
-fn is_whole(world: &World) -> bool {
+fn is_healthy(world: &World) -> bool {
     let in_sync = |core: &vedette::sentinel::Sentinel| {
         let group = core.ledger().group(super::world::GROUP);
         group.is_some_and(|group| {
             group.sets.len() == 1 && group.sync_set().members.len() == world.plan.nodes - 1
         })
     };
-    unsettled(world).is_none() && world.sentinels.iter().filter_map(|host| host.core.as_ref()).all(in_sync)
+    convergence_blocker(world).is_none()
+        && world.sentinels.iter().filter_map(|host| host.core.as_ref()).all(in_sync)
 }
 
 fn terms(world: &World) -> Vec<u64> {
@@ -93,12 +94,12 @@ fn terms(world: &World) -> Vec<u64> {
 }
 
 /// Checks that all sentinels keep answering, the master stays writable, and no election occurs.
-fn stays_calm(world: &mut World, seconds: u64) {
+fn check_stable(world: &mut World, seconds: u64) {
     let (terms_before, until) = (terms(world), world.now_us + seconds * SECOND);
     while !world.checkers.failed() && world.now_us < until {
         step(world);
-        if let Some(why) = unsettled(world) {
-            world.checkers.fail(format!("nothing failed, but {why}"));
+        if let Some(reason) = convergence_blocker(world) {
+            world.checkers.fail(format!("nothing failed, but {reason}"));
         }
     }
     if terms(world) != terms_before {
@@ -114,21 +115,21 @@ fn forbid(world: &mut World, events: &[&str]) {
 }
 
 fn start_up(world: &mut World, seconds: u64) {
-    wait_for(world, "the group is healthy", seconds, is_whole);
+    wait_for(world, "the group is healthy", seconds, is_healthy);
     world.run_until(world.now_us + 10 * SECOND);
-    stays_calm(world, 10);
+    check_stable(world, 10);
     forbid(world, &["+sdown", "+odown", "+lease-lost", "+try-failover"]);
 }
 
 /// Injects a fault, and waits until all running sentinels report a new writable master.
 fn replace_master(world: &mut World, kind: Kind, seconds: u64) {
     let old = world.newest_master();
-    strike(world, kind, if kind == Kind::Switchover { Who::Nobody } else { Who::Master });
+    inject(world, kind, if kind == Kind::Switchover { Who::Nobody } else { Who::Master });
     wait_for(world, "another master serves", seconds, |world| {
         let Some(new) = world.newest_master().filter(|new| Some(*new) != old) else { return false };
         let server = &world.nodes[new].node;
         let mut running = (0..world.sentinels.len()).filter(|at| world.sentinels[*at].core.is_some());
-        server.is_vouched(world.node_clock(new))
+        server.has_lease(world.node_clock(new))
             && running.all(|at| world.answer(at).is_some_and(|(address, _)| address == server.address))
     });
     forbid(world, &["-failover-abort"]);
@@ -146,13 +147,13 @@ fn failovers_finish_at_round_trips_up_to_400_ms() {
         let round_trip_ms = [400, 120, 250, 60][seed as usize % 4];
         for (distant, bundled) in LAYOUTS.into_iter().flat_map(|layout| [(layout, true), (layout, false)]) {
             let mut world = World::new(with_defaults(seed, bundled), Vec::new());
-            spread(&mut world, distant, round_trip_ms);
+            set_round_trips(&mut world, distant, round_trip_ms);
             start_up(&mut world, 30);
             replace_master(&mut world, Kind::Switchover, 10);
-            wait_for(&mut world, "the group is healthy again", 30, is_whole);
+            wait_for(&mut world, "the group is healthy again", 30, is_healthy);
             forbid(&mut world, &["+sdown", "+lease-lost"]);
             if seed % 3 == 1 {
-                strike(&mut world, Kind::Kill, Who::Leader);
+                inject(&mut world, Kind::Kill, Who::Leader);
             }
             replace_master(&mut world, if seed % 3 == 2 { Kind::Pause } else { Kind::Kill }, 20);
             finish(world, &format!("{distant:?} at {round_trip_ms} ms"));
@@ -168,7 +169,7 @@ fn elections_settle_and_failovers_finish_at_up_to_1_s_per_sync() {
             let mut world = World::new(with_defaults(seed, seed % 4 < 3), Vec::new());
             slow_down(&mut world, 0..slow, sync_ms);
             start_up(&mut world, 60);
-            strike(&mut world, Kind::Kill, Who::Leader);
+            inject(&mut world, Kind::Kill, Who::Leader);
             replace_master(&mut world, Kind::Kill, 45);
             finish(world, &format!("{slow} disks at {sync_ms} ms"));
         }
@@ -179,12 +180,12 @@ fn elections_settle_and_failovers_finish_at_up_to_1_s_per_sync() {
 fn a_leader_whose_disk_turns_slow_or_hangs_is_replaced() {
     for (sync_ms, others_ms) in [(1000, 0), (500_000, 0), (500_000, 400)] {
         let mut world = World::new(with_defaults(1, true), Vec::new());
-        wait_for(&mut world, "the group is healthy", 10, is_whole);
+        wait_for(&mut world, "the group is healthy", 10, is_healthy);
         let leader = world.resolve_target(Who::Leader).unwrap();
         slow_down(&mut world, 0..3, others_ms);
         slow_down(&mut world, std::iter::once(leader), sync_ms);
         let old = world.newest_master();
-        strike(&mut world, Kind::Kill, Who::Master);
+        inject(&mut world, Kind::Kill, Who::Master);
         wait_for(&mut world, "another leader replaces the master", 20, |world| {
             world.newest_master() != old && world.resolve_target(Who::Leader).is_some_and(|now| now != leader)
         });
@@ -197,21 +198,21 @@ fn leases_return_to_their_configured_length_when_the_latency_ends() {
     let longest =
         |world: &World| world.sentinels[0].core.as_ref().and_then(|core| core.ledger().fleet.lease_ms);
     let mut world = World::new(with_defaults(1, true), Vec::new());
-    wait_for(&mut world, "the group is healthy", 10, is_whole);
-    spread(&mut world, Distant::Everything, 400);
-    wait_for(&mut world, "leases are longer", 15, |world| longest(world) >= Some(2000) && is_whole(world));
-    spread(&mut world, Distant::Everything, 0);
+    wait_for(&mut world, "the group is healthy", 10, is_healthy);
+    set_round_trips(&mut world, Distant::Everything, 400);
+    wait_for(&mut world, "leases are longer", 15, |world| longest(world) >= Some(2000) && is_healthy(world));
+    set_round_trips(&mut world, Distant::Everything, 0);
     wait_for(&mut world, "leases are short again", 20, |world| longest(world) == Some(500));
     finish(world, "latency that comes and goes");
 }
 
 #[test]
-fn the_invariants_hold_under_faults_with_distance_and_slow_disks() {
+fn invariants_hold_under_faults_with_latency_and_slow_disks() {
     for seed in seeds(12) {
         let plan = Plan { down_after_ms: 5000, lease_ms: 500, chaos_ms: 40_000, ..Plan::from_seed(seed) };
         let mut world = World::new(plan.clone(), schedule::draw(&plan));
         let (distant, round_trip_ms) = (LAYOUTS[seed as usize % 4], [400, 150, 0][seed as usize % 3]);
-        spread(&mut world, distant, round_trip_ms);
+        set_round_trips(&mut world, distant, round_trip_ms);
         let slow = world.rng.usize(0..=plan.sentinels);
         slow_down(&mut world, 0..slow, if round_trip_ms == 0 { 400 } else { 50 });
         play(&mut world);

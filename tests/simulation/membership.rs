@@ -17,13 +17,13 @@ fn draw(plan: &Plan) -> Vec<Fault> {
     faults.retain(|fault| !matches!(fault.kind, Kind::DiskLies | Kind::Add | Kind::Replace | Kind::Remove));
     let mut at_ms = 0;
     while at_ms < plan.chaos_ms {
-        let anybody = Who::Sentinel(rng.usize(0..plan.sentinels + plan.spares));
+        let any_sentinel = Who::Sentinel(rng.usize(0..plan.sentinels + plan.spares));
         let down_ms = rng.u64(1..1_500);
         faults.push(match rng.u32(0..20) {
             0 => fault(at_ms, down_ms, Kind::Relocate, Who::Nobody, 0),
             1..=2 => fault(at_ms, down_ms, Kind::Join, Who::Nobody, rng.i64(0..2)),
             3..=8 => fault(at_ms, down_ms, Kind::Wipe, Who::Leader, rng.i64(0..2)),
-            _ => fault(at_ms, down_ms, Kind::Wipe, anybody, rng.i64(0..2)),
+            _ => fault(at_ms, down_ms, Kind::Wipe, any_sentinel, rng.i64(0..2)),
         });
         at_ms += rng.u64(50..1_200);
     }
@@ -54,10 +54,10 @@ fn guarantees_hold_while_sentinels_lose_directories_join_and_move() {
 }
 
 /// Runs the faults without the final healing.
-fn after(plan: Plan, faults: Vec<Fault>, seconds: u64) -> World {
+fn run_faults(plan: Plan, faults: Vec<Fault>, seconds: u64) -> World {
     let mut world = World::new(plan, faults);
     for index in 0..world.faults.len() {
-        world.schedule(QUIET_US + world.faults[index].at_ms * MS, Event::Strike { index });
+        world.schedule(QUIET_US + world.faults[index].at_ms * MS, Event::InjectFault { index });
     }
     run_on(&mut world, seconds);
     world
@@ -81,7 +81,7 @@ fn two_wiped_sentinels_never_bootstrap_a_new_fleet() {
         fault(0, 10, Kind::Wipe, Who::Sentinel(2), 2),
         fault(5_000, 60_000, Kind::Kill, Who::Sentinel(0), 0),
     ];
-    let world = after(Plan::calm(1), faults, 12);
+    let world = run_faults(Plan::calm(1), faults, 12);
     for host in &world.sentinels[1..] {
         assert_eq!(host.core.as_ref().unwrap().term(), 0, "it took part in an election");
     }
@@ -91,7 +91,7 @@ fn two_wiped_sentinels_never_bootstrap_a_new_fleet() {
 fn an_unreachable_non_voter_expires_and_returns_with_its_directory() {
     let faults =
         vec![fault(0, 0, Kind::Join, Who::Nobody, 0), fault(3_000, 35_000, Kind::Kill, Who::Sentinel(3), 0)];
-    let mut world = after(Plan { spares: 1, ..Plan::calm(1) }, faults, 10);
+    let mut world = run_faults(Plan { spares: 1, ..Plan::calm(1) }, faults, 10);
     let all = [(1, false), (2, false), (3, false), (4, true)];
     assert_eq!(members(&world), all);
     run_on(&mut world, 26);
@@ -106,7 +106,7 @@ fn an_unreachable_non_voter_expires_and_returns_with_its_directory() {
 fn a_sentinel_that_missed_a_rolling_restart_catches_up() {
     let mut faults = vec![fault(0, 16_000, Kind::Kill, Who::Sentinel(4), 0)];
     faults.extend((0..4).map(|at| fault(1_000 + at as u64 * 3_500, 10, Kind::Wipe, Who::Sentinel(at), 0)));
-    let world = after(Plan { sentinels: 5, ..Plan::calm(1) }, faults, 20);
+    let world = run_faults(Plan { sentinels: 5, ..Plan::calm(1) }, faults, 20);
     assert!((0..4).all(|at| world.joining.directory(at) == 1), "a restart was skipped");
     assert_eq!(world.voters(), Ok(vec![0, 1, 2, 3, 4]));
 }

@@ -61,11 +61,11 @@ fn play(world: &mut World) {
     for index in 0..world.faults.len() {
         if world.faults[index].when == When::At {
             let at = QUIET_US + world.faults[index].at_ms * MS;
-            world.schedule(at, world::Event::Strike { index });
+            world.schedule(at, world::Event::InjectFault { index });
         }
     }
     world.run_until(QUIET_US);
-    world.begin_relay();
+    world.begin_chained_faults();
     world.run_until(QUIET_US + world.plan.chaos_ms * MS);
     heal(world);
     converge(world);
@@ -89,7 +89,7 @@ fn outcome(world: World) -> Outcome {
 /// guarantees allow it. The other hosts stay unreachable.
 fn heal(world: &mut World) {
     world.note("--- faults stop ---".into());
-    world.relay = dense::Relay::over();
+    world.chained_faults = dense::ChainedFaults::over();
     if world.plan.core {
         abandon(world);
     }
@@ -116,13 +116,13 @@ fn abandon(world: &mut World) {
         return;
     }
     // Repairing a disk that faked its syncs loses data, which may break another sentinel.
-    let lies = world.sentinels.iter().any(|host| host.disk.lies()) || world.checkers.may_give_up();
+    let lies = world.sentinels.iter().any(|host| host.disk.fakes_syncs()) || world.checkers.may_give_up();
     let lost = world.sentinels.iter().filter(|host| host.lost).count() + usize::from(lies);
     let spared = world.rng.usize(0..=((sentinels - 1) / 2).saturating_sub(lost));
     let first = world.rng.usize(0..sentinels);
     let candidates = (0..sentinels).map(|at| (first + at) % sentinels);
     let chosen: Vec<usize> = candidates
-        .filter(|at| !world.sentinels[*at].lost && !world.sentinels[*at].disk.lies())
+        .filter(|at| !world.sentinels[*at].lost && !world.sentinels[*at].disk.fakes_syncs())
         .take(spared)
         .collect();
     world.abandoned.extend(chosen);
@@ -139,7 +139,7 @@ fn abandon(world: &mut World) {
     });
     let master = world.newest_master().filter(|master| {
         let host = &world.nodes[*master];
-        let epoch = (0..sentinels).filter_map(|at| world.agreed(at)).map(|(_, epoch)| epoch).max();
+        let epoch = (0..sentinels).filter_map(|at| world.committed_master(at)).map(|(_, epoch)| epoch).max();
         let serves = host.node.alive && !host.paused && host.node.role == data_node::Role::Master;
         settled && serves && known(*master) && (!host.node.bundled || Some(host.node.epoch) == epoch)
     });
@@ -156,18 +156,18 @@ fn converge(world: &mut World) {
     let deadline = world.now_us + CONVERGE_US;
     let mut calm_us = 0;
     while !world.checkers.failed() && calm_us < SECOND {
-        let why = unsettled(world);
-        if why.is_some() && world.now_us + CONVERGE_US / 2 > deadline && world.needs_operator() {
+        let reason = convergence_blocker(world);
+        if reason.is_some() && world.now_us + CONVERGE_US / 2 > deadline && world.needs_operator() {
             world.note("the group needs an operator".into());
             world.left_to_operator = true;
             return;
         }
-        calm_us = if why.is_some() { 0 } else { calm_us + 100 * MS };
+        calm_us = if reason.is_some() { 0 } else { calm_us + 100 * MS };
         if world.now_us > deadline {
-            if let Some(why) = why {
+            if let Some(reason) = reason {
                 world.note_logs();
                 world.checkers.fail(format!(
-                    "P6: not converged {} s after the last fault: {why}",
+                    "P6: not converged {} s after the last fault: {reason}",
                     CONVERGE_US / SECOND
                 ));
             }
@@ -178,7 +178,7 @@ fn converge(world: &mut World) {
     }
     if !world.checkers.failed()
         && let Some(first) = world.voters().ok().and_then(|voters| voters.first().copied())
-        && let Some(master) = world.agreed(first).and_then(|(address, _)| world.node_at(&address))
+        && let Some(master) = world.committed_master(first).and_then(|(address, _)| world.node_at(&address))
     {
         world.compare();
         let data = world.nodes[master].node.data.clone();
@@ -188,14 +188,14 @@ fn converge(world: &mut World) {
 }
 
 /// The reason the world has not converged, if any.
-fn unsettled(world: &World) -> Option<String> {
+fn convergence_blocker(world: &World) -> Option<String> {
     let mut named = None;
     if world.has_lost_majority() {
         return None;
     }
     let voters = match world.voters() {
         Ok(voters) => voters,
-        Err(why) => return Some(why),
+        Err(reason) => return Some(reason),
     };
     for index in voters {
         let Some((address, epoch)) = world.answer(index) else {
@@ -225,7 +225,7 @@ fn unsettled(world: &World) -> Option<String> {
             if *role != data_node::Role::Master {
                 return Some(format!("{address} is to be master and is {role:?}"));
             }
-            if !host.node.is_vouched(world.node_clock(index)) {
+            if !host.node.has_lease(world.node_clock(index)) {
                 return Some(format!("{address} is master and not vouched for"));
             }
         } else if all_known && !group.knows(&host.node.address) {
@@ -263,8 +263,8 @@ fn report(plan: &Plan, outcome: &Outcome) -> String {
 #[ignore = "debugging tool: set VEDETTE_SEED or VEDETTE_SCHEDULE and pass --ignored"]
 fn replay() {
     let (mut plan, mut faults) = if let Ok(file) = std::env::var("VEDETTE_SCHEDULE") {
-        let text = std::fs::read_to_string(&file).unwrap_or_else(|why| panic!("{file}: {why}"));
-        schedule::read(&text).unwrap_or_else(|why| panic!("{file}: {why}"))
+        let text = std::fs::read_to_string(&file).unwrap_or_else(|reason| panic!("{file}: {reason}"));
+        schedule::read(&text).unwrap_or_else(|reason| panic!("{file}: {reason}"))
     } else if let Some(seed) = std::env::var("VEDETTE_SEED").ok().and_then(|text| text.parse().ok()) {
         (sweep::shape_from_env(Plan::mixed)(seed), Vec::new())
     } else {

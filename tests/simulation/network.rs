@@ -14,7 +14,7 @@ const HOSTS_MAX: usize = 24;
 const RETRANSMIT_US: u64 = 200_000;
 /// Maximum wait for one segment. A real connection would be replaced by then; the model continues the old one
 /// instead.
-const GIVEN_UP_US: u64 = 2_000_000;
+const RETRANSMIT_MAX_US: u64 = 2_000_000;
 
 /// A network fault. The same value is used to end it.
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ pub enum Delivery {
     Lost,
 }
 
-fn place(from: Host, to: Host) -> usize {
+fn link_index(from: Host, to: Host) -> usize {
     from * HOSTS_MAX + to
 }
 
@@ -80,16 +80,16 @@ impl Network {
     }
 
     pub fn set_round_trip(&mut self, a: Host, b: Host, round_trip_us: u64) {
-        self.distance_us[place(a, b)] = round_trip_us / 2;
-        self.distance_us[place(b, a)] = round_trip_us / 2;
+        self.distance_us[link_index(a, b)] = round_trip_us / 2;
+        self.distance_us[link_index(b, a)] = round_trip_us / 2;
     }
 
     pub fn distance_us(&self, from: Host, to: Host) -> u64 {
-        self.distance_us[place(from, to)]
+        self.distance_us[link_index(from, to)]
     }
 
     pub fn is_blocked(&self, from: Host, to: Host) -> bool {
-        self.holds[place(from, to)] + self.loses[place(from, to)] > 0
+        self.holds[link_index(from, to)] + self.loses[link_index(from, to)] > 0
     }
 
     pub fn reachable(&self, a: Host, b: Host) -> bool {
@@ -97,34 +97,34 @@ impl Network {
     }
 
     /// Whether the path between `a` and `b` is free of faults.
-    pub fn is_sound(&self, a: Host, b: Host) -> bool {
+    pub fn is_fault_free(&self, a: Host, b: Host) -> bool {
         self.reachable(a, b)
-            && self.slow_us[place(a, b)] + self.slow_us[place(b, a)] + self.extra_us == 0
+            && self.slow_us[link_index(a, b)] + self.slow_us[link_index(b, a)] + self.extra_us == 0
             && self.loss + self.duplicate + self.reorder == 0
     }
 
-    pub fn begin(&mut self, trouble: &NetworkFault) {
-        self.change(trouble, true);
+    pub fn begin(&mut self, fault: &NetworkFault) {
+        self.change(fault, true);
     }
 
-    pub fn end(&mut self, trouble: &NetworkFault) {
-        self.change(trouble, false);
+    pub fn end(&mut self, fault: &NetworkFault) {
+        self.change(fault, false);
     }
 
-    fn change(&mut self, trouble: &NetworkFault, begins: bool) {
+    fn change(&mut self, fault: &NetworkFault, begins: bool) {
         let step = |value: &mut u32, by: u32| *value = if begins { *value + by } else { *value - by };
-        match trouble {
+        match fault {
             NetworkFault::Blocks { pairs, lose } => {
                 let table = if *lose { &mut self.loses } else { &mut self.holds };
                 for &(from, to) in pairs {
-                    let count = &mut table[place(from, to)];
+                    let count = &mut table[link_index(from, to)];
                     *count = if begins { *count + 1 } else { *count - 1 };
                 }
             }
             // If two overlap on one link, ending the later one ends both.
             NetworkFault::Slow { pairs, most_us } => {
                 for &(from, to) in pairs {
-                    self.slow_us[place(from, to)] = if begins { *most_us } else { 0 };
+                    self.slow_us[link_index(from, to)] = if begins { *most_us } else { 0 };
                 }
             }
             NetworkFault::Delay { most_us } => self.extra_us = if begins { *most_us } else { 0 },
@@ -137,7 +137,7 @@ impl Network {
     pub fn delay(&mut self, from: Host, to: Host) -> u64 {
         let (low, high) = self.delay_us;
         let mut delay = self.rng.u64(low..=high) + self.distance_us(from, to);
-        let most = self.slow_us[place(from, to)] + self.extra_us;
+        let most = self.slow_us[link_index(from, to)] + self.extra_us;
         if most > 0 {
             delay += self.rng.u64(most / 8..=most);
         }
@@ -147,15 +147,15 @@ impl Network {
     /// Decides the delivery of a message. Streams stay ordered, so a lost segment delays all later ones. Peer
     /// frames may also be lost, duplicated or reordered.
     pub fn send(&mut self, now_us: u64, channel: u64, from: Host, to: Host, stream: bool) -> Delivery {
-        if self.loses[place(from, to)] > 0 {
+        if self.loses[link_index(from, to)] > 0 {
             return Delivery::Lost;
         }
-        if self.holds[place(from, to)] > 0 {
+        if self.holds[link_index(from, to)] > 0 {
             return Delivery::Held;
         }
         let mut at = now_us + self.delay(from, to);
         if self.loss > 0 {
-            let (mut again_us, latest) = (RETRANSMIT_US, at + GIVEN_UP_US);
+            let (mut again_us, latest) = (RETRANSMIT_US, at + RETRANSMIT_MAX_US);
             while at < latest && self.rng.u32(0..100) < self.loss {
                 if !stream {
                     return Delivery::Lost;

@@ -25,7 +25,7 @@ pub struct NewestCopy {
     /// It has not restarted since it was chosen.
     master_runs: bool,
     /// The server that the ledger names. Differs from `master` after Redis' own FAILOVER.
-    agreed: usize,
+    committed: usize,
     /// Since when the present leader could read each server without interruption.
     readable_since: Vec<Option<u64>>,
     attempt_began_us: Option<u64>,
@@ -44,7 +44,7 @@ impl NewestCopy {
             lineage: Values::default(),
             master: 0,
             master_runs: true,
-            agreed: 0,
+            committed: 0,
             readable_since: vec![None; plan.nodes],
             attempt_began_us: None,
             ordered: vec![false; plan.nodes],
@@ -113,7 +113,7 @@ impl NewestCopy {
         for (node, server) in servers.iter().enumerate() {
             let readable =
                 self.readable_since[node].is_some_and(|since| since + READABLE_AFTER_US <= began_us);
-            let replaced_master = node == self.agreed && node == self.master;
+            let replaced_master = node == self.committed && node == self.master;
             if !readable || replaced_master || !server.synced {
                 continue;
             }
@@ -131,7 +131,7 @@ impl NewestCopy {
 
     /// The ledger names this server as master from now on.
     pub fn published(&mut self, node: usize, servers: &[&DataNode]) {
-        self.agreed = node;
+        self.committed = node;
         // A second FAILOVER can overtake the decision that follows the first.
         let replica_of_master = Role::Replica { master: servers[self.master].address.clone() };
         if node != self.master && self.master_runs && servers[node].role == replica_of_master {

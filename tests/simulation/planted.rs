@@ -110,14 +110,14 @@ fn every_planted_bug_is_caught() {
             Some((plan, outcome)) => {
                 let text = outcome.failure.unwrap_or_default();
                 // A seed that also fails without the bug proves nothing about the checkers.
-                let sound = Plan {
+                let without_bug = Plan {
                     bugs: Default::default(),
                     node_bugs: Default::default(),
                     shell_bugs: Default::default(),
                     ..plan.clone()
                 };
-                let same = run(sound.clone(), draw(&sound));
-                assert!(same.failure.is_none(), "without {}:\n{}", bug.name, report(&sound, &same));
+                let same = run(without_bug.clone(), draw(&without_bug));
+                assert!(same.failure.is_none(), "without {}:\n{}", bug.name, report(&without_bug, &same));
                 println!("{}: caught at seed {}: {text}", bug.name, plan.seed);
             }
             None => {
@@ -151,11 +151,15 @@ fn rare_bugs_are_caught_by_their_schedules() {
         let name = path.file_stem().and_then(|name| name.to_str()).unwrap_or_default();
         let bug = named(name);
         let text = std::fs::read_to_string(&path).expect("it can be read");
-        let (plan, faults) = read(&text).unwrap_or_else(|why| panic!("{}: {why}", path.display()));
+        let (plan, faults) = read(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         let caught = (plan.seed..plan.seed + 30).find_map(|seed| {
             let plan = Plan { seed, ..plan.clone() };
-            let sound = run(plan.clone(), faults.clone());
-            assert!(sound.failure.is_none(), "{name}, without the bug:\n{}", report(&plan, &sound));
+            let without_bug = run(plan.clone(), faults.clone());
+            assert!(
+                without_bug.failure.is_none(),
+                "{name}, without the bug:\n{}",
+                report(&plan, &without_bug)
+            );
             let mut plan = plan;
             (bug.plant)(&mut plan);
             run(plan, faults.clone()).failure.map(|failure| format!("seed {seed}: {failure}"))

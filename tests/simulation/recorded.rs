@@ -20,13 +20,13 @@ use vedette::resp::Reply;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Delay before comparing again, because an acknowledgement or GETACK may be in flight.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const LEASE_MS: &str = "2000";
 
 /// The model or the real servers that run the script.
 trait Side {
     fn address(&self, node: usize) -> Address;
-    fn ask(&mut self, node: usize, words: &[String]) -> Reply;
+    fn ask(&mut self, node: usize, args: &[String]) -> Reply;
     /// Writes a new value. Returns `OK`, the error code or, with `wait`, the number of acknowledgements.
     fn write(&mut self, node: usize, wait: Option<usize>) -> String;
     fn keys(&mut self, node: usize) -> i64;
@@ -46,7 +46,7 @@ struct Model {
     deadline_us: u64,
     next_value: u64,
     written: BTreeMap<u64, Result<usize, &'static str>>,
-    flying: VecDeque<(usize, usize, u64, ReplMessage)>,
+    in_flight: VecDeque<(usize, usize, u64, ReplMessage)>,
 }
 
 impl Model {
@@ -60,17 +60,17 @@ impl Model {
             deadline_us: 0,
             next_value: 0,
             written: BTreeMap::new(),
-            flying: VecDeque::new(),
+            in_flight: VecDeque::new(),
         }
     }
 
-    fn obey(&mut self, from: usize, outputs: Vec<Output>) {
+    fn execute_outputs(&mut self, from: usize, outputs: Vec<Output>) {
         for output in outputs {
             match output {
                 Output::Repl { to, message } => {
                     let target = self.nodes.iter().position(|node| node.address == to && node.alive);
                     if let Some(to) = target {
-                        self.flying.push_back((from, to, self.nodes[to].run, message));
+                        self.in_flight.push_back((from, to, self.nodes[to].run, message));
                     }
                 }
                 Output::Written { value, result } => drop(self.written.insert(value, result)),
@@ -84,17 +84,17 @@ impl Model {
 
     /// Delivers all in-flight messages immediately.
     fn deliver(&mut self) {
-        while let Some((from, to, run, message)) = self.flying.pop_front() {
+        while let Some((from, to, run, message)) = self.in_flight.pop_front() {
             let from = self.nodes[from].address.clone();
             if self.nodes[to].alive && self.nodes[to].run == run {
                 let mut out = Vec::new();
                 self.nodes[to].on_repl(self.now_us, &from, message, &mut out);
-                self.obey(to, out);
+                self.execute_outputs(to, out);
             }
         }
     }
 
-    fn pass(&mut self, us: u64) {
+    fn advance(&mut self, us: u64) {
         let until = self.now_us + us;
         while self.now_us < until {
             self.now_us += 10_000;
@@ -102,7 +102,7 @@ impl Model {
                 if self.nodes[index].alive {
                     let mut out = Vec::new();
                     self.nodes[index].tick(self.now_us, &mut out);
-                    self.obey(index, out);
+                    self.execute_outputs(index, out);
                 }
             }
             self.deliver();
@@ -115,11 +115,11 @@ impl Side for Model {
         self.nodes[node].address.clone()
     }
 
-    fn ask(&mut self, node: usize, words: &[String]) -> Reply {
-        let argv: Vec<Vec<u8>> = words.iter().map(|word| word.clone().into_bytes()).collect();
+    fn ask(&mut self, node: usize, args: &[String]) -> Reply {
+        let argv: Vec<Vec<u8>> = args.iter().map(|word| word.clone().into_bytes()).collect();
         let mut out = Vec::new();
         let reply = self.nodes[node].command(self.now_us, &argv, &mut out);
-        self.obey(node, out);
+        self.execute_outputs(node, out);
         self.deliver();
         reply
     }
@@ -128,14 +128,14 @@ impl Side for Model {
         self.next_value += 1;
         let (value, mut out) = (self.next_value, Vec::new());
         self.nodes[node].write(self.now_us, value, wait.unwrap_or(0), &mut out);
-        self.obey(node, out);
+        self.execute_outputs(node, out);
         self.deliver();
         self.begins_to_wait();
         while !self.written.contains_key(&value) && self.waits_on() {}
         match (self.written.get(&value), wait) {
             (Some(Ok(acks)), Some(_)) => format!("{acks} acknowledged"),
             (Some(Ok(_)), None) => "OK".into(),
-            (Some(Err(why)), _) => why.split(' ').next().unwrap_or("").into(),
+            (Some(Err(error)), _) => error.split(' ').next().unwrap_or("").into(),
             (None, _) => "nothing".into(),
         }
     }
@@ -148,7 +148,7 @@ impl Side for Model {
         let from = node;
         for (to, link) in self.nodes[node].kill(false) {
             if let Some(to) = self.nodes.iter().position(|node| node.address == to && node.alive) {
-                self.flying.push_back((from, to, self.nodes[to].run, ReplMessage::Closed { link }));
+                self.in_flight.push_back((from, to, self.nodes[to].run, ReplMessage::Closed { link }));
             }
         }
         self.deliver();
@@ -159,7 +159,7 @@ impl Side for Model {
     }
 
     fn later(&mut self, ms: u64) {
-        self.pass(ms * 1000);
+        self.advance(ms * 1000);
     }
 
     fn begins_to_wait(&mut self) {
@@ -167,14 +167,14 @@ impl Side for Model {
     }
 
     fn waits_on(&mut self) -> bool {
-        self.pass(20_000);
+        self.advance(20_000);
         self.now_us < self.deadline_us
     }
 }
 
 struct Real {
     processes: Vec<Process>,
-    orders: Vec<Wire>,
+    admins: Vec<Wire>,
     clients: Vec<Wire>,
     deadline: Instant,
     next_value: u64,
@@ -189,7 +189,7 @@ impl Real {
         };
         let processes: Vec<Process> = (0..count).map(start).collect();
         Real {
-            orders: processes.iter().map(Process::connect).collect(),
+            admins: processes.iter().map(Process::connect).collect(),
             clients: processes.iter().map(Process::connect).collect(),
             processes,
             deadline: Instant::now(),
@@ -204,8 +204,8 @@ impl Side for Real {
         Address::new("127.0.0.1", self.processes[node].port)
     }
 
-    fn ask(&mut self, node: usize, words: &[String]) -> Reply {
-        self.orders[node].ask(&words.iter().map(String::as_str).collect::<Vec<_>>())
+    fn ask(&mut self, node: usize, args: &[String]) -> Reply {
+        self.admins[node].ask(&args.iter().map(String::as_str).collect::<Vec<_>>())
     }
 
     fn write(&mut self, node: usize, wait: Option<usize>) -> String {
@@ -234,7 +234,7 @@ impl Side for Real {
     }
 
     fn keys(&mut self, node: usize) -> i64 {
-        self.orders[node].ask(&["DBSIZE"]).as_integer().unwrap_or(-1)
+        self.admins[node].ask(&["DBSIZE"]).as_integer().unwrap_or(-1)
     }
 
     fn kill(&mut self, node: usize) {
@@ -243,7 +243,7 @@ impl Side for Real {
 
     fn start(&mut self, node: usize) {
         self.processes[node].restart();
-        self.orders[node] = self.processes[node].connect();
+        self.admins[node] = self.processes[node].connect();
         self.clients[node] = self.processes[node].connect();
     }
 
@@ -260,7 +260,7 @@ impl Side for Real {
     }
 
     fn waits_on(&mut self) -> bool {
-        std::thread::sleep(LOOK_AGAIN);
+        std::thread::sleep(POLL_INTERVAL);
         Instant::now() < self.deadline
     }
 }
@@ -268,18 +268,18 @@ impl Side for Real {
 /// Normalizes IDs so that both sides are comparable: the first replication ID seen is #1.
 #[derive(Default)]
 struct Names {
-    histories: Vec<String>,
+    replids: Vec<String>,
 }
 
 impl Names {
-    fn history(&mut self, id: &str) -> String {
+    fn replid(&mut self, id: &str) -> String {
         if id.bytes().all(|byte| byte == b'0') {
             return "-".into();
         }
-        let known = self.histories.iter().position(|known| known == id);
+        let known = self.replids.iter().position(|known| known == id);
         let index = known.unwrap_or_else(|| {
-            self.histories.push(id.to_owned());
-            self.histories.len() - 1
+            self.replids.push(id.to_owned());
+            self.replids.len() - 1
         });
         format!("#{}", index + 1)
     }
@@ -301,31 +301,31 @@ fn info(side: &mut dyn Side, node: usize) -> BTreeMap<String, String> {
     text.lines().filter_map(|l| l.trim().split_once(':')).map(|(k, v)| (k.to_owned(), v.to_owned())).collect()
 }
 
-fn number(words: &BTreeMap<String, String>, name: &str) -> i64 {
-    words.get(name).and_then(|text| text.parse().ok()).unwrap_or(-1)
+fn number(args: &BTreeMap<String, String>, name: &str) -> i64 {
+    args.get(name).and_then(|text| text.parse().ok()).unwrap_or(-1)
 }
 
 /// The observable state of every server.
-fn look(side: &mut dyn Side, names: &mut Names, alive: &[bool]) -> Vec<String> {
+fn observe(side: &mut dyn Side, names: &mut Names, alive: &[bool]) -> Vec<String> {
     let infos: Vec<_> = (0..alive.len()).map(|node| alive[node].then(|| info(side, node))).collect();
-    let most = |history: &str| {
-        let same = infos.iter().flatten().filter(|i| i.get("master_replid").is_some_and(|id| id == history));
+    let most = |replid: &str| {
+        let same = infos.iter().flatten().filter(|i| i.get("master_replid").is_some_and(|id| id == replid));
         same.map(|i| number(i, "master_repl_offset")).max()
     };
     let mut lines = Vec::new();
     for (node, shown) in infos.iter().enumerate() {
         let Some(shown) = shown else { continue };
         let of = |name: &str| shown.get(name).map_or("", String::as_str).to_owned();
-        let history = of("master_replid");
+        let replid = of("master_replid");
         let offset = number(shown, "master_repl_offset");
         let mut line = format!(
             "{} role={} replid={} replid2={} second={} offset={} slaves={} keys={}",
             char::from(b'a' + node as u8),
             of("role"),
-            names.history(&history),
-            names.history(&of("master_replid2")),
+            names.replid(&replid),
+            names.replid(&of("master_replid2")),
             if number(shown, "second_repl_offset") > 0 { "set" } else { "-1" },
-            match (of("master_link_status").as_str(), most(&history) == Some(offset)) {
+            match (of("master_link_status").as_str(), most(&replid) == Some(offset)) {
                 // It may or may not have missed keep-alives.
                 ("down", _) => "any",
                 (_, true) => "most",
@@ -354,18 +354,18 @@ fn look(side: &mut dyn Side, names: &mut Names, alive: &[bool]) -> Vec<String> {
     lines
 }
 
-fn shown(reply: &Reply, words: &[String], names: &mut Names) -> String {
+fn normalize_reply(reply: &Reply, args: &[String], names: &mut Names) -> String {
     if let Some(error) = reply.error() {
-        let mut said = error.split(' ');
-        let code = said.next().unwrap_or("");
+        let mut text = error.split(' ');
+        let code = text.next().unwrap_or("");
         // The epoch or group follows the error code.
-        let more = matches!(code, "STALEEPOCH").then(|| said.next().unwrap_or(""));
+        let more = matches!(code, "STALEEPOCH").then(|| text.next().unwrap_or(""));
         return more.map_or_else(|| code.to_owned(), |more| format!("{code} {more}"));
     }
     if let (Some("FENCE"), Some([_, id, _, id2, second, silence, synced])) =
-        (words.get(1).map(String::as_str), reply.as_array())
+        (args.get(1).map(String::as_str), reply.as_array())
     {
-        let ids = [id, id2].map(|id| names.history(id.as_str().unwrap_or("?")));
+        let ids = [id, id2].map(|id| names.replid(id.as_str().unwrap_or("?")));
         return format!(
             "fenced {} {} second={} silence={} synced={:?}",
             ids[0],
@@ -386,23 +386,23 @@ fn shown(reply: &Reply, words: &[String], names: &mut Names) -> String {
 
 /// Runs a script and returns one line of output per step. A `look` step adds a line per server.
 fn play(side: &mut dyn Side, count: usize, steps: &[&str], expected: &[String]) -> Vec<String> {
-    let (mut names, mut told) = (Names::default(), Vec::new());
+    let (mut names, mut transcript) = (Names::default(), Vec::new());
     let mut alive = vec![true; count];
     for (index, step) in steps.iter().enumerate() {
         let expected = expected.get(index).map(String::as_str);
         side.expects(expected);
-        let words: Vec<&str> = step.split_whitespace().collect();
-        let said = match words.as_slice() {
+        let args: Vec<&str> = step.split_whitespace().collect();
+        let said = match args.as_slice() {
             ["look"] => {
                 // Offsets and acknowledgements may be on their way.
                 side.begins_to_wait();
-                let mut seen = look(side, &mut names, &alive).join("\n  ");
+                let mut seen = observe(side, &mut names, &alive).join("\n  ");
                 let mut again = 0;
                 let as_expected =
                     |seen: &str| expected.is_none_or(|line| line == format!("{step} -> {seen}"));
                 while (again < 4 || !as_expected(&seen)) && side.waits_on() {
                     again += 1;
-                    seen = look(side, &mut names, &alive).join("\n  ");
+                    seen = observe(side, &mut names, &alive).join("\n  ");
                 }
                 seen
             }
@@ -428,11 +428,11 @@ fn play(side: &mut dyn Side, count: usize, steps: &[&str], expected: &[String]) 
                         _ => of("vedette_role") == *whom || of("role") == *whom,
                     }
                 };
-                let mut so = met(side);
-                while !so && side.waits_on() {
-                    so = met(side);
+                let mut is_met = met(side);
+                while !is_met && side.waits_on() {
+                    is_met = met(side);
                 }
-                so.to_string()
+                is_met.to_string()
             }
             ["kill", who] => {
                 side.kill(index_of(who));
@@ -449,11 +449,10 @@ fn play(side: &mut dyn Side, count: usize, steps: &[&str], expected: &[String]) 
                 let members: Vec<String> =
                     set.iter().map(|m| side.address(index_of(&m[1..])).to_string()).collect();
                 let mut grant = |echo: i64| {
-                    let words =
-                        ["VEDETTE", "LEASE", "g", epoch, LEASE_MS, &echo.to_string(), quorum, version];
-                    let mut words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-                    words.push(members.join(","));
-                    side.ask(node, &words)
+                    let args = ["VEDETTE", "LEASE", "g", epoch, LEASE_MS, &echo.to_string(), quorum, version];
+                    let mut args: Vec<String> = args.iter().map(|word| (*word).to_owned()).collect();
+                    args.push(members.join(","));
+                    side.ask(node, &args)
                 };
                 let first = grant(0);
                 let echo = first.as_array().and_then(|items| items.first()?.as_integer());
@@ -464,7 +463,7 @@ fn play(side: &mut dyn Side, count: usize, steps: &[&str], expected: &[String]) 
                         // Whether the replicas also back the lease yet depends on timing.
                         format!("epoch {} vouched {} version {}", of(epoch), of(vouched) > 0, of(version))
                     }
-                    _ => shown(&second, &[], &mut names),
+                    _ => normalize_reply(&second, &[], &mut names),
                 }
             }
             [who, "set"] => side.write(index_of(who), None),
@@ -482,13 +481,13 @@ fn play(side: &mut dyn Side, count: usize, steps: &[&str], expected: &[String]) 
                     }
                 }
                 let reply = side.ask(index_of(who), &sent);
-                shown(&reply, &sent, &mut names)
+                normalize_reply(&reply, &sent, &mut names)
             }
             _ => panic!("unknown step: {step}"),
         };
-        told.push(format!("{step} -> {said}"));
+        transcript.push(format!("{step} -> {said}"));
     }
-    told
+    transcript
 }
 
 /// Each script begins with `stock N` or `bundled N`.

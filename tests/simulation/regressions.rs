@@ -19,7 +19,7 @@ fn regression_schedules_pass() {
     assert!(!files.is_empty(), "no schedules in {}", folder().display());
     for file in files {
         let text = std::fs::read_to_string(&file).expect("it can be read");
-        let (plan, faults) = read(&text).unwrap_or_else(|why| panic!("{}: {why}", file.display()));
+        let (plan, faults) = read(&text).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
         let outcome = run(plan.clone(), faults.clone());
         if outcome.failure.is_some() {
             panic!("{}\n{}", file.display(), report(&plan, &outcome));

@@ -293,26 +293,26 @@ fn draw_one(plan: &Plan, rng: &mut Rng, at_ms: u64, kind: Kind, persistent: bool
         0 => Who::Sentinel(rng.usize(0..plan.sentinels)),
         _ => Who::Node(rng.usize(0..plan.nodes)),
     };
-    let anybody = [sentinel, node, Who::Master, Who::Master, Who::Leader][rng.usize(0..5)];
+    let any_host = [sentinel, node, Who::Master, Who::Master, Who::Leader][rng.usize(0..5)];
     let lose = i64::from(rng.u32(0..3) == 0);
     let for_ms = rng.u64(50..6_000);
     let of = |list: &[i64], rng: &mut Rng| list[rng.usize(0..list.len())];
     let (who, with, size) = match kind {
-        Kind::Kill if persistent => (anybody, Who::Nobody, of(&[0, 0, 0, 3], rng)),
-        Kind::Kill => (anybody, Who::Nobody, of(&[1, 1, 1, 2], rng)),
-        Kind::Bounce => (anybody, Who::Nobody, of(&[0, 1, 1, 2, 3, 4], rng)),
-        Kind::Pause | Kind::DiskFull => (anybody, Who::Nobody, 0),
-        Kind::Isolate => (anybody, Who::Nobody, lose),
+        Kind::Kill if persistent => (any_host, Who::Nobody, of(&[0, 0, 0, 3], rng)),
+        Kind::Kill => (any_host, Who::Nobody, of(&[1, 1, 1, 2], rng)),
+        Kind::Bounce => (any_host, Who::Nobody, of(&[0, 1, 1, 2, 3, 4], rng)),
+        Kind::Pause | Kind::DiskFull => (any_host, Who::Nobody, 0),
+        Kind::Isolate => (any_host, Who::Nobody, lose),
         Kind::Split => (Who::Nobody, Who::Nobody, rng.i64(0..1 << 16)),
-        Kind::OneWay if rng.bool() => (other, anybody, lose),
-        Kind::OneWay | Kind::Cut => (anybody, other, lose),
-        Kind::Slow => (anybody, other, rng.i64(50..600)),
+        Kind::OneWay if rng.bool() => (other, any_host, lose),
+        Kind::OneWay | Kind::Cut => (any_host, other, lose),
+        Kind::Slow => (any_host, other, rng.i64(50..600)),
         Kind::Delay => (Who::Nobody, Who::Nobody, rng.i64(5..150)),
         Kind::Loss => (Who::Nobody, Who::Nobody, of(&[1, 5, 10, 30], rng)),
         Kind::Duplicate | Kind::Reorder => (Who::Nobody, Who::Nobody, of(&[1, 10, 40], rng)),
         Kind::WallJump => (sentinel, Who::Nobody, of(&[-86_400_000, -3_000, 2_000, 3_600_000], rng)),
-        Kind::Drift => (anybody, Who::Nobody, rng.i64(-4_000..4_000)),
-        Kind::DiskSlow => (anybody, Who::Nobody, of(&[20, 100, 500], rng)),
+        Kind::Drift => (any_host, Who::Nobody, rng.i64(-4_000..4_000)),
+        Kind::DiskSlow => (any_host, Who::Nobody, of(&[20, 100, 500], rng)),
         Kind::DiskTorn => (if rng.bool() { Who::Leader } else { sentinel }, Who::Nobody, rng.i64(0..2)),
         Kind::DiskLies => (liar, Who::Nobody, 0),
         Kind::Add | Kind::Reset => (Who::Nobody, Who::Nobody, 0),

@@ -116,7 +116,7 @@ fn guarantees_hold_under_every_seed() {
     let seeds_max = seeds.unwrap_or(if failovers.is_some() { u64::MAX } else { usual });
     let failovers_max = failovers.unwrap_or(u64::MAX);
     let started = Instant::now();
-    let told_at = Mutex::new(Instant::now());
+    let reported_at = Mutex::new(Instant::now());
     let summary = |totals: &Totals| {
         let (seconds, hours) = (started.elapsed().as_secs_f64(), totals.virtual_us as f64 / 3.6e9);
         format!(
@@ -133,13 +133,14 @@ fn guarantees_hold_under_every_seed() {
         )
     };
     // Write to stderr directly, because the test runner hides the output of passing tests.
-    let tell = |totals: &Totals| drop(writeln!(std::io::stderr(), "simulator: {}", summary(totals)));
+    let print_progress =
+        |totals: &Totals| drop(writeln!(std::io::stderr(), "simulator: {}", summary(totals)));
     let first = number("VEDETTE_FIRST").unwrap_or(1);
     let (failure, totals) = sweep(first, shape_from_env(Plan::mixed), |totals| {
-        let mut told_at = told_at.lock().unwrap();
-        if told_at.elapsed().as_secs() >= 60 {
-            *told_at = Instant::now();
-            tell(totals);
+        let mut reported_at = reported_at.lock().unwrap();
+        if reported_at.elapsed().as_secs() >= 60 {
+            *reported_at = Instant::now();
+            print_progress(totals);
         }
         totals.seeds >= seeds_max || totals.failovers >= failovers_max
     });
@@ -147,13 +148,13 @@ fn guarantees_hold_under_every_seed() {
         println!("{}", summary(&totals));
         fail_with_schedule(&plan, &outcome);
     }
-    tell(&totals);
+    print_progress(&totals);
     assert!(totals.failovers > totals.seeds / 4, "too few failovers: {}", summary(&totals));
 }
 
 /// Uses 1% of the sweep's seeds, and at least 12.
 #[test]
-fn a_seed_tells_the_same_story_twice() {
+fn same_seed_gives_same_digest() {
     let count = (number("VEDETTE_SEEDS").unwrap_or(600) / 100).clamp(12, 1000);
     for seed in (1..=count).map(|n| n * 7) {
         let plan = match seed % 4 {

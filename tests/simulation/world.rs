@@ -68,11 +68,11 @@ pub struct NodeHost {
     clock: Clock,
     deferred: VecDeque<Event>,
     /// Since when it has been fault-free and reachable by a majority of sentinels.
-    well_since: Option<u64>,
+    healthy_since: Option<u64>,
     /// Since when the server itself has been fault-free, regardless of the network.
-    sound_since: Option<u64>,
+    fault_free_since: Option<u64>,
     /// Since when its path to each other server has been fault-free.
-    ways_since: Vec<Option<u64>>,
+    paths_fault_free_since: Vec<Option<u64>>,
     /// The sentinel whose LEASE came last, and its connection.
     lessor: Option<(usize, u64)>,
     /// The last connection on which each sentinel sent a VEDETTE command.
@@ -87,9 +87,9 @@ impl NodeHost {
             stutter_us: 0,
             clock,
             deferred: VecDeque::new(),
-            well_since: None,
-            sound_since: None,
-            ways_since: vec![None; own_nodes],
+            healthy_since: None,
+            fault_free_since: None,
+            paths_fault_free_since: vec![None; own_nodes],
             lessor: None,
             supervisors: BTreeMap::new(),
         }
@@ -117,14 +117,14 @@ pub struct World {
     pub digest: u64,
     /// Hosts excluded from the final healing.
     pub abandoned: BTreeSet<Host>,
-    pub relay: super::dense::Relay,
-    troubles: BTreeMap<u64, NetworkFault>,
+    pub chained_faults: super::dense::ChainedFaults,
+    network_faults: BTreeMap<u64, NetworkFault>,
     queue: Queue,
     held: Vec<(Host, Host, u64, Event)>,
     sequence: u64,
     next_channel: u64,
     /// Triggers faults at a given step of a failover.
-    pub moments: super::grid::Moments,
+    pub step_trigger: super::grid::StepTrigger,
     pub left_to_operator: bool,
     pub joining: joining::Joining,
     addresses: addresses::Addresses,
@@ -175,13 +175,13 @@ impl World {
             trace: Vec::new(),
             digest: 0xcbf2_9ce4_8422_2325,
             abandoned: BTreeSet::new(),
-            relay: Default::default(),
-            troubles: BTreeMap::new(),
+            chained_faults: Default::default(),
+            network_faults: BTreeMap::new(),
             queue: Queue::default(),
             held: Vec::new(),
             sequence: 0,
             next_channel: 0,
-            moments: Default::default(),
+            step_trigger: Default::default(),
             left_to_operator: false,
             addresses: Default::default(),
             other: Default::default(),
@@ -313,16 +313,16 @@ impl World {
         self.schedule(self.now_us + 1000 * MS, down);
     }
 
-    pub(super) fn begin(&mut self, trouble: NetworkFault, for_us: u64) {
+    pub(super) fn begin_network_fault(&mut self, trouble: NetworkFault, for_us: u64) {
         self.network.begin(&trouble);
         self.sequence += 1;
         let id = self.sequence;
-        self.troubles.insert(id, trouble);
-        self.schedule(self.now_us + for_us, Event::Mend { trouble: id });
+        self.network_faults.insert(id, trouble);
+        self.schedule(self.now_us + for_us, Event::NetworkFaultEnd { trouble: id });
     }
 
     fn end_network_fault(&mut self, id: u64) {
-        if let Some(trouble) = self.troubles.remove(&id) {
+        if let Some(trouble) = self.network_faults.remove(&id) {
             self.network.end(&trouble);
             self.note(format!("over: {}", self.describe(&trouble)));
             self.deliver_held();
@@ -339,7 +339,7 @@ impl World {
 
     /// Unblocks all paths except those of abandoned hosts.
     pub fn heal_network(&mut self) {
-        for trouble in std::mem::take(&mut self.troubles).into_values() {
+        for trouble in std::mem::take(&mut self.network_faults).into_values() {
             self.network.end(&trouble);
         }
         if !self.abandoned.is_empty() {
@@ -412,18 +412,18 @@ impl World {
     fn catch_up(&mut self, host: Host) {
         while !self.is_stalled(host) {
             let Some(event) = self.deferred(host).pop_front() else { break };
-            self.take(event);
+            self.handle_event(event);
         }
     }
 
     fn dispatch(&mut self, event: Event) {
         match self.recipient(&event) {
             Some(host) if self.is_stalled(host) => self.deferred(host).push_back(event),
-            _ => self.take(event),
+            _ => self.handle_event(event),
         }
     }
 
-    fn take(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         match event {
             Event::Wake { sentinel, generation } => {
                 if self.sentinels[sentinel].wake_generation == generation {
@@ -498,16 +498,16 @@ impl World {
             Event::ClientTurn => self.client_turn(),
             Event::Resume { host } => self.resume(host),
             Event::Restart { host, keep_data, keep_dir } => self.restart(host, keep_data, keep_dir),
-            Event::Strike { index } => self.strike(index),
-            Event::Mend { trouble } => self.end_network_fault(trouble),
-            Event::DiskMend { host, generation } => self.on_disk_repair(host, generation),
+            Event::InjectFault { index } => self.inject_scheduled_fault(index),
+            Event::NetworkFaultEnd { trouble } => self.end_network_fault(trouble),
+            Event::DiskFaultEnd { host, generation } => self.on_disk_repair(host, generation),
             Event::Synced { sentinel, life } => self.synced(sentinel, life),
             Event::Stutter { node, until_us } => self.stutter(node, until_us),
-            Event::ApplyMend { node } => self.nodes[node].node.apply_fault = None,
+            Event::ApplyFaultEnd { node } => self.nodes[node].node.apply_fault = None,
             Event::Probe => {
                 self.schedule(self.now_us + PROBE_US, Event::Probe);
                 self.probe();
-                self.keep_relay();
+                self.advance_chained_faults();
                 self.run_deployment();
                 self.run_other_installation();
             }

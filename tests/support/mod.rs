@@ -20,7 +20,7 @@ pub const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A script that writes its key, then returns 'over' once the given number of clients are connected. The test
 /// thus controls its duration regardless of machine speed.
-pub const UNTIL_CLIENTS_CAME: &str = "redis.call('SET', KEYS[1], 'x') local came repeat \
+pub const WAIT_FOR_CLIENTS_SCRIPT: &str = "redis.call('SET', KEYS[1], 'x') local came repeat \
     for n = 1, 100000 do end \
     came = tonumber(string.match(redis.call('INFO', 'clients'), 'connected_clients:(%d+)')) \
     until came >= tonumber(ARGV[1]) return 'over'";
@@ -54,15 +54,15 @@ pub fn fleet_port_base() -> u16 {
 
 /// Polls until the condition holds, or panics at the deadline.
 #[track_caller]
-pub fn eventually(what: &str, is_so: impl FnMut() -> bool) {
-    eventually_telling(what, String::new, is_so);
+pub fn eventually(what: &str, condition: impl FnMut() -> bool) {
+    eventually_with_logs(what, String::new, condition);
 }
 
 /// Like `eventually`, but includes `logs` in the panic message.
 #[track_caller]
-pub fn eventually_telling(what: &str, logs: impl Fn() -> String, mut is_so: impl FnMut() -> bool) {
+pub fn eventually_with_logs(what: &str, logs: impl Fn() -> String, mut condition: impl FnMut() -> bool) {
     let start = Instant::now();
-    while !is_so() {
+    while !condition() {
         assert!(start.elapsed() < DEADLINE, "never happened: {what}\n{}", logs());
         std::thread::sleep(Duration::from_millis(10));
     }
@@ -163,7 +163,7 @@ impl Process {
             }
             // NOAUTH counts as ready; LOADING does not.
             let answer = Wire::try_connect(self.port).and_then(|mut wire| wire.try_ask(&["PING"]));
-            if answer.is_some_and(|reply| !reply.error().is_some_and(|why| why.starts_with("LOADING"))) {
+            if answer.is_some_and(|reply| !reply.error().is_some_and(|error| error.starts_with("LOADING"))) {
                 return true;
             }
             std::thread::sleep(Duration::from_millis(10));

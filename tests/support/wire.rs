@@ -26,8 +26,8 @@ impl Wire {
 
     /// Sends a command and waits for the reply.
     #[track_caller]
-    pub fn ask(&mut self, words: &[&str]) -> Reply {
-        self.try_ask(words).unwrap_or_else(|| panic!("no reply to {words:?}"))
+    pub fn ask(&mut self, args: &[&str]) -> Reply {
+        self.try_ask(args).unwrap_or_else(|| panic!("no reply to {args:?}"))
     }
 
     /// Sends a command line, split at spaces.
@@ -36,14 +36,14 @@ impl Wire {
         self.ask(&line.split_whitespace().collect::<Vec<_>>())
     }
 
-    pub fn try_ask(&mut self, words: &[&str]) -> Option<Reply> {
-        self.send(words)?;
+    pub fn try_ask(&mut self, args: &[&str]) -> Option<Reply> {
+        self.send(args)?;
         self.next()
     }
 
-    pub fn send(&mut self, words: &[&str]) -> Option<()> {
+    pub fn send(&mut self, args: &[&str]) -> Option<()> {
         let mut bytes = Vec::new();
-        encode::command(&mut bytes, words);
+        encode::command(&mut bytes, args);
         self.stream.write_all(&bytes).ok()
     }
 
@@ -110,9 +110,9 @@ impl Wire {
     }
 
     /// Reads until no byte has arrived for `duration`, and returns all bytes.
-    pub fn bytes_until_silent_for(&mut self, while_: Duration) -> Vec<u8> {
+    pub fn bytes_until_silent_for(&mut self, duration: Duration) -> Vec<u8> {
         let mut bytes = std::mem::take(&mut self.buffer);
-        let _ = self.stream.set_read_timeout(Some(while_));
+        let _ = self.stream.set_read_timeout(Some(duration));
         let mut piece = vec![0; 1 << 20];
         while let Ok(count @ 1..) = self.stream.read(&mut piece) {
             bytes.extend_from_slice(&piece[..count]);
@@ -122,11 +122,11 @@ impl Wire {
     }
 
     /// Whether no byte arrives within `duration`.
-    pub fn is_silent_for(&mut self, while_: Duration) -> bool {
+    pub fn is_silent_for(&mut self, duration: Duration) -> bool {
         if !self.buffer.is_empty() {
             return false;
         }
-        let _ = self.stream.set_read_timeout(Some(while_));
+        let _ = self.stream.set_read_timeout(Some(duration));
         let mut one = [0];
         // Unlike `read`, this retries when a signal for another test's child interrupts it.
         let silent = matches!(self.stream.read_exact(&mut one), Err(error) if matches!(error.kind(), std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut));

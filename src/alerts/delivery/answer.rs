@@ -10,15 +10,15 @@ use crate::model::webhook::{Progress, shorten};
 use crate::stdx::time::{Duration, Now};
 use std::collections::BTreeMap;
 
-const FIRST_RETRY: Duration = Duration::from_secs(1);
-const LAST_RETRY: Duration = Duration::from_secs(300);
+const RETRY_DELAY_BASE: Duration = Duration::from_secs(1);
+const RETRY_DELAY_CAP: Duration = Duration::from_secs(300);
 const GIVE_UP_AFTER: Duration = Duration::from_secs(24 * 3600);
 /// Attempts for a message that the receiver rejects as invalid. Kept low so that later events are not
 /// blocked.
 pub(super) const REJECTED_ATTEMPTS_MAX: u32 = 5;
 
 impl Webhook {
-    pub(super) fn answered(
+    pub(super) fn on_response(
         &mut self,
         now: Now,
         ring: &BTreeMap<u64, BufferedEvent>,
@@ -27,7 +27,7 @@ impl Webhook {
         actions: &mut Vec<Action>,
     ) {
         if self.renewal.in_flight {
-            return self.renewal_answered(now, answer, actions);
+            return self.on_renewal_response(now, answer, actions);
         }
         let Some(flight) = self.in_flight.take() else { return };
         let Some(owned_since) = self.owned_since else { return };
@@ -40,8 +40,8 @@ impl Webhook {
         else {
             return;
         };
-        let (judged, why, retry_after) = self.classify_response(answer);
-        match judged {
+        let (outcome, why, retry_after) = self.classify_response(answer);
+        match outcome {
             Verdict::Taken => {
                 self.failures_in_a_row = 0;
                 self.rejections = 0;
@@ -53,13 +53,13 @@ impl Webhook {
                     return;
                 }
                 self.delivered += 1;
-                return self.done(flight, None, actions);
+                return self.finish_event(flight, None, actions);
             }
             Verdict::Gone => return self.disable(&why, actions),
             Verdict::Unfit => self.rejections += 1,
             Verdict::Later => {}
         }
-        self.failed(&why, actions);
+        self.record_failure(&why, actions);
         let wait = self.backoff(jitter).max(retry_after.unwrap_or_default().min(RETRY_AFTER_MAX));
         self.retry_at = Some(now.mono + wait);
         let given_up = if self.rejections >= REJECTED_ATTEMPTS_MAX {
@@ -95,14 +95,14 @@ impl Webhook {
 
     pub(super) fn disable(&mut self, why: &str, actions: &mut Vec<Action>) {
         let why = format!("{why}: disabled until 'vedette webhooks enable'");
-        self.failed(&why, actions);
+        self.record_failure(&why, actions);
         self.disabled = Some(why.clone());
         let (webhook, up_to) = (self.target.name.clone(), self.cursor);
         let progress = Progress { webhook, up_to, disabled: Some(shorten(&why)), ..Progress::default() };
         actions.push(Action::Progress(progress));
     }
 
-    fn failed(&mut self, why: &str, actions: &mut Vec<Action>) {
+    fn record_failure(&mut self, why: &str, actions: &mut Vec<Action>) {
         self.failures += 1;
         self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
         // Log a persistent failure once at the start and then about once per hour.
@@ -118,7 +118,7 @@ impl Webhook {
     /// receiver at once.
     fn backoff(&self, jitter: f64) -> Duration {
         let doublings = self.failures_in_a_row.clamp(1, 16);
-        let most = FIRST_RETRY.saturating_mul(1 << doublings).min(LAST_RETRY);
+        let most = RETRY_DELAY_BASE.saturating_mul(1 << doublings).min(RETRY_DELAY_CAP);
         most.mul_f64(0.5 + 0.5 * jitter.clamp(0.0, 1.0))
     }
 }

@@ -21,7 +21,7 @@ impl Webhook {
         actions.push(Action::Notice { webhook: self.target.name.clone(), text });
         self.rejections = 0;
         let letter = is_reported_when_dropped(event.kind).then(|| DeadLetter { event, why: shorten(why) });
-        self.done(flight, letter, actions);
+        self.finish_event(flight, letter, actions);
     }
 
     /// Skips events that are older than the ring and can no longer be delivered.

@@ -156,7 +156,7 @@ impl Delivery {
                     webhook.owned_since = None;
                 }
             }
-            Input::Answered { webhook, answer } => self.answered(now, &webhook, answer, actions),
+            Input::Answered { webhook, answer } => self.on_response(now, &webhook, answer, actions),
         }
         // Message ids contain the cluster name. Without it, receivers could not recognize a duplicate after a
         // restart.
@@ -205,11 +205,11 @@ impl Delivery {
         }
     }
 
-    fn answered(&mut self, now: Now, name: &str, answer: Answer, actions: &mut Vec<Action>) {
-        let chance = self.rng.f64();
+    fn on_response(&mut self, now: Now, name: &str, answer: Answer, actions: &mut Vec<Action>) {
+        let jitter = self.rng.f64();
         let ring = &self.ring;
         if let Some(webhook) = self.webhooks.iter_mut().find(|webhook| webhook.target.name == name) {
-            webhook.answered(now, ring, answer, chance, actions);
+            webhook.on_response(now, ring, answer, jitter, actions);
         }
     }
 }

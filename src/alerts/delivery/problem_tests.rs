@@ -45,10 +45,10 @@ impl Harness {
 
     fn own(&mut self) {
         let office = WebhookAssignment { from: self.last_id + 1, ..WebhookAssignment::default() };
-        self.give(Input::Own { webhook: "ops".into(), office });
+        self.feed(Input::Own { webhook: "ops".into(), office });
     }
 
-    fn give(&mut self, input: Input) {
+    fn feed(&mut self, input: Input) {
         let mut next = Some(input);
         while let Some(input) = next.take() {
             let mut actions = Vec::new();
@@ -80,7 +80,7 @@ impl Harness {
 
     fn emit(&mut self, event: Event) {
         self.last_id = event.id;
-        self.give(Input::Event(event));
+        self.feed(Input::Event(event));
     }
 
     fn event(&mut self, kind: EventKind, port: u16) {
@@ -96,7 +96,7 @@ impl Harness {
         let until = self.now().mono + duration;
         while let Some(at) = self.delivery.next_wakeup().filter(|at| *at <= until) {
             self.elapsed_ms = self.elapsed_ms.max(at.as_micros().div_ceil(1000));
-            self.give(Input::Tick);
+            self.feed(Input::Tick);
         }
         self.elapsed_ms = until.as_millis();
     }
@@ -173,7 +173,7 @@ fn without_a_majority_a_sentinel_renews_alerts_for_a_limited_time() {
     let mut am = Harness::leader("alertmanager");
     am.event(EventKind::ODown, 1);
     am.wait(MINUTE);
-    am.give(Input::Disown { webhook: "ops".into() });
+    am.feed(Input::Disown { webhook: "ops".into() });
     am.delivery.set_majority_lost(Some(am.now().mono));
     let before = am.received.len();
     am.wait(STANDBY_FROM - INTERVAL);
@@ -324,7 +324,7 @@ fn discord_gets_a_pause_when_its_limit_is_used_up_and_is_disabled_by_404() {
         discord.delivery.handle(discord.now(), Input::Event(event), &mut Vec::new());
     }
     let answer = Answer::Status { code: 204, retry_after: Some(Duration::from_secs(2)) };
-    discord.give(Input::Answered { webhook: "ops".into(), answer });
+    discord.feed(Input::Answered { webhook: "ops".into(), answer });
     discord.status = 404;
     discord.wait(60 * MINUTE);
     assert_eq!(discord.received.iter().map(|(at, _)| at - START_MS).collect::<Vec<_>>(), [2000]);

@@ -82,7 +82,7 @@ impl Webhook {
     }
 
     /// A failed renewal does not add to the back-off of events.
-    pub(super) fn renewal_answered(&mut self, now: Now, answer: Answer, actions: &mut Vec<Action>) {
+    pub(super) fn on_renewal_response(&mut self, now: Now, answer: Answer, actions: &mut Vec<Action>) {
         self.renewal.in_flight = false;
         let (verdict, why, retry_after) = self.classify_response(answer);
         match verdict {

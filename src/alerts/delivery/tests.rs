@@ -35,7 +35,7 @@ impl Harness {
         Harness { delivery, now_ms: 0, actions: Vec::new() }
     }
 
-    fn give(&mut self, input: Input) -> Vec<Action> {
+    fn feed(&mut self, input: Input) -> Vec<Action> {
         let mut actions = Vec::new();
         self.delivery.handle(Now::at_millis(self.now_ms), input, &mut actions);
         self.actions.extend(actions.iter().filter(|a| matches!(a, Action::Notice { .. })).map(|a| match a {
@@ -48,18 +48,18 @@ impl Harness {
     }
 
     fn event(&mut self, id: u64, kind: EventKind) -> Vec<Action> {
-        self.give(Input::Event(event(id, kind)))
+        self.feed(Input::Event(event(id, kind)))
     }
 
     fn own(&mut self, webhook: &str, from: u64) -> Vec<Action> {
-        self.give(Input::Own {
+        self.feed(Input::Own {
             webhook: webhook.into(),
             office: WebhookAssignment { from, ..WebhookAssignment::default() },
         })
     }
 
     fn answer(&mut self, webhook: &str, code: u16) -> Vec<Action> {
-        self.give(Input::Answered {
+        self.feed(Input::Answered {
             webhook: webhook.into(),
             answer: Answer::Status { code, retry_after: None },
         })
@@ -70,7 +70,7 @@ impl Harness {
         let at = self.delivery.next_wakeup().expect("a wakeup is scheduled").as_micros().div_ceil(1000);
         let slept = at.saturating_sub(self.now_ms);
         self.now_ms = at.max(self.now_ms);
-        (slept, self.give(Input::Tick))
+        (slept, self.feed(Input::Tick))
     }
 
     fn notices(&self) -> Vec<&str> {
@@ -113,117 +113,117 @@ fn to(webhook: &str, id: u64) -> Vec<(String, u64)> {
 
 #[test]
 fn events_go_out_one_at_a_time_and_in_order() {
-    let mut story = Harness::with(&["ops"]);
+    let mut harness = Harness::with(&["ops"]);
     assert!(
-        story.event(1, EventKind::Monitor).is_empty(),
+        harness.event(1, EventKind::Monitor).is_empty(),
         "a node that does not own the webhook sends nothing"
     );
-    assert_eq!(sent(&story.own("ops", 1)), to("ops", 1));
-    assert!(sent(&story.event(2, EventKind::ODown)).is_empty(), "one request in flight");
-    let after = story.answer("ops", 200);
+    assert_eq!(sent(&harness.own("ops", 1)), to("ops", 1));
+    assert!(sent(&harness.event(2, EventKind::ODown)).is_empty(), "one request in flight");
+    let after = harness.answer("ops", 200);
     assert_eq!(progress(&after), [(1, 0)]);
     assert_eq!(sent(&after), to("ops", 2));
-    assert_eq!(progress(&story.answer("ops", 204)), [(2, 0)]);
-    assert_eq!(story.delivery.next_wakeup(), None);
+    assert_eq!(progress(&harness.answer("ops", 204)), [(2, 0)]);
+    assert_eq!(harness.delivery.next_wakeup(), None);
 }
 
 #[test]
 fn filtered_events_are_skipped_and_cursor_commit_is_deferred() {
-    let mut story = Harness::with(&["ops"]);
-    story.own("ops", 1);
+    let mut harness = Harness::with(&["ops"]);
+    harness.own("ops", 1);
     for id in 1..=40 {
-        assert!(story.event(id, EventKind::Replica).is_empty(), "a notice; the filter wants warnings");
+        assert!(harness.event(id, EventKind::Replica).is_empty(), "a notice; the filter wants warnings");
     }
-    let (slept, actions) = story.sleep();
+    let (slept, actions) = harness.sleep();
     assert_eq!(slept, 5_000);
     assert_eq!(progress(&actions), [(40, 0)], "one commit for all forty");
-    assert_eq!(story.delivery.next_wakeup(), None);
+    assert_eq!(harness.delivery.next_wakeup(), None);
 }
 
 #[test]
 fn retries_back_off_and_keep_the_id() {
-    let mut story = Harness::with(&["ops"]);
-    story.own("ops", 1);
-    assert_eq!(sent(&story.event(1, EventKind::SwitchMaster)), to("ops", 1));
+    let mut harness = Harness::with(&["ops"]);
+    harness.own("ops", 1);
+    assert_eq!(sent(&harness.event(1, EventKind::SwitchMaster)), to("ops", 1));
     let mut waits = Vec::new();
     for _ in 0..12 {
-        assert!(progress(&story.answer("ops", 503)).is_empty());
-        let (slept, actions) = story.sleep();
+        assert!(progress(&harness.answer("ops", 503)).is_empty());
+        let (slept, actions) = harness.sleep();
         assert_eq!(sent(&actions), to("ops", 1));
         waits.push(slept);
     }
     assert!((1_000..=2_000).contains(&waits[0]), "{waits:?}");
     assert!(waits.iter().all(|wait| (1_000..=300_000).contains(wait)), "{waits:?}");
     assert!(waits[11] >= 150_000, "{waits:?}");
-    let status = story.delivery.status();
+    let status = harness.delivery.status();
     assert_eq!((status[0].pending, status[0].failures, status[0].delivered_up_to), (1, 12, 0));
-    assert_eq!(progress(&story.answer("ops", 200)), [(1, 0)]);
-    assert_eq!(story.delivery.status()[0].last_error, None);
+    assert_eq!(progress(&harness.answer("ops", 200)), [(1, 0)]);
+    assert_eq!(harness.delivery.status()[0].last_error, None);
 }
 
 #[test]
 fn retry_after_is_capped_at_one_hour() {
-    let mut story = Harness::with(&["ops"]);
-    story.own("ops", 1);
-    story.event(1, EventKind::SwitchMaster);
-    let patience = |s| Answer::Status { code: 429, retry_after: Some(Duration::from_secs(s)) };
-    story.give(Input::Answered { webhook: "ops".into(), answer: patience(60) });
-    assert_eq!(story.sleep().0, 60_000);
-    story.give(Input::Answered { webhook: "ops".into(), answer: patience(1_000_000) });
-    assert_eq!(story.sleep().0, 3_600_000);
+    let mut harness = Harness::with(&["ops"]);
+    harness.own("ops", 1);
+    harness.event(1, EventKind::SwitchMaster);
+    let rate_limited = |s| Answer::Status { code: 429, retry_after: Some(Duration::from_secs(s)) };
+    harness.feed(Input::Answered { webhook: "ops".into(), answer: rate_limited(60) });
+    assert_eq!(harness.sleep().0, 60_000);
+    harness.feed(Input::Answered { webhook: "ops".into(), answer: rate_limited(1_000_000) });
+    assert_eq!(harness.sleep().0, 3_600_000);
 }
 
 #[test]
-fn after_a_day_an_event_is_given_up_and_the_next_gets_its_try() {
-    let mut story = Harness::with(&["ops"]);
-    story.own("ops", 1);
-    story.event(1, EventKind::SwitchMaster);
+fn event_is_abandoned_after_24_hours_and_next_is_sent() {
+    let mut harness = Harness::with(&["ops"]);
+    harness.own("ops", 1);
+    harness.event(1, EventKind::SwitchMaster);
     let mut tries = 0;
     let given_up = loop {
         tries += 1;
-        let actions = story.answer("ops", 500);
+        let actions = harness.answer("ops", 500);
         if !progress(&actions).is_empty() {
             break actions;
         }
-        story.sleep();
+        harness.sleep();
     };
     assert_eq!(progress(&given_up), [(1, 1)]);
-    assert!(story.now_ms >= 24 * 3_600_000 && story.now_ms <= 24 * 3_600_000 + 300_000);
+    assert!(harness.now_ms >= 24 * 3_600_000 && harness.now_ms <= 24 * 3_600_000 + 300_000);
     assert!((288..600).contains(&tries), "{tries}");
-    assert!(story.notices().len() < 60, "the log is not flooded: {}", story.notices().len());
+    assert!(harness.notices().len() < 60, "the log is not flooded: {}", harness.notices().len());
     // The drop notice is subject to the same backoff as other events. With nothing left to send, no wakeup is
     // scheduled.
-    story.sleep();
-    assert_eq!(story.delivery.next_wakeup(), None);
-    assert_eq!(sent(&story.event(2, EventKind::WebhookDropped)), to("ops", 2));
+    harness.sleep();
+    assert_eq!(harness.delivery.next_wakeup(), None);
+    assert_eq!(sent(&harness.event(2, EventKind::WebhookDropped)), to("ops", 2));
 }
 
 #[test]
 fn dropped_drop_notice_is_not_reported() {
-    let mut story = Harness::with(&["ops"]);
-    story.own("ops", 1);
-    story.event(1, EventKind::WebhookDropped);
-    story.now_ms += 25 * 3_600_000;
-    assert_eq!(progress(&story.answer("ops", 500)), [(1, 0)]);
+    let mut harness = Harness::with(&["ops"]);
+    harness.own("ops", 1);
+    harness.event(1, EventKind::WebhookDropped);
+    harness.now_ms += 25 * 3_600_000;
+    assert_eq!(progress(&harness.answer("ops", 500)), [(1, 0)]);
 }
 
 #[test]
 fn status_410_disables_webhook_until_enabled() {
-    let mut story = Harness::with(&["ops"]);
-    story.own("ops", 1);
-    story.event(1, EventKind::SwitchMaster);
-    let reported = reports(&story.answer("ops", 410));
+    let mut harness = Harness::with(&["ops"]);
+    harness.own("ops", 1);
+    harness.event(1, EventKind::SwitchMaster);
+    let reported = reports(&harness.answer("ops", 410));
     assert_eq!((reported.len(), reported[0].up_to), (1, 0), "the event itself still waits");
     assert!(reported[0].disabled.as_deref().unwrap().contains("410 (Gone)"));
-    assert!(sent(&story.event(2, EventKind::SwitchMaster)).is_empty());
-    assert_eq!(story.delivery.next_wakeup(), None);
+    assert!(sent(&harness.event(2, EventKind::SwitchMaster)).is_empty());
+    assert_eq!(harness.delivery.next_wakeup(), None);
     let disabled =
         WebhookAssignment { from: 1, disabled: reported[0].disabled.clone(), ..WebhookAssignment::default() };
-    assert!(story.give(Input::Own { webhook: "ops".into(), office: disabled.clone() }).is_empty());
+    assert!(harness.feed(Input::Own { webhook: "ops".into(), office: disabled.clone() }).is_empty());
     let mut next = Harness::with(&["ops"]);
     next.event(1, EventKind::SwitchMaster);
     assert!(
-        next.give(Input::Own { webhook: "ops".into(), office: disabled }).is_empty(),
+        next.feed(Input::Own { webhook: "ops".into(), office: disabled }).is_empty(),
         "the next owner does not send either"
     );
     assert_eq!(sent(&next.own("ops", 1)), to("ops", 1), "enabled: it goes on where it stopped");
@@ -233,44 +233,44 @@ fn status_410_disables_webhook_until_enabled() {
 /// An operator's request must not wait up to 5 minutes for the backoff to end.
 #[test]
 fn operator_request_skips_backoff() {
-    let mut story = Harness::with(&["ops"]);
-    story.own("ops", 1);
-    story.event(1, EventKind::SwitchMaster);
+    let mut harness = Harness::with(&["ops"]);
+    harness.own("ops", 1);
+    harness.event(1, EventKind::SwitchMaster);
     for _ in 0..12 {
-        assert!(sent(&story.answer("ops", 500)).is_empty());
-        assert_eq!(sent(&story.sleep().1), to("ops", 1));
+        assert!(sent(&harness.answer("ops", 500)).is_empty());
+        assert_eq!(sent(&harness.sleep().1), to("ops", 1));
     }
-    story.answer("ops", 500);
-    assert!(sent(&story.event(2, EventKind::SwitchMaster)).is_empty(), "the backoff still applies");
-    assert!(sent(&story.own("ops", 1)).is_empty(), "there was no operator request");
+    harness.answer("ops", 500);
+    assert!(sent(&harness.event(2, EventKind::SwitchMaster)).is_empty(), "the backoff still applies");
+    assert!(sent(&harness.own("ops", 1)).is_empty(), "there was no operator request");
     let office = WebhookAssignment { from: 1, wake: true, ..WebhookAssignment::default() };
-    assert_eq!(sent(&story.give(Input::Own { webhook: "ops".into(), office })), to("ops", 1));
-    assert_eq!(sent(&story.answer("ops", 200)), to("ops", 2));
+    assert_eq!(sent(&harness.feed(Input::Own { webhook: "ops".into(), office })), to("ops", 1));
+    assert_eq!(sent(&harness.answer("ops", 200)), to("ops", 2));
 }
 
 #[test]
 fn rejected_message_becomes_dead_letter() {
-    let mut story = Harness::with(&["ops"]);
-    story.own("ops", 1);
-    story.event(1, EventKind::ODown);
-    story.event(2, EventKind::ODownEnd);
-    let mut actions = story.answer("ops", 400);
+    let mut harness = Harness::with(&["ops"]);
+    harness.own("ops", 1);
+    harness.event(1, EventKind::ODown);
+    harness.event(2, EventKind::ODownEnd);
+    let mut actions = harness.answer("ops", 400);
     for _ in 1..REJECTED_ATTEMPTS_MAX {
         assert!(reports(&actions).is_empty());
-        assert_eq!(sent(&story.sleep().1), to("ops", 1));
-        actions = story.answer("ops", 400);
+        assert_eq!(sent(&harness.sleep().1), to("ops", 1));
+        actions = harness.answer("ops", 400);
     }
     let reported = reports(&actions);
     assert_eq!((reported[0].up_to, reported[0].dead[0].event.id), (1, 1));
     assert!(reported[0].dead[0].why.contains("400"), "{:?}", reported[0].dead);
-    assert!(story.now_ms < 60_000, "not for a day");
-    assert_eq!(sent(&story.sleep().1), to("ops", 2));
+    assert!(harness.now_ms < 60_000, "not for a day");
+    assert_eq!(sent(&harness.sleep().1), to("ops", 2));
 }
 
 #[test]
 fn replay_follows_new_events_and_is_reported_once() {
-    let mut story = Harness::with(&["ops"]);
-    story.own("ops", 1);
+    let mut harness = Harness::with(&["ops"]);
+    harness.own("ops", 1);
     let old = Event {
         id: 1,
         at_ms: 0,
@@ -281,53 +281,53 @@ fn replay_follows_new_events_and_is_reported_once() {
         payload: String::new(),
         details: Vec::new(),
     };
-    story.event(1, EventKind::ODown);
-    story.answer("ops", 200);
-    assert_eq!(sent(&story.event(2, EventKind::ODown)), to("ops", 2));
+    harness.event(1, EventKind::ODown);
+    harness.answer("ops", 200);
+    assert_eq!(sent(&harness.event(2, EventKind::ODown)), to("ops", 2));
     let office = WebhookAssignment { from: 2, replay: vec![old], ..WebhookAssignment::default() };
     let again = |office: &WebhookAssignment| Input::Own { webhook: "ops".into(), office: office.clone() };
-    assert!(story.give(again(&office)).is_empty(), "one request in flight");
-    assert_eq!(sent(&story.answer("ops", 200)), to("ops", 1));
-    assert_eq!(story.delivery.status()[0].pending, 1);
-    let done = story.answer("ops", 200);
+    assert!(harness.feed(again(&office)).is_empty(), "one request in flight");
+    assert_eq!(sent(&harness.answer("ops", 200)), to("ops", 1));
+    assert_eq!(harness.delivery.status()[0].pending, 1);
+    let done = harness.answer("ops", 200);
     assert_eq!(reports(&done)[0].replayed, [1]);
-    assert!(story.give(again(&office)).is_empty(), "a finished but uncommitted replay is not resent");
-    assert!(story.give(again(&WebhookAssignment { from: 3, ..WebhookAssignment::default() })).is_empty());
-    assert_eq!(sent(&story.give(again(&office))), to("ops", 1), "asked for a second time");
+    assert!(harness.feed(again(&office)).is_empty(), "a finished but uncommitted replay is not resent");
+    assert!(harness.feed(again(&WebhookAssignment { from: 3, ..WebhookAssignment::default() })).is_empty());
+    assert_eq!(sent(&harness.feed(again(&office))), to("ops", 1), "asked for a second time");
 }
 
 /// The pending count excludes filtered events.
 #[test]
 fn a_replay_counts_what_the_filter_lets_through() {
-    let mut story = Harness::with(&["ops"]);
-    story.own("ops", 3);
-    story.event(3, EventKind::ODown);
+    let mut harness = Harness::with(&["ops"]);
+    harness.own("ops", 3);
+    harness.event(3, EventKind::ODown);
     let replay = vec![event(1, EventKind::RoleChange), event(2, EventKind::ODown)];
-    story.give(Input::Own {
+    harness.feed(Input::Own {
         webhook: "ops".into(),
         office: WebhookAssignment { from: 3, replay, ..WebhookAssignment::default() },
     });
-    assert_eq!(story.delivery.status()[0].pending, 2, "the event in flight, and one of the two replays");
+    assert_eq!(harness.delivery.status()[0].pending, 2, "the event in flight, and one of the two replays");
 }
 
 #[test]
-fn a_dead_receiver_delays_nobody_else() {
-    let mut story = Harness::with(&["dead", "alive"]);
-    story.own("dead", 1);
-    story.own("alive", 1);
-    let first = story.event(1, EventKind::ODown);
+fn dead_receiver_does_not_delay_others() {
+    let mut harness = Harness::with(&["dead", "alive"]);
+    harness.own("dead", 1);
+    harness.own("alive", 1);
+    let first = harness.event(1, EventKind::ODown);
     assert_eq!(sent(&first), [("dead".to_owned(), 1), ("alive".to_owned(), 1)]);
     for id in 2..=100 {
-        story.event(id, EventKind::ODown);
-        let actions = story.answer("alive", 200);
+        harness.event(id, EventKind::ODown);
+        let actions = harness.answer("alive", 200);
         assert_eq!(progress(&actions), [(id - 1, 0)]);
         assert_eq!(sent(&actions), to("alive", id));
     }
-    assert_eq!(story.delivery.status()[0].pending, 100);
+    assert_eq!(harness.delivery.status()[0].pending, 100);
 }
 
 #[test]
-fn a_new_owner_goes_on_at_the_committed_cursor() {
+fn new_owner_resumes_at_committed_cursor() {
     let mut old = Harness::with(&["ops"]);
     let mut new = Harness::with(&["ops"]);
     old.own("ops", 1);
@@ -337,7 +337,7 @@ fn a_new_owner_goes_on_at_the_committed_cursor() {
     }
     let committed = progress(&old.answer("ops", 200))[0].0;
     // Event 2 is delivered too, but the old owner loses leadership before committing that.
-    old.give(Input::Disown { webhook: "ops".into() });
+    old.feed(Input::Disown { webhook: "ops".into() });
     assert!(old.answer("ops", 200).is_empty(), "a former owner ignores the response");
     assert!(old.event(4, EventKind::ODown).is_empty());
     assert_eq!(sent(&new.own("ops", committed + 1)), to("ops", 2), "at least once, same id");
@@ -348,32 +348,32 @@ fn a_new_owner_goes_on_at_the_committed_cursor() {
 
 #[test]
 fn late_response_after_owner_change_unblocks_delivery() {
-    let mut story = Harness::with(&["ops"]);
-    story.own("ops", 1);
-    story.event(1, EventKind::ODown);
-    story.event(2, EventKind::ODown);
-    story.give(Input::Disown { webhook: "ops".into() });
-    assert!(sent(&story.own("ops", 2)).is_empty(), "the old request is still in flight");
-    let actions = story.answer("ops", 200);
+    let mut harness = Harness::with(&["ops"]);
+    harness.own("ops", 1);
+    harness.event(1, EventKind::ODown);
+    harness.event(2, EventKind::ODown);
+    harness.feed(Input::Disown { webhook: "ops".into() });
+    assert!(sent(&harness.own("ops", 2)).is_empty(), "the old request is still in flight");
+    let actions = harness.answer("ops", 200);
     assert!(progress(&actions).is_empty(), "the other owner committed event 1");
     assert_eq!(sent(&actions), to("ops", 2));
 }
 
 #[test]
 fn overflow_is_one_notice_and_memory_stays_bounded() {
-    let mut story = Harness::with(&["dead"]);
-    story.own("dead", 1);
+    let mut harness = Harness::with(&["dead"]);
+    harness.own("dead", 1);
     let mut reported = Vec::new();
     for id in 1..=3 * RING as u64 {
-        reported.extend(progress(&story.event(id, EventKind::ODown)));
+        reported.extend(progress(&harness.event(id, EventKind::ODown)));
     }
-    assert!(story.delivery.ring.len() <= RING);
+    assert!(harness.delivery.ring.len() <= RING);
     assert!((1..=6).contains(&reported.len()), "{reported:?}");
     let dropped: u64 = reported.iter().map(|(_, dropped)| *dropped).sum();
     assert_eq!(dropped, reported.last().unwrap().0, "every event given up is counted, once");
     // The request in flight carried an evicted event. Its response must not move the cursor back.
     let last = reported.last().unwrap().0;
-    assert_eq!(sent(&story.answer("dead", 200)), to("dead", last + 1));
+    assert_eq!(sent(&harness.answer("dead", 200)), to("dead", last + 1));
 }
 
 #[test]
@@ -391,12 +391,12 @@ fn only_existing_webhooks_count_missing_events_as_lost() {
 
 #[test]
 fn nothing_private_is_in_any_notice_or_status() {
-    let mut story = Harness::with(&["ops"]);
-    story.own("ops", 1);
-    story.event(1, EventKind::ODown);
-    story.answer("ops", 302);
-    let status = format!("{:?}", story.delivery.status());
-    let notices = story.notices().join("\n");
+    let mut harness = Harness::with(&["ops"]);
+    harness.own("ops", 1);
+    harness.event(1, EventKind::ODown);
+    harness.answer("ops", 302);
+    let status = format!("{:?}", harness.delivery.status());
+    let notices = harness.notices().join("\n");
     assert!(notices.contains("https://hook.example: the receiver answered 302; redirects are not followed"));
     for text in [status, notices] {
         assert!(
@@ -407,12 +407,12 @@ fn nothing_private_is_in_any_notice_or_status() {
 }
 
 #[test]
-fn nothing_is_sent_before_the_fleet_has_its_name_and_the_name_is_part_of_the_id() {
-    let mut story = Harness::with(&["ops"]);
-    story.delivery.cluster.clear();
-    story.own("ops", 1);
-    assert!(sent(&story.event(1, EventKind::SwitchMaster)).is_empty());
-    let actions = story.give(Input::Named { cluster: "c9".into() });
+fn delivery_waits_for_cluster_name_used_in_id() {
+    let mut harness = Harness::with(&["ops"]);
+    harness.delivery.cluster.clear();
+    harness.own("ops", 1);
+    assert!(sent(&harness.event(1, EventKind::SwitchMaster)).is_empty());
+    let actions = harness.feed(Input::Named { cluster: "c9".into() });
     let Some(Action::Send { request, .. }) = actions.iter().find(|a| matches!(a, Action::Send { .. })) else {
         panic!("nothing was sent");
     };

@@ -82,24 +82,24 @@ impl Webhook {
         }
     }
 
-    pub(super) fn own(&mut self, now: Now, office: WebhookAssignment) {
-        let committed = office.from.saturating_sub(1);
+    pub(super) fn own(&mut self, now: Now, assignment: WebhookAssignment) {
+        let committed = assignment.from.saturating_sub(1);
         // A replay that the ledger no longer lists has been committed as done.
-        self.replayed.retain(|id| office.replay.iter().any(|event| event.id == *id));
+        self.replayed.retain(|id| assignment.replay.iter().any(|event| event.id == *id));
         let known = std::mem::take(&mut self.replay);
-        let again = office.replay.into_iter().filter(|event| !self.replayed.contains(&event.id));
+        let again = assignment.replay.into_iter().filter(|event| !self.replayed.contains(&event.id));
         self.replay = again
             .map(|event| {
                 let arrived = known.iter().find(|held| held.event.id == event.id).map(|held| held.arrived);
                 BufferedEvent { event, arrived: arrived.unwrap_or(now.mono), ended: Vec::new() }
             })
             .collect();
-        if self.disabled.is_some() && office.disabled.is_none() {
+        if self.disabled.is_some() && assignment.disabled.is_none() {
             self.retry_at = None;
             self.last_error = None;
         }
-        self.disabled = office.disabled;
-        if office.wake {
+        self.disabled = assignment.disabled;
+        if assignment.wake {
             self.renewal.due = now.mono;
             self.retry_at = None;
         }
@@ -147,12 +147,12 @@ impl Webhook {
                 (None, None) => break,
             };
             if matches!(flight, Flight::Replayed(_)) && !self.target.wants(&event) {
-                self.done(flight, None, actions);
+                self.finish_event(flight, None, actions);
                 continue;
             }
             let ended = ring.get(&event.id).map_or(&[][..], |held| held.ended.as_slice());
-            let letter = AlertContext { event: &event, cluster, target: &self.target };
-            match next_request(&letter, ended, problems, &mut self.resolves, now.wall) {
+            let context = AlertContext { event: &event, cluster, target: &self.target };
+            match next_request(&context, ended, problems, &mut self.resolves, now.wall) {
                 Ok(request) => {
                     self.in_flight = Some(flight);
                     actions.push(Action::Send { webhook: self.target.name.clone(), request });
@@ -177,7 +177,12 @@ impl Webhook {
     }
 
     /// Finishes an event that was delivered or abandoned.
-    pub(super) fn done(&mut self, flight: Flight, dead: Option<DeadLetter>, actions: &mut Vec<Action>) {
+    pub(super) fn finish_event(
+        &mut self,
+        flight: Flight,
+        dead: Option<DeadLetter>,
+        actions: &mut Vec<Action>,
+    ) {
         self.resolves = Resolves::default();
         let replayed = match flight {
             Flight::Queued(id) => {
@@ -232,26 +237,26 @@ impl Webhook {
 /// The next request for an event. `ended` are the problems that the event ended implicitly, without being
 /// their regular end event.
 fn next_request(
-    letter: &AlertContext<'_>,
+    context: &AlertContext<'_>,
     ended: &[ProblemId],
     problems: &Problems,
     resolves: &mut Resolves,
     at: Wall,
 ) -> Result<HttpRequest, String> {
-    let AlertContext { event, cluster, target } = *letter;
+    let AlertContext { event, cluster, target } = *context;
     let further_ends = || problems.further_ends(event, ended, &target.filter);
     let body = match target.vendor() {
-        Vendor::Alertmanager => alertmanager::body_at(letter, &further_ends(), at),
+        Vendor::Alertmanager => alertmanager::body_at(context, &further_ends(), at),
         Vendor::PagerDuty => {
             if resolves.event != event.id {
                 *resolves = Resolves { event: event.id, ..Resolves::default() };
             }
-            let own = pagerduty::resolved(letter);
+            let own = pagerduty::resolved(context);
             let is_left = |id: &ProblemId| !resolves.done.contains(id) && own.as_ref() != Some(id);
             resolves.in_flight = further_ends().into_iter().find(is_left);
             match &resolves.in_flight {
-                Some(id) => pagerduty::resolve_body(letter, id)?,
-                None => pagerduty::event_body(letter, problems.uses_legacy_keys())?,
+                Some(id) => pagerduty::resolve_body(context, id)?,
+                None => pagerduty::event_body(context, problems.uses_legacy_keys())?,
             }
         }
         Vendor::Discord | Vendor::Other => return request(event, target, cluster, at),

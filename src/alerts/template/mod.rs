@@ -44,11 +44,11 @@ impl Template {
         Ok(Template { environment })
     }
 
-    pub(super) fn render(&self, letter: &AlertContext<'_>) -> Result<String, String> {
-        let mut facts = render::object(letter.event, letter.cluster);
-        facts["at_ms"] = letter.event.at_ms.into();
-        facts["headline"] = render::headline(letter.event).into();
-        facts["message_id"] = letter.id().into();
+    pub(super) fn render(&self, alert: &AlertContext<'_>) -> Result<String, String> {
+        let mut facts = render::object(alert.event, alert.cluster);
+        facts["at_ms"] = alert.event.at_ms.into();
+        facts["headline"] = render::headline(alert.event).into();
+        facts["message_id"] = alert.id().into();
         let template = self.environment.get_template(NAME).map_err(|error| explain(&error))?;
         let mut body = Body::default();
         let context = Value::from(minijinja::value::Serde(facts));
@@ -91,7 +91,7 @@ fn explain(error: &minijinja::Error) -> String {
     }
 }
 
-pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
-    let template = letter.target.template.as_ref().ok_or("it has no template")?;
-    template.render(letter).map(String::into_bytes)
+pub(super) fn body(alert: &AlertContext<'_>) -> Result<Vec<u8>, String> {
+    let template = alert.target.template.as_ref().ok_or("it has no template")?;
+    template.render(alert).map(String::into_bytes)
 }

@@ -96,10 +96,10 @@ pub fn import(text: &str, fleet: &Fleet) -> Result<Import, Vec<ConfigError>> {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let words = split_words(line.as_bytes())
-            .and_then(|words| words.into_iter().map(|word| String::from_utf8(word).ok()).collect());
-        match words {
-            Some(words) => parser.directive(words),
+        let args = split_words(line.as_bytes())
+            .and_then(|args| args.into_iter().map(|word| String::from_utf8(word).ok()).collect());
+        match args {
+            Some(args) => parser.directive(args),
             None => parser.refuse("", "quotes are unbalanced, or the line is not valid UTF-8"),
         }
         // Stop at once: each further line would search the list of groups.

@@ -21,10 +21,10 @@ impl LatencyConfig {
         self.percentiles.iter().map(f64::to_string).collect::<Vec<_>>().join(" ")
     }
 
-    pub fn set_percentiles(&mut self, words: &[String]) -> Result<(), String> {
-        let words = words.iter().flat_map(|word| word.split_whitespace());
+    pub fn set_percentiles(&mut self, args: &[String]) -> Result<(), String> {
+        let args = args.iter().flat_map(|word| word.split_whitespace());
         let parse = |word: &str| word.parse().ok().filter(|value| (0.0..=100.0).contains(value));
-        let values: Option<Vec<f64>> = words.map(parse).collect();
+        let values: Option<Vec<f64>> = args.map(parse).collect();
         self.percentiles =
             values.ok_or("latency-tracking-info-percentiles parameters should sit between [0.0,100.0]")?;
         Ok(())

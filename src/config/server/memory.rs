@@ -96,8 +96,8 @@ impl Default for MemoryConfig {
     }
 }
 
-fn policy(words: &[String]) -> Result<&'static str, String> {
-    let word = choice(words, &POLICIES)?;
+fn policy(args: &[String]) -> Result<&'static str, String> {
+    let word = choice(args, &POLICIES)?;
     // `choice` has already rejected any other value.
     Ok(POLICIES.into_iter().find(|policy| *policy == word).unwrap_or("noeviction"))
 }

@@ -100,8 +100,8 @@ fn join_lines(lines: &[String]) -> String {
 fn format_directive(row: &Directive, value: &str) -> Vec<String> {
     let name = row.name;
     let groups = |count: usize| -> Vec<String> {
-        let words: Vec<&str> = value.split_whitespace().collect();
-        words.chunks(count).map(|group| format!("{name} {}", group.join(" "))).collect()
+        let args: Vec<&str> = value.split_whitespace().collect();
+        args.chunks(count).map(|group| format!("{name} {}", group.join(" "))).collect()
     };
     match name {
         _ if value.is_empty() && (row.get)(&ServerConfig::default()).is_empty() => Vec::new(),
@@ -124,8 +124,8 @@ pub fn quote_argument(value: &str) -> String {
 /// The canonical name of the directive on this line.
 fn directive_name(line: &str) -> Option<&'static str> {
     let line = line.trim();
-    let words = split_words(line.as_bytes()).filter(|_| !line.starts_with('#'))?;
-    let name = String::from_utf8_lossy(words.first()?).into_owned();
+    let args = split_words(line.as_bytes()).filter(|_| !line.starts_with('#'))?;
+    let name = String::from_utf8_lossy(args.first()?).into_owned();
     directives::find(&name).map(|row| row.name)
 }
 
@@ -171,9 +171,9 @@ mod tests {
     #[test]
     fn changed_directives_are_replaced_in_place_or_appended() {
         let mut config = ServerConfig::said_by(TEXT, &none);
-        let mut set = |name: &str, words: &[&str]| {
-            let words: Vec<String> = words.iter().map(|&word| word.to_owned()).collect();
-            (directives::find(name).unwrap().set)(&mut config, &words).unwrap();
+        let mut set = |name: &str, args: &[&str]| {
+            let args: Vec<String> = args.iter().map(|&word| word.to_owned()).collect();
+            (directives::find(name).unwrap().set)(&mut config, &args).unwrap();
         };
         set("replica-priority", &["8"]);
         set("save", &["10 20 30 40"]);

@@ -35,10 +35,10 @@ pub struct ShutdownOptions {
 }
 
 impl ShutdownOptions {
-    fn parse(words: &[String]) -> Result<ShutdownOptions, String> {
+    fn parse(args: &[String]) -> Result<ShutdownOptions, String> {
         let mut all = ShutdownOptions::default();
         let tokens: Vec<String> =
-            words.iter().flat_map(|word| word.split_whitespace()).map(str::to_ascii_lowercase).collect();
+            args.iter().flat_map(|word| word.split_whitespace()).map(str::to_ascii_lowercase).collect();
         let known = |word: &String| SIGNAL_OPTIONS.contains(&word.as_str());
         if tokens.is_empty() || !tokens.iter().all(known) {
             return Err(format!("argument(s) must be one of the following: {}", SIGNAL_OPTIONS.join(", ")));
@@ -59,13 +59,13 @@ impl ShutdownOptions {
     }
 
     fn text(self) -> String {
-        let mut words = match self.save {
+        let mut args = match self.save {
             None => Vec::new(),
             Some(save) => vec![if save { "save" } else { "nosave" }],
         };
-        words.extend(self.now.then_some("now"));
-        words.extend(self.force.then_some("force"));
-        if words.is_empty() { "default".into() } else { words.join(" ") }
+        args.extend(self.now.then_some("now"));
+        args.extend(self.force.then_some("force"));
+        if args.is_empty() { "default".into() } else { args.join(" ") }
     }
 }
 

@@ -108,15 +108,15 @@ impl ServerConfig {
             };
             let count = more.iter().take_while(|word| !word.starts_with("--")).count();
             // As in a file, one quoted argument may hold several values (`--save "60 1"`).
-            let mut words = Vec::new();
+            let mut args = Vec::new();
             for word in &more[..count] {
                 if word.contains(' ') {
-                    words.extend(word.split_whitespace().map(str::to_owned));
+                    args.extend(word.split_whitespace().map(str::to_owned));
                 } else {
-                    words.push(word.clone());
+                    args.push(word.clone());
                 }
             }
-            config.apply(name, &words, &mut fresh).map_err(|what| ConfigError { place: place(), what })?;
+            config.apply(name, &args, &mut fresh).map_err(|what| ConfigError { place: place(), what })?;
             rest = &more[count..];
         }
         config.check_passwords()?;
@@ -173,10 +173,9 @@ impl ServerConfig {
         }
         let place = format!("{name} line {number}");
         let fail = |what: String| ConfigError { place: place.clone(), what };
-        let words = split_words(line.as_bytes()).ok_or_else(|| fail("a quote is not closed".to_owned()))?;
-        let words: Vec<String> =
-            words.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect();
-        let (directive, values) = words.split_first().ok_or_else(|| fail("is empty".to_owned()))?;
+        let args = split_words(line.as_bytes()).ok_or_else(|| fail("a quote is not closed".to_owned()))?;
+        let args: Vec<String> = args.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect();
+        let (directive, values) = args.split_first().ok_or_else(|| fail("is empty".to_owned()))?;
         if !directive.eq_ignore_ascii_case("include") {
             return self.apply(directive, values, fresh).map_err(fail);
         }
@@ -200,19 +199,19 @@ impl ServerConfig {
     }
 
     /// `fresh_save`: the next `save` replaces the default points instead of adding to them.
-    fn apply(&mut self, name: &str, words: &[String], fresh_save: &mut bool) -> Result<(), String> {
+    fn apply(&mut self, name: &str, args: &[String], fresh_save: &mut bool) -> Result<(), String> {
         let directive =
             directives::find(name).ok_or_else(|| format!("unknown directive '{name}'{REMEDY}"))?;
-        if words.is_empty() && !VALUE_OPTIONAL.contains(&directive.name) {
+        if args.is_empty() && !VALUE_OPTIONAL.contains(&directive.name) {
             return Err(format!("'{name}': {NO_VALUE}"));
         }
-        if directive.name == "save" && !std::mem::take(fresh_save) && !words.concat().is_empty() {
+        if directive.name == "save" && !std::mem::take(fresh_save) && !args.concat().is_empty() {
             let mut points = std::mem::take(&mut self.save);
-            (directive.set)(self, words)?;
+            (directive.set)(self, args)?;
             points.append(&mut self.save);
             self.save = points;
             return Ok(());
         }
-        (directive.set)(self, words).map_err(|what| format!("'{name}': {what}"))
+        (directive.set)(self, args).map_err(|what| format!("'{name}': {what}"))
     }
 }

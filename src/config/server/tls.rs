@@ -29,8 +29,8 @@ macro_rules! file {
     };
 }
 
-fn no_passphrase(words: &[String]) -> Result<(), String> {
-    match words.concat().is_empty() {
+fn no_passphrase(args: &[String]) -> Result<(), String> {
+    match args.concat().is_empty() {
         true => Ok(()),
         false => {
             Err("keys with a passphrase are not supported; store the key unencrypted, readable only by \

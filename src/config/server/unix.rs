@@ -13,8 +13,8 @@ pub struct UnixConfig {
     pub mode: Option<u32>,
 }
 
-fn set_mode(config: &mut ServerConfig, words: &[String]) -> Result<(), String> {
-    let mode = u32::from_str_radix(single_arg(words)?, 8)
+fn set_mode(config: &mut ServerConfig, args: &[String]) -> Result<(), String> {
+    let mode = u32::from_str_radix(single_arg(args)?, 8)
         .map_err(|_| "argument couldn't be parsed as an octal number")?;
     if mode > 0o777 {
         return Err("argument must be between 0 and 777 inclusive".into());

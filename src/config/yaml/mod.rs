@@ -92,9 +92,9 @@ fn unknown_field_message(message: &str, key: &str) -> String {
     const LISTED_MAX: usize = 8;
     const ALIKE: f64 = 0.8;
     let names: Vec<&str> = message.split('`').skip(3).step_by(2).collect();
-    let alike = |name: &&str| strsim::jaro_winkler(name, key);
-    let nearest = names.iter().copied().max_by(|a, b| alike(a).total_cmp(&alike(b)));
-    match nearest.filter(|name| alike(name) >= ALIKE) {
+    let similarity = |name: &&str| strsim::jaro_winkler(name, key);
+    let nearest = names.iter().copied().max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
+    match nearest.filter(|name| similarity(name) >= ALIKE) {
         Some(name) => format!("unknown field `{key}`; did you mean `{name}`?"),
         None if names.len() <= LISTED_MAX => message.to_owned(),
         None => format!("unknown field `{key}`; see the sentinel.yaml shipped with Vedette for all keys"),

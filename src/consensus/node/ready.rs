@@ -27,7 +27,7 @@ impl Consensus {
             let mut ready = self.node.ready();
             let mut snapshots_to = Vec::new();
             let mut held = ready.take_messages();
-            if !self.must_stay_silent() {
+            if !self.must_hold_messages() {
                 self.send(std::mem::take(&mut held), &mut snapshots_to, actions);
             }
             let entries = ready.take_entries();
@@ -48,7 +48,7 @@ impl Consensus {
             held.extend(ready.take_persisted_messages());
             if self.writes.any_pending() {
                 // A heartbeat response acknowledges no entries, and the leader steps down without it.
-                let silent = self.must_stay_silent();
+                let silent = self.must_hold_messages();
                 let is_exempt =
                     |m: &mut Message| !silent && m.get_msg_type() == MessageType::MsgHeartbeatResponse;
                 let exempt = held.extract_if(.., is_exempt).collect();
@@ -100,7 +100,7 @@ impl Consensus {
 
     /// Whether messages must be held. Nothing is sent in a term that a crash could still erase. A node with a
     /// hung disk sends nothing either, so that the others elect a leader without it.
-    fn must_stay_silent(&self) -> bool {
+    fn must_hold_messages(&self) -> bool {
         let vote_unsaved = self.changes_vote(self.hard_state()) || self.writes.vote_pending();
         self.writes.in_background() && (vote_unsaved || self.writes.is_stalled(self.now))
     }
@@ -171,10 +171,10 @@ impl Consensus {
     }
 
     fn report_role_change(&mut self, actions: &mut Vec<Action>) {
-        let standing = self.current_role_state();
-        if standing != self.role_state {
-            self.role_state = standing;
-            let (role, term, leader) = standing;
+        let role_state = self.current_role_state();
+        if role_state != self.role_state {
+            self.role_state = role_state;
+            let (role, term, leader) = role_state;
             actions.push(Action::RoleChanged { role, term, leader });
         }
     }

@@ -191,12 +191,12 @@ fn a_state_too_large_to_send_is_not_compacted() {
     for ms in (0..2000).step_by(10) {
         node.handle(Now::at_millis(ms), Input::Tick, &mut actions);
     }
-    let agree = |node: &mut Consensus, count| {
+    let commit_entries = |node: &mut Consensus, count| {
         for _ in 0..count {
             node.propose(Now::at_millis(2000), b"x".to_vec(), &mut Vec::new()).unwrap();
         }
     };
-    agree(&mut node, 3);
+    commit_entries(&mut node, 3);
     let (bytes, applied, entries) = (MAX_STATE + 1, node.applied(), node.entry_count());
     assert!(node.snapshot_due() && entries >= 3);
     assert_eq!(node.compact(applied, vec![0; bytes], &mut actions), Err(StateTooLarge { bytes }));
@@ -205,6 +205,6 @@ fn a_state_too_large_to_send_is_not_compacted() {
         (entries, false),
         "all entries are kept, and the snapshot is not retried"
     );
-    agree(&mut node, 3);
+    commit_entries(&mut node, 3);
     assert!(node.snapshot_due(), "retried after as many entries are committed again");
 }

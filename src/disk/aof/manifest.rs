@@ -42,11 +42,11 @@ impl Manifest {
             if line.starts_with('#') {
                 continue;
             }
-            let Some(words) = split_words(line.trim().as_bytes()) else { return bad("has an open quote") };
-            let words: Vec<String> =
-                words.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect();
+            let Some(args) = split_words(line.trim().as_bytes()) else { return bad("has an open quote") };
+            let args: Vec<String> =
+                args.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect();
             let (mut name, mut seq, mut kind) = (None, None, None);
-            for pair in words.chunks(2) {
+            for pair in args.chunks(2) {
                 match pair {
                     [key, value] if key.eq_ignore_ascii_case("file") => name = Some(value.clone()),
                     [key, value] if key.eq_ignore_ascii_case("seq") => seq = value.parse::<u64>().ok(),

@@ -94,16 +94,13 @@ fn snapshot_is_point_in_time_and_does_not_affect_live_data() {
         let (mut rng, mut same_rng) = (Rng::with_seed(seed), Rng::with_seed(seed));
         for compress in [true, false] {
             let expected = content(&keyspace);
-            let image = slices(&mut keyspace, compress, |keyspace| {
+            let rdb = slices(&mut keyspace, compress, |keyspace| {
                 for _ in 0..seed {
                     change(keyspace, &mut rng);
                     change(&mut never_saved, &mut same_rng);
                 }
             });
-            assert!(
-                content(&load(&image.concat()[..], 2, None).unwrap().keyspace) == expected,
-                "seed {seed}"
-            );
+            assert!(content(&load(&rdb.concat()[..], 2, None).unwrap().keyspace) == expected, "seed {seed}");
             assert!(content(&keyspace) == content(&never_saved), "seed {seed}");
         }
     }

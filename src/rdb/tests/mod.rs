@@ -74,13 +74,13 @@ fn write_rdb(keyspace: &mut Keyspace, position: Option<&Position>) -> Vec<u8> {
 
 #[test]
 fn compressing_a_part_yields_periodically() {
-    let mut image = RdbWriter::new(RdbWriteOptions::default(), None, 0);
+    let mut writer = RdbWriter::new(RdbWriteOptions::default(), None, 0);
     let mut value = Value::Str(Str::new(&[b'a'; 100]));
     for number in 0..1_000 {
-        image.entry(0, format!("key:{number}").as_bytes(), &mut value, None, None);
+        writer.entry(0, format!("key:{number}").as_bytes(), &mut value, None, None);
     }
     let mut times = 0;
-    PartEncoder::default().pack(image.take_part(), &mut || times += 1);
+    PartEncoder::default().pack(writer.take_part(), &mut || times += 1);
     assert!(times >= 5, "{times}");
 }
 

@@ -61,9 +61,9 @@ impl Keyspace {
         }
         let old = std::mem::replace(&mut self.dbs[db].table, Table::new(self.seed.clone()));
         let removed = old.len();
-        let image_db = self.dbs[db].snapshot_db;
+        let snapshot_db = self.dbs[db].snapshot_db;
         self.dbs[db].expires = 0;
-        self.discard(image_db, old);
+        self.discard(snapshot_db, old);
         self.mark_written(db);
         removed
     }
@@ -76,10 +76,10 @@ impl Keyspace {
         removed
     }
 
-    fn discard(&mut self, image_db: usize, table: DbTable) {
+    fn discard(&mut self, snapshot_db: usize, table: DbTable) {
         match &mut self.snapshot {
             _ if table.is_empty() => {}
-            Some(snapshot) => snapshot.detached.push((image_db, table)),
+            Some(snapshot) => snapshot.detached.push((snapshot_db, table)),
             None => self.garbage.push(Garbage::new(Content::Table(table), &self.counters)),
         }
     }

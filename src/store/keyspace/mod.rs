@@ -34,12 +34,12 @@ pub(super) struct Mark {
     /// A lower bound on the expiry times in this segment.
     pub(super) earliest_expire_ms: u64,
     /// Progress of the running snapshot, if it has not finished this segment.
-    pub(super) settled: Option<Box<SkipFlags>>,
+    pub(super) skip_flags: Option<Box<SkipFlags>>,
 }
 
 impl Default for Mark {
     fn default() -> Self {
-        Mark { generation: 0, earliest_expire_ms: NEVER, settled: None }
+        Mark { generation: 0, earliest_expire_ms: NEVER, skip_flags: None }
     }
 }
 

@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn random_finds_the_last_one() {
+    fn random_finds_the_only_remaining_entry() {
         let mut table: Table<SmallBytes> = Table::new(HashSeed::new(1));
         let mut rng = Rng::with_seed(1);
         assert!(table.random(&mut rng).is_none());

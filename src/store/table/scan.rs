@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn cursors_fit_an_int_of_c() {
+    fn cursors_fit_a_c_int() {
         for seed in 0..5 {
             let mut table: Table<SmallBytes> = Table::new(HashSeed::new(seed));
             (0..20_000).for_each(|n| drop(table.insert(key(n))));

@@ -8,8 +8,8 @@ use vedette::resp::Reply;
 
 impl DataNode {
     pub fn command(&mut self, now_us: u64, argv: &[Vec<u8>], out: &mut Vec<Output>) -> Reply {
-        let words: Vec<&str> = argv.iter().map(|word| std::str::from_utf8(word).unwrap_or("")).collect();
-        match words.iter().map(|word| word.to_ascii_uppercase()).collect::<Vec<_>>().as_slice() {
+        let args: Vec<&str> = argv.iter().map(|word| std::str::from_utf8(word).unwrap_or("")).collect();
+        match args.iter().map(|word| word.to_ascii_uppercase()).collect::<Vec<_>>().as_slice() {
             [name, ..] if name == "PING" && self.disk_full => {
                 Reply::Error("MISCONF Errors writing to the AOF file: No space left on device".into())
             }
@@ -37,7 +37,7 @@ impl DataNode {
                 Reply::Error("ERR REPLICAOF not allowed while failing over.".into())
             }
             [name, to, _, port] if name == "FAILOVER" && to == "TO" && !self.bundled => match port.parse() {
-                Ok(port) => self.begin_failover(now_us, Address::new(words[2], port)),
+                Ok(port) => self.begin_failover(now_us, Address::new(args[2], port)),
                 Err(_) => Reply::Error("ERR value is not an integer or out of range".into()),
             },
             [name, no, one] if (name == "REPLICAOF" || name == "SLAVEOF") && no == "NO" && one == "ONE" => {
@@ -45,13 +45,13 @@ impl DataNode {
                 Reply::Simple("OK".into())
             }
             [name, _, _] if name == "REPLICAOF" || name == "SLAVEOF" => {
-                let Ok(port) = words[2].parse() else {
+                let Ok(port) = args[2].parse() else {
                     return Reply::Error("ERR Invalid master port".into());
                 };
-                self.follow(now_us, Address::new(words[1], port), out);
+                self.follow(now_us, Address::new(args[1], port), out);
                 Reply::Simple("OK".into())
             }
-            [name, ..] if name == "VEDETTE" && self.bundled => self.supervised(now_us, &words[1..], out),
+            [name, ..] if name == "VEDETTE" && self.bundled => self.supervised(now_us, &args[1..], out),
             _ => Reply::Error("ERR unknown command".into()),
         }
     }
@@ -60,17 +60,17 @@ impl DataNode {
         if self.role == Role::Master { "master" } else { "slave" }
     }
 
-    fn supervised(&mut self, now_us: u64, words: &[&str], out: &mut Vec<Output>) -> Reply {
-        let (words, id) = match words {
-            [order @ .., "GROUPID", id] => (order, *id),
-            order => (order, ""),
+    fn supervised(&mut self, now_us: u64, args: &[&str], out: &mut Vec<Output>) -> Reply {
+        let (args, id) = match args {
+            [command @ .., "GROUPID", id] => (command, *id),
+            command => (command, ""),
         };
-        let (words, down_after_ms) = match words {
-            [order @ .., "DOWNAFTER", ms] => (order, ms.parse::<u64>().ok()),
-            order => (order, None),
+        let (args, down_after_ms) = match args {
+            [command @ .., "DOWNAFTER", ms] => (command, ms.parse::<u64>().ok()),
+            command => (command, None),
         };
         let (Some(verb), Some(name), Some(Ok(epoch))) =
-            (words.first(), words.get(1), words.get(2).map(|w| w.parse::<u64>()))
+            (args.first(), args.get(1), args.get(2).map(|w| w.parse::<u64>()))
         else {
             return Reply::Error("ERR syntax error".into());
         };
@@ -93,9 +93,11 @@ impl DataNode {
             return Reply::Error("ERR cannot write the state file: No space left on device".into());
         }
         match self.disk_full {
-            true if self.kept.is_none() => self.kept = Some((self.group.clone(), self.epoch, self.told)),
+            true if self.stale_state_file.is_none() => {
+                self.stale_state_file = Some((self.group.clone(), self.epoch, self.assigned_role))
+            }
             true => {}
-            false => self.kept = None,
+            false => self.stale_state_file = None,
         }
         match verb.as_str() {
             "LEASE" => {
@@ -104,7 +106,7 @@ impl DataNode {
                 }
                 self.group = group;
                 self.epoch = epoch;
-                let number = |index: usize| words.get(index).and_then(|w| w.parse::<u64>().ok()).unwrap_or(0);
+                let number = |index: usize| args.get(index).and_then(|w| w.parse::<u64>().ok()).unwrap_or(0);
                 let (ttl_ms, echo_ms) = (number(3), number(4));
                 self.ttl_us = ttl_ms * 1000;
                 if echo_ms > 0 {
@@ -114,19 +116,19 @@ impl DataNode {
                 self.quorum = number(5) as usize;
                 if number(6) >= self.set_version {
                     self.set_version = number(6);
-                    self.set = words
+                    self.set = args
                         .get(7)
                         .map(|list| list.split(',').filter_map(|text| text.parse().ok()).collect())
                         .unwrap_or_default();
                 }
-                self.on_call = words.get(8) == Some(&"CALL");
-                (self.told, self.told_anew) = ("master", true);
+                self.may_request_lease = args.get(8) == Some(&"CALL");
+                (self.assigned_role, self.assigned_since_start) = ("master", true);
                 self.replace_peers(self.set.clone());
                 self.settle_writes(now_us, out);
                 Reply::Array(self.lease_reply_fields(now_us).into())
             }
             // Stale command: a role has since been assigned in the same epoch.
-            "FENCE" if epoch == self.epoch && self.told_anew && self.told != "still" => {
+            "FENCE" if epoch == self.epoch && self.assigned_since_start && self.assigned_role != "still" => {
                 Reply::Error(format!("STALEEPOCH {}", self.epoch))
             }
             "FENCE" => {
@@ -144,12 +146,12 @@ impl DataNode {
                     }
                     self.following = None;
                     self.fail_pending(out);
-                    self.forget_set();
+                    self.clear_sync_set();
                     self.role = Role::Awaiting;
                     self.supplies = false;
                     self.epoch = epoch;
                 }
-                (self.told, self.told_anew) = ("still", true);
+                (self.assigned_role, self.assigned_since_start) = ("still", true);
                 let (id2, second) = self.replid2.map_or((0, 0), |(id, offset)| (id, offset + 1));
                 let silence = self.stream_heard_us.map_or(-1, |heard| ((now_us - heard) / 1000) as i64);
                 Reply::Array(vec![
@@ -162,7 +164,9 @@ impl DataNode {
                     Reply::Integer(i64::from(self.synced)),
                 ])
             }
-            "SUPPLY" if epoch != self.epoch || !self.told_anew || self.told != "still" => {
+            "SUPPLY"
+                if epoch != self.epoch || !self.assigned_since_start || self.assigned_role != "still" =>
+            {
                 Reply::Error(format!("NOTFENCED this server is not fenced at epoch {epoch}"))
             }
             "SUPPLY" if !self.synced => Reply::Error("NOTSYNCED this server holds no complete copy".into()),
@@ -178,20 +182,20 @@ impl DataNode {
                 self.group = group;
                 self.epoch = epoch;
                 self.become_master(out);
-                (self.told, self.told_anew) = ("master", true);
+                (self.assigned_role, self.assigned_since_start) = ("master", true);
                 Reply::Simple("OK".into())
             }
             "FOLLOW" => {
-                let Some(Ok(port)) = words.get(4).map(|word| word.parse()) else {
+                let Some(Ok(port)) = args.get(4).map(|word| word.parse()) else {
                     return Reply::Error("ERR syntax error".into());
                 };
-                let master = Address::new(words[3], port);
+                let master = Address::new(args[3], port);
                 self.group = group;
                 self.epoch = epoch;
-                (self.told, self.told_anew) = ("replica", true);
+                (self.assigned_role, self.assigned_since_start) = ("replica", true);
                 self.replace_peers(vec![master.clone()]);
                 self.supplies = false;
-                self.stock_master = words.get(5).is_some_and(|word| *word == "STOCK");
+                self.stock_master = args.get(5).is_some_and(|word| *word == "STOCK");
                 if self.role != (Role::Replica { master: master.clone() }) {
                     self.follow(now_us, master, out);
                 }
@@ -224,14 +228,14 @@ impl DataNode {
         self.set.clear();
         self.set_version = 0;
         self.produced.clear();
-        self.parted.clear();
-        self.on_call = false;
+        self.disconnected_acks.clear();
+        self.may_request_lease = false;
         out.push(Output::BecameMaster { epoch: self.epoch });
     }
 
     /// Clears the sync set, which only a master has.
-    fn forget_set(&mut self) {
-        self.on_call = false;
+    fn clear_sync_set(&mut self) {
+        self.may_request_lease = false;
         self.lease_end_us = 0;
         self.set.clear();
         self.set_version = 0;
@@ -240,12 +244,12 @@ impl DataNode {
     pub(super) fn follow(&mut self, now_us: u64, master: Address, out: &mut Vec<Output>) {
         self.close_links(out);
         self.fail_pending(out);
-        self.forget_set();
+        self.clear_sync_set();
         self.fenced_at = None;
-        self.follow_anew(now_us, master);
+        self.start_following(now_us, master);
     }
 
-    pub(super) fn follow_anew(&mut self, now_us: u64, master: Address) {
+    pub(super) fn start_following(&mut self, now_us: u64, master: Address) {
         self.role = Role::Replica { master };
         self.following =
             Some(Following { link: 0, connected: false, since_us: 0, heard_us: 0, retry_us: now_us });
@@ -315,7 +319,7 @@ impl DataNode {
                 Role::Replica { .. } => "replica",
                 Role::Awaiting => "awaiting",
             };
-            let until = self.vouched_until();
+            let until = self.lease_valid_until();
             let vouched = match until {
                 u64::MAX => "unsupervised",
                 until if self.role == Role::Master && now_us < until => "yes",
@@ -336,8 +340,8 @@ impl DataNode {
                 info.field("vedette_apply_error", "SET: syntax error");
             }
             if self.role == Role::Awaiting {
-                if !self.told_anew {
-                    info.field("vedette_was", self.told);
+                if !self.assigned_since_start {
+                    info.field("vedette_was", self.assigned_role);
                 }
                 let peers: Vec<String> = self.peers.iter().map(Address::to_string).collect();
                 info.field("vedette_last_peers", peers.join(","));

@@ -48,7 +48,11 @@ impl DataNode {
 
     pub(super) fn announce(&mut self, now_us: u64, out: &mut Vec<Output>) {
         let presence = &mut self.presence;
-        if !self.detailed || self.role != Role::Awaiting || self.told_anew || now_us < presence.next_us {
+        if !self.detailed
+            || self.role != Role::Awaiting
+            || self.assigned_since_start
+            || now_us < presence.next_us
+        {
             return;
         }
         presence.next_us = now_us + REPEAT_US;

@@ -8,7 +8,7 @@ impl DataNode {
             ReplMessage::Sync(request) => self.on_sync(now_us, from, request, out),
             ReplMessage::Awaits(group) => self.on_awaits(now_us, from, &group),
             ReplMessage::Ack { link, offset, epoch } => {
-                let leased = self.is_vouched(now_us);
+                let leased = self.has_lease(now_us);
                 if let Some(replica) = self.attached.get_mut(&link) {
                     replica.acked = replica.acked.max(offset);
                     if leased {

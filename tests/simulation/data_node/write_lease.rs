@@ -23,7 +23,7 @@ impl DataNode {
     pub fn write(&mut self, now_us: u64, value: Entry, wait: usize, out: &mut Vec<Output>) {
         let refused = match self.role {
             Role::Master if self.disk_full => Some("MISCONF the disk is full"),
-            Role::Master if self.is_vouched(now_us) || self.holds_writes(now_us) => None,
+            Role::Master if self.has_lease(now_us) || self.holds_writes(now_us) => None,
             Role::Master => Some("READONLY not vouched for"),
             _ => Some("READONLY You can't write against a read only replica."),
         };
@@ -31,7 +31,7 @@ impl DataNode {
             out.push(Output::Written { value, result: Err(text) });
             return;
         }
-        if now_us < self.paused_until_us || !self.is_vouched(now_us) {
+        if now_us < self.paused_until_us || !self.has_lease(now_us) {
             self.waiting.push((value, wait));
             return;
         }
@@ -45,7 +45,7 @@ impl DataNode {
 
     /// Held writes run when the lease is renewed, and are refused after down-after.
     pub(super) fn tick_write_hold(&mut self, now_us: u64, out: &mut Vec<Output>) {
-        let lacks_lease = self.role == Role::Master && !self.is_vouched(now_us);
+        let lacks_lease = self.role == Role::Master && !self.has_lease(now_us);
         self.hold.since_us = lacks_lease.then(|| self.hold.since_us.unwrap_or(now_us));
         if self.detailed && self.paused_until_us == 0 && !(lacks_lease && self.holds_writes(now_us)) {
             self.unpause(now_us, out);
@@ -60,16 +60,16 @@ impl DataNode {
         }
     }
 
-    pub(super) fn vouched_until(&self) -> u64 {
+    pub(super) fn lease_valid_until(&self) -> u64 {
         if !self.bundled || self.epoch == 0 || self.bugs.lease_ignored {
             return u64::MAX;
         }
-        self.lease_end_us.max(self.replicas_vouch_until())
+        self.lease_end_us.max(self.replica_lease_until())
     }
 
     /// When the lease backed by replica acknowledgements expires. Uses the quorum-th newest acknowledgement
     /// in the sync set, counted from when its bytes were produced.
-    pub(super) fn replicas_vouch_until(&self) -> u64 {
+    pub(super) fn replica_lease_until(&self) -> u64 {
         if self.quorum == 0 || self.ttl_us == 0 {
             return 0;
         }
@@ -77,17 +77,20 @@ impl DataNode {
             return u64::MAX;
         }
         let ttl = std::time::Duration::from_micros(self.ttl_us);
-        let word_us = lease::ack_validity(ttl).as_micros() as u64;
+        let validity_us = lease::ack_validity(ttl).as_micros() as u64;
         let mut times: Vec<u64> = self.set.iter().filter_map(|member| self.followed_until(member)).collect();
         times.sort_unstable_by(|a, b| b.cmp(a));
-        times.get(self.quorum - 1).map_or(0, |heard_us| heard_us + word_us)
+        times.get(self.quorum - 1).map_or(0, |heard_us| heard_us + validity_us)
     }
 
     /// The last time this member is known to have replicated, even if it has since disconnected.
     fn followed_until(&self, member: &Address) -> Option<u64> {
         let here = self.attached.values().filter(|replica| !replica.stock && replica.epoch == self.epoch);
         let here = here.filter(|replica| replica.address == *member);
-        let gone = self.parted.iter().filter(|(address, epoch, _)| address == member && *epoch == self.epoch);
+        let gone = self
+            .disconnected_acks
+            .iter()
+            .filter(|(address, epoch, _)| address == member && *epoch == self.epoch);
         here.map(|replica| self.produced_at(replica.acked)).chain(gone.map(|(.., at)| *at)).max()
     }
 
@@ -96,16 +99,16 @@ impl DataNode {
         let gone: Vec<_> = self.attached.extract_if(.., |link, replica| which(*link, replica)).collect();
         for (_, replica) in gone.into_iter().filter(|(_, replica)| !replica.stock) {
             let at = self.produced_at(replica.acked);
-            self.parted.retain(|(address, _, known)| *address != replica.address || *known > at);
-            self.parted.push((replica.address, replica.epoch, at));
+            self.disconnected_acks.retain(|(address, _, known)| *address != replica.address || *known > at);
+            self.disconnected_acks.push((replica.address, replica.epoch, at));
         }
     }
 
     /// Asks the sentinel for a renewal when the lease is about to expire, as the real server does.
-    pub(super) fn call_for_lease(&self, now_us: u64, out: &mut Vec<Output>) {
+    pub(super) fn request_lease_renewal(&self, now_us: u64, out: &mut Vec<Output>) {
         let notice = lease::lease_request_threshold(std::time::Duration::from_micros(self.ttl_us));
-        let lasts_us = self.vouched_until().saturating_sub(now_us);
-        if self.on_call && u128::from(lasts_us) < notice.as_micros() {
+        let lasts_us = self.lease_valid_until().saturating_sub(now_us);
+        if self.may_request_lease && u128::from(lasts_us) < notice.as_micros() {
             let mut message = vec![Reply::Bulk("vedette-lease-wanted".into())];
             message.extend(self.lease_reply_fields(now_us));
             out.push(Output::Called { message });
@@ -115,17 +118,17 @@ impl DataNode {
     /// The fields of the LEASE reply.
     pub(super) fn lease_reply_fields(&self, now_us: u64) -> [Reply; 4] {
         let vouched =
-            i64::from(now_us < self.vouched_until()) + i64::from(now_us < self.replicas_vouch_until());
+            i64::from(now_us < self.lease_valid_until()) + i64::from(now_us < self.replica_lease_until());
         [(now_us / 1000) as i64, self.epoch as i64, vouched, self.set_version as i64].map(Reply::Integer)
     }
 
     /// Describes the remaining lease time, for the report of a failed seed.
-    pub fn vouching(&self, now_us: u64) -> String {
+    pub fn describe_lease(&self, now_us: u64) -> String {
         let left_ms = |until: u64| (until as i64 - now_us as i64) / 1000;
         format!(
             "lease {} ms left, replicas {} ms left",
             left_ms(self.lease_end_us),
-            left_ms(self.replicas_vouch_until())
+            left_ms(self.replica_lease_until())
         )
     }
 

@@ -136,7 +136,7 @@ impl World {
         let addresses = &mut self.addresses;
         addresses.healthy_since = healthy.then(|| addresses.healthy_since.unwrap_or(self.now_us));
         addresses.overlapped &= !addresses.is_stable(self.now_us);
-        if !self.relay.over {
+        if !self.chained_faults.over {
             self.advance_rollout();
         }
         if self.now_us % RESOLVE_US < PROBE_US {
@@ -185,9 +185,9 @@ impl World {
                 true => group.run_id == RunId::parse(&server.run_id()) && server.role == Role::Master,
                 false => group.knows(&server.address) && server.follows(&group.master),
             };
-            role && host.sound_since.is_some() && server.apply_fault.is_none()
+            role && host.fault_free_since.is_some() && server.apply_fault.is_none()
         };
-        self.troubles.is_empty()
+        self.network_faults.is_empty()
             && group.failover.is_none()
             && !group.confirm
             && self.node_at(&group.master).is_some()

@@ -13,9 +13,9 @@ impl World {
             let readable = leader.is_some_and(|leader| {
                 let host = &self.nodes[node];
                 let group = self.sentinels[leader].core.as_ref().and_then(|core| core.ledger().group(GROUP));
-                host.sound_since.is_some()
+                host.fault_free_since.is_some()
                     && self.is_connected(leader, node)
-                    && self.network.is_sound(leader, self.node_host(node))
+                    && self.network.is_fault_free(leader, self.node_host(node))
                     && group.is_some_and(|group| group.knows(&host.node.address))
             });
             self.newest_copy.note_readable(self.now_us, node, readable);

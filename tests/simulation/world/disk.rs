@@ -27,7 +27,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    pub fn lies(&self) -> bool {
+    pub fn fakes_syncs(&self) -> bool {
         self.synced.is_some()
     }
 
@@ -121,7 +121,7 @@ impl World {
     }
 
     /// Fakes syncs for `for_us`, then loses power.
-    pub(super) fn lying_disk(&mut self, index: usize, for_us: u64) {
+    pub(super) fn fake_syncs(&mut self, index: usize, for_us: u64) {
         let disk = &mut self.sentinels[index].disk;
         if disk.synced.is_none() {
             disk.synced = Some(Box::new(disk.stored.clone()));
@@ -133,7 +133,7 @@ impl World {
         let disk = &mut self.sentinels[index].disk;
         disk.generation += 1;
         let generation = disk.generation;
-        self.schedule(self.now_us + for_us, Event::DiskMend { host: index, generation });
+        self.schedule(self.now_us + for_us, Event::DiskFaultEnd { host: index, generation });
     }
 
     pub(super) fn on_disk_repair(&mut self, index: Host, generation: u64) {
@@ -156,7 +156,7 @@ impl World {
             disk.stored = *synced;
             self.note(format!("power fails at s{}; lost something: {lost}", index + 1));
             if lost {
-                self.checkers.lied();
+                self.checkers.record_disk_data_loss();
             }
             self.kill_sentinel(index);
             self.restart_later(index, 200 * MS);

@@ -102,15 +102,15 @@ pub enum Event {
         keep_dir: bool,
     },
     /// The next fault of the schedule.
-    Strike {
+    InjectFault {
         index: usize,
     },
     /// A network fault ends.
-    Mend {
+    NetworkFaultEnd {
         trouble: u64,
     },
     /// A disk fault ends.
-    DiskMend {
+    DiskFaultEnd {
         host: Host,
         generation: u64,
     },
@@ -123,7 +123,7 @@ pub enum Event {
         until_us: u64,
     },
     /// The replica can apply its master's commands again.
-    ApplyMend {
+    ApplyFaultEnd {
         node: usize,
     },
     Probe,

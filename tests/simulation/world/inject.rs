@@ -21,13 +21,13 @@ impl World {
 
     /// The master of the newest epoch that any sentinel knows of.
     pub fn newest_master(&self) -> Option<usize> {
-        let known = (0..self.sentinels.len()).filter_map(|index| self.agreed(index));
+        let known = (0..self.sentinels.len()).filter_map(|index| self.committed_master(index));
         known.max_by_key(|(_, epoch)| *epoch).and_then(|(address, _)| self.node_at(&address))
     }
 
-    pub(super) fn strike(&mut self, index: usize) {
+    pub(super) fn inject_scheduled_fault(&mut self, index: usize) {
         // A chained fault may become due after the fault phase has ended.
-        if self.relay.over {
+        if self.chained_faults.over {
             return;
         }
         let fault = self.faults[index].clone();
@@ -42,7 +42,7 @@ impl World {
         if fault.kind != Kind::Reuse {
             self.addresses.note_fault(self.now_us);
         }
-        let clock_of = |world: &World, host: Host| host.checked_sub(world.sentinels.len());
+        let node_of = |world: &World, host: Host| host.checked_sub(world.sentinels.len());
         match (fault.kind, who) {
             (Kind::Kill | Kind::Bounce, Some(host)) => self.kill(host, fault.size, for_us),
             (Kind::Pause, Some(host)) => {
@@ -86,7 +86,7 @@ impl World {
             (Kind::Drift, Some(host)) => {
                 self.note(format!("{}: the clock runs {} ppm fast", self.host_name(host), fault.size));
                 let now = self.now_us;
-                match clock_of(self, host) {
+                match node_of(self, host) {
                     None => {
                         self.sentinels[host].clock.drift(now, fault.size);
                         self.rearm(host);
@@ -96,7 +96,7 @@ impl World {
             }
             (Kind::DiskSlow, Some(host)) => {
                 self.note(format!("{}: a sync takes up to {} ms", self.host_name(host), fault.size));
-                match clock_of(self, host) {
+                match node_of(self, host) {
                     None => self.slow_disk(host, fault.size as u64 * MS, for_us),
                     Some(node) => {
                         self.nodes[node].stutter_us = fault.size as u64 * MS;
@@ -107,11 +107,11 @@ impl World {
             }
             (Kind::DiskFull, Some(host)) => {
                 self.note(format!("{}: the disk is full", self.host_name(host)));
-                match clock_of(self, host) {
+                match node_of(self, host) {
                     None => self.fill_disk(host, for_us),
                     Some(node) => {
                         self.nodes[node].node.disk_full = true;
-                        self.schedule(self.now_us + for_us, Event::DiskMend { host, generation: 0 });
+                        self.schedule(self.now_us + for_us, Event::DiskFaultEnd { host, generation: 0 });
                     }
                 }
             }
@@ -120,10 +120,10 @@ impl World {
             }
             (Kind::DiskLies, Some(host)) if host < self.sentinels.len() => {
                 self.note(format!("s{}: the disk lies", host + 1));
-                self.lying_disk(host, for_us);
+                self.fake_syncs(host, for_us);
             }
             (Kind::Rogue, Some(host)) => {
-                if let Some(node) = clock_of(self, host).filter(|node| self.nodes[*node].node.alive) {
+                if let Some(node) = node_of(self, host).filter(|node| self.nodes[*node].node.alive) {
                     self.note(format!("somebody makes {} a master", self.nodes[node].node.address));
                     let argv = ["REPLICAOF", "NO", "ONE"].map(|word| word.as_bytes().to_vec());
                     self.at_node(node, |node, now, out| drop(node.command(now, &argv, out)));
@@ -138,7 +138,7 @@ impl World {
                 | Kind::Reset
                 | Kind::Maintenance,
                 who,
-            ) => self.ask(fault, who),
+            ) => self.send_operator_command(fault, who),
             (Kind::Wipe, Some(host)) => self.wipe(host, fault.size, for_us),
             (Kind::Join, _) => self.start_non_voter((fault.size == 1).then_some(for_us)),
             (Kind::Relocate, _) => self.relocate_sentinels(for_us),
@@ -164,20 +164,20 @@ impl World {
         let fault = if size == 1 { ApplyFault::Partial } else { ApplyFault::Rejected };
         self.note(format!("{} cannot apply writes ({fault:?})", self.nodes[node].node.address));
         self.nodes[node].node.apply_fault = Some(fault);
-        self.schedule(self.now_us + for_us, Event::ApplyMend { node });
+        self.schedule(self.now_us + for_us, Event::ApplyFaultEnd { node });
     }
 
-    fn cut(&mut self, trouble: NetworkFault, for_us: u64) {
-        self.note(self.describe(&trouble));
-        self.begin(trouble, for_us);
+    fn cut(&mut self, fault: NetworkFault, for_us: u64) {
+        self.note(self.describe(&fault));
+        self.begin_network_fault(fault, for_us);
     }
 
-    pub(super) fn describe(&self, trouble: &NetworkFault) -> String {
+    pub(super) fn describe(&self, fault: &NetworkFault) -> String {
         let names = |pairs: &[(Host, Host)]| {
             let pair = |(a, b): &(Host, Host)| format!("{}>{}", self.host_name(*a), self.host_name(*b));
             pairs.iter().map(pair).collect::<Vec<_>>().join(" ")
         };
-        match trouble {
+        match fault {
             NetworkFault::Blocks { pairs, lose } => {
                 format!("{} {}", if *lose { "losing" } else { "blocked" }, names(pairs))
             }
@@ -191,7 +191,7 @@ impl World {
         }
     }
 
-    fn kill(&mut self, host: Host, found: i64, for_us: u64) {
+    fn kill(&mut self, host: Host, size: i64, for_us: u64) {
         let Some(node) = host.checked_sub(self.sentinels.len()) else {
             if self.sentinels[host].core.is_some() {
                 self.kill_sentinel(host);
@@ -199,13 +199,13 @@ impl World {
             }
             return;
         };
-        let (keep_data, keep_dir) = (found == 0 || found >= 3, found != 2);
+        let (keep_data, keep_dir) = (size == 0 || size >= 3, size != 2);
         self.kill_node(node, keep_data);
-        if found >= 3 && self.plan.bundled {
+        if size >= 3 && self.plan.bundled {
             let most = self.nodes[node].node.offset().min(40);
             let lost = self.rng.u64(0..=most);
             self.note(format!("{} loses the last {lost} entries", self.nodes[node].node.address));
-            self.nodes[node].node.tear(lost, found == 4);
+            self.nodes[node].node.tear(lost, size == 4);
         }
         self.schedule(self.now_us + for_us, Event::Restart { host, keep_data, keep_dir });
     }

@@ -157,7 +157,7 @@ impl World {
                 let reply = Some(core.answer_join(now, &request, &mut actions));
                 let address = self.joining.address(to);
                 self.send(PEERS, to, from, Event::Join(JoinEvent::Reply { to: from, life, address, reply }));
-                self.carry_out(to, actions);
+                self.execute_all(to, actions);
                 self.rearm(to);
             }
             JoinEvent::Reply { to, life, address, reply } => {
@@ -200,8 +200,8 @@ impl World {
         let expected = |at: &usize| self.sentinels[*at].enrolled && !self.abandoned.contains(at);
         for index in (0..self.sentinels.len()).filter(expected) {
             let listed = membership.members.get(&(index as u64 + 1)).is_some_and(|member| {
-                let is_founder = index < self.plan.sentinels;
-                member.address == self.joining.address(index) && !(is_founder && member.learner)
+                let is_initial_member = index < self.plan.sentinels;
+                member.address == self.joining.address(index) && !(is_initial_member && member.learner)
             });
             if !listed || self.answer(index).is_none() {
                 return Err(format!("s{} has not joined: {membership:?}", index + 1));

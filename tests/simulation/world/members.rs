@@ -13,8 +13,8 @@ use vedette::sentinel::{Command, FailoverRequest, Input, Sentinel, Switchover};
 const REDIAL_US: u64 = 500 * MS;
 /// Attempts per operator command, which can be refused during a failover or an election. Repeating an
 /// accepted command has no effect.
-const ASKS: u32 = 6;
-const ASK_AGAIN_US: u64 = 700 * MS;
+const ATTEMPTS: u32 = 6;
+const RETRY_US: u64 = 700 * MS;
 
 impl World {
     pub(super) fn boot_members(&mut self) {
@@ -27,16 +27,16 @@ impl World {
     }
 
     /// Sends the operator command for this fault.
-    pub(super) fn ask(&mut self, fault: &Fault, who: Option<Host>) {
+    pub(super) fn send_operator_command(&mut self, fault: &Fault, who: Option<Host>) {
         let name = GROUP.to_owned();
         let node = who.and_then(|host| host.checked_sub(self.sentinels.len()));
         let instance = node.map(|node| self.nodes[node].node.address.clone());
         let spare = self.sentinels.iter().position(|host| !host.enrolled);
         let id = |at: usize| at as u64 + 1;
-        let mut asks = 1;
+        let mut attempts = 1;
         let command = match fault.kind {
             Kind::Add | Kind::Replace | Kind::Remove => {
-                asks = ASKS;
+                attempts = ATTEMPTS;
                 let old = who.filter(|at| *at < self.sentinels.len() && self.sentinels[*at].enrolled);
                 let command = match (fault.kind, spare, old) {
                     (Kind::Add, Some(at), _) => {
@@ -78,22 +78,23 @@ impl World {
         let words: Vec<String> =
             command.words().iter().map(|w| String::from_utf8_lossy(w).into_owned()).collect();
         self.note(format!("operator: {}", words.join(" ")));
-        for ask in 0..asks {
+        for ask in 0..attempts {
             let via = self.rng.usize(..self.sentinels.len());
-            let at = self.now_us + u64::from(ask) * ASK_AGAIN_US + self.rng.u64(..100) * MS;
+            let at = self.now_us + u64::from(ask) * RETRY_US + self.rng.u64(..100) * MS;
             self.schedule(at, Event::Operator { via, command: Box::new(command.clone()) });
         }
     }
 
     pub(super) fn operator(&mut self, via: usize, command: &Command) {
         let now = self.sentinel_now(via);
-        let still = self.is_stalled(via);
-        let Some(core) = self.sentinels[via].core.as_mut().filter(|core| !still && !core.is_joining()) else {
+        let stalled = self.is_stalled(via);
+        let Some(core) = self.sentinels[via].core.as_mut().filter(|core| !stalled && !core.is_joining())
+        else {
             return;
         };
         let mut actions = Vec::new();
         core.propose_command(now, 1, command, &mut actions);
-        self.carry_out(via, actions);
+        self.execute_all(via, actions);
         self.rearm(via);
     }
 

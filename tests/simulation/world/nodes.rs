@@ -13,10 +13,10 @@ impl World {
         let now = self.node_clock(index);
         let mut out = Vec::new();
         act(&mut self.nodes[index].node, now, &mut out);
-        self.obey(index, out);
+        self.execute_outputs(index, out);
     }
 
-    pub(super) fn obey(&mut self, node: usize, outputs: Vec<Output>) {
+    pub(super) fn execute_outputs(&mut self, node: usize, outputs: Vec<Output>) {
         for output in outputs {
             match output {
                 Output::Repl { to, message } => {
@@ -39,8 +39,8 @@ impl World {
                 Output::Written { value, result } => {
                     let epoch = self.nodes[node].node.epoch;
                     if result.is_ok() {
-                        let why = self.nodes[node].node.vouching(self.node_clock(node));
-                        self.checkers.acknowledged(self.now_us, node, epoch, value, &why);
+                        let reason = self.nodes[node].node.describe_lease(self.node_clock(node));
+                        self.checkers.acknowledged(self.now_us, node, epoch, value, &reason);
                     }
                     if let Ok(acks) = result {
                         self.newest_copy.acknowledged(node, &self.nodes[node].node, value, acks);
@@ -54,7 +54,7 @@ impl World {
                     let held = self.held_anywhere();
                     self.checkers.became_master(node, epoch, &data, &held);
                     self.check_handover(node, epoch);
-                    self.check_silence(node, epoch);
+                    self.check_old_lease_expired(node, epoch);
                 }
                 Output::Called { message } => {
                     let Some((sentinel, channel)) = self.nodes[node].lessor else { continue };
@@ -104,16 +104,16 @@ impl World {
     }
 
     /// A promotion must wait until the previous master's write lease has expired.
-    fn check_silence(&mut self, successor: usize, epoch: u64) {
+    fn check_old_lease_expired(&mut self, successor: usize, epoch: u64) {
         let vouched = (0..self.plan.nodes).find(|&other| {
             let node = &self.nodes[other].node;
-            let reigns = node.alive && node.bundled && node.role == Role::Master && node.epoch > 0;
-            other != successor && reigns && node.epoch < epoch && node.is_vouched(self.node_clock(other))
+            let is_master = node.alive && node.bundled && node.role == Role::Master && node.epoch > 0;
+            other != successor && is_master && node.epoch < epoch && node.has_lease(self.node_clock(other))
         });
         if let Some(old) = vouched {
-            let why = self.nodes[old].node.vouching(self.node_clock(old));
-            let reign = self.nodes[old].node.epoch;
-            self.checkers.still_vouched((old, reign), successor, epoch, &why);
+            let reason = self.nodes[old].node.describe_lease(self.node_clock(old));
+            let old_epoch = self.nodes[old].node.epoch;
+            self.checkers.still_leased((old, old_epoch), successor, epoch, &reason);
         }
     }
 
@@ -140,9 +140,14 @@ impl World {
         for sentinel in 0..self.sentinels.len() {
             if let Some(&(channel, _)) = self.sentinels[sentinel].links.get(&from) {
                 let life = self.sentinels[sentinel].life;
-                let why = LinkError::Reset;
-                let event =
-                    Event::LinkDown { sentinel, life, channel: Some(channel), instance: from.clone(), why };
+                let reason = LinkError::Reset;
+                let event = Event::LinkDown {
+                    sentinel,
+                    life,
+                    channel: Some(channel),
+                    instance: from.clone(),
+                    why: reason,
+                };
                 self.send(channel, self.node_host(index), sentinel, event);
             }
         }
@@ -206,11 +211,11 @@ impl World {
     }
 
     /// Sends a command from a client that is not one of this fleet's sentinels.
-    pub(super) fn send_directly(&mut self, node: usize, words: &[&str]) -> Reply {
-        let argv: Vec<Vec<u8>> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
+    pub(super) fn send_directly(&mut self, node: usize, args: &[&str]) -> Reply {
+        let argv: Vec<Vec<u8>> = args.iter().map(|word| word.as_bytes().to_vec()).collect();
         let (now, mut out) = (self.node_clock(node), Vec::new());
         let reply = self.nodes[node].node.command(now, &argv, &mut out);
-        self.obey(node, out);
+        self.execute_outputs(node, out);
         reply
     }
 
@@ -221,12 +226,12 @@ impl World {
             self.nodes[node].stutter_us = 0;
             return;
         }
-        let still_us = self.rng.u64(1..=self.nodes[node].stutter_us);
+        let stall_us = self.rng.u64(1..=self.nodes[node].stutter_us);
         if self.nodes[node].node.alive && !self.nodes[node].paused {
             self.nodes[node].paused = true;
-            self.schedule(self.now_us + still_us, Event::Resume { host });
+            self.schedule(self.now_us + stall_us, Event::Resume { host });
         }
-        let again = self.now_us + still_us + self.rng.u64(5..100) * MS;
+        let again = self.now_us + stall_us + self.rng.u64(5..100) * MS;
         self.schedule(again, Event::Stutter { node, until_us });
     }
 }

@@ -139,7 +139,7 @@ impl World {
 
     /// Checks a command that a sentinel sends. It may name a foreign server as master only if the sentinel
     /// cannot know yet that the address was reused.
-    pub(super) fn check_order_source(&mut self, sentinel: usize, to: &Address, argv: &[Vec<u8>]) {
+    pub(super) fn check_command_target(&mut self, sentinel: usize, to: &Address, argv: &[Vec<u8>]) {
         for node in (self.plan.nodes..self.nodes.len()).filter(|node| self.is_connected(sentinel, *node)) {
             let Address { host, port } = &self.nodes[node].node.address;
             if argv

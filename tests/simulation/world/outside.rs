@@ -21,14 +21,14 @@ impl World {
     }
 
     /// The committed master at this sentinel, even if stale.
-    pub fn agreed(&self, index: usize) -> Option<(Address, u64)> {
-        crate::simulation::adapter::agreed(self.sentinels[index].core.as_ref()?, GROUP)
+    pub fn committed_master(&self, index: usize) -> Option<(Address, u64)> {
+        crate::simulation::adapter::committed_master(self.sentinels[index].core.as_ref()?, GROUP)
     }
 
     pub(super) fn probe(&mut self) {
         for index in 0..self.sentinels.len() {
-            if let Some((address, epoch)) = self.agreed(index) {
-                self.checkers.agreed(self.now_us, index, &address, epoch);
+            if let Some((address, epoch)) = self.committed_master(index) {
+                self.checkers.committed(self.now_us, index, &address, epoch);
             }
             if let Some((address, epoch)) = self.answer(index) {
                 self.checkers.answered(self.now_us, index, &address, epoch);
@@ -60,7 +60,7 @@ impl World {
                 let (one, other) = (&self.nodes[a].node, &self.nodes[b].node);
                 if one.bundled && one.replid == other.replid {
                     let (one, other) = (one.data.clone(), other.data.clone());
-                    self.checkers.same_history(a, b, &one, &other);
+                    self.checkers.same_replid(a, b, &one, &other);
                 }
             }
         }
@@ -74,21 +74,21 @@ impl World {
                 let host = &self.nodes[node];
                 let sound = host.node.alive && !host.paused && host.stutter_us == 0 && !host.node.disk_full;
                 let seen = (0..self.plan.sentinels)
-                    .filter(|at| able(*at) && self.network.is_sound(*at, self.node_host(node)))
+                    .filter(|at| able(*at) && self.network.is_fault_free(*at, self.node_host(node)))
                     .count();
                 (sound, sound && seen > self.plan.sentinels / 2)
             })
             .collect();
         for at in 0..self.plan.nodes {
             for other in 0..self.plan.nodes {
-                let sound = self.network.is_sound(self.node_host(at), self.node_host(other));
-                let since = &mut self.nodes[at].ways_since[other];
+                let sound = self.network.is_fault_free(self.node_host(at), self.node_host(other));
+                let since = &mut self.nodes[at].paths_fault_free_since[other];
                 *since = sound.then(|| since.unwrap_or(self.now_us));
             }
         }
         for (host, (sound, well)) in self.nodes.iter_mut().zip(well) {
-            host.sound_since = if sound { host.sound_since.or(Some(self.now_us)) } else { None };
-            host.well_since = if well { host.well_since.or(Some(self.now_us)) } else { None };
+            host.fault_free_since = if sound { host.fault_free_since.or(Some(self.now_us)) } else { None };
+            host.healthy_since = if well { host.healthy_since.or(Some(self.now_us)) } else { None };
         }
     }
 
@@ -96,7 +96,7 @@ impl World {
     pub(super) fn check_cause(&mut self, cause: &str, master: &Address) {
         let Some(node) = self.node_at(master).filter(|_| self.plan.spares == 0) else { return };
         let long_us = (self.plan.down_after_ms + 3_000) * MS;
-        let well_for = |node: usize| self.nodes[node].well_since.map_or(0, |since| self.now_us - since);
+        let well_for = |node: usize| self.nodes[node].healthy_since.map_or(0, |since| self.now_us - since);
         if !matches!(cause, "silent" | "crashed") {
             return;
         }
@@ -110,14 +110,14 @@ impl World {
         // P5 (witness veto): a reachable replica that still receives the master's stream.
         let witness = (0..self.plan.nodes).find(|&other| {
             let replica = &self.nodes[other].node;
-            let since = self.nodes[node].ways_since[other];
+            let since = self.nodes[node].paths_fault_free_since[other];
             let sound = since.is_some_and(|since| self.now_us - since > long_us);
             other != node && sound && well_for(other) > long_us && replica.follows(master) && {
                 let link_us = replica.connected_for(self.node_clock(other));
                 link_us > long_us
             }
         });
-        let sound_for = self.nodes[node].sound_since.map_or(0, |since| self.now_us - since);
+        let sound_for = self.nodes[node].fault_free_since.map_or(0, |since| self.now_us - since);
         if let Some(witness) = witness.filter(|_| sound_for > long_us) {
             let text = format!(
                 "P5: a failover for a {cause} master, though {} streamed from {master} all the time",
@@ -140,7 +140,7 @@ impl World {
             if self.network.reachable(self.client_host(), index)
                 && let Some((address, epoch)) = self.answer(index)
             {
-                self.checkers.client_told(&address, epoch);
+                self.checkers.client_got_address(&address, epoch);
                 self.client.target = Some(address);
             }
         }
@@ -166,9 +166,9 @@ impl World {
     pub(super) fn on_read(&mut self, node: usize, read: u64) {
         let now = self.node_clock(node);
         let server = &self.nodes[node].node;
-        let speaks =
-            server.alive && server.epoch > 0 && server.role == Role::Master && server.is_vouched(now);
-        if speaks {
+        let is_authoritative =
+            server.alive && server.epoch > 0 && server.role == Role::Master && server.has_lease(now);
+        if is_authoritative {
             let data = server.data.clone();
             if self.checkers.read_shows(read, &data) {
                 return;
@@ -180,7 +180,7 @@ impl World {
 
     pub(super) fn on_client_answer(&mut self, value: u64, result: Result<usize, &'static str>) {
         if let Ok(acks) = result {
-            self.checkers.client_heard(value, acks);
+            self.checkers.client_got_ack(value, acks);
         }
         self.client.answered(value, result.is_ok());
     }

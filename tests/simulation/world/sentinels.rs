@@ -70,7 +70,7 @@ impl World {
                 }
                 host.core = Some(core);
                 self.note(format!("s{} starts (life {life})", index + 1));
-                self.carry_out(index, actions);
+                self.execute_all(index, actions);
                 self.rearm(index);
                 self.reconnect_peers();
             }
@@ -139,7 +139,7 @@ impl World {
         let members = core.members_version();
         core.handle(now, input, &mut actions);
         let changed = core.members_version() != members;
-        self.carry_out(index, actions);
+        self.execute_all(index, actions);
         self.rearm(index);
         if changed {
             self.close_links_to_non_members(index);
@@ -159,7 +159,7 @@ impl World {
         }
     }
 
-    pub(super) fn carry_out(&mut self, index: usize, actions: Vec<Action>) {
+    pub(super) fn execute_all(&mut self, index: usize, actions: Vec<Action>) {
         let life = self.sentinels[index].life;
         for action in actions {
             // The sentinel crashed partway through the batch.
@@ -200,8 +200,8 @@ impl World {
                 Action::Send { instance, request, argv } => self.command(index, &instance, request, argv),
                 Action::Emit { event, replayed } => {
                     self.checkers.event(index, &event);
-                    let news = self.checkers.is_news(&event);
-                    if news {
+                    let is_new = self.checkers.is_new_event(&event);
+                    if is_new {
                         let (id, name) = (event.id, event.kind.name());
                         let reason = event.details.iter().find(|(key, _)| key == "reason");
                         let reason = reason.map(|(_, why)| format!(" ({why})")).unwrap_or_default();
@@ -270,7 +270,7 @@ impl World {
     fn command(&mut self, index: usize, instance: &Address, request: u64, argv: Vec<Vec<u8>>) {
         let Some(&(channel, run)) = self.sentinels[index].links.get(instance) else { return };
         let Some(node) = self.server_at(instance) else { return };
-        self.check_order_source(index, instance, &argv);
+        self.check_command_target(index, instance, &argv);
         let begins = |words: &[&str]| argv.iter().zip(words).all(|(had, word)| had == word.as_bytes());
         let usual: [&[&str]; 5] =
             [&["PING"], &["INFO"], &["PUBLISH"], &["VEDETTE", "LEASE"], &["CLIENT", "LIST"]];
@@ -308,13 +308,13 @@ impl World {
         } else if self.nodes[node].node.role != role {
             self.newest_copy.ordered(node, &self.nodes[node].node.role);
         }
-        self.obey(node, out);
-        if self.moments.on_order(argv) {
+        self.execute_outputs(node, out);
+        if self.step_trigger.on_command(argv) {
             self.trigger_fault();
         }
         let instance = self.nodes[node].node.address.clone();
         if argv.get(1).is_some_and(|word| word == b"FENCE") {
-            self.note(format!("{instance} answers FENCE {}", self.nodes[node].node.standing()));
+            self.note(format!("{instance} answers FENCE {}", self.nodes[node].node.state_summary()));
         }
         let (from, to) = (self.node_host(node), self.sentinel_host(sentinel));
         self.send(channel, from, to, Event::Replied { sentinel, channel, instance, request, reply });
@@ -357,16 +357,16 @@ impl World {
     }
 
     /// Called when any sentinel first emits this event.
-    fn on_new_event(&mut self, teller: usize, event: &ModelEvent) {
+    fn on_new_event(&mut self, emitter: usize, event: &ModelEvent) {
         let detail =
             |name: &str| event.details.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
         if event.kind == EventKind::TryFailover
-            && let (Some(cause), Some((master, _))) = (detail("cause"), self.agreed(teller))
+            && let (Some(cause), Some((master, _))) = (detail("cause"), self.committed_master(emitter))
         {
             self.check_cause(&cause, &master);
         }
         self.check_decision(event);
-        if self.moments.on_event(event.kind) {
+        if self.step_trigger.on_event(event.kind) {
             self.trigger_fault();
         }
     }

@@ -216,7 +216,7 @@ impl MembershipManager {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use MessageClass::{Founding, Replication, Response};
+    use MessageClass::{Bootstrap, Replication, Response};
 
     fn address(id: NodeId) -> Address {
         Address::new("10.0.0.1", id as u16)
@@ -236,9 +236,9 @@ mod tests {
         let mut applicant = third_of_three();
         reply(&mut applicant, 10, 1, None);
         reply(&mut applicant, 10, 2, Some(JoinVerdict::NoFleet));
-        assert!(!applicant.accepts(2, Founding));
+        assert!(!applicant.accepts(2, Bootstrap));
         reply(&mut applicant, 2000, 1, None);
-        assert!(applicant.accepts(2, Founding) && applicant.accepts(2, Response));
+        assert!(applicant.accepts(2, Bootstrap) && applicant.accepts(2, Response));
     }
 
     #[test]
@@ -247,10 +247,10 @@ mod tests {
         reply(&mut applicant, 10, 2, Some(JoinVerdict::NoFleet));
         reply(&mut applicant, 10, 1, Some(JoinVerdict::NoMajority));
         reply(&mut applicant, 60_000, 1, None);
-        assert!(!applicant.accepts(2, Founding) && !applicant.accepts(2, Response));
+        assert!(!applicant.accepts(2, Bootstrap) && !applicant.accepts(2, Response));
         assert!(applicant.accepts(1, Replication));
         reply(&mut applicant, 61_000, 1, Some(JoinVerdict::NoFleet));
-        assert!(applicant.accepts(2, Founding));
+        assert!(applicant.accepts(2, Bootstrap));
     }
 
     #[test]
@@ -258,7 +258,7 @@ mod tests {
         let mut applicant = third_of_three();
         reply(&mut applicant, 10, 1, Some(JoinVerdict::Founder));
         reply(&mut applicant, 10, 2, Some(JoinVerdict::NoFleet));
-        assert!(applicant.accepts(1, Founding));
-        assert!(!applicant.accepts(2, Founding) && !applicant.accepts(2, Response));
+        assert!(applicant.accepts(1, Bootstrap));
+        assert!(!applicant.accepts(2, Bootstrap) && !applicant.accepts(2, Response));
     }
 }
