@@ -1,5 +1,5 @@
-//! The process runtime: connects the state machines to I/O. It is the only module that reads the clock and
-//! entropy, and it contains no decision logic.
+//! The process runtime: connects the state machines to I/O, and supplies them with time and entropy. It
+//! contains no decision logic.
 
 pub mod agent;
 mod compat;

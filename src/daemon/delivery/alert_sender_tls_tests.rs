@@ -55,7 +55,7 @@ async fn receiver(acceptor: TlsAcceptor) -> (u16, mpsc::UnboundedReceiver<String
                 let Ok(mut stream) = acceptor.accept(stream).await else { return };
                 let mut text = Vec::new();
                 let mut chunk = [0; 4096];
-                // A generic body ends with the only closing brace of depth zero: good enough here.
+                // The body is JSON, so a read that ends with `}` is taken as the end of the request.
                 while !text.ends_with(b"}") {
                     match stream.read(&mut chunk).await {
                         Ok(count) if count > 0 => text.extend_from_slice(&chunk[..count]),

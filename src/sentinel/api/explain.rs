@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 /// Time to commit, promote and publish on a healthy network.
 const FAILOVER_OVERHEAD: Duration = Duration::from_millis(30);
 
-/// `None`: no such group.
+/// Returns `None` if the group does not exist.
 pub(crate) fn explain(state: &StateView<'_>, now: Now, name: &str) -> Option<Explanation> {
     let node = &state.node;
     let group = node.ledger.group(name)?;
@@ -189,8 +189,8 @@ fn unreachable_reason(state: &StateView<'_>, group: &Group, address: &Address, n
 fn estimate(state: &StateView<'_>, group: &Group) -> (u64, u64) {
     let settings = &group.settings;
     let lease = Duration::from_millis(state.node.config.lease_milliseconds);
-    // A lease from the sentinels runs from the preceding timestamp; one from the replicas runs from the
-    // master's failure.
+    // The lease may come from the sentinels or from replica acknowledgements. The first starts one renewal
+    // interval before the failure, the second at the failure. A failover waits for the later expiry.
     let remaining_lease = (lease - lease / RENEWALS_PER_LEASE).max(lease::ack_validity(lease));
     let lease_wait = if group.bundled { with_margin(remaining_lease) } else { Duration::ZERO };
     let silent = settings.down_after().max(lease_wait) + FAILOVER_OVERHEAD;

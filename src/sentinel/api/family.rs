@@ -64,7 +64,7 @@ fn flush_config(call: &mut Call<'_, '_>) -> Outcome {
     Outcome::Replied
 }
 
-/// The snapshot behind the page and the metrics, for `vedette status` and other tools.
+/// Returns the data of the status page and the metrics, for `vedette status` and other tools.
 fn status(_: &mut Call<'_, '_>) -> Outcome {
     Outcome::Status
 }
@@ -79,7 +79,7 @@ fn help(call: &mut Call<'_, '_>) -> Outcome {
     Outcome::Replied
 }
 
-/// Every name with its arity and the first line of its help, for COMMAND.
+/// Every name with its arity and the first description line of its help, for `COMMAND`.
 pub(super) fn rows() -> impl Iterator<Item = (&'static str, Arity, &'static str)> {
     TABLE.iter().flat_map(|row| {
         let summary = row.help.get(1).copied().unwrap_or_default().trim_start();

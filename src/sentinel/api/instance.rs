@@ -1,4 +1,5 @@
-//! Instance maps: the fields and their order as Redis Sentinel writes them, then our own.
+//! The field maps that describe a master, replica or sentinel. Redis Sentinel's fields come first, in its
+//! order, followed by the `vedette-*` fields.
 
 use super::facts::{ApiSnapshot, GroupFacts, InstanceFacts, PeerFacts, ReplicaFacts};
 use crate::resp::Writer;
@@ -170,7 +171,7 @@ fn reported(fields: &mut Fields, instance: &InstanceFacts) {
         .add("role-reported-time", instance.role_reported_ms);
 }
 
-/// In the order that Redis writes them; clients split at commas and some compare the whole.
+/// The `flags` field, in the order of Redis Sentinel, because some clients compare the whole string.
 fn flags(
     kind: &'static str,
     instance: &InstanceFacts,

@@ -72,12 +72,13 @@ impl FailoverAttempt {
         if failover.cause == Cause::Restarted && can_only_keep_master(view) {
             return self.keep_master_or_abort(view, out, deps.offsets, failover);
         }
-        // An operator may also accept the loss: a server with some data is better than none.
+        // By forcing the failover, an operator accepts the loss: a server with some data is better than none.
         let forced = failover.cause == Cause::Forced;
         let is_foreign = |master: &Instance| master.ownership.foreign().is_some();
         let no_better_copy = match view.group.bundled {
             true => forced || self.all_copies_read(view, failover),
-            // Stock replicas without the group's history may have resynced from the server that took the master's address.
+            // A stock replica without the group's replication ID may have resynced from an unrelated server
+            // that took over the master's address.
             false => forced || (!view.group.settings.safe() && !view.master().is_some_and(is_foreign)),
         };
         let no_better_copy =
@@ -227,8 +228,8 @@ impl FailoverAttempt {
         self.remember_preferred(view, out, failover, &address, offset);
     }
 
-    /// A stock master came back empty, and its replicas have keys under a replication ID that was never committed: the
-    /// master before it lived for only a moment.
+    /// Whether a stock master restarted empty while a replica has keys under another replication ID. This
+    /// happens when the previous master process exited before its replication ID was committed.
     fn only_replicas_have_keys(&self, view: &GroupView) -> bool {
         let Some(master) = self.stopped_master.as_ref().filter(|_| !view.group.bundled) else {
             return false;
@@ -257,7 +258,8 @@ impl FailoverAttempt {
         if let Some((had, has)) = had.zip(has).filter(|(had, has)| had > has) {
             return Some(format!("{} holds {} more", view.group.master, format_byte_count(had - has)));
         }
-        // What clients wrote to a restarted master is reported as divergent writes when it is resynced.
+        // Skip copies with the restarted master's replication ID: their writes are reported as divergent
+        // writes when the master is resynced.
         let restarted = master.filter(|master| Some(&master.run_id) != view.group.run_id.as_ref());
         let all = self.frozen.iter().chain(master.map(|master| (&view.group.master, master)));
         let others =
@@ -287,7 +289,8 @@ impl FailoverAttempt {
         }
         let Some(authority) = view.authority else { return view.now };
         let by_replicas = self.frozen.values().filter_map(|f| f.heard_at).max();
-        // In available mode a replica may have renewed the lease just before its own restart, which erased the time.
+        // In `available` mode, a replica may have renewed the lease and then restarted, losing the time of
+        // that renewal. The freeze time is used instead.
         let restarted = self.frozen.values().map(|f| f.at).min().filter(|_| !view.group.settings.safe());
         let by_replicas = by_replicas.or(restarted);
         // The master uses the last lease length it received, possibly from another leader.
@@ -325,7 +328,7 @@ impl FailoverAttempt {
                 && !self.only_replicas_have_keys(view)
                 && successor::may_stay(view.group, master, &self.frozen));
         if stays {
-            // Replicas that are out of reach may have more than the master's disk had.
+            // Unreachable replicas may hold more than the master loaded from disk.
             let risk = self.unread_replicas(view).risk().or_else(|| self.newer_copy(view, failover, master));
             self.keep_master(view, out, offsets, failover, risk);
         }
@@ -391,7 +394,7 @@ impl FailoverAttempt {
     }
 }
 
-/// A stock replica resynced by itself from the server that took its master's address.
+/// Whether this replica has resynced from an unrelated server that took over one of the group's addresses.
 fn took_foreign_data(view: &GroupView, copy: &FrozenReplica) -> bool {
     let known = view.group.instances().filter_map(|address| view.registry.get(address));
     let foreign = known.filter(|instance| instance.ownership.foreign().is_some());
@@ -409,16 +412,18 @@ pub(super) fn master_may_stay(view: &GroupView, cause: Cause) -> bool {
     !view.master_is_foreign() && (restarted || (cause == Cause::WrongRole && !view.group.bundled))
 }
 
-/// The lost majority may have changed the sync set, so meeting the promotion rule proves nothing about WAIT.
+/// After a recovery, the sync set may lack changes that the lost majority committed. The promotion rule then
+/// does not guarantee that writes confirmed by `WAIT` survive.
 fn risk_of_stale_sync_set(view: &GroupView) -> Option<String> {
     view.group
         .has_recovered_sync_set()
         .then(|| "the sync set is from before the recovery and may be out of date".to_owned())
 }
 
-/// A stock replica that restarted from an append-only file has no replication ID of the group, and a sentinel that
-/// restarted with it does not remember its keys. On the one surviving machine it is still the only copy, so a forced
-/// failover may promote it unless something ties it to another group.
+/// Whether a forced failover may promote this replica although its data looks foreign. A stock replica that
+/// restarted from an AOF has none of the group's replication IDs, and a restarted sentinel has no record of
+/// its keys. After a recovery it may still be the only copy, so it is accepted unless it is known to belong
+/// to another group.
 fn may_be_last_copy(view: &GroupView, address: &Address) -> bool {
     view.group.has_recovered_sync_set()
         && view.registry.get(address).is_some_and(|server| server.ownership.is_ours())

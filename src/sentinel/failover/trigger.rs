@@ -34,7 +34,8 @@ pub(crate) struct FailoverTrigger {
 }
 
 impl FailoverTrigger {
-    /// Records that the master announced a clean shutdown, so that its failover does not count towards the limit.
+    /// Records that the master announced a clean shutdown, so that its failover does not count towards the
+    /// limit.
     pub(crate) fn note_stopping(&mut self, run_id: Option<RunId>) {
         self.stopping = run_id;
     }
@@ -144,7 +145,8 @@ fn follow_role_change(view: &GroupView, out: &mut Output) -> bool {
     true
 }
 
-/// A replica still streams the group's history from the master's address, so that address leads elsewhere only for us.
+/// Whether a replica still replicates the group's data from the master's address. If so, the master is alive,
+/// and only this sentinel reaches a different server at that address.
 fn master_has_witness(view: &GroupView) -> bool {
     view.group.replicas.iter().filter_map(|address| view.registry.get(address)).any(|replica| {
         let ours = replica.current().is_some_and(|info| info.history == view.group.history);
@@ -186,7 +188,7 @@ pub(super) fn refusal_reason(
         replica.is_some_and(|i| i.up() && !sdown::suspect(i, view.group, view.now))
     };
     if frozen.is_empty() && !view.group.replicas.iter().any(answers) {
-        // Forcing does not help here, unless the master itself is awaiting a role.
+        // Forcing helps here only if the master has restarted.
         let gone = |address: &&Address| {
             let answers = |instance: &Instance| instance.up() && instance.ownership.counts_as_alive();
             !view.registry.get(address).is_some_and(answers)

@@ -5,7 +5,7 @@ use crate::model::Address;
 use crate::sentinel::ledger::Ledger;
 use crate::stdx::time::Instant;
 
-/// Identifies this sentinel's data directory and process.
+/// Identifies this sentinel. Both values belong to its data directory, so they survive a restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub uuid: String,

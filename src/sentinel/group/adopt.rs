@@ -4,8 +4,8 @@
 //!
 //! Invariants: no replica is promoted before some server was seen as the group's master, because the expected
 //! data is unknown until then. The group moves only to a server that belongs to it: one that the file lists,
-//! or one that a fleet of this group made the configured master follow. A group counts as new again when its
-//! servers show that later decisions were lost. This module sends no commands to servers.
+//! or one that sentinels of this group assigned as the configured master's upstream. A group counts as new
+//! again when its servers show that later decisions were lost. This module sends no commands to servers.
 
 use crate::model::{Address, Epoch, ReplId};
 use crate::sentinel::failover::unknown_master::ReportedEpochs;
@@ -65,8 +65,8 @@ impl MasterFinder {
         true
     }
 
-    /// The unmonitored server that a fleet of this group made the configured bundled master follow, now or
-    /// before its restart.
+    /// The upstream that sentinels of this group assigned to the configured master, if it is not monitored
+    /// yet. Only a bundled server reports this, and it remembers the assignment across a restart.
     fn assigned_upstream(&self, view: &GroupView) -> Option<Address> {
         let info = view.master_info()?;
         let bundled = info.bundled.as_ref()?;

@@ -1,5 +1,5 @@
-//! After a recovery the ledger may lack failovers of the lost majority. The leader sends no commands in a
-//! group before it has read every server that answers.
+//! After a recovery from the loss of the Raft majority, the ledger may lack failovers that the majority
+//! committed. The leader sends no commands to a group until it has read `INFO` from every reachable server.
 //!
 //! Bundled servers show a missed failover by their epoch. Stock servers have none: there a promoted replica
 //! is recognized by its replication IDs, and is adopted or left alone, never overwritten.
@@ -17,7 +17,8 @@ use std::collections::BTreeMap;
 /// Poll interval while waiting for INFO replies. An unchanged reply does not trigger a group check.
 const RECHECK: Duration = Duration::from_millis(50);
 
-/// Whether the group has to wait, or something was proposed.
+/// Returns true if the other rules must be skipped, because `INFO` replies are pending or a decision was
+/// proposed.
 pub(crate) fn catch_up_after_recovery(view: &GroupView, out: &mut Output) -> bool {
     if !view.group.predates_recovery() {
         return false;
@@ -64,8 +65,8 @@ fn renew_epoch(view: &GroupView) -> Option<Decision> {
     (current && view.master_matches_ledger()).then_some(renewal)
 }
 
-/// A stock replica that became master and is to be the group's master. While the ledger's master still serves, the
-/// other replicas decide between the two.
+/// The promoted stock replica to adopt as master. If the ledger's master still serves, the promoted replica
+/// is adopted only if more replicas follow it.
 fn missed_master(view: &GroupView) -> Option<Address> {
     let followers = |master: &Address| {
         let all = view.group.instances().filter_map(|address| view.info(address));
@@ -80,7 +81,8 @@ fn missed_master(view: &GroupView) -> Option<Address> {
     (!view.master_matches_ledger() || followed_by > followers(&view.group.master)).then(|| address.clone())
 }
 
-/// A stock master under a replication ID that the ledger never saw, which continues the group's data.
+/// Whether this is a stock master that continues the group's data under a replication ID unknown to the
+/// ledger.
 fn was_promoted(view: &GroupView, info: &InstanceInfo) -> bool {
     let (Some(run_id), Some(history), Some(previous)) = (&info.run_id, &info.history, &info.history2) else {
         return false;
@@ -95,7 +97,8 @@ fn was_promoted(view: &GroupView, info: &InstanceInfo) -> bool {
         && (continues || view.group.counts_process(run_id))
 }
 
-/// A stock replica of ours streams newer data from a server that joined the group after the survivor's log ends.
+/// An unmonitored server that one of the group's stock replicas replicates newer data from. It joined the
+/// group after the last entry of the recovered log.
 fn unknown_upstream(view: &GroupView) -> Option<Address> {
     let all = view.group.instances().filter_map(|address| view.info(address));
     all.filter(|info| info.bundled.is_none() && info.link_up)

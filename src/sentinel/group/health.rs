@@ -16,9 +16,9 @@ use crate::stdx::time::{Duration, Instant};
 pub(super) const CHECK_INTERVAL_HEALTHY: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL_DEGRADED: Duration = Duration::from_millis(100);
 const CHECK_INTERVAL_URGENT: Duration = Duration::from_millis(20);
-/// A master that is down this much longer than down-after, with no failover running, is waiting for a server
-/// to return or for an operator. Both wake the group, so it is checked less often: hundreds of such groups
-/// must not delay those that can be repaired.
+/// How long after down-after a suspect master is still checked at the urgent interval. If no failover is
+/// running by then, the group is waiting for a server to return or for an operator. Both trigger a check, so
+/// the interval can grow, and hundreds of such groups do not delay those that can be repaired.
 const URGENT_CHECKS_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
@@ -98,7 +98,8 @@ impl GroupHealth {
         verdict
     }
 
-    /// Shortens the check interval of an unhealthy group. `has_attempt`: this leader is running a failover attempt.
+    /// Shortens the check interval of an unhealthy group. `has_attempt` is true while this leader runs a
+    /// failover attempt.
     pub(super) fn schedule_next_check(&self, view: &GroupView, out: &mut Output, has_attempt: bool) {
         let acting = view.group.failover.is_some() || has_attempt || view.group.confirm;
         let urgent_limit = view.group.settings.down_after() + URGENT_CHECKS_FOR;

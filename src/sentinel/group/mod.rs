@@ -1,6 +1,6 @@
-//! The check of one group. Every sentinel evaluates the group's health. A leader with quorum contact then runs
-//! the rules, in the order of `GroupRuntime::run_leader_rules` below. Each rule derives its result afresh from the
-//! ledger and the observations, so a skipped check or a lost proposal loses nothing.
+//! The check of one group. Every sentinel evaluates the group's health. A leader with quorum contact then
+//! runs the rules, in the order of `GroupRuntime::run_leader_rules` below. Each rule recomputes its result
+//! from the ledger and the observations, so the next check makes up for a skipped check or a lost proposal.
 //!
 //! # Adding a rule
 //!
@@ -8,20 +8,20 @@
 //!    - in `failover/` if it starts, holds back or runs a failover;
 //!    - in `replicas/` if it maintains a group whose master works;
 //!    - in `group/events/` if it only reports an event.
-//! 2. If it needs state between checks, make it a struct with a `tick` method. Add the struct to `LeaderState` if
-//!    a new Raft term must reset it, and otherwise to [`GroupRuntime`].
+//! 2. If it needs state between checks, make it a struct with a `tick` method. Add it to `LeaderState`
+//!    if a new Raft term must reset it, and otherwise to [`GroupRuntime`].
 //! 3. Call it from `run_leader_rules`.
 //!
-//! A new condition for starting a failover belongs in `failover::trigger`, and one for choosing the new master in
-//! `failover::successor`.
+//! A new condition for starting a failover belongs in `failover::trigger`, and one for choosing the new
+//! master in `failover::successor`.
 //!
 //! | file | job |
 //! |---|---|
 //! | `runtime` | [`GroupRuntime`]: the state of all rules for one group |
 //! | `replies` | passes replies and push messages from servers to the rules that wait for them |
-//! | `health`, `diagnosis` | the verdict on the master and the check interval; the situation shown to operators |
+//! | `health`, `diagnosis` | the master's verdict and the check interval; the situation shown to operators |
 //! | `identity` | commits run ids, replication IDs and epochs |
-//! | `adopt`, `recover_master` | finds the master of a new group, or of one whose master the ledger has lost |
+//! | `adopt`, `recover_master` | finds the master of a new group, or a master that the ledger has lost |
 //! | `after_recovery` | adopts failovers that a recovered ledger has missed |
 //! | `events/` | reports changes of health and role |
 //! | `evidence` | adds observations to the incident records |
@@ -72,7 +72,8 @@ impl GroupRuntime {
     fn run_leader_rules(&mut self, view: &GroupView, out: &mut Output, verdict: Verdict) {
         let (leader, configured) = (&mut self.leader, self.configured.as_slice());
 
-        // 1. Bring the ledger up to date with the servers. The other rules would act on stale state until then.
+        // 1. Bring the ledger up to date with the servers. The other rules would act on stale state until
+        // then.
         if after_recovery::catch_up_after_recovery(view, out)
             || leader.returned_replicas.tick(view, out)
             || self.epoch_raiser.tick(view, out)
@@ -81,7 +82,7 @@ impl GroupRuntime {
             if out.hold().is_some() {
                 out.update_hold(view, verdict);
             }
-            // A refused command may be the reason why the group does not get further.
+            // A refused command may be what blocks this step, so report it before returning.
             leader.refusals.tick(view, out);
             return;
         }
@@ -108,8 +109,8 @@ impl GroupRuntime {
         };
         leader.failover.tick(view, out, &mut deps);
 
-        // 4. Confirm the master, or start a failover. `failing_over` ends when the switch is committed, so a new
-        // master is handled normally while its replicas are still being reconfigured.
+        // 4. Confirm the master, or start a failover. `failing_over` ends when the switch is committed, so a
+        // new master is handled normally while its replicas are still being reconfigured.
         if !view.group.failing_over() {
             let (corrections, situation) = (&mut leader.corrections, self.health.situation());
             reconcile::confirm_master(view, out, corrections);

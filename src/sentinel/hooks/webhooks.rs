@@ -1,5 +1,5 @@
 //! Assigns webhook delivery to the leader, and batches its delivery progress into the log a few times per
-//! second. The deliveries themselves happen elsewhere.
+//! second. `daemon::delivery` sends the requests.
 
 use super::Hooks;
 use crate::config::sentinel::SentinelConfig;
@@ -117,8 +117,8 @@ impl Hooks {
         self.webhooks.disabled.remove(name);
     }
 
-    /// As leader, takes the decision that records delivery progress, if one is due. The caller proposes it and
-    /// then calls [`Self::webhook_report_done`].
+    /// As leader, returns the decision that records delivery progress, if one is due. The caller proposes it
+    /// and then calls [`Self::webhook_report_done`].
     pub(crate) fn take_webhook_report(&mut self, now: Instant) -> Option<Decision> {
         self.webhooks.due.is_some_and(|at| at <= now).then(|| self.webhooks.next())
     }

@@ -1,15 +1,15 @@
 //! The committed feature level: the newest log version that the fleet may use.
 //!
-//! A sentinel exits at an entry that it cannot read, and one that applied an entry by other rules would hold another
-//! state. So new decisions, new events and changed apply rules depend on this level, which rises only through the log
-//! and never falls.
+//! A sentinel exits on an entry that it cannot read, and its state diverges if it applies an entry
+//! differently from its peers. New decisions, new events and changes to how entries are applied are therefore
+//! gated on this level. Only a log entry raises it, and it never decreases.
 
 use super::Ledger;
 
 /// The level of a ledger that never committed one: the log version of the first release.
 pub const BASE_LEVEL: u16 = 5;
-/// Adds group ids, server records, a sync quorum of live replicas, failovers that do not count towards the limit, and
-/// passwords sealed with AES-SIV.
+/// Adds group IDs, server records, a sync quorum based on live replicas, failovers that do not count towards
+/// the failover limit, and passwords sealed with AES-SIV.
 pub const IDENTITY_LEVEL: u16 = 6;
 
 impl Ledger {

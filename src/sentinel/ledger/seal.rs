@@ -2,12 +2,12 @@
 //!
 //! Committed state is stored in every log and snapshot, so passwords are encrypted with keys derived from the
 //! cluster secret, which every sentinel has and no log contains. Encryption is deterministic, so setting the
-//! same password again gives the same value and changes nothing. It is also authenticated, so a modified value
-//! fails to decrypt.
+//! same password again gives the same value and changes nothing. It is also authenticated, so a modified
+//! value fails to decrypt.
 //!
 //! | Version | Prefix | Cipher | Written |
 //! |---|---|---|---|
-//! | 1 | `sealed:` | SIV construction from HMAC-SHA256 | below feature level 6, for sentinels of release 0395119 |
+//! | 1 | `sealed:` | SIV construction from HMAC-SHA256 | below feature level 6, for release 0.1.0 |
 //! | 2 | `sealed-v2:` | AES-256-SIV (RFC 5297) | from feature level 6 |
 
 use crate::config::Secret;
@@ -24,7 +24,7 @@ const V2_LEVEL: u16 = 6;
 const VERSION: u64 = 2;
 /// In both versions the ciphertext follows a tag of this length.
 const TAG: usize = 16;
-/// The longest password.
+/// Maximum password length in bytes.
 pub const BYTES_MAX: usize = 512;
 
 /// The keys derived from the cluster secret.
@@ -40,8 +40,8 @@ impl Vault {
         Vault { v1: V1Cipher::new(secret), v2_key: v2_key.into_bytes().into() }
     }
 
-    /// Seals in the newest version that every sentinel can open at `feature_level`. The tag covers `group`, so
-    /// a value copied to another group fails to decrypt.
+    /// Seals in the newest version that every sentinel can open at `feature_level`. The tag covers `group`,
+    /// so a value copied to another group fails to decrypt.
     pub fn seal(&self, feature_level: u16, group: &str, text: &str) -> String {
         if feature_level < V2_LEVEL {
             return format!("{V1_PREFIX}{}", hex::encode(self.v1.encrypt(group, text.as_bytes())));
@@ -117,8 +117,8 @@ pub(crate) fn is_sealed_v1(text: &str) -> bool {
     decode_v1(text).is_some()
 }
 
-/// The feature level from which the option `name` may be set to `value`; 0 for any level. Release 0395119
-/// skips a version 2 password when it applies an entry, so all sentinels must skip it below this level.
+/// The minimum feature level for setting option `name` to `value`, or 0 for any level. Release 0.1.0 skips a
+/// version 2 password when it applies an entry, so all sentinels must skip it below this level.
 pub(crate) fn required_level(name: &str, value: &str) -> u16 {
     let is_password = ["auth-pass", "sentinel-pass"].iter().any(|option| option.eq_ignore_ascii_case(name));
     if is_password && decode_v2(value).is_some() { V2_LEVEL } else { 0 }
@@ -128,7 +128,8 @@ pub(crate) fn required_level(name: &str, value: &str) -> u16 {
 #[error("is sealed in version {0}, which is newer than this version reads ({VERSION}): upgrade Vedette")]
 pub(crate) struct NewerVersion(u64);
 
-/// Such a password is intact, so the operator must not be advised to set it again.
+/// Detects a password sealed by a newer release. It is intact, so the operator must be advised to upgrade
+/// rather than to set it again.
 pub(crate) fn newer_version(sealed: &str) -> Option<NewerVersion> {
     let (version, _) = sealed.strip_prefix("sealed-v")?.split_once(':')?;
     version.parse().ok().filter(|version| *version > VERSION).map(NewerVersion)
@@ -147,8 +148,8 @@ fn prf(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
     mac.finalize().into_bytes().into()
 }
 
-/// Release 0395119 reads `+f` as the byte `0f`. The format check decides how a log entry is applied, so it
-/// must accept the same values.
+/// Accepts `+f` as the byte `0f`, as release 0.1.0 does. The format check decides how a log entry is applied,
+/// so all releases must accept the same values.
 fn decode_v1(sealed: &str) -> Option<Vec<u8>> {
     let digits = sealed.strip_prefix(V1_PREFIX)?.bytes().enumerate();
     let digits: Vec<u8> =

@@ -1,5 +1,5 @@
-//! Tracks sentinels that are down. The silence is committed once, and each group emits Redis-format events
-//! according to its own down-after.
+//! Tracks sentinels that are down. One decision records how long a sentinel has been unreachable, for all
+//! groups. Each group emits `+sdown` once that time reaches its own down-after.
 
 use super::Ledger;
 use super::events::{EventWriter, detail};

@@ -17,8 +17,8 @@ impl Instance {
     }
 }
 
-/// Whether LOADING still counts as a valid reply. It stops counting down-after before the period ends, so
-/// that the master is down exactly at the end.
+/// Whether `LOADING` still counts as a valid reply. It counts only until the period minus down-after has
+/// elapsed, so that the master is marked down exactly when the period ends.
 pub fn counts_as_answer(instance: &Instance, group: &Group, now: Instant) -> bool {
     let period = Duration::from_millis(group.settings.reboot_down_after_ms);
     loads_for(instance, now).is_some_and(|long| long + group.settings.down_after() < period)

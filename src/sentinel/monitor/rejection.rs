@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// The server is alive and serves the clients it has, so this does not justify a failover.
+/// Why a server rejects new connections. It still serves existing clients, so no failover is justified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
     MaxClients,

@@ -53,7 +53,8 @@ impl Sentinel {
         true
     }
 
-    /// Proposes a Raft membership change and these decisions as one entry. False while another change is pending.
+    /// Proposes a Raft membership change and these decisions as one entry. Returns false if it was not
+    /// proposed, for example because another change is pending.
     pub(super) fn propose_change(
         &mut self,
         now: Now,

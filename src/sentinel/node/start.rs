@@ -34,7 +34,7 @@ pub enum StartError {
     NotAPeer(NodeId),
     #[error("{0}")]
     Fatal(String),
-    /// Its past votes are no longer certain.
+    /// The Raft log is not reliable, so this sentinel's past votes are uncertain.
     #[error("{0}")]
     LostLog(String),
 }

@@ -1,7 +1,8 @@
 //! Releases the bundled servers of a removed group from supervision.
 //!
-//! Every sentinel sends `VEDETTE RELEASE` when it applies the removal, and not before: a released master needs no lease, which
-//! is safe only once no failover can follow. The links stay open until the servers have answered.
+//! Every sentinel sends `VEDETTE RELEASE` when it applies the removal, and not before: a released master
+//! needs no lease, which is safe only once no failover can follow. The links stay open until the servers
+//! answer or `ANSWER_LIMIT` expires.
 
 use crate::model::Address;
 use crate::sentinel::Action;
@@ -12,7 +13,7 @@ use crate::sentinel::monitor::request::{Request, RequestId};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
-/// A server that has not answered by then is left to the operator.
+/// Timeout for the reply to `VEDETTE RELEASE`. After it, the operator must release the server.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -67,7 +68,8 @@ impl Releases {
         self.waiting_clients.remove(&index)
     }
 
-    /// Takes over the answer to the command at `index` if that command released servers.
+    /// Defers the reply to the command at `index` until its servers are released. Returns false if no release
+    /// is pending for it.
     pub(crate) fn defer_answer(&mut self, index: u64, reply_to: ReplyTo) -> bool {
         let defers = self.sent.values().any(|sent| sent.index == index);
         if defers {
@@ -83,7 +85,8 @@ pub(crate) fn release_requests<'a>(group: &'a Group, registry: &Registry) -> Vec
     if group.failing_over() {
         return Vec::new();
     }
-    // Only their supervision keeps replicas from copying an emptied or foreign master (guarantee P4).
+    // Release nothing if the master restarted or is another server: only supervision stops the replicas from
+    // syncing from it (guarantee P4).
     let master = registry.get(&group.master).and_then(|master| master.latest_info());
     if master.is_some_and(|info| info.run_id != group.run_id && !info.awaiting()) {
         return Vec::new();

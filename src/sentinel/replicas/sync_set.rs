@@ -19,10 +19,10 @@ use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
-/// Limit on unsettled sync set versions.
+/// Number of sync set versions in force at which no new one is proposed, unless `is_stuck` is true.
 const OPEN_MAX: usize = 4;
-/// After a member refuses a connection, the master is polled at this interval, for this long, to see whether
-/// it lost the member too.
+/// After a member refuses a connection, the master's `INFO` is polled every `CONFIRM_PACE` for `CONFIRM_FOR`,
+/// to confirm that the member has also disconnected from the master.
 const CONFIRM_PACE: Duration = Duration::from_millis(50);
 const CONFIRM_FOR: Duration = Duration::from_secs(1);
 
@@ -33,7 +33,7 @@ struct Settling {
     since: Option<Instant>,
     /// When the master adopted it.
     adopted_at: Option<Instant>,
-    /// The master's offset after that.
+    /// The master's first offset read after `adopted_at`. The members must reach it.
     offset: Option<Offset>,
 }
 
@@ -95,8 +95,8 @@ impl SyncSetTracker {
         let current = &view.group.sync_set().members;
         let down_after = view.group.settings.down_after();
         let fails = |replica: &Instance| replica.current().is_some_and(|info| info.apply_error().is_some());
-        // When every member fails at the same command, they stay for down-after. They acknowledge nothing meanwhile, and
-        // an empty set would refuse a failover right after their full sync.
+        // If every member fails to apply a replicated command, all are kept for down-after. They acknowledge
+        // nothing meanwhile, and an empty set would block a failover right after their full sync.
         let all_fail = current.keys().all(|member| view.registry.get(member).is_some_and(fails));
         let mut wanted = BTreeMap::new();
         for address in &view.group.replicas {
@@ -121,7 +121,7 @@ impl SyncSetTracker {
             match member {
                 Some(member) => {
                     if run_id.as_ref().is_some_and(|run_id| run_id != member) {
-                        // Another process: it may have forgotten what it acknowledged.
+                        // The replica restarted, so it may have lost writes that it acknowledged.
                         continue;
                     }
                     if has_moved(view, address) {
@@ -192,8 +192,8 @@ impl SyncSetTracker {
     }
 }
 
-/// Only members raise it. A live replica that is catching up keeps it from falling, so that it does not fall and rise
-/// again with every failover.
+/// The sync quorum to propose. Unless it is configured, only new members raise it. A live replica that is
+/// still catching up prevents a decrease, so that the quorum does not fall and rise with every failover.
 fn wanted_quorum(view: &GroupView, members: usize) -> usize {
     let alive = |replica: &&Address| {
         let answers = |i: &Instance| i.current().is_some() && !sdown::suspect(i, view.group, view.now);
@@ -224,7 +224,8 @@ fn drop_absent_members(view: &GroupView, out: &mut Output, members: &mut BTreeMa
     }
 }
 
-/// Its port refuses connections, and the master has lost it since.
+/// Whether the replica's process has exited: its port refuses connections, and a later `INFO` of the master
+/// no longer lists it. Polls the master while that is unconfirmed.
 fn has_ended(view: &GroupView, out: &mut Output, address: &Address, run_id: &RunId) -> bool {
     let Some(refused_at) = view.registry.get(address).and_then(|i| i.refused_since) else { return false };
     let Some(master) = view.master_info() else { return false };

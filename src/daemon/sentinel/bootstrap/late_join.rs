@@ -1,5 +1,5 @@
-//! A sentinel with `bootstrap-expect` that finds a fleet already there. It has no id, so it asks the leader for one and
-//! then joins like any other sentinel. At later starts its log has the id.
+//! Joins an existing fleet when `bootstrap-expect` is set. The sentinel has no ID yet, so it requests one
+//! from the leader and then joins like any other sentinel. Later starts read the ID from the Raft log.
 
 use super::{Fatal, file, port};
 use crate::config::sentinel::{PeerConfig, SentinelConfig};
@@ -14,7 +14,8 @@ pub(super) fn stored_id(dir: &Path) -> Result<Option<NodeId>, Fatal> {
     if file::read(dir)?.is_none_or(|kept| kept.founded) || !raft_log::exists(dir) {
         return Ok(None);
     }
-    // No log belongs to id 0, so the error names the owner. The later open reports every other error.
+    // No log has ID 0, so opening with it fails with an error that contains the stored ID. Other errors are
+    // reported when start-up opens the log.
     let Err(OpenError::OtherNode { found, .. }) = raft_log::open(dir, 0) else { return Ok(None) };
     let snapshot = raft_log::open(dir, found).ok().and_then(|(_, stored, _)| stored.snapshot);
     Ok(snapshot.filter(|snapshot| snapshot.index > 0).map(|_| found))

@@ -16,8 +16,8 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-/// A sentinel that moved alone reaches the others within this time. It then never subscribes, which they would report
-/// as `+other-sentinels`.
+/// Delay before subscribing to the hello channel. If only this sentinel moved, it reaches its peers within
+/// this time and never subscribes. That avoids a false `+other-sentinels` event.
 const SEARCH_DELAY: Duration = Duration::from_secs(2);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// One reachable server is enough, and each costs two connections.
@@ -42,7 +42,7 @@ impl PeerSearch {
         if *ledger.membership.address(core.id())? == own {
             return None;
         }
-        // The servers may have moved too, and then only the file knows where they are.
+        // The servers may have moved too, and then only the configuration file has their addresses.
         let configured = config.masters.iter().map(|master| (&master.name, &master.address));
         let committed = ledger.groups.values().map(|group| (&group.name, &group.master));
         let servers: BTreeSet<_> = configured.chain(committed).collect();
@@ -77,8 +77,9 @@ impl PeerSearch {
     }
 }
 
-/// Where others reach this sentinel: the configured host, else the `previous` one while this machine still has it, else
-/// the local address on the route to a master.
+/// The host at which peers reach this sentinel. In order of preference: the configured host, `previous`
+/// unless it is an IP address that this machine no longer has, and the local address on the route to the
+/// first configured master.
 pub(super) async fn current_host(config: &SentinelConfig, previous: Option<String>) -> Option<String> {
     let is_gone =
         |ip: IpAddr| UdpSocket::bind((ip, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable);

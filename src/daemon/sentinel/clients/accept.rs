@@ -17,7 +17,7 @@ use tokio::time::timeout;
 const REFUSAL_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time allowed for the TLS handshake and the first byte.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(60);
-/// As `tcp-keepalive` of Redis.
+/// The default of Redis's `tcp-keepalive`.
 const KEEPALIVE: Duration = Duration::from_secs(300);
 /// Minimum interval between log lines about accept errors.
 const ACCEPT_ERROR_LOG_INTERVAL: Duration = Duration::from_secs(5);
@@ -53,7 +53,7 @@ pub(crate) async fn accept(
                         "cannot accept connections: {error}; if descriptors ran out, raise ulimit -n"
                     );
                 }
-                // Out of file descriptors, or the connection is gone already: the next try may do.
+                // Back off, because a retry would fail at once while file descriptors are exhausted.
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             }

@@ -31,7 +31,7 @@ impl Shell {
             }
             LinkEvent::JoinRequested { request, reply } => {
                 let mut actions = Vec::new();
-                // The sender may have given up, and then asks again.
+                // The requester may have timed out. It retries, so a failed send is ignored.
                 let _ = reply.send(self.core.answer_join(now, &request, &mut actions));
                 self.execute(now, actions)
             }

@@ -1,5 +1,4 @@
-//! Sentinel start-up: builds a running `Shell` from the configuration. Every start-up error includes its
-//! remedy.
+//! Sentinel start-up: builds a running `Shell` from the configuration.
 
 use super::identity::my_id;
 use super::rejoin;
@@ -126,7 +125,7 @@ pub(crate) async fn start(
         secret: peer_secret,
         way: peer_way,
         peers: core.reach(),
-        // Also with a log: the members may all have moved since it was written.
+        // Needed even if a Raft log exists, because all member addresses in it may be stale.
         join: config.join.clone(),
         statement: bootstrap::statement(&core),
         check: voters.check(),

@@ -1,8 +1,9 @@
-//! Detects one server under both a host name and an IP address, as when a file names `redis-a` and the master lists an IP.
-//! No name is resolved: equal run ids identify the process. Two IP addresses always count as two servers.
+//! Detects one server under both a host name and an IP address, as when the configuration names `redis-a` and
+//! the master lists an IP address. Servers are matched by run ID, without DNS lookups. Two IP addresses
+//! always count as two servers.
 //!
-//! One process counts once for WAIT and for a promotion, and a replica is not re-pointed from one name of its master to
-//! another.
+//! One process counts once for WAIT and for a promotion, and a replica is not re-pointed from one name of its
+//! master to another.
 
 use crate::model::Address;
 use crate::sentinel::ledger::{Group, IDENTITY_LEVEL};
@@ -22,8 +23,9 @@ pub(super) fn same_process<'a>(
     })
 }
 
-/// Another address of the same process is the one to use: the master's, else a host name, which survives the next change
-/// of address. Below the identity level the ledger cannot say how the master lists a name, so the listed address wins.
+/// Whether the process at `replica` has another address that is preferred. The master's address ranks first,
+/// then a host name, because it survives an IP change. Below `IDENTITY_LEVEL` the ledger cannot map a name to
+/// the address that the master lists, so the listed address is preferred.
 pub(super) fn is_alias(group: &Group, registry: &Registry, replica: &Address, level: u16) -> bool {
     let master = registry.get(&group.master).and_then(Instance::latest_info);
     let rank = |address: &Address| {

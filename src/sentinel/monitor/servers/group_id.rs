@@ -1,5 +1,5 @@
-//! The id of a group. Servers that already have one keep it, so a fleet that lost its ledger, or monitors a group again,
-//! finds the old id.
+//! Chooses a group's ID. An ID that its servers already store is reused, so the ID survives when the fleet
+//! loses its ledger or the group is removed and added again.
 
 use crate::model::GroupId;
 use crate::sentinel::ledger::Group;
@@ -8,8 +8,8 @@ use crate::sentinel::monitor::sdown;
 use crate::stdx::time::Instant;
 use sha2::{Digest, Sha256};
 
-/// The id to commit for a group that has none and whose master is as committed. `None`: a server that may hold an id has
-/// not been heard yet.
+/// The ID to commit for a group that has none and whose master matches the ledger. Returns `None` while a
+/// server that may store an ID has not answered `INFO`.
 pub(crate) fn choose(group: &Group, registry: &Registry, now: Instant) -> Option<GroupId> {
     let master = registry.get(&group.master)?.current()?;
     let history = group.history.as_ref()?;

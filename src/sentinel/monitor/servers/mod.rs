@@ -9,8 +9,8 @@
 //! | `aliases` | one server under a host name and an IP address |
 //! | `group_id` | the id that bundled servers store |
 //! | `records` | what the leader commits about each address |
-//! | `copies` | which servers must be read before a group goes on without them |
-//! | `naming` | a master that clients must not be sent to |
+//! | `copies` | which replicas must be read before the promotion rule is waived |
+//! | `naming` | when the committed master's address is withheld from clients |
 
 mod aliases;
 mod classify;
@@ -57,7 +57,7 @@ impl Monitor {
             changed |= instance.ownership.update(facts, classification.verdict, classification.proven);
             let answers = facts.is_some();
             if foreign && answers {
-                // As certain as a refused connection: our server is not there.
+                // Another server has this address, so treat it like a refused connection.
                 instance.refused_since.get_or_insert(now);
             } else if !was_alive && instance.ownership.counts_as_alive() && answers {
                 // A PONG received while the verdict was pending was not counted.
@@ -92,9 +92,9 @@ impl Monitor {
         let connected = peers.values().map(|peer| peer.run_id.as_str());
         let ours: Vec<&str> = committed.chain(connected).chain([own_run_id]).collect();
         let clients = reply.as_str().unwrap_or_default();
-        // A disconnected member may have restarted under a run id that is not known here. By the time CLIENT
-        // LIST is repeated, every live member has a link to this server, so the same holds for a member that
-        // is not listed.
+        // An unknown run ID among the clients may belong to a member that restarted. Allow one for each
+        // disconnected member. On a repeated `CLIENT LIST`, also allow one for each member that is not
+        // listed, because every live member has connected to this server by then.
         let repeated = self.registry.get(address).is_some_and(|known| known.ownership.foreign().is_some());
         let unaccounted =
             |peer: &&Peer| !peer.connected || (repeated && !other_fleet::lists(clients, &peer.run_id));

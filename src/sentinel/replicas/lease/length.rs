@@ -1,5 +1,6 @@
-//! The lease length of the fleet. Each sentinel configures its own, and the files may differ during a change. The
-//! ledger therefore records the longest lease that may still be running, and every new leader waits that long.
+//! The lease length of the fleet. Each sentinel configures its own, so the values may differ during a
+//! configuration rollout. The ledger therefore records the longest lease that may still be running, and every
+//! new leader waits that long.
 
 use super::{LeaseTracker, with_margin};
 use crate::sentinel::ledger::decision::Decision;

@@ -1,6 +1,6 @@
-//! Commands that a data server refuses: its ACL lacks a right, it knows the command by another name, or the command
-//! fails there. Each is reported once per server and command, with the remedy, and tried again at intervals. The report
-//! ends when the command works or is no longer needed.
+//! Tracks commands that a data server refuses because an ACL permission is missing, the command was renamed,
+//! or it fails there. Each refusal is reported once per server and command, with the remedy, and the command
+//! is retried periodically. The report is cleared when the command works or is no longer needed.
 
 mod reasons;
 
@@ -22,7 +22,8 @@ const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
-    /// The last outcome at each server, by ACL right: the text of the refusal, or `None` if the command was accepted.
+    /// The last outcome at each server, by ACL right: the text of the refusal, or `None` if the command was
+    /// accepted.
     outcomes: BTreeMap<Address, BTreeMap<&'static str, Option<String>>>,
     /// Servers that do not accept our login.
     login_refused_since: BTreeMap<Address, Instant>,
@@ -35,7 +36,8 @@ impl Refusals {
         match reasons::outcome(right, reply) {
             Outcome::Accepted => {
                 self.record(address, right, None);
-                // UNPAUSE has no form that changes nothing. If it is still refused, the next switchover shows that.
+                // `CLIENT UNPAUSE` cannot be tested without side effects, so assume that it is permitted too.
+                // If it is not, the next switchover reports it again.
                 if matches!(request, Request::CheckRight { right: "client|pause", .. }) {
                     self.record(address, "client|unpause", None);
                 }
@@ -53,7 +55,8 @@ impl Refusals {
         }
     }
 
-    /// A password that is being changed may differ for a moment, so a refused login counts only after `grace`.
+    /// A refused login is recorded only after `grace`, because the sentinel and the server briefly have
+    /// different passwords during a rotation.
     fn note_login(&mut self, address: &Address, reason: Option<String>, now: Instant, grace: Duration) {
         let Some(reason) = reason else {
             if self.login_refused_since.remove(address).is_some() {
@@ -73,10 +76,11 @@ impl Refusals {
     }
 }
 
-/// One sentence for each committed refusal. With `essential`, only those that prevent supervision or failover.
+/// One sentence for each committed refusal. `essential` selects the refusals that prevent supervision or
+/// failover if true, and the others if false.
 pub(crate) fn sentences(group: &Group, essential: bool) -> impl Iterator<Item = String> {
     group.refusing.iter().filter_map(move |(address, text)| {
-        // A refused login has a situation of its own.
+        // A refused login is reported separately, as a `Situation`.
         let right = reasons::right_of(text).filter(|right| *right != LOGIN)?;
         (reasons::is_essential(right) == essential)
             .then(|| format!("At {address}: {}.", text.trim_start_matches("#command ")))
@@ -125,7 +129,7 @@ impl Refusals {
                 Some(PingError::Tls(fault)) => Some(format!("not sent: there is no TLS session with it: {fault}")),
                 _ => None,
             };
-            // A leader before this one may have reported it.
+            // Record the success, so that a refusal reported by a previous leader is cleared.
             if reason.is_none() && instance.is_some_and(|instance| instance.up() && instance.served) {
                 self.record(address, LOGIN, None);
             }
@@ -133,7 +137,8 @@ impl Refusals {
         }
     }
 
-    /// Commands that are sent regularly anyway (INFO, PUBLISH, CONFIG GET, VEDETTE) need no check.
+    /// Retries refused commands periodically. Commands that are sent regularly anyway (`INFO`, `PUBLISH`,
+    /// `CONFIG GET`, `VEDETTE`) need no retry.
     fn check_refused_commands(&mut self, view: &GroupView, out: &mut Output) {
         let group = view.group;
         let checked_at = &mut self.checked_at;
@@ -169,7 +174,7 @@ fn needs_right(view: &GroupView, address: &Address, right: &str) -> bool {
     }
 }
 
-/// Its present role is the one that its configuration file should have.
+/// Whether the server's current role matches the ledger, so that `CONFIG REWRITE` may persist it.
 fn has_committed_role(view: &GroupView, address: &Address) -> bool {
     let info = view.info(address);
     let master = &view.group.master;
