@@ -1,8 +1,8 @@
 //! Open and recently ended problems, for receivers that keep alerts open. Every sentinel tracks them, so a
 //! new leader has them at once.
 //!
-//! The state follows the events and is corrected by the ledger's list, which also has the problems that
-//! began before the oldest event this process saw.
+//! Events update the state. It is then reconciled with the ledger's list of open problems, which includes
+//! those that began before the oldest event this process saw.
 
 use crate::config::webhook::Filter;
 use crate::model::event::{Event, EventKind};
@@ -14,7 +14,7 @@ use std::ops::Bound;
 
 /// Alertmanager asks its clients to repeat resolved alerts for this long.
 const REPEAT_ENDS_MS: u64 = 5 * 60 * 1000;
-/// Expired problems are pruned at this interval in events, which bounds memory when no ledger list arrives.
+/// Expired problems are pruned once per this many events, which bounds memory when no ledger list arrives.
 const PRUNE_EVERY: u64 = 1024;
 
 pub(super) struct Problem {
@@ -32,7 +32,7 @@ pub(super) struct Problems {
 }
 
 impl Problems {
-    /// Returns the problems that `event` ends implicitly, without being their regular end event.
+    /// Applies `event`. Returns the problems that it makes obsolete, which get no end event of their own.
     pub(super) fn apply(&mut self, event: &Event, now: Wall) -> Vec<ProblemId> {
         if event.id <= self.last_event {
             return Vec::new();
@@ -90,7 +90,8 @@ impl Problems {
         self.prune(now);
     }
 
-    /// A sentinel of the first release may become leader, and it could not resolve a key that it does not know.
+    /// True until the whole fleet is upgraded: a sentinel of the first release may become leader, and it
+    /// cannot resolve alerts that use the newer keys.
     pub(super) fn uses_legacy_keys(&self) -> bool {
         self.legacy_keys
     }
@@ -112,7 +113,7 @@ impl Problems {
         };
         let ended = || ended.iter().filter(|id| filter.covers(id));
         let mut ends: BTreeSet<ProblemId> = ended().chain(&own).filter_map(ProblemId::legacy).collect();
-        // The legacy alert stands for all problems of its kind in the group, so it ends with the last of them.
+        // One legacy alert covers all problems of its kind in the group, so it ends when none is open.
         ends.retain(|legacy| {
             !self.open_from(legacy.kind, &Scope::Whole).any(|open| open.group == legacy.group)
         });
@@ -168,7 +169,7 @@ fn is_expired(problem: &Problem, now: Wall) -> bool {
     problem.ended_ms.is_some_and(|ended| now.as_millis().saturating_sub(ended) > REPEAT_ENDS_MS)
 }
 
-/// The ledger drops these problems without an end event.
+/// Whether `event` makes the ledger drop the problem `id` without an end event.
 fn makes_obsolete(event: &Event, id: &ProblemId) -> bool {
     let same_server = id.server().is_some() && id.server() == event.instance.as_ref();
     id.group == event.group

@@ -56,7 +56,7 @@ fn bytes_bound(arg: &[u8]) -> Result<BytesBound, CommandError> {
 }
 
 impl BytesBound {
-    /// Whether a member lies before a range that begins here.
+    /// Whether `member` is below this bound when it is used as the lower bound.
     fn is_after(&self, member: &[u8]) -> bool {
         match self {
             BytesBound::Lowest => false,
@@ -71,7 +71,7 @@ impl BytesBound {
         }
     }
 
-    /// Whether a member lies in a range that ends here, or before it.
+    /// Whether `member` is within this bound when it is used as the upper bound.
     fn reaches(&self, member: &[u8]) -> bool {
         match self {
             BytesBound::Lowest => false,

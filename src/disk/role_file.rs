@@ -11,7 +11,7 @@ const BYTES_MAX: u64 = 4096;
 #[derive(Debug)]
 pub(crate) struct RoleFile {
     path: PathBuf,
-    /// `replicaof` as the configuration will give it at the next start.
+    /// The `replicaof` value that the next start will read from the configuration.
     configured: Option<Address>,
 }
 

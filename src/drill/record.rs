@@ -27,7 +27,8 @@ pub struct Holding {
     pub server: usize,
     /// The canary's write numbers that the server holds. `None` if it could not be read.
     pub numbers: Option<BTreeSet<u64>>,
-    /// Members of the set that was written before the drill and must survive it.
+    /// How many members of the baseline set the server holds. The set is written before the drill and must
+    /// survive it.
     pub baseline: Option<u64>,
     /// The server reports the master role.
     pub is_master: bool,
@@ -64,7 +65,7 @@ pub struct Record {
     /// The master that each sentinel reports at the end.
     pub named: Vec<(Address, Option<Address>)>,
     pub holdings: Vec<Holding>,
-    /// Members written before the drill.
+    /// Number of members written to the baseline set before the drill.
     pub baseline: u64,
     /// Writes that the old master acknowledged after its successor was published. `None` if no client kept
     /// writing to it.

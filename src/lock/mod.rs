@@ -1,8 +1,8 @@
 //! A distributed lock: runs the `redlock` state machine with real connections, the clock and OS entropy. This
 //! is the library API for locks, and `vedette lock` is built on it.
 //!
-//! The lock is renewed while the [`Keeper`] lives and released when it is dropped. All decisions are made by
-//! the state machine; [`Keeper::state`] never claims more than it does.
+//! The lock is renewed while the [`Keeper`] lives and released when it is dropped. The state machine makes
+//! all decisions, and [`Keeper::state`] only reports them.
 //!
 //! ```no_run
 //! use std::time::Duration;

@@ -52,7 +52,7 @@ fn identity(path: &Path) -> Option<(u64, u64)> {
 }
 
 /// Listens at `path`. `mode` sets the file's permissions, and `None` leaves them to the umask. The error
-/// includes the path and the fix.
+/// message names the path and says how to fix the problem.
 pub fn bind(path: &Path, mode: Option<u32>, backlog: u32) -> Result<Bound, String> {
     let fail = |what: &str| format!("unixsocket '{}': {what}", path.display());
     if path.as_os_str().is_empty() {

@@ -82,7 +82,7 @@ impl Serialize for Element {
     }
 }
 
-/// A control or direction character could make one name look like another.
+/// Replaces control and bidirectional formatting characters, which could make one name look like another.
 fn clean(text: String) -> String {
     let misleads = |c: char| {
         c.is_control() || ('\u{202a}'..='\u{202e}').contains(&c) || ('\u{2066}'..='\u{2069}').contains(&c)

@@ -1,8 +1,8 @@
-//! The one pattern matcher (KEYS, SCAN, PSUBSCRIBE, CONFIG GET, RESET), with Redis' rules
-//! (`stringmatchlen`): `*`, `?`, `[abc]`, `[^a-z]`, `\x`. Works on bytes.
+//! Glob matching on bytes, for `KEYS`, `SCAN`, `PSUBSCRIBE`, ACL rules and all other patterns. Follows Redis'
+//! `stringmatchlen`: `*`, `?`, `[abc]`, `[^a-z]`, `\x`.
 //!
-//! Runs in `O(pattern * text)` at worst: a mismatch goes back to the last star only, which is
-//! enough for globs, so a hostile pattern costs no more than a long one.
+//! The worst case is `O(pattern * text)`. A mismatch backtracks only to the last `*`, which is sufficient for
+//! globs, so no pattern can take exponential time.
 
 /// Whether all of `text` matches `pattern`.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {

@@ -1,5 +1,5 @@
-//! `vedette check FILE`: validates a sentinel.yaml without starting anything. Reports all errors in the text
-//! at once, then all errors in the files and users that it refers to.
+//! `vedette check FILE`: validates a `sentinel.yaml` or `sentinel.conf` without starting anything. Reports
+//! all errors in the text at once. If there are none, checks the files and users that it refers to.
 
 use super::{check_files, check_startup};
 use crate::cli::{Failure, print};

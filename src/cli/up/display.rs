@@ -1,5 +1,5 @@
-//! Output of `vedette up`: the list of processes, then one line per change. On a terminal, the lines are part of
-//! the live view.
+//! Output of `vedette up`: the list of processes, then one line per change. On a terminal, the lines are part
+//! of the live view.
 
 use super::plan::{GROUP, Node, Plan};
 use super::supervisor::{ProcessEvent, ProcessEventKind};
@@ -22,8 +22,8 @@ pub(super) struct FleetDisplay {
     screen: Option<Screen>,
     /// Created from the first status, to skip the events that a restarted fleet retains from earlier runs.
     cursor: Option<EventCursor>,
-    /// The most advanced status whose changes were reported. `None` until the fleet is ready, because
-    /// startup consists of changes that need no report.
+    /// The newest status, by Raft index, whose changes were reported. `None` until the fleet is ready,
+    /// because changes during startup are not reported.
     reported: Option<Status>,
     began_ms: u64,
     last_master: Option<String>,

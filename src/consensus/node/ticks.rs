@@ -18,8 +18,8 @@ impl Consensus {
         self.pace.after(HEARTBEAT_TICKS.saturating_sub(self.node.raft.heartbeat_elapsed()).max(1))
     }
 
-    /// Number of ticks until the next one that has an effect. The ticks before it are run at that time, so
-    /// the result never exceeds the catch-up limit.
+    /// Number of ticks until the next one that has an effect. The skipped ticks all run at that wakeup, so
+    /// the result is capped at the number of ticks that one wakeup may run.
     fn idle_ticks(&self) -> usize {
         let raft = &self.node.raft;
         let (until, most) = match self.role() {
@@ -42,7 +42,8 @@ impl Consensus {
             if self.role() == Role::Leader {
                 self.postpone_quorum_check();
             } else if self.writes.any_pending() {
-                // The others cannot respond to a request or a vote that still waits for this node's disk.
+                // Do not count this tick towards the election timeout: peers cannot answer a request or a
+                // vote that is still waiting for this node's disk.
                 continue;
             }
             let was_candidate = self.node.raft.state == StateRole::Candidate;
@@ -58,7 +59,7 @@ impl Consensus {
         }
         let limit = self.timeouts.follower();
         if self.role() == Role::Leader && self.writes.lags_followers(now.mono, self.commit_index(), limit) {
-            // A leader applies only what its own disk has, so a slow one delays every decision.
+            // A leader applies only entries that are on its own disk, so a slow disk delays every decision.
             self.hand_over(|_| true, actions);
         }
     }

@@ -89,8 +89,8 @@ fn clean_removes_only_crash_leftovers() {
     assert!(folder.has_files() && manifest.history.is_empty());
 }
 
-/// The directive can change between startup and the writer's first iteration. The files must not stay until
-/// the next start.
+/// The setting that keeps history files can be turned off between startup and the writer's first iteration.
+/// The files must be deleted then, not at the next start.
 #[test]
 fn history_is_deleted_when_setting_changes_before_first_use() {
     let dir = tempfile::tempdir().unwrap();

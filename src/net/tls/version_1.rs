@@ -1,8 +1,9 @@
-//! Verifies X.509 version 1 certificates, which `openssl x509 -req` before OpenSSL 3.2 makes when it is given no
-//! extensions. Redis accepts them and rustls does not.
+//! Verifies X.509 version 1 certificates, which Redis accepts and rustls rejects. Before OpenSSL 3.2,
+//! `openssl x509 -req` creates them when it is given no extensions.
 //!
-//! Such a certificate has no extensions, so what is left to check is its issuer's signature and its dates. Only a CA from
-//! the CA file may be the issuer: there is no path building here. The signature algorithms are those of rustls.
+//! Such a certificate has no extensions, so only the issuer's signature and the validity period are checked.
+//! The issuer must be in the CA file, because intermediate certificates are not supported here. The signature
+//! algorithms are those of rustls.
 
 use super::dates::parse_time_ms;
 use super::x509::{Certificate, PublicKey};
@@ -15,7 +16,7 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore};
 pub(super) struct Version1<'a>(Certificate<'a>);
 
 impl<'a> Version1<'a> {
-    /// `None` for everything that is left to rustls.
+    /// Returns `None` unless `der` is a version 1 certificate. rustls verifies all others.
     pub(super) fn parse(der: &'a [u8]) -> Option<Self> {
         Certificate::parse(der).filter(|certificate| certificate.is_version_1).map(Version1)
     }

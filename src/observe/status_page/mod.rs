@@ -25,7 +25,7 @@ const SCRIPT: &str = concat!(include_str!("page.js"), include_str!("actions.js")
 const DIALOG: &str = include_str!("dialog.html");
 /// In a fleet with more groups than this, each healthy group is shown as one line.
 const DRAWN_MAX: usize = 8;
-/// Groups that need attention are drawn up to this many.
+/// Maximum number of unhealthy groups that get a full card. The rest are shown as one line each.
 const UNHEALTHY_DRAWN_MAX: usize = 24;
 const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 32 32'%3E%3Crect width='32' height='32' rx='8' fill='%234f46e5'/%3E%3Cpath d='M8 10l8 13 8-13' fill='none' stroke='white' stroke-width='3.4' stroke-linecap='round' stroke-linejoin='round'/%3E%3Ccircle cx='16' cy='9.5' r='2.6' fill='white'/%3E%3C/svg%3E";
 

@@ -97,7 +97,8 @@ fn keys_of(server: &Server, argv: &[&[u8]]) -> Result<(&'static Command, Vec<usi
     Ok((command, positions))
 }
 
-/// With such a count, Redis ignores the key specs and uses the command's own lookup, which has no flags.
+/// Whether the key count argument is malformed. Redis then ignores the key specs and uses the command's own
+/// key lookup, which reports no flags.
 fn has_malformed_count(command: &Command, argv: &[&[u8]]) -> bool {
     command.key_specs.iter().any(|spec| spec.has_malformed_count(argv))
 }

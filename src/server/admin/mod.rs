@@ -38,7 +38,7 @@ pub struct Admin {
     pub slowlog: super::metrics::slowlog::Slowlog,
     pub snapshot: super::persistence::snapshot::Snapshot,
     pub ending: shutdown::ShutdownState,
-    /// DEBUG SET-ACTIVE-EXPIRE 0.
+    /// Set by `DEBUG SET-ACTIVE-EXPIRE 0`.
     pub active_expire_off: bool,
     pub process_id: u32,
     pub place: ProcessInfo,

@@ -57,7 +57,7 @@ impl Server {
             }
         };
         let new = config.rewrite(text, read, users.as_deref())?;
-        // Users from an included file would be defined twice.
+        // Check the result, because a user from an included file would now be defined twice.
         match users_of(&ServerConfig::said_by(&new, read)) {
             Err(reason) if users.is_some() => Err(format!("{reason}; keep users in one file")),
             _ => Ok(new),

@@ -153,7 +153,7 @@ impl Server {
         };
         let spec = self.table.entry(id).spec;
         if session.multi.is_some() && !super::transaction::bypasses_queue(spec.name) {
-            // Counted when it runs.
+            // The command statistics count it when `EXEC` runs it.
             self.queue(session, id, argv, out);
             return RequestOutcome::Queued;
         }
@@ -362,7 +362,7 @@ enum RequestOutcome {
     /// Queued in MULTI; EXEC will run it.
     Queued,
     Paused,
-    /// It waits for the write lease.
+    /// A write that waits for the write lease.
     Held,
 }
 

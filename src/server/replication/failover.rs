@@ -204,7 +204,7 @@ impl Server {
         self.hub.end_pause(None);
     }
 
-    /// A FAILOVER that began before sentinels took charge must not change the role afterwards.
+    /// Cancels a `FAILOVER` that began before supervision, because only sentinels may change the role now.
     pub(crate) fn cancel_failover(&mut self) {
         if self.replication.failover.0.take().is_some() {
             self.log(Level::Warning, "FAILOVER is cancelled: this server is supervised now");

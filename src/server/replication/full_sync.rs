@@ -16,8 +16,8 @@ use bytes::Bytes;
 use std::any::Any;
 
 impl Server {
-    /// Produces a slice during an idle period and returns whether it did. Ticks are also deferred while
-    /// replicas lag behind, since ticks would be no faster.
+    /// Produces a slice during an idle period and returns whether it did. The next tick is postponed even if
+    /// the replicas need no more data yet, because a tick could not produce a slice either.
     pub(crate) fn advance_full_sync_when_idle(&mut self, now: Now) -> bool {
         let Some(mut image) = self.replication.image.take() else { return false };
         let slice =

@@ -96,13 +96,13 @@ fn vedette(
     }
     let is_drill = argv[1].eq_ignore_ascii_case(b"DRILL");
     let supervision = &server.replication.supervision;
-    // Without an id, two commands keep the reply that they always had: DRILL, because `vedette drill` knows a group by
-    // its name only, and an order of an earlier epoch, which is refused anyway.
+    // Two commands skip the identity check when they have no group id: `DRILL`, because `vedette drill` knows
+    // only the group's name, and an order from an earlier epoch, which is refused later as stale.
     let is_stale = supervision.group == group && epoch < supervision.epoch;
     if (group_id.is_some() || !(is_drill || is_stale))
         && let Err(refusal) = server.check_identity(&group, group_id.as_ref())
     {
-        // A sentinel of another group must not be told of a shutdown, nor be treated as ours in a switchover.
+        // A sentinel of another group must not get shutdown notices or count as a supervisor in a switchover.
         server.replication.supervision.supervisors.remove(&session.id);
         return Err(refusal);
     }
@@ -188,8 +188,8 @@ fn vedette(
 }
 
 impl Server {
-    /// Orders that are still being written count too: otherwise two groups could each pass the check, and the
-    /// state file would name the one that was refused later.
+    /// Checks the group against this server's own group and against orders that are still being persisted.
+    /// Otherwise two groups could both pass, and the state file could name the one that is then refused.
     fn check_identity(&self, group: &str, group_id: Option<&GroupId>) -> Done {
         let supervision = &self.replication.supervision;
         let current = (!supervision.group.is_empty()).then_some((&supervision.group, &supervision.group_id));
@@ -222,7 +222,8 @@ impl Server {
         self.replication.orders.check(request.epoch, request.order.assigned_role()).map_err(refused)?;
         if !must_persist {
             if self.adopt_group_id(&request) {
-                // Only a LEASE gets here with a new id. It is answered at once, so that a slow disk cannot let the lease expire.
+                // Only a `LEASE` gets here with a new id. The id is persisted after the reply, so that a slow
+                // disk cannot make the lease expire.
                 self.replication.orders.group_id_write_at = Some(now.mono);
             }
             self.execute_order(now, &request);
@@ -256,8 +257,8 @@ impl Server {
         let supervision = &self.replication.supervision;
         supervision.check(&request.group, request.epoch).map_err(refused)?;
         if let Order::Lease { .. } = request.order {
-            // An unsupervised master accepts the first sentinel that contacts it. Any other server must
-            // already be a master, of the lease's epoch or an earlier one.
+            // Only a master accepts a lease. A lease from a newer epoch must be persisted, which includes the
+            // first lease of an unsupervised master.
             let is_master = self.replication.is_master();
             return if is_master {
                 Ok(request.epoch > supervision.epoch)
@@ -347,7 +348,7 @@ impl Server {
             supervision.group_id.clone_from(&request.group_id);
         }
         if is_new || supervision.group.is_empty() {
-            // These servers were accepted while there was nothing to compare their group with.
+            // These replicas connected before this server knew its group, so they were not checked then.
             let own = GroupIdentity { name: request.group.clone(), id: request.group_id.clone() };
             self.replication.replicas.close_where(|replica| replica.belongs_to_other_group(&own));
         }
@@ -370,7 +371,8 @@ impl Server {
         match &request.order {
             Order::Lease { grant, on_call } => {
                 let first = supervision.epoch == 0;
-                // Both features were added in the same release.
+                // A leader that sends `DOWNAFTER` also supports a switchover on shutdown, because both were
+                // added in the same release.
                 supervision.leader_can_switch_over = request.down_after.is_some();
                 if !same {
                     self.enter_master(group, epoch);
@@ -456,7 +458,8 @@ impl Server {
         let history = Some(self.replication.stream.replid().clone());
         let supervision = &mut self.replication.supervision;
         let orders = &self.replication.orders;
-        // Written after a pending order, this record would overwrite a newer one. The next lease retries.
+        // Skip the write while an order is pending, because it would overwrite that order's newer record. The
+        // next lease retries.
         let is_known = supervision.peers == peers && supervision.history == history;
         let id_is_due = orders.group_id_write_at.is_some_and(|at| at <= now.mono);
         if (is_known && !id_is_due) || !orders.pending.is_empty() {

@@ -1,17 +1,19 @@
-//! A supervised master that is asked to shut down first asks its sentinels for a planned switchover, and keeps serving
-//! until they have demoted it. The shutdown continues without one as soon as none can be expected.
+//! Before a supervised master shuts down, it asks its sentinels for a planned switchover and keeps serving
+//! until they demote it. If a switchover becomes impossible, the shutdown continues at once.
 
 use crate::server::{Level, Server};
 use crate::stdx::time::{Duration, Instant};
 
 const REQUEST: &[u8] = b">1\r\n$25\r\nvedette-switchover-wanted\r\n";
-/// When a whole group is stopped, its replicas and sentinels are gone by then, and no switchover is left half done.
+/// Delay before the first request. If a whole group is being stopped, its replicas and sentinels exit within
+/// this time, so no switchover is started and then left unfinished.
 const REQUEST_DELAY: Duration = Duration::from_millis(250);
 /// The request is repeated, so that a newly elected leader receives it too.
 const REQUEST_PERIOD: Duration = Duration::from_millis(100);
-/// An active leader sends several orders per second. This also leaves time for one election.
+/// Maximum wait for an order from the leader. An active leader sends several per second, and this also leaves
+/// time for one election.
 const LEADER_SILENCE_MAX: Duration = Duration::from_secs(2);
-/// Sentinels name their connections like this, also those that have sent no order yet.
+/// Prefix of a sentinel's client name. It identifies sentinels that have not sent an order yet.
 const SENTINEL_NAME_PREFIX: &str = "sentinel-";
 
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! Takes back commands that were fed to the append-only file in this turn, before they reach its writer.
+//! Rolls back commands that were buffered for the AOF in the current turn and have not reached the writer.
 
 use super::Aof;
 
@@ -13,7 +13,7 @@ impl Aof {
         Checkpoint { fed: self.fed }
     }
 
-    /// Discards what was fed since `checkpoint`, which must be of the current turn.
+    /// Discards the bytes buffered since `checkpoint`, which must have been taken in the current turn.
     pub(crate) fn roll_back(&mut self, checkpoint: Checkpoint) {
         let since = usize::try_from(self.fed - checkpoint.fed).unwrap_or(usize::MAX);
         let Some(len) = self.fresh.len().checked_sub(since) else { return };

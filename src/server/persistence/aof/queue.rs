@@ -24,7 +24,7 @@ pub enum Item {
     Rotate { fresh: bool, at: u64 },
     /// The base file started at the last rotation is on disk and replaces the older files.
     BaseReady,
-    /// Nothing follows until a fresh rotation.
+    /// Closes the file. No bytes follow until a `Rotate` with `fresh` set.
     Close,
 }
 

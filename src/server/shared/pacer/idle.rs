@@ -2,13 +2,13 @@
 //! mean that the burst is over or that a client on the same core has read its replies. An idle period
 //! therefore starts only after a short time without events.
 //!
-//! Continuous traffic only delays an idle period.
+//! Continuous traffic delays an idle period but does not prevent it.
 
 use crate::stdx::time::{Duration, Instant};
 
-/// The kernel's timer slack roughly doubles this.
+/// Time without events before an idle period starts. The kernel's timer slack roughly doubles it.
 const SILENCE: Duration = Duration::from_micros(50);
-/// A longer burst counts as steady traffic, where any gap will do.
+/// A longer burst counts as steady traffic, and an idle period starts as soon as no request is waiting.
 const BURST_MAX: Duration = Duration::from_micros(600);
 /// Maximum number of work steps per idle period.
 const STEPS: usize = 2;

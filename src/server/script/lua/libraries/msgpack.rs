@@ -28,8 +28,8 @@ fn pack(lua: &Lua, arguments: &Arguments<'_>) -> Result<Vec<u8>, Failure> {
     }
     let (mut out, mut fits) = (Vec::new(), true);
     let values = MultiValue::from_vec(arguments.values().to_vec());
-    // SAFETY: the values are the whole stack. This function owns the output, so a Lua out-of-memory error
-    // skips no destructor.
+    // SAFETY: the stack holds only `values`. `out` is owned outside the closure, so a Lua out-of-memory error
+    // that leaves the closure skips no destructor.
     unsafe {
         lua.exec_raw::<()>(values, |state| {
             for index in 1..=lua_gettop(state) {

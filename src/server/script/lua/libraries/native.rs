@@ -78,16 +78,17 @@ pub fn failing(
         results.push_front(Value::Integer(status));
         Ok(results)
     })?;
-    // SAFETY: runs protected with `inner` as the one value on the stack, which it replaces by the closure.
+    // SAFETY: this is a protected call. `inner` is the only value on the stack and becomes the upvalue of the
+    // closure that replaces it.
     unsafe { lua.exec_raw(inner, |state| ffi::lua_pushcclosure(state, call, 1)) }
 }
 
 /// The C trampoline; upvalue 1 is the Rust function. Its frame holds nothing that needs dropping, so an error
 /// may `longjmp` over it.
 unsafe extern "C-unwind" fn call(state: *mut ffi::lua_State) -> c_int {
-    // SAFETY: `state` is the running one; a C function has 20 free slots above its arguments, of which
-    // this uses two and what the results take, which `lua_call` makes room for. Indices are of values
-    // just put there; messages come from strings of this stack, which live until the error is raised.
+    // SAFETY: `state` is the running Lua state. Lua guarantees a C function 20 free stack slots, and this one
+    // pushes at most two values; `lua_call` grows the stack for its results. Every index refers to a result
+    // of that call. The message strings stay on the stack until the error is raised.
     unsafe {
         let arguments = ffi::lua_gettop(state);
         ffi::lua_pushvalue(state, ffi::lua_upvalueindex(1));
