@@ -222,7 +222,6 @@ pub(crate) const ROWS: &[SessionRow] = &[
 pub const COMMANDS: &[SessionCommand] = &SessionCommand::from_rows::<{ ROWS.len() }>(ROWS);
 
 /// Sharded pub/sub commands, which data servers have and sentinels do not.
-
 #[rustfmt::skip]
 pub(crate) const SHARDED_ROWS: &[SessionRow] = &[
     Command::new("ssubscribe", AtLeast(2), PUBSUB | NO_SCRIPT | LOADING | STALE,

@@ -13,6 +13,7 @@ const CAUGHT_UP_PERIOD: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(500);
 
 /// One step for the leader to carry out.
+#[expect(clippy::large_enum_variant, reason = "returned once per step and never stored")]
 pub(crate) enum JobStep {
     /// Propose both as one entry, and call [`MembershipManager::change_accepted`] if Raft accepts it.
     Change(Change, MemberDecision),

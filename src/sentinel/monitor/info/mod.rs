@@ -2,7 +2,7 @@
 //! request, not of the reply, so it is never taken for newer than it is.
 
 mod bundled;
-mod info;
+mod parse;
 #[cfg(test)]
 mod tests;
 
