@@ -347,7 +347,7 @@ pub(super) const ROWS: &[DataRow] = &[
         .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO | ACCESS)])
         .docs(DocGroup::SortedSet, "2.2.0", "O(log(N)+M)")
         .args("key:key max:double min:double [WITHSCORES] [LIMIT=offset_count(offset:int count:int)]")
-        .history(&[("2.1.6", "Ranges without their ends.")])
+        .history(&[("2.1.6", "Supports exclusive ranges.")])
         .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYSCORE` arguments")
         .data(zrevrangebyscore),
     Command::new("zrangebylex", AtLeast(4), READONLY, "Returns a lexicographic range.")

@@ -156,6 +156,22 @@ fn aof_loads_although_a_script_excluded_writes() {
 }
 
 #[test]
+fn queued_unwatch_does_not_admit_exec_during_a_busy_script() {
+    let server = Process::vedette(&["--busy-reply-threshold", "50"]);
+    let (mut caller, mut other, mut queued) = (server.connect(), server.connect(), server.connect());
+    for line in ["MULTI", "UNWATCH", "GET k"] {
+        assert!(queued.line(line).error().is_none(), "{line}");
+    }
+    caller.send(&["EVAL", "while true do end", "0"]);
+    eventually("other clients get BUSY", || other.line("PING").error().is_some());
+    let reply = queued.line("EXEC");
+    assert!(
+        reply.error().is_some_and(|text| text.starts_with("EXECABORT") && text.contains("BUSY")),
+        "{reply:?}"
+    );
+}
+
+#[test]
 fn long_script_reports_busy_and_can_be_killed() {
     let server = Process::vedette(&["--busy-reply-threshold", "50"]);
     let (mut caller, mut other) = (server.connect(), server.connect());

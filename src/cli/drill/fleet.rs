@@ -196,7 +196,7 @@ impl FleetDir {
             }
         };
         let unusable =
-            |error: std::io::Error| Failure::usage(format!("unusable use {}: {error}", dir.display()));
+            |error: std::io::Error| Failure::usage(format!("cannot use {}: {error}", dir.display()));
         if dir.join("fleet.json").exists() {
             return Err(Failure::usage(format!(
                 "{} already contains a fleet; a drill needs its own directory",
@@ -216,7 +216,7 @@ impl FleetDir {
             progress::note("pass --dir DIR to keep the logs of a drill");
         }
         if let Err(error) = std::fs::remove_dir_all(&self.dir) {
-            progress::note(&format!("unusable remove {}: {error}", self.dir.display()));
+            progress::note(&format!("cannot remove {}: {error}", self.dir.display()));
         }
     }
 }
@@ -306,7 +306,7 @@ impl Fleet {
                             process.ended = Some(format!("{} {how}", process.name));
                         }
                         ProcessEventKind::CannotStart { why, .. } => {
-                            process.ended = Some(format!("{} unusable be started: {why}", process.name));
+                            process.ended = Some(format!("{} cannot be started: {why}", process.name));
                         }
                     }
                 });

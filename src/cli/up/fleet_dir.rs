@@ -23,7 +23,7 @@ impl FleetDir {
             Path::to_owned,
         );
         let unusable =
-            |error: std::io::Error| Failure::usage(format!("unusable use {}: {error}", dir.display()));
+            |error: std::io::Error| Failure::usage(format!("cannot use {}: {error}", dir.display()));
         std::fs::create_dir_all(&dir).map_err(unusable)?;
         let dir = dir.canonicalize().map_err(unusable)?;
         let lock = File::create(dir.join("fleet.lock"))?;
@@ -48,7 +48,7 @@ impl FleetDir {
         }
         let dir = self.dir.display();
         std::fs::remove_dir_all(&self.dir)
-            .map_err(|error| Failure::new(format!("unusable remove {dir}: {error}")))
+            .map_err(|error| Failure::new(format!("cannot remove {dir}: {error}")))
     }
 }
 

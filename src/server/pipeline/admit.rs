@@ -103,7 +103,8 @@ impl Server {
         };
         let is_client = matches!(origin, Origin::Client);
         if is_client && session.multi.is_some() && candidate.name == "exec" {
-            candidate.flags |= self.transactions.flags(session.id);
+            // One queued command that may run beside a busy script does not admit the whole transaction.
+            candidate.flags |= self.transactions.flags(session.id) & !ALLOW_BUSY;
         }
         let candidate = &candidate;
         // A script that has written must be allowed to finish, or it would not be atomic.

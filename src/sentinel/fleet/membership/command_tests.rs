@@ -75,7 +75,7 @@ fn refusals_give_reason_and_remedy() {
     };
     decide(&mut ledger, begin);
     let why = refusal(&ledger, "ADD 4 10.0.0.1:4");
-    assert!(why.contains("the failover of 'm' (epoch 3) is open"), "{why}");
+    assert!(why.contains("the failover of 'm' (epoch 3) is in progress"), "{why}");
 }
 
 #[test]
