@@ -43,7 +43,7 @@ pub(super) fn bytes_to_change<'a>(
         place = ctx.keyspace.insert_at(place, key, Value::Str(Str::grown(vec![0; needed])), None);
         ctx.note_new(ctx.db, key);
     }
-    // Inserted above if it was not there.
+    // The key exists here, because a missing key was inserted above.
     let string = ctx.change_str(place)?.ok_or(CommandError::NoSuchKey)?;
     let bytes = string.make_raw();
     let grows = bytes.len() < needed;

@@ -4,12 +4,12 @@
 /// The form in which a command is written to the replication stream and the AOF.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Propagate {
-    /// The request as it came, if anything is dirty.
+    /// The original request, if the command changed any data.
     #[default]
     AsGiven,
-    /// Nothing, even if dirty.
+    /// Nothing is propagated, even if the command changed data.
     Nothing,
-    /// These commands in its place (`SET k v EX 5` becomes `SET k v PXAT ...`, `SPOP` becomes `SREM`).
+    /// These commands replace the request (`SET k v EX 5` becomes `SET k v PXAT ...`, `SPOP` becomes `SREM`).
     Rewritten(Vec<Vec<Vec<u8>>>),
 }
 

@@ -17,7 +17,7 @@ fn is_lazy(ctx: &CommandContext<'_>, argv: &[&[u8]]) -> Result<bool, CommandErro
 
 fn flushdb(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let lazy = is_lazy(ctx, argv)?;
-    // Propagated even when nothing was there, as Redis does.
+    // As in Redis, the command is propagated even if the database was empty.
     ctx.effects.dirty += ctx.keyspace.clear(ctx.db).max(1) as u64;
     ctx.effects.replaced.push(ctx.db);
     if !lazy {

@@ -8,7 +8,7 @@ use crate::resp::{Protocol, Writer};
 use crate::stdx::geohash::{self, Point};
 use crate::store::ZSet;
 
-/// Longitude and latitude.
+/// Parses and validates a longitude and latitude.
 pub(super) fn point(longitude: &[u8], latitude: &[u8]) -> Result<Point, CommandError> {
     let point = Point { longitude: float(longitude)?, latitude: float(latitude)? };
     if !point.is_on_map() {
@@ -39,7 +39,7 @@ pub(super) fn reply_distance(reply: &mut Writer<'_>, distance: f64) {
     reply.bulk(format!("{distance:.4}").as_bytes());
 }
 
-/// A coordinate with all its decimals, as Redis prints its long doubles.
+/// Writes a coordinate with up to 17 decimals, as Redis prints a `long double`.
 fn reply_coordinate(reply: &mut Writer<'_>, value: f64) {
     let text = format!("{value:.17}");
     let text = text.trim_end_matches('0').trim_end_matches('.');

@@ -116,7 +116,7 @@ impl<'a> Query<'a> {
             }
             Form::RadiusByMember => {
                 query.center = member_center(zset, argv[2])?;
-                // Redis does not look at the radius when there is nothing to search.
+                // Redis does not validate the radius if the key does not exist.
                 if zset.is_some() {
                     query.shape = Some(circle(argv[3], argv[4])?);
                 }

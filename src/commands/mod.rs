@@ -1,6 +1,6 @@
 //! Data commands. A handler takes `(ctx, argv, reply)` and records its side effects in `Effects`. Each
-//! command family has one module, which ends with its rows (see `resp::command`). Handlers do not depend
-//! on connections, replication roles or files.
+//! command family has one module, which ends with its command table rows (see `resp::command`). Handlers do
+//! not depend on connections, replication roles or files.
 
 mod access;
 mod args;
@@ -77,7 +77,7 @@ pub struct CommandContext<'a> {
 /// have changed any data.
 pub type Handler = fn(&mut CommandContext<'_>, &[&[u8]], &mut Writer<'_>) -> Result<(), CommandError>;
 
-/// The row of a data command.
+/// A command table row: the metadata, handler and keyspace events of a data command.
 pub(crate) struct DataRow {
     pub command: Command,
     pub handler: Handler,
@@ -98,7 +98,7 @@ impl DataRow {
     }
 }
 
-/// What a caller needs to run a data command without a server.
+/// The spec and handler of a data command, for running it without a server.
 #[derive(Clone, Copy)]
 pub struct DataCommand {
     pub spec: CommandSpec,

@@ -1,6 +1,6 @@
-//! The keyspace events of a write command. A row declares them, so handlers need not emit them and cost nothing
-//! while there is no listener. Events are derived afterwards, in the order Redis 7.0 emits them, from the
-//! request, the propagated commands and which keys still exist.
+//! The keyspace events of a write command. Its command table row declares them, so handlers need not emit
+//! them and there is no cost without a listener. Events are derived afterwards, in the order Redis 7.0 emits
+//! them, from the request, the propagated commands and which keys still exist.
 
 use super::{Effects, Propagate};
 pub(crate) use crate::config::server::notify as class;
@@ -37,12 +37,13 @@ pub struct ExecutedWrite<'a> {
     pub effects: &'a Effects,
 }
 
-/// The events that a command emits. Keys that its effects note as created or deleted are reported in addition.
+/// The events that a command emits. Key creations and deletions recorded in `Effects::notes` are reported in
+/// addition.
 #[derive(Clone, Copy)]
 pub(crate) enum Notify {
     /// No event, but all its keys count as modified for WATCH and client-side caching.
     KeysModified,
-    /// Only the noted keys are reported.
+    /// Only the events in `Effects::notes` are reported.
     NotesOnly,
     /// One event for the first argument, followed by `del` if the command left the key empty.
     Key(Classes, &'static str),

@@ -44,7 +44,7 @@ fn options(argv: &[&[u8]]) -> Result<(bool, Option<u64>), CommandError> {
     Ok((make, read))
 }
 
-/// `$` or an id.
+/// Parses an ID, where `$` means the last ID of the stream.
 fn id(arg: &[u8], stream: Option<&Stream>) -> Result<StreamId, CommandError> {
     if arg == b"$" { Ok(stream.map_or(StreamId::ZERO, Stream::last_id)) } else { strict(arg) }
 }

@@ -55,7 +55,7 @@ pub fn partial(arg: &[u8]) -> Result<(u64, Option<u64>), CommandError> {
     parts(arg, 0).ok_or(INVALID.into())
 }
 
-/// An id, `-` or `+`.
+/// Parses an ID, `-` (the minimum ID) or `+` (the maximum ID).
 pub fn any(arg: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
     match arg {
         b"-" => Ok(StreamId::ZERO),

@@ -143,7 +143,7 @@ fn consumers(group: &Group, now_ms: u64, reply: &mut Writer<'_>) {
     }
 }
 
-/// FULL with its COUNT; `None` for the short form.
+/// Parses `FULL [COUNT n]` and returns the count, or `None` if FULL is absent.
 fn full_count(argv: &[&[u8]]) -> Result<Option<i64>, CommandError> {
     match argv[3..] {
         [] => Ok(None),

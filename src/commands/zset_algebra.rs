@@ -80,7 +80,7 @@ impl<'a> Query<'a> {
             limit: 0,
             storing,
         };
-        // Redis looks at the types of the inputs before the options.
+        // Redis checks the types of the inputs before it parses the options.
         for key in &query.keys {
             let place = ctx.peek(key);
             ctx.count_read(key, place.is_some());
@@ -166,7 +166,7 @@ impl<'a> Query<'a> {
     fn union(&self, inputs: Vec<(Option<Input<'_>>, f64)>, seed: &HashSeed) -> Vec<Scored> {
         let mut inputs: Vec<_> =
             inputs.into_iter().filter_map(|(input, weight)| Some((input?, weight))).collect();
-        // Redis begins with the smallest, and sums of doubles depend on the order.
+        // Start with the smallest input, as Redis does, because floating-point sums depend on the order.
         inputs.sort_by_key(|(input, _)| input.len());
         let mut result = ZSet::default();
         for (input, weight) in inputs {

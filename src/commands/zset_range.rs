@@ -249,7 +249,7 @@ fn zrangestore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<
     Ok(())
 }
 
-/// Stores a result, or deletes the key for an empty one.
+/// Stores `entries` at `key`, or deletes the key if there are none.
 pub(super) fn store_result(ctx: &mut CommandContext<'_>, key: &[u8], entries: &[Scored]) {
     if entries.is_empty() {
         ctx.effects.dirty += u64::from(ctx.delete(key));

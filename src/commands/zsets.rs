@@ -43,7 +43,7 @@ pub fn pop(
     Ok(Some(popped))
 }
 
-/// Members with scores: pairs in RESP3, flat in RESP2.
+/// Replies with members and, if `with_scores`, their scores: as pairs in RESP3 and as a flat array in RESP2.
 pub(super) fn reply_scored(reply: &mut Writer<'_>, entries: &[Scored], with_scores: bool) {
     let nested = with_scores && reply.protocol() == Protocol::Resp3;
     reply.array(if with_scores && !nested { entries.len() * 2 } else { entries.len() });

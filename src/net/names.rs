@@ -83,7 +83,7 @@ impl Names {
         let answered = async {
             match running.wait_for(Option::is_some).await {
                 Ok(answer) => answer.unwrap_or(Err(io::ErrorKind::Other)),
-                // The runtime is ending.
+                // The runtime is shutting down.
                 Err(_) => Err(io::ErrorKind::Interrupted),
             }
         };

@@ -45,7 +45,7 @@ impl<N: Copy + Send + Sync + 'static> Ready<N> {
         Waker::from(waker)
     }
 
-    /// Moves the numbers of all that woke to `numbers`; pending while there are none.
+    /// Appends the numbers of all woken sockets to `numbers`. Returns `Pending` if there are none.
     pub(crate) fn poll(&self, context: &mut Context<'_>, numbers: &mut Vec<N>) -> Poll<()> {
         let mut inner = self.inner.lock();
         for waker in inner.woken.drain(..) {

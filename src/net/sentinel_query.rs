@@ -27,7 +27,8 @@ pub(crate) async fn master_of(
     }
     let unknown = || format!("it reports no master for '{group}'");
     let Some([host, port]) = reply.as_array() else {
-        // The reply is the same in both cases, but an operator needs to know which applies.
+        // The nil reply is the same for an unknown group and for a group without a known master, but an
+        // operator needs to know which applies.
         return Err(match monitors_group(client, group, deadline).await {
             Some(false) => format!("it knows no group named '{group}'"),
             _ => format!(

@@ -148,7 +148,7 @@ pub(crate) fn with_host_names(
     let mut matching: Vec<_> =
         named().filter(|member| resolved(&member.address.host).contains(&ip)).collect();
     if matching.len() > 1 {
-        // The last known address of a server that is gone may have been given to another one.
+        // The last known IP address of an unreachable server may have been reassigned to another server.
         matching.retain(|member| member.reachable);
     }
     if let [member] = matching[..] {
@@ -223,7 +223,8 @@ fn replica_problem(replica: &InstanceStatus, lag_max: Option<u64>) -> Option<&'s
     }
 }
 
-/// `1024`, `512k`, `1mb`: `k`, `m`, `g` are powers of 1024, a `b` may follow.
+/// Parses a size such as `1024`, `512k` or `1mb`. `k`, `m` and `g` are powers of 1024, and a trailing `b` is
+/// optional.
 fn parse_bytes(text: &str) -> Option<u64> {
     let lower = text.to_ascii_lowercase();
     let bare = lower.strip_suffix('b').unwrap_or(&lower);

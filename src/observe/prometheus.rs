@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 #[path = "prometheus_more.rs"]
 mod more;
 
-/// Counts events across snapshots, each of which holds only the newest.
+/// Counts events across snapshots, because each snapshot holds only the newest events.
 #[derive(Clone, Default)]
 pub struct EventCounts {
     newest: u64,
@@ -187,7 +187,8 @@ fn policy(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     m.gauge(
         "vedette_instance_paused",
         "1 for a replica that is in maintenance.",
-        // Prometheus renames `instance`, its own label for the target. It stays for existing queries.
+        // Prometheus renames `instance`, because it uses that label for the scrape target. The label is kept
+        // for existing queries.
         ["group", "address", "instance"],
         status.groups.iter().flat_map(paused),
     )?;

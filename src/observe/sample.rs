@@ -187,7 +187,7 @@ fn drills(at: u64) -> DrillsStatus {
     DrillsStatus { running: None, scheduled: vec![planned], results: vec![result] }
 }
 
-/// The same fleet while the master of one group is dead and its successor is being promoted.
+/// The same fleet while the master of one group is down and a replica is being promoted.
 pub(crate) fn failing_over() -> Status {
     let mut status = healthy();
     status.peers[1].connected = false;

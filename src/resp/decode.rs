@@ -249,7 +249,7 @@ fn printable(byte: u8) -> char {
 /// Parses the `*` or `$` line at `at`. Returns its number and the start of the next line.
 fn header(buffer: &[u8], at: usize, bad: ProtocolError) -> Result<Option<(i64, usize)>, ProtocolError> {
     let line = &buffer[at + 1..];
-    // Most headers are one or two digits: a hand-made loop beats a search.
+    // Most headers have 1 or 2 digits, so a simple loop is faster than searching for the line end.
     let mut value: i64 = 0;
     let mut digits = 0;
     let mut index = 0;

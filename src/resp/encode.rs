@@ -51,7 +51,7 @@ impl<'a> Writer<'a> {
         self.protocol = protocol;
     }
 
-    /// Bytes in the buffer: a mark for [`Writer::truncate`].
+    /// The buffer length, for use as a mark for [`Writer::truncate`].
     pub fn len(&self) -> usize {
         self.out.len()
     }
@@ -60,7 +60,7 @@ impl<'a> Writer<'a> {
         self.out.is_empty()
     }
 
-    /// What was written since `mark`.
+    /// The bytes written since `mark`.
     pub fn since(&self, mark: usize) -> &[u8] {
         self.out.get(mark..).unwrap_or_default()
     }
@@ -70,7 +70,7 @@ impl<'a> Writer<'a> {
         self.out.truncate(mark);
     }
 
-    /// Bytes that are already RESP.
+    /// Appends bytes that are already RESP-encoded.
     pub fn raw(&mut self, bytes: &[u8]) {
         self.out.extend_from_slice(bytes);
     }
@@ -121,7 +121,7 @@ impl<'a> Writer<'a> {
         self.bulk(buffer.format(value).as_bytes());
     }
 
-    /// The null of a bulk position: `$-1` or `_`.
+    /// Writes a null bulk string: `$-1` in RESP2, `_` in RESP3.
     pub fn null(&mut self) {
         self.raw(match self.protocol {
             Protocol::Resp2 => b"$-1\r\n",
@@ -129,7 +129,7 @@ impl<'a> Writer<'a> {
         });
     }
 
-    /// The null of an array position: `*-1` or `_`.
+    /// Writes a null array: `*-1` in RESP2, `_` in RESP3.
     pub fn null_array(&mut self) {
         self.raw(match self.protocol {
             Protocol::Resp2 => b"*-1\r\n",
@@ -141,7 +141,7 @@ impl<'a> Writer<'a> {
         self.number(b'*', len as i64);
     }
 
-    /// `pairs` keys each with a value; a flat array in RESP2.
+    /// Starts a map of `pairs` key-value pairs, which is a flat array in RESP2.
     pub fn map(&mut self, pairs: usize) {
         match self.protocol {
             Protocol::Resp2 => self.number(b'*', pairs as i64 * 2),
@@ -174,7 +174,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Text with a format of three letters (`txt`); a bulk string in RESP2.
+    /// Writes a verbatim string with a 3-letter format such as `txt`. It is a bulk string in RESP2.
     pub fn verbatim(&mut self, format: impl AsRef<[u8]>, text: impl AsRef<[u8]>) {
         let (format, text) = (format.as_ref(), text.as_ref());
         debug_assert_eq!(format.len(), 3);
@@ -220,7 +220,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// A command as clients and links send it: an array of bulk strings.
+/// Encodes a command as an array of bulk strings.
 pub fn command(out: &mut Vec<u8>, argv: &[impl AsRef<[u8]>]) {
     let mut writer = Writer::new(out, Protocol::Resp2);
     writer.array(argv.len());

@@ -35,7 +35,7 @@ impl Reply {
         std::str::from_utf8(self.as_bytes()?).ok()
     }
 
-    /// An integer, or a string that is one.
+    /// The value of an integer reply, or of a string that parses as an integer.
     pub fn as_integer(&self) -> Option<i64> {
         match self {
             Reply::Integer(value) => Some(*value),

@@ -1,7 +1,7 @@
 //! The part of a command row that dispatch reads for every request: name, arity, flags and fixed key positions.
 //! `resp::command` defines the whole row.
 
-/// Counts the command's own name, as Redis does.
+/// The number of arguments, including the command name, as in Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arity {
     Exactly(usize),

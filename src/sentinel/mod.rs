@@ -54,7 +54,7 @@ pub use monitor::request::{Request, RequestId};
 pub use node::{Sentinel, StartError, recovery};
 use std::collections::BTreeMap;
 
-/// An inbound client connection, numbered by the shell.
+/// The id of an inbound client connection, assigned by the caller.
 pub use crate::session::SessionId;
 #[doc(hidden)]
 #[allow(deprecated)]
@@ -114,12 +114,12 @@ pub enum Input {
         instance: Address,
         message: Vec<Reply>,
     },
-    /// Credentials for data servers as the files hold them now, by group.
+    /// The current data server credentials from the password files, by group.
     Credentials {
         by_group: BTreeMap<String, Auth>,
         cluster: Option<Secret>,
     },
-    /// Which scripts and hooks have been run.
+    /// Progress report: the scripts and hooks that have run.
     ErrandsProgress(hooks::queue::Done),
     /// An event to emit for a failed script or hook.
     ErrandTold {
@@ -182,8 +182,8 @@ pub enum Action {
     Watch { instance: Address, auth: Option<Auth> },
     /// Close the link to it.
     Unwatch { instance: Address },
-    /// Dial now if the link is down (the core sets the pace; the shell bounds the attempt to
-    /// `timeout_ms`).
+    /// Connect now if the link is down. The state machine decides when to retry, and the caller limits the
+    /// attempt to `timeout_ms`.
     Dial { instance: Address, timeout_ms: u64 },
     /// Close the command link, so that it comes back as `LinkDown` and can be dialled again.
     Hangup { instance: Address },
@@ -218,7 +218,7 @@ pub enum Action {
 pub struct Auth {
     pub user: Option<String>,
     pub password: String,
-    /// The command to log in with, where it is not called AUTH.
+    /// The name of the AUTH command, if the server has renamed it.
     pub command: Option<String>,
 }
 

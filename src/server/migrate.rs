@@ -26,7 +26,7 @@ type Done = Result<(), CommandError>;
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 /// Keeps deadline arithmetic from overflowing.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Dial, write and read may each take the timeout.
+/// Number of transfer phases. Connect, write and read may each take the full timeout.
 const PHASES: u32 = 3;
 
 /// Commands to send to the target server. Each gets a one-line reply.
@@ -82,7 +82,7 @@ struct Sent {
     checksum: Vec<u8>,
 }
 
-/// The checksum at the end of a payload of DUMP.
+/// Returns the checksum at the end of a DUMP payload.
 fn checksum_of(payload: &[u8]) -> &[u8] {
     &payload[payload.len().saturating_sub(8)..]
 }
@@ -241,8 +241,8 @@ impl Server {
         for (Sent { key, checksum: sum }, answer) in keys.iter().zip(outcome.answers) {
             match answer {
                 None if *copy => {}
-                // The pause may have been ended early (CLIENT UNPAUSE, a slow peer): what was written since
-                // exists only here.
+                // The pause may have ended early (CLIENT UNPAUSE, or a slow target). Keep a key that was
+                // modified since, because its new value exists only here.
                 None if is_master && !self.is_as_sent(now, *db, key, sum) => {
                     error.get_or_insert(
                         "ERR a key was modified during migration and now exists on both servers".to_owned(),

@@ -70,7 +70,7 @@ pub enum Input {
     Migrated { session: SessionId, outcome: migrate::Outcome },
     /// An event from the AOF writer.
     Log(persistence::aof::AofWriterEvent),
-    /// `Action::Keep` is done, or failed.
+    /// `Action::Keep`, `Action::KeepWithGroupId` or `Action::Release` has completed or failed.
     Kept { ticket: u64, result: Result<(), String> },
     /// `Action::KeepDivergent` is done, or failed.
     DivergentKept { report: Diverged, result: Result<(), String> },
@@ -134,7 +134,7 @@ pub enum Action {
         ticket: u64,
         record: supervised::Record,
     },
-    /// `Keep` for a server that has a group id, which is stored with the record.
+    /// Like `Keep`, for a server that has a group ID. The ID is stored with the record.
     KeepWithGroupId {
         ticket: u64,
         record: supervised::Record,
@@ -150,13 +150,13 @@ pub enum Action {
     Free(Vec<Garbage>),
     /// MEMORY PURGE: make the allocator return unused pages to the operating system.
     PurgeMemory,
-    /// Follow the master that `Server::link_terms` names; ends any earlier link.
+    /// Replicate from the master returned by `Server::link_terms`. Closes any earlier link.
     Follow {
         generation: u64,
     },
     /// End the link to a master.
     Unfollow,
-    /// Flush what waits, close all, end the process with this code.
+    /// Flush pending output, close all connections, and exit with this code.
     Exit {
         code: u8,
     },
@@ -166,9 +166,9 @@ pub enum Action {
         ticket: u64,
         master: Option<Address>,
     },
-    /// REPLICAOF changed the role, so the one stored at a release no longer applies.
+    /// REPLICAOF changed the role, so discard the role that was stored when supervision was released.
     ForgetReleasedRole,
-    /// CONFIG REWRITE has put this `replicaof` into the configuration file.
+    /// CONFIG REWRITE has written this `replicaof` value to the configuration file.
     RoleConfigured(Option<Address>),
 }
 

@@ -268,7 +268,7 @@ fn parse_id(word: &[u8]) -> Option<SessionId> {
     parse_i64(word).and_then(|id| u64::try_from(id).ok()).filter(|&id| id > 0)
 }
 
-/// Filters of CLIENT KILL; all that are given must hold.
+/// Filters of CLIENT KILL. A session must match every filter that is set.
 #[derive(Default)]
 struct Filter<'a> {
     id: Option<SessionId>,

@@ -8,7 +8,7 @@ pub enum SessionError {
     NotInteger,
     #[error("ERR wrong number of arguments for '{0}' command")]
     Arity(String),
-    /// Code and text, as `ERR ...`.
+    /// The complete error text, including its code, such as `ERR ...`.
     #[error("{0}")]
     Text(String),
 }

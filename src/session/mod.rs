@@ -97,7 +97,7 @@ pub struct Session {
     pub last_interaction: Instant,
     pub last_command: &'static str,
     pub reply_mode: ReplyMode,
-    /// The reply to its blocked command must be dropped (CLIENT REPLY).
+    /// The reply to this session's blocked command must be dropped (CLIENT REPLY).
     pub answers_nobody: bool,
     pub channels: BTreeSet<Box<[u8]>>,
     pub patterns: BTreeSet<Box<[u8]>>,
@@ -124,7 +124,7 @@ pub struct Session {
     pub close: bool,
     /// The connection ends after the next request that is answered.
     pub leaves: bool,
-    /// It read data while this server was a replica, and has written nothing since.
+    /// The client read data while this server was a replica, and has written nothing since.
     pub reads_replica: bool,
     /// A pseudo-session that runs a script's commands.
     pub in_script: bool,
@@ -224,7 +224,7 @@ pub fn is_loopback(ip: IpAddr) -> bool {
     }
 }
 
-/// Reads argv, changes the session or the hub, writes one reply.
+/// A session command handler: it may change the session or the hub, and writes one reply.
 pub type Handler = fn(&mut Hub, &mut Session, Now, &[&[u8]], &mut Writer<'_>) -> Result<(), SessionError>;
 
 /// The row of a session command.

@@ -28,8 +28,8 @@ pub struct Hold {
 }
 
 impl Hold {
-    /// Combines the holds of replies that are sent together: the older generation and the higher AOF
-    /// position.
+    /// Combines the holds of replies that are sent together. It keeps the generation of `one`, which must be
+    /// the earlier reply, and the higher AOF position.
     pub fn join(one: Option<Hold>, other: Option<Hold>) -> Option<Hold> {
         match (one, other) {
             (Some(one), Some(other)) => {
@@ -59,7 +59,7 @@ struct Inner {
     bytes: usize,
     /// See [`Outbox::due_bytes`].
     due_bytes: usize,
-    /// What the gated bytes in the queue wait for.
+    /// The conditions that the gated bytes in the queue wait for.
     gated: Option<Hold>,
     resumed: bool,
     closed: Option<Close>,

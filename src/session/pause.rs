@@ -47,8 +47,8 @@ impl Hub {
         self.pause.as_ref().is_some_and(|pause| pause.waiting.contains(&id))
     }
 
-    /// Closes the sessions that match `which`. During a pause there is no other server to go to yet, so this
-    /// is deferred until the pause ends, at `until` at the latest; see [`Hub::takes_leave`]. A client with a
+    /// Closes the sessions that match `which`. During a pause the new master is not known yet, so closing is
+    /// deferred until the pause ends, at `until` at the latest; see [`Hub::takes_leave`]. A client with a
     /// paused request gets a reply first, because its write is known not to have run.
     pub fn send_away(&mut self, until: Instant, which: impl Fn(&Session) -> bool) {
         if let Some(pause) = &mut self.pause {

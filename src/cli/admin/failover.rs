@@ -13,8 +13,7 @@ use crate::stdx::time::Wall;
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(100);
-/// If the master is down, an attempt that was aborted in favour of a new one is followed by it within this
-/// time.
+/// If the master is down, an attempt that was aborted in favour of a new one is retried within this time.
 const RETRY_GRACE: Duration = Duration::from_secs(2);
 /// With FORCE, an abort that was already in flight may be reported first, and reaching the servers takes
 /// time.

@@ -1,7 +1,7 @@
 //! Checks the files that a configuration refers to, before a start or a failover needs them.
 //!
 //! Two cases are not errors: a file that this user may not read (the daemon's user may), and a missing
-//! systemd credential (it exists only while the unit is_executable).
+//! systemd credential (it exists only while the unit runs).
 
 use crate::config::hooks::{HookKind, HooksConfig};
 use crate::config::sentinel::SentinelConfig;
@@ -20,7 +20,7 @@ const WEBHOOK_CA_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// With its size limit in bytes.
+    /// A text file, with its size limit in bytes.
     Text(u64),
     Secret,
     /// A file, or a directory of them.

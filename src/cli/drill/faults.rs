@@ -23,7 +23,7 @@ pub(super) struct LocalFaultInjector {
     /// For each server: announced port, real port and proxy.
     pub(super) proxies: Vec<(u16, u16, Proxy)>,
     pub(super) sentinels: Vec<Address>,
-    /// Stopped, and still to be resumed.
+    /// The process paused with SIGSTOP that has not been resumed yet.
     stopped: Option<Pid>,
     group: String,
 }

@@ -79,12 +79,13 @@ pub(super) fn down_after() -> clap::builder::RangedU64ValueParser<u64> {
     clap::value_parser!(u64).range(10..=86_400_000)
 }
 
-/// The upper bound leaves room for the sentinels' ports.
+/// Parses `--port-base`. The upper bound leaves room for the sentinels' ports.
 pub(super) fn port_base() -> clap::builder::RangedI64ValueParser<u16> {
     clap::value_parser!(u16).range(1..=45_000)
 }
 
-/// Accepts only odd counts: an even count tolerates no more failures than the odd count below it.
+/// Parses the number of sentinels. It must be odd: an even count tolerates no more failures than the odd
+/// count below it.
 pub(super) fn sentinels(text: &str) -> Result<u8, String> {
     text.parse()
         .ok()

@@ -100,7 +100,7 @@ pub(super) struct LockOptions {
     tls: TlsOptions,
 }
 
-/// `30`, `0.5`.
+/// Parses a duration in seconds, such as `30` or `0.5`.
 fn seconds(text: &str) -> Result<Duration, String> {
     let seconds: f64 = text.parse().map_err(|_| "expected seconds, for example 30 or 0.5".to_owned())?;
     Duration::try_from_secs_f64(seconds)

@@ -36,7 +36,7 @@ pub(in crate::cli) struct View {
 pub(in crate::cli) struct ProcessLine {
     pub(in crate::cli) name: String,
     pub(in crate::cli) address: String,
-    /// `None`: not running now.
+    /// `None` while the process is not running.
     pub(in crate::cli) pid: Option<u32>,
     pub(in crate::cli) restarts: u32,
     pub(in crate::cli) state: String,
@@ -194,7 +194,7 @@ fn draw_events(frame: &mut Frame, area: Rect, view: &View) {
         let rows = wrap::line(&format!("{}  {note}", events::clock(*at_ms)), area.width.into());
         lines.extend(rows.into_iter().map(|row| (*at_ms, Line::styled(row, Style::new().fg(Color::Cyan)))));
     }
-    // Stable: events of one millisecond keep their order.
+    // The sort is stable, so events of the same millisecond keep their order.
     lines.sort_by_key(|(at_ms, _)| *at_ms);
     let skip = lines.len().saturating_sub(usize::from(area.height));
     let shown: Vec<Line> = lines.split_off(skip).into_iter().map(|(_, line)| line).collect();

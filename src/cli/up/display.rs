@@ -205,7 +205,7 @@ impl FleetDisplay {
         }
     }
 
-    /// Addresses, pids and roles, and what to try next.
+    /// Returns the startup overview: addresses, pids, roles and example commands.
     pub(super) fn overview(&mut self, plan: &Plan, dir: &Path) -> String {
         let master = self.last_master.clone().unwrap_or_default();
         let page =

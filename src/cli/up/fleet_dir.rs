@@ -6,7 +6,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 pub(super) struct FleetDir {
-    /// Absolute.
+    /// Absolute path of the directory.
     pub(super) dir: PathBuf,
     is_temporary: bool,
     /// Held as long as the fleet may run.

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 pub(in crate::cli) const GROUP: &str = "mymaster";
 const HOST: &str = "127.0.0.1";
-/// From a data port to the first sentinel's: 6379 and 26379.
+/// Offset from the first data port to the first sentinel port, as from 6379 to 26379.
 const SENTINEL_OFFSET: u16 = 20_000;
 /// Distance between sentinel ports. Each status page uses its sentinel's port plus 1.
 const SENTINEL_STEP: u16 = 100;
@@ -29,7 +29,7 @@ pub(in crate::cli) struct FleetSpec {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::cli) struct Plan {
-    /// The first one is the master when the fleet starts for the first time.
+    /// Data server ports. The first server is the master when the fleet starts for the first time.
     pub(in crate::cli) data: Vec<u16>,
     pub(in crate::cli) sentinels: Vec<SentinelPorts>,
     pub(in crate::cli) down_after_ms: u64,
@@ -51,7 +51,7 @@ struct PlanFile<'a> {
 /// One process of the fleet.
 #[derive(Clone, Debug)]
 pub(in crate::cli) struct Node {
-    /// Also names its log file.
+    /// Process name, also used for its log file.
     pub(in crate::cli) name: String,
     pub(in crate::cli) port: u16,
     pub(in crate::cli) argv: Vec<String>,

@@ -100,7 +100,7 @@ async fn stop_requested(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-/// SIGTERM, then SIGKILL: a stopped (SIGSTOP) or stuck process ends too.
+/// Sends SIGTERM, then SIGKILL after `STOP_GRACE`, so that a paused or hung process also exits.
 async fn terminate(child: &mut Child) {
     let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).and_then(rustix::process::Pid::from_raw);
     if let Some(pid) = pid {

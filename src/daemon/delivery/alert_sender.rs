@@ -57,7 +57,7 @@ pub struct AlertSender {
     inputs: mpsc::UnboundedSender<Message>,
     status: watch::Receiver<Vec<WebhookStatus>>,
     setups: BTreeMap<String, Setup>,
-    /// `None` when no receiver keeps alerts open.
+    /// `None` if no receiver tracks open problems.
     followed: Option<LedgerCursor>,
 }
 
@@ -125,7 +125,7 @@ impl WebhookSecrets {
     }
 }
 
-/// The parts of a webhook that are read at the start only.
+/// The parts of a webhook that are read only at start-up.
 struct Setup {
     config: WebhookConfig,
     template: Option<String>,
@@ -133,7 +133,7 @@ struct Setup {
 }
 
 impl Setup {
-    /// Without the certificates of `ca-file`.
+    /// Reads the template and the secrets. The caller loads the certificates of `ca-file`.
     fn read(webhook: &WebhookConfig) -> Result<(Setup, WebhookSecrets), StartError> {
         let secrets = WebhookSecrets::read(webhook, |key, path| {
             read(webhook, key, path, SECRET_FILE_BYTES).map(Secret::new)
@@ -263,7 +263,7 @@ impl AlertSender {
         }
         let version = (ledger.last_event_id, ledger.feature_level());
         let due = followed.listed_at.is_none_or(|at| now.mono.since(at) >= LIST_PROBLEMS_EVERY);
-        // A new level is passed on at once, because it selects the keys of the next alerts.
+        // A new feature level is passed on at once, because it selects the keys of the next alerts.
         if followed.version.is_none_or(|(id, level)| level != version.1 || (due && id != version.0)) {
             (followed.version, followed.listed_at) = (Some(version), Some(now.mono));
             messages.push(Message::OpenProblems(ledger.open_problems(now.wall.as_millis())));
@@ -281,7 +281,7 @@ impl AlertSender {
     }
 
     fn send(&self, message: Message) {
-        // The task ends only with this handle.
+        // The task runs until this handle is dropped, so the send does not fail.
         let _ = self.inputs.send(message);
     }
 }

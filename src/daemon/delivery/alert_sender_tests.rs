@@ -1,4 +1,4 @@
-//! Against real receivers on loopback.
+//! Tests of the alert sender against real HTTP receivers on loopback.
 
 use super::*;
 use crate::alerts::destination_guard::Host;

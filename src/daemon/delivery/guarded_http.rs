@@ -1,9 +1,9 @@
 //! HTTP client setup for configured webhooks and hooks.
 //!
-//! Connections go only to addresses that passed the `alerts::reach` check: there is no second DNS lookup, no
-//! redirect and no proxy from the environment. A configured proxy resolves the receiver's name itself, so in
-//! that case the check can only run before the request. Error messages never contain the URL, which may be a
-//! secret.
+//! Connections go only to addresses that passed the `alerts::destination_guard` check: there is no second DNS
+//! lookup, no redirect and no proxy from the environment. A configured proxy resolves the receiver's name
+//! itself, so in that case the check can only run before the request. Error messages never contain the URL,
+//! which may be a secret.
 
 use crate::alerts::Endpoint;
 use crate::alerts::destination_guard::Host;
@@ -26,8 +26,8 @@ pub(crate) struct GuardedClient {
 }
 
 impl GuardedClient {
-    /// Builds the HTTP client. `authority` lists the trusted CAs; if it is empty, the system CAs are used.
-    /// `limit` is the timeout of a whole request.
+    /// Builds the HTTP client. `ca_certificates` lists the trusted CAs; if it is empty, the system CAs are
+    /// used. `limit` is the timeout of a whole request.
     pub(crate) fn client(
         self,
         receiver: &Endpoint,

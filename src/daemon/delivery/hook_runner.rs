@@ -1,8 +1,8 @@
 //! Runs scripts and hooks as child processes or HTTP requests, driven by the hook job queue.
 //!
 //! Each child gets its own process group, which is killed on timeout. The child is always reaped. Requests
-//! follow the webhook address rules (`alerts::reach`): no redirects, no proxy, no second DNS lookup. No call
-//! blocks the sentinel loop.
+//! follow the webhook address rules (`alerts::destination_guard`): no redirects, no proxy, no second DNS
+//! lookup. No call blocks the sentinel loop.
 
 use super::guarded_http::{self, GuardedClient};
 use crate::alerts::target::Endpoint;
@@ -192,7 +192,7 @@ struct ProcessGroupGuard(Option<rustix::process::Pid>);
 impl ProcessGroupGuard {
     fn kill(&mut self) {
         if let Some(pid) = self.0.take() {
-            // It may have ended meanwhile.
+            // The process group may have exited already.
             let _ = rustix::process::kill_process_group(pid, rustix::process::Signal::KILL);
         }
     }
@@ -233,7 +233,7 @@ async fn run_program(
     let pipe_io = async {
         let write = async {
             if let Some(mut stdin) = stdin {
-                // A program that does not want it may close its end.
+                // A program that does not need the input may close its stdin.
                 let _ = stdin.write_all(input).await;
             }
         };

@@ -1,4 +1,4 @@
-//! Real children and a real listener on loopback.
+//! Tests of the hook runner with real child processes and an HTTP listener on loopback.
 
 use super::*;
 use crate::config::hooks::{Forced, OnError};
@@ -45,7 +45,7 @@ async fn exit_status_and_output_are_reported() {
 #[tokio::test]
 async fn large_output_is_drained_and_truncated() {
     let dir = tempfile::tempdir().unwrap();
-    // More than a pipe holds.
+    // The script writes more than the pipe buffer holds.
     let path = script(dir.path(), "talks", "head -c 300000 /dev/zero | tr '\\0' x || exit 9; exit 4");
     let ran = run(&path, &[], 20_000).await;
     assert_eq!((ran.ending, ran.output.len()), (Ending::Exit(4), ANSWER_BYTES_MAX as usize));

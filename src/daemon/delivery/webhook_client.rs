@@ -16,7 +16,7 @@ pub(crate) struct WebhookClient {
     proxy: Option<Endpoint>,
     ca_certificates: Vec<reqwest::Certificate>,
     vendor: Vendor,
-    /// Removed from error responses.
+    /// Secrets to redact from error responses.
     secrets: Vec<String>,
     /// Built again for each request until that succeeds, so CA certificates may be installed later.
     http: OnceCell<reqwest::Client>,
@@ -31,7 +31,7 @@ impl WebhookClient {
         let mut secrets = target.endpoint.secrets();
         secrets.extend(proxy.iter().flat_map(Endpoint::secrets));
         let tokens = target.key.iter().chain(target.headers.iter().map(|(_, value)| value));
-        // A header value such as `1` is no secret, and hiding it would garble every number.
+        // A header value such as `1` is not a secret, and redacting it would garble every number.
         secrets.extend(tokens.map(|token| token.reveal().to_owned()).filter(|value| value.len() > 3));
         WebhookClient {
             endpoint: target.endpoint.clone(),
@@ -47,9 +47,9 @@ impl WebhookClient {
         }
     }
 
-    /// May read the system's CA certificates.
+    /// Builds the HTTP client. May block while reading the system's CA certificates.
     pub(crate) fn build(&self) -> Result<reqwest::Client, String> {
-        // A second installation is refused, which is harmless.
+        // Fails only if a provider is already installed, which is fine.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let built = self.resolver.clone().client(
             &self.endpoint,
@@ -106,7 +106,7 @@ impl WebhookClient {
             _ if response.status().is_success() => None,
             _ => header("retry-after").and_then(|text| retry::retry_after(text, at)),
         };
-        // Also read after a success, so that the receiver does not get a connection reset.
+        // Read the body even after a success, so that the receiver does not get a connection reset.
         let mut body = Vec::new();
         while body.len() < BODY_BYTES_READ
             && let Ok(Some(chunk)) = response.chunk().await

@@ -77,7 +77,8 @@ impl FaultInjector for LiveFaultInjector {
 }
 
 impl LiveFaultInjector {
-    /// Sends `VEDETTE DRILL`. A server that obeys does not reply in time, so only a refusal gets a reply.
+    /// Sends `VEDETTE DRILL`. A server that accepts it crashes or hangs before it can reply, so a timeout or
+    /// a closed connection means success.
     async fn send_drill_command(&self, master: &Address, epoch: u64, args: &[&str]) -> Result<(), String> {
         let mut client = self
             .field

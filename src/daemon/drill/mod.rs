@@ -104,7 +104,7 @@ pub(crate) struct Keys {
 
 impl Keys {
     pub(crate) fn of(id: u64) -> Self {
-        // One hash tag, so that they would stay together in a cluster too.
+        // The keys share a hash tag, so they would map to one slot in Redis Cluster.
         let key = |what: &str| format!("{PREFIX}{{{id}}}:{what}");
         Keys { canary: key("canary"), baseline: key("baseline"), late: key("late") }
     }

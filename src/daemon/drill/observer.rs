@@ -159,7 +159,7 @@ pub(super) async fn write_baseline(
     }
 }
 
-/// Removes what the drill wrote.
+/// Deletes the drill's keys.
 pub(super) async fn clean(field: &DrillTarget, keys: &Keys, master: &Address) -> Result<(), String> {
     let args: Vec<&str> = ["DEL"].into_iter().chain(keys.all()).collect();
     let mut client = field.to_server(master, CALL_DEADLINE).await.map_err(|error| error.to_string())?;

@@ -61,7 +61,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
-    /// A sentinel that answers every question with these bytes.
+    /// Starts a mock sentinel that replies to every command with `answer`.
     async fn sentinel(answer: &'static [u8]) -> Address {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();

@@ -64,7 +64,7 @@ pub trait FaultInjector: Send {
 /// A progress message for the user.
 #[derive(Clone, Debug)]
 pub struct Progress {
-    /// Since the drill began.
+    /// Time since the drill began.
     pub at: Duration,
     pub text: String,
 }

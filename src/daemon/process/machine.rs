@@ -8,7 +8,7 @@ use slog::{Logger, crit, error, warn};
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
-/// For files, links and listening sockets.
+/// Descriptors reserved for files, replication links and listening sockets.
 const OTHER_DESCRIPTORS: u64 = 61;
 /// Each I/O thread has an epoll instance, a wakeup descriptor and an `io_uring`.
 const IO_THREAD_DESCRIPTORS: usize = 3;
@@ -24,19 +24,20 @@ fn cpu_seconds_in(path: &str) -> [f64; 2] {
     [user, system].map(|ms| ms as f64 / 1000.0)
 }
 
-/// User and system time of a process or thread and of its ended children: fields 14 to 17 of its `stat`.
+/// User and system CPU time of a process or thread and of its reaped children: fields 14 to 17 of its `stat`
+/// file.
 pub(crate) fn cpu_ms(path: &str) -> [u64; 4] {
-    /// The kernel's unit for user space is always a hundredth of a second.
+    /// The clock tick that the kernel reports to user space is always 10 ms.
     const TICK_MS: u64 = 10;
     let stat = std::fs::read_to_string(path).unwrap_or_default();
-    // The name in parentheses may hold spaces; fields are counted behind it.
+    // The name in parentheses may contain spaces, so count the fields that follow it.
     let rest = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
     let ticks = |text: &str| text.parse::<u64>().unwrap_or(0);
     let mut fields = rest.split_whitespace().skip(11).map(ticks);
     std::array::from_fn(|_| fields.next().unwrap_or(0) * TICK_MS)
 }
 
-/// Memory of the machine.
+/// Total RAM of the machine.
 pub(crate) fn machine_bytes() -> u64 {
     let info = rustix::system::sysinfo();
     info.totalram.saturating_mul(u64::from(info.mem_unit))
@@ -50,7 +51,7 @@ pub(crate) fn resident_bytes() -> u64 {
     kilobytes.unwrap_or(0) * 1024
 }
 
-/// Every client needs a descriptor; so do files and links.
+/// The number of descriptors needed for clients, TLS handshakes, I/O threads, files and links.
 fn descriptors_wanted(config: &ServerConfig) -> u64 {
     let handshakes = if config.tls_port == 0 { 0 } else { listener::handshakes_max(config.clients_max) };
     (config.clients_max + handshakes + config.io_threads * IO_THREAD_DESCRIPTORS) as u64 + OTHER_DESCRIPTORS

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 /// Limit of a thread's unflushed count.
 const FLUSH_BYTES: i64 = 16 << 10;
-/// Above this the allocator rounds to pages.
+/// Above this size the allocator rounds up to whole pages.
 const PAGED_BYTES: usize = 64 << 10;
 
 static ALLOCATED: AtomicI64 = AtomicI64::new(0);
@@ -52,7 +52,7 @@ fn record(bytes: i64) {
 
 fn add(sum: i64) {
     let now = ALLOCATED.fetch_add(sum, Relaxed) + sum;
-    // Most of the time it is no new peak, and then nothing is written.
+    // Load first, to avoid a write in the common case that this is not a new peak.
     if now > PEAK.load(Relaxed) {
         PEAK.fetch_max(now, Relaxed);
     }
@@ -170,8 +170,8 @@ mod tests {
     fn shrinking_realloc_preserves_contents() {
         let counting = Counting(std::alloc::System);
         let layout = Layout::from_size_align(4096, 1).unwrap();
-        // SAFETY: layouts are not empty, only bytes of living blocks are touched, and each block is freed
-        // with the layout it has.
+        // SAFETY: the layouts have non-zero size, only bytes of live blocks are accessed, and each block is
+        // freed with its current layout.
         unsafe {
             let block = counting.alloc(layout);
             (0..4096).for_each(|at| block.add(at).write(at as u8));

@@ -1,4 +1,4 @@
-//! `pidfile`: the process id in a file, for as long as the process runs.
+//! Implements `pidfile`: a file that holds the process ID while the process runs.
 
 use std::path::PathBuf;
 

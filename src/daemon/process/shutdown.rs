@@ -36,7 +36,7 @@ impl Shutdown {
             let _ = sender.send(Some(name));
             // A closing terminal may send SIGHUP twice, which must not force an exit.
             let again = next_signal(&mut terminate, &mut interrupt, &mut hangup, false).await;
-            // The conventional status of a process that a signal ended.
+            // By convention, the exit status is 128 plus the signal number.
             std::process::exit(if again == "SIGTERM" { 143 } else { 130 });
         });
         Ok(Shutdown { request })
@@ -95,7 +95,7 @@ impl Signals {
     }
 }
 
-/// Whether the process was started with SIGHUP ignored; `status` is that of /proc.
+/// Whether the process was started with SIGHUP ignored. `status` is the text of `/proc/self/status`.
 fn ignores_hangup(status: &str) -> bool {
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     mask.is_some_and(|mask| u64::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & 1 != 0))

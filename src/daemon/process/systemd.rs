@@ -11,9 +11,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Frequent notifications leave nearly all of `WatchdogSec` for a stall.
 const BEAT_PERIOD_MAX: Duration = Duration::from_secs(1);
-/// A process that computes for longer without a turn of its loop is taken to be stuck.
+/// A busy process whose loop is blocked for longer than this is considered stuck.
 const LONG_COMMAND_MAX: Duration = Duration::from_secs(600);
-/// The share of one core from which a process counts as computing. An idle or deadlocked one uses far less.
+/// The minimum share of one core at which a process counts as busy. An idle or deadlocked process uses far
+/// less.
 const BUSY_SHARE_MIN: f64 = 0.05;
 
 /// Decides, once per period, whether to notify the watchdog in place of a loop that is blocked by a long command.
@@ -44,7 +45,7 @@ pub struct Notifier {
 }
 
 impl Notifier {
-    /// Reads `NOTIFY_SOCKET` and `WATCHDOG_USEC` (which counts only when `WATCHDOG_PID` is ours).
+    /// Reads `NOTIFY_SOCKET` and `WATCHDOG_USEC`. The latter applies only if `WATCHDOG_PID` is this process.
     pub fn from_environment() -> Self {
         Notifier {
             present: std::env::var_os("NOTIFY_SOCKET").is_some(),

@@ -1,5 +1,5 @@
-//! The I/O of `vedette recover`: opens the survivor's log, checks that the old fleet is really gone, and stores the
-//! result. Also the check by which a sentinel learns at its start that its fleet was recovered without it.
+//! The I/O of `vedette recover`: opens the surviving sentinel's log, checks that the old fleet is gone, and
+//! stores the result. Also checks at start-up whether the fleet was recovered without this sentinel.
 
 use super::lifecycle::identity::my_id;
 use super::lifecycle::start;
@@ -28,7 +28,7 @@ use tokio::task::JoinSet;
 pub(super) const SUPERSEDED_REMEDY: &str = "Move this directory away and start the sentinel again with an empty one; \
     it then rejoins the recovered fleet";
 
-/// What was found at the address of another voter. Ordered by how much it weighs against a recovery.
+/// The result of probing another voter's address. Later variants are stronger evidence against a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Presence {
     Silent,
@@ -113,12 +113,13 @@ impl Recovery {
         self.plan.before.incidents.iter().count()
     }
 
-    /// When the newest event in the log happened, in milliseconds since 1970.
+    /// Unix time in milliseconds of the newest event in the log.
     pub(crate) fn last_event_ms(&self) -> Option<u64> {
         self.plan.before.events.back().map(|event| event.at_ms)
     }
 
-    /// Dials every other voter. An error if the old fleet can still work, or was recovered already.
+    /// Probes every other voter. Fails if the old fleet still has a majority or was already recovered, or if
+    /// a voter's address belongs to another fleet.
     pub(crate) fn check_others(&self) -> Result<Vec<OtherVoter>, Fatal> {
         let others = self.dial_others()?;
         if let Some(other) = others.iter().find(|other| other.presence == Presence::Recovered) {
@@ -175,7 +176,7 @@ impl Recovery {
             others.dedup_by_key(|other| other.id);
             Ok(others)
         });
-        // A name lookup that hangs must not keep the command.
+        // A hung DNS lookup must not delay the exit.
         runtime.shutdown_background();
         others
     }
@@ -194,7 +195,8 @@ impl Recovery {
         Ok((way, start::cluster_secret(&Secrets { cluster, ..Secrets::default() })?))
     }
 
-    /// Returns the path of the backup. After a crash the log is either the old one or the recovered one.
+    /// Backs up the log, stores the recovered state and returns the path of the backup. After a crash the log
+    /// is either the old one or the recovered one.
     pub(crate) fn store(mut self) -> Result<PathBuf, Fatal> {
         let backup = self.log.back_up().map_err(|error| {
             Fatal::Failed(format!(
@@ -207,7 +209,7 @@ impl Recovery {
     }
 }
 
-/// An identity without a node id: the other side answers it and opens no link.
+/// An identity without a node ID. A peer answers its query but opens no link.
 fn query_identity(cluster: String) -> PeerIdentity {
     let id = peer_link::id_of_asker(fastrand::u64(..));
     let (uuid, run_id) = (String::new(), String::new());
@@ -228,8 +230,9 @@ async fn presence(address: &Address, way: &PeerTransport, secret: &Secret, clust
     }
 }
 
-/// Asks every peer once whether the fleet was recovered without this sentinel. A link would tell that too, but is
-/// dialled up to a second later, and two old sentinels could elect a leader and give orders meanwhile.
+/// Asks every peer once whether the fleet was recovered without this sentinel. A peer link would report that
+/// too, but connects up to 1 s later. In that time 2 outdated sentinels could elect a leader and reconfigure
+/// servers.
 pub(super) fn ask_if_superseded(links: &LinkSettings, events: &mpsc::Sender<LinkEvent>) {
     if links.identity.cluster.is_empty() {
         return;

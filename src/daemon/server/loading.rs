@@ -24,7 +24,7 @@ pub(crate) const EXTENSION: Duration = Duration::from_secs(20);
 pub(crate) struct Loader {
     pub engine: Arc<Engine>,
     pub config: ServerConfig,
-    /// Where `dbfilename` is.
+    /// Path of the RDB snapshot (`dbfilename`).
     pub snapshot: PathBuf,
     pub queue: Arc<Queue>,
     pub progress: Arc<Progress>,
@@ -38,7 +38,7 @@ impl Loading {
         let (sender, receiver) = oneshot::channel();
         std::thread::Builder::new()
             .name("load".into())
-            // The receiver is gone when the process ends meanwhile.
+            // The send fails only if the process is already exiting.
             .spawn(move || drop(sender.send(loader.load())))
             .map_err(|error| ServerError(format!("cannot start the loader thread: {error}")))?;
         Ok(Loading(Some(receiver)))

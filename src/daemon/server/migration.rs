@@ -33,7 +33,7 @@ fn migrate(
 ) -> Result<(), String> {
     let timeout = request.timeout;
     let stream = connect(request, timeout).map_err(|error| match error.kind() {
-        // Redis notices a refusal only with its first write.
+        // Redis detects a refused connection only on its first write, so it reports a write error.
         ErrorKind::ConnectionRefused => WRITING,
         _ => CONNECTING,
     })?;
@@ -61,7 +61,7 @@ fn send_keys(
             return Err(format!("ERR Target instance replied with error: {why}"));
         }
     }
-    // Answers are short and wait in the socket meanwhile.
+    // Writing all keys first cannot deadlock: the replies are short and fit in the socket buffer.
     write(reader.get_mut(), &request.request)?;
     for _ in 0..request.keys {
         answers.push(read_reply(&mut reader)?);

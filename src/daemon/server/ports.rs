@@ -72,7 +72,7 @@ type Bound = Vec<(Kind, Vec<TcpListener>)>;
 /// A listener with a running accept task.
 struct ActiveListener {
     kind: Kind,
-    /// The same socket as the task has.
+    /// A duplicate of the accept task's socket, used to shut it down.
     socket: Option<TcpListener>,
     task: AbortHandle,
 }
@@ -88,7 +88,7 @@ impl Drop for ActiveListener {
 }
 
 impl Ports {
-    /// Accepts on the runtime that this is called in.
+    /// The calling runtime will accept the plaintext connections.
     pub(crate) fn new(engine: &Arc<Engine>, threads: Arc<IoThreads>, clients_max: usize) -> Self {
         Ports {
             engine: Arc::downgrade(engine),
@@ -100,7 +100,7 @@ impl Ports {
         }
     }
 
-    /// The runtime that accepts at such a port.
+    /// The runtime that accepts TLS or plaintext connections.
     fn runtime_of(&self, tls: bool) -> std::io::Result<Handle> {
         if !tls {
             return Ok(self.runtime.clone());

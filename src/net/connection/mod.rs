@@ -300,8 +300,9 @@ impl Connection {
         }
     }
 
-    /// Closing with unread input makes the kernel reset the connection, and the peer loses the last bytes
-    /// sent to it. A replica sends acknowledgements continuously, so it would miss the end of the stream.
+    /// Reads and discards input after our shutdown. Closing with unread input makes the kernel reset the
+    /// connection, and the peer loses the last bytes sent to it. A replica sends acknowledgements
+    /// continuously, so it would miss the end of the stream.
     fn discard_input(&mut self) -> Result<(), Ended> {
         match self.socket.read(&mut Vec::with_capacity(READ_BYTES)) {
             Ok(1..) => Ok(()),

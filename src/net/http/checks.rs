@@ -70,7 +70,8 @@ async fn check(
 async fn after_election(shared: &Shared, evaluate: impl Fn(&Status) -> Answer) -> Answer {
     let Some(Live { freshness, .. }) = &shared.live else { return evaluate(&shared.snapshots.current()) };
     loop {
-        // In this order: the loop publishes a snapshot before it renews the deadline.
+        // Check the deadline before reading the snapshot, because the sentinel loop publishes a snapshot
+        // before it renews the deadline.
         let valid = freshness.is_valid();
         let status = if valid { shared.snapshots.current() } else { shared.snapshots.stale() };
         let answer = evaluate(&status);

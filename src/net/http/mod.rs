@@ -66,11 +66,11 @@ pub(crate) struct Service {
     pub(crate) auth: Arc<HttpAuth>,
     pub(crate) action_requests: mpsc::Sender<ActionRequest>,
     pub(crate) tls: Option<Arc<Acceptor>>,
-    /// Without it, health checks are answered at once and from the snapshot alone.
+    /// If `None`, health checks are answered immediately and from the snapshot alone.
     pub(crate) live: Option<Live>,
 }
 
-/// What a running sentinel shares with health checks besides its snapshots.
+/// Sentinel state that health checks need in addition to the snapshots.
 #[derive(Clone)]
 pub(crate) struct Live {
     pub(crate) freshness: Arc<Freshness>,

@@ -106,7 +106,7 @@ fn rendered(what: &str, result: Result<impl IntoResponse, String>) -> Response {
     }
 }
 
-/// All records, newest first, or those of one group.
+/// Lists all incidents, newest first, or those of one group.
 async fn incidents(State(shared): State<Shared>, Query(parameters): Parameters) -> Response {
     let list = shared.snapshots.render_with(move |status| incident_list(status, parameters.get("group")));
     rendered("incidents", list.await)

@@ -73,7 +73,8 @@ impl Snapshots {
         }
     }
 
-    /// Reads the source itself, because a request may run before [`follow`] has seen a new snapshot.
+    /// Returns the newest snapshot. Reads the source directly, because a request may run before [`follow`]
+    /// has seen a new snapshot.
     fn newest(&self) -> Arc<Snapshot> {
         self.newest.send_if_modified(|newest| {
             let status = self.source.borrow().clone();
@@ -158,7 +159,7 @@ fn render(form: Form, status: &Status, counts: &EventCounts) -> Result<String, S
     }
 }
 
-/// Takes in every snapshot until the sender is gone, so that events are counted without any request.
+/// Processes every snapshot until the sender is dropped, so that events are counted even without requests.
 pub(super) async fn follow(snapshots: Arc<Snapshots>) {
     let mut source = snapshots.source.clone();
     while source.changed().await.is_ok() {

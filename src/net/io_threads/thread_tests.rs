@@ -15,7 +15,7 @@ use std::sync::atomic::AtomicUsize;
 /// Far more than a socket holds.
 const UNTAKEN_BYTES_MAX: usize = 24 << 20;
 
-/// Its sessions are numbered from 0.
+/// Replies to each request with its first argument. Sessions are numbered from 0.
 #[derive(Default)]
 struct EchoService {
     outboxes: Mutex<Vec<Arc<Outbox>>>,

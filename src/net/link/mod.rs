@@ -188,7 +188,7 @@ impl<K: Ord + Clone> Links<K> {
         link.trial = matches!(link.state, State::Up(_)).then(|| {
             let to = (link.address.clone(), link.route.clone());
             CredentialCheck::begin(to, auth, client_name, move |accepted| {
-                // The owner is gone only when the process ends.
+                // The receiver is dropped only when the process exits.
                 let _ = on_tried.send((number, accepted));
             })
         });
@@ -199,7 +199,7 @@ impl<K: Ord + Clone> Links<K> {
         Some((number, self.links.get_mut(&number)?))
     }
 
-    /// Dials if the link is down; on one that is up or dialling it does nothing.
+    /// Starts connecting if the link is down. Does nothing if it is up or already connecting.
     pub fn dial(&mut self, whom: &K, limit: Duration) {
         let client_name = format!("sentinel-{}-cmd", self.name);
         let on_dialled = self.on_dialled.clone();
@@ -213,7 +213,7 @@ impl<K: Ord + Clone> Links<K> {
         let task = tokio::spawn(async move {
             let opened = timeout(limit, open(&address, auth.as_ref(), &route, &client_name)).await;
             let result = opened.unwrap_or(Err(LinkError::Timeout));
-            // The owner is gone only when the process ends.
+            // The receiver is dropped only when the process exits.
             let _ = on_dialled.send(Dialled { number, attempt, result });
         });
         link.state = State::Dialing(task.abort_handle());

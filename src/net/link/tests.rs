@@ -11,7 +11,7 @@ async fn next(links: &mut Links<u8>) -> LinkEvent<u8> {
     timeout(TEST_TIMEOUT, links.next()).await.expect("an event in time")
 }
 
-/// One link, dialling.
+/// Creates one link and starts connecting it.
 fn dial(address: &Address, auth: Option<Auth>, limit: Duration) -> Links<u8> {
     let mut links = Links::new("0123abcd");
     links.add(1, address.clone(), auth, route());
@@ -63,7 +63,7 @@ async fn requests_leave_together_and_are_answered_in_order() {
     links.flush();
     assert_eq!(request_args(command.read().await.unwrap()), ["PING"]);
     assert_eq!(request_args(command.read().await.unwrap()), ["INFO"]);
-    // The second answer is split in the middle: order and content must not suffer.
+    // The second reply is split across two writes. Order and content must be preserved.
     command.stream.write_all(b"+PONG\r\n$4\r\nro").await.unwrap();
     let first = next(&mut links).await;
     let rest = async { command.stream.write_all(b"le\r\n").await.unwrap() };

@@ -349,7 +349,7 @@ async fn write<S: AsyncWrite + Unpin>(
     body: &[u8],
 ) -> std::io::Result<()> {
     let mut out = preface.map_or_else(Vec::new, |preface| preface.to_vec());
-    // Bodies are made here and stay far below the limit.
+    // Bodies are built locally and stay far below the `u16` limit.
     out.put_u16(u16::try_from(body.len() + 1).unwrap_or(u16::MAX));
     out.put_u8(kind);
     out.put(body);
@@ -357,7 +357,7 @@ async fn write<S: AsyncWrite + Unpin>(
     stream.flush().await
 }
 
-/// Reads a message of this kind, or the refusal in its place.
+/// Reads a message of this kind. Returns an error if the peer sent a refusal instead.
 async fn expect<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     kind: u8,

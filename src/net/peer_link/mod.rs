@@ -44,7 +44,7 @@ pub struct SecretTooShort {
 }
 
 impl Secret {
-    /// No secret: enough for a fleet on one machine, refused for any other.
+    /// No secret. Only peers on loopback are allowed without one.
     pub fn none() -> Self {
         Secret(Vec::new())
     }
@@ -66,7 +66,7 @@ impl Secret {
 impl Drop for Secret {
     fn drop(&mut self) {
         self.0.fill(0);
-        // Keeps the line above from being removed as dead.
+        // Prevents the compiler from removing the zeroing as a dead store.
         std::hint::black_box(&self.0);
     }
 }
@@ -138,10 +138,10 @@ impl Refusal {
         matches!(self, Refusal::LostLog | Refusal::Removed | Refusal::Superseded)
     }
 
-    /// For a peer with another cluster name than `ours`.
+    /// The refusal for a peer whose cluster name differs from `ours`.
     fn of_other_cluster(ours: &str, peer: &Hello) -> Self {
         match crate::model::recovery::supersedes(ours, &peer.cluster) {
-            // The first release does not know the code, and also stops voting when it is told this.
+            // The first release does not know `Superseded`. `Removed` also makes it stop voting.
             true if peer.log_version < crate::sentinel::ledger::IDENTITY_LEVEL => Refusal::Removed,
             true => Refusal::Superseded,
             false => Refusal::OtherCluster,

@@ -53,7 +53,7 @@ pub async fn ask(
     exchange(connect(address, transport, identity, secret).await?, ours).await
 }
 
-/// Sends a join request. `None`: no sentinel that knows the cluster secret answers at `address`.
+/// Sends a join request. Returns `None` if no sentinel with the cluster secret answers at `address`.
 pub(crate) async fn request_join(
     address: &Address,
     transport: &PeerTransport,
@@ -69,7 +69,8 @@ pub(crate) async fn request_join(
         Err(_) if has_fleet => None,
         Err(_) => return None,
     };
-    // The first release, and a sentinel in bootstrap, answer with their statement.
+    // A sentinel that runs the first release or is still bootstrapping replies with its bootstrap statement,
+    // which does not decode as a `JoinReply`.
     let verdict = if has_fleet { JoinVerdict::Unsupported } else { JoinVerdict::NoFleet };
     Some(reply.unwrap_or(JoinReply { from, verdict }))
 }
@@ -99,7 +100,8 @@ pub async fn answer(connection: PeerConnection, ours: &[u8]) -> Result<Vec<u8>, 
     answer_with(connection, |_: &[u8]| std::future::ready(Some(ours.to_vec()))).await
 }
 
-/// The same with an answer that depends on the question. `None` closes the connection without one.
+/// Like [`answer`], but `respond` builds the reply from the request. If it returns `None`, the connection
+/// closes without a reply.
 pub(super) async fn answer_with<F: Future<Output = Option<Vec<u8>>>>(
     connection: PeerConnection,
     respond: impl FnOnce(&[u8]) -> F,

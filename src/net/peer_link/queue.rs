@@ -37,7 +37,7 @@ impl SendQueue {
         self.filled.notify_one();
     }
 
-    /// Up to `bytes` of frames, at least one; waits until there is one.
+    /// Waits for a frame, then takes frames up to a total of `bytes`. Always takes at least one.
     pub(super) async fn take(&self, bytes: usize) -> Vec<Vec<u8>> {
         loop {
             let filled = self.filled.notified();

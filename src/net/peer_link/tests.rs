@@ -266,7 +266,7 @@ async fn only_loopback_is_dialled_without_a_secret() {
 
 type Meddle = fn(&mut Vec<u8>);
 
-/// A connected pair whose bytes from 1 to 2 pass through `meddle`, once, after the handshake.
+/// A connected pair whose bytes from node 1 to node 2 pass through `tamper` once, after the handshake.
 async fn meddled(meddle: Meddle) -> (PeerConnection, PeerConnection) {
     let (front, front_address) = listener().await;
     let (back, back_address) = listener().await;
@@ -307,7 +307,7 @@ async fn tampered_replayed_and_forged_frames_are_rejected() {
     for (meddle, expected) in meddlers {
         let (mut one, mut two) = meddled(meddle).await;
         one.writer.send(&PeerMessage::Raft(vec![7; 1500])).await.unwrap();
-        // A repeated frame is itself fine the first time.
+        // The first copy of a replayed frame is valid.
         let text = loop {
             match two.reader.read().await {
                 Ok(message) => assert_eq!(message, Some(PeerMessage::Raft(vec![7; 1500]))),

@@ -7,11 +7,12 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// A connection is renewed this often, because the peer's host name may lead to another server by then.
+/// Each connection is reopened at this interval, because the peer's host name may resolve to another server
+/// by then.
 const RECONNECT_PERIOD: Duration = Duration::from_secs(10);
 
 impl<F: Follower> Link<'_, F> {
-    /// Runs until the order is replaced.
+    /// Keeps a connection to each peer until the replication order is replaced.
     pub(super) async fn announce_to_all(&self, peers: &[Address]) {
         let mut tasks: Vec<_> = peers.iter().map(|peer| Box::pin(self.announce_to(peer))).collect();
         std::future::poll_fn(|context| {

@@ -10,7 +10,8 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 const DIAL_MAX: Duration = Duration::from_secs(5);
-/// Longer than the sentinels' INFO polling interval.
+/// How long a brief connection stays open so that the master lists this server. Longer than the sentinels'
+/// INFO polling interval.
 const LISTED_FOR: Duration = Duration::from_secs(3);
 
 impl<F: Follower> Link<'_, F> {

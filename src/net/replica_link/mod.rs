@@ -32,7 +32,8 @@ pub trait Follower: Send + Sync + 'static {
     fn terms(&self, generation: u64) -> Option<HandshakeParams>;
     /// How long the master may be silent before the link is dropped (`repl-timeout`).
     fn silence_max(&self) -> Duration;
-    /// The limit once the stream flows; shorter under supervision.
+    /// The silence limit once the replication stream has started. It is shorter on a server that sentinels
+    /// supervise.
     fn stream_silence_max(&self) -> Duration {
         self.silence_max()
     }
@@ -59,11 +60,12 @@ pub trait Follower: Send + Sync + 'static {
     fn membership(&self) -> Option<Membership> {
         None
     }
-    /// The servers that are to list this one while it waits for a role. Empty if the order is to follow a master.
+    /// The peers that should list this server while it waits for a role. Empty if the order is to follow a
+    /// master.
     fn presence_peers(&self, _generation: u64) -> Vec<Address> {
         Vec::new()
     }
-    /// One of those servers cannot be reached, or refuses.
+    /// A peer from [`Follower::presence_peers`] is unreachable or refused the connection.
     fn presence_failed(&self, _generation: u64, _peer: &Address, _why: &str) {}
 }
 
@@ -147,7 +149,8 @@ async fn follow<F: Follower>(link: Link<'_, F>) {
     }
     let mut pause = RETRY_FIRST;
     loop {
-        // Also before the first attempt: a repeated order starts a new link, and must not skip the backoff.
+        // Wait before the first attempt too: a repeated order starts a new link, which must not skip the
+        // backoff.
         while let Some(delay) = Some(link.follower.retry_delay()).filter(|delay| !delay.is_zero()) {
             tokio::time::sleep(delay).await;
         }

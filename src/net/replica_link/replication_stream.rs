@@ -14,7 +14,8 @@ use tokio::time::Instant;
 /// ACK interval until the stream starts, for at most 1 s. After a diskless sync, a stock Redis master may get
 /// the first ACK before it notices that its child has exited, and then sends nothing until the next ACK.
 const FIRST_ACK_PERIOD: Duration = Duration::from_millis(100);
-/// One more wait before a silent link is dropped. After a stall of this process, the master's data is already in the socket.
+/// Extra time to read before a silent link is dropped. If this process stalled, the master's data is already
+/// in the socket.
 const LAST_READ: Duration = Duration::from_millis(100);
 
 /// The backlog that the master buffered during a sync arrives in a burst, and is applied with the same

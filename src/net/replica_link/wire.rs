@@ -21,7 +21,7 @@ pub(super) struct Wire {
 }
 
 impl Wire {
-    /// More bytes from the master.
+    /// Reads more bytes from the master into `buffer`.
     pub(super) async fn fill(&mut self) -> Result<(), AttemptEnd> {
         self.buffer.reserve(READ_BYTES);
         let read = timeout(self.silence_max, self.stream.read_buf(&mut self.buffer)).await;
@@ -43,7 +43,8 @@ impl Wire {
         self.write(bytes).await?.map_err(|error| fault_of(format!("connection lost: {error}")))
     }
 
-    /// The inner error: the connection is closed for writing, and may still have something to read.
+    /// The outer error is a timeout. The inner error means that the connection is closed for writing, but may
+    /// still have data to read.
     pub(super) async fn write(&mut self, bytes: &[u8]) -> Result<std::io::Result<()>, AttemptEnd> {
         let write = async {
             self.stream.write_all(bytes).await?;

@@ -12,7 +12,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use std::sync::Arc;
 
-/// Whether clients must show a certificate, as Redis' `tls-auth-clients`.
+/// Whether clients must present a certificate, like Redis' `tls-auth-clients`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientAuth {
     #[default]
@@ -142,7 +142,8 @@ fn identity(
     Ok(Arc::new(certified.into()))
 }
 
-/// The common name of the first certificate in a PEM text, if that has no subjectAltName. Empty if it has neither.
+/// The common name of the first certificate in `pem`, or an empty string if it has none. Returns `None` if
+/// the certificate has a subjectAltName or cannot be parsed.
 pub fn common_name_only(pem: &[u8]) -> Option<String> {
     let chain = certificates(pem)?;
     let certificate = Certificate::parse(chain.first()?).filter(|first| !first.has_alt_name)?;

@@ -31,7 +31,7 @@ pub fn fault_of(error: &io::Error) -> Option<TlsFault> {
     (error.kind() == io::ErrorKind::InvalidData).then_some(TlsFault::Broken)
 }
 
-/// Carries a fault that rustls has no error for through a handshake.
+/// Wraps a fault that has no rustls equivalent in a rustls error, so that the handshake can return it.
 pub(super) fn as_error(fault: TlsFault) -> Error {
     CertificateError::Other(OtherError(Arc::new(fault))).into()
 }

@@ -84,7 +84,7 @@ impl Connector {
         Self::verifying(pems, server_name, VerifyName::Yes)
     }
 
-    /// The same, with the setting `tls-verify-name`.
+    /// Like `new`, with a value for `tls-verify-name`.
     pub(crate) fn verifying(
         pems: &ClientPems,
         server_name: Option<String>,

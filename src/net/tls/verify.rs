@@ -1,5 +1,5 @@
-//! Verifies the other side's certificate. The chain of a version 3 certificate is left to rustls; added here are version 1
-//! certificates, and the rules for a server's name.
+//! Verifies the peer's certificate. rustls verifies the chain of a version 3 certificate. This module adds
+//! support for version 1 certificates and the rules for matching a server's name.
 
 use super::fault::as_error;
 use super::version_1::Version1;
@@ -57,7 +57,8 @@ impl Trust {
         }
     }
 
-    /// rustls applies a CA's name constraints to subjectAltName only, so a common name would escape them.
+    /// Whether a root or intermediate CA has name constraints. rustls applies them to subjectAltName only, so
+    /// a common name would bypass them.
     fn constrains_names(&self, intermediates: &[CertificateDer<'_>]) -> bool {
         self.roots.roots.iter().any(|root| root.name_constraints.is_some())
             || intermediates

@@ -78,7 +78,7 @@ impl<'a> PublicKey<'a> {
 }
 
 pub(super) struct Certificate<'a> {
-    /// It has no version field, and so no extensions.
+    /// The certificate has no version field, and therefore no extensions.
     pub is_version_1: bool,
     /// The bytes that the issuer signed.
     pub signed: &'a [u8],

@@ -80,7 +80,7 @@ fn result(card: &DrillResult) -> Element {
     item
 }
 
-/// The gap that clients saw, drawn against its objective.
+/// Draws the write outage that clients saw against the SLO.
 fn gap(gap_us: u64, slo_ms: Option<u64>) -> Element {
     let gap_ms = gap_us / 1000;
     let text = match slo_ms {

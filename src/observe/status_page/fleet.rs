@@ -20,7 +20,7 @@ pub(super) fn side(status: &Status) -> Element {
     if status.webhooks.is_empty() { side } else { side.child(webhooks(status)) }
 }
 
-/// Says how many sentinels are connected to this one.
+/// Summarizes how many sentinels are connected to this one.
 pub(super) fn sentence(status: &Status) -> String {
     if let Some(lost) = status.lost_sentinels() {
         return lost;
@@ -72,7 +72,7 @@ fn row(id: u64, role: &str, address: String, tone: &str, text: String) -> Elemen
 }
 
 fn webhooks(status: &Status) -> Element {
-    // Errors are known to the sentinel that delivers.
+    // Only the leader delivers webhooks, so only it knows their errors.
     let deliverer = status.raft_leader.filter(|leader| *leader != status.node);
     let rows = status.webhooks.iter().map(|hook| webhook(hook, deliverer));
     el("section", "card").child(el("h3", "").text("Webhooks")).child(el("ul", "rows").children(rows))

@@ -51,7 +51,7 @@ pub(super) fn card(group: &GroupStatus, status: &Status, key: usize) -> Element 
     card.child(servers(group, status, key)).child(facts(group))
 }
 
-/// The drawing, and beside it every server with its figures.
+/// The topology drawing, with a card for each server beside it.
 fn servers(group: &GroupStatus, status: &Status, key: usize) -> Element {
     let replicas = group.replicas.iter().map(|replica| instance::card(replica, "replica", group));
     let nodes = el("div", "nodes").child(instance::card(&group.master, "master", group)).children(replicas);

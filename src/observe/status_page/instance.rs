@@ -4,7 +4,7 @@ use super::{ago_or_none, bytes, thousands};
 use crate::model::status::{GroupStatus, InstanceStatus, Vouched};
 use crate::observe::view::{Element, el};
 
-/// How the line to a replica is drawn.
+/// The CSS class of the replication link to a replica.
 pub(super) fn flow(replica: &InstanceStatus) -> &'static str {
     match replica {
         _ if replica.sdown || !replica.reachable => "gone",

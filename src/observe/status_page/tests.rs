@@ -36,12 +36,12 @@ fn names_from_outside_never_become_markup() {
     assert_eq!(page.matches("<script>").count(), 1, "only the page's own");
     assert!(!page.contains("alert('x')") && !page.contains('\u{202e}'));
     assert!(page.matches("&lt;script&gt;alert(&#39;x&#39;)&lt;/script&gt;&quot;&amp;\u{fffd}").count() > 20);
-    // The tree that scripts read holds them as plain text, and only as text or class-less values.
+    // The JSON tree for live updates must hold untrusted names only as text, never in attributes.
     let tree = serde_json::to_value(tree(&status)).unwrap();
     assert_attributes_are_safe(&tree);
 }
 
-/// No attribute carries a name from outside, an address to load or a handler.
+/// Asserts that no attribute holds an untrusted name, an external URL or an event handler.
 fn assert_attributes_are_safe(node: &serde_json::Value) {
     let Some(parts) = node.as_array() else { return };
     for (name, value) in parts[1].as_object().unwrap() {
@@ -63,7 +63,7 @@ fn page_is_self_contained_with_strict_csp() {
     let policy = content_security_policy();
     assert!(policy.starts_with("default-src 'none'; style-src 'sha256-"));
     assert!(!policy.contains("unsafe"));
-    // What is hashed is what stands between the tags.
+    // The CSP hashes must cover exactly the contents of the style and script tags.
     let between = |open: &str, close: &str| {
         let start = page.find(open).unwrap() + open.len();
         let end = page[start..].find(close).unwrap();

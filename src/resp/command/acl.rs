@@ -1,4 +1,4 @@
-//! The terms in which a command row describes itself to ACL rules: categories, key access and channels.
+//! The ACL attributes of a command row: categories, key access and channels.
 
 /// A bit set, in the order of [`CATEGORIES`].
 pub(crate) type Categories = u32;

@@ -10,7 +10,7 @@ pub(crate) struct Docs {
     pub usage: Option<&'static str>,
     pub tips: &'static str,
     pub history: &'static [(&'static str, &'static str)],
-    /// The version, and the replacement.
+    /// The version that deprecated the command, and its replacement.
     pub deprecated: Option<(&'static str, &'static str)>,
     pub is_internal: bool,
     pub is_supported: bool,

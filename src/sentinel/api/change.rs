@@ -101,7 +101,7 @@ fn canonical(option: &str) -> String {
     }
 }
 
-/// Joins the arguments of one option with spaces. If there are several, none may contain a space.
+/// Joins the arguments of one option with spaces. `None` if one of them is not valid UTF-8.
 fn value_of(args: &[&[u8]]) -> Option<String> {
     let args: Option<Vec<&str>> = args.iter().map(|word| std::str::from_utf8(word).ok()).collect();
     Some(args?.join(" "))

@@ -41,7 +41,7 @@ pub struct ApiSnapshot {
     pub deny_scripts_reconfig: bool,
     /// Groups that were removed and not added again, newest last.
     pub removed: Vec<String>,
-    /// See `debug`.
+    /// The crash points set by SENTINEL SIMULATE-FAILURE, as a bit set.
     pub simulated_failures: u8,
     /// Scripts that are running or queued on this sentinel.
     pub scripts: Vec<ScriptFacts>,
@@ -141,8 +141,8 @@ pub struct GroupFacts {
     pub by_replicas: bool,
     /// The name of the current problem, or `ok`.
     pub situation: String,
-    /// As Redis names it (`select_slave`, ...); `None` between failovers, and as soon as clients may
-    /// use the new master.
+    /// The failover state as Redis names it, such as `select_slave`. `None` if no failover is running, or
+    /// once clients may use the new master.
     pub failover_state: Option<String>,
     /// The scheduled switchover, if any.
     pub scheduled: Option<Scheduled>,
@@ -183,7 +183,7 @@ pub struct ReplicaFacts {
     /// Whether the replica is shown to clients (`replica-announced`).
     pub is_announced: bool,
     pub in_sync: bool,
-    /// Chosen in the failover that runs now.
+    /// This replica was selected for promotion in the running failover.
     pub promoted: bool,
     /// Progress of the reconfiguration to a new master, while one is in progress.
     pub reconf: Option<&'static str>,
@@ -196,7 +196,7 @@ pub struct PeerFacts {
     pub run_id: String,
     pub address: Address,
     pub connected: bool,
-    /// It has no vote yet.
+    /// The peer is a Raft learner and does not vote.
     pub learner: bool,
     /// Time since the last message from this peer.
     pub heard_ms: Option<u64>,

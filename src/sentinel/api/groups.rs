@@ -37,7 +37,8 @@ impl Call<'_, '_> {
     }
 }
 
-/// Whether the addresses of this group must not be presented as current (P7).
+/// Whether this group's addresses must not be presented as current, because this sentinel may be out of date
+/// (P7).
 fn withheld(facts: &ApiSnapshot, group: &GroupFacts) -> bool {
     facts.left || (!facts.fresh && group.mode == Mode::Safe)
 }
@@ -69,7 +70,8 @@ pub(super) fn masters(call: &mut Call<'_, '_>) -> Outcome {
     Outcome::Replied
 }
 
-/// Flags would not be enough here: Lettuce and radix use the address in this reply without reading them.
+/// Returns an error for a withheld group, because Lettuce and radix use the address in this reply without
+/// checking its flags.
 pub(super) fn master(call: &mut Call<'_, '_>) -> Outcome {
     let facts = call.facts;
     if let Some(index) = call.shown_group() {

@@ -49,9 +49,9 @@ const NO_MAJORITY: &str = "NOQUORUM This sentinel has lost contact with the majo
 pub enum DrillQuery {
     /// The running drill.
     Status,
-    /// All: running, scheduled, results.
+    /// The running drill, the scheduled drills and past results.
     List,
-    /// A whole scorecard.
+    /// The full scorecard of one drill.
     Report { id: u64 },
 }
 
@@ -73,7 +73,7 @@ pub enum Outcome {
     Explain { group: String },
     /// One bulk string of JSON about drills, or null.
     Drill(DrillQuery),
-    /// A hello line was published: the reply is written, the line is for the subscribers.
+    /// The reply is written. The hello message must be delivered to subscribers.
     Publish,
     /// The process must exit without a reply.
     Shutdown,

@@ -14,7 +14,8 @@ use crate::sentinel::ledger::decision::LOG_VERSION;
 pub struct MemberFacts {
     pub id: NodeId,
     pub address: Option<Address>,
-    /// `voter`, `non-voter` (joined by itself), `learner` (votes once it has caught up), `joining` (was announced), `leaving`.
+    /// One of `voter`, `non-voter` (joined automatically), `learner` (votes once it has caught up), `joining`
+    /// (being added, but not yet a member) and `leaving`.
     pub state: &'static str,
     pub leader: bool,
     pub own: bool,
@@ -25,7 +26,7 @@ pub struct MemberFacts {
     pub log_version: u16,
 }
 
-/// The committed members, and a sentinel that the current job is about to add.
+/// The committed members, plus a sentinel that the running membership change is about to add.
 pub(super) fn member_facts(node: &NodeView<'_>) -> Vec<MemberFacts> {
     let membership = &node.ledger.membership;
     let leader = node.consensus.leader().filter(|_| !node.local.is_removed());

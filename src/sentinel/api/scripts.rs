@@ -1,5 +1,5 @@
-//! SENTINEL PENDING-SCRIPTS: the notification and reconfiguration scripts that run or wait, in the shape of Redis
-//! Sentinel.
+//! SENTINEL PENDING-SCRIPTS: lists running and queued notification and reconfiguration scripts in the reply
+//! format of Redis Sentinel.
 
 use super::Outcome;
 use super::family::Call;

@@ -106,7 +106,7 @@ fn get(call: &mut Call<'_, '_>) -> Outcome {
 
 /// What one SENTINEL CONFIG SET changes.
 pub(crate) struct Changes {
-    /// One for each scope that the leader decides. They are to be submitted in this order.
+    /// One command for each scope that goes through the leader. They must be submitted in this order.
     pub(crate) commands: Vec<Command>,
     pub(crate) log_level: Option<String>,
 }
@@ -117,8 +117,8 @@ impl Changes {
     }
 }
 
-/// The changes of a valid SENTINEL CONFIG SET that takes several steps, which no single [`Outcome`] can describe.
-/// The sentinel port asks this before it executes a command.
+/// Returns the changes of a valid SENTINEL CONFIG SET that spans several scopes, which a single [`Outcome`]
+/// cannot describe. The sentinel port calls this before it executes a command.
 pub(crate) fn set_in_steps(facts: &ApiSnapshot, argv: &[&[u8]]) -> Option<Changes> {
     let (name, pairs) = argv.split_at_checked(3)?;
     let is_set =
@@ -141,7 +141,7 @@ fn set(call: &mut Call<'_, '_>) -> Outcome {
     }
 }
 
-/// Checks every name and value, so that a mistake changes nothing.
+/// Validates every name and value first, so that an invalid request changes nothing.
 fn changes(facts: &ApiSnapshot, pairs: &[&[u8]]) -> Result<Changes, String> {
     let (mut options, mut own, mut log_level) = (Vec::new(), Vec::new(), None);
     let mut seen = Vec::new();
@@ -176,7 +176,7 @@ fn changes(facts: &ApiSnapshot, pairs: &[&[u8]]) -> Result<Changes, String> {
             Change::Own => own.push((setting.name.to_owned(), value.to_owned())),
         }
     }
-    // This sentinel's own settings go first: only they can still be refused for their values.
+    // Per-sentinel settings go first, because only their values can still be rejected by the leader.
     let mut commands = Vec::new();
     if !own.is_empty() {
         commands.push(Command::Own { node: facts.node, options: own, address: None });

@@ -20,8 +20,8 @@ use crate::sentinel::monitor::{probe, sdown};
 use crate::sentinel::rule;
 use crate::stdx::time::Instant;
 
-/// The address to give to a client that asks for this group's master. `None`: there is no such group, this sentinel
-/// may be out of date (P7), or the server at that address has lost the group's data or is not the group's.
+/// The master address to return to clients. `None` if the group does not exist, this sentinel may be out of
+/// date (P7), or the server at that address has lost the group's data or is a foreign server.
 pub(crate) fn master_for_clients<'a>(
     node: &NodeView<'a>,
     registry: &Registry,

@@ -22,7 +22,7 @@ use std::ops::Bound;
 /// Number of recent events in the status.
 const EVENTS_SHOWN: usize = 50;
 
-/// The status of the fleet, with groups that were read before.
+/// Builds the fleet status from group statuses that the caller has already collected.
 pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStatus>) -> Status {
     let node = &state.node;
     let mono = now.mono;
@@ -57,7 +57,8 @@ pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStat
                     learner: peer.learner,
                 })
             })
-            // Readers count a sentinel that does not list itself as a voter.
+            // A learner lists itself, because readers assume that a sentinel missing from its own list is a
+            // voter.
             .chain(node.is_learner().then(|| PeerStatus {
                 id: node.config.id,
                 address: node.local.address().clone(),

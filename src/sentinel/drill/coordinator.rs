@@ -166,7 +166,8 @@ pub(crate) fn on_applied(
         return;
     }
     match decision {
-        // Start only if this decision began the running drill, rather than being ignored because of it.
+        // Start only if this decision began the running drill. A `Begin` is ignored while another drill is
+        // running.
         DrillDecision::Begin { plan, .. } if *plan == running.plan => {
             actions.push(Action::Drill(Box::new(running.clone())));
         }

@@ -109,7 +109,8 @@ pub(crate) struct FailoverAttempt {
     pub(super) since: Instant,
     pub(super) frozen: BTreeMap<Address, FrozenReplica>,
     pub(super) sent: BTreeMap<Address, SendTimes>,
-    /// The group's longest round trip when this attempt began. Fixed, so that a deadline cannot outgrow a pause of writes.
+    /// The group's longest round-trip time when this attempt began. It is not updated, so that timeouts
+    /// derived from it cannot grow beyond a write pause that was already sent.
     round_trip: Duration,
     pub(super) switchover: SwitchoverAttempt,
     pub(super) hook: HookCall,
@@ -155,7 +156,7 @@ impl FailoverAttempt {
         }
     }
 
-    /// `floor`, or this many round trips if they take longer.
+    /// The larger of `floor` and the time that `round_trips` round trips take.
     pub(super) fn timeout(&self, floor: Duration, round_trips: u32) -> Duration {
         floor.max(self.round_trip * round_trips)
     }

@@ -16,7 +16,7 @@ use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{Corrections, GroupView, Output};
 
-/// Renewed with every request to a stock source, so it ends by itself when its leader is gone.
+/// Write pause for a stock source. Every request renews it, so it expires if the leader fails.
 const SOURCE_PAUSE_MS: u64 = 2000;
 
 impl FailoverAttempt {
@@ -37,7 +37,7 @@ impl FailoverAttempt {
         };
         let current = |address: &Address| view.info(address);
         let (from, to) = (current(&source), current(&target));
-        // A full sync that is under way may take longer: a new attempt would start it from the beginning.
+        // A full sync in progress may exceed the timeout, because a new attempt would restart it.
         let syncing = from.is_some() && to.is_some_and(|info| info.syncing || info.loading);
         if !syncing && view.now.since(self.since) > view.group.settings.failover_timeout() {
             return false;
@@ -85,7 +85,7 @@ impl FailoverAttempt {
     }
 }
 
-/// What to send to the source and to the replica that is behind. `None`: the source cannot serve this replica.
+/// The requests for the source and for the lagging replica. `None` if the source cannot serve this replica.
 fn catch_up_requests(
     view: &GroupView,
     failover: &Failover,
@@ -97,11 +97,11 @@ fn catch_up_requests(
     let pause = Request::PauseWrites { ms: SOURCE_PAUSE_MS };
     let open = match &from.bundled {
         Some(bundled) if bundled.can_supply => vec![Request::Supply { group: group.clone(), epoch }],
-        // An older version serves a partial sync to a bundled replica of its epoch, and nothing else.
+        // An older bundled server can only serve a partial sync, and only to a bundled replica of its epoch.
         Some(_) if to.bundled.is_some() => Vec::new(),
         Some(_) => return None,
         None if from.is_master() => vec![pause],
-        // A sync that is refused is not retried for a second, so the source goes first.
+        // A replica waits 1 s before retrying a refused sync, so make the source a master first.
         None => return Some([vec![pause, Request::ReplicaOfNoOne], Vec::new()]),
     };
     let (master, stock_master) = (source.clone(), from.bundled.is_none());

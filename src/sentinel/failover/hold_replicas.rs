@@ -1,10 +1,10 @@
-//! Freezes the replicas of a lost stock master while the automatic failover limit holds back a failover.
+//! Freezes the replicas of a failed stock master while the automatic failover limit delays a failover.
 //!
-//! A restarted stock server serves whatever its disk had, and its replicas resync from it within
+//! A restarted stock server serves whatever was on its disk, and its replicas resync from it within
 //! milliseconds, before a sentinel can inspect its data. A returning master is confirmed or replaced at once
-//! regardless of the limit, so its replicas stay frozen until then, as in a failover. They are not frozen
-//! where a return decides nothing, because a frozen replica falls behind the others: after a refusal, under
-//! the blast-radius guard, and in maintenance.
+//! regardless of the limit, so its replicas stay frozen until then, as in a failover. A frozen replica falls
+//! behind, so replicas are not frozen when the master's return would not trigger that decision: after a
+//! refused failover, under the blast-radius guard, and in maintenance.
 //!
 //! `reconcile` repoints them once the master is back unchanged.
 
@@ -69,8 +69,9 @@ impl ReplicaFreezer {
     }
 }
 
-/// A bundled master that lost its directory takes writes like a new server. While its failover is held back or
-/// refused, clients that kept its address would write to it, and those writes would be discarded.
+/// Fences a bundled master that lost its data directory and so accepts writes like a new server. While its
+/// failover is on hold or refused, clients that cached its address would write to it, and those writes would
+/// be discarded.
 pub(crate) fn fence_emptied_master(view: &GroupView, out: &mut Output, corrections: &mut Corrections) {
     let master = view.master_info();
     let unsupervised = master.is_some_and(|info| info.bundled.is_some() && info.supervised().is_none());

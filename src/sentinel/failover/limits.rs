@@ -20,8 +20,8 @@ use crate::sentinel::rule::hold::{FleetView, active_hold, limited_until};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Masters lost within this window count as one incident. It is longer than the slowest default takes from
-/// first suspicion (2 s) to the final verdict, and shorter than the gap between unrelated faults.
+/// Masters lost within this window count as one incident. It exceeds the longest default time from first
+/// suspicion (2 s) to the final verdict, and is shorter than the usual gap between unrelated faults.
 pub(crate) const BLAST_WINDOW: Duration = Duration::from_secs(30);
 /// With fewer groups, a percentage is meaningless.
 pub(crate) const GROUPS_MIN: usize = 3;

@@ -18,7 +18,7 @@ use serde_json::json;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Allow,
-    /// With its reason.
+    /// The hook denied the failover, for this reason.
     Deny(String),
     /// The hook could not be run, failed, or timed out, for this reason.
     Failed(String),
@@ -31,7 +31,7 @@ pub(crate) struct HookCall {
     verdict: Option<Verdict>,
 }
 
-/// Grace period beyond the hook's deadline, which the shell enforces, in case the shell's report is lost.
+/// Extra wait beyond the hook's deadline. The daemon enforces the deadline, but its report may be lost.
 const DEADLINE_GRACE: Duration = Duration::from_secs(1);
 const REASON_CHARS_MAX: usize = 300;
 
@@ -40,8 +40,8 @@ impl FailoverAttempt {
         self.hook.verdict = Some(verdict);
     }
 
-    /// Whether the failover must wait for its hook or was aborted by it. `waits`: nothing may proceed before
-    /// the hook has answered.
+    /// Whether the failover must wait for its hook or was aborted by it. If `waits` is set, the failover is
+    /// blocked until the hook has answered.
     pub(super) fn blocked_by_hook(
         &mut self,
         view: &GroupView,
@@ -112,7 +112,7 @@ fn ask_hook(
         "promotion_rule": rule.explain(),
         "replicas": replicas,
     });
-    // Every key is text, so writing it cannot fail.
+    // Serialization cannot fail, because every key is a string.
     let body = serde_json::to_vec(&body).unwrap_or_default();
     let (group, epoch) = (group.name.clone(), failover.epoch);
     out.push_action(Action::AskHook { group, epoch, hook: hook.clone(), body });

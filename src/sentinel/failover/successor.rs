@@ -70,14 +70,15 @@ pub fn choose(
     }
 }
 
-/// If only an ineligible replica holds the newest writes, returns it and the eligible replica that lacks
-/// least, which is to sync from it. `None` if an eligible replica holds as much, or none is eligible.
+/// If only an ineligible replica holds the newest writes, returns it and the most up-to-date eligible
+/// replica, which must sync from it. `None` if an eligible replica holds as much, or none is eligible.
 pub fn tail_transfer(
     group: &Group,
     frozen: &BTreeMap<Address, FrozenReplica>,
     wanted: Option<&Address>,
 ) -> Option<(Address, Address)> {
-    // An empty replica, or a member whose full sync was interrupted, holds nothing and can take it all.
+    // An empty replica, or a sync set member whose full sync was interrupted, counts as offset 0 and can do a
+    // full sync.
     let held = |f: &FrozenReplica| {
         f.holds(group)
             .or_else(|| (!f.synced && (f.keys == 0 || group.counts_process(&f.run_id))).then_some(0))
@@ -94,8 +95,8 @@ pub fn tail_transfer(
     (less < most).then(|| (source.clone(), target.clone()))
 }
 
-/// Whether a restarted master may keep its role: it holds at least as much as every relevant replica. An
-/// empty master never may while a replica has data or is missing.
+/// Whether a restarted master may keep its role, which requires that it holds at least as much as every
+/// relevant replica. An empty master cannot keep it while a replica has data or is missing.
 pub fn may_stay(group: &Group, master: &FrozenReplica, frozen: &BTreeMap<Address, FrozenReplica>) -> bool {
     let had = if master.synced { master.holds(group) } else { None };
     let may_miss_some = !group.settings.safe() && had.is_some_and(|offset| offset > 0);
@@ -117,7 +118,7 @@ pub fn may_stay(group: &Group, master: &FrozenReplica, frozen: &BTreeMap<Address
     })
 }
 
-/// Why this replica is never chosen automatically, whatever it holds.
+/// Why this replica is never chosen automatically, regardless of its offset.
 pub fn ineligible_reason(group: &Group, address: &Address, frozen: &FrozenReplica) -> Option<String> {
     if frozen.priority == 0 {
         return Some("replica-priority 0".to_owned());

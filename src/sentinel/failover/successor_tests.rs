@@ -112,7 +112,7 @@ fn promotion_rule_covers_every_open_sync_set() {
         "only 1 of the in-sync replicas can be frozen and 2 are needed to be sure of every WAIT; missing: h:3; \
          start h:3 and h:1, or take the loss with `vedette failover m --force`"
     );
-    // Another process at a member's address may have forgotten what it acknowledged.
+    // A member that restarted may have lost the writes that it acknowledged.
     group.sets = vec![set(2, 1, &[2])];
     let restarted = BTreeMap::from([(address(2), run(9))]);
     let forgetful = Rule::Short { frozen: 0, needed: 1, missing: vec![], restarted: vec![address(2)] };
@@ -170,7 +170,7 @@ fn the_last_resort_is_the_largest_completed_copy_that_may_be_master() {
     assert_eq!(last_resort(&bundled, &all), Some((address(5), 20)));
     let mut few: BTreeMap<_, _> = [half, never, frozen(6, "e", 0)].into();
     assert_eq!(last_resort(&bundled, &few), None);
-    // A stock one keeps its old keys until it has all of the new ones.
+    // A stock replica keeps its old keys until a full sync completes.
     assert_eq!(last_resort(&group(), &few), Some((address(2), 900)));
     few.values_mut().for_each(|frozen| frozen.keys = 0);
     assert_eq!(last_resort(&group(), &few), None);

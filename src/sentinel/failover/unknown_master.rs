@@ -57,7 +57,8 @@ impl<'a> ReportedEpochs<'a> {
         all
     }
 
-    /// A hung server passes this test, but is detected when it fails to freeze.
+    /// Whether the server has current INFO and is not loading. A hung server passes this check, but is
+    /// detected when it fails to freeze.
     pub(crate) fn answers(&self, address: &Address) -> bool {
         self.current(address).is_some_and(|info| !info.loading)
     }

@@ -1,5 +1,6 @@
-//! When the leader raises the feature level: once every member of the fleet, learners included, has reported support in
-//! its handshake. A member that was never heard holds the level back until it returns or is removed.
+//! Decides when the leader raises the feature level: once every member of the fleet, learners included, has
+//! reported support in its handshake. A disconnected member blocks the raise until it reconnects or is
+//! removed.
 
 use crate::model::NodeId;
 use crate::sentinel::ledger::Ledger;
@@ -7,7 +8,8 @@ use crate::sentinel::ledger::decision::{Decision, LOG_VERSION};
 use crate::sentinel::monitor::peer_reports::Peer;
 use std::collections::BTreeMap;
 
-/// The decision that raises the level, if it can rise. `others`: all members but the leader.
+/// The decision that raises the level, if all members support a higher one. `others` lists all members except
+/// the leader.
 pub(crate) fn raise(
     ledger: &Ledger,
     others: impl Iterator<Item = NodeId>,

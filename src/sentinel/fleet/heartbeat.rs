@@ -112,14 +112,14 @@ impl HeartbeatTracker {
         self.note_commit(confirmed_at, commit);
     }
 
-    /// As follower, after [`Self::heard`].
+    /// As follower, records the age of the leader's latest confirmation. Call after [`Self::heard`].
     pub fn measure_lag(&mut self, now: Instant) {
         if let Some(heard) = self.received.back() {
             self.lag.record(now, now.since(heard.confirmed_at));
         }
     }
 
-    /// As leader, when [`Self::confirmed_at`] has just advanced.
+    /// As leader, records the round trip to the majority. Call when [`Self::confirmed_at`] has just advanced.
     pub fn measure_round_trip(&mut self, now: Instant) {
         if let Some(sent_at) = self.confirmed_at {
             self.round_trip.record(now, now.since(sent_at));
@@ -136,8 +136,8 @@ impl HeartbeatTracker {
         self.lag.get()
     }
 
-    /// The commit index was at most `commit` at `confirmed_at`. The leader notes its own too, because its disk may be
-    /// slower than the majority's.
+    /// Records that the commit index was at most `commit` at `confirmed_at`. The leader records its own too,
+    /// because its disk may be slower than the majority's.
     pub fn note_commit(&mut self, confirmed_at: Instant, commit: u64) {
         if self.received.len() == RECEIVED_MAX {
             // Keeps the first, which may be the only one that this node has caught up with.

@@ -9,7 +9,7 @@ use crate::stdx::time::Instant;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub uuid: String,
-    /// Forty hex digits; clients know it as `myid`.
+    /// 40 hex digits. Clients see it as `myid`.
     pub run_id: String,
 }
 

@@ -129,7 +129,8 @@ impl Peers {
         }
     }
 
-    /// Compares each peer's directory with the ledger again, which may have bound its id anew.
+    /// Compares each peer's directory with the ledger again, because its id may have been bound to a new
+    /// directory.
     pub(crate) fn recheck_bindings(&mut self, ledger: &Ledger) {
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| !peer.uuid.is_empty()) {
             let other = ledger.voters.get(id).filter(|voter| voter.uuid != peer.uuid);

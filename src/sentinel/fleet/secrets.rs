@@ -65,8 +65,8 @@ pub(crate) fn sentinel_login(node: &NodeView<'_>) -> (String, bool) {
     (user.unwrap_or_default(), password)
 }
 
-/// The credentials for connecting to other sentinels as a client. `by_file` is the password from the
-/// configuration.
+/// The credentials for connecting to other sentinels as a client. `configured_password` is the password from
+/// the configuration file.
 pub(crate) fn sentinel_auth(
     node: &NodeView<'_>,
     credentials: &Credentials,

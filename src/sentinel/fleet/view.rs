@@ -38,7 +38,8 @@ impl NodeView<'_> {
     /// Whether this sentinel had quorum contact within an election timeout, so that replies from the ledger
     /// reflect the committed state.
     pub(crate) fn is_fresh(&self, now: Instant) -> bool {
-        // A rolling restart goes on when this sentinel answers, and by then the fleet needs its vote.
+        // A rolling restart continues as soon as this sentinel answers, so it must not answer until it has
+        // its vote back.
         if self.local.is_removed() || self.ledger.admissions.rejoining.contains(&self.config.id) {
             return false;
         }

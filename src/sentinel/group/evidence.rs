@@ -87,8 +87,8 @@ impl Observations<'_> {
             votes.sort_unstable();
         }
         let info = master.facts.as_ref();
-        // It answered as master when the switch was committed. If it died right after, it may never have been
-        // probed again.
+        // The server answered as master when the switch was committed. If it died right after, it may never
+        // have been probed again.
         let switched_ms = group.last_switch_ms.unwrap_or(0);
         let watched_since = switched_ms > wall_ms(now, self.started_at);
         let evidence = Evidence {
@@ -146,7 +146,7 @@ impl Observations<'_> {
     }
 }
 
-/// Old masters that were seen to return, until that is committed.
+/// Returned old masters whose return is not committed yet.
 #[derive(Debug, Default)]
 pub(super) struct ReturnedMasters {
     seen: BTreeMap<Address, ReturnedMaster>,

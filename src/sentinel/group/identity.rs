@@ -93,7 +93,7 @@ fn master_has_latest_epoch(view: &GroupView) -> bool {
     own.is_some() && view.group.replicas.iter().filter_map(epoch_as_master).all(|other| Some(other) <= own)
 }
 
-/// Commits the group's id, and what has changed about the server behind each address.
+/// Commits the group's id and any changed server records.
 pub(crate) fn update_server_records(view: &GroupView, out: &mut Output) {
     if view.feature_level < IDENTITY_LEVEL {
         return;
@@ -130,10 +130,10 @@ pub(crate) fn record_master_identity(view: &GroupView, out: &mut Output) {
         return;
     }
     if first || confirmed || (same_process && changed && !view.group.confirm) {
-        // The previous replication ID identifies a returning master from before this fleet. After the
-        // first commit, the committed ID is recorded instead, because a server that still has it holds
-        // the writes acknowledged under it. This master was confirmed and may have started several IDs
-        // since, so no server had more under the committed one.
+        // At the first commit, the ancestor is the master's previous replication ID, which identifies a
+        // returning master from before this fleet. Later, the ancestor is the committed ID, because a server
+        // that still has it holds the writes acknowledged under it. This master may have started several IDs
+        // since, but it was confirmed, so no server had more data under the committed one.
         let committed = view.group.history.clone();
         let before = info.history2.clone();
         let before = before.map(|before| committed.filter(|_| !first).unwrap_or(before));

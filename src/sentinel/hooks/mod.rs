@@ -29,7 +29,8 @@ pub(crate) struct Hooks {
 }
 
 impl Hooks {
-    /// Tells the daemon whether this node delivers webhooks and runs scripts and hooks.
+    /// Tells the daemon whether this node delivers webhooks and runs scripts and hooks. `is_owner` is true if
+    /// it does.
     pub(crate) fn assign(&mut self, node: &NodeView<'_>, ours: bool, actions: &mut Vec<Action>) {
         webhooks::assign(node.config, node.ledger, ours, actions);
         // Progress reported in an earlier term is out of date.

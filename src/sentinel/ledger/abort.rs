@@ -6,7 +6,8 @@ use super::{Group, Phase};
 use crate::model::Epoch;
 
 impl Group {
-    /// `master_epoch` is the master's next epoch. It is set if a server may have seen the aborted epoch.
+    /// Aborts the failover of `failover_epoch`. `master_epoch` is the master's next epoch. It is set if a
+    /// server may have seen the aborted epoch.
     pub(super) fn abort(
         &mut self,
         epoch: Epoch,

@@ -9,7 +9,7 @@ use crate::model::{Address, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, VecDeque};
 
-/// Enough for two rolling restarts of the largest fleet.
+/// Limit on remembered former incarnations. Enough for 2 rolling restarts of the largest fleet.
 const FORMER_MAX: usize = 64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +50,8 @@ impl Admissions {
         self.replaced_uuids().any(|replaced| replaced == uuid)
     }
 
-    /// A server lists the connections of a vanished machine until its TCP keepalive ends them.
+    /// The run IDs of former incarnations. A server keeps listing the connections of a lost machine until TCP
+    /// keepalive closes them.
     pub(crate) fn former_run_ids(&self) -> impl Iterator<Item = &str> {
         self.former.iter().map(|former| former.run_id.as_str())
     }
@@ -78,7 +79,8 @@ impl Ledger {
         self.membership.members.insert(id, Member { address: address.clone(), learner: true });
     }
 
-    /// The id becomes free again, because a non-voter never voted and may just be partitioned.
+    /// Removes an unreachable non-voter. Its id can be used again, because it never voted and may only be
+    /// partitioned.
     pub(super) fn expire_non_voter(&mut self, id: NodeId, writer: &mut EventWriter<'_>) {
         if self.admissions.non_voters.contains(&id) {
             self.forget_member(id, writer);

@@ -253,7 +253,8 @@ impl Rule {
     }
 }
 
-/// The default sync quorum for a master with so many replicas: half of the data servers, rounded down, at least 1.
+/// The default sync quorum for a master with this many replicas: half of the data servers, rounded down, and
+/// at least 1.
 pub(crate) fn quorum_for(replicas: usize) -> usize {
     replicas.div_ceil(2).max(1)
 }
@@ -376,7 +377,7 @@ impl Group {
         self.sets.iter().any(|set| set.members.contains_key(address))
     }
 
-    /// Whether the process is a member of a sync set that still counts for promotions, under whichever address.
+    /// Whether the process is a member of a sync set that still counts for promotions, under any address.
     pub(crate) fn counts_process(&self, run_id: &RunId) -> bool {
         self.sets.iter().any(|set| set.members.values().any(|member| member == run_id))
     }
@@ -385,7 +386,7 @@ impl Group {
         self.master == *instance || self.replicas.contains(instance)
     }
 
-    /// The master first.
+    /// All instances of the group, master first.
     pub fn instances(&self) -> impl Iterator<Item = &Address> {
         std::iter::once(&self.master).chain(&self.replicas)
     }
@@ -395,8 +396,9 @@ impl Group {
         &self.sets[self.sets.len() - 1]
     }
 
-    /// The sync quorum as the operator set it, else by the number of registered replicas, alive or not. This is the
-    /// rule of log version 5 for a set that starts anew; the leader counts live replicas only (`sync_set`).
+    /// The configured sync quorum, or else the default for the number of registered replicas, alive or not.
+    /// Log version 5 uses this rule when it restarts the sync set. The leader counts only live replicas when
+    /// it proposes one.
     pub fn wanted_quorum(&self) -> usize {
         self.settings.policy.sync_quorum.unwrap_or(quorum_for(self.replicas.len()))
     }
@@ -414,7 +416,8 @@ impl Group {
         if self.sync_set().members.is_empty() {
             return Rule::NobodyInSync;
         }
-        // One process may go by a host name and an IP address, and is frozen under only one of them.
+        // One process may be known by both a host name and an IP address, and is frozen under only one of
+        // them.
         let is_frozen = |(address, run_id): &(&Address, &RunId)| {
             let same = |other: &Address| other == *address || !(other.is_ip() && address.is_ip());
             frozen.iter().any(|(other, frozen)| frozen == *run_id && same(other))

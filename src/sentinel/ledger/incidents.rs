@@ -36,7 +36,7 @@ impl Incidents {
         self.kept.iter().rev()
     }
 
-    /// Those of one group, newest first.
+    /// The incidents of one group, newest first.
     pub fn of(&self, group: &str) -> impl Iterator<Item = &Arc<Incident>> {
         self.iter().filter(move |incident| incident.group == group)
     }

@@ -1,6 +1,8 @@
-//! Limits that applying an entry enforces. They are part of the log format: each depends on the feature level.
+//! Limits that are enforced when an entry is applied. They are part of the log format, so they can change
+//! only with the feature level.
 //!
-//! Applying cannot report an error, so what does not fit is described here for the log and for clients.
+//! Applying cannot report an error, so this module also builds the warnings and client errors for items that
+//! exceed a limit.
 
 use super::webhooks::WEBHOOKS_MAX;
 use super::{GROUPS_MAX, IDENTITY_LEVEL, Ledger, REPLICAS_MAX};
@@ -8,7 +10,7 @@ use crate::config::limits;
 use crate::config::sentinel::MasterConfig;
 use std::collections::BTreeMap;
 
-/// The limit of log version 5.
+/// The group limit of log version 5.
 const GROUPS_MAX_BASE: usize = 1024;
 
 // A file that passes validation must fit an empty ledger.

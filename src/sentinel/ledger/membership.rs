@@ -104,7 +104,7 @@ impl Membership {
         self.used.contains(&id) && !self.members.contains_key(&id) && !joins
     }
 
-    /// The smallest id that was never used.
+    /// One more than the highest id ever used.
     pub fn next_id(&self) -> NodeId {
         self.used.last().map_or(1, |last| last + 1)
     }

@@ -1,5 +1,5 @@
-//! Decisions and commands for maintenance pauses (by operators) and holds (by guards). `ledger::policy`
-//! applies the decisions.
+//! Decisions and commands for maintenance pauses (by operators) and holds (by guards).
+//! `ledger::apply::policy` applies the decisions.
 
 use super::Ledger;
 use super::decision::Decision;

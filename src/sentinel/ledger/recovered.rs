@@ -1,9 +1,9 @@
-//! What `vedette recover` changes in the ledger, and what the ledger remembers of it.
+//! The changes that `vedette recover` makes to the ledger, and the recovery state that the ledger keeps.
 //!
-//! The lost majority may have committed entries that the survivor never received. So every counter that servers or
-//! receivers have seen jumps ahead: epochs, sync set versions and event ids. A group keeps its old epoch until the leader
-//! has compared it with its servers (`recovery::catch_up`), because a server with a higher epoch is how a missed
-//! failover shows.
+//! The lost majority may have committed entries that the survivor never received. Every counter that servers
+//! or webhook receivers have seen therefore jumps ahead: epochs, sync set versions and event ids. A group
+//! keeps its old epoch until the leader has compared it with its servers (`catch_up_after_recovery`), because
+//! a missed failover is detected by a server's higher epoch.
 
 use super::decision::{AbortKind, Decision, Entry};
 use super::events::{EventWriter, detail};
@@ -18,7 +18,7 @@ const JUMP: u64 = 10_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FleetRecovery {
-    /// How often the fleet was recovered.
+    /// The number of times that the fleet was recovered.
     generation: u32,
     nonce: u32,
     /// Voters that were dropped and have no replacement yet.
@@ -45,7 +45,8 @@ pub(crate) struct Survivor {
 }
 
 impl Ledger {
-    /// The cluster name in peer handshakes. It changes with every recovery, so diverged logs never meet.
+    /// The cluster name in peer handshakes. It changes with every recovery, so sentinels with diverged logs
+    /// cannot connect to each other.
     pub(crate) fn cluster_name(&self) -> String {
         match &self.recovery {
             Some(done) => recovery::cluster_name(&self.cluster_id, done.generation, done.nonce),
@@ -53,7 +54,7 @@ impl Ledger {
         }
     }
 
-    /// Voters that a recovery dropped. A replacement with such an id gets its vote back by itself.
+    /// Voters that a recovery dropped. A replacement with such an id becomes a voter automatically.
     pub(crate) fn lost_voters(&self) -> impl Iterator<Item = NodeId> {
         self.recovery.iter().flat_map(|recovery| &recovery.lost).copied()
     }
@@ -96,13 +97,14 @@ impl Ledger {
         for group in self.groups.values_mut() {
             group.recover(epoch_floor, &mut writer);
         }
-        // Last, so that the events of many groups cannot push it out.
+        // Emitted last, so that the events of many groups cannot evict it from the event history.
         let text = format!("{id} is the only sentinel now; decisions that it had not received are lost");
         detail(writer.fleet(EventKind::FleetRecovered, text), "sentinel", id);
         self.events.extend(writer.out);
         self.last_event_id = last_id;
         self.events.drain(..self.events.len().saturating_sub(EVENTS_MAX));
-        // A webhook counts the ids between its cursor and the oldest event as dropped; the skipped ids were no events.
+        // A webhook counts the ids between its cursor and the oldest event as dropped. The skipped ids were
+        // never used, so the cursors skip them too.
         if self.events.front().is_some_and(|oldest| oldest.id >= first_new_id) {
             self.webhooks.values_mut().for_each(|cursor| *cursor = cursor.saturating_add(JUMP));
         }
@@ -168,7 +170,8 @@ impl Group {
         }
     }
 
-    /// No master has been confirmed or promoted since the last recovery. Unlike the epoch, this outlasts an aborted failover.
+    /// Whether no master has been confirmed or promoted since the last recovery. Unlike the epoch check, this
+    /// stays true after an aborted failover.
     pub(crate) fn has_recovered_sync_set(&self) -> bool {
         self.recovered.as_ref().is_some_and(|recovered| recovered.sync_set_version == self.sync_set().version)
     }

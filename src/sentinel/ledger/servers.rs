@@ -1,5 +1,5 @@
-//! What the ledger knows about the server behind an address, beyond its role. The leader keeps these records up to
-//! date (`servers::records`), so that they outlive a restart of every sentinel.
+//! Replicated records about the server at each address, apart from its role. The leader keeps them up to
+//! date, and they survive a restart of all sentinels.
 
 use super::Group;
 use super::events::{EventWriter, detail};
@@ -78,7 +78,8 @@ impl Group {
         }
     }
 
-    /// The master and new members take acknowledged writes from this entry on, so their absence ends with it.
+    /// Clears the absence of the master and of the sync set members, because they receive acknowledged writes
+    /// from this entry on.
     pub(super) fn note_members_present(&mut self) {
         let members = &self.sets[self.sets.len() - 1].members;
         for (address, record) in &mut self.servers {

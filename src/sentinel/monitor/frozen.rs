@@ -26,7 +26,8 @@ pub struct FrozenReplica {
     pub heard_at: Option<Instant>,
     /// The node uuid of a bundled server.
     pub node: Option<String>,
-    /// It may have taken writes as a master that no fleet promoted, or from one.
+    /// It may have accepted writes as a master that no fleet promoted, or replicated writes from such a
+    /// master.
     pub may_branch: bool,
     /// It stopped at a command that it could not apply, perhaps in the middle of it.
     pub apply_failed: bool,
@@ -35,7 +36,8 @@ pub struct FrozenReplica {
 }
 
 impl FrozenReplica {
-    /// From the answer to FENCE: node, replid, offset, replid2, second-offset, silence-ms, synced.
+    /// Builds the state from the reply to FENCE: node, replid, offset, replid2, second-offset, silence-ms,
+    /// synced.
     pub fn from_fence(reply: &Reply, facts: &InstanceInfo, answered_at: Instant) -> Option<Self> {
         let [_, history, offset, history2, second, silence, synced] = reply.as_array()? else { return None };
         let number = |reply: &Reply| reply.as_integer().and_then(|n| u64::try_from(n).ok());
@@ -112,7 +114,7 @@ impl FrozenReplica {
         self.keys > 0 && (self.apply_failed || group.counts_process(&self.run_id))
     }
 
-    /// Orders copies from the oldest to the newest.
+    /// A sort key that orders servers by how recent their data is. A greater key is newer.
     pub fn recency(&self, group: &Group) -> Option<(Offset, Offset)> {
         Some((self.holds(group)?, self.beyond(group)))
     }

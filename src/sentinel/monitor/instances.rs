@@ -71,7 +71,7 @@ pub struct Instance {
     pub login_refused: bool,
     /// When the server began to report LOADING, while it does.
     pub loading_since: Option<Instant>,
-    /// First refusal or reset since it last was connected.
+    /// Time of the first refused or reset connection since the link was last up.
     pub refused_since: Option<Instant>,
     /// This sentinel closed the link itself, so the disconnect proves nothing.
     pub hanging_up: bool,
@@ -98,7 +98,7 @@ pub struct Instance {
     pub audience: HelloSubscribers,
     pub next_dial: Instant,
     pub dial_failures: u32,
-    /// From a request to its reply.
+    /// Estimated round-trip time of a request.
     pub(crate) latency: Latency,
     /// Probe statistics. Informational only.
     pub probe: ProbeStatus,
@@ -187,7 +187,7 @@ impl Instance {
         self.current().filter(|facts| facts.asked_at >= moment)
     }
 
-    /// Whether an answer to such a request is awaited on this connection.
+    /// Whether a request that matches `of` is outstanding on this connection.
     pub fn awaits(&self, of: impl Fn(&Request) -> bool) -> bool {
         self.asked.iter().any(|asked| of(&asked.request))
     }

@@ -1,5 +1,5 @@
-//! Remembers what each address held when it last had the group's data. After a restart, that tells a returning
-//! server from a foreign one.
+//! Records the state of each address when it last held the group's data. After a restart, this distinguishes
+//! a returning server from a foreign one.
 
 use super::Monitor;
 use super::info::InstanceInfo;
@@ -7,8 +7,8 @@ use crate::model::{ReplId, RunId};
 use crate::sentinel::ledger::Group;
 use crate::stdx::time::{Duration, Instant};
 
-/// Longer than a restart, the resulting failover and the REPLICAOF take. If a server that started empty has
-/// taken writes for longer, they are not discarded without an operator.
+/// How long a server that started empty counts as new. This covers a restart, the resulting failover and the
+/// REPLICAOF. Writes accepted over a longer time are discarded only by an operator.
 const NEW_FOR: Duration = Duration::from_secs(10);
 
 /// The state of an address when it last held this group's data, or started empty.

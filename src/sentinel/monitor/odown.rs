@@ -119,7 +119,8 @@ fn lost_master(replica: &Instance, group: &Group, since: Instant, now: Instant) 
     replica.since(since).is_some_and(|facts| !facts.link_up || !facts.follows(&group.master))
 }
 
-/// Received something well after the refusal began.
+/// Whether the reported replica received data from its master well after the master began to refuse
+/// connections.
 fn still_streams(view: &View, refused: Duration) -> bool {
     let slack = Duration::from_millis(50);
     view.link_up == Some(true)

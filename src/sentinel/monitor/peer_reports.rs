@@ -32,13 +32,13 @@ pub struct Peer {
 pub struct View {
     pub group: String,
     pub instance: Address,
-    /// Since the last valid answer to PING.
+    /// Time since the last valid reply to PING.
     pub silent_ms: u64,
     /// This sentinel considers the instance subjectively down.
     pub sdown: bool,
     /// How long the connection has been down since it was refused or reset.
     pub refused_ms: Option<u64>,
-    /// Seen to have another run id than the ledger knows.
+    /// The master's run id differs from the committed one.
     pub restarted: bool,
     /// For a replica: time since it was last known to have received bytes from its master.
     pub streamed_ms: Option<u64>,

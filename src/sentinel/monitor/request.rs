@@ -53,7 +53,7 @@ pub enum Request {
     },
     /// Stock: stop replicating but keep the replication ID and offset, by following a closed port.
     Freeze,
-    /// Stock: hold writes back for a while, for a planned handover.
+    /// Stock: pause writes for `ms` milliseconds during a switchover.
     PauseWrites {
         ms: u64,
     },
@@ -66,13 +66,14 @@ pub enum Request {
     ReplicaOf {
         master: Address,
     },
-    /// Stock: write the role, and all that was set at run time, to its configuration file.
+    /// Stock: CONFIG REWRITE, which persists the role and all settings changed at run time.
     RewriteConfig,
     /// Stock: close the connections of ordinary clients, or of subscribers, so that they ask for the master again.
     Disconnect {
         subscribers: bool,
     },
-    /// Stock: reads both settings below and the ping period, with one pattern for servers before Redis 7.
+    /// Stock: reads `min-replicas-to-write`, `min-replicas-max-lag` and the replica ping period. It uses a
+    /// single pattern, because servers before Redis 7 accept only one.
     ReadMinReplicas,
     SetMinReplicas {
         count: usize,
@@ -89,7 +90,8 @@ pub enum Request {
     },
     /// Stock: ping the replicas every second.
     SetPingPeriod,
-    /// A form of a command that needs `right` and changes nothing. It shows whether the right was granted.
+    /// A command that needs the ACL permission `right` and changes nothing. Its reply shows whether the
+    /// permission is granted.
     CheckRight {
         right: &'static str,
         words: &'static [&'static str],
@@ -113,7 +115,7 @@ impl Request {
         Address::new("127.0.0.1", 1)
     }
 
-    /// The ACL right that this needs. docs/security.md says what its absence costs.
+    /// The ACL permission that this request needs, if it is tracked.
     pub fn right(&self) -> Option<&'static str> {
         Some(match self {
             Request::Freeze | Request::ReplicaOf { .. } | Request::ReplicaOfNoOne => "slaveof",

@@ -107,7 +107,8 @@ pub enum Situation {
     /// The master has not adopted its new epoch yet.
     Confirming,
     LeaseLost,
-    /// A server refuses a command without which it cannot be supervised or promoted; whole sentences.
+    /// A server refuses a command that is needed to supervise or promote it. Holds the description in full
+    /// sentences.
     CommandRefused(String),
 }
 

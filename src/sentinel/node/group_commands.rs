@@ -58,7 +58,8 @@ impl Sentinel {
         }
     }
 
-    /// Answers a command whose entry was applied, unless it began a plain switchover.
+    /// Replies to a command whose entry was applied. The reply is deferred if the command began a plain
+    /// switchover.
     pub(super) fn answer_applied(
         &mut self,
         now: Instant,

@@ -53,7 +53,8 @@ impl Sentinel {
         self.membership.enable_joining(now, &view!(self));
     }
 
-    /// It knows that a fleet exists and has not received its state, so it cannot know that fleet's members.
+    /// Whether this sentinel knows that a fleet exists but has not received its state, and so does not know
+    /// the members.
     pub fn awaits_admission(&self) -> bool {
         self.membership.awaits_admission(&view!(self))
     }
@@ -64,7 +65,7 @@ impl Sentinel {
         self.membership.join_requests(now, &view!(self))
     }
 
-    /// `None`: no sentinel answered at this address.
+    /// Records the reply to a join request. `reply` is `None` if no sentinel answered at this address.
     pub fn join_replied(&mut self, now: Instant, address: Address, reply: Option<JoinReply>) {
         self.membership.join_replied(now, &view!(self), address, reply);
     }

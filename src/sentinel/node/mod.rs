@@ -84,7 +84,7 @@ pub struct Sentinel {
     drills: DrillCoordinator,
     /// The crash points set by SIMULATE-FAILURE.
     simulated_failures: u8,
-    /// Set by the simulator only: no configuration and no command reaches it.
+    /// Injected bugs for the simulator. No configuration or command can set them.
     pub bugs: InjectedBugs,
 }
 
@@ -94,8 +94,8 @@ impl Sentinel {
         self.consensus.log_to(logger);
     }
 
-    /// From now on the shell does not wait for an [`Action::Persist`]. It writes them in order and reports
-    /// [`Input::Persisted`].
+    /// Declares that the caller no longer waits for an [`Action::Persist`]. The caller must write them in
+    /// order and report [`Input::Persisted`].
     pub fn write_in_background(&mut self) {
         self.consensus.write_in_background();
     }

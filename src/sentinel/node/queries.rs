@@ -30,7 +30,7 @@ impl Sentinel {
         self.local.identity()
     }
 
-    /// Where this sentinel is reached.
+    /// The address at which other sentinels reach this one.
     pub fn address(&self) -> &Address {
         self.local.address()
     }
@@ -139,8 +139,9 @@ impl Sentinel {
         self.ledger.drills.cards.iter().find(|card| card.id == id)
     }
 
-    /// The address to give to a client that asks for this group's master. `None`: there is no such group, this sentinel
-    /// may be out of date (P7), or the server at that address has lost the group's data or is not the group's.
+    /// The address to give to a client that asks for this group's master. `None` if there is no such group,
+    /// if this sentinel may be out of date (guarantee P7: no stale answers), or if the server at that address
+    /// is foreign or has lost the group's data.
     pub fn master_for_clients(&self, now: Instant, name: &str) -> Option<&Address> {
         snapshot::master_for_clients(&view!(self), self.monitor.registry(), now, name)
     }
@@ -154,7 +155,7 @@ impl Sentinel {
         status::group_statuses(&self.state_view(), now, after, count)
     }
 
-    /// The status of the fleet, with groups that were read before.
+    /// The status of the fleet, using group statuses that the caller has already collected.
     pub(crate) fn status_with(&self, now: Now, groups: Vec<GroupStatus>) -> Status {
         status::status_with(&self.state_view(), now, groups)
     }
@@ -164,7 +165,7 @@ impl Sentinel {
         self.facts_about(now, process, self.ledger.groups.values())
     }
 
-    /// The same with only these groups, for a command that concerns no others.
+    /// Like [`Self::facts`], but limited to these groups, for a command that needs no others.
     pub(crate) fn facts_about<'a>(
         &self,
         now: Instant,

@@ -52,7 +52,7 @@ impl Plan {
     }
 }
 
-/// `nonce` is a random number.
+/// Computes the recovery from the survivor's stored log. `nonce` must be a random number.
 pub fn plan(
     config: &SentinelConfig,
     identity: Identity,

@@ -12,7 +12,8 @@ use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// After this time the master lists the replica itself.
+/// How long a returned replica is proposed for re-adding. After this time, discovery finds it in the master's
+/// list.
 const READD_WINDOW: Duration = Duration::from_secs(2);
 
 /// Replicas that returned while SENTINEL RESET was removing them.
@@ -53,8 +54,8 @@ pub(crate) fn discover_replicas(
     lease: &LeaseTracker,
     configured: &[Address],
 ) {
-    // A restarted stock master that no known replica can succeed serves on, and its replicas may have restarted with
-    // it at new addresses.
+    // A restarted stock master keeps serving if no known replica can be promoted. Its replicas may have
+    // restarted with it at new addresses, so its list is used too.
     let stays = !view.group.bundled && view.master_restarted() && view.group.refused.is_some();
     let master = view.master_info().filter(|_| stays || view.master_matches_ledger());
     let new = undiscovered(view, master.iter().flat_map(|info| &info.replicas));
@@ -121,7 +122,7 @@ pub(crate) fn undiscovered<'a>(
     view: &GroupView,
     listed: impl Iterator<Item = &'a ListedReplica>,
 ) -> Vec<Address> {
-    // The host name stands for the address for as long as it leads to the same process.
+    // A listed IP address is already known if a host name of the group still resolves to the same process.
     let has_a_name = |address: &Address| {
         let named =
             view.group.servers.iter().filter(|(_, record)| record.listed_as.as_ref() == Some(address));

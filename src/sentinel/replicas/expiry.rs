@@ -23,7 +23,7 @@ const LIST_AGE_MAX: Duration = Duration::from_secs(30);
 /// How long the leader itself must have seen the replica silent. The committed time is wall-clock time, and a
 /// leader whose clock is ahead must not act on it at once.
 const SILENCE_MIN: Duration = Duration::from_secs(30);
-/// A replaced address is watched for this long, in case its server was only slow to return.
+/// How long a replaced address stays monitored, in case its server is only slow to return.
 const REPLACED_KEPT_FOR: Duration = Duration::from_secs(600);
 
 /// Whether this replica's node id now answers at another address of the group, so its directory has
@@ -46,7 +46,8 @@ pub(super) fn has_moved(view: &GroupView, replica: &Address) -> bool {
     view.group.instances().any(|other| other != replica && here(other))
 }
 
-/// A host name from the file may lead to the group's servers when no address does any more.
+/// A host name from the configuration file is never removed, because it may still resolve to one of the
+/// group's servers after all IP addresses have changed.
 fn is_kept_permanently(configured: &[Address], replica: &Address) -> bool {
     !replica.is_ip() && configured.contains(replica)
 }

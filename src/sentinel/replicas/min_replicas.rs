@@ -60,7 +60,7 @@ impl MinReplicasManager {
     }
 }
 
-/// From pairs of name and value, in any order.
+/// Finds a numeric setting in a CONFIG GET reply, whose name and value pairs may be in any order.
 fn value(reply: &Reply, name: &str) -> Option<u64> {
     let pair = reply.as_array()?.chunks_exact(2).find(|pair| pair[0].as_str() == Some(name))?;
     pair[1].as_str()?.parse().ok()
@@ -204,8 +204,9 @@ fn wanted_min_replicas(view: &GroupView) -> (usize, u64) {
         info.is_some_and(|info| info.follows(&view.group.master) && info.link_up)
     };
     let streaming = set.members.keys().filter(|address| streams(address)).count();
-    // A master counts a replica only once it is online and has acknowledged recently, and refuses writes while it
-    // counts too few. By number, since it may list the replica under another name.
+    // A master counts a replica only once it is online and has acknowledged recently, and refuses writes
+    // while it counts too few. Compare counts, not addresses, because the master may list a replica under
+    // another name.
     let lag_s = view.group.settings.down_after_ms.div_ceil(1000) + LAG_SPARE_S;
     let master = view.master_info();
     let counted = master.map_or(0, |info| info.replicas_with_lag_up_to(lag_s - LAG_SPARE_S));

@@ -86,14 +86,15 @@ pub(crate) fn release_requests<'a>(group: &'a Group, registry: &Registry) -> Vec
         return Vec::new();
     }
     // Release nothing if the master restarted or is another server: only supervision stops the replicas from
-    // syncing from it (guarantee P4).
+    // syncing from it and losing their data (guarantee P4).
     let master = registry.get(&group.master).and_then(|master| master.latest_info());
     if master.is_some_and(|info| info.run_id != group.run_id && !info.awaiting()) {
         return Vec::new();
     }
     let may_release = |address: &&Address| {
         let Some(info) = registry.get(address).and_then(|instance| instance.current()) else { return false };
-        // A replaced master that was not demoted yet would take writes again (P3).
+        // A replaced master that was not demoted yet would accept writes again, which guarantee P3 (an old
+        // master is fenced) forbids.
         let is_old_master = **address != group.master && info.is_master();
         !is_old_master && info.bundled.as_ref().is_some_and(|bundled| bundled.can_release)
     };

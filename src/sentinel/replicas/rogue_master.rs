@@ -105,8 +105,8 @@ fn hold_for_rogue_master(view: &GroupView, out: &mut Output, address: &Address) 
     out.set_hold(Hold { guard: Guard::RogueMaster, reason, until_ms: None });
 }
 
-/// A stock master that the lost majority may have promoted, and that has taken writes. It is left alone,
-/// also when it only answers again after another master was chosen.
+/// Whether this is a stock master that the lost sentinel majority may have promoted, and that has accepted
+/// writes. It is protected even if it becomes reachable only after another master was chosen.
 fn holds_missed_writes(view: &GroupView, info: &InstanceInfo) -> bool {
     let known = view.group.recovered.as_ref().and_then(|recovered| recovered.history.as_ref());
     known.is_some()

@@ -43,7 +43,7 @@ pub(crate) struct GroupView<'a> {
     pub fleet: &'a FleetView,
     /// Number of voting sentinels.
     pub voter_count: usize,
-    /// Between the leader and a majority of the sentinels.
+    /// Round-trip time between the leader and a majority of the sentinels.
     pub fleet_round_trip: Duration,
     /// A connected sentinel may still name the previous master.
     pub switch_propagating: bool,

@@ -77,7 +77,8 @@ impl Server {
         if !self.blocking.is_empty() {
             self.end_forbidden_waits();
         }
-        // Serving a waiter is a write. The keys stay queued for the tick after the renewal.
+        // Serving a blocked client is a write, so it needs the write lease. The keys stay queued until the
+        // tick after the lease is renewed.
         if self.lacks_lease(now.mono) {
             return;
         }

@@ -68,7 +68,7 @@ impl Blocking {
         self.by_key.values().filter(|queue| queue.iter().any(is_group_reader)).count()
     }
 
-    /// Each blocked client and its command.
+    /// Returns each blocked client with the arguments of its command.
     pub fn asked(&self) -> impl Iterator<Item = (SessionId, &[Box<[u8]>])> {
         self.waits.iter().map(|(id, wait)| (*id, &wait.argv[..]))
     }

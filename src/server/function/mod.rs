@@ -50,7 +50,7 @@ impl Functions {
         (texts, self.machine.as_ref().map_or(0, |machine| machine.used_bytes()))
     }
 
-    /// Returns the machine after a function has finished.
+    /// Stores the machine again after a function has finished.
     pub(crate) fn put_machine_back(&mut self, machine: Box<Machine>) {
         self.request.clear();
         // If libraries were loaded meanwhile, they are on a new machine, which is kept.

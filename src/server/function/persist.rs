@@ -38,8 +38,9 @@ impl Server {
         }
     }
 
-    /// Loads the libraries of a master's snapshot beside the current ones. A replica needs every one of them,
-    /// because it acknowledges the offset of the snapshot.
+    /// Loads the libraries of a master's snapshot without replacing the current ones. Fails if any library
+    /// fails to load, because a replica that acknowledges the snapshot's offset must have all of its
+    /// contents.
     pub(crate) fn load_all_functions(&mut self, texts: &[Vec<u8>]) -> Result<Functions, String> {
         let (mut functions, mut log_lines) = (Functions::default(), Vec::new());
         let result = texts.iter().try_for_each(|text| {

@@ -83,7 +83,7 @@ mod tests {
         assert_eq!(keys("LMPOP 99999999999 a LEFT"), [2, 3]);
     }
 
-    /// ACL key rules depend on this position, and GETKEYS must agree with Redis.
+    /// ACL key rules depend on this key position, and COMMAND GETKEYS must agree with Redis.
     #[test]
     fn only_memory_usage_has_a_key() {
         assert_eq!(keys("MEMORY Usage k SAMPLES 0"), [2]);

@@ -29,7 +29,7 @@ impl Server {
         .min()
     }
 
-    /// Whether ticks are currently serializing a snapshot, for a file or for replicas.
+    /// Whether a snapshot is being serialized, for a file or for replicas. False while a script is busy.
     pub fn is_walking(&self) -> bool {
         self.keyspace.is_snapshot_running() && !self.scripting.is_busy()
     }

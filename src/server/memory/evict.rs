@@ -169,7 +169,8 @@ impl Server {
                 self.keyspace.choose_victim(policy, samples, now.wall.as_millis(), &mut pool, &mut self.rng);
             self.eviction.pool = pool;
             let Some((db, key)) = victim else {
-                // What is being freed still counts as used: wait for it before refusing.
+                // Memory awaiting a lazy free still counts as used, so wait for the free to finish before
+                // refusing commands.
                 self.eviction.is_running = self.is_freeing();
                 self.eviction.is_out_of_memory = !self.eviction.is_running;
                 self.log_out_of_memory();

@@ -144,7 +144,7 @@ impl Server {
         if self.config.latency.threshold_ms == 0 { None } else { self.scripting.clock().map(|clock| clock()) }
     }
 
-    /// DEBUG SLEEP: the only command that is slow outside of its handler.
+    /// Records the latency of DEBUG SLEEP, the only command whose time is spent outside its handler.
     pub(crate) fn note_stall(&mut self, now: Now, took: Duration) {
         self.note_if_slow(now, "command", took);
     }

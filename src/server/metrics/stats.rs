@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// Maximum number of distinct error codes that are counted.
 const ERROR_CODES_MAX: usize = 128;
-/// Samples of the rate; INFO shows their mean.
+/// Number of samples kept per rate. INFO shows their mean.
 const RATE_SAMPLES: usize = 16;
 
 #[derive(Clone, Copy, Debug, Default)]

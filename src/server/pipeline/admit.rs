@@ -1,5 +1,6 @@
-//! Admission: the checks that a command must pass before it runs. `Server::check_admission` is the one list, for
-//! requests from clients, commands queued in MULTI and commands called by scripts. The first refusal wins.
+//! Admission: the checks that a command must pass before it runs. `Server::check_admission` applies them to
+//! client requests, commands queued in MULTI and commands called by scripts. The first failing check
+//! determines the error.
 
 use crate::commands::CommandError;
 use crate::resp::command::Command;
@@ -27,7 +28,7 @@ pub(crate) enum Origin {
     Script(ScriptState),
 }
 
-/// What admission needs to know about the calling script.
+/// State of the calling script that the admission checks depend on.
 #[derive(Clone, Copy)]
 pub(crate) struct ScriptState {
     pub is_read_only: bool,
@@ -82,8 +83,8 @@ impl Server {
         Ok(id)
     }
 
-    /// The admission list. The order is that of Redis, which checks permissions first for a client, and last
-    /// for EXEC and scripts. Inlining removes the checks of the other origins from each caller.
+    /// Runs the admission checks in the same order as Redis, which checks permissions first for a client, and
+    /// last for EXEC and scripts. Inlining removes the checks of the other origins from each caller.
     #[inline(always)]
     pub(crate) fn check_admission(
         &mut self,

@@ -240,7 +240,7 @@ impl Server {
         }
     }
 
-    /// Runs a data command's handler and propagates what it did. The reply is the handler's.
+    /// Runs a data command's handler, which writes the reply, and propagates its effects.
     pub(crate) fn call_data(
         &mut self,
         now: Now,

@@ -86,7 +86,7 @@ impl Server {
         }
     }
 
-    /// Databases were replaced as a whole (FLUSHALL, SWAPDB, a full resync).
+    /// Signals that these databases were replaced entirely (FLUSHALL, SWAPDB or a full resync).
     pub(crate) fn touch_databases(&mut self, databases: &[usize]) {
         let keyspace = &self.keyspace;
         self.transactions.touch_databases(databases, |db, key| keyspace.entry(db, key).is_some());

@@ -206,7 +206,7 @@ fn exec(server: &mut Server, session: &mut Session, now: Now, _: &[&[u8]], out: 
     let transaction = server.transactions.by_session.get_mut(&session.id).map(std::mem::take);
     let mut transaction = transaction.unwrap_or_default();
     let dirty = transaction.dirty || expired;
-    // Put the watches back only to take them out of the index.
+    // Restore the watched keys so that `end_transaction` removes them from the watcher index.
     let watched = std::mem::take(&mut transaction.watched);
     if let Some(rest) = server.transactions.by_session.get_mut(&session.id) {
         rest.watched = watched;

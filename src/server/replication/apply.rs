@@ -210,12 +210,13 @@ impl Server {
         Ok(Some(id))
     }
 
-    /// For a command that gave an error or changed nothing: whether it did the same on the master.
+    /// Checks a command that returned an error or changed nothing. Fails unless the same outcome is expected
+    /// on the master.
     fn check_outcome(&self, id: CommandId, reply: &[u8], wrote: bool) -> Result<(), LinkFault> {
         let command = self.table.entry(id).spec.name;
         let is_script = matches!(command, "eval" | "evalsha" | "fcall");
         let reason = match reply.strip_prefix(b"-") {
-            // Also if the script caught the error with `redis.pcall`.
+            // This applies even if the script caught the error with `redis.pcall`.
             _ if self.propagation.script_call_failed => "a command in the script failed",
             Some(error) if is_script && wrote && is_raised_by_script(error) => return Ok(()),
             Some(error) => describe_reply(error),

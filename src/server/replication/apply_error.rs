@@ -6,7 +6,8 @@ use crate::rdb::RdbError;
 
 const NAME_BYTES_MAX: usize = 32;
 
-/// Error texts that quote no argument. Of any other error only the code is shown.
+/// Error texts that quote no argument and are safe to show. Other errors are shown by code only, or
+/// generically if the code is unknown.
 const FIXED_ERRORS: &[&str] = &[
     "ERR syntax error",
     "ERR no such key",
@@ -25,14 +26,15 @@ const ERROR_CODES: &[&str] = &["WRONGTYPE", "BUSYKEY", "BUSYGROUP", "NOGROUP", "
 /// Parts of the messages that the Lua interpreter and the sandbox raise by themselves.
 const INTERPRETER_ERRORS: &[&str] = &["attempt", "Attempt", "bad argument", "memory", "stack overflow"];
 
-/// A malformed stream can put data where a command name belongs.
+/// Returns the name for display, or `?` if it does not look like a command name. A malformed stream can put
+/// user data in that position.
 pub(super) fn command_name(word: &[u8]) -> String {
     let is_name = word.len() <= NAME_BYTES_MAX
         && word.iter().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(byte));
     if is_name { String::from_utf8_lossy(word).into_owned() } else { "?".to_owned() }
 }
 
-/// `error`: an error reply without its leading `-`.
+/// Describes an error reply, given without its leading `-`, without revealing keys or values.
 pub(super) fn describe_reply(error: &[u8]) -> &'static str {
     let known = FIXED_ERRORS.iter().chain(ERROR_CODES).find(|text| error.starts_with(text.as_bytes()));
     known.copied().unwrap_or("an error reply")
@@ -48,10 +50,11 @@ pub(super) fn describe_snapshot(error: &RdbError) -> String {
     }
 }
 
-/// Whether a command stores data only if a condition holds. A master propagates it only if it did, so a replica on
-/// which it changes nothing lacks the write although there was no error.
+/// Whether a command stores data only if a condition holds. A master propagates such a command only if it
+/// stored data. If it changes nothing on a replica, that replica is missing the write even though there was
+/// no error.
 ///
-/// Commands that only remove data are not listed: without an effect they leave the same result.
+/// Commands that only remove data are not listed, because the data is absent either way.
 pub(super) fn is_conditional_write(name: &str) -> bool {
     matches!(
         name,
@@ -74,8 +77,9 @@ pub(super) fn is_conditional_write(name: &str) -> bool {
 
 /// Whether a script raised this error on purpose, with `error()` or by returning an error table.
 ///
-/// Masters before Redis 7 can propagate a script as it was called, also one that wrote and then raised an error. It
-/// stops at the same place here. An error of the interpreter may instead mean that a Lua feature is missing here.
+/// Masters before Redis 7 can propagate a script verbatim, even one that wrote and then raised an error. Such
+/// a script stops at the same point on the replica. An interpreter error may instead mean that this server
+/// lacks a Lua feature.
 pub(super) fn is_raised_by_script(error: &[u8]) -> bool {
     !INTERPRETER_ERRORS.iter().any(|text| memchr::memmem::find(error, text.as_bytes()).is_some())
 }

@@ -57,8 +57,8 @@ impl Backlog {
         self.passed -= gone * BLOCK_BYTES;
     }
 
-    /// All bytes after the first `offset` of the stream, or `None` when some of them are gone or
-    /// were never produced.
+    /// Returns all stream bytes after `offset`, or `None` if some have been evicted or `offset` is beyond the
+    /// end of the stream.
     pub fn since(&self, offset: Offset) -> Option<Vec<u8>> {
         let missing = usize::try_from(self.end.checked_sub(offset)?).ok()?;
         let from = self.passed + self.len.checked_sub(missing)?;
@@ -111,7 +111,7 @@ mod tests {
         assert_eq!((backlog.first_byte_offset(), backlog.len()), (103, 8));
     }
 
-    /// A single growing buffer used up to 262 MB for a 105 MB backlog.
+    /// Regression test: a single growing buffer would use up to 262 MB for a 105 MB backlog.
     #[test]
     fn memory_is_bounded_and_content_matches_stream_tail() {
         let size = 5 * BLOCK_BYTES / 2;

@@ -84,8 +84,8 @@ impl Server {
         let upstream = self.replication.current(generation).ok()?;
         upstream.phase = LinkPhase::Connecting;
         upstream.parser = Parser::default();
-        // The master was demoted, and the sentinels that know this may not know this replica, so announce it
-        // there.
+        // The master was demoted, and the sentinels that know this may not know about this replica. Ask the
+        // former master to list this replica in INFO so that they discover it.
         let stranded = std::mem::take(&mut upstream.should_announce) && !group.is_empty();
         upstream.is_announcing = stranded;
         let (presence_in, is_brief) = (stranded.then_some(group), stranded);
@@ -124,11 +124,13 @@ impl Server {
         }
         let was_syncing = matches!(self.replication.current(generation)?.phase, LinkPhase::Sync { .. });
         let recovery = &mut self.replication.recovery;
-        // No attempt runs during a delay, so a delay means that this attempt's failure is already recorded and logged.
+        // No attempt runs during a retry delay, so a pending delay means that this attempt's failure is
+        // already recorded and logged.
         let is_recorded = !recovery.delay(now.mono).is_zero();
         recovery.link_down(now.mono);
         if was_syncing && !is_recorded {
-            // Each attempt costs the master a snapshot. Valkey aborts every one while it has data that our RDB version cannot hold.
+            // Back off, because each attempt costs the master a snapshot. Valkey aborts every attempt while
+            // it holds data that this server's RDB version cannot represent.
             recovery.back_off(now.mono);
         }
         let upstream = self.replication.current(generation)?;
@@ -156,7 +158,8 @@ impl Server {
         self.replication.recovery.delay(now.mono)
     }
 
-    /// A command from the master was not applied. `is_partial`: its transaction or script had already changed data.
+    /// Handles a command from the master that could not be applied. `is_partial` is set if its transaction or
+    /// script had already changed data.
     pub(super) fn stream_failed(&mut self, now: Now, fault: &LinkFault, is_partial: bool) {
         let replication = &mut self.replication;
         // Replicas receive what was applied in full, and can reconnect once this server has recovered.

@@ -32,7 +32,7 @@ pub struct HandshakeParams {
     pub position: Option<(ReplId, Offset)>,
 }
 
-/// What a supervised server tells the other side about itself.
+/// The identity that a supervised server sends in the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
     pub(crate) group: GroupIdentity,
@@ -205,7 +205,8 @@ impl Handshake {
         send_command(&command)
     }
 
-    /// Any other error means a stock server or an older version, which cannot be checked.
+    /// Describes the conflict if the reply shows that the master is in another group. Errors other than
+    /// WRONGGROUP come from a stock server or an older version, whose group cannot be checked.
     fn other_group(&self, reply: &str) -> Option<String> {
         if let Some(why) = reply.strip_prefix("-WRONGGROUP") {
             return Some(format!("WRONGGROUP{why}"));

@@ -197,7 +197,8 @@ impl Replication {
         }
     }
 
-    /// A replica (or awaiting): it hides expired keys but leaves their deletion to the master.
+    /// Whether this server is a replica or awaits a role. Such a server hides expired keys but leaves their
+    /// deletion to the master.
     pub fn is_replica(&self) -> bool {
         !self.is_master()
     }
@@ -217,7 +218,8 @@ impl Replication {
         }
     }
 
-    /// Why a write is refused now: READONLY (replica, awaiting, no lease for down-after), NOREPLICAS.
+    /// The error for a write, if writes are refused: READONLY on a replica, on a server that awaits a role,
+    /// or on a master that has had no write lease for down-after; NOREPLICAS below `min-replicas-to-write`.
     pub fn refuse_write(&self, now: Now) -> Option<CommandError> {
         if self.is_replica() {
             return Some(READ_ONLY.into());
@@ -235,7 +237,7 @@ impl Replication {
         short.then(|| "NOREPLICAS Not enough good replicas to write.".into())
     }
 
-    /// Why a read is refused now: MASTERDOWN.
+    /// The MASTERDOWN error, if the link to the master is down and stale reads are disabled.
     pub fn refuse_read(&self) -> Option<CommandError> {
         let upstream = self.upstream()?;
         (!self.settings.serve_stale_data && !upstream.is_up()).then(|| {
@@ -369,7 +371,7 @@ impl Replication {
         self.lease_renewed = false;
     }
 
-    /// After a release, writes need no lease.
+    /// Opens the gate after supervision is released, because writes then need no lease.
     pub(crate) fn open_gate(&mut self) {
         self.vouched_until = Instant::ZERO;
         self.gate.open();

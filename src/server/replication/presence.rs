@@ -48,7 +48,7 @@ impl Server {
         self.actions.push(Action::Follow { generation });
     }
 
-    /// Empty unless `generation` is the link order that announces a waiting server.
+    /// The peers to announce this server to. Empty unless `generation` is that of the current presence link.
     pub(crate) fn presence_peers(&self, generation: u64) -> Vec<Address> {
         let presence =
             self.replication.presence.as_ref().filter(|_| self.replication.generation == generation);

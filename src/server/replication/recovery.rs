@@ -1,8 +1,8 @@
-//! What a replica remembers after it failed to apply its master's data: the reason, whether it needs a full sync,
+//! State of a replica after it failed to apply its master's data: the reason, whether it needs a full sync,
 //! and how long to wait before the next attempt.
 //!
-//! A full sync costs the master a snapshot, and the same failure is likely to follow it. So the delay doubles with
-//! each failure, and only a long healthy period resets it.
+//! A full sync costs the master a snapshot, and the same failure is likely to recur. The delay therefore
+//! doubles with each failure, and is reset only by a long healthy period or a different master.
 
 use crate::model::{Address, Epoch};
 use crate::stdx::time::{Duration, Instant};
@@ -20,7 +20,7 @@ pub(crate) struct Recovery {
     error: Option<String>,
     /// The last reason that was logged since the backoff was reset.
     logged: Option<String>,
-    /// A partial resync from this master would meet the same command again.
+    /// A partial resync from this master would replay the failing command.
     needs_full_sync: bool,
     /// Memory holds part of a transaction or script, which the append-only file does not.
     has_partial_write: bool,
@@ -52,7 +52,8 @@ impl Recovery {
         self.retry_at.since(now)
     }
 
-    /// The server was told to follow `master`. Repeating the previous order changes nothing.
+    /// Records that the server was told to follow `master`. The backoff is kept if the master and epoch are
+    /// unchanged.
     pub(crate) fn follow(&mut self, now: Instant, master: &Address, epoch: Epoch) {
         self.link_down(now);
         match self.target.replace((master.clone(), epoch)) {

@@ -148,7 +148,7 @@ impl Replica {
         self.group.as_ref().is_some_and(|group| group.conflicts_with(own))
     }
 
-    /// `own`: the group of this server, if it has one.
+    /// Fails with WRONGGROUP if the replica belongs to a group other than `own`, this server's group.
     pub(super) fn check_group(&self, own: Option<&GroupIdentity>) -> Result<(), CommandError> {
         match own.filter(|own| self.belongs_to_other_group(own)) {
             Some(own) => Err(CommandError::Text(own.wrong_group_error())),
@@ -160,11 +160,12 @@ impl Replica {
         Progress { applied: self.acked, on_disk: self.synced }
     }
 
-    /// What counts for WAIT and WAITAOF on a supervised master at `epoch`.
+    /// The progress that counts for WAIT and WAITAOF on a supervised master at `epoch`.
     ///
-    /// A bundled replica proves with its epoch that no failover has fenced it. A stock replica cannot: after a
-    /// failover it may reconnect to the old master and confirm a write that the new master lacks. No successor is
-    /// promoted while the write lease runs, so only what it confirms during the lease counts.
+    /// A bundled replica proves with its epoch that no failover has fenced it. A stock replica cannot: after
+    /// a failover it may reconnect to the old master and acknowledge a write that the new master lacks. No
+    /// new master is promoted while the write lease is valid, so only acknowledgements received during the
+    /// lease count.
     pub(super) fn progress_at(&self, epoch: Epoch) -> Option<Progress> {
         match self.epoch {
             Some(shown) => (shown == epoch).then(|| self.progress()),

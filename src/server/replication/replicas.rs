@@ -131,7 +131,7 @@ impl Replicas {
         set.iter().filter(|member| self.online().any(|r| r.address == **member && follows(r))).count()
     }
 
-    /// The latest acknowledgement of this replica arrived while the master held the write lease.
+    /// Records that the replica's latest acknowledgement arrived while this master held the write lease.
     pub(super) fn confirm_under_lease(&mut self, session: SessionId) {
         if let Some(replica) = self.by_session.get_mut(&session) {
             replica.under_lease = replica.progress();

@@ -12,7 +12,7 @@ use crate::stdx::time::{Instant, Now};
 const CAPABILITIES: &str = "group-id,supply,down-after,release,shutdown-switchover";
 
 impl Replication {
-    /// Sections Replication and Vedette of INFO.
+    /// Writes the Replication and Vedette sections of INFO.
     pub fn info(&self, now: Now, out: &mut InfoWriter) {
         out.section("Replication");
         match &self.role {
@@ -169,7 +169,7 @@ impl Replication {
             out.field("vedette_state", "cannot be kept");
         }
         if let Some(told) = supervision.told_before {
-            // Load balancers look for `role:master` anywhere in the text.
+            // Not named `..._role`, because load balancers search the whole text for `role:master`.
             out.field("vedette_was", told.name());
         }
         if let Some(history) = supervision.history.as_ref().filter(|_| matches!(self.role, Role::Awaiting)) {

@@ -26,12 +26,13 @@ pub fn new_uuid(rng: &mut Rng) -> String {
 }
 
 impl Server {
-    /// Becomes master on an order, which may come while a failed transaction is only partly applied.
+    /// Becomes master on a sentinel's order or on release. A failed transaction may be only partly applied at
+    /// that time.
     pub(crate) fn promote(&mut self, now: Now) {
         let has_partial_write = self.replication.recovery.has_partial_write();
         self.become_master();
         if has_partial_write {
-            // The append-only file lacks that part, and the writes that follow may depend on it.
+            // The AOF lacks the partly applied transaction, and later writes may depend on it.
             self.invalidate_aof(now);
         }
     }
@@ -149,7 +150,8 @@ impl Server {
     pub(crate) fn disconnect_clients(&mut self, now: Now) {
         let supervisors = &self.replication.supervision.supervisors;
         let until = now.mono + DISCONNECT_DELAY_MAX;
-        // A client that sent SHUTDOWN takes the end of its connection for the end of the process.
+        // A client that sent SHUTDOWN stays connected, because it would interpret a disconnect as the process
+        // having exited.
         let ending = &self.admin.ending;
         self.hub.send_away(until, |session| {
             session.class != Class::Replica

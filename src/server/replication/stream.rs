@@ -34,7 +34,7 @@ pub struct Stream {
     backlog_bytes: usize,
     /// The database last selected in the stream. `None` forces a new SELECT.
     selected: Option<usize>,
-    /// Produced, not yet taken by [`Stream::take_fresh`].
+    /// Bytes appended since the last [`Stream::take_fresh`].
     fresh: Vec<u8>,
     block: BytesMut,
     transit: Transit,
@@ -161,7 +161,7 @@ impl Stream {
         }
     }
 
-    /// What was produced since the last call, for the replicas' connections.
+    /// Takes the bytes appended since the last call, to be sent to replicas.
     pub fn take_fresh(&mut self) -> Bytes {
         if self.fresh.len() >= BLOCK_BYTES {
             return self.transit.carry(std::mem::take(&mut self.fresh));

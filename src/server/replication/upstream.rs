@@ -33,9 +33,10 @@ pub struct Upstream {
     pub phase: LinkPhase,
     pub down_since: Option<Instant>,
     pub last_io: Option<Instant>,
-    /// The master replied NOMASTERLINK, so the next attempt only asks it to list this server.
+    /// The master replied NOMASTERLINK, so the next attempt only asks the master to list this server as a
+    /// replica.
     pub(super) should_announce: bool,
-    /// The current attempt only announces this server, briefly.
+    /// The current connection attempt is a short one that only announces this server to the master.
     pub(super) is_announcing: bool,
     /// The last link error that was logged, and when.
     pub(super) last_logged: Option<(String, Instant)>,

@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 
 /// A supervised server ticks every 100 ms. A much longer gap is a stall of this process, in which no lease could be renewed.
 const TICK_GAP_MAX: Duration = Duration::from_millis(250);
-/// Scripts resume this much later than other writes. A slow script lets the lease expire again, and in a series of them the
-/// replies to the other writes would never leave.
+/// Scripts resume this much later than other writes. A slow script lets the lease expire again, so a series
+/// of slow scripts would keep the replies to other writes from ever being sent.
 const SCRIPT_DELAY: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Default)]
@@ -51,7 +51,7 @@ impl WriteHold {
         self.scripts_resume_at
     }
 
-    /// With a valid lease: takes the sessions that resume now.
+    /// Removes and returns the sessions that resume now. Called only while the lease is valid.
     fn take_due(&mut self, now: Instant) -> Vec<SessionId> {
         let scripts_due = self.scripts_resume_at.take_if(|at| *at <= now).is_some();
         let due = self
@@ -77,7 +77,7 @@ impl WriteHold {
         times_out
     }
 
-    /// The next time without a lease gets the full down-after again.
+    /// Restarts the timeout, so that writes are held for the full down-after the next time the lease expires.
     pub(crate) fn reset_timer(&mut self) {
         (self.waited, self.last_tick, self.timed_out) = (Duration::ZERO, None, false);
     }
@@ -138,8 +138,8 @@ impl Server {
         }
     }
 
-    /// Held requests run again. `then_close`: each connection is closed after its reply, so that the client looks for
-    /// the new master.
+    /// Runs held requests again. With `then_close`, each connection is closed after its reply, so that the
+    /// client looks for the new master.
     pub(crate) fn resume_held_writes(&mut self, then_close: bool) {
         let held = std::mem::take(&mut self.replication.write_hold.sessions);
         self.resume_sessions(held.into_keys(), then_close);

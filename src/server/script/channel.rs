@@ -64,8 +64,8 @@ impl Link {
     /// while a library loads.
     pub fn ask(&self, ask: ScriptRequest) -> Option<ScriptResponse> {
         let yielder = self.yielder.get()?;
-        // SAFETY: set only by `during`, which holds the reference and takes the pointer back before it
-        // returns; Lua's errors do not jump past it, for `run` is a protected call.
+        // SAFETY: the pointer is set only by `during`, which holds the reference and clears the pointer
+        // before it returns. Lua errors cannot jump past `during`, because `run` is a protected call.
         let answer = unsafe { &*yielder }.suspend(ask);
         if matches!(answer, ScriptResponse::Die) {
             self.killed.set(true);

@@ -19,7 +19,7 @@ const DEPTH_MAX: usize = 1000;
 /// Maximum Lua stack slots used per nesting level.
 const SLOTS: c_int = 6;
 
-/// An error as scripts see it; `text` begins with its code.
+/// Builds the error table that scripts see. `text` starts with the error code.
 pub fn error(lua: &Lua, text: &[u8]) -> mlua::Result<Table> {
     let table = lua.create_table_with_capacity(0, 2)?;
     table.raw_set("err", lua.create_string(text)?)?;
@@ -46,7 +46,7 @@ pub fn to_reply(lua: &Lua, value: &Value, script: Protocol, out: &mut Writer<'_>
 
 /// Writes the value on top of the stack without popping it.
 unsafe fn write(state: *mut lua_State, script: Protocol, out: &mut Writer<'_>, depth: usize) {
-    // SAFETY: there is room for what one level needs, and nothing here changes the value.
+    // SAFETY: stack space for one nesting level is reserved first, and nothing here changes the value.
     unsafe {
         if depth > DEPTH_MAX || lua_checkstack(state, SLOTS) == 0 {
             return out.error("ERR reached lua stack limit");
@@ -77,7 +77,7 @@ unsafe fn text<'a>(state: *mut lua_State) -> Option<&'a [u8]> {
 
 /// Pushes a field of the table on top of the stack.
 unsafe fn push_field(state: *mut lua_State, name: &[u8]) {
-    // SAFETY: stack work only.
+    // SAFETY: stack operations only.
     unsafe {
         lua_pushlstring(state, name.as_ptr().cast(), name.len());
         lua_rawget(state, -2);
@@ -87,7 +87,7 @@ unsafe fn push_field(state: *mut lua_State, name: &[u8]) {
 /// Writes the table on top of the stack without popping it. Redis's special fields (`err`, `ok`, `map`, ...)
 /// select the reply type.
 unsafe fn write_table(state: *mut lua_State, script: Protocol, out: &mut Writer<'_>, depth: usize) {
-    // SAFETY: each field is taken off the stack before the next one is looked at.
+    // SAFETY: each field is popped before the next one is read.
     unsafe {
         for (name, kind) in [(&b"err"[..], b'-'), (b"ok", b'+')] {
             push_field(state, name);
@@ -163,7 +163,7 @@ unsafe fn write_pairs(
 
 /// Writes the elements from index 1 up to the first nil.
 unsafe fn write_list(state: *mut lua_State, script: Protocol, out: &mut Writer<'_>, depth: usize) {
-    // SAFETY: stack work only.
+    // SAFETY: stack operations only.
     unsafe {
         let mut count: c_int = 0;
         while count < c_int::MAX {

@@ -86,7 +86,7 @@ unsafe fn ask(state: *mut lua_State, link: &Link) {
 
 /// Reads the arguments: strings unchanged, numbers at full precision.
 unsafe fn read(state: *mut lua_State, args: &mut PackedArgs) -> Result<(), &'static str> {
-    // SAFETY: a string at an index of the stack lives as long as it stays there, and is read without a change.
+    // SAFETY: a string is valid while it stays on the stack, and reading it does not modify it.
     unsafe {
         let count = lua_gettop(state);
         if count == 0 {
@@ -108,7 +108,7 @@ unsafe fn read(state: *mut lua_State, args: &mut PackedArgs) -> Result<(), &'sta
 }
 
 unsafe fn push_text(state: *mut lua_State, text: &[u8]) {
-    // SAFETY: Lua copies it.
+    // SAFETY: Lua copies `text`.
     unsafe { lua_pushlstring(state, text.as_ptr().cast(), text.len()) };
 }
 
@@ -129,7 +129,8 @@ fn bulk<'a>(reply: &mut &'a [u8], length: i64) -> &'a [u8] {
 /// Pushes one value of a reply, following Redis's rules for RESP2 and RESP3. The server wrote the reply, so
 /// it is complete and well-formed. An empty reply becomes nil.
 unsafe fn push(state: *mut lua_State, reply: &mut &[u8]) {
-    // SAFETY: there is room for what one level of a reply needs; Lua copies all that it is given. Slices own nothing.
+    // SAFETY: stack space for one nesting level is reserved first, and Lua copies every string. The locals
+    // are slices, which need no dropping.
     unsafe {
         luaL_checkstack(state, 8, c"a reply is nested too deeply".as_ptr());
         let line = line(reply);
@@ -212,7 +213,7 @@ unsafe fn push(state: *mut lua_State, reply: &mut &[u8]) {
 
 /// Pushes a new table and a field name. The caller pushes the value.
 unsafe fn field(state: *mut lua_State, name: &[u8]) {
-    // SAFETY: stack work only.
+    // SAFETY: stack operations only.
     unsafe {
         lua_createtable(state, 0, 1);
         push_text(state, name);
@@ -222,6 +223,6 @@ unsafe fn field(state: *mut lua_State, name: &[u8]) {
 /// Converts a reply to a Lua value.
 #[cfg(test)]
 pub fn value(lua: &Lua, reply: &[u8]) -> mlua::Value {
-    // SAFETY: what is pushed is what is returned.
+    // SAFETY: the closure pushes exactly one value, which becomes the result.
     unsafe { lua.exec_raw((), |state| push(state, &mut &*reply)) }.unwrap()
 }

@@ -45,7 +45,7 @@ pub struct Machine {
     world: Sandbox,
     stack: Option<DefaultStack>,
     running: Option<Running>,
-    /// Scripts of EVAL by their digest.
+    /// Cached EVAL scripts, by digest.
     pub programs: BTreeMap<Box<str>, super::eval::Program>,
 }
 

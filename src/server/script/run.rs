@@ -41,7 +41,7 @@ pub struct Run {
     pub caller: SessionId,
     /// The caller's protocol, used for the reply.
     pub protocol: Protocol,
-    /// Start time. Keys see this time for the whole script.
+    /// Start time. Key expiry uses this time for the whole script.
     pub now: Now,
     pub began: Instant,
     pub breaths: u32,

@@ -59,7 +59,7 @@ fn sandbox_is_isolated_and_immutable() {
     let mut bench = Fixture::new();
     let id = bench.connect();
     for (script, want) in [
-        // CVE-2022-0543: the package library leads to the system.
+        // CVE-2022-0543: the package library gives access to the operating system.
         ("return package.loadlib('x', 'y')", "nonexistent global variable 'package'"),
         ("return os.execute('true')", "nonexistent global variable 'os'"),
         ("return io.popen('true')", "nonexistent global variable 'io'"),
@@ -71,7 +71,7 @@ fn sandbox_is_isolated_and_immutable() {
         ("return setfenv(1, {})", "nonexistent global variable 'setfenv'"),
         ("return newproxy(true)", "nonexistent global variable 'newproxy'"),
         ("return print(1)", "nonexistent global variable 'print'"),
-        // CVE-2022-24735 and CVE-2025-46818: what all scripts share cannot be replaced by one.
+        // CVE-2022-24735 and CVE-2025-46818: a script cannot modify the tables that all scripts share.
         ("getmetatable('').__index = function() return 1 end", "readonly table"),
         ("setmetatable(_G, {})", "readonly table"),
         ("rawset(_G, 'a', 1)", "readonly table"),
@@ -92,7 +92,7 @@ fn sandbox_is_isolated_and_immutable() {
             "local f = string.dump(function() return 1 end) local n = 0 return load(function() n = n + 1 if n <= #f then return f:sub(n, n) end end)()",
             "attempt to call a nil value",
         ),
-        // CVE-2025-46817: the number of results is not computed past the end of an int.
+        // CVE-2025-46817: the result count must not overflow an int.
         ("return {unpack({}, -2147483648, 2147483647)}", "too many results to unpack"),
         ("return {unpack({1}, 1, 2147483647)}", "too many results to unpack"),
         ("return {unpack({1}, 0, 9007199254740992)}", ""),
@@ -105,7 +105,7 @@ fn sandbox_is_isolated_and_immutable() {
         let reply = bench.eval(id, script);
         assert!(reply.contains(want), "{script}: {reply}");
     }
-    // Everything is as before.
+    // The scripts above left the environment unchanged.
     for (script, want) in [
         ("return type(redis.call)", "$8\r\nfunction\r\n"),
         ("return ('a'):upper() .. string.format('%d', 3) .. tostring(1)", "$3\r\nA31\r\n"),

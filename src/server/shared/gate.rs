@@ -138,8 +138,8 @@ impl Gate {
     /// Decides whether a reply may be sent. Call it immediately before sending. `now` is called only on a
     /// supervised server.
     pub fn passage(&self, hold: Hold, now: impl FnOnce() -> Instant) -> GateDecision {
-        // The deadline is read before the generation: `silence` changes them in that order, so
-        // no reply of an old generation can see an open deadline of the new one.
+        // The deadline is read before the generation. `silence` changes them in the same order, so a reply of
+        // an old generation can never see a valid deadline of the new generation.
         let deadline = self.deadline_us.load(Ordering::Acquire);
         if self.generation.load(Ordering::Acquire) != hold.generation {
             GateDecision::Never

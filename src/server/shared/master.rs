@@ -1,4 +1,4 @@
-//! How REPLICAOF and the sentinels' orders describe a new master.
+//! Arguments that describe a new master in REPLICAOF and in the sentinels' orders.
 
 use crate::commands::CommandError;
 use crate::model::{Address, Offset, ReplId};

@@ -19,7 +19,7 @@ pub const CALL: &str = "vedette-lease-wanted";
 const STOPPING: &[u8] = b">1\r\n$16\r\nvedette-stopping\r\n";
 
 impl Server {
-    /// Lets sentinels tell a clean stop of their master from a crash.
+    /// Notifies the sentinels of a clean shutdown, so that they can distinguish it from a crash.
     pub(crate) fn announce_stopping(&mut self) {
         if !self.is_supervised() || self.replication.is_replica() {
             return;

@@ -27,7 +27,8 @@ pub(crate) use release::Releases;
 pub use released_role::ReleasedRole;
 use std::collections::BTreeSet;
 
-/// The sentinels' own default. It applies until a sentinel sends `DOWNAFTER`, which older ones never do.
+/// Equal to the sentinels' default. It applies until a sentinel sends `DOWNAFTER`, which older versions never
+/// do.
 const DOWN_AFTER_DEFAULT: Duration = Duration::from_secs(5);
 
 /// The current source of the write lease.
@@ -137,7 +138,7 @@ impl Supervision {
         self.epoch > 0
     }
 
-    /// The last sentence of errors that supervision causes.
+    /// The hint that is appended to errors caused by supervision.
     pub(crate) fn release_hint(&self) -> String {
         format!("If the group is no longer monitored, VEDETTE RELEASE {} ends supervision.", self.group)
     }

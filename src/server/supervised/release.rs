@@ -1,7 +1,7 @@
-//! `VEDETTE RELEASE`: the server leaves its group and becomes an ordinary server in its present role.
+//! `VEDETTE RELEASE`: the server leaves its group and becomes an unsupervised server in its current role.
 //!
-//! Sentinels send it with the group's last epoch after `SENTINEL REMOVE`; an operator sends it without one. It takes effect
-//! in memory at once and is answered when the state file is gone.
+//! Sentinels send it with the group's last epoch after `SENTINEL REMOVE`; an operator sends it without an
+//! epoch. It takes effect in memory immediately, and the reply is sent after the state file has been removed.
 
 use super::{AssignedRole, Refusal, Supervision};
 use crate::commands::CommandError;
@@ -13,8 +13,8 @@ use crate::stdx::time::{Duration, Instant, Now};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// How long orders of the removed group may still arrive. They are not refused for good, because a new fleet starts at low
-/// epochs again and may derive the same group id.
+/// How long delayed orders of the removed group are refused. They are not refused permanently, because a new
+/// fleet starts at low epochs again and may derive the same group id.
 const LATE_ORDERS_FOR: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -54,7 +54,8 @@ impl Releases {
 }
 
 impl Server {
-    /// `epoch` is `None` when an operator asks. The caller has checked the group's identity.
+    /// Ends supervision. `epoch` is `None` when an operator sent the command. The caller has checked the
+    /// group's identity.
     pub(super) fn release(
         &mut self,
         session: &mut Session,
@@ -74,7 +75,8 @@ impl Server {
         }
         let name = replication.supervision.group.clone();
         if replication.is_awaiting_role() {
-            // It may have restarted with less data than its replicas, and would overwrite them as an ordinary master.
+            // This server may have restarted with less data than its replicas, and would overwrite their data
+            // as an unsupervised master.
             if epoch.is_some() {
                 return Err(CommandError::Text(format!(
                     "NOROLE this server waits for a role; check its data, then send VEDETTE RELEASE {name}"
@@ -112,7 +114,8 @@ impl Server {
         Ok(())
     }
 
-    /// A server without a role takes the one that it had before its restart, else the configured one.
+    /// The master to follow after the release, or `None` to be a master. A server without a role takes the
+    /// role that it had before its restart, or else the configured one.
     fn master_after_release(&self) -> Option<Address> {
         if !self.replication.is_awaiting_role() {
             return self.replication.upstream().map(|upstream| upstream.master.clone());
@@ -127,7 +130,7 @@ impl Server {
         }
     }
 
-    /// Answers the release with this ticket. Returns false if the ticket belongs to something else.
+    /// Replies to the RELEASE with this ticket. Returns false if the ticket does not belong to a release.
     pub(super) fn release_stored(&mut self, ticket: u64, result: &Result<(), String>) -> bool {
         let Some(session) = self.replication.releases.waiting.remove(&ticket) else { return false };
         let mut reply = Vec::new();

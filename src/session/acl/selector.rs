@@ -28,7 +28,7 @@ pub struct Selector {
     rules: Vec<String>,
     /// Bitmap of allowed commands, computed from the two fields above.
     allowed: [u64; WORDS],
-    /// `+select|0`: a command of which only these first arguments are allowed.
+    /// For rules such as `+select|0`: the allowed first arguments, by command index.
     first_arguments: BTreeMap<usize, Vec<Vec<u8>>>,
 }
 
@@ -153,8 +153,8 @@ impl Selector {
         // The first argument of a command that has no subcommand of that name.
         let (command, argument) = name.split_once('|').ok_or(RuleError::Unknown)?;
         let index = catalogue::find(command).ok_or(RuleError::Unknown)?;
-        // One ACL file serves several versions during an upgrade, so it may allow a subcommand of ours that this
-        // version lacks.
+        // One ACL file serves several versions during an upgrade, so it may allow a SENTINEL or VEDETTE
+        // subcommand that this version lacks.
         if catalogue::subcommands(index).next().is_some() && !matches!(command, "sentinel" | "vedette") {
             return Err(if catalogue::find(command).is_some() && argument.contains('|') {
                 RuleError::FirstArgument

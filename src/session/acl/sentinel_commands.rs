@@ -4,7 +4,8 @@
 //! A subcommand with both read-only and mutating verbs is classified as mutating, and each read-only verb has its
 //! own entry (`sentinel|drill|status`), so that new verbs are restricted by default.
 
-/// `@admin @dangerous @slow`: everything that changes the fleet, and what Redis Sentinel restricts.
+/// Entries in `@admin @dangerous @slow`: every subcommand that changes the fleet, and those that Redis
+/// Sentinel restricts.
 pub(super) const ADMIN: &[&str] = &[
     "sentinel|acknowledge",
     "sentinel|ckquorum",

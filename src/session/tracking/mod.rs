@@ -33,7 +33,7 @@ struct Tracker {
     outbox: Arc<Outbox>,
     protocol: Protocol,
     mode: Mode,
-    /// The session that gets its messages.
+    /// The session that receives this tracker's invalidation messages.
     redirect: Option<(SessionId, Arc<Outbox>)>,
     is_broken: bool,
     /// CLIENT CACHING was sent for the next command.
@@ -142,7 +142,7 @@ impl Tracking {
         }
     }
 
-    /// CLIENT CACHING counts for one command, or for one transaction.
+    /// Clears the CLIENT CACHING flag, which applies to only one command or transaction.
     pub fn command_ended(&mut self, id: SessionId) {
         if let Some(tracker) = self.trackers.get_mut(&id) {
             tracker.caching = false;

@@ -49,7 +49,8 @@ pub(in crate::cli) fn leadership_change(before: &Status, now: &Status) -> Option
     }
 }
 
-/// `None` for an intermediate step, and for an event that the outcome of its failover covers.
+/// Describes one event. Returns `None` for an intermediate step, and for an event that the outcome line of
+/// its failover already covers.
 fn describe(event: &Event, now: &Status, naming: Naming) -> Option<String> {
     // An event about a sentinel is repeated for every group.
     if event.detail("same_as").is_some() {

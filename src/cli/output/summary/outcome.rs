@@ -49,7 +49,8 @@ pub(in crate::cli) fn settled_at_ms(incident: &Incident) -> Option<u64> {
     kinds.find_map(|kind| incident.step(kind)).map(|step| step.at_ms)
 }
 
-/// What happened to the old master. `None` if it was still serving when an operator asked for the change.
+/// Describes how the old master failed. Returns `None` if it was still serving when an operator requested the
+/// switchover.
 fn master_failure(incident: &Incident) -> Option<&'static str> {
     let evidence = incident.evidence.as_ref();
     if !incident.was_lost() && !evidence.is_some_and(|evidence| evidence.was_lost) {
@@ -73,12 +74,13 @@ fn loss_if_promoted(incident: &Incident, status: &Status) -> String {
         return format!("confirmed writes may be lost: {risk}");
     }
     let missing_bytes = loss.divergent_bytes.max(loss.bytes_at_least);
-    // A restarted master is stopped and read too, but its offset says nothing about what it lost.
+    // The offset of a restarted master is also read after it is stopped, but it does not show which writes
+    // the restart lost.
     if master_failure(incident).is_none() && loss.master_stopped && missing_bytes == Some(0) {
         return "no acknowledged write lost".to_owned();
     }
     let is_safe = status.groups.iter().any(|group| group.name == incident.group && group.mode == "safe");
-    // Without frozen copies, the role was changed from outside and the promotion rule was not applied.
+    // If no replica was frozen, the role was changed externally and the promotion rule was not applied.
     let rule_was_met = loss.waits_kept == Some(true) && !incident.copies.is_empty();
     let claim = if is_safe && rule_was_met && incident.cause != "forced" {
         "no confirmed write lost"

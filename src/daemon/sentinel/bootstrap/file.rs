@@ -17,7 +17,7 @@ const VERSION: u64 = 1;
 
 pub(super) struct Directory {
     path: PathBuf,
-    /// Locked as long as this lives.
+    /// Holds the directory lock until dropped.
     _lock: File,
 }
 

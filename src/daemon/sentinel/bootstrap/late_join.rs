@@ -21,7 +21,8 @@ pub(super) fn stored_id(dir: &Path) -> Result<Option<NodeId>, Fatal> {
     Ok(snapshot.filter(|snapshot| snapshot.index > 0).map(|_| found))
 }
 
-/// Without a `host`, the committed address stays in force.
+/// Sets the node ID and, if `host` is given, this sentinel's address. Otherwise the committed address is
+/// kept.
 pub(super) fn configure(config: &mut SentinelConfig, id: NodeId, host: Option<String>) {
     let own = host.map(|host| PeerConfig { id, address: Address::new(host, port(config)) });
     config.id = id;

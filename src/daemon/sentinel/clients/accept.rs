@@ -1,5 +1,5 @@
-//! Accepts connections and tells clients from peers by the first byte. The loop reads all further client
-//! input (`net::served`).
+//! Accepts connections and distinguishes clients from peers by the first byte. The loop reads all further
+//! client input (`net::served`).
 
 use super::CLIENTS_MAX;
 use crate::net::listener::{handshakes_max, keep_alive};
@@ -30,7 +30,8 @@ pub(crate) struct NewClient {
     pub(crate) from: SocketAddr,
 }
 
-/// Accepts connections until the process exits. Each holds a `silent` permit until it sends its first byte.
+/// Accepts connections until the process exits. Each holds one of the `pending_permits` until it sends its
+/// first byte.
 pub(crate) async fn accept(
     listener: TcpListener,
     tls: Option<Arc<Acceptor>>,

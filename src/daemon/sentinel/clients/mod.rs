@@ -46,7 +46,8 @@ pub(super) trait Source {
     fn masters(&mut self, protocol: Protocol) -> &[u8];
     /// The address of a group's master, if this sentinel may report it.
     fn master_of(&self, group: &[u8]) -> Option<Cow<'_, Address>>;
-    /// Whether a question about this group (`None`: all groups) should wait, because the majority may be back soon.
+    /// Whether a query for this group (`None`: all groups) should wait, because quorum contact may return
+    /// soon.
     fn awaits_majority(&self, group: Option<&[u8]>) -> bool;
     fn status_json(&mut self) -> Vec<u8>;
     fn ledger(&self) -> &Ledger;
@@ -61,7 +62,7 @@ const AUTH_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) const CLIENTS_MAX: usize = 10_000;
 const OUTPUT_BYTES_MAX: usize = 32 << 20;
 const PUBSUB_BYTES_MAX: usize = 8 << 20;
-/// No SENTINEL command needs more; an operator's longest line is far below it.
+/// Far above the size of any legitimate SENTINEL command.
 const LIMITS: Limits = Limits {
     args_max: 4096,
     bulk_bytes_max: 64 * 1024,

@@ -118,7 +118,8 @@ impl Source for ReplySource<'_> {
         {
             return false;
         }
-        // Groups in available mode are answered without a majority. An unknown group may only be unknown so far.
+        // Groups in available mode are answered without a majority. An unknown group waits, because this
+        // sentinel may not have applied the entry that adds it yet.
         let ledger = self.core.ledger();
         match group {
             Some(name) => {
@@ -143,7 +144,7 @@ impl Source for ReplySource<'_> {
     }
 
     fn status_json(&mut self) -> Vec<u8> {
-        // Every key of a status is text, so writing it cannot fail.
+        // All map keys in a status are strings, so serialization cannot fail.
         serde_json::to_vec(&self.status()).unwrap_or_default()
     }
 

@@ -16,7 +16,8 @@ use crate::stdx::time::Now;
 pub(super) enum Waiting {
     /// The leader's reply, or ACL file I/O. `count` is the integer reply of SENTINEL RESET.
     Answer { count: Option<i64> },
-    /// The leader's answer to one of several commands. The rest follows only if it succeeds.
+    /// The leader's reply to one command of a sequence. The remaining commands are submitted only if it
+    /// succeeds.
     Sequence { rest: std::vec::IntoIter<Command>, log_level: Option<String> },
     /// Contact with the majority, after a start or during an election.
     Majority,
@@ -112,7 +113,7 @@ impl Request<'_> {
                     Some(group) => incidents.of(group).collect(),
                     None => incidents.iter().collect(),
                 };
-                // Every key of a record is text, so writing it cannot fail.
+                // All map keys in an incident are strings, so serialization cannot fail.
                 reply.bulk(&serde_json::to_vec(&chosen).unwrap_or_default());
                 None
             }
@@ -160,7 +161,8 @@ fn is(arg: &[u8], names: &[&str]) -> bool {
     names.iter().any(|name| arg.eq_ignore_ascii_case(name.as_bytes()))
 }
 
-/// Discovery commands wait out an election, because some clients never ask a second sentinel.
+/// Whether the request must wait for quorum contact. Discovery commands wait during an election, because some
+/// clients never ask a second sentinel.
 fn awaits_majority(argv: &[&[u8]], source: &dyn Source) -> bool {
     is(argv[0], &["SENTINEL"])
         && match argv[1..] {
@@ -172,8 +174,8 @@ fn awaits_majority(argv: &[&[u8]], source: &dyn Source) -> bool {
         }
 }
 
-/// Answers what clients send on every new connection without collecting facts about every group each time.
-/// Returns false for any other request.
+/// Answers the commands that clients send on every new connection, without building a snapshot of all groups
+/// each time. Returns false for any other request.
 fn answer_frequent(argv: &[&[u8]], source: &mut dyn Source, reply: &mut Writer<'_>) -> bool {
     match *argv {
         [name, ..] if is(name, &["PING"]) => {

@@ -1,8 +1,9 @@
-//! Shares the loop between the core's timers, its inputs and clients, also when the CPU cannot keep up.
+//! Divides the loop's time between the core's timers, its inputs and clients, even when the CPU is
+//! overloaded.
 //!
 //! The core runs every due timer after most inputs. On an overloaded machine new timers are due each time the
-//! clock is read, so one input per clock reading would starve all others. Events of peers and data servers are
-//! therefore collected first and handed over with one reading.
+//! clock is read, so handling one input per clock reading would starve the other inputs. Events from peers
+//! and data servers are therefore collected first and passed to the core with a single clock reading.
 
 use super::sources::LoopInput;
 use crate::daemon::process::clock;
@@ -17,9 +18,9 @@ use std::collections::VecDeque;
 const PEER_EVENTS_MAX: usize = 256;
 /// Enough for a reply from every server of a large fleet.
 const LINK_EVENTS_MAX: usize = 2048;
-/// Client requests and other inputs that are handled as they are collected.
+/// Maximum client requests and other inputs per batch. They are handled immediately instead of being queued.
 const OTHERS_MAX: usize = 64;
-/// Collecting may take as long as the core's last turn took, within these bounds.
+/// Collecting a batch may take as long as processing the previous one took, within these bounds.
 const TIME_MIN: Duration = Duration::from_millis(1);
 const TIME_MAX: Duration = Duration::from_millis(100);
 
@@ -33,11 +34,12 @@ pub(crate) struct Batch {
 impl Shell {
     /// Hands the batch to the core and runs its timers.
     pub(crate) fn run_batch(&mut self, now: Now) -> Result<(), Fatal> {
-        // Peers first, so that a heartbeat that has arrived counts before the election timer does.
+        // Handle peer events first, so that a received heartbeat resets the election timer before it fires.
         for event in std::mem::take(&mut self.batch.peers) {
             self.peer(now, event)?;
         }
-        // While a timer is overdue, every reply makes the core check all servers for a pause of this process.
+        // Run the timers before the replies: while a timer is overdue, each reply makes the core assume that
+        // this process was paused and check all servers.
         self.tick(now)?;
         while let Some(event) = self.batch.links.pop_front() {
             self.link(now, event)?;
@@ -45,7 +47,7 @@ impl Shell {
         self.tick(now)
     }
 
-    /// Also drops the link's collected events, which a new link to the same address must not receive.
+    /// Removes the link and its collected events, which a new link to the same address must not receive.
     pub(crate) fn unwatch(&mut self, instance: &Address) {
         self.links.remove(instance);
         self.batch.links.retain(|event| event.whom() != instance);
@@ -58,13 +60,14 @@ impl Shell {
         }
     }
 
-    /// Waits for an input, then takes what else has arrived. `now` is the start of the turn that ends here.
+    /// Waits for an input, then collects any others that are ready. `now` is the start of the current loop
+    /// iteration.
     pub(crate) async fn collect_batch(&mut self, now: Now) -> Result<(), Fatal> {
         let busy = clock::mono().since(now.mono);
         let mut next = Some(self.next_input(now).await);
         let deadline = clock::mono() + busy.clamp(TIME_MIN, TIME_MAX);
-        // Sockets are noticed, and peer links written, only while this task yields. After a long turn that must
-        // not wait until the loop is idle.
+        // The runtime polls sockets and writes to peer links only while this task yields. After a long
+        // iteration, yield now instead of waiting until the loop is idle.
         let behind = busy > TIME_MIN;
         if behind {
             tokio::task::yield_now().await;
@@ -85,7 +88,8 @@ impl Shell {
                 next = self.try_next_input().await;
             }
         }
-        // Clients may have used up the turn. What is already read from peers and servers does not wait for them.
+        // Clients may have used up the time budget. Add the events already read from peers and servers
+        // anyway, so that clients cannot delay them.
         let room = PEER_EVENTS_MAX.saturating_sub(self.batch.peers.len());
         self.batch.peers.extend(std::iter::from_fn(|| self.peer_events.try_recv().ok()).take(room));
         let room = LINK_EVENTS_MAX.saturating_sub(self.batch.links.len());

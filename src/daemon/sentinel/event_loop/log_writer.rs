@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::thread::JoinHandle;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// How many writes are durable since the start. Nothing follows an error.
+/// The number of writes made durable since start-up. An error is the last report.
 pub(crate) type Progress = Result<u64, AppendError>;
 
 enum Job {
@@ -65,7 +65,7 @@ impl Drop for LogWriter {
     }
 }
 
-/// Everything that was queued during one commit goes into the next one, so a slow disk builds no backlog.
+/// Writes all jobs queued during one commit in the next commit, so that a slow disk builds no backlog.
 fn write(
     mut log: RaftLog,
     queue: &Receiver<Job>,

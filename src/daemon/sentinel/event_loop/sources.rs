@@ -159,7 +159,7 @@ impl Shell {
             while let Some(source) = self.sources.woken.pop() {
                 let waker = self.sources.wakers[source as usize].clone();
                 if let Poll::Ready(input) = self.poll_source(source, &mut Context::from_waker(&waker)) {
-                    // There may be more.
+                    // The source may have more input, so poll it again.
                     waker.wake();
                     return Poll::Ready(input);
                 }

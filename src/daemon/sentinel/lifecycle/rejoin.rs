@@ -13,10 +13,11 @@ use crate::sentinel::ledger::decision::{Entry, LOG_VERSION};
 use crate::sentinel::ledger::{BadSnapshot, Ledger};
 use tokio::task::JoinSet;
 
-/// `--join` sets the log of another node id aside. That must not happen to a log with newer content,
-/// which the storage layer cannot recognize: the snapshot and the entries are opaque to it.
+/// Fails if the log was written by a newer version. `--join` moves the log of another node ID aside, which
+/// must not happen to such a log. The storage layer cannot detect this, because the snapshot and the entries
+/// are opaque to it.
 pub(crate) fn refuse_newer_log(config: &SentinelConfig) -> Result<(), Fatal> {
-    // Opening would create a missing log, and the real open would then not find it fresh.
+    // Opening would create a missing log, and start-up would then not recognize it as new.
     if !raft_log::exists(&config.dir) {
         return Ok(());
     }

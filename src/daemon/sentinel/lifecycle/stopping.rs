@@ -25,7 +25,7 @@ impl Transfer {
 }
 
 impl Shell {
-    /// Advances a stop that was asked for. Returns whether the process may exit now.
+    /// Advances a requested shutdown. Returns whether the process may exit now.
     pub(crate) fn advance_stop(&mut self, now: Now) -> Result<bool, Fatal> {
         let leads = self.core.role() == Role::Leader;
         if let Some(reason) = self.stopping.take().filter(|_| self.transfer.is_none()) {

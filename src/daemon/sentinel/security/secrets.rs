@@ -22,7 +22,7 @@ pub(crate) struct Secrets {
     pub sentinel_pass: Option<Secret>,
     /// By group name.
     pub masters: BTreeMap<String, Auth>,
-    /// By name.
+    /// By webhook name.
     pub webhooks: BTreeMap<String, WebhookSecrets>,
     /// The text of `aclfile`.
     pub users: Option<Secret>,

@@ -15,7 +15,7 @@ pub(crate) struct Voters {
 }
 
 impl Voters {
-    /// Whether anything changed.
+    /// Copies the core's bindings. Returns whether they changed.
     pub(crate) fn update(&self, core: &Sentinel) -> bool {
         let (new, mut known) = (core.bindings(), self.bindings.lock());
         let changed = *known != new;

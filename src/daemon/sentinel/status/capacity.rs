@@ -9,11 +9,12 @@ use crate::stdx::time::{Duration, Instant};
 use slog::{Logger, warn};
 use std::collections::BTreeSet;
 
-/// Connections that have not sent a byte yet.
+/// Maximum connections that have not sent a byte yet.
 const SILENT_MAX: usize = 10_000;
-/// The least that the Raft log, listeners, peers and a few clients need.
+/// The minimum needed for the Raft log, listeners, peers and a few clients.
 const OTHER_DESCRIPTORS: usize = 32;
-/// Most replicas are discovered after the start, so room is requested for full fleets with groups of this size.
+/// Most replicas are discovered after start-up, so descriptors are requested for the maximum number of
+/// groups, each with this many servers.
 const SERVERS_PER_GROUP: usize = 4;
 const LINES_PER_CHECK: usize = 32;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,7 +24,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Descriptors {
     pub(crate) clients: usize,
     pub(crate) silent: usize,
-    /// One for each monitored server; the Raft log, peers and webhooks share them.
+    /// Descriptors for links, one per monitored server. The Raft log, peers and webhooks also use this share.
     links: usize,
 }
 
@@ -77,7 +78,8 @@ impl LimitWarnings {
                 self.links
             ));
         }
-        // One line for many warnings: the logger drops lines that arrive faster than it can write them.
+        // Join several warnings per line, because the logger drops lines that arrive faster than it can write
+        // them.
         let new: Vec<&str> = current.difference(&self.logged).map(String::as_str).collect();
         for batch in new.chunks(new.len().div_ceil(LINES_PER_CHECK).max(1)) {
             warn!(logger, "{}", batch.join(". "));

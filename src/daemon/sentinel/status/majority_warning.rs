@@ -1,4 +1,5 @@
-//! The log line of a sentinel that stays without its majority: one per outage, and none for an ordinary election.
+//! Logs a warning when a sentinel stays without quorum contact: once per outage, and not for an ordinary
+//! election.
 
 use crate::model::recovery::REMEDY;
 use crate::stdx::time::{Duration, Instant};

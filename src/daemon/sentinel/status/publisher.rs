@@ -1,7 +1,7 @@
 //! Builds the status snapshot for the HTTP thread and for systemd.
 //!
-//! This is all that the Raft thread contributes to HTTP reads. The work does not depend on the number of
-//! requests, and each turn of the loop does a bounded part of it.
+//! This is the only work that the sentinel loop does for HTTP reads. It does not depend on the number of
+//! requests, and each loop iteration does a bounded part of it.
 
 use crate::daemon::delivery::alert_sender::merge_status;
 use crate::daemon::process::clock;
@@ -13,8 +13,9 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 const GROUPS_PER_SLICE: usize = 32;
-/// A turn reads one slice, and more until this fraction of the turn's time so far is used. With one slice per
-/// turn, the few long turns of an overloaded sentinel would never complete a snapshot.
+/// Each loop iteration reads one slice of groups, then more for up to `1 / TURN_FRACTION` of the time that
+/// the iteration has taken so far. With only one slice per iteration, an overloaded sentinel, whose
+/// iterations are few and long, would never complete a snapshot.
 const TURN_FRACTION: u32 = 4;
 /// The pause after a snapshot, as a multiple of its cost. A burst of events in a large fleet would
 /// otherwise keep the loop building snapshots.
@@ -27,16 +28,18 @@ pub(crate) struct Publisher {
     requested: bool,
     paused_until: Instant,
     draft: Option<Draft>,
-    /// Whether the sentinel was fresh at the previous turn.
+    /// Whether the sentinel had quorum contact in the previous loop iteration.
     was_fresh: bool,
-    /// The sentinel has been fresh at every turn since the published snapshot was begun.
+    /// Whether the sentinel has had quorum contact in every loop iteration since it began the published
+    /// snapshot.
     published_is_fresh: bool,
 }
 
 struct Draft {
-    /// In the order of their names.
+    /// Sorted by name.
     groups: Vec<GroupStatus>,
-    /// Groups that were read without a majority may be out of date even if it is back by the last turn.
+    /// Groups read without quorum contact may be stale, even if contact returns before the snapshot is
+    /// complete.
     fresh_throughout: bool,
     cost: Duration,
 }
@@ -54,7 +57,7 @@ impl Publisher {
         }
     }
 
-    /// Asks for a snapshot that is begun after this call.
+    /// Requests a snapshot that starts after this call.
     pub(crate) fn request(&mut self) {
         self.requested = true;
     }
@@ -63,7 +66,7 @@ impl Publisher {
         (self.draft.is_some() || self.requested).then_some(self.paused_until)
     }
 
-    /// Does one turn's work. Returns the snapshot if one was completed and published.
+    /// Does one loop iteration's share of the work. Returns the snapshot if one was completed and published.
     pub(crate) fn advance(
         &mut self,
         turn_began: Instant,
@@ -111,7 +114,8 @@ impl Publisher {
             }
         }
         if self.published_is_fresh {
-            // A fresh sentinel has a turn at every heartbeat, which is shorter than this.
+            // With quorum contact, the loop runs at every heartbeat, which is more often than the minimum
+            // election timeout.
             self.freshness.renew(Duration::from_millis(core.config().raft.election_milliseconds_min));
         }
         published

@@ -29,7 +29,8 @@ impl PeerLinks {
 }
 
 impl Shared {
-    /// A join request is answered by the core, anything else with the bootstrap statement.
+    /// Answers a one-shot request. The sentinel core answers a join request; any other request gets the
+    /// bootstrap statement.
     pub(super) async fn answer(&self, connection: PeerConnection, source: Option<IpAddr>) {
         let respond = |question: &[u8]| {
             let request = JoinRequest::decode(question);

@@ -105,7 +105,7 @@ struct Shared {
     joins: AtomicBool,
     /// Addresses with a join request under way.
     join_targets: Mutex<BTreeSet<Address>>,
-    /// Ends the pause after a refusal, because the verdict may be different now.
+    /// Ends the retry delay after a refusal, because the admission check may now give a different result.
     redial: Notify,
     statement: Mutex<Vec<u8>>,
     check: Arc<Check<'static>>,
@@ -128,7 +128,7 @@ pub struct PeerLinks {
 }
 
 impl PeerLinks {
-    /// Starts dialling. To be called on a tokio runtime.
+    /// Starts dialling. Must be called within a tokio runtime.
     pub fn start(settings: LinkSettings, events: mpsc::Sender<LinkEvent>) -> Self {
         let LinkSettings { identity, secret, way, peers, join, statement, check } = settings;
         let shared = Arc::new(Shared {
@@ -175,7 +175,8 @@ impl PeerLinks {
         }
     }
 
-    /// The daemon's check has changed: closes the links that it refuses now, and dials the missing ones at once.
+    /// Call when the daemon's admission check has changed. Closes the links that it now refuses, and dials
+    /// the missing ones immediately.
     pub(crate) fn recheck(&self) {
         let peers: Vec<Hello> = self.shared.live.lock().values().map(|link| link.peer.clone()).collect();
         for peer in peers.iter().filter(|peer| (self.shared.check)(peer).is_err()) {
@@ -189,7 +190,7 @@ impl PeerLinks {
         self.shared.joins.store(true, Ordering::Relaxed);
     }
 
-    /// Links to whichever member answers at `address`, unless there is a link to it already.
+    /// Connects to the member at `address`, unless a link to that member already exists.
     pub(crate) fn dial_hint(&self, address: Address) {
         let shared = Arc::clone(&self.shared);
         let Ok(permit) = Arc::clone(&shared.handshake_slots).try_acquire_owned() else { return };

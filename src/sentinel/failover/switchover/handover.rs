@@ -115,9 +115,9 @@ impl FailoverAttempt {
         Some(&old_master.run_id) == view.group.run_id.as_ref()
     }
 
-    /// Stops a stock master that cannot be paused by freezing it. From Redis 7 on it still sends its replicas
-    /// what it has. If the switchover is rolled back, `unfreeze_master` restores its role. Returns true once
-    /// its final offset is the goal.
+    /// Stops a stock master that cannot be paused by freezing it. Redis 7 and later still send buffered
+    /// writes to the replicas. If the switchover is rolled back, `unfreeze_master` restores its role. Returns
+    /// true once its final offset is recorded as the standby's target.
     fn freeze_master(&mut self, view: &GroupView, out: &mut Output) -> bool {
         if self.stopped_master.is_some() {
             return true;

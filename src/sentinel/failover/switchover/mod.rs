@@ -40,7 +40,7 @@ pub(super) struct SwitchoverAttempt {
     began_here: bool,
     /// The master was lost, or a forced switchover timed out, so this continues as an unplanned failover.
     unplanned: bool,
-    /// Since when writes may be paused.
+    /// When this leader began to stop writes. The pause limit counts from here.
     stopped_since: Option<Instant>,
     pause_sent_at: Option<Instant>,
     /// When the master answered CLIENT PAUSE.
@@ -86,7 +86,8 @@ impl Failover {
         self.standby.as_ref().map(|standby| &standby.address).or(self.target.as_ref())
     }
 
-    /// The pause, the master's offset, the standby's offset and the fence take a round trip each.
+    /// The longest allowed write pause. The default scales with the round-trip time, because pausing, reading
+    /// the master's offset, reading the standby's offset and fencing each take a round trip.
     fn pause_limit(&self, attempt: &FailoverAttempt) -> Duration {
         if self.timeout_ms == 0 {
             attempt.timeout(PAUSE_LIMIT, 10)

@@ -11,7 +11,8 @@ use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::rule::{Corrections, GroupView, Output};
 use crate::stdx::time::{Duration, Instant};
 
-/// The master repeats the request every 100 ms. Without it, the shutdown was aborted or is over.
+/// The master repeats its request every 100 ms. If none arrives for this long, the shutdown was aborted or
+/// has finished.
 const REQUEST_VALID_FOR: Duration = Duration::from_secs(1);
 /// Time to get fresh INFO from the replicas before the request is declined for lack of a successor.
 const SUCCESSOR_WAIT: Duration = Duration::from_secs(1);

@@ -10,18 +10,18 @@ use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::{Duration, Instant};
 
-/// A PUBLISH that is unanswered for this long, beyond two round trips, is taken to be held by a pause.
+/// A PUBLISH that is unanswered for this long plus 2 round trips is assumed to be blocked by a pause.
 const PUBLISH_LIMIT: Duration = Duration::from_millis(100);
 const PUBLISH_LIMIT_MAX: Duration = Duration::from_millis(900);
-/// How long a master must have run without answering or writing before it is taken to be paused.
+/// How long a live master must neither reply nor write before it is assumed to be paused.
 const QUIET_MIN: Duration = Duration::from_secs(1);
 /// Bytes of a PING in the replication stream. Every write is longer.
 const PING_BYTES: Offset = 14;
 
-/// Whether the replication stream carries nothing but pings.
+/// Detects a replication stream that carries only PINGs.
 #[derive(Debug, Default)]
 pub(super) struct StreamWatch {
-    /// The highest offset of a replica, and since when it has grown by pings only.
+    /// The highest replica offset, and the time since which only PINGs have advanced it.
     quiet: Option<(Offset, Instant)>,
     pinged: bool,
 }
@@ -35,18 +35,20 @@ impl StreamWatch {
         }
     }
 
-    /// A ping shows that the master runs, which tells a pause from a long command that may yet write.
+    /// A PING shows that the master's event loop is running, which distinguishes a pause from a slow command
+    /// that may still write.
     fn is_idle(&self, now: Instant) -> bool {
         self.pinged && self.quiet.is_some_and(|(_, since)| now.since(since) >= QUIET_MIN)
     }
 }
 
 impl FailoverAttempt {
-    /// The master runs, answers nothing and takes no writes. Its replicas then have all that it has, and it can be
-    /// replaced like a failed master.
+    /// Whether the master is alive but neither replies nor accepts writes, as under `CLIENT PAUSE ... ALL`.
+    /// Its replicas then hold all its data, so it can be replaced like a failed master.
     pub(super) fn is_paused_entirely(&mut self, view: &GroupView) -> bool {
         let answered = view.master().and_then(|master| master.answered_at);
-        // It may merely be unreachable. Then only `min-replicas-to-write` stops it when its replicas leave.
+        // The master may just be unreachable from here. In that case only `min-replicas-to-write` stops its
+        // writes once its replicas are repointed.
         let needs_replicas =
             view.group.managed.get(&view.group.master).is_some_and(|set| set.value.count > 0);
         if !needs_replicas || answered.is_some_and(|at| at > self.since) {
@@ -62,7 +64,8 @@ impl FailoverAttempt {
     }
 }
 
-/// No PUBLISH is sent during a failover, so a new connection is not held.
+/// Closes the link to the master if a pause blocks a PUBLISH on it. No PUBLISH is sent during a failover, so
+/// the new connection stays usable.
 pub(super) fn unblock_master_link(view: &GroupView, out: &mut Output) {
     let Some(master) = view.master() else { return };
     let limit = PUBLISH_LIMIT + Duration::from_micros(master.probe.round_trip_us.unwrap_or(0)) * 2;

@@ -1,5 +1,6 @@
-//! The reply to a plain `SENTINEL FAILOVER`. Stop hooks take OK to mean that the master moves, so the reply waits for the
-//! outcome. With TO, TIMEOUT or FORCE the reply comes when the switchover begins, and the caller follows its events.
+//! Defers the reply to a plain `SENTINEL FAILOVER` until the outcome is known, because container stop hooks
+//! take OK to mean that the master has changed. With TO, TIMEOUT or FORCE the reply is sent when the
+//! switchover begins, and the caller follows its events.
 
 use crate::model::Epoch;
 use crate::model::event::{Event, EventKind};
@@ -21,7 +22,7 @@ struct Waiting {
     error: Option<String>,
 }
 
-/// At most one per group, since a group has one failover at a time.
+/// Deferred replies. There is at most one per group, because a group runs one failover at a time.
 #[derive(Debug, Default)]
 pub(crate) struct FailoverReplies {
     waiting: Vec<Waiting>,
@@ -44,7 +45,8 @@ impl FailoverReplies {
             _ => None,
         });
         let Some((group, epoch)) = begun else { return false };
-        // The follower's wait also covers this commit and a round trip, which takes no longer.
+        // The follower's timeout also covers this commit and a round trip, and a round trip takes no longer
+        // than a commit.
         let until = now + WAIT_LIMIT.saturating_sub(commit_latency * 2);
         self.waiting.push(Waiting { group, epoch, reply_to, until, error: None });
         true

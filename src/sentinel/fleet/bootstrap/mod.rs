@@ -78,7 +78,7 @@ pub enum Input {
     },
 }
 
-/// Carried out in the order pushed.
+/// Actions for the caller, which must run them in order.
 #[derive(Debug, PartialEq)]
 pub enum Action {
     /// Exchange statements with the sentinel at this address.
@@ -249,7 +249,7 @@ impl Bootstrap {
         }
     }
 
-    /// Step 3.
+    /// Step 3: completes bootstrap once all members have promised. Returns a progress message while it waits.
     fn await_promises(
         &mut self,
         fresh: &[(Address, Statement)],
@@ -281,7 +281,8 @@ impl Bootstrap {
         ))
     }
 
-    /// Steps 1 and 2.
+    /// Steps 1 and 2: agrees on the member set and promises to join it. Returns a progress message while it
+    /// waits.
     fn gather(
         &mut self,
         now: Instant,

@@ -95,9 +95,9 @@ impl Leadership {
         self.since = self.since.map(|at| at + pause);
     }
 
-    /// Log versions below the base level have no feature level to protect them, so such a sentinel should
-    /// lead while it is present. The offer is time-limited, because a fleet without a leader monitors
-    /// nothing.
+    /// Decides whether a new leader takes over or transfers leadership. Log versions below the base level
+    /// have no feature level to protect them, so a connected sentinel with such a version should be the
+    /// leader. Transfer attempts are time-limited, because a fleet without a leader monitors nothing.
     pub(crate) fn takeover_step(
         &mut self,
         now: Instant,
@@ -163,7 +163,8 @@ impl Leadership {
         commit: u64,
         raft: &RaftConfig,
     ) -> Duration {
-        // A stamp from before a reboot can lie in the future, and would keep this sentinel fresh until then.
+        // A timestamp from before a reboot can be in the future, and would keep this sentinel fresh until
+        // then.
         self.heartbeats.heard(echo_us.min(now.as_micros()), confirmed_ms_ago, commit);
         self.heartbeats.measure_lag(now);
         // Each of the two round trips in the lag also waits for the next heartbeat.
@@ -171,8 +172,8 @@ impl Leadership {
     }
 
     /// As leader, records an acknowledgement in the current term and passes a new round trip to Raft. Returns
-    /// the heartbeat's send time. That time dates the sender's views, because the acknowledgement may have been
-    /// queued in a socket.
+    /// the heartbeat's send time. The sender's views get that timestamp, because the acknowledgement may have
+    /// been queued in a socket.
     pub(crate) fn on_heartbeat_ack(
         &mut self,
         now: Instant,

@@ -24,7 +24,7 @@ const LIVENESS: Duration = Duration::from_secs(3);
 /// How long an assigned id is kept for the sentinel that asked for it.
 const RESERVATION: Duration = Duration::from_secs(10);
 
-/// What the leader remembers of recent requests.
+/// The leader's record of recent join requests.
 #[derive(Debug, Default)]
 pub(super) struct RecentRequests {
     /// The last request of each admitted incarnation: its only sign of life until it has a link.
@@ -144,13 +144,13 @@ impl MembershipManager {
         }
     }
 
-    /// From now on the link shows whether this incarnation runs.
+    /// Drops the recorded request, because the peer link now shows whether this incarnation is running.
     pub(crate) fn note_linked(&mut self, id: NodeId) {
         self.requests.admitted.remove(&id);
     }
 
-    /// A sentinel started with `bootstrap-expect` has no id. It gets that of a member that is down, preferably one with
-    /// its address, or else a new one.
+    /// Assigns an id to a sentinel started with `bootstrap-expect`, which has none. It gets the id of the
+    /// member with the same address, or else that of a member that is down, or else a new one.
     fn assign_id(&mut self, now: Instant, node: &NodeView<'_>, request: &JoinRequest) -> JoinVerdict {
         if !node.is_active_leader() {
             let leader = node.consensus.leader().and_then(|id| node.ledger.membership.address(id));

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How long unreachable peers delay the first election. Covers a host name that does not resolve at the first try.
 const UNREACHABLE_WAIT: Duration = Duration::from_secs(2);
 const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
-/// After this long the wait is for an operator, and requests slow down.
+/// After this long, joining probably needs an operator, so requests are sent less often.
 const FAST_PERIOD: Duration = Duration::from_secs(10);
 const SLOW_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 /// An obstacle is reported only if it outlasts an election.
@@ -44,7 +44,7 @@ pub(super) struct Applicant {
     bootstrap_peers: BTreeMap<NodeId, Address>,
     /// The latest reply from each address; `None`: unreachable.
     replies: BTreeMap<Address, Option<JoinReply>>,
-    /// Why it is not admitted, and since when.
+    /// The verdict that blocks admission, and when it was first received.
     obstacle: Option<(JoinVerdict, Instant)>,
 }
 
@@ -128,7 +128,8 @@ impl MembershipManager {
         self.applicant = Applicant::new(now, bootstrap_peers, joins);
     }
 
-    /// It knows that a fleet exists and has not received its state, so it cannot know that fleet's members.
+    /// Whether this sentinel knows that a fleet exists but has not received its state, and so does not know
+    /// its members.
     pub(crate) fn awaits_admission(&self, node: &NodeView<'_>) -> bool {
         node.has_empty_log() && self.applicant.mode == Mode::Joining
     }
@@ -143,7 +144,7 @@ impl MembershipManager {
         }
         let configured = node.config.announce_ip.as_deref();
         let address = node.config.announced().unwrap_or_else(|| {
-            // The receiver puts the connection's source address in the place of an unspecified one.
+            // The receiver replaces an unspecified address with the connection's source address.
             let host = configured.or(node.config.bind.only()).unwrap_or("0.0.0.0");
             let tls = node.config.tls_peers || node.config.port == 0;
             let port = if tls { node.config.tls_port } else { node.config.port };
@@ -168,7 +169,7 @@ impl MembershipManager {
         targets.into_iter().map(|target| (target, request.clone())).collect()
     }
 
-    /// `None`: no sentinel answered at this address.
+    /// Records the reply to a join request. `reply` is `None` if no sentinel answered at this address.
     pub(crate) fn join_replied(
         &mut self,
         now: Instant,

@@ -20,7 +20,7 @@ pub struct Bindings {
     admits: bool,
 }
 
-/// Why a peer gets no link.
+/// The reason for refusing a peer link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkRefusal {
     Removed,
@@ -41,7 +41,8 @@ impl Bindings {
         }
     }
 
-    /// `has_fleet`: the peer names a cluster, which the handshake has compared with ours.
+    /// Checks whether a peer may connect. `has_fleet` means that the peer reported a cluster name, which the
+    /// handshake has already compared with ours.
     pub fn check(
         &self,
         id: NodeId,
@@ -83,8 +84,9 @@ impl MembershipManager {
         class != MessageClass::Response && !node.ledger.admissions.is_replaced(&peer.uuid)
     }
 
-    /// Updates for run ids and addresses that differ from what the members reported in their handshakes. The proposal made
-    /// when a link comes up can be lost, or the link can be older than the membership.
+    /// Decisions that update run ids and addresses that differ from those in the members' handshakes. This
+    /// periodic check is needed because the proposal made when a link comes up can be lost, and a link can
+    /// predate the membership.
     pub(crate) fn record_updates(&mut self, now: Instant, node: &NodeView<'_>) -> Vec<Decision> {
         let in_flight = node.consensus.applied() != node.consensus.last_index();
         if in_flight || self.next_record_check.is_some_and(|at| now < at) {

@@ -15,7 +15,7 @@ const ID_MAX: NodeId = (1 << 32) - 1;
 pub struct JoinRequest {
     /// 0: the sender has no id and asks for one.
     pub id: NodeId,
-    /// Of the sender's data directory.
+    /// The UUID of the sender's data directory.
     pub uuid: String,
     pub run_id: String,
     pub address: Address,
@@ -61,7 +61,7 @@ impl JoinRequest {
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    /// `None` for anything that must not reach the log.
+    /// Returns `None` for a malformed or invalid request, which must not reach the log.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let request: Self = decode(bytes)?;
         let uuid_valid = (1..=UUID_BYTES_MAX).contains(&request.uuid.len())

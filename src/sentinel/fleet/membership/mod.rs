@@ -1,13 +1,5 @@
-//! Membership changes: operator requests, their validation, and the leader's steps, which continue across
-//! leader changes.
-//!
-//! A request becomes a job in the log. The leader then changes the Raft configuration one step at a time. A
-//! new sentinel starts as a learner and becomes a voter once it has caught up. A replacement uses joint
-//! consensus, so a fleet with a dead sentinel never needs more live voters than before. A leader that is
-//! being removed first transfers leadership. Jobs wait while a failover is open.
-//!
-//! Sentinels also join without an operator: `applicant` sends the requests of `join`, and `admission` grants
-//! them.
+//! Sentinels can also join without an operator: `applicant` sends join requests, `admission` grants them, and
+//! `join` defines the messages.
 
 mod admission;
 mod applicant;
@@ -59,7 +51,7 @@ impl MembershipManager {
         self.version
     }
 
-    /// Tells the shell to read the peers' addresses and bindings again.
+    /// Signals the daemon to reload the peers' addresses and bindings.
     pub(crate) fn bump_version(&mut self) {
         self.version += 1;
     }

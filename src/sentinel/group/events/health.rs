@@ -87,7 +87,8 @@ impl LeaseReporter {
             self.lost_since = None;
             return;
         }
-        // A first lease may need a commit of its length, a stamp, the grant, and an answer that shows it.
+        // A first lease may take several round trips: committing its length, reading the master's timestamp,
+        // the grant, and a reply that confirms it.
         let limit = LEASE_LOST_AFTER.max(view.lease_round_trip() * 8);
         let fresh = lease.has_lease(view.now, limit / 2);
         if fresh {

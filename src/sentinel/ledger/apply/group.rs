@@ -274,7 +274,8 @@ impl Group {
         }
     }
 
-    /// Applications that wait for the old count lose their guarantee without any change on their side.
+    /// Warns when the default sync quorum rises, because applications that still WAIT for the old count
+    /// silently lose their guarantee.
     fn warn_of_raised_quorum(&self, before: usize, writer: &mut EventWriter<'_>) {
         let quorum = self.sync_set().quorum;
         if quorum > before && self.settings.policy.sync_quorum.is_none() {

@@ -99,7 +99,7 @@ impl Policy {
         (self.flapping && limits.failovers_max > 0).then(|| last + limits.failovers_window_ms)
     }
 
-    /// An automatic failover was published. Two windows without one end the flapping.
+    /// Counts a published automatic failover. The flapping state ends after 2 windows without one.
     pub(crate) fn count(&mut self, at_ms: u64, limits: &Limits) {
         let window = limits.failovers_window_ms;
         if self.automatic_ms.back().is_some_and(|last| at_ms.saturating_sub(*last) >= 2 * window) {
@@ -114,7 +114,8 @@ impl Policy {
         self.flapping |= limits.failovers_max > 0 && self.automatic_ms.len() as u64 >= limits.failovers_max;
     }
 
-    /// Called with each new sync set.
+    /// Removes the last failover from the count if the conditions of [`Recovery`] are met. Called with each
+    /// new sync set.
     pub(crate) fn check_recovery(&mut self, members: &BTreeMap<Address, RunId>) {
         let Some(recovery) = self.recovery.take_if(|recovery| members.len() >= recovery.members) else {
             return;

@@ -101,7 +101,7 @@ pub enum Decision {
         run_id: RunId,
         history: ReplId,
         bundled: bool,
-        /// For a new group: the master's previous replication ID.
+        /// The master's previous replication ID, if it has one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         before: Option<Ancestor>,
     },
@@ -151,7 +151,7 @@ pub enum Decision {
         timeout_ms: u64,
     },
     /// The sentinels manage this stock server's `min-replicas-to-write`. `full` means that it is set to the
-    /// whole number of replicas that the write lease requires.
+    /// full replica count that the write lease requires.
     Manage {
         group: String,
         instance: Address,
@@ -326,8 +326,9 @@ pub enum Decision {
         address: Address,
         record: ServerRecord,
     },
-    /// A stock replica started this replication ID to pass on writes that only it had. A server shows only its last two replication IDs, so
-    /// without this entry a second attempt would leave it with none of the group's.
+    /// A stock replica started this replication ID to pass on writes that only it had. A server reports only
+    /// its last 2 replication IDs, so without this record it would have none of the group's IDs after a
+    /// second attempt.
     Branch {
         group: String,
         branch: Ancestor,

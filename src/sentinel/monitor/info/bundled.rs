@@ -6,7 +6,7 @@ use crate::model::info::Info;
 use crate::model::{Address, Epoch, GroupId, Offset, ReplId};
 use crate::stdx::time::Duration;
 
-/// An apply error goes into the log and into events.
+/// Limits the length of an apply error, because it is copied into the log and into events.
 const ERROR_CHARS_MAX: usize = 300;
 
 /// The section `# Vedette` of a bundled server.

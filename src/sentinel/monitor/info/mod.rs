@@ -135,7 +135,8 @@ impl InstanceInfo {
         }
     }
 
-    /// A stock server that read its append-only file has its keys, and its offset is read as 0.
+    /// Whether the server has no data. The key count is checked too, because a stock server that loaded its
+    /// AOF has keys although its offset reads as 0.
     pub fn is_empty(&self) -> bool {
         !self.holds_data() && (self.bundled.is_some() || self.keys == 0)
     }

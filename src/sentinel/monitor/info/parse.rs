@@ -12,7 +12,8 @@ use crate::stdx::time::{Duration, Instant};
 const SECTIONS: &[&str] = &["server", "persistence", "stats", "replication", "keyspace"];
 const SECTIONS_BUNDLED: &[&str] = &["server", "persistence", "replication", "keyspace", "vedette"];
 
-/// An empty snapshot has 74 to 89 bytes, and SELECT with the shortest write adds more than 40.
+/// The smallest AOF that can hold a key: an empty snapshot has 74 to 89 bytes, and SELECT with the shortest
+/// write adds more than 40.
 const AOF_WITH_A_KEY_BYTES_MIN: u64 = 110;
 
 impl InstanceInfo {

@@ -28,11 +28,12 @@ const HELLO_RETRY_STALE: Duration = Duration::from_secs(1);
 const DIAL_PACE_MIN: Duration = Duration::from_millis(50);
 pub(crate) const DIAL_PACE_MAX: Duration = Duration::from_millis(500);
 const DIAL_LIMIT: Duration = Duration::from_secs(1);
-/// For a path of unknown latency.
+/// The connect timeout for a path of unknown latency.
 const DIAL_LIMIT_LONG: Duration = Duration::from_secs(3);
-/// TCP, two for TLS 1.2, AUTH, CLIENT SETNAME, and one to spare.
+/// Round trips allowed for a connection: one for TCP, two for TLS 1.2, one each for AUTH and CLIENT SETNAME,
+/// and one spare.
 const DIAL_ROUND_TRIPS: u32 = 6;
-/// Of consecutive failed attempts, every so many get the long limit: the path may have become slower.
+/// Every nth consecutive connection attempt uses the long timeout, because the path may have become slower.
 const LONG_DIAL_EVERY: u32 = 8;
 
 /// How long before the first unanswered request a silence is assumed to have begun.
@@ -77,7 +78,7 @@ impl Urgency {
     pub(crate) const UNKNOWN: Urgency = Urgency { urgent: false, degraded: true };
 }
 
-/// This sentinel, as a hello message names it.
+/// The identity of this sentinel in a hello message.
 pub(crate) struct HelloSender<'a> {
     pub address: &'a Address,
     pub run_id: &'a str,
@@ -107,7 +108,7 @@ impl Monitor {
         let instances = self.registry.len();
         let soon = |pace| timers::aligned_deadline(now, pace, address, instances);
         let slack = if instance.next_ping <= now { ping_pace / 2 } else { Duration::ZERO };
-        // Nothing is published on a server before INFO has shown whose it is.
+        // No hello is published on a server until INFO has shown which group it belongs to.
         let hello_due =
             instance.latest_info().is_some() && instance.next_hello <= now + slack && !failing_over;
         // Redis Sentinel trusts the highest epoch it hears, so a hello from a stale sentinel could point it

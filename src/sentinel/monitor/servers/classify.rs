@@ -16,14 +16,14 @@ use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::stdx::time::{Duration, Instant};
 
-/// Time for a new server of another installation to get its master, its replicas or its sentinels.
+/// How long to wait for a new server of another installation to connect to its master, replicas or sentinels.
 const PROBATION: Duration = Duration::from_secs(10);
 
 pub(super) struct Classification {
     pub verdict: Verdict,
     /// It shows the group's id or one of its replication IDs.
     pub proven: bool,
-    /// CLIENT LIST is to be sent.
+    /// The verdict needs a reply to CLIENT LIST.
     pub needs_clients: bool,
 }
 
@@ -122,7 +122,7 @@ impl Rules<'_> {
         own.any(|id| self.group.has_had(id) || of_master(id))
     }
 
-    /// The ledger names this process, or the node that it runs.
+    /// Whether the ledger records this server's run id or node id.
     fn is_committed(&self, facts: &InstanceInfo) -> bool {
         let Some(run_id) = &facts.run_id else { return false };
         let mut members = self.group.sets.iter().flat_map(|set| set.members.values());
@@ -142,7 +142,8 @@ impl Rules<'_> {
         }
     }
 
-    /// A bundled server of a group with our name, where ids cannot be compared: it or the fleet is of an older version.
+    /// Classifies a bundled server with our group name whose group id cannot be compared, because the server
+    /// or the fleet runs an older version.
     fn classify_supervised(&self, facts: &InstanceInfo, bundled: &Bundled) -> Classification {
         if let Some(reason) = self.outside_link(facts) {
             return foreign(reason);
@@ -190,7 +191,8 @@ impl Rules<'_> {
             return verdict.into();
         }
         let replaced = self.group.is_replaced(address);
-        // An old master that is not demoted takes writes beside the new one, so it gets the benefit of the doubt.
+        // An old master that is not demoted accepts writes alongside the new one, so its keys do not make it
+        // foreign.
         let was_master = self.group.servers.get(address).is_some_and(|record| record.was_master);
         // `vedette server` may have been started on the directory of a stock master.
         let migrated = *address == self.group.master && !self.group.bundled;
@@ -213,8 +215,9 @@ impl Rules<'_> {
         self.unless_other_fleet(instance, facts, verdict)
     }
 
-    /// It loaded data and has a replica, while our master runs on. A replica of ours that restarts has no replicas, so
-    /// another installation has taken two of our addresses.
+    /// Whether the server loaded data and has a replica at one of our addresses while our master is still
+    /// running. A restarted replica of ours has no replicas, so another installation must have taken both
+    /// addresses.
     fn is_master_of_foreign_pair(
         &self,
         address: &Address,
@@ -228,9 +231,12 @@ impl Rules<'_> {
             && !instance.ownership.began_empty(facts)
     }
 
-    /// Whether the unknown replicas of a restarted master may be ours at new addresses: an append-only file carries no
-    /// replication ID that could tell. That is accepted at the master's address and under a host name, for as many replicas
-    /// as are missing, and under a host name from which every member streams. `None`: the old addresses may still answer.
+    /// Whether the unknown replicas of a restarted master may be ours at new addresses. An AOF stores no
+    /// replication ID that could prove it.
+    ///
+    /// Applies only at the master's address or under a host name. True if there are no more unknown replicas
+    /// than missing ones, or if every sync set member streams from this host name. `None`: undecided, because
+    /// the old addresses may still answer.
     fn may_have_moved_replicas(&self, address: &Address, facts: &InstanceInfo) -> Option<bool> {
         if !facts.is_master() || (*address != self.group.master && address.is_ip()) {
             return Some(false);
@@ -248,7 +254,8 @@ impl Rules<'_> {
             let shown = self.registry.get(member).and_then(Instance::latest_info);
             shown.is_some_and(|shown| shown.history == facts.history)
         };
-        // Stock replicas resync from whatever takes their master's IP address, so only a host name makes that a sign.
+        // Stock replicas resync from any server that takes over their master's IP address, so streaming is
+        // evidence only under a host name.
         let all_stream = !address.is_ip() && !members.is_empty() && members.keys().all(streams);
         if unknown <= missing || all_stream {
             return Some(true);
@@ -263,7 +270,7 @@ impl Rules<'_> {
         verdict: Verdict,
     ) -> Classification {
         if self.group.other_sentinels {
-            // They watch our own servers too, so their presence says nothing.
+            // Other sentinels monitor this group's servers too, so their presence proves nothing.
             return verdict.into();
         }
         let (seen, needs_clients) = instance.ownership.other_fleet(facts, self.now);
@@ -275,7 +282,7 @@ impl Rules<'_> {
         Classification { verdict, proven: false, needs_clients }
     }
 
-    /// It streams from, or is followed by, a server that is not the group's.
+    /// Describes a replication link between this server and a server outside the group, if there is one.
     fn outside_link(&self, facts: &InstanceInfo) -> Option<String> {
         if let Some(master) = self.outside_master(facts).filter(|_| facts.link_up) {
             return Some(format!("it follows {master}, which is not in this group"));
@@ -289,8 +296,8 @@ impl Rules<'_> {
         facts.master.as_ref().filter(|master| !self.is_inside(master) && **master != Request::frozen_master())
     }
 
-    /// A known address without a foreign verdict. That verdict passes from a master to its replicas and never back, or two
-    /// of our own servers could keep each other foreign.
+    /// Whether the address is known and not foreign. A foreign verdict propagates only from a master to its
+    /// replicas. Otherwise two of our own servers could keep each other marked as foreign.
     fn is_inside(&self, address: &Address) -> bool {
         let is_foreign = match *address == self.group.master {
             true => matches!(self.master, Verdict::Foreign(_)),

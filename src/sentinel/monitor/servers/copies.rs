@@ -1,6 +1,6 @@
-//! Which replicas must be read before a group goes on without the promotion rule: after a restart of its master, or of all
-//! its servers. Only a server that may hold acknowledged data is waited for, and a bundled server counts as read at
-//! whichever address its node answers.
+//! Determines which replicas must be read before a group continues without the promotion rule, after a
+//! restart of its master or of all its servers. The leader waits only for servers that may hold acknowledged
+//! data. A bundled server counts as read at any address where its node id answers.
 
 use crate::model::{Address, Offset};
 use crate::sentinel::ledger::Group;
@@ -52,7 +52,7 @@ impl UnreadReplicas {
     }
 }
 
-/// The committed master, a bundled server, was restarted at the address of one of these replicas.
+/// Whether the committed master, a bundled server, was restarted at the address of one of these replicas.
 pub(crate) fn master_moved(group: &Group, replicas: &BTreeMap<Address, FrozenReplica>) -> bool {
     let node = node_of(group, &group.master);
     node.is_some() && replicas.values().any(|copy| copy.node.as_deref() == node)

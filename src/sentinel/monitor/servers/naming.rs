@@ -1,5 +1,5 @@
-//! Decides when clients must not be sent to the committed master. The failover that replaces it takes a moment, or
-//! may be held back.
+//! Decides when clients must not be sent to the committed master. This covers the time until a failover
+//! replaces it, which may be long if a guard holds the failover back.
 
 use crate::model::Address;
 use crate::sentinel::ledger::Group;
@@ -27,7 +27,8 @@ pub(crate) fn is_emptied(group: &Group, registry: &Registry) -> bool {
     let holds = |facts: &InstanceInfo| {
         FrozenReplica::from_facts(facts).and_then(|copy| copy.holds(group)).is_some_and(|n| n > 0)
     };
-    // Keys that clients wrote since an empty start do not count. Those from an append-only file come without an offset.
+    // Keys written since an empty start do not count as the group's data. Keys loaded from an AOF do,
+    // although they have no offset.
     let loaded = master.bundled.is_none() && master.keys > 0 && master.began_empty.is_none();
     if loaded || holds(master) {
         return false;

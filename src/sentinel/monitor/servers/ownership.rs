@@ -99,7 +99,8 @@ impl Ownership {
         self.other_fleet = Some((seen, now));
     }
 
-    /// `facts`: `None` while nothing answers. Returns whether the verdict changed.
+    /// Stores a new verdict and returns whether it changed. `facts` is `None` while the server does not
+    /// answer.
     pub(super) fn update(&mut self, facts: Option<&InstanceInfo>, verdict: Verdict, proven: bool) -> bool {
         let changed = std::mem::discriminant(&self.verdict) != std::mem::discriminant(&verdict);
         if let Some(facts) = facts {

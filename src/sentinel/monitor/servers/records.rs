@@ -1,4 +1,4 @@
-//! The record that the ledger should hold for each address, from what the leader sees now.
+//! Computes the record that the ledger should hold for each address, from the leader's current observations.
 
 use super::aliases;
 use crate::model::{Address, Offset};
@@ -42,8 +42,9 @@ pub(crate) fn changed(
     changed
 }
 
-/// For each address that joins the group, marks one replica that does not answer as replaced, the most recent loss first.
-/// A host name from the file stands for its server wherever that returns, so it is never replaced.
+/// For each address that joins the group, marks one unresponsive replica as replaced, starting with the one
+/// that failed most recently. A host name from the configuration file is never replaced, because it
+/// identifies its server at any IP address.
 pub(crate) fn replaced(
     group: &Group,
     registry: &Registry,
@@ -112,7 +113,7 @@ fn absence(
     let away = committed.is_some() || sdown::suspect(instance, group, now) || instance.refuses_login();
     let settled = group.sets.len() == 1 && !group.sync_set().members.is_empty();
     let listed_as = group.servers.get(address).and_then(|record| record.listed_as.as_ref());
-    // As long as the master lists it, it may receive more.
+    // While the master lists the replica, the replica may still receive more data.
     let up_to = match master.lists(listed_as.unwrap_or(address)) {
         true => Offset::MAX,
         false => last_write(master).min(committed.map_or(Offset::MAX, |absence| absence.up_to)),
@@ -120,7 +121,8 @@ fn absence(
     away.then(|| Absence { up_to, covered: settled || committed.is_some_and(|absence| absence.covered) })
 }
 
-/// Pings and acknowledgement requests after the last write raise the offset and are no data.
+/// The offset of the master's last write. Later pings and acknowledgement requests raise the offset but carry
+/// no data.
 fn last_write(master: &InstanceInfo) -> Offset {
     master
         .bundled

@@ -1,8 +1,9 @@
 //! Lengthens a group's write lease on a slow network.
 //!
-//! A lease starts at the master's stamp and is shortened by the time since the majority confirmed the leader, so round trips
-//! use up part of it. Where they would leave too little, the leader grants more than `lease-milliseconds`. It first commits
-//! the longer length, because the next leader waits out what the ledger names.
+//! A lease starts at the master's timestamp and is shortened by the time since a majority confirmed the
+//! leader, so round trips use up part of it. If too little would remain, the leader grants more than
+//! `lease-milliseconds`. It commits the longer length first, because the next leader waits for the length in
+//! the ledger.
 
 use super::LeaseTracker;
 use super::length::set_longest_lease;
@@ -14,14 +15,16 @@ use crate::sentinel::monitor::sdown;
 use crate::sentinel::rule::LeaderAuthority;
 use crate::stdx::time::{Duration, Instant};
 
-/// The delay is the minimum over one to two such windows, so that a stall is not taken for distance.
+/// The delay is the minimum over one to two windows of this length, so that a stall is not mistaken for
+/// network latency.
 const WINDOW: Duration = Duration::from_millis(1500);
 /// Samples are used once they span this long.
 const WARM_UP: Duration = Duration::from_millis(500);
 /// Extensions are multiples of this, so that jitter causes few log entries.
 const STEP_MS: u64 = 250;
 const EXTENSION_MAX: Duration = Duration::from_secs(4);
-/// Longer than any request stays unanswered on a link: a later answer shows that the master has the shorter lease.
+/// Longer than any request stays unanswered on a link, so a later reply proves that the master has received
+/// the shorter lease.
 const SHRINK_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
@@ -30,9 +33,9 @@ pub(super) struct LeaseExtension {
     /// The start of the current window, and its smallest delay.
     window: Option<(Instant, Duration)>,
     previous_min: Option<Duration>,
-    /// What the measured delay asks for.
+    /// The extension that the measured delay requires.
     wanted: Duration,
-    /// What is granted: as much of `wanted` as the ledger allows.
+    /// The extension in use: as much of `wanted` as the ledger allows.
     granted: Duration,
     /// The longest extension that the master may still apply to its replicas' acknowledgements.
     peak: Duration,
@@ -48,7 +51,7 @@ impl LeaseExtension {
         self.peak.saturating_sub(self.granted)
     }
 
-    /// What the ledger's longest lease has to cover beyond the configured length.
+    /// The extension that the ledger's longest lease must cover beyond the configured length.
     pub(super) fn reserved(&self) -> Duration {
         self.wanted.max(self.peak)
     }
@@ -72,7 +75,8 @@ impl LeaseExtension {
         };
     }
 
-    /// `allowed`: what the ledger is known to cover. `answered_at`: the master's last answer to a LEASE.
+    /// Updates the granted extension. `allowed` is the extension that the ledger is known to cover.
+    /// `answered_at` is the time of the master's last reply to a LEASE.
     fn update(&mut self, now: Instant, allowed: Duration, answered_at: Option<Instant>) {
         self.granted = self.wanted.min(allowed.max(self.peak));
         if self.granted >= self.peak
@@ -84,7 +88,7 @@ impl LeaseExtension {
 }
 
 impl LeaseTracker {
-    /// How much longer than the current lease an earlier one was that the master may still apply.
+    /// By how much an earlier lease, which the master may still apply, exceeds the current one.
     pub(crate) fn earlier_excess(&self) -> Duration {
         self.extension.earlier_excess()
     }

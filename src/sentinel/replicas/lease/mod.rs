@@ -317,7 +317,7 @@ impl LeaseTracker {
         let direct = matches!(path, Path::Direct { .. });
         let on_call = direct && lease::allows_on_demand_lease(authority.lease);
         let informed = self.adopted_set.is_some_and(|(version, _)| version == set.version);
-        // A master that waits for a switchover takes frequent leases as the sign that a leader is at work.
+        // A master that waits for a switchover treats frequent leases as proof that a leader is active.
         let busy = activity.unhealthy || activity.switchover_requested;
         let idle = on_call && self.renewed_by_replicas && informed && quorum == self.quorum_sent && !busy;
         let usual = authority.lease / RENEWALS_PER_LEASE;
@@ -373,8 +373,9 @@ impl LeaseTracker {
     }
 }
 
-/// How many members renew the master's lease together; 0: only sentinels do. In `available` mode any replica may be
-/// promoted with no other one frozen, so the lease must depend on every replica.
+/// The number of members whose acknowledgements together renew the master's lease. 0 means that only
+/// sentinels renew it. In `available` mode any replica may be promoted without freezing another, so the lease
+/// must depend on every replica.
 fn replica_quorum(view: &GroupView) -> usize {
     let members = &view.group.sync_set().members;
     let is_covered = |address: &Address| {

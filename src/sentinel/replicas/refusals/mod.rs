@@ -17,7 +17,8 @@ use reasons::{LOGIN, Outcome, subject};
 use std::collections::BTreeMap;
 
 const LOGIN_GRACE_MAX: Duration = Duration::from_secs(30);
-/// `ACL SETUSER` takes effect on open connections without notice, so it must be polled for.
+/// `ACL SETUSER` takes effect on open connections without notice, so refused commands are retried at this
+/// interval.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]

@@ -1,9 +1,10 @@
-//! What an error reply says about a command, the text that reports it, and how to find out that it works again.
+//! Classifies error replies as refusals, builds the event text for each, and provides the requests that test
+//! whether a refused command works again.
 
 use crate::resp::Reply;
 use crate::sentinel::monitor::request::Request;
 
-/// Stands for all commands at a server that does not accept our login.
+/// The key under which a refused login is recorded. It represents all commands on that server.
 pub(super) const LOGIN: &str = "ping";
 const RIGHTS: &[&str] = &[
     LOGIN,
@@ -19,7 +20,7 @@ const RIGHTS: &[&str] = &[
     "client|unpause",
     "script|kill",
 ];
-/// Characters of a server's own message that are passed on.
+/// Maximum number of characters quoted from a server's error message.
 const QUOTED_MAX: usize = 160;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -63,7 +64,7 @@ fn quoted(error: &str) -> String {
     error.chars().filter(|c| !c.is_control()).take(QUOTED_MAX).collect()
 }
 
-/// `config|get` as it is typed, and marked as the subject of an event's text.
+/// The prefix of an event text for this ACL permission, such as `#command CONFIG GET` for `config|get`.
 pub(super) fn subject(right: &str) -> String {
     format!("#command {}", right.replace('|', " ").to_ascii_uppercase())
 }
@@ -73,7 +74,7 @@ pub(super) fn right_of(text: &str) -> Option<&'static str> {
     RIGHTS.iter().copied().find(|right| text.starts_with(&format!("{} ", subject(right))))
 }
 
-/// Without it a server cannot be supervised or promoted.
+/// Whether a server cannot be supervised or promoted without this ACL permission.
 pub(super) fn is_essential(right: &str) -> bool {
     matches!(right, "info" | "vedette" | "slaveof")
 }

@@ -69,7 +69,7 @@ pub struct Aof {
     selected: Option<usize>,
     /// A script is excluding writes, and `#G` has not been written yet.
     has_gap: bool,
-    /// Inside EXEC: MULTI was written.
+    /// MULTI has been written for the current transaction, and EXEC has not.
     opened: bool,
     /// The replication ID last written to the current file.
     replid: Option<ReplId>,

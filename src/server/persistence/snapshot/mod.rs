@@ -193,8 +193,8 @@ impl Server {
         }
     }
 
-    /// Serializes a slice of the running snapshot or full sync if one is due, and returns whether it did. Call
-    /// it in an idle period, after replying to all pending requests, while [`Server::is_walking`].
+    /// Serializes a slice of the running snapshot or full sync if one is due, and returns whether it did.
+    /// Call it when idle, after replying to all pending requests, while [`Server::is_walking`] is true.
     pub fn walk_in_lull(&mut self, now: Now) -> bool {
         let may_walk = self.is_walking() && !self.loading && !self.admin.snapshot.is_ending();
         may_walk && (self.save_when_idle(now) || self.advance_full_sync_when_idle(now))
@@ -327,7 +327,8 @@ impl Server {
         }
         let backing_off =
             snapshot.failing && snapshot.last_tried.is_some_and(|tried| now.mono.since(tried) < RETRY);
-        // Writes are refused until one succeeds, so the next save point would never come.
+        // After a failed snapshot, writes are refused until one succeeds. Retry without waiting for a save
+        // point, which would never be reached.
         let again = snapshot.failing && !self.config.save.is_empty();
         if snapshot.is_walking() || backing_off || (self.stats.dirty == 0 && !again) {
             return;
@@ -371,8 +372,8 @@ impl Server {
         }
     }
 
-    /// CLIENT UNPAUSE, which sentinels send after a switchover was undone, must not admit writes that the final snapshot
-    /// lacks.
+    /// Restores the write pause during the final snapshot. Sentinels send CLIENT UNPAUSE after aborting a
+    /// switchover, and that must not admit writes that the snapshot lacks.
     pub(crate) fn keep_final_pause(&mut self, now: Now) {
         if self.admin.snapshot.is_ending() && self.hub.pause.is_none() {
             self.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);

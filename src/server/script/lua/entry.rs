@@ -24,11 +24,11 @@ unsafe extern "C-unwind" fn guarded(state: *mut lua_State) -> c_int {
 
 /// Builds a Lua array from request arguments.
 pub fn list(lua: &Lua, args: &[&[u8]]) -> mlua::Result<Table> {
-    // SAFETY: what is pushed is what is returned.
+    // SAFETY: the closure pushes exactly one table, which becomes the result.
     unsafe { lua.exec_raw((), |state| push_list(state, args)) }
 }
 
-/// Builds two such arrays and stores them as fields of `table`.
+/// Builds two Lua arrays from request arguments and stores them as fields of `table`.
 pub fn set_lists(lua: &Lua, table: &Table, lists: [(&CStr, &[&[u8]]); 2]) -> mlua::Result<()> {
     // SAFETY: the table is at index 1, and each field is complete before the next.
     unsafe {

@@ -36,7 +36,7 @@ pub fn set_hook(lua: &Lua, link: &Rc<Link>) -> mlua::Result<()> {
 /// Restores the hook interval, which a killed script leaves at one instruction, and restarts the garbage
 /// collector.
 pub fn reset_hook(lua: &Lua) -> mlua::Result<()> {
-    // SAFETY: nothing but the call.
+    // SAFETY: neither call touches the Lua stack.
     unsafe {
         lua.exec_raw::<()>((), |state| {
             lua_sethook(state, Some(hook), LUA_MASKCOUNT, HOOK_INSTRUCTIONS);
@@ -46,7 +46,8 @@ pub fn reset_hook(lua: &Lua) -> mlua::Result<()> {
 }
 
 unsafe extern "C-unwind" fn hook(state: *mut lua_State, _: *mut lua_Debug) {
-    // SAFETY: the registry holds what `set_hook` put there, and the link lives as long as the state.
+    // SAFETY: the registry entry is the link pointer stored by `set_hook`, and the link lives as long as the
+    // state.
     unsafe {
         lua_pushlightuserdata(state, link_key());
         lua_rawget(state, LUA_REGISTRYINDEX);

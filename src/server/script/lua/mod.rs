@@ -49,7 +49,7 @@ pub fn with_error_location(lua: &Lua, function: Function) -> mlua::Result<Functi
     failing(lua, move |_, args| function.call(args).map_err(|error| Failure::Message(text_of(&error))))
 }
 
-/// Closes `function` over `values`.
+/// Creates a C closure of `function` with `values` as its upvalues.
 pub(super) fn closure(
     lua: &Lua,
     function: lua_CFunction,
@@ -79,7 +79,7 @@ unsafe fn stock(state: *mut lua_State) -> c_int {
 
 /// Raises `text`, prefixed with the caller's location.
 unsafe fn fail(state: *mut lua_State, text: &CStr) -> c_int {
-    // SAFETY: stack work only.
+    // SAFETY: stack operations only.
     unsafe {
         luaL_where(state, 1);
         lua_pushstring(state, text.as_ptr());

@@ -31,7 +31,7 @@ const REPETITIONS_MAX: usize = 10_000;
 /// stack and crash the server, as it crashes redis-server 7.0. Upvalue 2 is true if argument 4 can request a
 /// plain-text match.
 unsafe extern "C-unwind" fn matching(state: *mut lua_State) -> c_int {
-    // SAFETY: a string at an index of the stack lives as long as it stays there.
+    // SAFETY: the pattern stays on the stack while it is read.
     unsafe {
         let mut length = 0;
         if lua_type(state, 2) == LUA_TSTRING {
@@ -51,7 +51,7 @@ unsafe extern "C-unwind" fn matching(state: *mut lua_State) -> c_int {
 
 /// Returns a caught error table's `err` field as a string, which older scripts expect.
 unsafe extern "C-unwind" fn pcall(state: *mut lua_State) -> c_int {
-    // SAFETY: the stock function leaves `count` results on top, of which the first tells the outcome.
+    // SAFETY: the stock function leaves `count` results on top of the stack, and the first is the status.
     unsafe {
         let count = stock(state);
         if count == 2 && lua_toboolean(state, -2) == 0 && lua_type(state, -1) == LUA_TTABLE {
@@ -69,7 +69,7 @@ unsafe extern "C-unwind" fn pcall(state: *mut lua_State) -> c_int {
 
 /// `unpack` with an overflow-safe length calculation (CVE-2025-46817).
 unsafe extern "C-unwind" fn unpack(state: *mut lua_State) -> c_int {
-    // SAFETY: stack work only.
+    // SAFETY: stack operations only.
     unsafe {
         luaL_checktype(state, 1, LUA_TTABLE);
         let first = if lua_type(state, 2) <= LUA_TNIL { 1 } else { luaL_checkinteger(state, 2) as i64 };
@@ -98,7 +98,7 @@ unsafe extern "C-unwind" fn loadstring(state: *mut lua_State) -> c_int {
         let mut length = 0;
         let bytes = luaL_checklstring(state, 1, &raw mut length);
         if lua_type(state, 2) <= LUA_TNIL {
-            // The chunk's name is the text as it was given.
+            // The chunk name defaults to the unmodified source text.
             lua_settop(state, 1);
             lua_pushvalue(state, 1);
         } else {
@@ -120,7 +120,7 @@ unsafe extern "C-unwind" fn loadstring(state: *mut lua_State) -> c_int {
 
 /// Calls the stock `load` (upvalue 1) with the script's reader wrapped in `reader`.
 unsafe extern "C-unwind" fn load(state: *mut lua_State) -> c_int {
-    // SAFETY: stack work only.
+    // SAFETY: stack operations only.
     unsafe {
         luaL_checktype(state, 1, LUA_TFUNCTION);
         if lua_type(state, 2) <= LUA_TNIL {
@@ -145,7 +145,7 @@ unsafe extern "C-unwind" fn load(state: *mut lua_State) -> c_int {
 /// Forwards pieces from the script's reader (upvalue 1). Bytecode is prefixed with a space, so that it is
 /// parsed as source text and fails. Upvalue 2 is false before the first piece, then a deferred piece or true.
 unsafe extern "C-unwind" fn reader(state: *mut lua_State) -> c_int {
-    // SAFETY: stack work only; the string is on the stack while its first byte is read.
+    // SAFETY: stack operations only. The string is on the stack while its first byte is read.
     unsafe {
         let (script, progress) = (lua_upvalueindex(1), lua_upvalueindex(2));
         if lua_type(state, progress) == LUA_TSTRING {
@@ -173,7 +173,7 @@ unsafe extern "C-unwind" fn reader(state: *mut lua_State) -> c_int {
 
 /// A restricted `collectgarbage`: a script cannot stop or slow the collector for later scripts.
 unsafe extern "C-unwind" fn collectgarbage(state: *mut lua_State) -> c_int {
-    // SAFETY: stack work only.
+    // SAFETY: stack operations only.
     unsafe {
         let option = if lua_type(state, 1) <= LUA_TNIL {
             c"collect"

@@ -81,7 +81,7 @@ unsafe fn is_proxy(state: *mut lua_State) -> bool {
 }
 
 unsafe extern "C-unwind" fn reject_proxy(state: *mut lua_State) -> c_int {
-    // SAFETY: stack work only.
+    // SAFETY: stack operations only.
     unsafe {
         if is_proxy(state) {
             lua_pushstring(state, READONLY.as_ptr());
@@ -92,7 +92,8 @@ unsafe extern "C-unwind" fn reject_proxy(state: *mut lua_State) -> c_int {
 }
 
 unsafe extern "C-unwind" fn read_through(state: *mut lua_State) -> c_int {
-    // SAFETY: stack work only. The real table is handed to functions that return its fields, never itself.
+    // SAFETY: stack operations only. The wrapped functions return fields of the real table, never the table
+    // itself.
     unsafe {
         if is_proxy(state) {
             lua_replace(state, 1);
@@ -102,7 +103,7 @@ unsafe extern "C-unwind" fn read_through(state: *mut lua_State) -> c_int {
 }
 
 unsafe extern "C-unwind" fn read_copy(state: *mut lua_State) -> c_int {
-    // SAFETY: stack work only.
+    // SAFETY: stack operations only.
     unsafe {
         if is_proxy(state) {
             let real = lua_gettop(state);
@@ -121,7 +122,7 @@ unsafe extern "C-unwind" fn read_copy(state: *mut lua_State) -> c_int {
 }
 
 unsafe extern "C-unwind" fn pairs_of(state: *mut lua_State) -> c_int {
-    // SAFETY: stack work only; upvalue 3 is the `next` that reads through.
+    // SAFETY: stack operations only. Upvalue 3 is the proxy-aware `next`.
     unsafe {
         if is_proxy(state) {
             lua_pushvalue(state, lua_upvalueindex(3));
@@ -152,13 +153,13 @@ unsafe extern "C-unwind" fn meta_of(state: *mut lua_State) -> c_int {
 
 /// `__newindex` of a proxy.
 unsafe extern "C-unwind" fn refuse_change(state: *mut lua_State) -> c_int {
-    // SAFETY: stack work only.
+    // SAFETY: stack operations only.
     unsafe { fail(state, READONLY) }
 }
 
 /// `__index` of the real globals: raises an error for an undefined name.
 unsafe extern "C-unwind" fn nonexistent(state: *mut lua_State) -> c_int {
-    // SAFETY: argument 2 is the key that was looked for.
+    // SAFETY: argument 2 is the missing key.
     unsafe {
         luaL_where(state, 1);
         lua_pushstring(state, c"Script attempted to access nonexistent global variable '".as_ptr());

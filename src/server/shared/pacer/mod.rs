@@ -24,10 +24,11 @@ use crate::store::SliceSize;
 const IDLE_SLICE: SliceSize = SliceSize { entries: 1024, bytes: 104 * 1024 };
 /// Each idle slice postpones the next tick by this much, which sets the rate to about 110 MB/s.
 const TICK_DELAY_PER_SLICE: Duration = Duration::from_millis(1);
-/// Maximum total postponement, so that ticks take over within this time when clients stop sending.
+/// Maximum total postponement of the next tick, so that ticks take over within this time when clients stop
+/// sending.
 const LEAD_MAX: Duration = Duration::from_millis(10);
-/// Minimum average interval between idle slices; at most two run back to back. The lead lost in a stall is
-/// regained slowly, because clients have their own backlog then.
+/// Minimum average interval between idle slices; at most 2 run back to back. After a stall, slices catch up
+/// only slowly, because clients have their own backlog then.
 const SLICE_GAP: Duration = Duration::from_micros(800);
 
 /// A slice driven by a tick holds the engine for tens of microseconds.
@@ -50,7 +51,8 @@ const STREAM_BYTES_IGNORED: u64 = 256 * 1024;
 /// File write rate limit, close to that of a forked Redis child. A VM host charges disk I/O to the CPU quota,
 /// and AOF fsyncs need the same disk.
 const WRITE_BYTES_PER_SECOND_MAX: u64 = 125_000_000;
-/// Parts grow when client writes outpace the snapshot, and the pause must not grow with them.
+/// Caps the file writer's pause. Snapshot chunks grow when client writes outpace the snapshot, and the pause
+/// must not grow with them.
 const WRITE_PAUSE_MAX: Duration = Duration::from_millis(20);
 
 /// Decides when the next slice of a snapshot is due, and how large it is.
@@ -63,7 +65,7 @@ pub(crate) struct Pacer {
     sync_slices: usize,
 }
 
-/// How far a full sync has come.
+/// Progress of a full sync.
 pub(crate) struct SyncProgress {
     pub(crate) snapshot_bytes: u64,
     pub(crate) keys_written: u64,

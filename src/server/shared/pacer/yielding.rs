@@ -1,4 +1,4 @@
-//! Limits how much CPU time a background job gives away to the threads that serve clients.
+//! Limits how much CPU time a background job yields to the threads that serve clients.
 
 use crate::stdx::time::Duration;
 

@@ -1,10 +1,10 @@
-//! `bit`: operations on 32 bits, as LuaJIT's BitOp 1.0.2. Numbers wrap into the signed range; shifts
-//! take the lowest five bits of their count.
+//! `bit`: 32-bit operations, compatible with LuaJIT's BitOp 1.0.2. Numbers wrap into the signed range, and
+//! shifts use the lowest 5 bits of their count.
 
 use super::native::{Arguments, Failure, argument, function};
 use mlua::{Lua, Table};
 
-/// Adding it leaves the integer in the low bits of a double: 2^52 + 2^51.
+/// 2^52 + 2^51. Adding it to a number leaves the integer part in the low bits of the double.
 const WRAP: f64 = 6_755_399_441_055_744.0;
 
 pub fn table(lua: &Lua) -> mlua::Result<Table> {

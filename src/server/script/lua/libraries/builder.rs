@@ -20,7 +20,7 @@ enum Step {
     Null,
     Boolean(bool),
     Number(f64),
-    /// A string made of the next this many bytes of `texts`.
+    /// A string of this length, taken from the next bytes of `texts`.
     Text(usize),
     /// An array; this many values follow.
     List(c_int),
@@ -88,7 +88,8 @@ impl ValueBuilder {
 
     /// Builds all top-level values, in order.
     pub fn make(&self, lua: &Lua) -> mlua::Result<MultiValue> {
-        // SAFETY: what is pushed is what is returned. The closure owns nothing that Lua's errors could jump over.
+        // SAFETY: the pushed values become the results. The closure owns nothing whose destructor a Lua error
+        // could skip.
         unsafe {
             lua.exec_raw((), |state| {
                 let (mut steps, mut texts) = (self.steps.as_slice(), self.texts.as_slice());
@@ -107,7 +108,7 @@ impl ValueBuilder {
 
 /// Recurses once per nesting level. The decoders limit the depth.
 unsafe fn push(state: *mut lua_State, steps: &mut &[Step], texts: &mut &[u8]) {
-    // SAFETY: there is room for a table, a key and a value of it; Lua copies all that it is given.
+    // SAFETY: stack space for a table, a key and a value is reserved first, and Lua copies every string.
     unsafe {
         luaL_checkstack(state, 4, c"too many values at once".as_ptr());
         let Some((step, rest)) = steps.split_first() else { return lua_pushnil(state) };

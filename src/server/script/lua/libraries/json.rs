@@ -22,7 +22,7 @@ pub struct Settings {
     pub sparse_convert: bool,
     /// Maximum ratio of an array's length to its number of entries; 0 means unlimited.
     pub sparse_ratio: i32,
-    /// Up to this index no array is excessively sparse.
+    /// An array no longer than this never counts as excessively sparse.
     pub sparse_safe: i32,
     pub encode_depth_max: i32,
     pub decode_depth_max: i32,

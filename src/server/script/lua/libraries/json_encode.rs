@@ -153,7 +153,7 @@ impl Writer<'_> {
         index: c_int,
         refusal: &'static str,
     ) -> Result<(), Failure> {
-        // SAFETY: the value stays where it is.
+        // SAFETY: the value is read in place and stays on the stack.
         unsafe {
             match lua_type(state, index) {
                 LUA_TSTRING => self.string(text_at(state, index).unwrap_or_default()),
@@ -173,7 +173,7 @@ impl Writer<'_> {
     /// Encodes the key that is below the value on top of the stack.
     unsafe fn key(&mut self, state: *mut lua_State) -> Result<(), Failure> {
         const REFUSAL: &str = "table key must be a number or string";
-        // SAFETY: as above.
+        // SAFETY: the key is read in place and stays on the stack.
         unsafe {
             match lua_type(state, -2) {
                 LUA_TSTRING => self.scalar(state, -2, REFUSAL)?,

@@ -19,8 +19,8 @@ use mlua::Lua;
 /// Maximum output size of a library, equal to the maximum size of a value.
 const OUTPUT_BYTES_MAX: usize = 512 * 1024 * 1024;
 
-/// The slots that Lua gives one C function (`LUAI_MAXCSTACK`): the depth limits of the C libraries,
-/// which keep their work on that stack, follow from it.
+/// Maximum number of stack slots of a Lua C function (`LUAI_MAXCSTACK`). The C libraries keep their state on
+/// that stack, so it determines their depth limits.
 const STACK_SLOTS: usize = 8000;
 
 /// Sets the libraries as globals.

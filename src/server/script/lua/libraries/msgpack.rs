@@ -156,7 +156,8 @@ unsafe fn put_table(state: *mut lua_State, out: &mut Vec<u8>, level: usize) -> b
     }
 }
 
-/// How many entries the table on top of the stack has, and whether their keys are 1 to that number.
+/// Returns the entry count of the table on top of the stack, and whether its keys are exactly 1 to that
+/// count.
 unsafe fn table_shape(state: *mut lua_State) -> (usize, bool) {
     let mut count: usize = 0;
     let mut largest: usize = 0;

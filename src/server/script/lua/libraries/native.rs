@@ -121,7 +121,7 @@ unsafe extern "C-unwind" fn call(state: *mut ffi::lua_State) -> c_int {
 /// `state` is a live Lua state, `index` is an acceptable index, and the value stays on the stack while the
 /// result is used.
 pub unsafe fn text_at<'a>(state: *mut ffi::lua_State, index: c_int) -> Option<&'a [u8]> {
-    // SAFETY: the caller keeps the value where it is.
+    // SAFETY: the caller keeps the value on the stack.
     unsafe {
         if ffi::lua_type(state, index) != ffi::LUA_TSTRING {
             return None;
@@ -160,7 +160,7 @@ impl Arguments<'_> {
         self.get(position).is_none_or(Value::is_nil)
     }
 
-    /// A string, or a number as a string.
+    /// The argument as a string. A number is converted.
     pub fn string(&self, position: usize) -> Result<LuaString, Failure> {
         if let Some(value @ (Value::String(_) | Value::Integer(_) | Value::Number(_))) = self.get(position)
             && let Some(text) = self.lua.coerce_string(value.clone())?
@@ -170,7 +170,7 @@ impl Arguments<'_> {
         argument(position, self.expected("string", position, "no value"))
     }
 
-    /// A number, or a string that reads as one.
+    /// The argument as a number. A numeric string is converted.
     pub fn number(&self, position: usize) -> Result<f64, Failure> {
         match self.number_or_none(position)? {
             Some(number) => Ok(number),

@@ -33,7 +33,7 @@ struct Item {
 }
 
 impl<'a> Format<'a> {
-    /// C ends a format at its first zero byte.
+    /// As in C, the format ends at its first NUL byte.
     fn new(text: &'a [u8]) -> Self {
         let end = text.iter().position(|&byte| byte == 0).unwrap_or(text.len());
         Format { rest: text.get(..end).unwrap_or_default(), big: false, alignment: 1 }
@@ -273,7 +273,7 @@ fn integer(bytes: &[u8], big: bool, signed: bool) -> f64 {
     if !signed {
         return value as f64;
     }
-    // Shifted as x86-64 shifts: by the lowest six bits of the count.
+    // As on x86-64, the shift uses only the lowest 6 bits of the count.
     let mask = u64::MAX.wrapping_shl((bytes.len() as u32).wrapping_mul(8).wrapping_sub(1));
     if value & mask != 0 {
         value |= mask;
