@@ -29,18 +29,18 @@ impl CommandContext<'_> {
 
     #[inline(always)]
     pub fn place_in(&mut self, db: usize, key: &[u8]) -> Place {
-        self.for_writer(self.keyspace.locate(db, key), key)
+        self.prepare_for_write(self.keyspace.locate(db, key), key)
     }
 
     /// Like `place`, for a prefetched key. Inlined for loops over many keys: returning a `Place` through
     /// memory costs as much as the lookup.
     #[inline(always)]
     pub fn place_near(&mut self, key: &[u8], seen: PlaceHint) -> Place {
-        self.for_writer(self.keyspace.locate_near(self.db, key, seen), key)
+        self.prepare_for_write(self.keyspace.locate_near(self.db, key, seen), key)
     }
 
     #[inline(always)]
-    fn for_writer(&mut self, place: Place, key: &[u8]) -> Place {
+    fn prepare_for_write(&mut self, place: Place, key: &[u8]) -> Place {
         let (db, now_s) = (place.db(), self.now_s());
         self.keyspace.set_clock(now_s);
         match self.keyspace.at(place) {

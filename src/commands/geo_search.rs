@@ -302,7 +302,7 @@ impl<'a> Query<'a> {
 }
 
 fn search(
-    unit: &mut CommandContext<'_>,
+    ctx: &mut CommandContext<'_>,
     argv: &[&[u8]],
     reply: &mut Writer<'_>,
     form: Form,
@@ -311,10 +311,10 @@ fn search(
     let key = if form == Form::SearchStore { argv[2] } else { argv[1] };
     let (query, found, unit_m) = {
         let zset = if may_store {
-            let place = unit.source(key);
-            unit.zset_at(place)?
+            let place = ctx.source(key);
+            ctx.zset_at(place)?
         } else {
-            unit.read_zset(key)?
+            ctx.read_zset(key)?
         };
         let query = Query::parse(form, may_store, argv, zset)?;
         let (found, unit_m) = zset.map_or_else(|| (Vec::new(), 1.0), |zset| query.search(zset));
@@ -326,7 +326,7 @@ fn search(
             let score = |one: &Found| if query.store_distance { one.distance_m / unit_m } else { one.score };
             let scored: Vec<Scored> =
                 found.iter().map(|one| Scored { score: score(one), member: one.member.clone() }).collect();
-            super::zset_range::store_result(unit, target, &scored);
+            super::zset_range::store_result(ctx, target, &scored);
             if !scored.is_empty() {
                 // Propagate the resulting members, because trigonometric functions on a replica may differ in
                 // the last digit.
@@ -335,7 +335,7 @@ fn search(
                     command.extend([format_f64(entry.score).into_bytes(), entry.member.to_vec()]);
                 }
                 let delete = super::args::owned(&[b"DEL", target]);
-                unit.effects.propagate = super::Propagate::Rewritten(vec![delete, command]);
+                ctx.effects.propagate = super::Propagate::Rewritten(vec![delete, command]);
             }
             reply.integer(scored.len() as i64);
         }
@@ -343,32 +343,32 @@ fn search(
     Ok(())
 }
 
-fn georadius(unit: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    search(unit, argv, reply, Form::Radius, true)
+fn georadius(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    search(ctx, argv, reply, Form::Radius, true)
 }
 
-fn georadius_ro(unit: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    search(unit, argv, reply, Form::Radius, false)
+fn georadius_ro(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    search(ctx, argv, reply, Form::Radius, false)
 }
 
-fn georadiusbymember(unit: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    search(unit, argv, reply, Form::RadiusByMember, true)
+fn georadiusbymember(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    search(ctx, argv, reply, Form::RadiusByMember, true)
 }
 
 fn georadiusbymember_ro(
-    unit: &mut CommandContext<'_>,
+    ctx: &mut CommandContext<'_>,
     argv: &[&[u8]],
     reply: &mut Writer<'_>,
 ) -> CommandResult {
-    search(unit, argv, reply, Form::RadiusByMember, false)
+    search(ctx, argv, reply, Form::RadiusByMember, false)
 }
 
-fn geosearch(unit: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    search(unit, argv, reply, Form::Search, false)
+fn geosearch(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    search(ctx, argv, reply, Form::Search, false)
 }
 
-fn geosearchstore(unit: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    search(unit, argv, reply, Form::SearchStore, true)
+fn geosearchstore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    search(ctx, argv, reply, Form::SearchStore, true)
 }
 
 /// `OPTIONS` is the index of the first option.

@@ -210,13 +210,12 @@ fn hrandfield(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
         hash.iter().collect()
     } else {
         let pair = || hash.random(&mut rng);
-        super::sets::draw(hash.len(), wanted as usize, pair, |(name, _)| name.to_small()).unwrap_or_else(
-            || {
+        super::sets::sample_distinct(hash.len(), wanted as usize, pair, |(name, _)| name.to_small())
+            .unwrap_or_else(|| {
                 let mut all: Vec<_> = hash.iter().collect();
                 super::sets::choose(&mut all, wanted as usize, &mut rng);
                 all
-            },
-        )
+            })
     };
     reply.array(chosen.len() * width);
     chosen.into_iter().for_each(|pair| put(reply, pair));

@@ -44,8 +44,8 @@ pub fn is_in_range(text: &[u8]) -> bool {
 
 /// Parses the exponent after the `e`, clamped to `EXPONENT_MAX`.
 fn power_of(text: &str) -> i64 {
-    let far = if text.starts_with('-') { -EXPONENT_MAX } else { EXPONENT_MAX };
-    text.parse::<i64>().unwrap_or(far).clamp(-EXPONENT_MAX, EXPONENT_MAX)
+    let saturated = if text.starts_with('-') { -EXPONENT_MAX } else { EXPONENT_MAX };
+    text.parse::<i64>().unwrap_or(saturated).clamp(-EXPONENT_MAX, EXPONENT_MAX)
 }
 
 /// Sign, integer mantissa and binary exponent.

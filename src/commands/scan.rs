@@ -34,20 +34,20 @@ fn scan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
     for key in expired {
         ctx.peek(&key);
     }
-    page(reply, next, found.len());
+    write_page_header(reply, next, found.len());
     found.iter().for_each(|key| reply.bulk(key));
     Ok(())
 }
 
 /// Writes the header of a SCAN reply: the next cursor and the number of elements.
-fn page(reply: &mut Writer<'_>, next: u64, elements: usize) {
+fn write_page_header(reply: &mut Writer<'_>, next: u64, elements: usize) {
     reply.array(2);
     reply.bulk(next.to_string().as_bytes());
     reply.array(elements);
 }
 
 fn write_page(reply: &mut Writer<'_>, next: u64, elements: &[Vec<u8>]) {
-    page(reply, next, elements.len());
+    write_page_header(reply, next, elements.len());
     elements.iter().for_each(|element| reply.bulk(element));
 }
 

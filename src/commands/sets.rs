@@ -21,7 +21,7 @@ pub(super) fn choose<T>(all: &mut Vec<T>, count: usize, rng: &mut Rng) {
 
 /// Samples until `wanted` distinct elements are found. Returns `None` unless the collection has more than 3
 /// times that many, because shuffling is then faster. Redis uses the same threshold.
-pub(super) fn draw<T>(
+pub(super) fn sample_distinct<T>(
     len: usize,
     wanted: usize,
     mut one: impl FnMut() -> Option<T>,
@@ -41,7 +41,7 @@ pub(super) fn draw<T>(
 }
 
 fn random_members(set: &Set, wanted: usize, rng: &mut Rng) -> Vec<SmallBytes> {
-    draw(set.len(), wanted, || set.random(rng), SmallBytes::clone).unwrap_or_else(|| {
+    sample_distinct(set.len(), wanted, || set.random(rng), SmallBytes::clone).unwrap_or_else(|| {
         let mut all: Vec<SmallBytes> = set.iter().collect();
         choose(&mut all, wanted, rng);
         all

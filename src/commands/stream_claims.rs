@@ -165,7 +165,9 @@ fn xclaim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
         }
         let Some(group) = stream.group_mut(name) else { break };
         let old = group.pending().get(&id).copied();
-        if old.is_none() && !claim.force || old.is_some_and(|old| is_fresh(&old, now_ms, min_idle_ms)) {
+        if old.is_none() && !claim.force
+            || old.is_some_and(|old| is_below_min_idle(&old, now_ms, min_idle_ms))
+        {
             continue;
         }
         let before = old.map_or(1, |old| old.deliveries);
@@ -190,7 +192,7 @@ fn xclaim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
 }
 
 /// Whether the entry has been idle for less than `min_idle_ms`.
-fn is_fresh(pending: &Pending, now_ms: u64, min_idle_ms: i64) -> bool {
+fn is_below_min_idle(pending: &Pending, now_ms: u64, min_idle_ms: i64) -> bool {
     let idle_ms = (now_ms as i64).wrapping_sub(pending.delivered_at_ms as i64);
     min_idle_ms > 0 && idle_ms < min_idle_ms
 }
@@ -241,7 +243,7 @@ fn xautoclaim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
         }
         let Some(group) = stream.group_mut(name) else { break };
         let Some(&old) = group.pending().get(&id) else { continue };
-        if is_fresh(&old, now_ms, min_idle_ms) {
+        if is_below_min_idle(&old, now_ms, min_idle_ms) {
             continue;
         }
         let deliveries = old.deliveries.saturating_add(u64::from(!just_id));

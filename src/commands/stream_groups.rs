@@ -23,11 +23,11 @@ pub fn setid_args(key: &[u8], name: &[u8], group: &Group) -> Vec<Vec<u8>> {
 /// Parses the options after the ID: MKSTREAM and ENTRIESREAD.
 fn options(argv: &[&[u8]]) -> Result<(bool, Option<u64>), CommandError> {
     let (creates, sets) = (is(argv[1], "create"), is(argv[1], "setid"));
-    let (mut make, mut read) = (false, None);
+    let (mut mkstream, mut read) = (false, None);
     let mut at = 5;
     while at < argv.len() {
         if creates && is(argv[at], "mkstream") {
-            make = true;
+            mkstream = true;
             at += 1;
         } else if (creates || sets) && is(argv[at], "entriesread") && at + 1 < argv.len() {
             read = match int(argv[at + 1])? {
@@ -41,7 +41,7 @@ fn options(argv: &[&[u8]]) -> Result<(bool, Option<u64>), CommandError> {
             return Err(subcommand_syntax(argv));
         }
     }
-    Ok((make, read))
+    Ok((mkstream, read))
 }
 
 /// Parses an ID, where `$` means the last ID of the stream.
@@ -55,12 +55,12 @@ fn xgroup(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
         help::write(reply, "xgroup", SUBCOMMANDS);
         return Ok(());
     }
-    let (make, read) = options(argv)?;
+    let (mkstream, read) = options(argv)?;
     let (key, name) = (argv[2], argv[3]);
     let now_ms = ctx.now_ms();
     let place = ctx.place(key);
     let stream = ctx.stream_at(place)?;
-    if stream.is_none() && !make {
+    if stream.is_none() && !mkstream {
         return Err(NO_KEY.into());
     }
     let has_group = stream.is_some_and(|stream| stream.group(name).is_some());

@@ -43,7 +43,7 @@ fn radix_nodes(keys: &[[u8; 16]], depth: usize) -> i64 {
 /// extrapolated for the rest.
 const COUNTED_KEYS_MAX: usize = 1024;
 
-fn head(stream: &Stream, reply: &mut Writer<'_>) {
+fn reply_common_fields(stream: &Stream, reply: &mut Writer<'_>) {
     let all = stream.nodes().len();
     let keys: Vec<[u8; 16]> =
         stream.nodes().iter().take(COUNTED_KEYS_MAX).map(|node| node.id().to_bytes()).collect();
@@ -56,9 +56,9 @@ fn head(stream: &Stream, reply: &mut Writer<'_>) {
     id(reply, "recorded-first-entry-id", stream.first_id());
 }
 
-fn short(stream: &Stream, reply: &mut Writer<'_>) {
+fn reply_summary(stream: &Stream, reply: &mut Writer<'_>) {
     reply.map(10);
-    head(stream, reply);
+    reply_common_fields(stream, reply);
     number(reply, "groups", stream.groups().len() as i64);
     let first = stream.range(StreamId::ZERO, StreamId::MAX).next();
     for (name, entry) in [("first-entry", first), ("last-entry", stream.newest())] {
@@ -73,7 +73,7 @@ fn short(stream: &Stream, reply: &mut Writer<'_>) {
 fn full(stream: &Stream, count: i64, reply: &mut Writer<'_>) {
     let count = limit(count);
     reply.map(9);
-    head(stream, reply);
+    reply_common_fields(stream, reply);
     reply.bulk(b"entries");
     reply_entries(reply, stream.range(StreamId::ZERO, StreamId::MAX).take(count));
     reply.bulk(b"groups");
@@ -176,7 +176,7 @@ fn xinfo(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
     } else {
         match full_count(argv)? {
             Some(count) => full(stream, count, reply),
-            None => short(stream, reply),
+            None => reply_summary(stream, reply),
         }
     }
     Ok(())

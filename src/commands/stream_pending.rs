@@ -70,7 +70,7 @@ fn xpending(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>
         return Ok(());
     };
     let idle_ms = |pending: &Pending| (now_ms as i64).wrapping_sub(pending.delivered_at_ms as i64);
-    let is_asked = |pending: &Pending| slice.min_idle_ms == 0 || idle_ms(pending) >= slice.min_idle_ms;
+    let is_idle_enough = |pending: &Pending| slice.min_idle_ms == 0 || idle_ms(pending) >= slice.min_idle_ms;
     let wanted = if slice.count <= 0 || slice.start > slice.end { 0 } else { limit(slice.count) };
     let end = slice.end.max(slice.start);
     let found: Vec<(StreamId, Pending)> = match slice.consumer.map(|name| group.consumer_id(name)) {
@@ -79,11 +79,11 @@ fn xpending(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>
         Some(Some(id)) => {
             let ids = group.consumer(id).map(|consumer| consumer.pending.range(slice.start..=end));
             let all = ids.into_iter().flatten().filter_map(|id| Some((*id, *group.pending().get(id)?)));
-            all.filter(|(_, pending)| is_asked(pending)).take(wanted).collect()
+            all.filter(|(_, pending)| is_idle_enough(pending)).take(wanted).collect()
         }
         None => {
             let all = group.pending().range(slice.start..=end).map(|(id, pending)| (*id, *pending));
-            all.filter(|(_, pending)| is_asked(pending)).take(wanted).collect()
+            all.filter(|(_, pending)| is_idle_enough(pending)).take(wanted).collect()
         }
     };
     reply.array(found.len());

@@ -126,7 +126,7 @@ enum From {
     History(StreamId),
 }
 
-fn from_of(
+fn parse_start(
     stream: Option<&Stream>,
     key: &[u8],
     arg: &[u8],
@@ -152,7 +152,7 @@ fn from_of(
 }
 
 /// Whether the read can be answered without blocking.
-fn is_served(stream: &Stream, from: From, group: Option<(&[u8], &[u8])>) -> bool {
+fn can_serve(stream: &Stream, from: From, group: Option<(&[u8], &[u8])>) -> bool {
     let has_after = |id| stream.last_id() > id && stream.newest().is_some_and(|newest| newest.id > id);
     match from {
         From::After(id) => has_after(id),
@@ -178,7 +178,7 @@ fn read(
         } else {
             ctx.read_stream(key)?
         };
-        targets.push((key, from_of(stream, key, arg, request.group)?));
+        targets.push((key, parse_start(stream, key, arg, request.group)?));
     }
     // The number of streams in the reply is only known afterwards: if a key is repeated, the first read
     // consumes its new entries.
@@ -187,7 +187,7 @@ fn read(
     for (key, from) in targets {
         let Some(place) = (if is_group { Some(ctx.place(key)) } else { ctx.peek(key) }) else { continue };
         let Some(stream) = ctx.stream_at(place)? else { continue };
-        if !is_served(stream, from, request.group) {
+        if !can_serve(stream, from, request.group) {
             continue;
         }
         served += 1;

@@ -265,9 +265,9 @@ fn getex(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
 
 fn mget(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     reply.array(argv.len() - 1);
-    for some in argv[1..].chunks(AHEAD_MAX) {
-        ctx.keyspace.look_ahead_strings(ctx.db, some.iter().copied());
-        for key in some {
+    for chunk in argv[1..].chunks(AHEAD_MAX) {
+        ctx.keyspace.look_ahead_strings(ctx.db, chunk.iter().copied());
+        for key in chunk {
             match ctx.read(key) {
                 Some(Value::Str(string)) => reply_str(reply, string),
                 _ => reply.null(),
@@ -278,9 +278,9 @@ fn mget(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
 }
 
 fn mset_all(ctx: &mut CommandContext<'_>, pairs: &[&[u8]]) {
-    for some in pairs.chunks(2 * AHEAD_MAX) {
-        let seen = ctx.keyspace.look_ahead_strings(ctx.db, some.iter().step_by(2).copied());
-        for (pair, &seen) in some.chunks_exact(2).zip(&seen) {
+    for chunk in pairs.chunks(2 * AHEAD_MAX) {
+        let seen = ctx.keyspace.look_ahead_strings(ctx.db, chunk.iter().step_by(2).copied());
+        for (pair, &seen) in chunk.chunks_exact(2).zip(&seen) {
             let place = ctx.place_near(pair[0], seen);
             put(ctx, place, pair[0], pair[1], None, false);
         }

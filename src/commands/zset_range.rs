@@ -130,7 +130,7 @@ impl RangeSpec {
 
 struct Query<'a> {
     key: &'a [u8],
-    wanted: RangeSpec,
+    spec: RangeSpec,
     reverse: bool,
     with_scores: bool,
     /// Offset and count. A negative offset selects nothing, and a negative count means no limit.
@@ -176,13 +176,13 @@ impl<'a> Query<'a> {
         let swapped = reverse && by != By::Rank;
         let (low, high) = if swapped { (args[2], args[1]) } else { (args[1], args[2]) };
         let wanted = RangeSpec::parse(by, low, high)?;
-        Ok(Query { key: args[0], wanted, reverse, with_scores, limit })
+        Ok(Query { key: args[0], spec: wanted, reverse, with_scores, limit })
     }
 
     fn entries(&self, zset: &ZSet) -> Vec<Scored> {
-        let mut range = self.wanted.ranks(zset, self.reverse);
+        let mut range = self.spec.ranks(zset, self.reverse);
         if let Some((offset, count)) = self.limit
-            && !matches!(self.wanted, RangeSpec::Ranks(..))
+            && !matches!(self.spec, RangeSpec::Ranks(..))
         {
             let Ok(offset) = usize::try_from(offset) else { return Vec::new() };
             let offset = offset.min(range.len());

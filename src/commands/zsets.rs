@@ -357,7 +357,8 @@ fn zrandmember(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<
         return Ok(());
     }
     let mut chosen: Vec<Scored> = Vec::new();
-    if let Some(drawn) = super::sets::draw(len, count, || zset.random(&mut rng), |entry| entry.member.clone())
+    if let Some(drawn) =
+        super::sets::sample_distinct(len, count, || zset.random(&mut rng), |entry| entry.member.clone())
     {
         chosen = drawn;
     } else {

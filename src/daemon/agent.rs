@@ -41,14 +41,14 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
         password: password.expose().to_owned(),
         command: None,
     });
-    let dialling = |files: Option<ClientFiles>| {
+    let client_tls = |files: Option<ClientFiles>| {
         files
             .map(|files| TlsClientFiles::verifying(files, config.tls_verify_name, &logger))
             .transpose()
             .map_err(Fatal)
     };
-    let to_server = dialling(config.tls_to_server())?;
-    let to_sentinels = dialling(config.tls_to_sentinels())?;
+    let to_server = client_tls(config.tls_to_server())?;
+    let to_sentinels = client_tls(config.tls_to_sentinels())?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -57,15 +57,15 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
         let mut shutdown = Shutdown::on_signals().map_err(|error| Fatal(format!("cannot start: {error}")))?;
         let mut notifier = Notifier::from_environment();
         let mut links = Links::new("agent");
-        let ways = Dialer::plain();
-        let route = |dialling: &Option<TlsClientFiles>| Route {
-            ways: ways.clone(),
-            tls: dialling.as_ref().map(|dialling| dialling.connector.clone()),
+        let dialer = Dialer::plain();
+        let route = |client_tls: &Option<TlsClientFiles>| Route {
+            ways: dialer.clone(),
+            tls: client_tls.as_ref().map(|client_tls| client_tls.connector.clone()),
         };
         links.add(Peer::Server, config.server.clone(), server_auth.clone(), route(&to_server));
         for (index, address) in config.sentinels.iter().enumerate() {
-            let whom = Peer::Sentinel(index);
-            links.add(whom, address.clone(), sentinel_auth.clone(), route(&to_sentinels));
+            let peer = Peer::Sentinel(index);
+            links.add(peer, address.clone(), sentinel_auth.clone(), route(&to_sentinels));
         }
         watch_certificates(to_server.into_iter().chain(to_sentinels).collect(), &logger)?;
         let plan = Plan {
@@ -86,13 +86,13 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
             agent.handle(now, input, &mut actions);
             for action in actions {
                 match action {
-                    Action::Dial { whom, timeout } => links.dial(&whom, timeout),
-                    Action::Hangup(whom) => links.hangup(&whom),
-                    Action::Send { whom, id, mut argv } => {
-                        if whom == Peer::Server {
+                    Action::Dial { whom: peer, timeout } => links.dial(&peer, timeout),
+                    Action::Hangup(peer) => links.hangup(&peer),
+                    Action::Send { whom: peer, id, mut argv } => {
+                        if peer == Peer::Server {
                             renames.apply(&mut argv);
                         }
-                        links.send(&whom, id, &argv);
+                        links.send(&peer, id, &argv);
                     }
                     Action::Tell { warning: true, text } => warn!(logger, "{}", text),
                     Action::Tell { warning: false, text } => info!(logger, "{}", text),
@@ -104,7 +104,7 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
             let wait = notifier.beat_every().map_or(wait, |every| wait.min(every));
             input = tokio::select! {
                 event = links.next() => match event {
-                    LinkEvent::Up { whom } => Input::Up(whom),
+                    LinkEvent::Up { peer } => Input::Up(peer),
                     LinkEvent::Down { whom, why } => Input::Down { whom, why: describe_link_error(why) },
                     LinkEvent::Replied { whom, request, reply } => Input::Replied { whom, id: request, reply },
                     // The agent does not subscribe to push messages.
@@ -144,11 +144,11 @@ fn describe_link_error(why: LinkError) -> LinkProblem {
 }
 
 /// Reloads certificates when their files change. Only new connections use the new certificates.
-fn watch_certificates(mut sides: Vec<TlsClientFiles>, logger: &Logger) -> Result<(), Fatal> {
-    if sides.is_empty() {
+fn watch_certificates(mut clients: Vec<TlsClientFiles>, logger: &Logger) -> Result<(), Fatal> {
+    if clients.is_empty() {
         return Ok(());
     }
-    let paths: Vec<_> = sides.iter().flat_map(TlsClientFiles::paths).collect();
+    let paths: Vec<_> = clients.iter().flat_map(TlsClientFiles::paths).collect();
     let mut due = reload::watch(move || paths.clone())
         .map_err(|error| Fatal(format!("cannot install signal handlers: {error}")))?;
     let logger = logger.clone();
@@ -156,11 +156,11 @@ fn watch_certificates(mut sides: Vec<TlsClientFiles>, logger: &Logger) -> Result
         while due.recv().await.is_some() {
             let log = logger.clone();
             let read = move || {
-                tls_files::log_reload_results(sides.iter_mut().map(TlsClientFiles::reload).collect(), &log);
-                sides
+                tls_files::log_reload_results(clients.iter_mut().map(TlsClientFiles::reload).collect(), &log);
+                clients
             };
             match tokio::task::spawn_blocking(read).await {
-                Ok(read) => sides = read,
+                Ok(read) => clients = read,
                 Err(_) => return,
             }
         }

@@ -28,7 +28,7 @@ pub(crate) fn take_reply(input: &mut Vec<u8>) -> Result<Option<Reply>, reply::Ba
 
 pub struct Client {
     stream: Stream,
-    waiting: Vec<u8>,
+    input: Vec<u8>,
 }
 
 /// Why a call failed. The texts are short because callers count errors by text.
@@ -76,7 +76,7 @@ impl Client {
 
     /// Wraps an established connection, plaintext or TLS, and authenticates if `auth` is set.
     pub async fn over(stream: Stream, auth: Option<&Auth>, deadline: Duration) -> Result<Self, ClientError> {
-        let mut client = Client { stream, waiting: Vec::new() };
+        let mut client = Client { stream, input: Vec::new() };
         if let Some(auth) = auth {
             let command = auth.command.as_deref().unwrap_or("AUTH");
             let args: Vec<&str> =
@@ -114,11 +114,11 @@ impl Client {
     async fn next(&mut self) -> Result<Reply, ClientError> {
         loop {
             if let Some(reply) =
-                take_reply(&mut self.waiting).map_err(|bad| ClientError::Broken(bad.to_string()))?
+                take_reply(&mut self.input).map_err(|bad| ClientError::Broken(bad.to_string()))?
             {
                 return Ok(reply);
             }
-            if self.stream.read_buf(&mut self.waiting).await? == 0 {
+            if self.stream.read_buf(&mut self.input).await? == 0 {
                 return Err(ClientError::Closed);
             }
         }

@@ -79,7 +79,7 @@ impl Dialer {
         if !found.iter().all(|ip| allow(*ip)) {
             return Err(DialError::NotAllowed);
         }
-        let stream = first_open(&found, target.port, self.source).await.map_err(DialError::Io)?;
+        let stream = connect_to_first(&found, target.port, self.source).await.map_err(DialError::Io)?;
         // A failure only adds latency.
         let _ = stream.set_nodelay(true);
         match tls {
@@ -94,12 +94,12 @@ impl Dialer {
 }
 
 /// Connects to the first address that accepts. Returns the last error if none does.
-async fn first_open(found: &[IpAddr], port: u16, source: Option<IpAddr>) -> io::Result<TcpStream> {
+async fn connect_to_first(found: &[IpAddr], port: u16, source: Option<IpAddr>) -> io::Result<TcpStream> {
     let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for ip in found {
         let to = SocketAddr::new(*ip, port);
         if let Some(source) = source.filter(|source| source.is_ipv4() == ip.is_ipv4())
-            && let Ok(stream) = open_from(source, to).await
+            && let Ok(stream) = connect_from(source, to).await
         {
             return Ok(stream);
         }
@@ -112,7 +112,7 @@ async fn first_open(found: &[IpAddr], port: u16, source: Option<IpAddr>) -> io::
 }
 
 /// Like Redis' `bind-source-addr`. If this fails, the caller connects without a source address.
-async fn open_from(source: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
+async fn connect_from(source: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
     let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.bind(SocketAddr::new(source, 0))?;
     socket.connect(to).await

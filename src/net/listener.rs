@@ -53,7 +53,7 @@ pub fn bind(
                 listeners.push(listener);
             }
             Err(error) if optional && error.kind() == io::ErrorKind::AddrNotAvailable => missing(host),
-            Err(error) if is_without_protocol(&error) => missing(host),
+            Err(error) if is_family_unsupported(&error) => missing(host),
             Err(error) => return Err(fail(error.kind(), remedy(&error))),
         }
     }
@@ -78,7 +78,7 @@ fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
 }
 
 /// Whether the kernel lacks support for the address family, such as IPv6.
-fn is_without_protocol(error: &io::Error) -> bool {
+fn is_family_unsupported(error: &io::Error) -> bool {
     use rustix::io::Errno;
     let absent = [Errno::AFNOSUPPORT, Errno::PROTONOSUPPORT, Errno::PFNOSUPPORT, Errno::SOCKTNOSUPPORT];
     Errno::from_io_error(error).is_some_and(|errno| absent.contains(&errno))
@@ -138,11 +138,11 @@ impl TlsHandshaker {
         threads: Arc<IoThreads>,
         service: Arc<impl Service>,
     ) {
-        let Ok(place) = self.slots.clone().try_acquire_owned() else { return };
+        let Ok(permit) = self.slots.clone().try_acquire_owned() else { return };
         let acceptor = self.acceptor.clone();
         tokio::spawn(async move {
             let handshake = acceptor.handshake(stream).await;
-            drop(place);
+            drop(permit);
             match handshake.map(tokio_rustls::server::TlsStream::into_inner) {
                 Ok((stream, tls)) => {
                     if let Ok(stream) = stream.into_std() {

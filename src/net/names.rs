@@ -121,9 +121,9 @@ impl Names {
         let (sender, running) = watch::channel(None);
         entry.running = Some(running.clone());
         let (this, host) = (self.clone(), host.to_owned());
-        let question = (self.lookup)(host.clone());
+        let pending_lookup = (self.lookup)(host.clone());
         tokio::spawn(async move {
-            let answer = question.await;
+            let answer = pending_lookup.await;
             let mut moved = None;
             let result = {
                 let mut known = this.known.lock();
@@ -171,11 +171,11 @@ mod tests {
     struct MockResolver {
         names: Arc<Names>,
         answers: mpsc::UnboundedSender<io::Result<Vec<IpAddr>>>,
-        asked: Arc<AtomicUsize>,
+        lookups: Arc<AtomicUsize>,
         moves: Arc<Mutex<Vec<String>>>,
     }
 
-    fn fed() -> MockResolver {
+    fn mock_resolver() -> MockResolver {
         let (answers, queue) = mpsc::unbounded_channel::<io::Result<Vec<IpAddr>>>();
         let (queue, asked) = (Arc::new(AsyncMutex::new(queue)), Arc::new(AtomicUsize::new(0)));
         let moves: Arc<Mutex<Vec<String>>> = Arc::default();
@@ -190,40 +190,40 @@ mod tests {
         MockResolver {
             names: Names::new(Box::new(lookup), Box::new(moved), Duration::ZERO),
             answers,
-            asked,
+            lookups: asked,
             moves,
         }
     }
 
     #[tokio::test]
     async fn hung_resolver_is_queried_once_and_cache_is_used() {
-        let fed = fed();
-        fed.answers.send(Ok(vec![ip(1)])).unwrap();
-        assert_eq!(fed.names.find("data").await.unwrap(), [ip(1)]);
+        let resolver = mock_resolver();
+        resolver.answers.send(Ok(vec![ip(1)])).unwrap();
+        assert_eq!(resolver.names.find("data").await.unwrap(), [ip(1)]);
         // From now on nothing is answered.
         for _ in 0..5 {
-            assert_eq!(fed.names.find("data").await.unwrap(), [ip(1)]);
+            assert_eq!(resolver.names.find("data").await.unwrap(), [ip(1)]);
         }
-        assert_eq!(fed.asked.load(Ordering::Relaxed), 2, "one lookup at a time");
-        assert_eq!(fed.names.find("10.0.0.7").await.unwrap(), [ip(7)], "an IP literal needs no lookup");
-        assert_eq!(fed.asked.load(Ordering::Relaxed), 2);
+        assert_eq!(resolver.lookups.load(Ordering::Relaxed), 2, "one lookup at a time");
+        assert_eq!(resolver.names.find("10.0.0.7").await.unwrap(), [ip(7)], "an IP literal needs no lookup");
+        assert_eq!(resolver.lookups.load(Ordering::Relaxed), 2);
     }
 
     #[tokio::test]
     async fn failed_lookup_keeps_cache_and_address_change_is_reported() {
-        let fed = fed();
-        fed.answers.send(Err(io::ErrorKind::NotFound.into())).unwrap();
-        assert!(fed.names.find("data").await.is_err(), "never known");
+        let resolver = mock_resolver();
+        resolver.answers.send(Err(io::ErrorKind::NotFound.into())).unwrap();
+        assert!(resolver.names.find("data").await.is_err(), "never known");
         for answer in [Ok(vec![ip(1)]), Err(io::ErrorKind::NotFound.into()), Ok(vec![ip(2), ip(1)])] {
-            fed.answers.send(answer).unwrap();
-            assert!(fed.names.find("data").await.unwrap().contains(&ip(1)));
+            resolver.answers.send(answer).unwrap();
+            assert!(resolver.names.find("data").await.unwrap().contains(&ip(1)));
         }
         assert!(
-            fed.moves.lock().is_empty(),
+            resolver.moves.lock().is_empty(),
             "a new first address is not a move while the old one is still listed"
         );
-        fed.answers.send(Ok(vec![ip(9)])).unwrap();
-        assert_eq!(fed.names.find("data").await.unwrap(), [ip(9)]);
-        assert_eq!(*fed.moves.lock(), ["data 10.0.0.2 10.0.0.9"]);
+        resolver.answers.send(Ok(vec![ip(9)])).unwrap();
+        assert_eq!(resolver.names.find("data").await.unwrap(), [ip(9)]);
+        assert_eq!(*resolver.moves.lock(), ["data 10.0.0.2 10.0.0.9"]);
     }
 }

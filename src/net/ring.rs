@@ -41,14 +41,14 @@ impl Ring {
             read.flags(RecvFlags::DONTWAIT.bits() as i32).build()
         });
         // SAFETY: sockets and buffers are borrowed for longer than the call.
-        let moved = unsafe { self.complete(reads) };
-        for (buffer, moved) in buffers.iter_mut().zip(moved) {
-            if let Some(Ok(count)) = moved {
+        let transferred = unsafe { self.complete(reads) };
+        for (buffer, transferred) in buffers.iter_mut().zip(transferred) {
+            if let Some(Ok(count)) = transferred {
                 // SAFETY: the kernel has initialized `count` bytes at the start of the spare capacity.
                 unsafe { buffer.set_len(buffer.len() + count) };
             }
         }
-        moved
+        transferred
     }
 
     /// Writes to each socket as many of its bytes as it accepts.
@@ -66,8 +66,8 @@ impl Ring {
     /// # Safety
     /// The memory and descriptors that the operations refer to must stay valid until then.
     unsafe fn complete(&mut self, operations: impl Iterator<Item = squeue::Entry>) -> BatchResults {
-        let mut moved = [None; TOGETHER_MAX];
-        let Some(ring) = &mut self.0 else { return moved };
+        let mut transferred = [None; TOGETHER_MAX];
+        let Some(ring) = &mut self.0 else { return transferred };
         let (mut queue, mut open) = (ring.submission(), 0);
         for (number, operation) in (0..TOGETHER_MAX as u64).zip(operations) {
             // SAFETY: the caller keeps the operands valid, and the loop below waits for completion.
@@ -79,7 +79,7 @@ impl Ring {
             for done in ring.completion() {
                 let count =
                     usize::try_from(done.result()).map_err(|_| Errno::from_raw_os_error(-done.result()));
-                moved[done.user_data() as usize] = Some(count);
+                transferred[done.user_data() as usize] = Some(count);
                 open -= 1;
             }
             let is_refused = entered.is_err_and(|error| error.kind() != io::ErrorKind::Interrupted);
@@ -89,7 +89,7 @@ impl Ring {
                 break;
             }
         }
-        moved
+        transferred
     }
 }
 
@@ -123,14 +123,15 @@ mod tests {
         peer.write_all(b"more than fits").unwrap();
         let mut buffers = [(); 3].map(|()| Vec::with_capacity(5));
         buffers[0].push(b'>');
-        let moved = ring.receive(&[talker.as_fd(), silent.as_fd(), left.as_fd()], &mut buffers);
-        assert_eq!(moved[..4], [Some(Ok(4)), Some(Err(Errno::AGAIN)), Some(Ok(0)), None]);
+        let transferred = ring.receive(&[talker.as_fd(), silent.as_fd(), left.as_fd()], &mut buffers);
+        assert_eq!(transferred[..4], [Some(Ok(4)), Some(Err(Errno::AGAIN)), Some(Ok(0)), None]);
         assert_eq!(buffers, [&b">more"[..], b"", b""]);
 
         let flood = vec![0; 32 << 20];
-        let moved = ring.send(&[(silent.as_fd(), &flood), (silent.as_fd(), &flood), (left.as_fd(), b"x")]);
-        assert!(matches!(moved[0], Some(Ok(count)) if count < flood.len()));
-        assert_eq!(moved[1..3], [Some(Err(Errno::AGAIN)), Some(Err(Errno::PIPE))]);
+        let transferred =
+            ring.send(&[(silent.as_fd(), &flood), (silent.as_fd(), &flood), (left.as_fd(), b"x")]);
+        assert!(matches!(transferred[0], Some(Ok(count)) if count < flood.len()));
+        assert_eq!(transferred[1..3], [Some(Err(Errno::AGAIN)), Some(Err(Errno::PIPE))]);
     }
 
     #[test]

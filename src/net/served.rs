@@ -54,9 +54,9 @@ struct Connection {
     /// TLS may still buffer written bytes.
     unflushed: bool,
     /// When writing started to block.
-    stuck_since: Option<Instant>,
+    write_blocked_since: Option<Instant>,
     /// Close the connection after `out` is sent.
-    last: bool,
+    close_after_write: bool,
 }
 
 impl Default for Served {
@@ -82,8 +82,8 @@ impl Served {
             waker,
             out: Bytes::new(),
             unflushed: false,
-            stuck_since: None,
-            last: false,
+            write_blocked_since: None,
+            close_after_write: false,
         };
         self.connections.insert(id, connection);
     }
@@ -112,7 +112,7 @@ impl Served {
     /// Closes connections whose writes have been blocked for too long. Call periodically.
     pub fn cut_off_the_stuck(&mut self) {
         for connection in self.connections.values_mut() {
-            if connection.stuck_since.is_some_and(|since| since.elapsed() > WRITE_TIMEOUT) {
+            if connection.write_blocked_since.is_some_and(|since| since.elapsed() > WRITE_TIMEOUT) {
                 connection.outbox.close(Close::Now);
             }
         }
@@ -171,8 +171,8 @@ impl Connection {
             if self.out.is_empty() && !self.unflushed {
                 // Releases the shared buffer behind the empty slice.
                 self.out = Bytes::new();
-                self.stuck_since = None;
-                if self.last {
+                self.write_blocked_since = None;
+                if self.close_after_write {
                     // Shut down gracefully, so that the client reads all output before EOF.
                     return Pin::new(&mut self.stream).poll_shutdown(context).map(|_| Err(Ended));
                 }
@@ -181,7 +181,7 @@ impl Connection {
                 }
                 let (out, drained) = self.outbox.take();
                 self.out = out;
-                self.last = drained.close.is_some();
+                self.close_after_write = drained.close.is_some();
                 if drained.close == Some(Close::Now) {
                     return Poll::Ready(Err(Ended));
                 }
@@ -194,7 +194,7 @@ impl Connection {
             }
             let wrote = self.write_some(context);
             if wrote.is_pending() {
-                self.stuck_since.get_or_insert_with(Instant::now);
+                self.write_blocked_since.get_or_insert_with(Instant::now);
                 return Poll::Pending;
             }
             if wrote != Poll::Ready(Ok(())) {

@@ -17,7 +17,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 pub(super) const INTEREST: EventFlags =
     EventFlags::IN.union(EventFlags::OUT).union(EventFlags::RDHUP).union(EventFlags::ET);
 /// No further events follow these flags, and reads then report how the connection ended.
-const OVER: EventFlags = EventFlags::RDHUP.union(EventFlags::HUP).union(EventFlags::ERR);
+const HANGUP_FLAGS: EventFlags = EventFlags::RDHUP.union(EventFlags::HUP).union(EventFlags::ERR);
 
 pub(super) struct Socket {
     wire: RawSocket,
@@ -31,14 +31,14 @@ struct RawSocket {
     socket: socket2::Socket,
     readable: bool,
     writable: bool,
-    over: bool,
+    is_peer_closed: bool,
 }
 
 impl Socket {
     /// If `tls` is set, its handshake must be complete.
     pub(super) fn new(socket: socket2::Socket, tls: Option<Box<ServerConnection>>) -> Self {
         let mut socket = Socket {
-            wire: RawSocket { socket, readable: false, writable: true, over: false },
+            wire: RawSocket { socket, readable: false, writable: true, is_peer_closed: false },
             tls,
             has_plaintext: false,
         };
@@ -48,14 +48,14 @@ impl Socket {
 
     pub(super) fn update_readiness(&mut self, events: EventFlags) {
         let wire = &mut self.wire;
-        wire.over |= events.intersects(OVER);
-        wire.readable |= wire.over || events.contains(EventFlags::IN);
-        wire.writable |= wire.over || events.contains(EventFlags::OUT);
+        wire.is_peer_closed |= events.intersects(HANGUP_FLAGS);
+        wire.readable |= wire.is_peer_closed || events.contains(EventFlags::IN);
+        wire.writable |= wire.is_peer_closed || events.contains(EventFlags::OUT);
     }
 
     /// Whether the peer has closed its sending side or disconnected. Its earlier data may still be unread.
-    pub(super) fn is_over(&self) -> bool {
-        self.wire.over
+    pub(super) fn is_peer_closed(&self) -> bool {
+        self.wire.is_peer_closed
     }
 
     /// Whether a read may return data.
@@ -150,7 +150,7 @@ impl RawSocket {
 
     fn received(&mut self, received: Result<usize, Errno>, room: usize) -> io::Result<usize> {
         // A short read means that the socket is drained.
-        self.readable = self.over || received.is_ok_and(|count| count == room);
+        self.readable = self.is_peer_closed || received.is_ok_and(|count| count == room);
         Ok(received?)
     }
 }
@@ -168,7 +168,7 @@ impl Write for RawSocket {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         let sent = send(&self.socket, bytes, SendFlags::NOSIGNAL);
-        self.writable = self.over || sent.is_ok_and(|count| count == bytes.len());
+        self.writable = self.is_peer_closed || sent.is_ok_and(|count| count == bytes.len());
         Ok(sent?)
     }
 

@@ -29,18 +29,18 @@ pub struct Bound {
 pub struct SocketFile {
     pub path: PathBuf,
     /// Device and inode.
-    made: Option<(u64, u64)>,
+    file_id: Option<(u64, u64)>,
 }
 
 impl SocketFile {
-    fn made(path: &Path) -> Self {
-        SocketFile { path: path.to_owned(), made: identity(path) }
+    fn new(path: &Path) -> Self {
+        SocketFile { path: path.to_owned(), file_id: identity(path) }
     }
 }
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        if self.made.is_some() && identity(&self.path) == self.made {
+        if self.file_id.is_some() && identity(&self.path) == self.file_id {
             // A leftover file is harmless: the next start detects that it has no listener.
             let _ = fs::remove_file(&self.path);
         }
@@ -62,7 +62,7 @@ pub fn bind(path: &Path, mode: Option<u32>, backlog: u32) -> Result<Bound, Strin
     let make = || -> io::Result<Bound> {
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
         socket.bind(&address)?;
-        let file = SocketFile::made(path);
+        let file = SocketFile::new(path);
         if let Some(mode) = mode {
             fs::set_permissions(path, Permissions::from_mode(mode))?;
         }

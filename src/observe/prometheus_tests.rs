@@ -46,7 +46,7 @@ fn a_paused_replica_has_the_same_address_label_as_in_other_metrics() {
 }
 
 #[test]
-fn every_metric_has_help_and_type_and_says_what_the_snapshot_says() {
+fn every_metric_has_help_and_type_and_matches_the_snapshot() {
     let samples = samples(&scrape(&sample::failing_over()));
     let master = r#"address="10.0.1.1:6379",group="sessions",role="master""#;
     let replica = r#"address="10.0.0.2:6379",group="mymaster",role="replica""#;
@@ -109,6 +109,6 @@ fn label_values_are_escaped() {
 }
 
 #[test]
-fn an_empty_snapshot_is_still_a_page_of_metrics() {
+fn empty_snapshot_still_renders_metrics() {
     assert!(samples(&scrape(&Status::default())).contains_key("vedette_fresh"));
 }

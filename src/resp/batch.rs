@@ -20,7 +20,7 @@ const UNQUOTED_BYTES_KEPT: usize = 64 * 1024;
 #[derive(Debug, Default)]
 pub struct Batch {
     /// Argument ranges of all requests, in the input buffer or, for inline commands, in `unquoted`.
-    words: Vec<Range<usize>>,
+    args: Vec<Range<usize>>,
     /// Unquoted arguments of inline commands.
     unquoted: Vec<u8>,
     requests: Vec<Request>,
@@ -28,7 +28,7 @@ pub struct Batch {
 
 #[derive(Debug)]
 struct Request {
-    words: Range<usize>,
+    args: Range<usize>,
     inline: bool,
     /// Where the next request begins in the buffer.
     end: usize,
@@ -52,35 +52,35 @@ impl Batch {
         limits: &Limits,
         max: usize,
     ) -> Result<(), ProtocolError> {
-        self.words.clear();
-        self.words.shrink_to(ARGS_KEPT);
+        self.args.clear();
+        self.args.shrink_to(ARGS_KEPT);
         self.unquoted.clear();
         self.unquoted.shrink_to(UNQUOTED_BYTES_KEPT);
         self.requests.clear();
         let mut at = 0;
         while self.requests.len() < max {
-            let first = self.words.len();
+            let first = self.args.len();
             if parser.is_between_requests()
-                && let Some(end) = peek::whole_request(buffer, at, limits, &mut self.words)
+                && let Some(end) = peek::whole_request(buffer, at, limits, &mut self.args)
             {
                 at = end;
-                self.requests.push(Request { words: first..self.words.len(), inline: false, end });
+                self.requests.push(Request { args: first..self.args.len(), inline: false, end });
                 continue;
             }
             let Some(used) = parser.cut(&buffer[at..], limits)? else { return Ok(()) };
             let inline = parser.inline_args();
             if inline.is_empty() {
-                self.words.extend(parser.arg_ranges().iter().map(|word| at + word.start..at + word.end));
+                self.args.extend(parser.arg_ranges().iter().map(|word| at + word.start..at + word.end));
             } else {
                 for word in inline {
                     let start = self.unquoted.len();
                     self.unquoted.extend_from_slice(word);
-                    self.words.push(start..self.unquoted.len());
+                    self.args.push(start..self.unquoted.len());
                 }
             }
             let inline = !inline.is_empty();
             at += used;
-            self.requests.push(Request { words: first..self.words.len(), inline, end: at });
+            self.requests.push(Request { args: first..self.args.len(), inline, end: at });
         }
         Ok(())
     }
@@ -95,14 +95,14 @@ impl Batch {
     pub fn words<'b>(&'b self, index: usize, buffer: &'b [u8]) -> impl Iterator<Item = &'b [u8]> {
         let request = &self.requests[index];
         let from = if request.inline { &self.unquoted[..] } else { buffer };
-        self.words[request.words.clone()].iter().map(|word| &from[word.clone()])
+        self.args[request.args.clone()].iter().map(|word| &from[word.clone()])
     }
 
     /// Returns one argument of one request, if both exist.
     pub fn word<'b>(&'b self, index: usize, word: usize, buffer: &'b [u8]) -> Option<&'b [u8]> {
         let request = self.requests.get(index)?;
         let from = if request.inline { &self.unquoted[..] } else { buffer };
-        self.words[request.words.clone()].get(word).map(|range| &from[range.clone()])
+        self.args[request.args.clone()].get(word).map(|range| &from[range.clone()])
     }
 
     /// Bytes of the buffer that the first `count` requests take.

@@ -81,7 +81,7 @@ const ARGS_KEPT: usize = 256;
 #[derive(Debug, Default)]
 pub struct Parser {
     /// Range of each argument in the buffer.
-    words: Vec<Range<usize>>,
+    args: Vec<Range<usize>>,
     /// Unquoted arguments of an inline command. Used instead of the ranges when not empty.
     inline: Vec<Vec<u8>>,
     /// Number of arguments still expected. `None` between requests.
@@ -89,7 +89,7 @@ pub struct Parser {
     /// Bytes already parsed.
     position: usize,
     /// Buffer length needed to complete the current argument, or 0 if unknown.
-    reach: usize,
+    needed_len: usize,
 }
 
 impl Parser {
@@ -97,11 +97,11 @@ impl Parser {
     /// incomplete. After `Some(n)`, read the arguments from the same buffer with [`Parser::words`], then drop
     /// `n` bytes. An empty request (`*0`) has no arguments.
     pub fn cut(&mut self, buffer: &[u8], limits: &Limits) -> Result<Option<usize>, ProtocolError> {
-        self.reach = 0;
+        self.needed_len = 0;
         if self.missing.is_none() {
             // Release the excess capacity left by a request with many arguments.
-            self.words.clear();
-            self.words.shrink_to(ARGS_KEPT);
+            self.args.clear();
+            self.args.shrink_to(ARGS_KEPT);
             self.inline.clear();
             self.inline.shrink_to(ARGS_KEPT);
             self.position = 0;
@@ -145,14 +145,14 @@ impl Parser {
 
     /// Buffer length needed to complete the current argument, or 0 if unknown.
     pub fn reach(&self) -> usize {
-        self.reach
+        self.needed_len
     }
 
     /// Collects the arguments of the last parsed request, borrowed from its buffer.
     pub fn words<'b>(&'b self, buffer: &'b [u8], into: &mut smallvec::SmallVec<[&'b [u8]; 8]>) {
         into.clear();
         if self.inline.is_empty() {
-            into.extend(self.words.iter().map(|range| &buffer[range.clone()]));
+            into.extend(self.args.iter().map(|range| &buffer[range.clone()]));
         } else {
             into.extend(self.inline.iter().map(Vec::as_slice));
         }
@@ -160,7 +160,7 @@ impl Parser {
 
     /// Argument ranges of the last parsed request. Empty for an inline command.
     pub(super) fn arg_ranges(&self) -> &[Range<usize>] {
-        &self.words
+        &self.args
     }
 
     /// Arguments of the last parsed inline command. Empty for an array.
@@ -177,7 +177,7 @@ impl Parser {
             && word.len() <= limits.bulk_bytes_max
         {
             (missing, position) = (missing - 1, word.end + 2);
-            self.words.push(word);
+            self.args.push(word);
         }
         (self.missing, self.position) = (Some(missing), position);
     }
@@ -202,13 +202,13 @@ impl Parser {
         let end = start + length;
         match buffer.get(end..end + 2) {
             None => {
-                self.reach = end + 2;
+                self.needed_len = end + 2;
                 return Ok(false);
             }
             Some(b"\r\n") => {}
             Some(_) => return Err(ProtocolError::ExpectedCrlf),
         }
-        self.words.push(start..end);
+        self.args.push(start..end);
         self.position = end + 2;
         Ok(true)
     }
@@ -316,9 +316,9 @@ mod tests {
         for (request, words) in [(many, 100_000), ([&b"a ".repeat(20_000)[..], b"\r\n"].concat(), 20_000)] {
             let mut parser = Parser::default();
             assert_eq!(parser.cut(&request, &Limits::AFTER_AUTH).unwrap(), Some(request.len()));
-            assert_eq!(parser.words.len().max(parser.inline.len()), words);
+            assert_eq!(parser.args.len().max(parser.inline.len()), words);
             assert_eq!(parser.cut(b"", &Limits::AFTER_AUTH).unwrap(), None);
-            assert!(parser.words.capacity() <= ARGS_KEPT && parser.inline.capacity() <= ARGS_KEPT);
+            assert!(parser.args.capacity() <= ARGS_KEPT && parser.inline.capacity() <= ARGS_KEPT);
         }
     }
 

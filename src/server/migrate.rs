@@ -223,7 +223,7 @@ impl Server {
     }
 
     /// Whether the key still has the value that was sent. A key that no longer exists counts as unchanged.
-    fn is_as_sent(&mut self, now: Now, db: usize, key: &[u8], sum: &[u8]) -> bool {
+    fn is_unchanged_since_dump(&mut self, now: Now, db: usize, key: &[u8], sum: &[u8]) -> bool {
         let reply = self.run_data_command(now, db, &[b"DUMP", key]);
         bulk(&reply).is_none_or(|payload| checksum_of(payload) == sum)
     }
@@ -243,7 +243,7 @@ impl Server {
                 None if *copy => {}
                 // The pause may have ended early (CLIENT UNPAUSE, or a slow target). Keep a key that was
                 // modified since, because its new value exists only here.
-                None if is_master && !self.is_as_sent(now, *db, key, sum) => {
+                None if is_master && !self.is_unchanged_since_dump(now, *db, key, sum) => {
                     error.get_or_insert(
                         "ERR a key was modified during migration and now exists on both servers".to_owned(),
                     );

@@ -83,20 +83,20 @@ mod tests {
     #[test]
     fn failed_logins_throttle_only_their_source() {
         let mut auth = Auth::new(Some(b"secret".to_vec()));
-        let (thief, other) = ("10.0.0.9".parse().ok(), "10.0.0.8".parse().ok());
+        let (attacker, other) = ("10.0.0.9".parse().ok(), "10.0.0.8".parse().ok());
         let at = Instant::from_millis;
         for _ in 0..BURST {
-            assert_eq!(auth.check(at(0), thief, b"default", b"guess"), AuthResult::Wrong);
+            assert_eq!(auth.check(at(0), attacker, b"default", b"guess"), AuthResult::Wrong);
         }
         assert_eq!(
-            auth.check(at(0), thief, b"default", b"secret"),
+            auth.check(at(0), attacker, b"default", b"secret"),
             AuthResult::Later,
             "the password is not checked"
         );
         assert_eq!(auth.check(at(0), other, b"default", b"secret"), AuthResult::Right);
-        assert_eq!(auth.check(at(1000), thief, b"default", b"guess"), AuthResult::Wrong, "one a second");
-        assert_eq!(auth.check(at(1000), thief, b"default", b"secret"), AuthResult::Later);
-        assert_eq!(auth.check(at(2000), thief, b"default", b"secret"), AuthResult::Right);
+        assert_eq!(auth.check(at(1000), attacker, b"default", b"guess"), AuthResult::Wrong, "one a second");
+        assert_eq!(auth.check(at(1000), attacker, b"default", b"secret"), AuthResult::Later);
+        assert_eq!(auth.check(at(2000), attacker, b"default", b"secret"), AuthResult::Right);
         assert_eq!(auth.check(at(2000), other, b"root", b"secret"), AuthResult::Wrong, "unknown user");
     }
 }

@@ -15,7 +15,7 @@ const SOURCES_MAX: usize = 16_384;
 
 #[derive(Debug, Default)]
 pub struct AuthThrottle {
-    wrong: BTreeMap<IpAddr, Bucket>,
+    buckets: BTreeMap<IpAddr, Bucket>,
 }
 
 #[derive(Debug)]
@@ -27,7 +27,7 @@ struct Bucket {
 impl AuthThrottle {
     /// Whether `source` may attempt to authenticate now. `None` means loopback.
     pub fn may_try(&mut self, now: Instant, source: Option<IpAddr>) -> bool {
-        match source.and_then(|ip| self.wrong.get_mut(&ip)) {
+        match source.and_then(|ip| self.buckets.get_mut(&ip)) {
             None => true,
             Some(bucket) => {
                 bucket.refill(now);
@@ -38,10 +38,10 @@ impl AuthThrottle {
 
     pub fn was_wrong(&mut self, now: Instant, source: Option<IpAddr>) {
         let Some(ip) = source else { return };
-        if self.wrong.len() >= SOURCES_MAX && !self.wrong.contains_key(&ip) {
-            self.wrong.clear();
+        if self.buckets.len() >= SOURCES_MAX && !self.buckets.contains_key(&ip) {
+            self.buckets.clear();
         }
-        let bucket = self.wrong.entry(ip).or_insert(Bucket { left: BURST, refilled: now });
+        let bucket = self.buckets.entry(ip).or_insert(Bucket { left: BURST, refilled: now });
         bucket.left = bucket.left.saturating_sub(1);
     }
 }
@@ -62,18 +62,18 @@ mod tests {
 
     #[test]
     fn failures_throttle_only_their_source() {
-        let mut guesses = AuthThrottle::default();
-        let (thief, other) = ("10.0.0.9".parse().ok(), "10.0.0.8".parse().ok());
+        let mut throttle = AuthThrottle::default();
+        let (attacker, other) = ("10.0.0.9".parse().ok(), "10.0.0.8".parse().ok());
         let at = Instant::from_millis;
         for _ in 0..BURST {
-            assert!(guesses.may_try(at(0), thief));
-            guesses.was_wrong(at(0), thief);
-            guesses.was_wrong(at(0), None);
+            assert!(throttle.may_try(at(0), attacker));
+            throttle.was_wrong(at(0), attacker);
+            throttle.was_wrong(at(0), None);
         }
-        assert!(!guesses.may_try(at(0), thief), "throttled after the burst");
-        assert!(guesses.may_try(at(0), other) && guesses.may_try(at(0), None));
-        assert!(guesses.may_try(at(1000), thief), "one a second");
-        guesses.was_wrong(at(1000), thief);
-        assert!(!guesses.may_try(at(1000), thief));
+        assert!(!throttle.may_try(at(0), attacker), "throttled after the burst");
+        assert!(throttle.may_try(at(0), other) && throttle.may_try(at(0), None));
+        assert!(throttle.may_try(at(1000), attacker), "one a second");
+        throttle.was_wrong(at(1000), attacker);
+        assert!(!throttle.may_try(at(1000), attacker));
     }
 }

@@ -130,10 +130,10 @@ pub fn wrong_subcommand(command: &str, argv: &[&[u8]]) -> SessionError {
     ))
 }
 
-fn on_off(word: &[u8]) -> Result<bool, SessionError> {
-    if word.eq_ignore_ascii_case(b"on") {
+fn on_off(arg: &[u8]) -> Result<bool, SessionError> {
+    if arg.eq_ignore_ascii_case(b"on") {
         Ok(true)
-    } else if word.eq_ignore_ascii_case(b"off") {
+    } else if arg.eq_ignore_ascii_case(b"off") {
         Ok(false)
     } else {
         Err(SessionError::Syntax)
@@ -153,16 +153,16 @@ fn set_info(session: &mut Session, option: &[u8], value: &[u8]) -> Done {
     Ok(())
 }
 
-fn class_named(word: &[u8]) -> Result<Option<Class>, SessionError> {
-    match word.to_ascii_lowercase().as_slice() {
+fn class_named(arg: &[u8]) -> Result<Option<Class>, SessionError> {
+    match arg.to_ascii_lowercase().as_slice() {
         b"normal" => Ok(Some(Class::Normal)),
         b"pubsub" => Ok(Some(Class::PubSub)),
         b"replica" | b"slave" => Ok(Some(Class::Replica)),
         // The link to a master is not a session, so this type matches nothing.
         b"master" => Ok(None),
         _ => {
-            let word = String::from_utf8_lossy(word);
-            Err(SessionError::Text(format!("ERR Unknown client type '{word}'")))
+            let arg = String::from_utf8_lossy(arg);
+            Err(SessionError::Text(format!("ERR Unknown client type '{arg}'")))
         }
     }
 }
@@ -237,18 +237,19 @@ fn format_client_line(session: &Session, now: Instant, tracking: &str, redirect:
     text
 }
 
-fn list(hub: &Hub, me: &Session, now: Instant, args: &[&[u8]], out: &mut Writer<'_>) -> Done {
+fn list(hub: &Hub, current: &Session, now: Instant, args: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let (mut class, mut ids) = (None, None);
     match args {
         [] => {}
         [option, kind] if option.eq_ignore_ascii_case(b"type") => class = Some(class_named(kind)?),
         [option, list @ ..] if option.eq_ignore_ascii_case(b"id") && !list.is_empty() => {
-            let parse = |word: &&[u8]| parse_id(word).ok_or("ERR Invalid client ID");
+            let parse = |arg: &&[u8]| parse_id(arg).ok_or("ERR Invalid client ID");
             ids = Some(list.iter().map(parse).collect::<Result<Vec<_>, _>>()?);
         }
         _ => return Err(SessionError::Syntax),
     }
-    let mut all: Vec<&Session> = hub.others().filter(|session| !session.has_left()).chain([me]).collect();
+    let mut all: Vec<&Session> =
+        hub.others().filter(|session| !session.has_left()).chain([current]).collect();
     all.sort_by_key(|session| session.id);
     if let Some(ids) = ids {
         // Keep the requested order, including duplicates.
@@ -264,8 +265,8 @@ fn list(hub: &Hub, me: &Session, now: Instant, args: &[&[u8]], out: &mut Writer<
     Ok(())
 }
 
-fn parse_id(word: &[u8]) -> Option<SessionId> {
-    parse_i64(word).and_then(|id| u64::try_from(id).ok()).filter(|&id| id > 0)
+fn parse_id(arg: &[u8]) -> Option<SessionId> {
+    parse_i64(arg).and_then(|id| u64::try_from(id).ok()).filter(|&id| id > 0)
 }
 
 /// Filters of CLIENT KILL. A session must match every filter that is set.
@@ -291,7 +292,7 @@ impl Filter<'_> {
     }
 }
 
-fn kill(hub: &Hub, me: &mut Session, now: Instant, args: &[&[u8]], out: &mut Writer<'_>) -> Done {
+fn kill(hub: &Hub, current: &mut Session, now: Instant, args: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let mut filter = Filter::default();
     let mut skip_me = true;
     let old_form = args.len() == 1;
@@ -329,10 +330,10 @@ fn kill(hub: &Hub, me: &mut Session, now: Instant, args: &[&[u8]], out: &mut Wri
         }
     }
     let mut killed = hub.close_where(|session| filter.matches(session, now));
-    if !skip_me && filter.matches(me, now) {
+    if !skip_me && filter.matches(current, now) {
         // A client that kills itself still gets the reply.
-        me.close = true;
-        me.outbox.close(Close::AfterFlush);
+        current.close = true;
+        current.outbox.close(Close::AfterFlush);
         killed += 1;
     }
     match (old_form, killed) {

@@ -158,8 +158,8 @@ impl Hub {
     }
 
     fn close_oldest_unauthenticated(&mut self) {
-        let at_rest = |id: &SessionId| matches!(self.sessions.get(id), Some(Some(_)));
-        if let Some(oldest) = self.unauthenticated.iter().copied().find(at_rest) {
+        let is_not_running = |id: &SessionId| matches!(self.sessions.get(id), Some(Some(_)));
+        if let Some(oldest) = self.unauthenticated.iter().copied().find(is_not_running) {
             self.close_where(|session| session.id == oldest);
             self.unauthenticated.remove(&oldest);
         }
@@ -232,10 +232,10 @@ impl Hub {
         for session in self.sessions.values_mut().filter_map(|session| session.as_deref_mut()) {
             let (bytes_max, period) = self.settings.output_soft[session.class.index()];
             let waiting = if session.class == Class::Replica { 0 } else { session.outbox.len() };
-            let is_far_over = waiting > self.settings.output_bytes_max(session.class);
-            if !is_far_over && (bytes_max == 0 || waiting <= bytes_max) {
+            let is_over_hard_limit = waiting > self.settings.output_bytes_max(session.class);
+            if !is_over_hard_limit && (bytes_max == 0 || waiting <= bytes_max) {
                 session.over_soft_since = None;
-            } else if is_far_over || now.since(*session.over_soft_since.get_or_insert(now)) >= period {
+            } else if is_over_hard_limit || now.since(*session.over_soft_since.get_or_insert(now)) >= period {
                 session.outbox.close(Close::Now);
                 closed.push(session.peer_text());
             }
@@ -250,9 +250,9 @@ impl Hub {
             return Vec::new();
         }
         let size = |session: &Session| session.memory_bytes() as u64;
-        let may_go = |session: &&Session| session.class != Class::Replica && !session.no_evict;
+        let is_evictable = |session: &&Session| session.class != Class::Replica && !session.no_evict;
         let mut total: u64 = self.others().filter(|session| session.class != Class::Replica).map(size).sum();
-        let mut all: Vec<&Session> = self.others().filter(may_go).collect();
+        let mut all: Vec<&Session> = self.others().filter(is_evictable).collect();
         all.sort_by_key(|session| std::cmp::Reverse(size(session)));
         let mut closed = Vec::new();
         for session in all {

@@ -16,18 +16,18 @@ pub(super) fn command(
     args: &[&[u8]],
     out: &mut Writer<'_>,
 ) -> Result<(), SessionError> {
-    let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+    let is = |arg: &[u8], name: &str| arg.eq_ignore_ascii_case(name.as_bytes());
     let known = |kind: &[u8]| ENDPOINT_TYPES.iter().any(|name| is(kind, name));
-    let asks = match args {
-        [word] if is(word, "off") => false,
-        [word] if is(word, "on") => true,
-        [word, option, kind] if is(word, "on") && is(option, "moving-endpoint-type") && known(kind) => true,
+    let enabled = match args {
+        [arg] if is(arg, "off") => false,
+        [arg] if is(arg, "on") => true,
+        [arg, option, kind] if is(arg, "on") && is(option, "moving-endpoint-type") && known(kind) => true,
         _ => return Err(SessionError::Syntax),
     };
-    if asks && session.protocol != Protocol::Resp3 {
+    if enabled && session.protocol != Protocol::Resp3 {
         return Err("ERR maintenance notifications need RESP3; send HELLO 3 first".into());
     }
-    session.maintenance = asks;
+    session.maintenance = enabled;
     out.ok();
     Ok(())
 }

@@ -150,8 +150,8 @@ impl Outbox {
 
     /// Unsent bytes, here and in the connection.
     pub fn len(&self) -> usize {
-        let untaken = self.unsent.load(Ordering::Relaxed);
-        if self.has_pending() { self.inner.lock().bytes + untaken } else { untaken }
+        let unsent = self.unsent.load(Ordering::Relaxed);
+        if self.has_pending() { self.inner.lock().bytes + unsent } else { unsent }
     }
 
     /// Bytes to drain in order to keep up with producers: the queued bytes, excluding those added by
@@ -231,8 +231,8 @@ impl Outbox {
         edit(&mut inner);
         self.pending.store(true, Ordering::Release);
         drop(inner);
-        if let Some(attendant) = self.waker.get() {
-            attendant.wake_by_ref();
+        if let Some(waker) = self.waker.get() {
+            waker.wake_by_ref();
         }
     }
 }

@@ -108,16 +108,16 @@ impl PubSub {
 
     /// Updates the session's subscriptions after HELLO changed its protocol.
     pub fn set_protocol(&mut self, session: &Session) {
-        let mine = |(names, set): (&std::collections::BTreeSet<Name>, &mut BTreeMap<Name, Subscribers>)| {
+        let update = |(names, set): (&std::collections::BTreeSet<Name>, &mut BTreeMap<Name, Subscribers>)| {
             for name in names {
                 if let Some(listener) = set.get_mut(name).and_then(|all| all.get_mut(&session.id)) {
                     listener.protocol = session.protocol;
                 }
             }
         };
-        mine((&session.channels, &mut self.channels));
-        mine((&session.patterns, &mut self.patterns));
-        mine((&session.shard_channels, &mut self.shards));
+        update((&session.channels, &mut self.channels));
+        update((&session.patterns, &mut self.patterns));
+        update((&session.shard_channels, &mut self.shards));
     }
 
     pub fn forget(&mut self, session: &Session) {
@@ -162,8 +162,8 @@ fn send(listeners: &Subscribers, parts: &[&[u8]], bytes_max: usize) -> usize {
     };
     let (mut resp2, mut resp3) = (None, None);
     for listener in listeners.values() {
-        let shape = if listener.protocol == Protocol::Resp3 { &mut resp3 } else { &mut resp2 };
-        let bytes = shape.get_or_insert_with(|| encode(listener.protocol)).clone();
+        let encoded = if listener.protocol == Protocol::Resp3 { &mut resp3 } else { &mut resp2 };
+        let bytes = encoded.get_or_insert_with(|| encode(listener.protocol)).clone();
         listener.outbox.push(bytes, bytes_max);
     }
     listeners.len()

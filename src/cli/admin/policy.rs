@@ -64,9 +64,9 @@ pub(in crate::cli) fn pause(options: &PauseOptions) -> Result<(), Failure> {
         ("OWNER", options.owner.as_ref()),
         ("REASON", options.reason.as_ref()),
     ];
-    for (word, value) in optional {
+    for (keyword, value) in optional {
         if let Some(value) = value {
-            args.extend([word.to_owned(), value.clone()]);
+            args.extend([keyword.to_owned(), value.clone()]);
         }
     }
     call(&mut Client::connect(&options.to)?, &args)?;
@@ -128,7 +128,7 @@ fn describe_blockers(name: &str, left: Result<Vec<String>, Failure>) -> String {
 /// Returns what still blocks automatic failover of this group after the blocker `lifted` is removed.
 fn remaining_blockers(client: &mut Client, name: &str, lifted: &str) -> Result<Vec<String>, Failure> {
     let explanation = poll_until(
-        || explain::ask(client, name),
+        || explain::fetch_explanation(client, name),
         |e| e.blockers.iter().all(|blocker| blocker.what != lifted),
     )?;
     let blockers = explanation.blockers.iter().filter(|blocker| blocker.what != "failing-over");

@@ -144,9 +144,10 @@ fn dead(status: &Status, name: Option<&str>, json: bool) -> Result<(), Failure> 
     }
     let mut text = String::new();
     for webhook in status.webhooks.iter().filter(wanted) {
-        for letter in &webhook.dead {
-            let at = rfc3339(Wall(letter.at_ms));
-            let (id, kind, group, why) = (letter.id, letter.kind.name(), &letter.group, &letter.why);
+        for dead_letter in &webhook.dead {
+            let at = rfc3339(Wall(dead_letter.at_ms));
+            let (id, kind, group, why) =
+                (dead_letter.id, dead_letter.kind.name(), &dead_letter.group, &dead_letter.why);
             text.push_str(&format!("{} {id} {at} {kind} {group}: {why}\n", webhook.name));
         }
     }
@@ -178,10 +179,10 @@ fn test(client: &mut Client, name: &str, timeout: Duration) -> Result<(), Failur
             .iter()
             .filter(|event| event.kind == EventKind::WebhookTest && event.payload == name && ours(event.id));
         if let Some(test) = tests.min_by_key(|event| event.id) {
-            if let Some(letter) = webhook.dead.iter().find(|letter| letter.id == test.id) {
+            if let Some(dead_letter) = webhook.dead.iter().find(|dead_letter| dead_letter.id == test.id) {
                 return Err(Failure::new(format!(
                     "{name}: delivery of the test event failed permanently: {}",
-                    letter.why
+                    dead_letter.why
                 )));
             }
             if webhook.delivered_up_to >= test.id {

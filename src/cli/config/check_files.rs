@@ -180,9 +180,9 @@ mod tests {
             ("webhooks[0].header-files.X-Key: ", "empty"),
         ];
         assert_eq!(found.len(), expected.len(), "{found:?}");
-        for (line, (key, words)) in found.iter().zip(expected) {
+        for (line, (key, fragment)) in found.iter().zip(expected) {
             let line = line.to_string();
-            assert!(line.starts_with(key) && line.contains(words), "{line}");
+            assert!(line.starts_with(key) && line.contains(fragment), "{line}");
         }
     }
 }

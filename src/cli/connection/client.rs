@@ -39,7 +39,7 @@ impl Client {
         Ok(client)
     }
 
-    pub(in crate::cli) fn dial(address: &Address, deadline: Duration) -> Result<Self, Failure> {
+    pub(in crate::cli) fn connect_plain(address: &Address, deadline: Duration) -> Result<Self, Failure> {
         Self::open(address, deadline, None)
     }
 

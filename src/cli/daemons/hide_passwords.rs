@@ -16,7 +16,7 @@ use std::os::unix::fs::FileExt;
 const ARG_START_FIELD: usize = 45;
 
 pub(super) fn hide(config: &ServerConfig, logger: &Logger) {
-    let line: Vec<u8> = std::env::args_os().flat_map(|word| [word.into_vec(), vec![0]].concat()).collect();
+    let line: Vec<u8> = std::env::args_os().flat_map(|arg| [arg.into_vec(), vec![0]].concat()).collect();
     let secrets = secrets(&line);
     if secrets.is_empty() {
         return;
@@ -38,8 +38,8 @@ pub(super) fn hide(config: &ServerConfig, logger: &Logger) {
 fn secrets(line: &[u8]) -> Vec<Range<usize>> {
     let mut found = Vec::new();
     let (mut begin, mut is_hidden) = (0, false);
-    for word in line.split_inclusive(|byte| *byte == 0) {
-        let end = begin + word.len() - 1;
+    for arg in line.split_inclusive(|byte| *byte == 0) {
+        let end = begin + arg.len() - 1;
         match line[begin..end].strip_prefix(b"--") {
             Some(name) => is_hidden = is_secret(name),
             None if is_hidden && begin < end => found.push(begin..end),
@@ -56,18 +56,18 @@ fn overwrite(line: &[u8], secrets: &[Range<usize>]) -> Result<(), String> {
     let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
     let begin = fields.split(' ').nth(ARG_START_FIELD).and_then(|field| field.parse::<u64>().ok());
     let begin = begin.ok_or("/proc/self/stat has no arg_start field")?;
-    let over = || {
+    let write_memory = || {
         let memory = File::options().read(true).write(true).open("/proc/self/mem")?;
-        let mut there = vec![0; line.len()];
-        memory.read_exact_at(&mut there, begin)?;
-        if there != line {
+        let mut current = vec![0; line.len()];
+        memory.read_exact_at(&mut current, begin)?;
+        if current != line {
             return Err(std::io::Error::other("the memory at arg_start does not match the command line"));
         }
         secrets.iter().try_for_each(|secret| {
             memory.write_all_at(&vec![b'*'; secret.len()], begin + secret.start as u64)
         })
     };
-    over().map_err(|error| format!("/proc/self/mem: {error}"))
+    write_memory().map_err(|error| format!("/proc/self/mem: {error}"))
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ pub(in crate::cli) fn run(options: &RecoverOptions) -> Result<(), Failure> {
     let connect = connection_flags(&config);
     let recovery = Recovery::prepare(config).map_err(failure)?;
     let id = recovery.id();
-    if recovery.is_needless() {
+    if recovery.is_only_voter() {
         return print(format!(
             "Sentinel {id} is already the only voter of its fleet; nothing was changed. Start it.\n"
         ));
@@ -71,7 +71,7 @@ fn summary(recovery: &Recovery, others: &[OtherVoter], groups: &[GroupSummary]) 
         format!("This makes sentinel {} the only member of its fleet.\n\nDropped:\n", recovery.id());
     for OtherVoter { id, address, presence } in others {
         let found = match presence {
-            Presence::Silent => "does not answer",
+            Presence::Unreachable => "does not answer",
             Presence::Empty => "runs with an empty directory, and can rejoin",
             Presence::OtherFleet => "runs in another fleet; stop it and empty its directory",
             _ => "still runs; it will exit, and can rejoin with an empty directory",

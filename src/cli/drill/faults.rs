@@ -135,7 +135,7 @@ impl FaultInjector for LocalFaultInjector {
             Scenario::Isolate => {
                 let entry = self.proxies.iter().find(|(announced, ..)| *announced == port);
                 let (.., proxy) = entry.ok_or("the master has no proxy to block")?;
-                proxy.cut(true);
+                proxy.set_cut(true);
                 Ok(format!("{master} is cut off"))
             }
             Scenario::Planned => {
@@ -148,7 +148,7 @@ impl FaultInjector for LocalFaultInjector {
     }
 
     async fn heal(&mut self) -> Result<(), String> {
-        self.proxies.iter().for_each(|(.., proxy)| proxy.cut(false));
+        self.proxies.iter().for_each(|(.., proxy)| proxy.set_cut(false));
         self.resume()
     }
 

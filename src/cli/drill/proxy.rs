@@ -30,7 +30,7 @@ impl Proxy {
                 tokio::select! {
                     accepted = listener.accept() => match accepted {
                         Ok((stream, _)) => {
-                            streams.spawn(pass(stream, ([127, 0, 0, 1], inside).into(), cut_sender.subscribe()));
+                            streams.spawn(proxy_connection(stream, ([127, 0, 0, 1], inside).into(), cut_sender.subscribe()));
                         }
                         Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
                     },
@@ -41,12 +41,12 @@ impl Proxy {
         Ok(Proxy { cut, _tasks: tasks })
     }
 
-    pub(super) fn cut(&self, cut: bool) {
+    pub(super) fn set_cut(&self, cut: bool) {
         self.cut.send_replace(cut);
     }
 }
 
-async fn pass(outside: TcpStream, inside: SocketAddr, mut cut: watch::Receiver<bool>) {
+async fn proxy_connection(outside: TcpStream, inside: SocketAddr, mut cut: watch::Receiver<bool>) {
     if wait_until_healed(&mut cut).await.is_err() {
         return;
     }
@@ -57,12 +57,12 @@ async fn pass(outside: TcpStream, inside: SocketAddr, mut cut: watch::Receiver<b
     let (in_read, in_write) = inside.into_split();
     // EOF on either side closes both, as it would without a proxy.
     tokio::select! {
-        () = pump(out_read, in_write, cut.clone()) => {}
-        () = pump(in_read, out_write, cut) => {}
+        () = copy_until_eof(out_read, in_write, cut.clone()) => {}
+        () = copy_until_eof(in_read, out_write, cut) => {}
     }
 }
 
-async fn pump(
+async fn copy_until_eof(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
     mut cut: watch::Receiver<bool>,
@@ -103,11 +103,11 @@ mod tests {
         let mut got = [0; 3];
         behind.read_exact(&mut got).await.unwrap();
         assert_eq!(&got, b"one");
-        proxy.cut(true);
+        proxy.set_cut(true);
         client.write_all(b"two").await.unwrap();
         let silence = tokio::time::timeout(Duration::from_millis(200), behind.read_exact(&mut got)).await;
         assert!(silence.is_err(), "data passed through a cut proxy");
-        proxy.cut(false);
+        proxy.set_cut(false);
         let passed = tokio::time::timeout(Duration::from_secs(20), behind.read_exact(&mut got)).await;
         passed.expect("it passes in time").unwrap();
         assert_eq!(&got, b"two");

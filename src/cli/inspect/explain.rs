@@ -5,7 +5,7 @@ use crate::cli::output::{render, wrap};
 use crate::cli::{Failure, SentinelOptions, print, print_json};
 use crate::model::explain::{CandidateExplanation, Explanation};
 
-pub(in crate::cli) fn ask(client: &mut Client, name: &str) -> Result<Explanation, Failure> {
+pub(in crate::cli) fn fetch_explanation(client: &mut Client, name: &str) -> Result<Explanation, Failure> {
     let reply = client.call(&["SENTINEL", "EXPLAIN", name])?;
     serde_json::from_slice(reply.as_bytes().unwrap_or_default()).map_err(|error| {
         Failure::new(format!(
@@ -16,7 +16,7 @@ pub(in crate::cli) fn ask(client: &mut Client, name: &str) -> Result<Explanation
 }
 
 pub(in crate::cli) fn run(options: &SentinelOptions, name: &str, json: bool) -> Result<(), Failure> {
-    let explanation = ask(&mut Client::connect(options)?, name)?;
+    let explanation = fetch_explanation(&mut Client::connect(options)?, name)?;
     if json {
         return print_json(&explanation);
     }

@@ -23,12 +23,12 @@ pub(in crate::cli) fn list(options: &SentinelOptions, name: Option<&str>, json: 
     for incident in &incidents {
         table.add_row([
             incident.id.clone(),
-            when(incident.from_ms()),
+            format_utc(incident.from_ms()),
             cause(incident),
             incident.headline(),
             outcome(incident.outcome).to_owned(),
             incident.outage_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms")),
-            lost(&incident.receipt),
+            loss_summary(&incident.receipt),
         ]);
     }
     print(wrap::to_terminal(format!("{}For a timeline, run: vedette incident ID\n", indent(&table))))
@@ -50,7 +50,7 @@ fn fetch<T: serde::de::DeserializeOwned>(options: &SentinelOptions, args: &[&str
     })
 }
 
-fn when(ms: u64) -> String {
+fn format_utc(ms: u64) -> String {
     calendar::rfc3339(Wall(ms)).replace('T', " ").chars().take(19).collect()
 }
 
@@ -73,11 +73,11 @@ fn outcome(outcome: Outcome) -> &'static str {
 }
 
 /// Summarizes the worst part of the verdict. The timeline shows all of it.
-fn lost(receipt: &LossReport) -> String {
-    if receipt.risk.is_some() {
+fn loss_summary(loss: &LossReport) -> String {
+    if loss.risk.is_some() {
         return "acknowledged writes may be lost".to_owned();
     }
-    let verdict = &receipt.verdict;
+    let verdict = &loss.verdict;
     verdict.split([':', ';', ',']).next().unwrap_or(verdict).to_owned()
 }
 
@@ -122,8 +122,8 @@ fn timeline(incident: &Incident) -> String {
         if !votes.is_empty() {
             fact("down votes", format!("sentinels {} ({} needed)", votes.join(", "), evidence.needed));
         }
-        if let Some(complaint) = &evidence.complaint {
-            fact("last reply", complaint.clone());
+        if let Some(last_error) = &evidence.complaint {
+            fact("last reply", last_error.clone());
         }
         for witness in &evidence.witnesses {
             let link = match (witness.reachable, witness.link_up) {
@@ -163,19 +163,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_risk_is_never_cut_off() {
-        let mut receipt =
+    fn loss_summary_always_shows_risk() {
+        let mut loss =
             LossReport { divergent_bytes: Some(0), waits_kept: Some(true), ..LossReport::default() };
-        receipt.settle();
-        assert_eq!(lost(&receipt), "none");
-        receipt.divergent_bytes = Some(140);
-        receipt.settle();
-        assert_eq!(lost(&receipt), "140 bytes of unpromised writes");
+        loss.settle();
+        assert_eq!(loss_summary(&loss), "none");
+        loss.divergent_bytes = Some(140);
+        loss.settle();
+        assert_eq!(loss_summary(&loss), "140 bytes of unpromised writes");
         for bytes in [Some(0), Some(140), None] {
-            receipt.divergent_bytes = bytes;
-            receipt.risk = Some("only 1 was frozen".into());
-            receipt.settle();
-            assert_eq!(lost(&receipt), "acknowledged writes may be lost", "{}", receipt.verdict);
+            loss.divergent_bytes = bytes;
+            loss.risk = Some("only 1 was frozen".into());
+            loss.settle();
+            assert_eq!(loss_summary(&loss), "acknowledged writes may be lost", "{}", loss.verdict);
         }
     }
 }

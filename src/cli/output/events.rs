@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_carry_the_time_of_day_and_an_older_date() {
+    fn lines_show_date_only_if_not_today() {
         assert!(
             line(&event(1)).ends_with("22:13:20.042Z  +switch-master           m 127.0.0.1 1 127.0.0.1 2")
         );

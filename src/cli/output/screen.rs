@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn one_screen_shows_master_processes_and_what_happened() {
+    fn screen_shows_master_processes_and_notes() {
         let text = render_to_string(&fleet(), 110, 24);
         for expected in
             ["mymaster  ok", "127.0.0.1:6380", "server-1", "restarts in 1 s", "was killed (SIGKILL)"]
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn eighty_columns_hold_every_address() {
+    fn addresses_fit_in_80_columns() {
         let mut view = fleet();
         view.status.as_mut().unwrap().groups[0].replicas[0].link_up = Some(false);
         let text = render_to_string(&view, 80, 24);

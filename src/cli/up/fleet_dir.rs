@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_named_directory_stays_and_takes_one_fleet_at_a_time() {
+    fn named_directory_is_kept_and_locked() {
         let named = tempfile::tempdir().unwrap();
         let fleet_dir = FleetDir::open(Some(named.path())).unwrap();
         let second = FleetDir::open(Some(named.path())).err().unwrap();

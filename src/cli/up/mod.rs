@@ -284,7 +284,8 @@ impl Running<'_> {
             let mut stale = None;
             for port in ports {
                 let address = Address::new("127.0.0.1", port);
-                let status = Client::dial(&address, STATUS_TIMEOUT).and_then(|mut client| client.status());
+                let status =
+                    Client::connect_plain(&address, STATUS_TIMEOUT).and_then(|mut client| client.status());
                 match status {
                     Ok(status) if status.fresh => return Some(status),
                     Ok(status) => stale = stale.or(Some(status)),

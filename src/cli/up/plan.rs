@@ -135,9 +135,9 @@ impl Plan {
 
     /// `keeps_data` enables the AOF, so that data survives a restart or crash of the fleet.
     pub(in crate::cli) fn nodes(&self, dir: &Path, keeps_data: bool) -> Vec<Node> {
-        let log = if keeps_data { "yes" } else { "no" };
+        let appendonly = if keeps_data { "yes" } else { "no" };
         let servers = self.data.iter().enumerate().map(|(index, &port)| {
-            let mut argv = to_args(&["server", "--bind", HOST, "--save", "", "--appendonly", log]);
+            let mut argv = to_args(&["server", "--bind", HOST, "--save", "", "--appendonly", appendonly]);
             argv.extend(to_args(&[
                 "--port",
                 &port.to_string(),
@@ -204,8 +204,8 @@ fn node_dir(dir: &Path, kind: &str, index: usize) -> PathBuf {
     dir.join(format!("{kind}-{}", index + 1))
 }
 
-fn to_args(words: &[&str]) -> Vec<String> {
-    words.iter().map(|word| (*word).to_owned()).collect()
+fn to_args(args: &[&str]) -> Vec<String> {
+    args.iter().map(|word| (*word).to_owned()).collect()
 }
 
 /// A JSON string is also a valid YAML string.
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn the_usual_ports_are_taken_when_they_are_free() {
+    fn default_ports_are_used_when_free() {
         let (plan, moved) = Plan::choose(SPEC, |_| true).unwrap();
         assert_eq!(plan.data, [6379, 6380, 6381]);
         assert_eq!(plan.sentinels.iter().map(|ports| ports.port).collect::<Vec<_>>(), [26379, 26479, 26579]);

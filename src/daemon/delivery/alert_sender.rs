@@ -58,7 +58,7 @@ pub struct AlertSender {
     status: watch::Receiver<Vec<WebhookStatus>>,
     setups: BTreeMap<String, Setup>,
     /// `None` if no receiver tracks open problems.
-    followed: Option<LedgerCursor>,
+    ledger_cursor: Option<LedgerCursor>,
 }
 
 enum Message {
@@ -196,7 +196,7 @@ impl AlertSender {
         let (inputs, input_queue) = mpsc::unbounded_channel();
         let (progress, progress_queue) = mpsc::unbounded_channel();
         let (status_sender, status) = watch::channel(Vec::new());
-        let carrier = DeliveryTask {
+        let task = DeliveryTask {
             delivery: Delivery::new(cluster, targets, rng),
             clients,
             clock,
@@ -206,9 +206,9 @@ impl AlertSender {
             in_flight: JoinSet::new(),
             webhook_by_task: BTreeMap::new(),
         };
-        let followed = carrier.delivery.tracks_problems().then(LedgerCursor::default);
-        tokio::spawn(carrier.run(input_queue));
-        Ok((AlertSender { inputs, status, setups, followed }, progress_queue))
+        let followed = task.delivery.tracks_problems().then(LedgerCursor::default);
+        tokio::spawn(task.run(input_queue));
+        Ok((AlertSender { inputs, status, setups, ledger_cursor: followed }, progress_queue))
     }
 
     /// Sets the cluster name. No alert is sent until it is known.
@@ -255,7 +255,7 @@ impl AlertSender {
 
     /// Passes on the ledger's open problems, and whether this sentinel has contact with a majority.
     pub(crate) fn follow_ledger(&mut self, now: Now, ledger: &Ledger, has_majority: bool) {
-        let Some(followed) = &mut self.followed else { return };
+        let Some(followed) = &mut self.ledger_cursor else { return };
         let mut messages = Vec::new();
         // A sentinel that never had a majority reports no loss: its ledger may be arbitrarily old.
         if std::mem::replace(&mut followed.has_majority, has_majority) != has_majority {
@@ -324,7 +324,7 @@ impl<C: Fn() -> Now> DeliveryTask<C> {
             };
             let input = tokio::select! {
                 input = inputs.recv() => match input {
-                    Some(message) => self.take(message),
+                    Some(message) => self.apply_message(message),
                     None => return,
                 },
                 Some(finished) = self.in_flight.join_next_with_id() => {
@@ -346,7 +346,7 @@ impl<C: Fn() -> Now> DeliveryTask<C> {
     }
 
     /// A message that only changes state becomes a tick, which sends whatever is due because of it.
-    fn take(&mut self, message: Message) -> Input {
+    fn apply_message(&mut self, message: Message) -> Input {
         match message {
             Message::Input(input) => return input,
             Message::OpenProblems(open) => self.delivery.set_open_problems((self.clock)(), open),
@@ -364,8 +364,8 @@ impl<C: Fn() -> Now> DeliveryTask<C> {
         match action {
             Action::Send { webhook, request } => {
                 let Some(client) = self.clients.get(&webhook) else { return };
-                let flight = client.clone().post(request, (self.clock)().wall);
-                let id = self.in_flight.spawn(flight).id();
+                let response = client.clone().post(request, (self.clock)().wall);
+                let id = self.in_flight.spawn(response).id();
                 self.webhook_by_task.insert(id, webhook);
             }
             Action::Progress(progress) => {

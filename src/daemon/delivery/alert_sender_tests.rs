@@ -135,8 +135,8 @@ async fn a_redirect_is_not_followed_and_no_error_shows_the_url() {
 async fn hung_receiver_or_endless_body_does_not_block_delivery() {
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent_url = format!("http://{}/", silent.local_addr().unwrap());
-    let drops = std::iter::repeat_with(|| Ok::<_, std::io::Error>(Bytes::from_static(&[b'x'; 1024])));
-    let endless = Body::from_stream(tokio_stream::iter(drops)).into_response();
+    let chunks = std::iter::repeat_with(|| Ok::<_, std::io::Error>(Bytes::from_static(&[b'x'; 1024])));
+    let endless = Body::from_stream(tokio_stream::iter(chunks)).into_response();
     let (url, mut requests) = receiver(vec![endless]).await;
     let (sender, mut progress) = start(&[webhook("silent", &silent_url), webhook("ops", &url)]);
     sender.own("silent", from(1));

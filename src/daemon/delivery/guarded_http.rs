@@ -32,13 +32,13 @@ impl GuardedClient {
         self,
         receiver: &Endpoint,
         proxy: Option<&Endpoint>,
-        authority: &[reqwest::Certificate],
+        ca_certificates: &[reqwest::Certificate],
         limit: Duration,
     ) -> reqwest::Result<reqwest::Client> {
         let mut builder = reqwest::Client::builder().no_proxy();
         // Loading the system's certificates fails where there are none, and plain HTTP does not need them.
-        if !authority.is_empty() || !(receiver.is_https() || proxy.is_some_and(Endpoint::is_https)) {
-            builder = builder.tls_certs_only(authority.to_vec());
+        if !ca_certificates.is_empty() || !(receiver.is_https() || proxy.is_some_and(Endpoint::is_https)) {
+            builder = builder.tls_certs_only(ca_certificates.to_vec());
         }
         let mut resolver = self;
         if let Some(proxy) = proxy {

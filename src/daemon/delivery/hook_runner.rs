@@ -61,13 +61,15 @@ impl HookRunner {
         self.jobs.next_wakeup()
     }
 
-    pub fn handle(&mut self, now: Instant, pace: ScriptTimers, input: Input) -> Vec<Report> {
+    pub fn handle(&mut self, now: Instant, timers: ScriptTimers, input: Input) -> Vec<Report> {
         let mut actions = Vec::new();
-        self.jobs.handle(now, pace, input, &mut actions);
+        self.jobs.handle(now, timers, input, &mut actions);
         let mut reports = Vec::new();
         for action in actions {
             match action {
-                Action::Run { job, event, errand, limit } => self.run(job, &event, *errand, limit),
+                Action::Run { job, event, errand: hook_job, limit } => {
+                    self.run(job, &event, *hook_job, limit)
+                }
                 Action::Progress(done) => reports.push(Report::Progress(done)),
                 Action::Told { kind, payload } => {
                     warn!(self.logger, "{} {}", kind.name(), payload);
@@ -78,19 +80,19 @@ impl HookRunner {
         reports
     }
 
-    fn run(&self, job: JobId, event: &Event, errand: HookJob, limit: Duration) {
+    fn run(&self, job: JobId, event: &Event, hook_job: HookJob, limit: Duration) {
         let (events, logger) = (self.events.clone(), self.logger.clone());
         let body = serde_json::to_vec(event).unwrap_or_default();
-        info!(logger, "running"; "program" => errand.name(), "event" => event.id, "what" => event.kind.name());
+        info!(logger, "running"; "program" => hook_job.name(), "event" => event.id, "what" => event.kind.name());
         tokio::spawn(async move {
             let started = |pid| drop(events.send(HookEvent::Started { job, pid }));
-            let ending = match errand {
+            let ending = match hook_job {
                 HookJob::Script { argv, .. } => {
                     let (path, args) = argv.split_first().map_or(("", &argv[..]), |(p, w)| (p.as_str(), w));
-                    ended(run_program(Path::new(path), args, &[], limit, started).await, &logger)
+                    ending_of(run_program(Path::new(path), args, &[], limit, started).await, &logger)
                 }
                 HookJob::Hook { hook, .. } => match &hook.program {
-                    Some(path) => ended(run_program(path, &[], &body, limit, started).await, &logger),
+                    Some(path) => ending_of(run_program(path, &[], &body, limit, started).await, &logger),
                     None => match post(&hook, body).await {
                         Ok((200..=299, _)) => Ending::Exit(0),
                         // A 4xx response is an explicit rejection, so do not retry.
@@ -147,8 +149,8 @@ impl HookRunner {
             ScriptFacts { argv, pid, time_ms: time.as_millis() as u64, retries: job.retries }
         });
         // Only the leader knows the progress of these jobs.
-        let others = self.jobs.of_others(done).map(|(_, errand)| ScriptFacts {
-            argv: job_argv(errand),
+        let others = self.jobs.of_others(done).map(|(_, hook_job)| ScriptFacts {
+            argv: job_argv(hook_job),
             pid: None,
             time_ms: 0,
             retries: 0,
@@ -157,14 +159,14 @@ impl HookRunner {
     }
 }
 
-fn job_argv(errand: &HookJob) -> Vec<String> {
-    match errand {
+fn job_argv(hook_job: &HookJob) -> Vec<String> {
+    match hook_job {
         HookJob::Script { argv, .. } => argv.clone(),
-        HookJob::Hook { .. } => vec![errand.name().to_owned()],
+        HookJob::Hook { .. } => vec![hook_job.name().to_owned()],
     }
 }
 
-fn ended(run: Result<Run, String>, logger: &Logger) -> Ending {
+fn ending_of(run: Result<Run, String>, logger: &Logger) -> Ending {
     match run {
         Ok(run) => run.ending,
         Err(why) => {

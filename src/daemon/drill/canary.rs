@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 /// The canary stops after this many attempts: about 10 minutes at the usual rate.
 const ATTEMPTS_MAX: usize = 200_000;
-const AFTER_FAILURE: Duration = Duration::from_millis(5);
+const RETRY_DELAY: Duration = Duration::from_millis(5);
 /// The WAIT timeout.
 const WAIT_MS: &str = "200";
 
@@ -47,7 +47,7 @@ pub(super) struct Canary {
     pub(super) quorum: usize,
     pub(super) pause: Duration,
     /// Origin of the recorded timestamps.
-    pub(super) zero: Instant,
+    pub(super) start_time: Instant,
     pub(super) write_log: Arc<Mutex<WriteLog>>,
 }
 
@@ -58,13 +58,13 @@ pub(super) fn lock_write_log(write_log: &Mutex<WriteLog>) -> MutexGuard<'_, Writ
 
 impl Canary {
     fn now_us(&self) -> u64 {
-        clock::mono().as_micros().saturating_sub(self.zero.as_micros())
+        clock::mono().as_micros().saturating_sub(self.start_time.as_micros())
     }
 
     /// Writes until `stop` is true.
     pub(super) async fn run(
         self,
-        field: DrillTarget,
+        target: DrillTarget,
         discovery: Arc<Discovery>,
         stop: watch::Receiver<bool>,
     ) {
@@ -74,13 +74,13 @@ impl Canary {
         while !*stop.borrow() && lock_write_log(&self.write_log).attempts.len() < ATTEMPTS_MAX {
             let (address, client) = match &mut connection {
                 Some((address, client)) => (address, client),
-                None => match self.connect(&field, &discovery, &mut master_updates).await {
+                None => match self.connect(&target, &discovery, &mut master_updates).await {
                     Some(made) => {
                         let made = connection.insert(made);
                         (&mut made.0, &mut made.1)
                     }
                     None => {
-                        tokio::time::sleep(AFTER_FAILURE).await;
+                        tokio::time::sleep(RETRY_DELAY).await;
                         continue;
                     }
                 },
@@ -91,7 +91,7 @@ impl Canary {
                 biased;
                 result = self.write(client, &mut attempt) => result.is_ok(),
                 // Like a real client, stop waiting for the old master after +switch-master.
-                () = moved(&mut master_updates, address) => {
+                () = master_changed(&mut master_updates, address) => {
                     attempt.error.get_or_insert_with(|| "given up at +switch-master".to_owned());
                     false
                 }
@@ -106,7 +106,7 @@ impl Canary {
                 let here = connection.take().map(|(address, _)| address);
                 // Reconnect at once if the master changed; otherwise back off.
                 if master_updates.borrow().master == here {
-                    tokio::time::sleep(AFTER_FAILURE).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
         }
@@ -125,15 +125,15 @@ impl Canary {
 
     fn record(&self, attempt: Attempt) {
         let mut write_log = lock_write_log(&self.write_log);
-        let promised = attempt.replicas.is_some_and(|(count, _)| count >= self.quorum.max(1));
-        write_log.confirmed_writes += u64::from(promised && attempt.acknowledged_us.is_some());
+        let replicated = attempt.replicas.is_some_and(|(count, _)| count >= self.quorum.max(1));
+        write_log.confirmed_writes += u64::from(replicated && attempt.acknowledged_us.is_some());
         write_log.attempts.push(attempt);
     }
 
     /// Connects to the last known master, or asks a sentinel if none is known.
     async fn connect(
         &self,
-        field: &DrillTarget,
+        target: &DrillTarget,
         discovery: &Discovery,
         master_updates: &mut watch::Receiver<KnownMaster>,
     ) -> Option<(Address, Client)> {
@@ -144,8 +144,8 @@ impl Canary {
         };
         let dialled = tokio::select! {
             biased;
-            dialled = field.to_server(&address, CONNECT_DEADLINE) => dialled,
-            () = moved(master_updates, &address) => return None,
+            dialled = target.to_server(&address, CONNECT_DEADLINE) => dialled,
+            () = master_changed(master_updates, &address) => return None,
         };
         match dialled {
             Ok(client) => Some((address, client)),
@@ -194,7 +194,7 @@ fn describe_failure(outcome: Result<Reply, ClientError>) -> String {
 }
 
 /// Returns when a master other than `from` becomes known.
-async fn moved(master_updates: &mut watch::Receiver<KnownMaster>, from: &Address) {
+async fn master_changed(master_updates: &mut watch::Receiver<KnownMaster>, from: &Address) {
     let elsewhere = |known: &KnownMaster| known.master.as_ref().is_some_and(|master| master != from);
     if master_updates.wait_for(elsewhere).await.is_err() {
         std::future::pending().await
@@ -208,13 +208,13 @@ pub(super) struct StaleWrites {
     pub(super) acknowledged: u64,
     /// Time at which the fault was reverted, long after the new master was published. Any later
     /// acknowledgement is a violation, whenever its write was sent.
-    pub(super) silent_from: Option<Instant>,
+    pub(super) reverted_at: Option<Instant>,
 }
 
 /// Writes to the old master until `stop`. Counts acknowledgements of writes sent after +switch-master, and
 /// all acknowledgements after the fault was reverted.
 pub(super) async fn write_to_old_master(
-    field: DrillTarget,
+    target: DrillTarget,
     server: Address,
     key: String,
     master_updates: watch::Receiver<KnownMaster>,
@@ -226,7 +226,7 @@ pub(super) async fn write_to_old_master(
     while !*stop.borrow() {
         let client = match &mut connection {
             Some(client) => client,
-            None => match field.to_server(&server, CONNECT_DEADLINE).await {
+            None => match target.to_server(&server, CONNECT_DEADLINE).await {
                 Ok(client) => connection.insert(client),
                 Err(_) => {
                     tokio::time::sleep(Duration::from_millis(20)).await;
@@ -241,8 +241,8 @@ pub(super) async fn write_to_old_master(
         match reply {
             Ok(Reply::Integer(_)) => {
                 let mut late = late.lock().unwrap_or_else(PoisonError::into_inner);
-                let back = late.silent_from.is_some_and(|from| clock::mono() > from);
-                late.acknowledged += u64::from(sent_after_switch || back);
+                let after_revert = late.reverted_at.is_some_and(|from| clock::mono() > from);
+                late.acknowledged += u64::from(sent_after_switch || after_revert);
             }
             Ok(_) => {}
             Err(_) => connection = None,

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 const REDIAL: Duration = Duration::from_millis(100);
 /// Idle time after which a subscription is reconnected.
-const QUIET: Duration = Duration::from_secs(3600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The latest known master.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,19 +24,19 @@ pub(super) struct KnownMaster {
 
 /// Subscribes to every sentinel until dropped.
 pub(super) struct Discovery {
-    field: DrillTarget,
+    target: DrillTarget,
     known: watch::Sender<KnownMaster>,
     _listeners: JoinSet<()>,
 }
 
 impl Discovery {
-    pub(super) fn start(field: &DrillTarget) -> Self {
+    pub(super) fn start(target: &DrillTarget) -> Self {
         let (known, _) = watch::channel(KnownMaster::default());
         let mut listeners = JoinSet::new();
-        for sentinel in &field.sentinels {
-            listeners.spawn(listen(field.clone(), sentinel.clone(), known.clone()));
+        for sentinel in &target.sentinels {
+            listeners.spawn(listen(target.clone(), sentinel.clone(), known.clone()));
         }
-        Discovery { field: field.clone(), known, _listeners: listeners }
+        Discovery { target: target.clone(), known, _listeners: listeners }
     }
 
     pub(super) fn subscribe(&self) -> watch::Receiver<KnownMaster> {
@@ -49,7 +49,7 @@ impl Discovery {
 
     /// Queries the sentinels in turn, as a reconnecting client does.
     pub(super) async fn ask(&self) -> Option<Address> {
-        let found = ask(&self.field).await;
+        let found = ask(&self.target).await;
         if let Some(found) = &found {
             self.known.send_if_modified(|known| {
                 let changed = known.master.as_ref() != Some(found);
@@ -63,9 +63,9 @@ impl Discovery {
     }
 }
 
-pub(super) async fn ask(field: &DrillTarget) -> Option<Address> {
-    for sentinel in &field.sentinels {
-        if let Some(address) = ask_one(field, sentinel).await {
+pub(super) async fn ask(target: &DrillTarget) -> Option<Address> {
+    for sentinel in &target.sentinels {
+        if let Some(address) = ask_one(target, sentinel).await {
             return Some(address);
         }
     }
@@ -73,18 +73,18 @@ pub(super) async fn ask(field: &DrillTarget) -> Option<Address> {
 }
 
 /// The master address that this sentinel reports.
-pub(super) async fn ask_one(field: &DrillTarget, sentinel: &Address) -> Option<Address> {
-    let mut client = field.to_sentinel(sentinel, CONNECT_DEADLINE).await.ok()?;
-    master_of(&mut client, &field.group, CALL_DEADLINE).await.ok()
+pub(super) async fn ask_one(target: &DrillTarget, sentinel: &Address) -> Option<Address> {
+    let mut client = target.to_sentinel(sentinel, CONNECT_DEADLINE).await.ok()?;
+    master_of(&mut client, &target.group, CALL_DEADLINE).await.ok()
 }
 
-async fn listen(field: DrillTarget, sentinel: Address, known: watch::Sender<KnownMaster>) {
+async fn listen(target: DrillTarget, sentinel: Address, known: watch::Sender<KnownMaster>) {
     loop {
-        if let Ok(mut client) = field.to_sentinel(&sentinel, CONNECT_DEADLINE).await
+        if let Ok(mut client) = target.to_sentinel(&sentinel, CONNECT_DEADLINE).await
             && client.call(&["SUBSCRIBE", "+switch-master"], CALL_DEADLINE).await.is_ok()
         {
-            while let Ok(reply) = client.read(QUIET).await {
-                if let Some((from, to)) = switch(&reply, &field.group) {
+            while let Ok(reply) = client.read(IDLE_TIMEOUT).await {
+                if let Some((from, to)) = parse_switch(&reply, &target.group) {
                     let now = clock::mono();
                     known.send_if_modified(|known| {
                         // Every sentinel publishes the same switch. Accept only a switch away from the
@@ -104,7 +104,7 @@ async fn listen(field: DrillTarget, sentinel: Address, known: watch::Sender<Know
 }
 
 /// Parses a +switch-master message: `group old-host old-port new-host new-port`.
-fn switch(reply: &Reply, group: &str) -> Option<(Address, Address)> {
+fn parse_switch(reply: &Reply, group: &str) -> Option<(Address, Address)> {
     let [kind, _, payload] = reply.as_array()? else { return None };
     if kind.as_str() != Some("message") {
         return None;
@@ -129,9 +129,9 @@ mod tests {
                 ["message", "+switch-master", payload].map(|w| Reply::Bulk(w.as_bytes().to_vec())).to_vec(),
             )
         };
-        let parsed = switch(&message("m 10.0.0.1 1 10.0.0.2 2"), "m");
+        let parsed = parse_switch(&message("m 10.0.0.1 1 10.0.0.2 2"), "m");
         assert_eq!(parsed, Some((Address::new("10.0.0.1", 1), Address::new("10.0.0.2", 2))));
-        assert_eq!(switch(&message("other 10.0.0.1 1 10.0.0.2 2"), "m"), None);
-        assert_eq!(switch(&message("m 10.0.0.1"), "m"), None);
+        assert_eq!(parse_switch(&message("other 10.0.0.1 1 10.0.0.2 2"), "m"), None);
+        assert_eq!(parse_switch(&message("m 10.0.0.1"), "m"), None);
     }
 }

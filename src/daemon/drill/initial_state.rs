@@ -12,14 +12,14 @@ const READY_WITHIN: Duration = Duration::from_secs(10);
 
 /// Waits until a sentinel with quorum contact reports the group as healthy, and returns that status.
 pub(super) async fn wait_for_healthy_group(
-    field: &DrillTarget,
+    target: &DrillTarget,
     began: Instant,
 ) -> Result<GroupStatus, String> {
     let mut why = "no sentinel with quorum contact answers".to_owned();
     while clock::mono().since(began) < READY_WITHIN {
-        if let Some(status) = observer::fresh_status(field).await {
-            match observer::group(field, &status) {
-                None => return Err(format!("no group is named '{}'", field.group)),
+        if let Some(status) = observer::fresh_status(target).await {
+            match observer::group(target, &status) {
+                None => return Err(format!("no group is named '{}'", target.group)),
                 Some(group) if group.situation != "ok" => {
                     why = format!("the group is not healthy: {}", group.summary);
                 }
@@ -33,19 +33,19 @@ pub(super) async fn wait_for_healthy_group(
 
 /// The scorecard of a drill that never started. It has no master and no results.
 pub(super) fn not_started_scorecard(
-    field: &DrillTarget,
-    order: &DrillPlan,
+    target: &DrillTarget,
+    plan: &DrillPlan,
     began: Now,
     why: &str,
 ) -> Scorecard {
     Scorecard {
-        name: order.name.clone(),
-        live: order.live,
-        slo_gap_ms: order.slo_gap_ms,
+        name: plan.name.clone(),
+        live: plan.live,
+        slo_gap_ms: plan.slo_gap_ms,
         started_ms: began.wall.as_millis(),
         ended_ms: clock::now().wall.as_millis(),
-        sentinels: field.sentinels.len(),
-        ..Scorecard::aborted(&field.group, order.scenario, order.id, why)
+        sentinels: target.sentinels.len(),
+        ..Scorecard::aborted(&target.group, plan.scenario, plan.id, why)
     }
 }
 
@@ -74,7 +74,7 @@ mod tests {
     /// A placeholder master with port 0 would make the Raft log entry undecodable.
     #[tokio::test]
     async fn unstarted_drill_has_no_master_and_can_be_encoded() {
-        let order = DrillPlan {
+        let plan = DrillPlan {
             id: 1,
             name: "weekly".to_owned(),
             scenario: Scenario::Kill,
@@ -83,10 +83,10 @@ mod tests {
             pace: Duration::ZERO,
             go_back: true,
         };
-        let field = DrillTarget::open("m", &[Address::new("127.0.0.1", 1)]);
+        let target = DrillTarget::open("m", &[Address::new("127.0.0.1", 1)]);
         let (progress, _lines) = mpsc::unbounded_channel();
         let (_abort, abort_reason) = watch::channel(Some("it is late".to_owned()));
-        let card = run_drill(&field, &order, &mut Idle, &progress, abort_reason).await;
+        let card = run_drill(&target, &plan, &mut Idle, &progress, abort_reason).await;
         assert_eq!((card.verdict, &card.old_master), (Verdict::Aborted, &None));
         assert!(card.summary.contains("it is late") && card.live, "{card:?}");
         let decisions = vec![Decision::Drill(DrillDecision::End { card: Box::new(card) })];

@@ -46,14 +46,14 @@ const CALL_DEADLINE: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(100);
 
 /// Lists the health problems of the sentinels and the given data servers. Empty if all are healthy.
-pub async fn health_problems(field: &DrillTarget, servers: &[Address]) -> Vec<String> {
-    observer::health_problems(field, servers).await
+pub async fn health_problems(target: &DrillTarget, servers: &[Address]) -> Vec<String> {
+    observer::health_problems(target, servers).await
 }
 
 /// The Raft leader according to this sentinel.
 pub async fn leader_of(sentinel: &Address, sentinels: &[Address]) -> Option<Address> {
-    let field = DrillTarget::open("", sentinels);
-    let status = observer::status(&field, sentinel).await?;
+    let target = DrillTarget::open("", sentinels);
+    let status = observer::status(&target, sentinel).await?;
     let leader = status.raft_leader?;
     if leader == status.node {
         return Some(sentinel.clone());

@@ -14,40 +14,40 @@ const READ_DEADLINE: Duration = Duration::from_secs(10);
 /// Maximum attempts to read a server's data.
 const ATTEMPTS: usize = 5;
 
-pub(super) async fn status(field: &DrillTarget, sentinel: &Address) -> Option<Status> {
-    let mut client = field.to_sentinel(sentinel, CONNECT_DEADLINE).await.ok()?;
+pub(super) async fn status(target: &DrillTarget, sentinel: &Address) -> Option<Status> {
+    let mut client = target.to_sentinel(sentinel, CONNECT_DEADLINE).await.ok()?;
     let reply = client.call(&["SENTINEL", "STATUS"], CALL_DEADLINE).await.ok()?;
     serde_json::from_slice(reply.as_bytes()?).ok()
 }
 
 /// The status from the first sentinel that has quorum contact.
-pub(super) async fn fresh_status(field: &DrillTarget) -> Option<Status> {
-    for sentinel in &field.sentinels {
-        if let Some(status) = status(field, sentinel).await.filter(|status| status.fresh) {
+pub(super) async fn fresh_status(target: &DrillTarget) -> Option<Status> {
+    for sentinel in &target.sentinels {
+        if let Some(status) = status(target, sentinel).await.filter(|status| status.fresh) {
             return Some(status);
         }
     }
     None
 }
 
-pub(super) fn group<'a>(field: &DrillTarget, status: &'a Status) -> Option<&'a GroupStatus> {
-    status.groups.iter().find(|group| group.name == field.group)
+pub(super) fn group<'a>(target: &DrillTarget, status: &'a Status) -> Option<&'a GroupStatus> {
+    status.groups.iter().find(|group| group.name == target.group)
 }
 
 /// Lists the health problems; empty if there are none. `servers` are all data servers present before the
 /// drill.
-pub(super) async fn health_problems(field: &DrillTarget, servers: &[Address]) -> Vec<String> {
+pub(super) async fn health_problems(target: &DrillTarget, servers: &[Address]) -> Vec<String> {
     let mut problems = Vec::new();
     let mut masters = BTreeSet::new();
-    for sentinel in &field.sentinels {
-        let Some(status) = status(field, sentinel).await else {
+    for sentinel in &target.sentinels {
+        let Some(status) = status(target, sentinel).await else {
             problems.push(format!("sentinel {sentinel} does not answer"));
             continue;
         };
         if !status.fresh {
             problems.push(format!("sentinel {sentinel} has lost quorum contact"));
         }
-        let Some(group) = group(field, &status) else {
+        let Some(group) = group(target, &status) else {
             problems.push(format!("sentinel {sentinel} does not know the group"));
             continue;
         };
@@ -71,39 +71,39 @@ fn group_problem(group: &GroupStatus, servers: &[Address]) -> Option<String> {
     }
     let missing = servers.iter().find(|server| {
         let replica = group.replicas.iter().find(|replica| replica.address == **server);
-        let well = replica.is_some_and(|replica| {
+        let healthy = replica.is_some_and(|replica| {
             replica.reachable && !replica.sdown && replica.in_sync_set && replica.link_up == Some(true)
         });
-        group.master.address != **server && !well
+        group.master.address != **server && !healthy
     });
     missing.map(|server| format!("{server} is not in sync"))
 }
 
 /// The master that each sentinel reports.
-pub(super) async fn reported_masters(field: &DrillTarget) -> Vec<(Address, Option<Address>)> {
-    let mut named = Vec::new();
-    for sentinel in &field.sentinels {
-        named.push((sentinel.clone(), ask_one(field, sentinel).await));
+pub(super) async fn reported_masters(target: &DrillTarget) -> Vec<(Address, Option<Address>)> {
+    let mut masters = Vec::new();
+    for sentinel in &target.sentinels {
+        masters.push((sentinel.clone(), ask_one(target, sentinel).await));
     }
-    named
+    masters
 }
 
 /// Reads the drill's keys from one server. Retries so that a briefly overloaded host does not fail the drill.
-pub(super) async fn read_keys(field: &DrillTarget, keys: &Keys, server: &Address, index: usize) -> Holding {
-    let mut holding = read_keys_once(field, keys, server, index).await;
+pub(super) async fn read_keys(target: &DrillTarget, keys: &Keys, server: &Address, index: usize) -> Holding {
+    let mut holding = read_keys_once(target, keys, server, index).await;
     for _ in 1..ATTEMPTS {
         if holding.numbers.is_some() && holding.baseline.is_some() {
             break;
         }
         tokio::time::sleep(CALL_DEADLINE).await;
-        holding = read_keys_once(field, keys, server, index).await;
+        holding = read_keys_once(target, keys, server, index).await;
     }
     holding
 }
 
-async fn read_keys_once(field: &DrillTarget, keys: &Keys, server: &Address, index: usize) -> Holding {
+async fn read_keys_once(target: &DrillTarget, keys: &Keys, server: &Address, index: usize) -> Holding {
     let mut holding = Holding { server: index, ..Holding::default() };
-    let Ok(mut client) = field.to_server(server, CALL_DEADLINE).await else {
+    let Ok(mut client) = target.to_server(server, CALL_DEADLINE).await else {
         return holding;
     };
     if let Ok(reply) = client.call(&["ROLE"], CALL_DEADLINE).await {
@@ -126,14 +126,14 @@ async fn read_keys_once(field: &DrillTarget, keys: &Keys, server: &Address, inde
 /// Writes the keys that every server must still have after the drill, and waits for all replicas. The keys
 /// expire after 1 hour in case the drill cannot delete them.
 pub(super) async fn write_baseline(
-    field: &DrillTarget,
+    target: &DrillTarget,
     keys: &Keys,
     master: &Address,
     count: u64,
     replicas: usize,
 ) -> Result<(), String> {
     let failed = |what: String| format!("cannot write to the master {master}: {what}");
-    let mut client = field.to_server(master, CALL_DEADLINE).await.map_err(|e| failed(e.to_string()))?;
+    let mut client = target.to_server(master, CALL_DEADLINE).await.map_err(|e| failed(e.to_string()))?;
     let mut members = vec!["SADD".to_owned(), keys.baseline.clone()];
     members.extend((1..=count).map(|number| number.to_string()));
     let first = ["SADD", keys.canary.as_str(), "0"].map(str::to_owned).to_vec();
@@ -160,9 +160,9 @@ pub(super) async fn write_baseline(
 }
 
 /// Deletes the drill's keys.
-pub(super) async fn clean(field: &DrillTarget, keys: &Keys, master: &Address) -> Result<(), String> {
+pub(super) async fn clean(target: &DrillTarget, keys: &Keys, master: &Address) -> Result<(), String> {
     let args: Vec<&str> = ["DEL"].into_iter().chain(keys.all()).collect();
-    let mut client = field.to_server(master, CALL_DEADLINE).await.map_err(|error| error.to_string())?;
+    let mut client = target.to_server(master, CALL_DEADLINE).await.map_err(|error| error.to_string())?;
     match client.call(&args, READ_DEADLINE).await {
         Ok(Reply::Integer(_)) => Ok(()),
         Ok(other) => Err(other.error().unwrap_or("unexpected reply type").to_owned()),

@@ -11,12 +11,12 @@ use tokio::time::timeout;
 const LIMIT: Duration = Duration::from_millis(1500);
 
 /// Returns the problem and its remedy, or `None` if the drill can run.
-pub async fn preflight_check(field: DrillTarget) -> Option<String> {
+pub async fn preflight_check(target: DrillTarget) -> Option<String> {
     let mut tries = JoinSet::new();
-    for sentinel in field.sentinels.clone() {
-        let field = field.clone();
+    for sentinel in target.sentinels.clone() {
+        let target = target.clone();
         tries.spawn(async move {
-            let tried = timeout(LIMIT, ask(&field, &sentinel)).await;
+            let tried = timeout(LIMIT, ask(&target, &sentinel)).await;
             let refusal = tried.unwrap_or_else(|_| Err("no answer in time".to_owned())).err()?;
             Some(format!("{sentinel} ({refusal})"))
         });
@@ -36,12 +36,12 @@ pub async fn preflight_check(field: DrillTarget) -> Option<String> {
     })
 }
 
-async fn ask(field: &DrillTarget, sentinel: &Address) -> Result<(), String> {
+async fn ask(target: &DrillTarget, sentinel: &Address) -> Result<(), String> {
     let mut client =
-        field.to_sentinel(sentinel, CONNECT_DEADLINE).await.map_err(|error| error.to_string())?;
+        target.to_sentinel(sentinel, CONNECT_DEADLINE).await.map_err(|error| error.to_string())?;
     let questions: [&[&str]; 3] = [
         &["SENTINEL", "STATUS"],
-        &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &field.group],
+        &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &target.group],
         // Must be last: a subscribed client cannot send other commands.
         &["SUBSCRIBE", "+switch-master"],
     ];
@@ -79,8 +79,8 @@ mod tests {
     async fn a_sentinel_that_refuses_is_named_with_the_remedy() {
         let (willing, unwilling) = (sentinel(b"+OK\r\n").await, sentinel(b"-NOPERM not you\r\n").await);
         assert_eq!(preflight_check(DrillTarget::open("m", std::slice::from_ref(&willing))).await, None);
-        let field = DrillTarget::open("m", &[sentinel(b"+OK\r\n").await, unwilling.clone()]);
-        let error = preflight_check(field).await.unwrap();
+        let target = DrillTarget::open("m", &[sentinel(b"+OK\r\n").await, unwilling.clone()]);
+        let error = preflight_check(target).await.unwrap();
         assert!(error.contains(&format!("at {unwilling} (NOPERM not you)")), "{error}");
         assert!(error.contains("sentinel-user") && error.contains("+sentinel|status"), "{error}");
     }

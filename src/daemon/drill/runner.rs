@@ -24,16 +24,16 @@ use tokio::task::JoinSet;
 
 /// Minimum number of WAIT-confirmed writes, and minimum time, before the fault is injected.
 const WARM_UP_WRITES: u64 = 50;
-const WARM: Duration = Duration::from_millis(1000);
-const WARM_WITHIN: Duration = Duration::from_secs(30);
+const WARM_UP_MIN: Duration = Duration::from_millis(1000);
+const WARM_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time to wait for a new master, in addition to down-after.
 const SWITCH_WITHIN: Duration = Duration::from_secs(30);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 /// Delay between the first write on the new master and reverting the fault, so that any later acknowledgement
 /// by the old master is clearly stale.
 const UNDO_AFTER: Duration = Duration::from_millis(500);
-const BASELINE: u64 = 100;
-const EQUAL_WITHIN: Duration = Duration::from_secs(15);
+const BASELINE_MEMBERS: u64 = 100;
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Parameters of a drill.
 #[derive(Clone, Debug)]
@@ -71,15 +71,15 @@ pub struct Progress {
 
 /// Runs the drill until it finishes or `abort` holds a reason.
 pub async fn run_drill(
-    field: &DrillTarget,
-    order: &DrillPlan,
+    target: &DrillTarget,
+    plan: &DrillPlan,
     injector: &mut impl FaultInjector,
     progress: &mpsc::UnboundedSender<Progress>,
     mut abort: watch::Receiver<Option<String>>,
 ) -> Scorecard {
     let began = clock::now();
     let seen = tokio::select! {
-        seen = wait_for_healthy_group(field, began.mono) => seen,
+        seen = wait_for_healthy_group(target, began.mono) => seen,
         why = wait_for_abort(&mut abort) => Err(why),
     };
     let group = match seen {
@@ -90,10 +90,10 @@ pub async fn run_drill(
                 at: clock::mono().since(began.mono),
                 text: format!("cannot start the drill: {why}"),
             });
-            return not_started_scorecard(field, order, began, &why);
+            return not_started_scorecard(target, plan, began, &why);
         }
     };
-    let mut drill = Drill::new(field, order, progress, began, &group);
+    let mut drill = Drill::new(target, plan, progress, began, &group);
     let result = tokio::select! {
         result = drill.run(injector) => result,
         why = wait_for_abort(&mut abort) => Err(why),
@@ -115,14 +115,14 @@ async fn wait_for_abort(abort: &mut watch::Receiver<Option<String>>) -> String {
 }
 
 struct Drill<'a> {
-    field: &'a DrillTarget,
-    order: &'a DrillPlan,
+    target: &'a DrillTarget,
+    plan: &'a DrillPlan,
     progress: &'a mpsc::UnboundedSender<Progress>,
     keys: Keys,
-    zero: Instant,
+    start_time: Instant,
     record: Record,
     write_log: Arc<Mutex<WriteLog>>,
-    late: Arc<Mutex<StaleWrites>>,
+    stale_writes: Arc<Mutex<StaleWrites>>,
     events: BTreeMap<u64, Event>,
     tasks: JoinSet<()>,
     stop: watch::Sender<bool>,
@@ -133,8 +133,8 @@ struct Drill<'a> {
 
 impl<'a> Drill<'a> {
     fn new(
-        field: &'a DrillTarget,
-        order: &'a DrillPlan,
+        target: &'a DrillTarget,
+        plan: &'a DrillPlan,
         progress: &'a mpsc::UnboundedSender<Progress>,
         began: Now,
         group: &GroupStatus,
@@ -143,16 +143,16 @@ impl<'a> Drill<'a> {
         let replicas = group.replicas.iter().map(|replica| &replica.address);
         let servers: Vec<Address> = std::iter::once(master).chain(replicas).cloned().collect();
         let record = Record {
-            id: order.id,
-            name: order.name.clone(),
-            group: field.group.clone(),
-            scenario: order.scenario,
-            live: order.live,
-            slo_gap_ms: order.slo_gap_ms,
+            id: plan.id,
+            name: plan.name.clone(),
+            group: target.group.clone(),
+            scenario: plan.scenario,
+            live: plan.live,
+            slo_gap_ms: plan.slo_gap_ms,
             down_after_ms: group.down_after_ms,
             sync_quorum: group.sync_quorum,
             replicas: group.replicas.len(),
-            sentinels: field.sentinels.len(),
+            sentinels: target.sentinels.len(),
             started_ms: began.wall.as_millis(),
             fault_us: None,
             ended_us: 0,
@@ -164,21 +164,21 @@ impl<'a> Drill<'a> {
             doubts: Vec::new(),
             named: Vec::new(),
             holdings: Vec::new(),
-            baseline: BASELINE,
+            baseline: BASELINE_MEMBERS,
             late_acknowledged: None,
             returned: None,
             trouble: None,
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
         Drill {
-            field,
-            order,
+            target,
+            plan,
             progress,
-            keys: Keys::of(order.id),
-            zero: began.mono,
+            keys: Keys::of(plan.id),
+            start_time: began.mono,
             record,
             write_log: Arc::new(Mutex::new(WriteLog { servers: servers.clone(), ..WriteLog::default() })),
-            late: Arc::default(),
+            stale_writes: Arc::default(),
             events: BTreeMap::new(),
             tasks: JoinSet::new(),
             stop: watch::channel(false).0,
@@ -189,7 +189,7 @@ impl<'a> Drill<'a> {
     }
 
     fn elapsed(&self) -> Duration {
-        clock::mono().since(self.zero)
+        clock::mono().since(self.start_time)
     }
 
     fn now_us(&self) -> u64 {
@@ -203,44 +203,45 @@ impl<'a> Drill<'a> {
 
     async fn run(&mut self, injector: &mut impl FaultInjector) -> Result<(), String> {
         let master = self.record.old_master.clone();
-        observer::write_baseline(self.field, &self.keys, &master, BASELINE, self.record.replicas).await?;
+        observer::write_baseline(self.target, &self.keys, &master, BASELINE_MEMBERS, self.record.replicas)
+            .await?;
         self.baseline_written = true;
-        let discovery = Arc::new(Discovery::start(self.field));
+        let discovery = Arc::new(Discovery::start(self.target));
         let canary = Canary {
             key: self.keys.canary.clone(),
             quorum: self.record.sync_quorum,
-            pause: self.order.pace,
-            zero: self.zero,
+            pause: self.plan.pace,
+            start_time: self.start_time,
             write_log: self.write_log.clone(),
         };
-        self.tasks.spawn(canary.run(self.field.clone(), discovery.clone(), self.stop.subscribe()));
+        self.tasks.spawn(canary.run(self.target.clone(), discovery.clone(), self.stop.subscribe()));
         self.warm_up().await?;
-        if self.bundled && self.order.scenario.row().switches {
+        if self.bundled && self.plan.scenario.row().switches {
             self.tasks.spawn(write_to_old_master(
-                self.field.clone(),
+                self.target.clone(),
                 injector.beside(&master),
                 self.keys.late.clone(),
                 discovery.subscribe(),
-                self.late.clone(),
+                self.stale_writes.clone(),
                 self.stop.subscribe(),
             ));
             self.record.late_acknowledged = Some(0);
         }
-        self.report(format!("{}: {}", self.order.scenario.name(), self.order.scenario.row().summary));
+        self.report(format!("{}: {}", self.plan.scenario.name(), self.plan.scenario.row().summary));
         self.record.fault_us = Some(self.now_us());
         let done = injector.fault(&master).await?;
         self.report(done);
-        if self.order.scenario.row().switches {
+        if self.plan.scenario.row().switches {
             self.await_new_master(&discovery).await;
             tokio::time::sleep(UNDO_AFTER).await;
         }
-        self.late.lock().unwrap_or_else(PoisonError::into_inner).silent_from = Some(clock::mono());
+        self.stale_writes.lock().unwrap_or_else(PoisonError::into_inner).reverted_at = Some(clock::mono());
         injector.heal().await?;
         self.await_recovery().await;
         tokio::time::sleep(Duration::from_millis(300)).await;
         self.stop.send_replace(true);
         self.read_server_data().await;
-        if self.order.go_back {
+        if self.plan.go_back {
             self.switch_back().await;
         }
         Ok(())
@@ -251,14 +252,14 @@ impl<'a> Drill<'a> {
         loop {
             let promised = lock_write_log(&self.write_log).confirmed_writes;
             let waited = self.elapsed() - began;
-            if promised >= WARM_UP_WRITES && waited >= WARM {
+            if promised >= WARM_UP_WRITES && waited >= WARM_UP_MIN {
                 self.report(format!("the canary is running: {promised} writes confirmed by WAIT"));
                 return Ok(());
             }
-            if waited > WARM_WITHIN {
+            if waited > WARM_UP_TIMEOUT {
                 return Err(format!(
                     "only {promised} writes were confirmed by WAIT within {} s",
-                    WARM_WITHIN.as_secs()
+                    WARM_UP_TIMEOUT.as_secs()
                 ));
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -303,12 +304,12 @@ impl<'a> Drill<'a> {
             .iter()
             .any(|a| a.server != 0 && a.acknowledged_us.is_some());
         loop {
-            if let Some(status) = observer::fresh_status(self.field).await {
+            if let Some(status) = observer::fresh_status(self.target).await {
                 self.collect_events(&status);
             }
-            let mut problems = observer::health_problems(self.field, &self.servers).await;
+            let mut problems = observer::health_problems(self.target, &self.servers).await;
             if problems.is_empty() && moved {
-                let named = observer::reported_masters(self.field).await;
+                let named = observer::reported_masters(self.target).await;
                 let old = Some(self.record.old_master.clone());
                 if named.iter().any(|(_, named)| *named == old) {
                     problems.push("a sentinel still reports the old master".to_owned());
@@ -333,21 +334,21 @@ impl<'a> Drill<'a> {
     fn collect_events(&mut self, status: &Status) {
         let since = self.record.started_ms.saturating_sub(1000);
         let ours =
-            status.events.iter().filter(|event| event.group == self.field.group && event.at_ms >= since);
+            status.events.iter().filter(|event| event.group == self.target.group && event.at_ms >= since);
         self.events.extend(ours.map(|event| (event.id, event.clone())));
     }
 
     /// Reads each server's data, retrying while replicas catch up with the last write.
     async fn read_server_data(&mut self) {
-        if let Some(status) = observer::fresh_status(self.field).await {
+        if let Some(status) = observer::fresh_status(self.target).await {
             self.collect_events(&status);
         }
-        self.record.named = observer::reported_masters(self.field).await;
-        let limit = self.elapsed() + EQUAL_WITHIN;
+        self.record.named = observer::reported_masters(self.target).await;
+        let limit = self.elapsed() + CONVERGENCE_TIMEOUT;
         loop {
             let mut holdings = Vec::new();
             for (index, server) in self.servers.iter().enumerate() {
-                holdings.push(observer::read_keys(self.field, &self.keys, server, index).await);
+                holdings.push(observer::read_keys(self.target, &self.keys, server, index).await);
             }
             let first = holdings.first().and_then(|holding| holding.numbers.clone());
             let equal = first.is_some() && holdings.iter().all(|holding| holding.numbers == first);
@@ -363,12 +364,12 @@ impl<'a> Drill<'a> {
     /// Restores the old master with a planned switchover.
     async fn switch_back(&mut self) {
         let old = self.record.old_master.clone();
-        let now = observer::reported_masters(self.field).await.into_iter().find_map(|(_, named)| named);
+        let now = observer::reported_masters(self.target).await.into_iter().find_map(|(_, named)| named);
         if now.as_ref() == Some(&old) {
             return;
         }
         self.report(format!("switching back to {old}"));
-        let returned = match super::live::switchover(self.field, Some(&old)).await {
+        let returned = match super::live::switchover(self.target, Some(&old)).await {
             Err(why) => Err(why),
             Ok(()) => self.await_return(&old).await,
         };
@@ -378,9 +379,9 @@ impl<'a> Drill<'a> {
     async fn await_return(&self, old: &Address) -> Result<(), String> {
         let limit = self.elapsed() + RECOVERY_TIMEOUT;
         loop {
-            let named = observer::reported_masters(self.field).await;
+            let named = observer::reported_masters(self.target).await;
             let back = named.iter().all(|(_, named)| named.as_ref() == Some(old));
-            let problems = observer::health_problems(self.field, &self.servers).await;
+            let problems = observer::health_problems(self.target, &self.servers).await;
             if back && problems.is_empty() {
                 return Ok(());
             }
@@ -407,16 +408,17 @@ impl<'a> Drill<'a> {
             self.report(why);
         }
         if self.baseline_written {
-            let named = observer::reported_masters(self.field).await.into_iter().find_map(|(_, named)| named);
+            let named =
+                observer::reported_masters(self.target).await.into_iter().find_map(|(_, named)| named);
             if let Some(master) = named
-                && let Err(why) = observer::clean(self.field, &self.keys, &master).await
+                && let Err(why) = observer::clean(self.target, &self.keys, &master).await
             {
                 self.report(format!("the drill's keys stay on {master} until they expire: {why}"));
             }
         }
         self.record.ended_us = self.now_us();
         self.record.trouble = result.err();
-        let late = self.late.lock().unwrap_or_else(PoisonError::into_inner).acknowledged;
+        let late = self.stale_writes.lock().unwrap_or_else(PoisonError::into_inner).acknowledged;
         self.record.late_acknowledged = self.record.late_acknowledged.map(|_| late);
         let write_log = std::mem::take(&mut *lock_write_log(&self.write_log));
         self.record.servers = write_log.servers;

@@ -39,13 +39,13 @@ const fn size_class_bytes(bytes: usize) -> usize {
 
 #[inline]
 fn record(bytes: i64) {
-    UNFLUSHED.with(|kept| {
-        let sum = kept.get() + bytes;
+    UNFLUSHED.with(|unflushed| {
+        let sum = unflushed.get() + bytes;
         if sum.abs() < FLUSH_BYTES {
-            kept.set(sum);
+            unflushed.set(sum);
         } else {
             add(sum);
-            kept.set(0);
+            unflushed.set(0);
         }
     });
 }
@@ -61,15 +61,15 @@ fn add(sum: i64) {
 /// Adds this thread's count to the total. Call it before the thread exits, or after freeing memory that other
 /// threads wait for.
 pub fn flush() {
-    UNFLUSHED.with(|kept| {
-        add(kept.replace(0));
+    UNFLUSHED.with(|unflushed| {
+        add(unflushed.replace(0));
     });
 }
 
 /// Bytes allocated by all threads.
 pub fn allocated_bytes() -> u64 {
-    let kept = UNFLUSHED.with(Cell::get);
-    u64::try_from(ALLOCATED.load(Relaxed) + kept).unwrap_or(0)
+    let unflushed = UNFLUSHED.with(Cell::get);
+    u64::try_from(ALLOCATED.load(Relaxed) + unflushed).unwrap_or(0)
 }
 
 /// Returns the peak allocation since the last call, and resets it.

@@ -26,13 +26,13 @@ impl Shutdown {
         Self::listen(!ignores_hangup(&status))
     }
 
-    fn listen(ends_with_terminal: bool) -> io::Result<Self> {
+    fn listen(stop_on_hangup: bool) -> io::Result<Self> {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut hangup = signal(SignalKind::hangup())?;
         let (sender, request) = watch::channel(None);
         tokio::spawn(async move {
-            let name = next_signal(&mut terminate, &mut interrupt, &mut hangup, ends_with_terminal).await;
+            let name = next_signal(&mut terminate, &mut interrupt, &mut hangup, stop_on_hangup).await;
             let _ = sender.send(Some(name));
             // A closing terminal may send SIGHUP twice, which must not force an exit.
             let again = next_signal(&mut terminate, &mut interrupt, &mut hangup, false).await;
@@ -105,14 +105,14 @@ async fn next_signal(
     terminate: &mut Signal,
     interrupt: &mut Signal,
     hangup: &mut Signal,
-    heeds_hangup: bool,
+    stop_on_hangup: bool,
 ) -> &'static str {
     loop {
         tokio::select! {
             _ = terminate.recv() => return "SIGTERM",
             _ = interrupt.recv() => return "SIGINT",
             _ = hangup.recv() => {
-                if heeds_hangup {
+                if stop_on_hangup {
                     return "SIGHUP";
                 }
             }
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn nohup_is_seen() {
+    fn ignored_sighup_is_detected() {
         let status =
             |mask: &str| format!("SigBlk:\t0000000000000001\nSigIgn:\t{mask}\nSigCgt:\t0000000000000001\n");
         assert!(ignores_hangup(&status("0000000000001001")));

@@ -26,7 +26,7 @@ struct StallMonitor {
 }
 
 impl StallMonitor {
-    fn should_beat(&mut self, period: Duration, beats: u64, cpu_seconds: f64) -> bool {
+    fn should_notify(&mut self, period: Duration, beats: u64, cpu_seconds: f64) -> bool {
         let is_stalled = std::mem::replace(&mut self.beats, beats) == beats;
         let used = cpu_seconds - std::mem::replace(&mut self.cpu_seconds, cpu_seconds);
         self.stalled_for = if is_stalled { self.stalled_for + period } else { Duration::ZERO };
@@ -105,7 +105,7 @@ impl Notifier {
         let watch = move || {
             let mut monitor = StallMonitor::default();
             while let Some(count) = beats.upgrade().map(|beats| beats.load(Relaxed)) {
-                if monitor.should_beat(period, count, cpu_seconds()) {
+                if monitor.should_notify(period, count, cpu_seconds()) {
                     let _ = sd_notify::notify(&[NotifyState::Watchdog]);
                 }
                 std::thread::sleep(period);
@@ -145,10 +145,10 @@ mod tests {
     #[test]
     fn blocked_loop_is_covered_only_while_busy_and_up_to_limit() {
         let (mut monitor, second) = (StallMonitor::default(), Duration::from_secs(1));
-        assert!(!monitor.should_beat(second, 1, 1.0), "the loop beats by itself");
-        assert!(monitor.should_beat(second, 1, 2.0));
-        assert!(!monitor.should_beat(second, 1, 2.0), "a deadlock");
-        assert!(!monitor.should_beat(LONG_COMMAND_MAX, 1, 600.0), "an endless loop");
+        assert!(!monitor.should_notify(second, 1, 1.0), "the loop beats by itself");
+        assert!(monitor.should_notify(second, 1, 2.0));
+        assert!(!monitor.should_notify(second, 1, 2.0), "a deadlock");
+        assert!(!monitor.should_notify(LONG_COMMAND_MAX, 1, 600.0), "an endless loop");
     }
 
     #[test]

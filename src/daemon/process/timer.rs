@@ -50,8 +50,8 @@ impl Alarm {
     /// the descriptor is never read.
     pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         // An error means that the runtime is ending.
-        if let Ok(mut rang) = ready!(self.timer.poll_read_ready(context)) {
-            rang.clear_ready();
+        if let Ok(mut guard) = ready!(self.timer.poll_read_ready(context)) {
+            guard.clear_ready();
         }
         self.set_to = None;
         Poll::Ready(())

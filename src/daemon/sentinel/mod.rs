@@ -102,14 +102,14 @@ struct Shell {
     links: Links<Address>,
     peers: PeerLinks,
     tls: TlsContext,
-    fresh_secrets: mpsc::Receiver<Secrets>,
+    reloaded_secrets: mpsc::Receiver<Secrets>,
     secrets: Secrets,
     link_faults_logged: BTreeMap<Address, LinkError>,
     http_auth: Arc<HttpAuth>,
     voters: Voters,
     logged_join_obstacle: Option<String>,
     peer_search: Option<bootstrap::PeerSearch>,
-    to_peers: mpsc::Receiver<Stream>,
+    peer_connections: mpsc::Receiver<Stream>,
     peer_events: mpsc::Receiver<peer_link::LinkEvent>,
     clients: Clients,
     served: Served,
@@ -159,7 +159,7 @@ impl Shell {
         }
         match ended {
             Err(Fatal::Forgotten(why)) => {
-                let (config, transport) = (self.core.config().clone(), self.tls.peer_way());
+                let (config, transport) = (self.core.config().clone(), self.tls.peer_transport());
                 let secret = lifecycle::start::cluster_secret(&self.secrets)?;
                 let next = self.core.ledger().membership.next_id();
                 Err(lifecycle::rejoin::advise(&why, &config, &transport, &secret, next).await)
@@ -195,7 +195,7 @@ impl Shell {
             LoopInput::Peer(event) => self.batch.peers.push(event),
             LoopInput::PeerConnection(stream) => self.peers.accept(stream),
             LoopInput::Link(event) => self.batch.links.push_back(event),
-            LoopInput::Client(arrived) => self.client(arrived)?,
+            LoopInput::Client(arrived) => self.handle_client_input(arrived)?,
             LoopInput::NewClient(client) => self.accept(client),
             LoopInput::Secrets(secrets) => self.apply_secrets(*secrets)?,
             LoopInput::Webhook(progress) => self.input(clock::now(), Input::Webhook(progress))?,

@@ -31,7 +31,7 @@ pub(super) const SUPERSEDED_REMEDY: &str = "Move this directory away and start t
 /// The result of probing another voter's address. Later variants are stronger evidence against a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Presence {
-    Silent,
+    Unreachable,
     /// A sentinel without a log, such as a replacement with an empty directory.
     Empty,
     OtherFleet,
@@ -95,7 +95,7 @@ impl Recovery {
     }
 
     /// Whether this sentinel is already the only voter, as after an earlier recovery.
-    pub(crate) fn is_needless(&self) -> bool {
+    pub(crate) fn is_only_voter(&self) -> bool {
         self.plan.is_only_voter(self.config.id)
     }
 
@@ -159,14 +159,14 @@ impl Recovery {
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Fatal::from_error)?;
         let others = runtime.block_on(async {
-            let (way, secret) = self.peer_access()?;
+            let (transport, secret) = self.peer_access()?;
             let mut dials = JoinSet::new();
             for (id, addresses) in self.plan.others.clone() {
                 for address in addresses {
-                    let (way, secret, cluster) =
-                        (way.clone(), secret.clone(), self.plan.before.cluster_name());
+                    let (transport, secret, cluster) =
+                        (transport.clone(), secret.clone(), self.plan.before.cluster_name());
                     dials.spawn(async move {
-                        let presence = presence(&address, &way, &secret, &cluster).await;
+                        let presence = presence(&address, &transport, &secret, &cluster).await;
                         OtherVoter { id, address, presence }
                     });
                 }
@@ -191,8 +191,8 @@ impl Recovery {
         let mut config = self.config.clone();
         (config.tls_port, config.tls_http, config.tls_replication) = (0, false, false);
         config.masters.clear();
-        let way = TlsContext::read(&config, &quiet)?.peer_way();
-        Ok((way, start::cluster_secret(&Secrets { cluster, ..Secrets::default() })?))
+        let transport = TlsContext::read(&config, &quiet)?.peer_transport();
+        Ok((transport, start::cluster_secret(&Secrets { cluster, ..Secrets::default() })?))
     }
 
     /// Backs up the log, stores the recovered state and returns the path of the backup. After a crash the log
@@ -216,8 +216,9 @@ fn query_identity(cluster: String) -> PeerIdentity {
     PeerIdentity { cluster, id, uuid, run_id, address: None, log_version: LOG_VERSION }
 }
 
-async fn presence(address: &Address, way: &PeerTransport, secret: &Secret, cluster: &str) -> Presence {
-    match peer_link::connect(address, way, &query_identity(String::new()), secret, ANYONE, &|_| Ok(())).await
+async fn presence(address: &Address, transport: &PeerTransport, secret: &Secret, cluster: &str) -> Presence {
+    match peer_link::connect(address, transport, &query_identity(String::new()), secret, ANYONE, &|_| Ok(()))
+        .await
     {
         Ok(connection) => match connection.peer.cluster.as_str() {
             "" => Presence::Empty,
@@ -225,7 +226,9 @@ async fn presence(address: &Address, way: &PeerTransport, secret: &Secret, clust
             theirs if recovery::supersedes(theirs, cluster) => Presence::Recovered,
             _ => Presence::OtherFleet,
         },
-        Err(HandshakeError::Io(_) | HandshakeError::Timeout | HandshakeError::NotAPeer) => Presence::Silent,
+        Err(HandshakeError::Io(_) | HandshakeError::Timeout | HandshakeError::NotAPeer) => {
+            Presence::Unreachable
+        }
         Err(error) => Presence::Unverified(error.to_string()),
     }
 }
@@ -239,10 +242,11 @@ pub(super) fn ask_if_superseded(links: &LinkSettings, events: &mpsc::Sender<Link
     }
     for address in links.peers.values().flatten() {
         let address = address.clone();
-        let (way, secret, events) = (links.way.clone(), links.secret.clone(), events.clone());
+        let (transport, secret, events) = (links.way.clone(), links.secret.clone(), events.clone());
         let identity = query_identity(links.identity.cluster.clone());
         tokio::spawn(async move {
-            let answer = peer_link::connect(&address, &way, &identity, &secret, ANYONE, &|_| Ok(())).await;
+            let answer =
+                peer_link::connect(&address, &transport, &identity, &secret, ANYONE, &|_| Ok(())).await;
             let Err(error) = answer else { return };
             if let fatal @ Some(Refusal::Superseded) = error.fatal() {
                 let whom = format!("the sentinel at {address}");

@@ -33,7 +33,7 @@ pub(super) struct Workers {
     /// Runs a function on every I/O thread.
     pub(super) on_io_threads: Box<dyn Fn(fn()) + Send>,
     pub(super) aclfile: Option<PathBuf>,
-    pub(super) carrier: MigrateTransport,
+    pub(super) migrate_transport: MigrateTransport,
     /// Whether to notify the service manager.
     pub(super) is_supervised: bool,
 }
@@ -71,7 +71,9 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
                 let _held = engine.server.lock();
                 std::thread::sleep(duration);
             }
-            Action::Migrate { session, errand } => migrate(engine, workers.carrier.clone(), session, errand),
+            Action::Migrate { session, errand } => {
+                migrate(engine, workers.migrate_transport.clone(), session, errand)
+            }
             Action::Crash => machine::crash(logger),
             Action::AclFile { session, order } => {
                 let result = acl_file::execute(workers.aclfile.as_deref(), &order);
@@ -111,13 +113,13 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
 }
 
 /// Runs MIGRATE on its own thread, so that the loop does not block on the network.
-fn migrate(engine: &Arc<Engine>, carrier: MigrateTransport, session: SessionId, request: MigrateRequest) {
+fn migrate(engine: &Arc<Engine>, transport: MigrateTransport, session: SessionId, request: MigrateRequest) {
     let thread_engine = engine.clone();
-    let carry = move || {
-        let outcome = carrier(&request);
+    let run = move || {
+        let outcome = transport(&request);
         thread_engine.send_input(Input::Migrated { session, outcome });
     };
-    if let Err(error) = std::thread::Builder::new().name("migrate".into()).spawn(carry) {
+    if let Err(error) = std::thread::Builder::new().name("migrate".into()).spawn(run) {
         let failed = Some(format!("IOERR cannot start the MIGRATE thread: {error}"));
         engine.send_input(Input::Migrated { session, outcome: Outcome { failed, ..Outcome::default() } });
     }

@@ -193,14 +193,14 @@ impl Shared {
             if state.written == state.synced || state.discards_writes {
                 return;
             }
-            let second = state.last_sync.elapsed() >= SYNC_PERIOD;
+            let is_period_elapsed = state.last_sync.elapsed() >= SYNC_PERIOD;
             match policy.fsync {
                 _ if closing => {}
                 // No position is reported as durable during the pause. The queue wakes this thread when it
                 // ends.
                 _ if policy.paused => return,
                 Fsync::Always => {}
-                Fsync::EverySecond if second => {}
+                Fsync::EverySecond if is_period_elapsed => {}
                 Fsync::EverySecond | Fsync::Never => return,
             }
             state.last_sync = Instant::now();
@@ -232,12 +232,12 @@ impl WriterState {
             match item {
                 Item::Bytes { bytes, end } => {
                     if !self.write(shared, bytes, end) {
-                        self.take_base_early(shared);
+                        self.install_base_early(shared);
                         return;
                     }
                 }
                 Item::Rotate { fresh, at } => self.rotate(shared, fresh, at),
-                Item::BaseReady => self.take_base(shared),
+                Item::BaseReady => self.install_base(shared),
                 Item::Close => {
                     self.sync(shared);
                     self.log.close();
@@ -270,12 +270,12 @@ impl WriterState {
 
     /// Installs a finished base ahead of bytes that failed to write, to free the space of the files it
     /// replaces. Those bytes belong to the incremental file that was opened with that base.
-    fn take_base_early(&mut self, shared: &Shared) {
+    fn install_base_early(&mut self, shared: &Shared) {
         let is_mark = |item: &Item| !matches!(item, Item::Bytes { .. });
         let mark = self.pending.iter().position(is_mark);
         if let Some(mark) = mark.filter(|&mark| self.pending.get(mark) == Some(&Item::BaseReady)) {
             self.pending.remove(mark);
-            self.take_base(shared);
+            self.install_base(shared);
         }
     }
 
@@ -294,13 +294,13 @@ impl WriterState {
             return;
         }
         match self.log.rotate(fresh) {
-            Ok(lasts) => {
+            Ok(sync_result) => {
                 self.written = at;
                 self.discards_writes = false;
                 self.has_base &= !fresh;
                 self.recovered(shared);
-                if lasts.is_err() {
-                    self.synced(shared, at, lasts);
+                if sync_result.is_err() {
+                    self.synced(shared, at, sync_result);
                 }
             }
             Err(error) => {
@@ -310,7 +310,7 @@ impl WriterState {
         }
     }
 
-    fn take_base(&mut self, shared: &Shared) {
+    fn install_base(&mut self, shared: &Shared) {
         let result = self.log.take_base().map_err(|error| error.to_string());
         let taken = result.is_ok();
         (shared.notify)(AofWriterEvent::Rewritten(result.map(|()| self.log.bytes())));
@@ -339,7 +339,7 @@ impl WriterState {
 
     fn synced(&mut self, shared: &Shared, position: u64, result: std::io::Result<()>) {
         match result {
-            Ok(()) => self.reached(shared, position),
+            Ok(()) => self.report_synced(shared, position),
             Err(error) => {
                 self.discards_writes = true;
                 (shared.notify)(AofWriterEvent::Poisoned(format!("fsync failed ({error})")));
@@ -347,7 +347,7 @@ impl WriterState {
         }
     }
 
-    fn reached(&mut self, shared: &Shared, position: u64) {
+    fn report_synced(&mut self, shared: &Shared, position: u64) {
         self.synced = position;
         if !self.has_base {
             return;

@@ -37,14 +37,14 @@ impl ConfigApplier for ProcessConfigApplier {
             machine::has_descriptors_for(new).map_err(|why| ("maxclients", why))?;
         }
         let tls = self.credentials.plan(old, new).map_err(|why| (tls_name(old, new), why))?;
-        let is_scored = old.stock.oom != new.stock.oom;
-        if is_scored {
+        let oom_score_changed = old.stock.oom != new.stock.oom;
+        if oom_score_changed {
             machine::set_oom_score(&new.stock.oom, is_replica).map_err(|why| ("oom-score-adj", why))?;
         }
         // Reuse the listeners' acceptor. Its certificates are replaced below.
         let acceptor = self.credentials.acceptor().or_else(|| tls.as_ref()?.acceptor());
         if let Err(failed) = self.ports.change(old, new, acceptor.as_ref()) {
-            if is_scored {
+            if oom_score_changed {
                 // Restoring the previous value is best effort.
                 let _ = machine::set_oom_score(&old.stock.oom, is_replica);
             }

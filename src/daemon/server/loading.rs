@@ -44,7 +44,7 @@ impl Loading {
         Ok(Loading(Some(receiver)))
     }
 
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         self.0.is_none()
     }
 

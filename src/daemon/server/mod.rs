@@ -90,9 +90,9 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
         .map(|path| unix::bind(&config.dir.join(path), config.unix.mode, config.tcp_backlog));
     let unix = unix.transpose().map_err(ServerError)?;
     // Port 0 disables plain TCP if there is another listener; otherwise it selects a free port.
-    let is_reached = config.tls_port != 0 || unix.is_some();
+    let has_other_listener = config.tls_port != 0 || unix.is_some();
     let listeners = match config.port {
-        0 if is_reached => Vec::new(),
+        0 if has_other_listener => Vec::new(),
         port => ports::bind(&config, port, &logger).map_err(refused)?,
     };
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -103,11 +103,11 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
     let port_of = |listeners: &[std::net::TcpListener]| {
         listeners.first().and_then(|listener| listener.local_addr().ok()).map_or(0, |at| at.port())
     };
-    let (mut state, kept) = open_state(&config)?;
+    let (mut state, saved_record) = open_state(&config)?;
     state.load_released_role(&mut config.replicaof).map_err(ServerError)?;
     let (server, progress) = build_server(
         &config,
-        kept,
+        saved_record,
         state.group_id().cloned(),
         [port_of(&listeners), port_of(&tls_listeners)],
     )?;
@@ -186,19 +186,19 @@ async fn run_loop(
         );
     }
     let mut extended = Instant::ZERO;
-    if loading.is_over() {
+    if loading.is_finished() {
         notifier.ready("serving");
     }
     let mut input = Input::Tick;
     let mut memory_at = Instant::ZERO;
     let mut oom = engine.server.lock().oom_standing();
     let mut is_ending = false;
-    let mut walk: Option<Yielder> = None;
+    let mut snapshot_yielder: Option<Yielder> = None;
     loop {
         let now = clock::now();
         notifier.beat(now.mono);
         // Extend systemd's timeout while a large data set is loaded or saved.
-        if (is_ending || !loading.is_over()) && now.mono.since(extended) >= loading::EXTENSION / 2 {
+        if (is_ending || !loading.is_finished()) && now.mono.since(extended) >= loading::EXTENSION / 2 {
             extended = now.mono;
             notifier.takes_longer(loading::EXTENSION);
         }
@@ -220,7 +220,8 @@ async fn run_loop(
             let (wakeup, oom) = (server.next_wakeup(now), server.oom_standing());
             is_ending = server.is_ending();
             engine.snapshot_in_progress.store(server.is_walking(), Relaxed);
-            walk = (server.is_walking() && !is_ending).then(|| walk.unwrap_or_else(Yielder::begin));
+            snapshot_yielder =
+                (server.is_walking() && !is_ending).then(|| snapshot_yielder.unwrap_or_else(Yielder::begin));
             // Snapshot slices run back to back, so unlock fairly to let waiting threads in between them.
             MutexGuard::unlock_fair(server);
             (wakeup, oom)
@@ -236,14 +237,14 @@ async fn run_loop(
             tokio::time::sleep(EXIT_FLUSH_TIME).await;
             return if code == 0 { Ok(()) } else { Err(ServerError(format!("exited with code {code}"))) };
         }
-        if let Some(yielder) = &mut walk {
+        if let Some(yielder) = &mut snapshot_yielder {
             yielder.step_aside();
         }
         let wakeup = wakeup.map_or(memory_at, |wakeup| wakeup.min(memory_at));
         let delay = wakeup.since(clock::mono());
         input = tokio::select! {
             () = engine.wakeup.notified() => Input::Tick,
-            result = loading.ended(), if !loading.is_over() => {
+            result = loading.ended(), if !loading.is_finished() => {
                 result?;
                 notifier.ready("serving");
                 Input::Tick

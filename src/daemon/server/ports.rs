@@ -123,7 +123,7 @@ impl Ports {
                 return;
             }
         };
-        let greeting =
+        let handshaker =
             tls.map(|acceptor| Arc::new(TlsHandshaker::new(acceptor.clone(), self.handshakes_max)));
         for listener in listeners {
             if let Ok(address) = listener.local_addr() {
@@ -131,7 +131,7 @@ impl Ports {
             }
             let socket = listener.try_clone().ok();
             let accepting =
-                listener::accept(listener, greeting.clone(), self.threads.clone(), engine.clone());
+                listener::accept(listener, handshaker.clone(), self.threads.clone(), engine.clone());
             let task = runtime.spawn(accepting).abort_handle();
             self.open.lock().push(ActiveListener { kind, socket, task });
         }

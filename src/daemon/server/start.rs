@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// Creates the server with its clocks, memory meter, users and the role persisted by an earlier run.
 pub(super) fn build_server(
     config: &ServerConfig,
-    kept: Option<Record>,
+    saved_record: Option<Record>,
     group_id: Option<GroupId>,
     [port, tls_port]: [u16; 2],
 ) -> Result<(Server, Arc<Progress>), ServerError> {
@@ -52,7 +52,7 @@ pub(super) fn build_server(
             server.define_users(users).map_err(ServerError)?;
         }
     }
-    server.restore(clock::now(), kept);
+    server.restore(clock::now(), saved_record);
     server.restore_group_id(group_id);
     let progress = server.loading_begins(clock::now());
     server.introduce(port, tls_port, std::process::id());
@@ -110,7 +110,7 @@ pub(super) fn start_workers(
         garbage,
         on_io_threads: Box::new(threads.everywhere()),
         aclfile: config.aclfile.as_ref().map(|path| config.dir.join(path)),
-        carrier,
+        migrate_transport: carrier,
         is_supervised: config.stock.supervised != "no",
     })
 }

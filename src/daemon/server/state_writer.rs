@@ -23,7 +23,7 @@ pub struct StateWrite {
 }
 
 enum Job {
-    Keep(StateWrite, Option<GroupId>),
+    Persist(StateWrite, Option<GroupId>),
     Release { ticket: u64, master: Option<Address> },
     ForgetReleasedRole,
     SetConfiguredRole(Option<Address>),
@@ -32,7 +32,7 @@ enum Job {
 impl Job {
     fn run(self, file: &mut StateFile) -> Option<Input> {
         match self {
-            Job::Keep(StateWrite { ticket, record }, group_id) => {
+            Job::Persist(StateWrite { ticket, record }, group_id) => {
                 file.set_group_id(group_id);
                 Some(Input::Kept { ticket, result: file.keep(&record) })
             }
@@ -73,17 +73,17 @@ impl StateWriter {
     }
 
     /// Queues a write without blocking. Fails if the thread has exited.
-    pub fn send(&self, order: StateWrite) -> Result<(), SendError<()>> {
-        self.jobs.send(Job::Keep(order, None)).map_err(|_| SendError(()))
+    pub fn send(&self, write: StateWrite) -> Result<(), SendError<()>> {
+        self.jobs.send(Job::Persist(write, None)).map_err(|_| SendError(()))
     }
 
     /// Like [`StateWriter::send`], for a server that has a group id.
     pub(crate) fn send_with_group_id(
         &self,
-        order: StateWrite,
+        write: StateWrite,
         group_id: GroupId,
     ) -> Result<(), SendError<()>> {
-        self.jobs.send(Job::Keep(order, Some(group_id))).map_err(|_| SendError(()))
+        self.jobs.send(Job::Persist(write, Some(group_id))).map_err(|_| SendError(()))
     }
 
     pub(crate) fn release(&self, ticket: u64, master: Option<Address>) {

@@ -28,8 +28,8 @@ struct Inner {
 
 /// The TLS state for one configuration.
 pub(crate) struct Tls {
-    serving: Option<TlsServerFiles>,
-    dialling: Option<TlsClientFiles>,
+    server_files: Option<TlsServerFiles>,
+    client_files: Option<TlsClientFiles>,
     /// Whether links to a master and to a MIGRATE target use TLS.
     to_master: bool,
     to_target: bool,
@@ -44,19 +44,19 @@ impl Tls {
             .tls_dialling()?
             .map(|files| TlsClientFiles::verifying(files, config.tls.verify_name, logger));
         Ok(Tls {
-            serving: serving.transpose()?,
-            dialling: dialling.transpose()?,
+            server_files: serving.transpose()?,
+            client_files: dialling.transpose()?,
             to_master: config.tls_replication,
             to_target: config.tls_cluster,
         })
     }
 
     pub(crate) fn acceptor(&self) -> Option<Arc<Acceptor>> {
-        self.serving.as_ref().map(|serving| serving.acceptor.clone())
+        self.server_files.as_ref().map(|serving| serving.acceptor.clone())
     }
 
     fn connector(&self, is_wanted: bool) -> Option<Arc<Connector>> {
-        self.dialling.as_ref().filter(|_| is_wanted).map(|dialling| dialling.connector.clone())
+        self.client_files.as_ref().filter(|_| is_wanted).map(|dialling| dialling.connector.clone())
     }
 }
 
@@ -95,7 +95,7 @@ impl Credentials {
     /// Uses `tls` for new connections, including those on existing listeners.
     pub(crate) fn adopt(&self, mut tls: Tls) {
         let mut inner = self.inner.lock();
-        if let (Some(old), Some(new)) = (&inner.tls.serving, &mut tls.serving) {
+        if let (Some(old), Some(new)) = (&inner.tls.server_files, &mut tls.server_files) {
             old.acceptor.take_over(&new.acceptor);
             new.acceptor = old.acceptor.clone();
         }
@@ -105,9 +105,9 @@ impl Credentials {
     fn paths(&self) -> Vec<PathBuf> {
         let inner = self.inner.lock();
         let tls = &inner.tls;
-        let paths = tls.serving.iter().flat_map(TlsServerFiles::paths);
+        let paths = tls.server_files.iter().flat_map(TlsServerFiles::paths);
         paths
-            .chain(tls.dialling.iter().flat_map(TlsClientFiles::paths))
+            .chain(tls.client_files.iter().flat_map(TlsClientFiles::paths))
             .chain(inner.secrets.paths())
             .collect()
     }
@@ -159,8 +159,8 @@ impl Credentials {
             engine.send_input(Input::Secrets(changed));
         }
         let tls = &mut inner.tls;
-        let serving = tls.serving.iter_mut().map(|serving| serving.reload(log));
-        let results = serving.chain(tls.dialling.iter_mut().map(TlsClientFiles::reload)).collect();
+        let serving = tls.server_files.iter_mut().map(|serving| serving.reload(log));
+        let results = serving.chain(tls.client_files.iter_mut().map(TlsClientFiles::reload)).collect();
         tls_files::log_reload_results(results, log);
     }
 }

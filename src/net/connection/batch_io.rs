@@ -24,25 +24,26 @@ pub(in crate::net) fn read(
     connections: &mut Slab<Connection>,
     numbers: &[usize],
     service: &impl Service,
-    desk: &mut ThreadBuffers,
+    thread_buffers: &mut ThreadBuffers,
 ) -> Few<usize> {
     let mut ended = Few::new();
-    let Some(numbers) = select_batch(connections, numbers, Connection::has_only_to_read) else {
+    let Some(numbers) = select_batch(connections, numbers, Connection::can_batch_read) else {
         return ended;
     };
-    let mut buffers: Few<_> = numbers.iter().map(|_| desk.inputs.pop().unwrap_or_default()).collect();
+    let mut buffers: Few<_> =
+        numbers.iter().map(|_| thread_buffers.inputs.pop().unwrap_or_default()).collect();
     buffers.iter_mut().for_each(|buffer| buffer.reserve_exact(READ_BYTES));
     let sockets = numbers.iter().map(|&number| connections[number].socket.as_fd());
-    let moved = desk.ring.receive(&sockets.collect::<Few<_>>(), &mut buffers);
-    for ((&number, buffer), moved) in numbers.iter().zip(buffers).zip(moved) {
+    let transferred = thread_buffers.ring.receive(&sockets.collect::<Few<_>>(), &mut buffers);
+    for ((&number, buffer), transferred) in numbers.iter().zip(buffers).zip(transferred) {
         let connection = &mut connections[number];
         connection.input = buffer;
-        let read = match moved {
+        let read = match transferred {
             Some(received) => connection.socket.was_read(received, connection.input.capacity()),
             None => connection.socket.read(&mut connection.input),
         };
         match connection.handle_read_result(read) {
-            Ok(came) => connection.has_runnable_input = came,
+            Ok(has_input) => connection.has_runnable_input = has_input,
             Err(Ended) => ended.push(number),
         }
     }
@@ -56,24 +57,24 @@ pub(in crate::net) fn write(
     connections: &mut Slab<Connection>,
     numbers: &[usize],
     service: &impl Service,
-    desk: &mut ThreadBuffers,
+    thread_buffers: &mut ThreadBuffers,
 ) {
-    if !desk.ring.is_open() {
+    if !thread_buffers.ring.is_open() {
         return;
     }
-    let Some(mut numbers) = select_batch(connections, numbers, Connection::has_only_to_write) else { return };
-    let passage =
+    let Some(mut numbers) = select_batch(connections, numbers, Connection::can_batch_write) else { return };
+    let gate_decision =
         |number: usize| connections[number].gated.map_or(GateDecision::Open, |hold| service.passage(hold));
     // Writing the log can take any amount of time, so every gate is checked again afterwards.
-    if numbers.iter().any(|&number| passage(number) == GateDecision::Unwritten) {
+    if numbers.iter().any(|&number| gate_decision(number) == GateDecision::Unwritten) {
         service.write_log();
     }
-    numbers.retain(|number| passage(*number) == GateDecision::Open);
+    numbers.retain(|number| gate_decision(*number) == GateDecision::Open);
     let writes =
         numbers.iter().map(|&number| (connections[number].socket.as_fd(), &connections[number].out[..]));
-    let moved = desk.ring.send(&writes.collect::<Few<_>>());
-    for (number, moved) in numbers.into_iter().zip(moved) {
-        if let Some(Ok(count)) = moved {
+    let transferred = thread_buffers.ring.send(&writes.collect::<Few<_>>());
+    for (number, transferred) in numbers.into_iter().zip(transferred) {
+        if let Some(Ok(count)) = transferred {
             connections[number].written = count;
         }
     }
@@ -94,7 +95,7 @@ fn select_batch(
 }
 
 impl Connection {
-    fn has_only_to_read(&self) -> bool {
+    fn can_batch_read(&self) -> bool {
         let is_at_rest =
             self.input.is_empty() && self.out.is_empty() && !self.blocked && !self.has_runnable_input;
         is_at_rest
@@ -104,7 +105,7 @@ impl Connection {
             && !self.outbox.has_pending()
     }
 
-    fn has_only_to_write(&self) -> bool {
+    fn can_batch_write(&self) -> bool {
         let is_new = self.written == 0 && !self.is_write_blocked;
         is_new && self.socket.is_plain() && (1..=REPLY_BYTES_MAX).contains(&self.out.len())
     }

@@ -30,7 +30,7 @@ const IDLE_BYTES_MAX: usize = 64 * 1024;
 /// How far to read past a blocked request, in order to detect a disconnect.
 const AHEAD_BYTES_MAX: usize = 64 * 1024;
 /// Above this size, a buffer of unsent replies grows in steps instead of doubling.
-const UNTAKEN_BYTES_EXACT: usize = 1 << 20;
+const UNSENT_GROWTH_STEP_BYTES: usize = 1 << 20;
 const OUTPUT_BYTES_MAX_BEFORE_AUTH: usize = 1024;
 const AUTH_DEADLINE: Duration = Duration::from_secs(10);
 
@@ -86,7 +86,7 @@ pub(super) struct ThreadBuffers {
 
 impl ThreadBuffers {
     fn recycle_input(&mut self, input: &mut Vec<u8>) {
-        let input = emptied(input);
+        let input = take_for_reuse(input);
         // Pooled buffers count as used memory, so a grown one is kept only if the pool is empty.
         let is_worth_keeping =
             input.capacity() == READ_BYTES || (self.inputs.is_empty() && input.capacity() > 0);
@@ -147,10 +147,10 @@ impl Connection {
                 self.out.drain(..std::mem::take(&mut self.written));
             }
             // Unsent replies may wait for a long time, so avoid doubling the buffer with the next reply.
-            if self.out.len() > UNTAKEN_BYTES_EXACT
-                && self.out.capacity() - self.out.len() < UNTAKEN_BYTES_EXACT
+            if self.out.len() > UNSENT_GROWTH_STEP_BYTES
+                && self.out.capacity() - self.out.len() < UNSENT_GROWTH_STEP_BYTES
             {
-                self.out.reserve_exact(UNTAKEN_BYTES_EXACT.max(self.out.len() / 8));
+                self.out.reserve_exact(UNSENT_GROWTH_STEP_BYTES.max(self.out.len() / 8));
             }
         }
         if self.out.capacity() == 0 {
@@ -159,8 +159,8 @@ impl Connection {
         if self.outbox.has_pending() {
             self.drain_outbox()?;
         }
-        let goes_on = std::mem::take(&mut self.has_runnable_input);
-        if !goes_on && !self.read(buffers)? {
+        let had_runnable_input = std::mem::take(&mut self.has_runnable_input);
+        if !had_runnable_input && !self.read(buffers)? {
             return Ok(());
         }
         buffers.had_requests = true;
@@ -228,7 +228,7 @@ impl Connection {
         // If the client has disconnected, read to EOF, so that it is not handed the element that it was
         // blocked on.
         let is_read_ahead_full =
-            self.blocked && self.input.len() >= AHEAD_BYTES_MAX && !self.socket.is_over();
+            self.blocked && self.input.len() >= AHEAD_BYTES_MAX && !self.socket.is_peer_closed();
         self.socket.is_readable() && !self.closing && !is_read_ahead_full
     }
 
@@ -253,10 +253,10 @@ impl Connection {
             } else {
                 (Limits::BEFORE_AUTH, 1)
             };
-            let cut = batch.fill(&mut self.parser, &self.input, &limits, max);
+            let parse_result = batch.fill(&mut self.parser, &self.input, &limits, max);
             let all_ran = batch.is_empty() || self.run_batch(service, batch)?;
-            match cut {
-                Err(error) if batch.is_empty() => self.malformed(service, &error),
+            match parse_result {
+                Err(error) if batch.is_empty() => self.handle_protocol_error(service, &error),
                 Ok(()) if all_ran && batch.len() < max => break,
                 _ => {}
             }
@@ -288,7 +288,7 @@ impl Connection {
         Ok(turn.executed == batch.len())
     }
 
-    fn malformed(&mut self, service: &impl Service, error: &ProtocolError) {
+    fn handle_protocol_error(&mut self, service: &impl Service, error: &ProtocolError) {
         self.closing = true;
         let message = error.to_string();
         if matches!(error, ProtocolError::Http | ProtocolError::Tls) {
@@ -327,7 +327,7 @@ impl Connection {
 }
 
 /// Takes the buffer and clears it for reuse. An oversized buffer is freed.
-fn emptied(buffer: &mut Vec<u8>) -> Vec<u8> {
+fn take_for_reuse(buffer: &mut Vec<u8>) -> Vec<u8> {
     let mut buffer = std::mem::take(buffer);
     if buffer.capacity() > IDLE_BYTES_MAX {
         return Vec::new();

@@ -3,7 +3,7 @@
 //! No byte of a reply that acknowledges a write is passed to the kernel unless the write gate was open
 //! immediately before.
 
-use super::{Connection, Ended, ThreadBuffers, emptied};
+use super::{Connection, Ended, ThreadBuffers, take_for_reuse};
 use crate::net::service::Service;
 use crate::session::GateDecision;
 use crate::session::outbox::Hold;
@@ -73,7 +73,7 @@ impl Connection {
             // Reuse the buffer for the next chunk of a replication stream.
             self.out.clear();
         } else if self.out.capacity() > 0 {
-            buffers.outs.push(emptied(&mut self.out));
+            buffers.outs.push(take_for_reuse(&mut self.out));
         }
         if self.closing && !self.is_closed {
             self.socket.shutdown();
@@ -86,17 +86,17 @@ impl Connection {
     /// Whether replies that acknowledge writes may be sent. If not, registers the waker for the next gate
     /// change.
     fn is_gate_open(&self, service: &impl Service, hold: Hold) -> Result<bool, Ended> {
-        let mut passage = service.passage(hold);
-        if passage == GateDecision::Unwritten {
+        let mut decision = service.passage(hold);
+        if decision == GateDecision::Unwritten {
             service.write_log();
-            passage = service.passage(hold);
+            decision = service.passage(hold);
         }
-        if matches!(passage, GateDecision::Wait | GateDecision::Unwritten) {
+        if matches!(decision, GateDecision::Wait | GateDecision::Unwritten) {
             service.on_passage(&self.waker);
             // The gate may have opened before the waker was registered.
-            passage = service.passage(hold);
+            decision = service.passage(hold);
         }
-        match passage {
+        match decision {
             GateDecision::Open => Ok(true),
             GateDecision::Never => Err(Ended),
             GateDecision::Wait | GateDecision::Unwritten => Ok(false),

@@ -73,14 +73,14 @@ struct HashedUser {
 pub struct HttpAuth {
     users: RwLock<Arc<Vec<HashedUser>>>,
     view: HttpView,
-    guesses: Mutex<AuthThrottle>,
+    throttle: Mutex<AuthThrottle>,
     started: Instant,
 }
 
 impl HttpAuth {
     pub fn new(users: Vec<User>, view: HttpView) -> Self {
         let auth =
-            HttpAuth { users: RwLock::default(), view, guesses: Mutex::default(), started: Instant::now() };
+            HttpAuth { users: RwLock::default(), view, throttle: Mutex::default(), started: Instant::now() };
         auth.replace(users);
         auth
     }
@@ -105,7 +105,7 @@ impl HttpAuth {
         let (name, secret) = credentials(value.as_bytes()).ok_or(Denial::Login)?;
         let now = core_time::Instant::from_millis(self.started.elapsed().as_millis() as u64);
         let source = (!crate::session::is_loopback(from)).then_some(from);
-        if !self.guesses.lock().may_try(now, source) {
+        if !self.throttle.lock().may_try(now, source) {
             return Err(Denial::Later);
         }
         let hash: [u8; 32] = Sha256::digest(&secret).into();
@@ -121,7 +121,7 @@ impl HttpAuth {
         if bool::from(found) {
             return Ok(users.get(at as usize).map(|user| user.person.clone()));
         }
-        self.guesses.lock().was_wrong(now, source);
+        self.throttle.lock().was_wrong(now, source);
         Err(Denial::Login)
     }
 
@@ -308,8 +308,8 @@ mod tests {
     fn guesses_from_other_machines_are_slowed_down() {
         let auth = sample_auth(HttpView::Users);
         let wrong = headers(&[("authorization", "Bearer guess")]);
-        let thief: IpAddr = "10.0.0.9".parse().unwrap();
-        let tries: Vec<_> = (0..30).map(|_| auth.who(&wrong, thief)).collect();
+        let remote: IpAddr = "10.0.0.9".parse().unwrap();
+        let tries: Vec<_> = (0..30).map(|_| auth.who(&wrong, remote)).collect();
         assert!(tries.contains(&Err(Denial::Later)), "{tries:?}");
         assert!(
             (0..30).all(|_| auth.who(&wrong, HERE) == Err(Denial::Login)),

@@ -37,12 +37,12 @@ type Parameters = Query<BTreeMap<String, String>>;
 
 pub(super) fn router() -> Router<Shared> {
     Router::new()
-        .route("/api/v1/groups/{group}/{action}", post(on_group).fallback(only_posts))
-        .route("/api/v1/fleet/acknowledge", post(on_fleet).fallback(only_posts))
+        .route("/api/v1/groups/{group}/{action}", post(on_group).fallback(reject_non_post))
+        .route("/api/v1/fleet/acknowledge", post(on_fleet).fallback(reject_non_post))
 }
 
 /// Explains the API to a user who opens an action path in a browser.
-async fn only_posts(method: Method) -> Response {
+async fn reject_non_post(method: Method) -> Response {
     let text = format!(
         "{method} does nothing here: an action is a POST by a user who may act. POST /api/v1/groups/NAME/ with \
          switchover (?to=HOST:PORT&force=yes), pause (?seconds=600&reason=TEXT), resume or acknowledge, and \

@@ -62,13 +62,13 @@ pub(super) fn router(
         token: token(),
     };
     let shown = Router::new()
-        .route("/", plain(get(page)))
-        .route("/status.json", plain(get(status)))
-        .route("/api/v1/status", plain(get(status)))
-        .route("/api/incidents", plain(get(incidents)))
-        .route("/api/incidents/{id}", plain(get(incident)))
-        .route("/metrics", plain(get(metrics)))
-        .route("/events", plain(get(events)))
+        .route("/", with_method_fallbacks(get(page)))
+        .route("/status.json", with_method_fallbacks(get(status)))
+        .route("/api/v1/status", with_method_fallbacks(get(status)))
+        .route("/api/incidents", with_method_fallbacks(get(incidents)))
+        .route("/api/incidents/{id}", with_method_fallbacks(get(incident)))
+        .route("/metrics", with_method_fallbacks(get(metrics)))
+        .route("/events", with_method_fallbacks(get(events)))
         .layer(middleware::from_fn_with_state(shared.clone(), require_view_access));
     Router::new()
         .merge(shown)
@@ -84,7 +84,7 @@ pub(super) fn router(
         .with_state(shared)
 }
 
-fn plain(methods: MethodRouter<Shared>) -> MethodRouter<Shared> {
+fn with_method_fallbacks(methods: MethodRouter<Shared>) -> MethodRouter<Shared> {
     methods.options(allowed).fallback(wrong_method)
 }
 
@@ -116,7 +116,7 @@ fn incident_list(status: &Status, group: Option<&String>) -> Response {
     if let Some(name) = group
         && !status.groups.iter().any(|group| group.name == *name)
     {
-        return answer(Answer::new(404, "No group of this name is monitored."));
+        return answer(Answer::new(404, "No group with this name is monitored."));
     }
     let chosen: Vec<_> = status.incidents.iter().filter(|i| group.is_none_or(|g| i.group == *g)).collect();
     Json(chosen).into_response()
@@ -142,7 +142,7 @@ async fn events(State(shared): State<Shared>, Query(parameters): Parameters) -> 
         Some(_) => return answer(Answer::new(400, "'view' must be 'page' or absent.")),
     };
     match shared.streams.clone().try_acquire_owned() {
-        Ok(place) => stream::answer(shared.snapshots, form, shared.stop, place),
+        Ok(permit) => stream::answer(shared.snapshots, form, shared.stop, permit),
         Err(_) => {
             let full = Answer::new(
                 503,

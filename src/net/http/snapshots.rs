@@ -28,7 +28,7 @@ pub(super) struct Snapshots {
 type Cached = Arc<AsyncMutex<Option<Rendered>>>;
 
 struct Rendered {
-    of: Arc<Status>,
+    status: Arc<Status>,
     text: Bytes,
 }
 
@@ -118,14 +118,14 @@ impl Snapshots {
         // Without `requested`, a queue of requests would render again for each one once rendering takes
         // longer than the interval between snapshots.
         if let Some(rendered) = cached.as_ref()
-            && (Arc::ptr_eq(&rendered.of, &status) || Arc::ptr_eq(&rendered.of, &requested))
+            && (Arc::ptr_eq(&rendered.status, &status) || Arc::ptr_eq(&rendered.status, &requested))
         {
             return Ok(rendered.text.clone());
         }
         let counts = self.counts.lock().clone();
         let job = move || {
             let text = Bytes::from(render(form, &status, &counts)?);
-            *cached = Some(Rendered { of: status, text: text.clone() });
+            *cached = Some(Rendered { status, text: text.clone() });
             Ok(text)
         };
         tokio::task::spawn_blocking(job).await.map_err(|error| error.to_string())?

@@ -15,13 +15,13 @@ use tokio_util::sync::CancellationToken;
 /// Maximum number of concurrent streams. Further clients get a 503 with `Retry-After`.
 pub(super) const STREAMS_MAX: usize = 64;
 /// Interval of the heartbeat event that is sent while nothing changes.
-const PULSE: Duration = Duration::from_secs(2);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) fn answer(
     snapshots: Arc<Snapshots>,
     form: Form,
     stop: CancellationToken,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 ) -> Response {
     // At most one event is queued, so a slow reader skips snapshots instead of buffering them.
     let (events, queue) = mpsc::channel(1);
@@ -31,7 +31,7 @@ pub(super) fn answer(
             () = feed(&snapshots, form, &events) => {}
             () = events.closed() => {}
         }
-        drop(place);
+        drop(permit);
     });
     let keep_alive = KeepAlive::new().interval(Duration::from_secs(10));
     Sse::new(ReceiverStream::new(queue)).keep_alive(keep_alive).into_response()
@@ -58,7 +58,7 @@ async fn feed(snapshots: &Snapshots, form: Form, events: &mpsc::Sender<Result<Ev
         }
         tokio::time::sleep(pace).await;
         // Time out as well, because a snapshot that is not replaced becomes stale.
-        if let Ok(Err(_)) = tokio::time::timeout(PULSE, changes.changed()).await {
+        if let Ok(Err(_)) = tokio::time::timeout(HEARTBEAT_INTERVAL, changes.changed()).await {
             return;
         }
     }

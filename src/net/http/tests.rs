@@ -45,7 +45,7 @@ struct Served {
     status: watch::Sender<Arc<Status>>,
     stop: CancellationToken,
     ended: tokio::task::JoinHandle<()>,
-    asks: mpsc::Receiver<ActionRequest>,
+    action_requests: mpsc::Receiver<ActionRequest>,
 }
 
 async fn served() -> Served {
@@ -60,7 +60,7 @@ fn served_with(listener: TcpListener, address: SocketAddr, auth: HttpAuth) -> Se
     let auth = Arc::new(auth);
     let (sender, asks) = mpsc::channel(ACTION_REQUESTS_MAX);
     let ended = tokio::spawn(serve(listener, receiver, auth, sender, None, stop.clone().cancelled_owned()));
-    Served { address, status, stop, ended, asks }
+    Served { address, status, stop, ended, action_requests: asks }
 }
 
 impl Served {
@@ -82,17 +82,17 @@ impl Served {
 async fn every_route_responds_with_security_headers() {
     let served = served().await;
     for (request, code, text) in [
-        ("GET /", 200, "<h1>All is well</h1>"),
+        ("GET /", 200, "<h1>The fleet is healthy</h1>"),
         ("GET /status.json", 200, "\"cluster_id\":\"c-5b1d42e7\""),
         ("GET /api/v1/status", 200, "\"raft_term\":12"),
         ("GET /api/incidents", 200, "\"id\":\"mymaster-1917\""),
-        ("GET /api/incidents?group=nobody", 404, "No group of this name"),
+        ("GET /api/incidents?group=nobody", 404, "No group with this name"),
         ("GET /api/incidents?group=sessions", 200, "[]"),
         ("GET /api/incidents/mymaster-1402", 200, "\"cause\":\"manual\""),
         ("GET /api/incidents/mymaster-4", 404, "No incident of this id"),
         ("GET /metrics", 200, "process_resident_memory_bytes"),
         ("GET /healthz", 200, "Sentinel 1 is running."),
-        ("GET /readyz", 200, "sentinel 1 leads"),
+        ("GET /readyz", 200, "sentinel 1 is the leader"),
         ("GET /master/mymaster", 200, "\"address\":\"10.0.0.1:6379\""),
         ("GET /master/mymaster?address=10.0.0.1%3A6379", 200, "\"ok\":true"),
         ("OPTIONS /master/mymaster?address=10.0.0.1:6379", 200, "\"ok\":true"),
@@ -102,8 +102,8 @@ async fn every_route_responds_with_security_headers() {
             503,
             "10.0.0.2:6379 is not the master",
         ),
-        ("GET /replica/mymaster?address=10.0.0.2:6379&lag=1mb", 200, "in order"),
-        ("GET /master/nobody", 404, "No group of this name"),
+        ("GET /replica/mymaster?address=10.0.0.2:6379&lag=1mb", 200, "is a healthy replica"),
+        ("GET /master/nobody", 404, "No group with this name"),
         ("GET /nothing", 404, "There is nothing here."),
         ("POST /master/mymaster", 405, "does nothing at this path"),
         ("DELETE /", 405, "does nothing at this path"),
@@ -234,7 +234,7 @@ async fn users_only_view_requires_login_except_for_health_checks() {
     assert_eq!(code, 401);
 }
 
-fn ann() -> HttpAuth {
+fn auth_with_operator() -> HttpAuth {
     let user = access::User {
         name: "ann".into(),
         secret: crate::config::Secret::new("s3cret-a".into()),
@@ -247,8 +247,8 @@ fn ann() -> HttpAuth {
 async fn action_requires_a_user_and_csrf_token_from_browsers() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let mut served = served_with(listener, address, ann());
-    let mut inbox = std::mem::replace(&mut served.asks, mpsc::channel(1).1);
+    let mut served = served_with(listener, address, auth_with_operator());
+    let mut inbox = std::mem::replace(&mut served.action_requests, mpsc::channel(1).1);
     let answers = tokio::spawn(async move {
         let mut received = Vec::new();
         while let Some(ask) = inbox.recv().await {

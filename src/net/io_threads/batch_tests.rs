@@ -21,11 +21,11 @@ fn connect_clients(count: usize, has_ring: bool) -> (Harness, Vec<UnixStream>) {
     (harness, clients)
 }
 
-fn send(mut client: &UnixStream, words: &str) {
-    client.write_all(words.as_bytes()).unwrap();
+fn send(mut client: &UnixStream, request: &str) {
+    client.write_all(request.as_bytes()).unwrap();
 }
 
-fn arrived(mut client: &UnixStream) -> String {
+fn read_available(mut client: &UnixStream) -> String {
     let mut bytes = Vec::new();
     let end = if client.read_to_end(&mut bytes).is_ok() { "(closed)" } else { "" };
     String::from_utf8(bytes).unwrap() + end
@@ -39,11 +39,13 @@ fn batch_handles_a_disconnect_and_a_partial_request() {
         send(&clients[1], "*1\r\n$2\r\n0");
         (2..20).for_each(|number| send(&clients[number], &format!("{number:02}\r\n")));
         harness.turn();
-        assert_eq!(*harness.thread.service.looked_ahead.lock(), [16, 4]);
+        assert_eq!(*harness.thread.service.batch_sizes.lock(), [16, 4]);
         assert_eq!(*harness.thread.service.ended.lock(), [0]);
         send(&clients[1], "1\r\n");
         harness.turn();
-        (1..20).for_each(|number| assert_eq!(arrived(&clients[number]), format!("$2\r\n{number:02}\r\n")));
+        (1..20).for_each(|number| {
+            assert_eq!(read_available(&clients[number]), format!("$2\r\n{number:02}\r\n"))
+        });
     }
 }
 
@@ -53,14 +55,14 @@ fn write_gate_is_checked_for_each_client_in_a_batch() {
     for has_ring in [false, true] {
         let (mut harness, clients) = connect_clients(5, has_ring);
         let service = harness.thread.service.clone();
-        service.passages.lock().extend([(1, Wait), (2, Never), (3, Unwritten)]);
+        service.gate_overrides.lock().extend([(1, Wait), (2, Never), (3, Unwritten)]);
         // The lease ends while the log is written.
-        service.passages_after_log.lock().extend([(3, Open), (4, Wait)]);
+        service.gate_overrides_after_log.lock().extend([(3, Open), (4, Wait)]);
         clients.iter().for_each(|client| send(client, "x\r\n"));
         harness.turn();
-        let replies = || clients.iter().map(arrived).collect::<Vec<_>>();
+        let replies = || clients.iter().map(read_available).collect::<Vec<_>>();
         assert_eq!(replies(), ["$1\r\nx\r\n", "", "(closed)", "$1\r\nx\r\n", ""]);
-        service.passages.lock().clear();
+        service.gate_overrides.lock().clear();
         service.waiting.lock().drain(..).for_each(Waker::wake);
         harness.turn();
         assert_eq!(replies(), ["", "$1\r\nx\r\n", "(closed)", "", "$1\r\nx\r\n"]);
@@ -74,11 +76,11 @@ fn partial_writes_are_completed_later() {
     // Also larger than one read.
     clients.iter().for_each(|client| send(client, &format!("{word}\r\n").repeat(2)));
     harness.turn();
-    let mut received: Vec<_> = clients.iter().map(arrived).collect();
+    let mut received: Vec<_> = clients.iter().map(read_available).collect();
     assert!(received.iter().all(|part| (1..word.len()).contains(&part.len())));
     for _ in 0..20 {
         harness.turn();
-        received.iter_mut().zip(&clients).for_each(|(received, client)| *received += &arrived(client));
+        received.iter_mut().zip(&clients).for_each(|(received, client)| *received += &read_available(client));
     }
     assert!(received.iter().all(|whole| *whole == format!("$15000\r\n{word}\r\n").repeat(2)));
 }
@@ -92,7 +94,10 @@ fn idle_period_starts_after_output_is_sent_and_ends_without_wakeups() {
     harness.turn();
     service.outboxes.lock()[1].push("stream".into(), 100);
     harness.turn();
-    assert_eq!((arrived(&clients[1]), service.idle_steps.load(Ordering::Relaxed)), ("stream".into(), 0));
+    assert_eq!(
+        (read_available(&clients[1]), service.idle_steps.load(Ordering::Relaxed)),
+        ("stream".into(), 0)
+    );
     harness.run_without_wakeups_until(|thread| !thread.idle.is_active());
     assert_eq!(service.idle_steps.load(Ordering::Relaxed), 2, "the steps of one idle period");
 }

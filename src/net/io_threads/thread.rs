@@ -128,13 +128,13 @@ impl<S: Service> Thread<S> {
                 return socket.shutdown();
             }
         };
-        let place = self.connections.vacant_entry();
-        let data = EventData::new_u64(place.key() as u64);
+        let slot = self.connections.vacant_entry();
+        let data = EventData::new_u64(slot.key() as u64);
         if epoll::add(&self.poll, &socket, data, INTEREST).is_err() {
             return self.service.close(session.0);
         }
-        let waker = self.ready.waker_for(place.key());
-        place.insert(Connection::new(socket, peer, session, outbox, waker));
+        let waker = self.ready.waker_for(slot.key());
+        slot.insert(Connection::new(socket, peer, session, outbox, waker));
     }
 
     /// Waits until there is work, and queues the connections that have some.
@@ -151,10 +151,10 @@ impl<S: Service> Thread<S> {
         let timeout = if !is_idle || wants_idle {
             Some(Duration::ZERO)
         } else {
-            let rested = self.delayed.front().map(|&(until, _)| until);
+            let delay_end = self.delayed.front().map(|&(until, _)| until);
             self.deadline
                 .into_iter()
-                .chain(rested)
+                .chain(delay_end)
                 .min()
                 .map(|moment| moment.saturating_duration_since(Instant::now()))
         };
@@ -189,21 +189,21 @@ impl<S: Service> Thread<S> {
             self.idle.step(|| self.service.use_lull());
         }
         let mut turn = std::mem::take(&mut self.turn);
-        for some in turn.chunks(TOGETHER_MAX) {
-            for ended in batch_io::read(&mut self.connections, some, &*self.service, &mut self.buffers) {
-                self.end(ended);
+        for chunk in turn.chunks(TOGETHER_MAX) {
+            for ended in batch_io::read(&mut self.connections, chunk, &*self.service, &mut self.buffers) {
+                self.close_connection(ended);
             }
-            for &number in some {
+            for &number in chunk {
                 if let Some(connection) = self.connections.get_mut(number)
                     && connection.run(&*self.service, &mut self.buffers).is_err()
                 {
-                    self.end(number);
+                    self.close_connection(number);
                 }
             }
         }
-        for some in turn.chunks(TOGETHER_MAX) {
-            batch_io::write(&mut self.connections, some, &*self.service, &mut self.buffers);
-            some.iter().for_each(|&number| self.flush(number));
+        for chunk in turn.chunks(TOGETHER_MAX) {
+            batch_io::write(&mut self.connections, chunk, &*self.service, &mut self.buffers);
+            chunk.iter().for_each(|&number| self.flush(number));
         }
         turn.clear();
         // Reuse the allocation.
@@ -221,7 +221,7 @@ impl<S: Service> Thread<S> {
         let Some(connection) = self.connections.get_mut(number) else { return };
         connection.has_turn = false;
         if connection.flush(&*self.service, &mut self.buffers).is_err() {
-            return self.end(number);
+            return self.close_connection(number);
         }
         if connection.wants_turn(&*self.service) {
             connection.has_turn = true;
@@ -246,14 +246,14 @@ impl<S: Service> Thread<S> {
         let deadlines = self.connections.iter().filter_map(|(number, of)| Some((number, of.deadline?)));
         let (late, others): (Vec<_>, Vec<_>) = deadlines.partition(|&(_, deadline)| deadline <= now);
         self.deadline = others.into_iter().map(|(_, deadline)| deadline).min();
-        late.into_iter().for_each(|(number, _)| self.end(number));
+        late.into_iter().for_each(|(number, _)| self.close_connection(number));
         // A closed connection that kept sending may still be queued, and its slot will be reused by the next
         // connection.
         self.turn.retain(|&number| self.connections.contains(number));
         self.delayed.retain(|&(_, number)| self.connections.contains(number));
     }
 
-    fn end(&mut self, number: usize) {
+    fn close_connection(&mut self, number: usize) {
         let connection = self.connections.remove(number);
         self.service.close(connection.id());
     }

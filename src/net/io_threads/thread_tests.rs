@@ -22,14 +22,14 @@ struct EchoService {
     ended: Mutex<Vec<SessionId>>,
     has_password: AtomicBool,
     /// Closes the write gate, so that every reply waits.
-    is_shut: AtomicBool,
+    is_gate_closed: AtomicBool,
     waiting: Mutex<Vec<Waker>>,
     /// Per-session overrides of the gate decision.
-    passages: Mutex<BTreeMap<SessionId, GateDecision>>,
+    gate_overrides: Mutex<BTreeMap<SessionId, GateDecision>>,
     /// Overrides that take effect when the log is written.
-    passages_after_log: Mutex<BTreeMap<SessionId, GateDecision>>,
+    gate_overrides_after_log: Mutex<BTreeMap<SessionId, GateDecision>>,
     /// The size of each batched read.
-    looked_ahead: Mutex<Vec<usize>>,
+    batch_sizes: Mutex<Vec<usize>>,
     idle_steps: AtomicUsize,
 }
 
@@ -66,16 +66,16 @@ impl Service for EchoService {
 
     fn passage(&self, hold: Hold) -> GateDecision {
         let usual =
-            if self.is_shut.load(Ordering::Relaxed) { GateDecision::Wait } else { GateDecision::Open };
-        self.passages.lock().get(&hold.generation).copied().unwrap_or(usual)
+            if self.is_gate_closed.load(Ordering::Relaxed) { GateDecision::Wait } else { GateDecision::Open };
+        self.gate_overrides.lock().get(&hold.generation).copied().unwrap_or(usual)
     }
 
     fn write_log(&self) {
-        self.passages.lock().append(&mut self.passages_after_log.lock());
+        self.gate_overrides.lock().append(&mut self.gate_overrides_after_log.lock());
     }
 
     fn look_ahead(&self, _: SessionId, inputs: &[&[u8]]) {
-        self.looked_ahead.lock().push(inputs.len());
+        self.batch_sizes.lock().push(inputs.len());
     }
 
     fn wants_lull(&self) -> bool {
@@ -141,11 +141,11 @@ impl Harness {
 
     /// Runs turns without external wakeups until `is_done` holds.
     fn run_without_wakeups_until(&mut self, is_done: impl Fn(&Thread<EchoService>) -> bool) {
-        let given_up = Instant::now() + Duration::from_secs(30);
+        let deadline = Instant::now() + Duration::from_secs(30);
         while !is_done(&self.thread) {
-            self.thread.deadline = Some(given_up);
+            self.thread.deadline = Some(deadline);
             self.thread.sleep(&mut self.events);
-            assert!(Instant::now() < given_up, "the thread does not get there by itself");
+            assert!(Instant::now() < deadline, "the thread does not get there by itself");
             self.thread.serve();
         }
     }
@@ -220,12 +220,12 @@ fn half_closed_client_gets_its_replies_then_eof() {
 fn acknowledgements_wait_for_the_gate_and_others_do_not_wait_for_them() {
     let mut harness = Harness::new();
     let (mut one, mut other) = (harness.client(), harness.client());
-    harness.thread.service.is_shut.store(true, Ordering::Relaxed);
+    harness.thread.service.is_gate_closed.store(true, Ordering::Relaxed);
     one.write_all(b"held\r\n").unwrap();
     while harness.thread.service.waiting.lock().is_empty() {
         harness.turn();
     }
-    harness.thread.service.is_shut.store(false, Ordering::Relaxed);
+    harness.thread.service.is_gate_closed.store(false, Ordering::Relaxed);
     other.write_all(b"free\r\n").unwrap();
     assert_eq!(harness.receive(&mut other, 10), "$4\r\nfree\r\n");
     assert!(one.read(&mut [0]).is_err(), "the waker has not been called yet");

@@ -2,7 +2,7 @@
 //! Never blocks.
 
 use super::login::Wire;
-use super::{REPLY_BYTES_MAX, kind_of};
+use super::{REPLY_BYTES_MAX, to_link_error};
 use crate::net::stream::Stream;
 use crate::resp::{Reply, reply};
 use crate::sentinel::LinkError;
@@ -19,7 +19,7 @@ pub(super) enum Incoming {
 }
 
 /// An established connection.
-pub(super) struct Carrier {
+pub(super) struct LinkConnection {
     pub(super) stream: Stream,
     waker: Waker,
     pub(super) pending: VecDeque<RequestId>,
@@ -30,9 +30,9 @@ pub(super) struct Carrier {
     unflushed: bool,
 }
 
-impl Carrier {
+impl LinkConnection {
     pub(super) fn new(wire: Wire, waker: Waker) -> Self {
-        Carrier {
+        LinkConnection {
             stream: wire.stream,
             waker,
             pending: VecDeque::new(),
@@ -54,7 +54,7 @@ impl Carrier {
             let mut buffer = ReadBuf::new(scratch);
             match Pin::new(&mut self.stream).poll_read(&mut context, &mut buffer) {
                 Poll::Pending => return Ok(()),
-                Poll::Ready(Err(error)) => return Err(kind_of(&error)),
+                Poll::Ready(Err(error)) => return Err(to_link_error(&error)),
                 Poll::Ready(Ok(())) if buffer.filled().is_empty() => return Err(LinkError::Reset),
                 Poll::Ready(Ok(())) => {}
             }
@@ -82,7 +82,7 @@ impl Carrier {
         while !self.outgoing.is_empty() {
             match Pin::new(&mut self.stream).poll_write(&mut context, &self.outgoing) {
                 Poll::Pending => return Ok(()),
-                Poll::Ready(Err(error)) => return Err(kind_of(&error)),
+                Poll::Ready(Err(error)) => return Err(to_link_error(&error)),
                 Poll::Ready(Ok(0)) => return Err(LinkError::Reset),
                 Poll::Ready(Ok(count)) => {
                     self.outgoing.drain(..count);
@@ -93,7 +93,7 @@ impl Carrier {
         self.outgoing = Vec::new();
         match Pin::new(&mut self.stream).poll_flush(&mut context) {
             Poll::Pending => Ok(()),
-            Poll::Ready(Err(error)) => Err(kind_of(&error)),
+            Poll::Ready(Err(error)) => Err(to_link_error(&error)),
             Poll::Ready(Ok(())) => {
                 self.unflushed = false;
                 Ok(())

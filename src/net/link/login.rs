@@ -1,6 +1,6 @@
 //! Sets up a new connection: AUTH if configured, then CLIENT SETNAME.
 
-use super::{REPLY_BYTES_MAX, Route, kind_of};
+use super::{REPLY_BYTES_MAX, Route, to_link_error};
 use crate::model::Address;
 use crate::net::dial::DialError;
 use crate::net::stream::Stream;
@@ -17,7 +17,7 @@ pub(super) async fn open(
 ) -> Result<Wire, LinkError> {
     let dialled = route.ways.dial(address, route.tls.as_deref()).await;
     let stream = dialled.map_err(|error| match error {
-        DialError::Io(error) => kind_of(&error),
+        DialError::Io(error) => to_link_error(&error),
         DialError::Name { .. } | DialError::NotAllowed => LinkError::Unreachable,
         DialError::Tls(fault) => LinkError::Tls(fault),
     })?;
@@ -69,8 +69,8 @@ impl Wire {
     async fn write(&mut self, argv: &[&str]) -> Result<(), LinkError> {
         let mut bytes = Vec::new();
         encode::command(&mut bytes, argv);
-        self.stream.write_all(&bytes).await.map_err(|error| kind_of(&error))?;
-        self.stream.flush().await.map_err(|error| kind_of(&error))
+        self.stream.write_all(&bytes).await.map_err(|error| to_link_error(&error))?;
+        self.stream.flush().await.map_err(|error| to_link_error(&error))
     }
 
     pub(super) async fn read(&mut self) -> Result<Reply, LinkError> {
@@ -86,7 +86,7 @@ impl Wire {
             match self.stream.read_buf(&mut self.buffer).await {
                 Ok(0) => return Err(LinkError::Reset),
                 Ok(_) => {}
-                Err(error) => return Err(kind_of(&error)),
+                Err(error) => return Err(to_link_error(&error)),
             }
         }
     }

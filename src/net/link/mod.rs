@@ -19,7 +19,7 @@ use crate::model::Address;
 use crate::resp::{Reply, encode};
 use crate::sentinel::monitor::request::RequestId;
 use crate::sentinel::{Auth, LinkError};
-use connection::{Carrier, Incoming};
+use connection::{Incoming, LinkConnection};
 use credential_check::CredentialCheck;
 use login::{Wire, open};
 use std::collections::{BTreeMap, VecDeque};
@@ -96,8 +96,8 @@ pub struct Links<K> {
     dialled: mpsc::UnboundedReceiver<Dialled>,
     on_dialled: mpsc::UnboundedSender<Dialled>,
     /// Results of credential checks: the link number, and whether they were accepted.
-    tried: mpsc::UnboundedReceiver<(u64, bool)>,
-    on_tried: mpsc::UnboundedSender<(u64, bool)>,
+    credential_results: mpsc::UnboundedReceiver<(u64, bool)>,
+    credential_result_sender: mpsc::UnboundedSender<(u64, bool)>,
     /// Links with unwritten requests.
     unsent: Vec<u64>,
     woken: Vec<u64>,
@@ -119,13 +119,13 @@ struct Link<K> {
     route: Route,
     attempts: u64,
     state: State,
-    trial: Option<CredentialCheck>,
+    credential_check: Option<CredentialCheck>,
 }
 
 enum State {
     Down,
     Dialing(AbortHandle),
-    Up(Box<Carrier>),
+    Up(Box<LinkConnection>),
 }
 
 impl Drop for State {
@@ -148,8 +148,8 @@ impl<K: Ord + Clone> Links<K> {
             ready: Arc::default(),
             dialled,
             on_dialled,
-            tried,
-            on_tried,
+            credential_results: tried,
+            credential_result_sender: on_tried,
             unsent: Vec::new(),
             woken: Vec::new(),
             scratch: vec![0; SCRATCH_BYTES].into(),
@@ -166,7 +166,8 @@ impl<K: Ord + Clone> Links<K> {
         self.remove(&whom);
         self.next += 1;
         self.numbers.insert(whom.clone(), self.next);
-        let link = Link { key: whom, address, auth, route, attempts: 0, state: State::Down, trial: None };
+        let link =
+            Link { key: whom, address, auth, route, attempts: 0, state: State::Down, credential_check: None };
         self.links.insert(self.next, link);
     }
 
@@ -182,10 +183,10 @@ impl<K: Ord + Clone> Links<K> {
     /// reports whether the server accepts them.
     pub fn log_in_with(&mut self, whom: &K, auth: Option<Auth>) {
         let client_name = format!("sentinel-{}-auth", self.name);
-        let on_tried = self.on_tried.clone();
+        let on_tried = self.credential_result_sender.clone();
         let Some((number, link)) = self.find(whom).filter(|(_, link)| link.auth != auth) else { return };
         link.auth.clone_from(&auth);
-        link.trial = matches!(link.state, State::Up(_)).then(|| {
+        link.credential_check = matches!(link.state, State::Up(_)).then(|| {
             let to = (link.address.clone(), link.route.clone());
             CredentialCheck::begin(to, auth, client_name, move |accepted| {
                 // The receiver is dropped only when the process exits.
@@ -274,8 +275,8 @@ impl<K: Ord + Clone> Links<K> {
             while let Poll::Ready(Some(dialled)) = self.dialled.poll_recv(context) {
                 self.dialled(dialled);
             }
-            while let Poll::Ready(Some((number, accepted))) = self.tried.poll_recv(context) {
-                if let Some(Link { key: whom, trial: Some(_), .. }) = self.links.get(&number) {
+            while let Poll::Ready(Some((number, accepted))) = self.credential_results.poll_recv(context) {
+                if let Some(Link { key: whom, credential_check: Some(_), .. }) = self.links.get(&number) {
                     self.events.push_back(LinkEvent::Tried { whom: whom.clone(), accepted });
                 }
             }
@@ -295,7 +296,7 @@ impl<K: Ord + Clone> Links<K> {
         let Some(link) = self.links.get_mut(&number).filter(|link| link.attempts == attempt) else { return };
         match result {
             Ok(wire) => {
-                link.state = State::Up(Box::new(Carrier::new(wire, self.ready.waker_for(number))));
+                link.state = State::Up(Box::new(LinkConnection::new(wire, self.ready.waker_for(number))));
                 self.events.push_back(LinkEvent::Up { whom: link.key.clone() });
             }
             Err(error) => self.down(number, error),
@@ -324,12 +325,12 @@ impl<K: Ord + Clone> Links<K> {
     fn down(&mut self, number: u64, error: LinkError) {
         let Some(link) = self.links.get_mut(&number) else { return };
         link.state = State::Down;
-        link.trial = None;
+        link.credential_check = None;
         self.events.push_back(LinkEvent::Down { whom: link.key.clone(), why: error });
     }
 }
 
-fn kind_of(error: &io::Error) -> LinkError {
+fn to_link_error(error: &io::Error) -> LinkError {
     if let Some(fault) = fault_of(error) {
         return LinkError::Tls(fault);
     }

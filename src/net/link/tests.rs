@@ -47,12 +47,12 @@ fn request_args(request: Reply) -> Vec<String> {
     request.as_array().unwrap().iter().map(|word| word.as_str().unwrap().to_owned()).collect()
 }
 
-fn argv(words: &[&str]) -> Vec<Vec<u8>> {
-    words.iter().map(|word| word.as_bytes().to_vec()).collect()
+fn argv(args: &[&str]) -> Vec<Vec<u8>> {
+    args.iter().map(|word| word.as_bytes().to_vec()).collect()
 }
 
 #[tokio::test]
-async fn requests_leave_together_and_are_answered_in_order() {
+async fn pipelined_requests_are_answered_in_order() {
     let (listener, address) = listener().await;
     let mut links = dial(&address, None, TEST_TIMEOUT);
     let (mut command, up) = meanwhile(&mut links, accept(&listener)).await;
@@ -161,7 +161,7 @@ async fn large_transfers_complete_and_removed_link_emits_nothing() {
             wire.stream.write_all(&answer).await.unwrap();
         }
     };
-    let hear = async {
+    let receive_replies = async {
         for id in 0..2 {
             match next(&mut links).await {
                 LinkEvent::Replied { request, reply, .. } => {
@@ -171,7 +171,7 @@ async fn large_transfers_complete_and_removed_link_emits_nothing() {
             }
         }
     };
-    tokio::join!(server, hear);
+    tokio::join!(server, receive_replies);
     wire.stream.write_all(b"+LATE\r\n").await.unwrap();
     links.remove(&1);
     assert!(timeout(Duration::from_millis(50), links.next()).await.is_err());
@@ -208,7 +208,7 @@ async fn a_password_is_sent_first_and_a_refusal_is_named() {
 
 /// Otherwise a mistyped password would only be noticed on reconnect, possibly during a failover.
 #[tokio::test]
-async fn new_credentials_are_tried_beside_the_connection_that_stays() {
+async fn new_credentials_are_checked_on_a_separate_connection() {
     let (listener, address) = listener().await;
     let mut links = dial(&address, None, TEST_TIMEOUT);
     let (mut first, up) = meanwhile(&mut links, accept(&listener)).await;

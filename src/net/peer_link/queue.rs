@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn when_full_the_oldest_raft_messages_go_and_others_stay() {
+    async fn full_queue_drops_oldest_raft_messages_first() {
         let queue = SendQueue::default();
         queue.push(false, b"forward".to_vec());
         for number in 0..MAX_FRAMES as u32 + 5 {

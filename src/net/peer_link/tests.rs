@@ -24,7 +24,7 @@ fn secret(letter: u8) -> Secret {
     Secret::new(&[letter; 32]).unwrap()
 }
 
-fn anyone(_: &Hello) -> Result<(), Refusal> {
+fn accept_all(_: &Hello) -> Result<(), Refusal> {
     Ok(())
 }
 
@@ -37,11 +37,14 @@ async fn listener() -> (TcpListener, Address) {
 type Outcome = Result<PeerConnection, HandshakeError>;
 
 /// Runs a handshake from node 1 to node 2 with the given identities and secrets.
-async fn meet(dialler: (PeerIdentity, Secret), acceptor: (PeerIdentity, Secret)) -> (Outcome, Outcome) {
-    meet_checked(dialler, acceptor, &anyone, &anyone).await
+async fn run_handshake(
+    dialler: (PeerIdentity, Secret),
+    acceptor: (PeerIdentity, Secret),
+) -> (Outcome, Outcome) {
+    run_handshake_with_checks(dialler, acceptor, &accept_all, &accept_all).await
 }
 
-async fn meet_checked(
+async fn run_handshake_with_checks(
     dialler: (PeerIdentity, Secret),
     acceptor: (PeerIdentity, Secret),
     check_acceptor: &Check<'_>,
@@ -60,21 +63,21 @@ fn error(outcome: Outcome) -> HandshakeError {
     outcome.err().expect("there must be no link")
 }
 
-fn beat(sequence: u64) -> PeerMessage {
+fn heartbeat(sequence: u64) -> PeerMessage {
     PeerMessage::Beat { term: 1, sequence, confirmed_ms_ago: 0, commit: 0, echo_us: 0 }
 }
 
 #[tokio::test]
 async fn members_authenticate_and_exchange_messages() {
     for secret in [secret(b'a'), Secret::none()] {
-        let (one, two) = meet((identity(1), secret.clone()), (identity(2), secret)).await;
+        let (one, two) = run_handshake((identity(1), secret.clone()), (identity(2), secret)).await;
         let (mut one, mut two) = (one.unwrap(), two.unwrap());
         assert_eq!((one.peer, two.peer), (identity(2), identity(1)));
-        one.writer.send(&beat(1)).await.unwrap();
-        one.writer.send(&beat(2)).await.unwrap();
+        one.writer.send(&heartbeat(1)).await.unwrap();
+        one.writer.send(&heartbeat(2)).await.unwrap();
         two.writer.send(&PeerMessage::Raft(vec![7; 500_000])).await.unwrap();
-        assert_eq!(two.reader.read().await.unwrap(), Some(beat(1)));
-        assert_eq!(two.reader.read().await.unwrap(), Some(beat(2)));
+        assert_eq!(two.reader.read().await.unwrap(), Some(heartbeat(1)));
+        assert_eq!(two.reader.read().await.unwrap(), Some(heartbeat(2)));
         // A large frame can take longer than the idle timeout, so progress must be reported.
         let mut signs = 0;
         let large = one.reader.read_noting(|| signs += 1).await.unwrap();
@@ -85,13 +88,13 @@ async fn members_authenticate_and_exchange_messages() {
 
 #[tokio::test]
 async fn secrets_must_be_the_same_on_both_sides() {
-    let (one, two) = meet((identity(1), secret(b'a')), (identity(2), secret(b'b'))).await;
+    let (one, two) = run_handshake((identity(1), secret(b'a')), (identity(2), secret(b'b'))).await;
     let (one, two) = (error(one), error(two));
     assert!(matches!(one, HandshakeError::Refused { refusal: Refusal::WrongSecret, proven: false }), "{one}");
     assert!(matches!(two, HandshakeError::Refusing(Refusal::WrongSecret)), "{two}");
     assert!(one.to_string().contains("give every sentinel the same cluster-secret-file"));
     for (first, second) in [(secret(b'a'), Secret::none()), (Secret::none(), secret(b'a'))] {
-        let (one, two) = meet((identity(1), first), (identity(2), second)).await;
+        let (one, two) = run_handshake((identity(1), first), (identity(2), second)).await;
         let (one, two) = (error(one), error(two));
         assert!(
             matches!(one, HandshakeError::Refused { refusal: Refusal::OneSidedSecret, proven: false }),
@@ -109,7 +112,7 @@ async fn mismatched_identity_gets_an_authenticated_refusal() {
     let cases =
         [(elsewhere, Refusal::OtherCluster), (identity(3), Refusal::WrongId), (identity(1), Refusal::SameId)];
     for (acceptor, expected) in cases {
-        let (one, two) = meet((identity(1), secret(b'a')), (acceptor, secret(b'a'))).await;
+        let (one, two) = run_handshake((identity(1), secret(b'a')), (acceptor, secret(b'a'))).await;
         let (one, two) = (error(one), error(two));
         assert!(
             matches!(one, HandshakeError::Refused { refusal, proven: true } if refusal == expected),
@@ -120,19 +123,19 @@ async fn mismatched_identity_gets_an_authenticated_refusal() {
     // An empty cluster name matches any cluster.
     let mut newcomer = identity(2);
     newcomer.cluster.clear();
-    let (one, two) = meet((identity(1), secret(b'a')), (newcomer, secret(b'a'))).await;
+    let (one, two) = run_handshake((identity(1), secret(b'a')), (newcomer, secret(b'a'))).await;
     assert!(one.is_ok() && two.is_ok());
 }
 
 #[tokio::test]
-async fn a_node_that_lost_its_log_is_told_so_whichever_side_dialled() {
+async fn lost_log_refusal_is_fatal_whichever_side_dialled() {
     let lost = |_: &Hello| Err(Refusal::LostLog);
     let who = || ((identity(1), secret(b'a')), (identity(2), secret(b'a')));
     let (dialler, acceptor) = who();
-    let (one, _) = meet_checked(dialler, acceptor, &anyone, &lost).await;
+    let (one, _) = run_handshake_with_checks(dialler, acceptor, &accept_all, &lost).await;
     assert_eq!(error(one).fatal(), Some(Refusal::LostLog));
     let (dialler, acceptor) = who();
-    let (one, two) = meet_checked(dialler, acceptor, &lost, &anyone).await;
+    let (one, two) = run_handshake_with_checks(dialler, acceptor, &lost, &accept_all).await;
     assert_eq!(error(one).fatal(), None);
     let two = error(two);
     assert_eq!(two.fatal(), Some(Refusal::LostLog));
@@ -149,7 +152,8 @@ async fn unauthenticated_refusal_is_not_fatal() {
         let _ = stream.read_to_end(&mut Vec::new()).await;
     };
     let (me, key) = (identity(1), secret(b'a'));
-    let dialling = async { error(connect(&address, &PeerTransport::plain(), &me, &key, 2, &anyone).await) };
+    let dialling =
+        async { error(connect(&address, &PeerTransport::plain(), &me, &key, 2, &accept_all).await) };
     let (error, ()) = tokio::join!(dialling, stranger);
     assert!(matches!(error, HandshakeError::Refused { refusal: Refusal::LostLog, proven: false }), "{error}");
     assert_eq!(error.fatal(), None);
@@ -189,16 +193,16 @@ async fn replayed_handshake_is_refused() {
     };
     let accepting = async {
         let (stream, _) = back.accept().await.unwrap();
-        accept(stream.into(), &you, &key, &anyone).await.map(drop)
+        accept(stream.into(), &you, &key, &accept_all).await.map(drop)
     };
     let dialling =
-        async { connect(&front_address, &PeerTransport::plain(), &me, &key, 2, &anyone).await.map(drop) };
+        async { connect(&front_address, &PeerTransport::plain(), &me, &key, 2, &accept_all).await.map(drop) };
     let (recorded, accepted, dialled) = tokio::join!(recording, accepting, dialling);
     accepted.unwrap();
     dialled.unwrap();
     let again = async {
         let (stream, _) = back.accept().await.unwrap();
-        error(accept(stream.into(), &you, &key, &anyone).await)
+        error(accept(stream.into(), &you, &key, &accept_all).await)
     };
     let (error, answer) = tokio::join!(again, raw(&back_address, &recorded));
     assert!(matches!(error, HandshakeError::Refusing(Refusal::WrongSecret)), "{error}");
@@ -214,7 +218,8 @@ async fn reflected_handshake_is_refused() {
         let _ = tokio::io::copy(&mut read, &mut write).await;
     };
     let (me, key) = (identity(1), secret(b'a'));
-    let dialling = async { error(connect(&address, &PeerTransport::plain(), &me, &key, 1, &anyone).await) };
+    let dialling =
+        async { error(connect(&address, &PeerTransport::plain(), &me, &key, 1, &accept_all).await) };
     let (error, ()) = tokio::join!(dialling, mirror);
     assert!(matches!(error, HandshakeError::Refusing(Refusal::Malformed)), "{error}");
 }
@@ -232,7 +237,7 @@ async fn another_version_and_plain_garbage_are_told_apart() {
     ] {
         let accepting = async {
             let (stream, _) = listener.accept().await.unwrap();
-            error(accept(stream.into(), &you, &key, &anyone).await)
+            error(accept(stream.into(), &you, &key, &accept_all).await)
         };
         let (error, answer) = tokio::join!(accepting, raw(&address, &bytes));
         match expected {
@@ -251,7 +256,7 @@ async fn silent_peer_times_out() {
     let began = Instant::now();
     let _silent = TcpStream::connect((address.host.as_str(), address.port)).await.unwrap();
     let (stream, _) = listener.accept().await.unwrap();
-    let error = error(accept(stream.into(), &identity(2), &secret(b'a'), &anyone).await);
+    let error = error(accept(stream.into(), &identity(2), &secret(b'a'), &accept_all).await);
     assert!(matches!(error, HandshakeError::Timeout), "{error}");
     assert!(began.elapsed() < HANDSHAKE * 2);
 }
@@ -260,14 +265,14 @@ async fn silent_peer_times_out() {
 async fn only_loopback_is_dialled_without_a_secret() {
     let far = Address::new("192.0.2.1", 26379);
     let error =
-        error(connect(&far, &PeerTransport::plain(), &identity(1), &Secret::none(), 2, &anyone).await);
+        error(connect(&far, &PeerTransport::plain(), &identity(1), &Secret::none(), 2, &accept_all).await);
     assert!(matches!(error, HandshakeError::Refusing(Refusal::SecretNeeded)), "{error}");
 }
 
-type Meddle = fn(&mut Vec<u8>);
+type Tamper = fn(&mut Vec<u8>);
 
 /// A connected pair whose bytes from node 1 to node 2 pass through `tamper` once, after the handshake.
-async fn meddled(meddle: Meddle) -> (PeerConnection, PeerConnection) {
+async fn tampered_pair(tamper: Tamper) -> (PeerConnection, PeerConnection) {
     let (front, front_address) = listener().await;
     let (back, back_address) = listener().await;
     tokio::spawn(async move {
@@ -281,7 +286,7 @@ async fn meddled(meddle: Meddle) -> (PeerConnection, PeerConnection) {
             let mut bytes = chunk[..count].to_vec();
             // The frame under test is longer than any message of the handshake.
             if count > 1000 {
-                meddle(&mut bytes);
+                tamper(&mut bytes);
             }
             far_write.write_all(&bytes).await.unwrap();
         }
@@ -289,23 +294,23 @@ async fn meddled(meddle: Meddle) -> (PeerConnection, PeerConnection) {
     let (me, you, key) = (identity(1), identity(2), secret(b'a'));
     let accepting = async {
         let (stream, _) = back.accept().await.unwrap();
-        accept(stream.into(), &you, &key, &anyone).await
+        accept(stream.into(), &you, &key, &accept_all).await
     };
     let way = PeerTransport::plain();
-    let (one, two) = tokio::join!(connect(&front_address, &way, &me, &key, 2, &anyone), accepting);
+    let (one, two) = tokio::join!(connect(&front_address, &way, &me, &key, 2, &accept_all), accepting);
     (one.unwrap(), two.unwrap())
 }
 
 #[tokio::test]
 async fn tampered_replayed_and_forged_frames_are_rejected() {
-    let meddlers: [(Meddle, &str); 4] = [
+    let cases: [(Tamper, &str); 4] = [
         (|bytes| bytes[700] ^= 1, "frame authentication failed"),
         (|bytes| bytes.extend(bytes.clone()), "frame authentication failed"),
         (|bytes| bytes.splice(..4, u32::MAX.to_le_bytes()).for_each(drop), "larger than"),
         (|bytes| bytes.iter_mut().for_each(|byte| *byte = 1), "larger than"),
     ];
-    for (meddle, expected) in meddlers {
-        let (mut one, mut two) = meddled(meddle).await;
+    for (tamper, expected) in cases {
+        let (mut one, mut two) = tampered_pair(tamper).await;
         one.writer.send(&PeerMessage::Raft(vec![7; 1500])).await.unwrap();
         // The first copy of a replayed frame is valid.
         let text = loop {
@@ -334,7 +339,7 @@ impl Node {
             peers: peers.iter().map(|(id, address)| (*id, vec![address.clone()])).collect(),
             join: Vec::new(),
             statement: b"it stands".to_vec(),
-            check: Arc::new(anyone),
+            check: Arc::new(accept_all),
         };
         let links = Arc::new(PeerLinks::start(settings, sender));
         let accepting = {
@@ -377,16 +382,22 @@ async fn links_come_up_carry_messages_and_come_back() {
     let mut two = Node::new(identity(2), second, &peers);
     one.up(2).await;
     two.up(1).await;
-    assert!(one.links.send(2, &beat(1)) && two.links.send(1, &beat(2)));
+    assert!(one.links.send(2, &heartbeat(1)) && two.links.send(1, &heartbeat(2)));
     let event = two.event().await;
-    assert!(matches!(&event, LinkEvent::Message { from: 1, message } if *message == beat(1)), "{event:?}");
+    assert!(
+        matches!(&event, LinkEvent::Message { from: 1, message } if *message == heartbeat(1)),
+        "{event:?}"
+    );
     let event = one.event().await;
-    assert!(matches!(&event, LinkEvent::Message { from: 2, message } if *message == beat(2)), "{event:?}");
+    assert!(
+        matches!(&event, LinkEvent::Message { from: 2, message } if *message == heartbeat(2)),
+        "{event:?}"
+    );
 
     two.stop();
     let event = one.event().await;
     assert!(matches!(event, LinkEvent::Down { id: 2, .. }), "{event:?}");
-    assert!(!one.links.send(2, &beat(3)));
+    assert!(!one.links.send(2, &heartbeat(3)));
 
     let again = TcpListener::bind(("127.0.0.1", second_at.port)).await.unwrap();
     let mut life = identity(2);
@@ -412,15 +423,16 @@ async fn duplicate_and_unknown_ids_are_refused() {
     let mut unknown = identity(9);
     unknown.cluster.clear();
     for (stranger, expected) in [(clone, Refusal::Duplicate), (unknown, Refusal::UnknownPeer)] {
-        let error =
-            error(connect(&second_at, &PeerTransport::plain(), &stranger, &secret(b'a'), 2, &anyone).await);
+        let error = error(
+            connect(&second_at, &PeerTransport::plain(), &stranger, &secret(b'a'), 2, &accept_all).await,
+        );
         assert!(
             matches!(error, HandshakeError::Refused { refusal, proven: true } if refusal == expected),
             "{expected:?}: {error}"
         );
     }
     // The original link still works.
-    assert!(one.links.send(2, &beat(1)));
+    assert!(one.links.send(2, &heartbeat(1)));
     let event = loop {
         match two.events.recv().await.unwrap() {
             // Events for the two refused connections.

@@ -31,15 +31,15 @@ impl<F: Follower> Link<'_, F> {
         })?;
         let mut pipe = RdbPipe::start(self.follower.hash_seed())
             .map_err(|error| fault_of(format!("cannot start the RDB decoder thread: {error}")))?;
-        let mut arrival = SnapshotReceiver::new(form);
+        let mut receiver = SnapshotReceiver::new(form);
         let mut last_progress_report = Instant::now();
         let mut early = None;
         let mut yielder = Yielder::begin();
         loop {
-            let took = arrival.take(&wire.buffer);
+            let took = receiver.take(&wire.buffer);
             wire.buffer.clear();
             pipe.push(took.image).await;
-            if pipe.is_over() && early.is_none() {
+            if pipe.has_decoder_stopped() && early.is_none() {
                 // The decoder stopped early, usually with an error.
                 early = Some(self.decoded(pipe.outcome().await)?);
             }
@@ -49,13 +49,13 @@ impl<F: Follower> Link<'_, F> {
             }
             if last_progress_report.elapsed() > Duration::from_millis(100) {
                 last_progress_report = Instant::now();
-                let (received, total) = (arrival.received(), arrival.total());
+                let (received, total) = (receiver.received(), receiver.total());
                 self.follower.phase(self.generation, LinkPhase::Sync { received, total })?;
             }
             yielder.step_aside();
             wire.fill().await?;
         }
-        let (received, total) = (arrival.received(), arrival.total());
+        let (received, total) = (receiver.received(), receiver.total());
         self.follower.phase(self.generation, LinkPhase::Sync { received, total })?;
         pipe.finish();
         let loaded = match early {

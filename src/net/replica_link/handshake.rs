@@ -17,8 +17,8 @@ const LISTED_FOR: Duration = Duration::from_secs(3);
 impl<F: Follower> Link<'_, F> {
     pub(super) async fn connect(&self, terms: HandshakeParams) -> Result<Wire, AttemptEnd> {
         let (silence_max, tls) = (self.follower.silence_max(), (self.tls)());
-        let ways = Dialer { source: terms.source, ..self.ways.clone() };
-        let dial = timeout(DIAL_MAX.min(silence_max), ways.dial(&terms.master, tls.as_deref())).await;
+        let dialer = Dialer { source: terms.source, ..self.dialer.clone() };
+        let dial = timeout(DIAL_MAX.min(silence_max), dialer.dial(&terms.master, tls.as_deref())).await;
         let stream = match dial {
             Err(_) => return Err(fault_of("no answer to the connection attempt")),
             Ok(stream) => stream.map_err(|error| match error {

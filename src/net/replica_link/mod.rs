@@ -92,7 +92,7 @@ impl ReplicaLink {
                             Some(generation) => {
                                 let follower = follower.clone();
                                 let (ways, tls) = (&ways, &tls);
-                                follow(Link { follower, generation, ways, tls }).await;
+                                follow(Link { follower, generation, dialer: ways, tls }).await;
                             }
                             None => std::future::pending().await,
                         }
@@ -117,7 +117,7 @@ impl ReplicaLink {
 struct Link<'a, F> {
     follower: Arc<F>,
     generation: u64,
-    ways: &'a Dialer,
+    dialer: &'a Dialer,
     tls: &'a (dyn Fn() -> Option<Arc<Connector>> + Send + Sync),
 }
 

@@ -65,9 +65,9 @@ pub enum TlsContextError {
 fn provider(rules: &TlsRules) -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     let known = std::mem::take(&mut provider.cipher_suites);
-    let is_newest = |suite: &SupportedCipherSuite| suite.tls13().is_some();
+    let is_tls13 = |suite: &SupportedCipherSuite| suite.tls13().is_some();
     for (suites, newest) in rules.suites.iter().zip([false, true]).rev() {
-        let mine = known.iter().filter(|suite| is_newest(suite) == newest);
+        let mine = known.iter().filter(|suite| is_tls13(suite) == newest);
         match suites {
             Suites::All => provider.cipher_suites.extend(mine),
             Suites::These(names) => provider.cipher_suites.extend(

@@ -21,7 +21,7 @@ pub(super) fn side(status: &Status) -> Element {
 }
 
 /// Summarizes how many sentinels are connected to this one.
-pub(super) fn sentence(status: &Status) -> String {
+pub(super) fn connectivity_summary(status: &Status) -> String {
     if let Some(lost) = status.lost_sentinels() {
         return lost;
     }
@@ -37,7 +37,7 @@ pub(super) fn sentence(status: &Status) -> String {
 fn sentinels(status: &Status) -> Element {
     let others = status.peers.iter().filter(|peer| peer.id != status.node).map(|peer| {
         let role = if status.raft_leader == Some(peer.id) { "leader" } else { "follower" };
-        (peer.id, other(peer, role))
+        (peer.id, peer_row(peer, role))
     });
     let me = status.peers.iter().find(|peer| peer.id == status.node);
     let mut rows: Vec<(u64, Element)> = others.collect();
@@ -50,7 +50,7 @@ fn sentinels(status: &Status) -> Element {
         .child(el("ul", "rows").children(rows.into_iter().map(|(_, row)| row)))
 }
 
-fn other(peer: &PeerStatus, role: &str) -> Element {
+fn peer_row(peer: &PeerStatus, role: &str) -> Element {
     let last_seen = ago_or_none(peer.last_heard_ms);
     let (tone, text) = match (peer.connected, peer.last_heard_ms) {
         _ if peer.down => ("bad", "down".to_owned()),
@@ -102,21 +102,23 @@ fn webhook(hook: &WebhookStatus, deliverer: Option<NodeId>) -> Element {
     let second = el("div", "line dim")
         .child(el("span", "").text(format!("delivered up to event {}", hook.delivered_up_to)))
         .child(el("span", "").text(failures));
-    let place = [hook.format.as_str(), hook.endpoint.as_str()];
-    let place: Vec<&str> = place.into_iter().filter(|part| !part.is_empty()).collect();
+    let destination = [hook.format.as_str(), hook.endpoint.as_str()];
+    let destination: Vec<&str> = destination.into_iter().filter(|part| !part.is_empty()).collect();
     let mut item = el("li", &format!("dot {tone}")).child(first).child(second);
-    if !place.is_empty() {
-        item = item.child(el("div", "dim payload").text(place.join(" to ")));
+    if !destination.is_empty() {
+        item = item.child(el("div", "dim payload").text(destination.join(" to ")));
     }
-    if let Some(why) = &hook.disabled {
-        item = item.child(el("div", "error").text(format!("Disabled: {why}")));
+    if let Some(reason) = &hook.disabled {
+        item = item.child(el("div", "error").text(format!("Disabled: {reason}")));
     } else if let Some(error) = &hook.last_error {
         item = item.child(el("div", "error").text(&**error));
     }
-    let kept = hook.dead.len();
-    if kept > 0 {
-        let remedy =
-            format!("{kept} failed permanently; to resend them, run: vedette webhooks replay {}", hook.name);
+    let dead_count = hook.dead.len();
+    if dead_count > 0 {
+        let remedy = format!(
+            "{dead_count} failed permanently; to resend them, run: vedette webhooks replay {}",
+            hook.name
+        );
         item = item.child(el("div", "error").text(remedy));
     }
     item

@@ -81,7 +81,7 @@ struct Phase {
 /// The intervals between the main steps of a failover.
 fn phases(incident: &Incident) -> Vec<Phase> {
     let at = |kind| incident.step(kind).map(|step| step.at_ms);
-    let over = at(StepKind::Aborted).or(at(StepKind::Kept));
+    let ended_early = at(StepKind::Aborted).or(at(StepKind::Kept));
     let began = at(StepKind::Began);
     let ended = at(StepKind::Ended).or_else(|| incident.in_sync().last().map(|step| step.at_ms));
     let first = incident.steps.first().map(|step| step.at_ms);
@@ -97,8 +97,8 @@ fn phases(incident: &Incident) -> Vec<Phase> {
         add_phase("detect", "detect", first, began);
     }
     let choosing = if incident.planned { "catch up" } else { "freeze and select" };
-    add_phase(choosing, "choose", began, chosen.or(over));
-    add_phase("promote", "promote", chosen, published.or(over));
+    add_phase(choosing, "choose", began, chosen.or(ended_early));
+    add_phase("promote", "promote", chosen, published.or(ended_early));
     add_phase("reconfigure", "repoint", published, ended);
     all
 }

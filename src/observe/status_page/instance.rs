@@ -5,7 +5,7 @@ use crate::model::status::{GroupStatus, InstanceStatus, Vouched};
 use crate::observe::view::{Element, el};
 
 /// The CSS class of the replication link to a replica.
-pub(super) fn flow(replica: &InstanceStatus) -> &'static str {
+pub(super) fn link_class(replica: &InstanceStatus) -> &'static str {
     match replica {
         _ if replica.sdown || !replica.reachable => "gone",
         _ if replica.link_up == Some(true) => "flows",

@@ -140,18 +140,18 @@ fn verdict(status: &Status) -> Element {
         )
     } else if unhealthy.is_empty() {
         let replicas: usize = status.groups.iter().map(|group| group.replicas.len()).sum();
-        let watched = || {
+        let monitored = || {
             let all = status.groups.iter().flat_map(|group| &group.replicas);
             all.filter(|replica| replica.paused.is_none())
         };
         let is_down = |replica: &&InstanceStatus| replica.sdown || !replica.reachable;
         let is_behind = |replica: &&InstanceStatus| replica.link_up == Some(false) || !replica.in_sync_set;
-        let (down, behind) = (watched().filter(is_down).count(), watched().filter(is_behind).count());
+        let (down, behind) = (monitored().filter(is_down).count(), monitored().filter(is_behind).count());
         let text = format!(
             "{total} group{}, {replicas} replica{}. {}",
             plural(total),
             plural(replicas),
-            fleet::sentence(status)
+            fleet::connectivity_summary(status)
         );
         match (down, behind) {
             (0, 0) => ("ok", "The fleet is healthy".to_owned(), text),

@@ -7,7 +7,7 @@ use crate::observe::sample;
 const HOSTILE: &str = "<script>alert('x')</script>\"&\u{202e}";
 
 #[test]
-fn names_from_outside_never_become_markup() {
+fn untrusted_names_never_become_markup() {
     let mut status = sample::failing_over();
     status.version = HOSTILE.into();
     status.cluster_id = HOSTILE.into();
@@ -75,36 +75,39 @@ fn page_is_self_contained_with_strict_csp() {
 
 #[test]
 fn headline_names_the_worst_problem() {
-    let says = |status: &Status, text: &str| {
+    let assert_shows = |status: &Status, text: &str| {
         let page = html(status, &Viewer::default());
         assert!(page.contains(text), "missing: {text}");
     };
     let mut status = sample::healthy();
-    says(&status, "<h1>The fleet is healthy</h1><p>2 groups, 4 replicas. 3 sentinels connected.</p>");
+    assert_shows(&status, "<h1>The fleet is healthy</h1><p>2 groups, 4 replicas. 3 sentinels connected.</p>");
     status.peers[0].connected = false;
-    says(&status, "Only 2 of 3 sentinels connected.");
+    assert_shows(&status, "Only 2 of 3 sentinels connected.");
     status.peers[0].down = true;
-    says(&status, "<h1>All masters are up, but 1 sentinel is down</h1><p>2 groups, 4 replicas. Sentinel 2 (");
-    says(&status, ") is down: 2 of 3 are left, and a failover needs 2.</p>");
+    assert_shows(
+        &status,
+        "<h1>All masters are up, but 1 sentinel is down</h1><p>2 groups, 4 replicas. Sentinel 2 (",
+    );
+    assert_shows(&status, ") is down: 2 of 3 are left, and a failover needs 2.</p>");
     status.peers[0].down = false;
     status.groups[0].replicas[0].sdown = true;
-    says(&status, "<h1>All masters are up, but 1 replica is down</h1>");
+    assert_shows(&status, "<h1>All masters are up, but 1 replica is down</h1>");
     status.groups[0].situation = crate::model::status::REPLICA_AWAY.into();
-    says(&status, "<h1>All masters are up, but 1 replica is down</h1>");
+    assert_shows(&status, "<h1>All masters are up, but 1 replica is down</h1>");
     status.groups[0].replicas[0].sdown = false;
     status.groups[0].replicas[0].link_up = Some(false);
-    says(&status, "<h1>All masters are up, but 1 replica is not in sync</h1>");
+    assert_shows(&status, "<h1>All masters are up, but 1 replica is not in sync</h1>");
     status = sample::failing_over();
-    says(&status, "<h1>1 of 2 groups needs attention</h1><p>sessions</p>");
+    assert_shows(&status, "<h1>1 of 2 groups needs attention</h1><p>sessions</p>");
     let page = html(&status, &Viewer::default());
     assert!(page.find("<h2>sessions</h2>") < page.find("<h2>mymaster</h2>"), "unhealthy groups come first");
-    says(&status, "<li class=\"now\">Promote and confirm</li>");
-    says(&status, "selected for promotion");
+    assert_shows(&status, "<li class=\"now\">Promote and confirm</li>");
+    assert_shows(&status, "selected for promotion");
     status.fresh = false;
-    says(&status, "<h1>This sentinel has lost contact with the majority</h1>");
-    says(&status, "Sentinel 3 (10.0.9.1:26381) is unreachable: 2 of 3 are reachable");
-    says(&status, ", 1 disconnected</text>");
-    says(&Status { fresh: true, ..Status::default() }, "No groups to monitor");
+    assert_shows(&status, "<h1>This sentinel has lost contact with the majority</h1>");
+    assert_shows(&status, "Sentinel 3 (10.0.9.1:26381) is unreachable: 2 of 3 are reachable");
+    assert_shows(&status, ", 1 disconnected</text>");
+    assert_shows(&Status { fresh: true, ..Status::default() }, "No groups to monitor");
 }
 
 /// A master that refuses every write must be shown as failed.
@@ -148,7 +151,7 @@ fn figures_are_readable() {
 }
 
 #[test]
-fn a_big_fleet_and_a_long_history_stay_a_bounded_page() {
+fn page_size_is_bounded_with_many_events() {
     let mut status = sample::healthy();
     let event = status.events[0].clone();
     status.events = (1..=10_000).map(|id| crate::model::event::Event { id, ..event.clone() }).collect();

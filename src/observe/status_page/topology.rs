@@ -74,10 +74,10 @@ pub(super) fn drawing(group: &GroupStatus, status: &Status, key: usize) -> Eleme
         .attr("aria-labelledby", format!("{title} {text}"))
         .child(el("title", "").attr("id", title).text(format!("Topology of {}", group.name)))
         .child(el("desc", "").attr("id", text).text(description(group)))
-        .child(watchers(status, master_y));
+        .child(sentinel_row(status, master_y));
     for (at, row) in rows.iter().enumerate() {
         let x = RIGHT + row.depth * INDENT;
-        let class = format!("edge {}", instance::flow(row.replica));
+        let class = format!("edge {}", instance::link_class(row.replica));
         let (path, label_x, label_y) = match row.parent {
             Some(parent) => {
                 let from_x = RIGHT + rows[parent].depth * INDENT + INDENT / 2;
@@ -92,7 +92,7 @@ pub(super) fn drawing(group: &GroupStatus, status: &Status, key: usize) -> Eleme
             }
         };
         picture = picture.child(el("path", &class).attr("d", path)).child(
-            el("text", &format!("lag {}", instance::flow(row.replica)))
+            el("text", &format!("lag {}", instance::link_class(row.replica)))
                 .attr("x", label_x.to_string())
                 .attr("y", label_y.to_string())
                 .text(lag(row.replica)),
@@ -138,7 +138,7 @@ pub(super) fn drawing(group: &GroupStatus, status: &Status, key: usize) -> Eleme
 }
 
 /// Draws the sentinels in a row, with a line down to the master.
-fn watchers(status: &Status, master_y: usize) -> Element {
+fn sentinel_row(status: &Status, master_y: usize) -> Element {
     let mut all: Vec<(u64, bool)> =
         status.peers.iter().filter(|p| p.id != status.node).map(|p| (p.id, p.connected)).collect();
     // This sentinel served the page, so it is reachable.
@@ -171,12 +171,13 @@ fn watchers(status: &Status, master_y: usize) -> Element {
                 .child(el("text", "").attr("x", at).attr("y", "20.5").text(id.to_string())),
         );
     }
-    let away = all.iter().filter(|(_, connected)| !connected).count();
+    let disconnected_count = all.iter().filter(|(_, connected)| !connected).count();
     let leader = match status.raft_leader {
         Some(id) => format!("leader: sentinel {id}"),
         None => "no leader".to_owned(),
     };
-    let text = if away == 0 { leader } else { format!("{leader}, {away} disconnected") };
+    let text =
+        if disconnected_count == 0 { leader } else { format!("{leader}, {disconnected_count} disconnected") };
     group.child(
         el("text", "caption").attr("x", (x(shown.max(1) - 1) + 22).to_string()).attr("y", "20.5").text(text),
     )
@@ -226,7 +227,7 @@ fn glyph(tone: &str, x: usize, y: usize) -> Element {
 }
 
 fn lag(replica: &InstanceStatus) -> String {
-    match (instance::flow(replica), replica.lag_bytes) {
+    match (instance::link_class(replica), replica.lag_bytes) {
         ("gone", _) => "down".to_owned(),
         ("broken", _) => "link down".to_owned(),
         (_, Some(lag)) => bytes(lag),

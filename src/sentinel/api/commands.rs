@@ -21,7 +21,7 @@ struct CommandInfo {
 }
 
 /// Session commands that the sentinel port does not list.
-const NOT_HERE: &[&str] = &["pubsub"];
+const UNLISTED_COMMANDS: &[&str] = &["pubsub"];
 
 const CLIENT: &[(&str, Arity, &str)] = &[
     ("getname", Arity::Exactly(2), "Returns the name of the connection."),
@@ -83,12 +83,9 @@ fn from_spec(spec: &CommandSpec) -> CommandInfo {
 /// All commands, sorted by name.
 fn all() -> Vec<CommandInfo> {
     let ours: Vec<&CommandSpec> = general::specs().collect();
-    let theirs = session::COMMANDS
-        .iter()
-        .copied()
-        .flatten()
-        .map(|row| &row.spec)
-        .filter(|spec| !NOT_HERE.contains(&spec.name) && !ours.iter().any(|own| own.name == spec.name));
+    let theirs = session::COMMANDS.iter().copied().flatten().map(|row| &row.spec).filter(|spec| {
+        !UNLISTED_COMMANDS.contains(&spec.name) && !ours.iter().any(|own| own.name == spec.name)
+    });
     let mut all: Vec<CommandInfo> = theirs.chain(ours.iter().copied()).map(from_spec).collect();
     all.sort_by(|a, b| a.name.cmp(&b.name));
     all

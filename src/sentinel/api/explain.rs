@@ -138,14 +138,14 @@ fn candidates(
         let facts = state.registry.get(address).and_then(|i| i.facts.as_ref());
         let offset = holds(address);
         let behind = best.zip(offset).map(|(best, offset)| best - offset);
-        let barred = frozen.and_then(|frozen| successor::ineligible_reason(group, address, frozen));
+        let ineligible = frozen.and_then(|frozen| successor::ineligible_reason(group, address, frozen));
         let is_chosen = chosen == Some(address);
         let mut reasons = Vec::new();
         match frozen {
             None => reasons.push(unreachable_reason(state, group, address, now)),
             Some(frozen) => reasons.extend(successor::holds_nothing(group, frozen)),
         }
-        reasons.extend(barred.clone());
+        reasons.extend(ineligible.clone());
         if let Some(bytes) = behind.filter(|bytes| *bytes > 0) {
             reasons.push(format!("behind by {bytes} bytes"));
         }
@@ -162,7 +162,7 @@ fn candidates(
         CandidateExplanation {
             address: address.clone(),
             chosen: is_chosen,
-            eligible: offset.is_some() && barred.is_none(),
+            eligible: offset.is_some() && ineligible.is_none(),
             offset,
             behind_bytes: behind,
             priority: facts.map(|facts| facts.priority),

@@ -102,8 +102,8 @@ fn group_facts(state: &StateView<'_>, group: &Group, now: Instant) -> GroupFacts
     let node = &state.node;
     let set = group.sync_set();
     let runtime = state.groups.get(&group.name);
-    let hidden = group.failover.as_ref().filter(|_| group.failing_over());
-    let promoted = hidden.and_then(|failover| failover.successor.as_ref());
+    let active_failover = group.failover.as_ref().filter(|_| group.failing_over());
+    let promoted = active_failover.and_then(|failover| failover.successor.as_ref());
     let replica = |address: &Address| {
         let facts = state.registry.get(address).and_then(|i| i.facts.as_ref());
         let link_up = facts.is_some_and(|facts| facts.link_up);
@@ -144,9 +144,9 @@ fn group_facts(state: &StateView<'_>, group: &Group, now: Instant) -> GroupFacts
             .map(|runtime| ms(runtime.lease().end().since(now))),
         by_replicas: runtime.is_some_and(|runtime| runtime.lease().is_renewed_by_replicas(now)),
         situation: runtime.map(|runtime| runtime.situation().name()).unwrap_or("unknown").to_owned(),
-        failover_state: hidden.map(|failover| failover.phase_name().to_owned()),
+        failover_state: active_failover.map(|failover| failover.phase_name().to_owned()),
         scheduled: group.scheduled.clone(),
-        failover_forced: hidden.is_some_and(|failover| failover.cause.planned()),
+        failover_forced: active_failover.is_some_and(|failover| failover.cause.planned()),
     }
 }
 

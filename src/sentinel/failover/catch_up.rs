@@ -95,7 +95,7 @@ fn catch_up_requests(
 ) -> Option<[Vec<Request>; 2]> {
     let (group, epoch) = (view.group.name.clone(), view.acting_epoch(failover.epoch));
     let pause = Request::PauseWrites { ms: SOURCE_PAUSE_MS };
-    let open = match &from.bundled {
+    let source_requests = match &from.bundled {
         Some(bundled) if bundled.can_supply => vec![Request::Supply { group: group.clone(), epoch }],
         // An older bundled server can only serve a partial sync, and only to a bundled replica of its epoch.
         Some(_) if to.bundled.is_some() => Vec::new(),
@@ -110,5 +110,5 @@ fn catch_up_requests(
         Some(_) => vec![Request::Follow { group, epoch, master, stock_master, fork: None }],
         None => vec![Request::ReplicaOf { master }],
     };
-    Some([open, follow])
+    Some([source_requests, follow])
 }

@@ -20,11 +20,11 @@ impl FailoverAttempt {
     /// when the replicas can be frozen.
     pub(super) fn await_handover(&mut self, view: &GroupView, out: &mut Output, failover: &Failover) -> bool {
         let address = &view.group.master;
-        let able = can_hand_over(view);
+        let master_available = can_hand_over(view);
         let waited = view.now.since(self.since);
         let limit = self.timeout(HANDOVER_LIMIT, 8);
         if self.stopped_master.is_none() {
-            if !able {
+            if !master_available {
                 // No master can hand over: continue as an unplanned failover, under the same promotion rule.
                 return true;
             }
@@ -97,8 +97,8 @@ impl FailoverAttempt {
         let Some(info) = view.info(address) else { return };
         if info.bundled.is_none() {
             // A server that is syncing or loading holds neither its old data nor the new data.
-            let whole = !info.syncing && !info.loading;
-            self.stopped_master = FrozenReplica::from_facts(info).filter(|_| whole);
+            let is_complete = !info.syncing && !info.loading;
+            self.stopped_master = FrozenReplica::from_facts(info).filter(|_| is_complete);
         } else if self.stopped_master.is_none() && self.should_send(view, address) {
             out.send(
                 view,
@@ -133,8 +133,8 @@ impl FailoverAttempt {
             }
             let frozen_master = Request::frozen_master();
             let asked_at = self.sent.get(address).map(|asked| asked.first);
-            let held = asked_at.is_some_and(|at| info.asked_at >= at) && info.follows(&frozen_master);
-            if held {
+            let is_frozen = asked_at.is_some_and(|at| info.asked_at >= at) && info.follows(&frozen_master);
+            if is_frozen {
                 if let Some(frozen) = FrozenReplica::from_facts(info) {
                     self.frozen.insert(address.clone(), frozen);
                 }

@@ -46,8 +46,8 @@ impl ReplicaFreezer {
             return;
         }
         for address in &view.group.replicas {
-            let heard = |replica: &&Instance| !sdown::suspect(replica, view.group, view.now);
-            let replica = view.registry.get(address).filter(heard).and_then(Instance::current);
+            let is_responsive = |replica: &&Instance| !sdown::suspect(replica, view.group, view.now);
+            let replica = view.registry.get(address).filter(is_responsive).and_then(Instance::current);
             let Some(info) = replica.filter(|info| info.bundled.is_none()) else { continue };
             let is_frozen = info.follows(&Request::frozen_master());
             if paused || view.in_maintenance(address) {

@@ -49,9 +49,9 @@ impl FleetGuard {
     /// Suspect masters count too. When the first of many masters is declared down, the others that failed
     /// with it are already suspect, so the guard need not wait for all verdicts.
     pub fn note(&mut self, now: Instant, group: &Group, verdict: Verdict, seen: bool) {
-        let well = verdict == Verdict::Well || group.policy.pause.is_some();
+        let healthy = verdict == Verdict::Well || group.policy.pause.is_some();
         let known = self.lost.get_mut(&group.name);
-        match (known, well) {
+        match (known, healthy) {
             (None, true) => {}
             (Some(loss), true) if loss.master == group.master || now.since(loss.since) > BLAST_WINDOW => {
                 self.lost.remove(&group.name);

@@ -77,8 +77,8 @@ impl OffsetHistory {
     /// under the committed replication ID before then.
     pub fn loss(&self, group: &Group, offset: Offset, moment: Instant) -> Option<Loss> {
         let before = |(at, _): &(Instant, Offset)| *at <= moment;
-        let dense = self.newest.filter(before);
-        let (newest_at, newest) = dense
+        let latest_sample = self.newest.filter(before);
+        let (newest_at, newest) = latest_sample
             .or_else(|| self.samples.iter().rev().copied().find(before))
             .filter(|_| self.history == group.history)?;
         let bytes = newest.saturating_sub(offset);

@@ -22,12 +22,12 @@ impl MaintenanceDeadlines {
         let own = policy.pause.iter().map(|pause| (None, pause));
         let each = policy.instances.iter().map(|(address, pause)| (Some(address.clone()), pause));
         let committed: BTreeMap<Option<Address>, &Pause> = own.chain(each).collect();
-        self.ends.retain(|about, (known, _)| committed.get(about).is_some_and(|pause| *pause == known));
-        for (about, pause) in committed {
+        self.ends.retain(|target, (known, _)| committed.get(target).is_some_and(|pause| *pause == known));
+        for (target, pause) in committed {
             let Some(until_ms) = pause.until_ms else { continue };
             let length = until_ms.saturating_sub(pause.since_ms);
             let left = until_ms.saturating_sub(wall_ms).min(length);
-            self.ends.entry(about).or_insert_with(|| (pause.clone(), now + Duration::from_millis(left)));
+            self.ends.entry(target).or_insert_with(|| (pause.clone(), now + Duration::from_millis(left)));
         }
     }
 
@@ -38,7 +38,7 @@ impl MaintenanceDeadlines {
     pub(crate) fn tick(&self, view: &GroupView, out: &mut Output) {
         let now = view.now;
         let over = self.ends.iter().filter(|(_, (_, end))| *end <= now);
-        let over: Vec<Option<Address>> = over.map(|(about, _)| about.clone()).collect();
+        let over: Vec<Option<Address>> = over.map(|(target, _)| target.clone()).collect();
         for instance in over {
             let group = view.group.name.clone();
             let resume = PolicyDecision::Resume { group, instance, expired: true };

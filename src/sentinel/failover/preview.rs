@@ -54,7 +54,7 @@ pub(crate) fn preview_failover(
             .map_or(Choice::Nobody(reason), |(target, offset)| Choice::Promote(target, offset)),
         choice => choice,
     };
-    let (loss, too_much) = match &choice {
+    let (loss, loss_error) = match &choice {
         Choice::Promote(address, offset) => {
             let asked_at = registry.get(address).and_then(|i| i.current()).map_or(now, |info| info.asked_at);
             let loss = offsets.loss(group, *offset, asked_at);
@@ -62,5 +62,5 @@ pub(crate) fn preview_failover(
         }
         Choice::Nobody(_) => (None, None),
     };
-    FailoverPreview { reachable, rule, candidates, choice, loss, loss_refusal: too_much }
+    FailoverPreview { reachable, rule, candidates, choice, loss, loss_refusal: loss_error }
 }

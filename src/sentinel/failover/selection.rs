@@ -121,7 +121,7 @@ impl FailoverAttempt {
                 }
                 None
             }
-            short => {
+            unmet_rule => {
                 // The restarted master's data counts as much as the replicas' data.
                 let may_stay = master_may_stay(view, failover.cause);
                 let silent_master = may_stay && self.stopped_master.is_none();
@@ -135,8 +135,8 @@ impl FailoverAttempt {
                 let take_risk = take_risk || self.all_copies_read(view, failover);
                 // If no promotion is possible anyway, a connected replica is awaited even after a long
                 // silence: it may be busy, or its reply may be queued behind many others here.
-                let may_come = replicas_pending || self.has_unfrozen_connected_replicas(view);
-                let wait_limit = if take_risk || !may_come { late_wait } else { freeze_limit };
+                let may_answer = replicas_pending || self.has_unfrozen_connected_replicas(view);
+                let wait_limit = if take_risk || !may_answer { late_wait } else { freeze_limit };
                 if (replicas_pending || !take_risk) && waited < wait_limit {
                     return;
                 }
@@ -147,14 +147,15 @@ impl FailoverAttempt {
                     if waited < freeze_limit && !self.unread_replicas(view).awaited.is_empty() {
                         return;
                     }
-                    return self.keep_master(view, out, deps.offsets, failover, Some(short.explain()));
+                    return self.keep_master(view, out, deps.offsets, failover, Some(unmet_rule.explain()));
                 }
                 if !take_risk || (holding.is_empty() && last_resort.is_none()) {
-                    let reason = refusal_reason(view, deps.refusals, short, &self.frozen, failover.cause);
+                    let reason =
+                        refusal_reason(view, deps.refusals, unmet_rule, &self.frozen, failover.cause);
                     deps.retry.note_no_eligible_replica(&self.frozen, self.stopped_master.is_some());
                     return self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
                 }
-                Some(short.explain())
+                Some(unmet_rule.explain())
             }
         };
         let (address, offset) =
@@ -305,8 +306,8 @@ impl FailoverAttempt {
     /// its restart or freeze. Data that none of them has is gone, so waiting is pointless: the best copy is
     /// taken and the risk is reported.
     fn all_copies_read(&self, view: &GroupView, failover: &Failover) -> bool {
-        let in_place = master_may_stay(view, failover.cause) && self.stopped_master.is_some();
-        (in_place || copies::master_moved(view.group, &self.frozen))
+        let master_was_read = master_may_stay(view, failover.cause) && self.stopped_master.is_some();
+        (master_was_read || copies::master_moved(view.group, &self.frozen))
             && self.unread_replicas(view).awaited.is_empty()
     }
 
@@ -344,8 +345,8 @@ impl FailoverAttempt {
         offsets: &OffsetHistory,
         failover: &Failover,
     ) {
-        let all_in = self.stopped_master.is_some() && self.unread_replicas(view).awaited.is_empty();
-        if (!all_in && view.now.since(self.since) < freeze_limit(self))
+        let all_read = self.stopped_master.is_some() && self.unread_replicas(view).awaited.is_empty();
+        if (!all_read && view.now.since(self.since) < freeze_limit(self))
             || self.reconfirm(view, out, offsets, failover)
         {
             return;
@@ -375,7 +376,7 @@ impl FailoverAttempt {
         let members = &view.group.sync_set().members;
         let is_same_process =
             |(at, run): (&Address, &RunId)| self.frozen.get(at).is_some_and(|f| f.run_id == *run);
-        let anew = match members.is_empty() || members.iter().any(is_same_process) {
+        let restart_note = match members.is_empty() || members.iter().any(is_same_process) {
             true => "",
             false => "; all of them restarted too, so writes that none had saved are gone",
         };
@@ -384,7 +385,7 @@ impl FailoverAttempt {
             epoch: failover.epoch,
             run_id: master.run_id.clone(),
             reason: format!(
-                "restarted with offset {}; none of {} replicas has more{anew}",
+                "restarted with offset {}; none of {} replicas has more{restart_note}",
                 master.offset,
                 self.frozen.len()
             ),

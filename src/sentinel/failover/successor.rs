@@ -83,9 +83,10 @@ pub fn tail_transfer(
         f.holds(group)
             .or_else(|| (!f.synced && (f.keys == 0 || group.counts_process(&f.run_id))).then_some(0))
     };
-    let best = |may: bool| {
+    let best = |eligible: bool| {
         let fit = |a: &Address, f: &FrozenReplica| {
-            ineligible_reason(group, a, f).is_none() == may && (!may || wanted.is_none_or(|w| w == a))
+            ineligible_reason(group, a, f).is_none() == eligible
+                && (!eligible || wanted.is_none_or(|w| w == a))
         };
         let holders = frozen.iter().filter(|(a, f)| fit(a, f)).filter_map(|(a, f)| Some((held(f)?, a)));
         holders.max_by_key(|(offset, a)| (*offset, std::cmp::Reverse((*a).clone())))

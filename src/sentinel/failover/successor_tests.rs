@@ -152,10 +152,10 @@ fn unrelated_replication_id_ends_shared_history() {
         ledger.groups["m"].clone()
     };
     commit(1, monitor);
-    let slept = frozen(2, "first", 900).1;
-    assert_eq!(slept.holds(&commit(2, seen("second", Some(("first", 700))))), Some(700));
-    assert_eq!(slept.holds(&commit(3, seen("loaded", None))), None);
-    assert_eq!(slept.holds(&commit(4, seen("next", Some(("loaded", 50))))), None);
+    let outdated = frozen(2, "first", 900).1;
+    assert_eq!(outdated.holds(&commit(2, seen("second", Some(("first", 700))))), Some(700));
+    assert_eq!(outdated.holds(&commit(3, seen("loaded", None))), None);
+    assert_eq!(outdated.holds(&commit(4, seen("next", Some(("loaded", 50))))), None);
     assert_eq!(frozen(3, "loaded", 80).1.holds(&commit(5, seen("next", None))), Some(50));
 }
 

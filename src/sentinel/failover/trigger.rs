@@ -65,7 +65,7 @@ impl FailoverTrigger {
         let cause = match verdict {
             Verdict::Down { .. } => Cause::Silent,
             Verdict::Crashed { .. } => Cause::Crashed,
-            _ if view.master_is_foreign() && master_has_witness(view) => return,
+            _ if view.master_is_foreign() && replica_sees_master(view) => return,
             _ if restarted && view.master().is_some_and(|m| in_reboot_grace(m, view.group, view.now)) => {
                 return;
             }
@@ -88,18 +88,18 @@ impl FailoverTrigger {
         if retry.would_fail_again(&inputs) {
             return;
         }
-        let (reachable, rule, too_much) = (preview.reachable, preview.rule, preview.loss_refusal);
+        let (reachable, rule, loss_error) = (preview.reachable, preview.rule, preview.loss_refusal);
         let feasible = rule == Rule::Met || (!view.group.settings.safe() && !reachable.is_empty());
         let unknown = unknown_master_reason(view);
-        let feasible = feasible && too_much.is_none();
+        let feasible = feasible && loss_error.is_none();
         let master = view.master_info().and_then(FrozenReplica::from_facts);
-        let all_here =
+        let all_read =
             UnreadReplicas::of(view.group, master.as_ref(), &preview.candidates).awaited.is_empty();
         // A restarted master may hold the best copy. That is also decided in a failover.
-        let may_stay = master_may_stay(view, cause) && (all_here || !view.group.settings.safe());
-        let moved = all_here && copies::master_moved(view.group, &preview.candidates);
+        let may_stay = master_may_stay(view, cause) && (all_read || !view.group.settings.safe());
+        let moved = all_read && copies::master_moved(view.group, &preview.candidates);
         if unknown.is_some() || !(feasible || may_stay || moved) {
-            let by_loss = too_much.filter(|_| rule == Rule::Met || !view.group.settings.safe());
+            let by_loss = loss_error.filter(|_| rule == Rule::Met || !view.group.settings.safe());
             let short = || refusal_reason(view, refusals, &rule, &preview.candidates, cause);
             let reason = unknown.or(by_loss).unwrap_or_else(short);
             if view.group.refused.as_deref().map(refusal_summary) != Some(refusal_summary(&reason)) {
@@ -147,7 +147,7 @@ fn follow_role_change(view: &GroupView, out: &mut Output) -> bool {
 
 /// Whether a replica still replicates the group's data from the master's address. If so, the master is alive,
 /// and only this sentinel reaches a different server at that address.
-fn master_has_witness(view: &GroupView) -> bool {
+fn replica_sees_master(view: &GroupView) -> bool {
     view.group.replicas.iter().filter_map(|address| view.registry.get(address)).any(|replica| {
         let ours = replica.current().is_some_and(|info| info.history == view.group.history);
         ours && sdown::hears_master(replica, view.group, view.now)
@@ -182,7 +182,8 @@ pub(super) fn refusal_reason(
     let reason = reasons.fold(rule.explain(), |text, why| text + &why);
     // A healthy master does not need to be started.
     let serves = view.master_matches_ledger();
-    let away = Some(&view.group.master).filter(|m| !serves && !master_may_stay(view, cause) && !loads(m));
+    let master_to_start =
+        Some(&view.group.master).filter(|m| !serves && !master_may_stay(view, cause) && !loads(m));
     let answers = |address: &Address| {
         let replica = view.registry.get(address);
         replica.is_some_and(|i| i.up() && !sdown::suspect(i, view.group, view.now))
@@ -193,8 +194,15 @@ pub(super) fn refusal_reason(
             let answers = |instance: &Instance| instance.up() && instance.ownership.counts_as_alive();
             !view.registry.get(address).is_some_and(answers)
         };
-        let servers: Vec<String> =
-            view.group.replicas.iter().chain(away).filter(gone).take(4).map(Address::to_string).collect();
+        let servers: Vec<String> = view
+            .group
+            .replicas
+            .iter()
+            .chain(master_to_start)
+            .filter(gone)
+            .take(4)
+            .map(Address::to_string)
+            .collect();
         let start = match servers.is_empty() {
             true => String::new(),
             false => format!(": start {}", servers.join(" or ")),
@@ -213,7 +221,7 @@ pub(super) fn refusal_reason(
     let force_helps = view.master_restarted()
         || frozen.iter().any(fit)
         || successor::last_resort(view.group, frozen).is_some();
-    let remedy = rule.remedy(&view.group.name, away, force_helps);
+    let remedy = rule.remedy(&view.group.name, master_to_start, force_helps);
     let wait = || (serves && rule == Rule::NobodyInSync).then(|| "wait until one has synced".to_owned());
     remedy.or_else(wait).map_or_else(|| reason.clone(), |remedy| format!("{reason}; {remedy}"))
 }

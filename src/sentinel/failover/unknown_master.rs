@@ -5,7 +5,7 @@ use crate::model::{Address, Epoch};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::{InstanceInfo, Role};
 use crate::sentinel::monitor::instances::{Instance, Registry};
-use crate::sentinel::monitor::probe::is_displaced;
+use crate::sentinel::monitor::probe::configured_master_is_replica;
 use crate::sentinel::rule::GroupView;
 
 /// The epochs that a group's servers report.
@@ -93,7 +93,8 @@ pub(crate) fn displaced_master_reason(view: &GroupView) -> Option<String> {
     if ReportedEpochs::new(view.group, view.registry).has_no_master() {
         return unknown_last_master_reason(view);
     }
-    let info = view.master().filter(|i| is_displaced(view.group, i)).and_then(Instance::current)?;
+    let info =
+        view.master().filter(|i| configured_master_is_replica(view.group, i)).and_then(Instance::current)?;
     let (name, master, quorum) = (&view.group.name, &view.group.master, view.group.settings.quorum);
     Some(match &info.master {
         Some(other) => format!(

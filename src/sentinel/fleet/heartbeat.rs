@@ -180,39 +180,39 @@ mod tests {
 
     #[test]
     fn rebooted_follower_timestamp_replaces_old_one() {
-        let mut beat = HeartbeatTracker::default();
+        let mut tracker = HeartbeatTracker::default();
         for stamp_us in [9_000_000_000, 7] {
-            let sequence = beat.send(Instant::ZERO, false);
-            beat.acknowledged(2, sequence, stamp_us, of(3));
+            let sequence = tracker.send(Instant::ZERO, false);
+            tracker.acknowledged(2, sequence, stamp_us, of(3));
         }
-        assert_eq!(beat.stamp_of(2), 7);
+        assert_eq!(tracker.stamp_of(2), 7);
     }
 
     #[test]
     fn confirmation_uses_heartbeat_send_time() {
-        let mut beat = HeartbeatTracker::default();
+        let mut tracker = HeartbeatTracker::default();
         let at = Instant::from_millis;
-        let first = beat.send(at(100), false);
-        let second = beat.send(at(150), false);
-        assert!(!beat.leads(at(150), LIMIT));
-        assert_eq!(beat.acknowledged(2, second, 7, of(3)), Some(at(150)));
-        assert_eq!(beat.stamp_of(2), 7);
-        assert_eq!(beat.confirmed_at(), Some(at(150)));
+        let first = tracker.send(at(100), false);
+        let second = tracker.send(at(150), false);
+        assert!(!tracker.leads(at(150), LIMIT));
+        assert_eq!(tracker.acknowledged(2, second, 7, of(3)), Some(at(150)));
+        assert_eq!(tracker.stamp_of(2), 7);
+        assert_eq!(tracker.confirmed_at(), Some(at(150)));
         // A late acknowledgement of an older heartbeat does not move the time back.
-        beat.acknowledged(3, first, 7, of(3));
-        assert_eq!(beat.confirmed_at(), Some(at(150)));
-        assert!(beat.leads(at(449), LIMIT) && !beat.leads(at(450), LIMIT));
+        tracker.acknowledged(3, first, 7, of(3));
+        assert_eq!(tracker.confirmed_at(), Some(at(150)));
+        assert!(tracker.leads(at(449), LIMIT) && !tracker.leads(at(450), LIMIT));
     }
 
     #[test]
     fn five_voters_need_two_acks_and_one_needs_none() {
-        let mut beat = HeartbeatTracker::default();
-        let sequence = beat.send(Instant::from_millis(1), false);
-        beat.acknowledged(2, sequence, 1, of(5));
-        beat.acknowledged(2, sequence, 1, of(5));
-        assert_eq!(beat.confirmed_at(), None);
-        beat.acknowledged(4, sequence, 1, of(5));
-        assert!(beat.confirmed_at().is_some());
+        let mut tracker = HeartbeatTracker::default();
+        let sequence = tracker.send(Instant::from_millis(1), false);
+        tracker.acknowledged(2, sequence, 1, of(5));
+        tracker.acknowledged(2, sequence, 1, of(5));
+        assert_eq!(tracker.confirmed_at(), None);
+        tracker.acknowledged(4, sequence, 1, of(5));
+        assert!(tracker.confirmed_at().is_some());
 
         let mut alone = HeartbeatTracker::default();
         alone.send(Instant::from_millis(7), true);
@@ -221,36 +221,36 @@ mod tests {
 
     #[test]
     fn a_follower_is_as_fresh_as_its_leader() {
-        let mut beat = HeartbeatTracker::default();
+        let mut tracker = HeartbeatTracker::default();
         let at = Instant::from_millis;
-        beat.heard(1_000_000, u64::MAX, 5);
-        assert!(!beat.follows(at(1000), LIMIT, 5));
-        beat.heard(1_000_000, 250, 5);
-        assert!(beat.follows(at(1010), LIMIT, 5));
-        assert!(!beat.follows(at(1060), LIMIT, 5), "the leader's own confirmation is too old");
+        tracker.heard(1_000_000, u64::MAX, 5);
+        assert!(!tracker.follows(at(1000), LIMIT, 5));
+        tracker.heard(1_000_000, 250, 5);
+        assert!(tracker.follows(at(1010), LIMIT, 5));
+        assert!(!tracker.follows(at(1060), LIMIT, 5), "the leader's own confirmation is too old");
     }
 
     /// A returning sentinel hears the leader at once, but must not answer from its outdated log.
     #[test]
     fn a_follower_that_is_behind_is_not_fresh() {
-        let mut beat = HeartbeatTracker::default();
+        let mut tracker = HeartbeatTracker::default();
         let at = Instant::from_millis;
-        beat.heard(1_000_000, 10, 9);
-        assert!(!beat.follows(at(1001), LIMIT, 8));
-        assert!(beat.follows(at(1001), LIMIT, 9));
+        tracker.heard(1_000_000, 10, 9);
+        assert!(!tracker.follows(at(1001), LIMIT, 8));
+        assert!(tracker.follows(at(1001), LIMIT, 9));
         // A new commit does not make a follower stale that was caught up a moment ago.
-        beat.heard(1_050_000, 10, 10);
-        assert!(beat.follows(at(1051), LIMIT, 9));
-        assert!(!beat.follows(at(1300), LIMIT, 9));
+        tracker.heard(1_050_000, 10, 10);
+        assert!(tracker.follows(at(1051), LIMIT, 9));
+        assert!(!tracker.follows(at(1300), LIMIT, 9));
     }
 
     /// A heartbeat queued in the socket of a stopped process is as old as the timestamp it echoes.
     #[test]
     fn delayed_heartbeat_does_not_refresh_follower() {
-        let mut beat = HeartbeatTracker::default();
-        beat.heard(1_000_000, 0, 1);
-        assert!(!beat.follows(Instant::from_millis(9000), LIMIT, 1));
-        beat.heard(0, 0, 1);
-        assert!(!beat.follows(Instant::from_millis(9000), LIMIT, 1));
+        let mut tracker = HeartbeatTracker::default();
+        tracker.heard(1_000_000, 0, 1);
+        assert!(!tracker.follows(Instant::from_millis(9000), LIMIT, 1));
+        tracker.heard(0, 0, 1);
+        assert!(!tracker.follows(Instant::from_millis(9000), LIMIT, 1));
     }
 }

@@ -57,7 +57,7 @@ impl LocalNode {
     /// sentinel's settings.
     pub(crate) fn apply_overrides(&mut self, config: &SentinelConfig, ledger: &Ledger) {
         if let Some(own) = ledger.own.get(&config.id) {
-            self.address = own.over(self.base_address(config, ledger));
+            self.address = own.apply_overrides(self.base_address(config, ledger));
         }
     }
 

@@ -166,9 +166,9 @@ impl Peers {
     /// needed because a fleet whose sentinels have all moved cannot commit anything until they reconnect.
     pub(crate) fn dial_addresses(&self, config: &SentinelConfig) -> BTreeMap<NodeId, Vec<Address>> {
         let at = |(id, peer): (&NodeId, &Peer)| {
-            let by_file = config.peers.iter().filter(|known| known.id == *id).map(|known| &known.address);
-            let by_file = by_file.filter(|address| peer.address.as_ref() != Some(address));
-            (*id, peer.address.iter().chain(by_file).cloned().collect())
+            let configured = config.peers.iter().filter(|known| known.id == *id).map(|known| &known.address);
+            let configured = configured.filter(|address| peer.address.as_ref() != Some(address));
+            (*id, peer.address.iter().chain(configured).cloned().collect())
         };
         self.peers.iter().map(at).collect()
     }

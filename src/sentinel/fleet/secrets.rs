@@ -51,7 +51,7 @@ fn node_settings_command(
         trial.set(name, value).ok_or("ERR Invalid value to SENTINEL CONFIG SET")?;
     }
     let moves = options.iter().any(|(name, _)| name == "announce-ip" || name == "announce-port");
-    let address = moves.then(|| trial.over(node.local.base_address(node.config, node.ledger)));
+    let address = moves.then(|| trial.apply_overrides(node.local.base_address(node.config, node.ledger)));
     Ok(Command::Own { node: node.config.id, options, address })
 }
 
@@ -70,11 +70,11 @@ pub(crate) fn sentinel_login(node: &NodeView<'_>) -> (String, bool) {
 pub(crate) fn sentinel_auth(
     node: &NodeView<'_>,
     credentials: &Credentials,
-    by_file: Option<&str>,
+    configured_password: Option<&str>,
 ) -> Option<Auth> {
     let sealed = node.ledger.own.get(&node.config.id).and_then(|own| own.sealed_pass.as_deref());
     let password = sealed.and_then(|sealed| credentials.open(SEALED_FOR, sealed));
-    let password = password.or_else(|| by_file.map(str::to_owned))?;
+    let password = password.or_else(|| configured_password.map(str::to_owned))?;
     let (user, _) = sentinel_login(node);
     Some(Auth { user: (!user.is_empty()).then_some(user), password, command: None })
 }

@@ -49,10 +49,10 @@ impl MasterFinder {
         let related = view.group.replicas.iter().filter(|address| shares_data_with_master(view, address));
         let best = related.max_by_key(|address| master_rank(view, address));
         // A master without replicas may belong to another installation, unless the group had a master before.
-        let least = usize::from(view.group.history.is_none());
+        let min_followers = usize::from(view.group.history.is_none());
         let named_rank = master_rank(view, named);
         let better = |to: &&Address| {
-            master_rank(view, to).is_some_and(|rank| rank.1 >= least && Some(rank) > named_rank)
+            master_rank(view, to).is_some_and(|rank| rank.1 >= min_followers && Some(rank) > named_rank)
         };
         let decision = match best.filter(better) {
             Some(to) => Decision::Relocate { group, to: to.clone() },
@@ -103,8 +103,8 @@ fn shares_data_with_master(view: &GroupView, address: &Address) -> bool {
         return true;
     }
     let (Some(named), Some(other)) = (info(&view.group.master), info(address)) else { return false };
-    let theirs = [&other.history, &other.history2];
-    let shared = |id: &&Option<ReplId>| id.is_some() && theirs.contains(id);
+    let other_ids = [&other.history, &other.history2];
+    let shared = |id: &&Option<ReplId>| id.is_some() && other_ids.contains(id);
     let assigned = named.bundled.as_ref().is_some_and(|bundled| bundled.last_peers.contains(address));
     named.follows(address) || assigned || [&named.history, &named.history2].iter().any(shared)
 }

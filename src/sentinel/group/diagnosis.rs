@@ -105,8 +105,8 @@ pub(crate) fn diagnose(
         _ if in_sync == 0 => Situation::NoneInSync,
         Some(wanted) if wanted > in_sync => Situation::SyncQuorumShort { wanted, in_sync },
         _ => match unavailable_replicas(view) {
-            away if away.is_empty() => Situation::Ok,
-            away => Situation::ReplicaAway(away),
+            unavailable if unavailable.is_empty() => Situation::Ok,
+            unavailable => Situation::ReplicaAway(unavailable),
         },
     }
 }

@@ -41,8 +41,9 @@ impl EpochRaiser {
     /// that a restored disk has lost, or from a rival fleet. Two fleets would outbid each other forever, so a
     /// fleet that is overtaken again soon yields.
     pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output) -> bool {
-        let shown = view.group.instances().filter_map(|a| view.registry.get(a)?.current()?.bundled.as_ref());
-        let reachable = shown.map(|bundled| bundled.epoch).filter(|epoch| *epoch <= EPOCH_MAX / 2);
+        let reported =
+            view.group.instances().filter_map(|a| view.registry.get(a)?.current()?.bundled.as_ref());
+        let reachable = reported.map(|bundled| bundled.epoch).filter(|epoch| *epoch <= EPOCH_MAX / 2);
         let Some(above) = reachable.max() else { return false };
         if above <= view.group.last_epoch || view.group.failover.is_some() {
             return false;

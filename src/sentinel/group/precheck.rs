@@ -18,7 +18,7 @@ pub(crate) fn switchover_error(
     group: &Group,
     registry: &Registry,
     runtime: Option<&GroupRuntime>,
-    how: &Switchover,
+    switchover: &Switchover,
 ) -> Option<String> {
     if group.failover.is_some() {
         return None;
@@ -32,8 +32,8 @@ pub(crate) fn switchover_error(
         registry.get(address).filter(|i| i.current().is_some() && !sdown::suspect(i, group, now))
     };
     let master = live(&group.master).and_then(Instance::current);
-    let well = master.is_some_and(|f| f.is_master() && !f.awaiting() && f.run_id == group.run_id);
-    if how.coordinated && !well {
+    let master_healthy = master.is_some_and(|f| f.is_master() && !f.awaiting() && f.run_id == group.run_id);
+    if switchover.coordinated && !master_healthy {
         return Some(format!(
             "NOGOODPRIMARY {} does not answer as the committed master; omit COORDINATED to replace it \
                  like a failed master",
@@ -46,7 +46,7 @@ pub(crate) fn switchover_error(
     let current = registry.get(&group.master).and_then(Instance::current);
     let restarted =
         |info: &InstanceInfo| info.awaiting() || (info.is_master() && info.run_id != group.run_id);
-    if how.force && reachable.is_empty() && current.is_some_and(restarted) {
+    if switchover.force && reachable.is_empty() && current.is_some_and(restarted) {
         return None;
     }
     if reachable.is_empty() {
@@ -61,16 +61,17 @@ pub(crate) fn switchover_error(
         };
         return refuse(&format!("none answers; start {}{gone}", all.join(" or ")));
     }
-    let may = |address: &&&Address| {
+    let is_promotable = |address: &&&Address| {
         let info = live(address).and_then(Instance::current);
         info.is_some_and(|info| info.priority != 0)
     };
-    if !reachable.iter().any(|address| may(&address)) {
+    if !reachable.iter().any(|address| is_promotable(&address)) {
         return refuse("replica-priority is 0 on each that answers");
     }
     // An earlier refusal still applies if nothing has changed.
     let offsets = runtime?.offset_history();
-    let short = || preview_failover(group, registry, offsets, now).rule != Rule::Met;
-    let refused = group.refused.as_deref().filter(|_| group.settings.safe() && !how.force && !well);
-    refused.filter(|_| short()).and_then(refuse)
+    let rule_unmet = || preview_failover(group, registry, offsets, now).rule != Rule::Met;
+    let refused =
+        group.refused.as_deref().filter(|_| group.settings.safe() && !switchover.force && !master_healthy);
+    refused.filter(|_| rule_unmet()).and_then(refuse)
 }

@@ -50,9 +50,11 @@ impl MasterFinder {
                 return true;
             }
         }
-        let shown_at =
+        let contact_deadline =
             |address: &Address| view.registry.get(address).map(|i| i.role_since + PEER_CONTACT_WAIT);
-        if let Some(until) = view.group.instances().filter_map(shown_at).max().filter(|at| *at > view.now) {
+        if let Some(until) =
+            view.group.instances().filter_map(contact_deadline).max().filter(|at| *at > view.now)
+        {
             out.check_again_at(until);
             return true;
         }
@@ -66,10 +68,10 @@ impl MasterFinder {
             return true;
         }
         // Other unreachable replicas are not needed, and are rediscovered when they return.
-        let away: Vec<Address> = view.group.replicas.iter().filter(silent).cloned().collect();
-        if !away.is_empty() {
+        let unreachable_replicas: Vec<Address> = view.group.replicas.iter().filter(silent).cloned().collect();
+        if !unreachable_replicas.is_empty() {
             let reason = "not needed to find the last master".to_owned();
-            out.propose(Decision::Dismiss { group, replicas: away, reason });
+            out.propose(Decision::Dismiss { group, replicas: unreachable_replicas, reason });
             return true;
         }
         let Some(master) = view.info(&last) else { return false };
@@ -105,15 +107,15 @@ impl MasterFinder {
 
 /// The master of the latest epoch or, failing that, the best replica or server awaiting a role.
 fn last_master(view: &GroupView) -> Option<Address> {
-    let fitness = |address: &&Address| {
+    let rank = |address: &&Address| {
         let info = view.info(address)?;
         let bundled = info.bundled.as_ref().filter(|_| !info.loading)?;
         let was_master = bundled.last_role == Some(BundledRole::Master) || info.is_master();
         let named = **address == view.group.master;
         Some((info.holds_data(), bundled.epoch, was_master, info.awaiting(), named, info.offset))
     };
-    let all = view.group.instances().filter(|address| fitness(address).is_some());
-    all.max_by_key(fitness).cloned()
+    let all = view.group.instances().filter(|address| rank(address).is_some());
+    all.max_by_key(rank).cloned()
 }
 
 /// Whether the server loaded data older than its last epoch as master. That data may be several masters old,
@@ -127,7 +129,7 @@ fn loaded_stale_data(info: &InstanceInfo) -> bool {
 /// otherwise the latest one that no server continued from.
 fn newest_history(master: &InstanceInfo, all: &[&InstanceInfo]) -> Option<(ReplId, Option<Ancestor>)> {
     let holders = || all.iter().copied().filter(|info| info.holds_data());
-    let left = |info: &InstanceInfo| {
+    let is_superseded = |info: &InstanceInfo| {
         let id = &info.history;
         id.is_none()
             || loaded_stale_data(info)
@@ -135,8 +137,8 @@ fn newest_history(master: &InstanceInfo, all: &[&InstanceInfo]) -> Option<(ReplI
     };
     let latest =
         |info: &&InstanceInfo| (info.bundled.as_ref().map_or(0, |bundled| bundled.epoch), info.offset);
-    let newest = || holders().filter(|info| !left(info)).max_by_key(latest);
-    let own = Some(master).filter(|master| master.holds_data() && !left(master));
+    let newest = || holders().filter(|info| !is_superseded(info)).max_by_key(latest);
+    let own = Some(master).filter(|master| master.holds_data() && !is_superseded(master));
     let first = own.or_else(newest).unwrap_or(master);
     let before = first.history2.clone().map(|history| Ancestor::new(history, first.offset2));
     Some((first.history.clone()?, before))

@@ -31,11 +31,11 @@ pub(crate) struct Hooks {
 impl Hooks {
     /// Tells the daemon whether this node delivers webhooks and runs scripts and hooks. `is_owner` is true if
     /// it does.
-    pub(crate) fn assign(&mut self, node: &NodeView<'_>, ours: bool, actions: &mut Vec<Action>) {
-        webhooks::assign(node.config, node.ledger, ours, actions);
+    pub(crate) fn assign(&mut self, node: &NodeView<'_>, is_owner: bool, actions: &mut Vec<Action>) {
+        webhooks::assign(node.config, node.ledger, is_owner, actions);
         // Progress reported in an earlier term is out of date.
         self.progress = node.ledger.errands_done();
-        actions.push(Action::Errands { done: ours.then(|| self.progress.clone()) });
+        actions.push(Action::Errands { done: is_owner.then(|| self.progress.clone()) });
     }
 
     pub(crate) fn on_job_progress(&mut self, now: Instant, done: Done) {

@@ -43,8 +43,8 @@ pub enum State {
 }
 
 impl Done {
-    fn has(&self, event: &Event, errand: &HookJob) -> bool {
-        event.id <= self.up_to && !self.left.contains(&(event.id, errand.purpose()))
+    fn covers(&self, event: &Event, hook_job: &HookJob) -> bool {
+        event.id <= self.up_to && !self.left.contains(&(event.id, hook_job.purpose()))
     }
 }
 
@@ -126,8 +126,8 @@ impl HookQueue {
     }
 
     fn due<'a>(&'a self, done: &'a Done) -> impl Iterator<Item = (&'a Event, &'a HookJob)> {
-        let each = self.kept.iter().flat_map(|(event, errands)| errands.iter().map(move |e| (event, e)));
-        each.filter(move |(event, errand)| !done.has(event, errand))
+        let each = self.kept.iter().flat_map(|(event, hook_jobs)| hook_jobs.iter().map(move |e| (event, e)));
+        each.filter(move |(event, hook_job)| !done.covers(event, hook_job))
     }
 
     pub fn next_wakeup(&self) -> Option<Instant> {
@@ -141,23 +141,23 @@ impl HookQueue {
 
     pub fn handle(&mut self, now: Instant, timers: ScriptTimers, input: Input, actions: &mut Vec<Action>) {
         match input {
-            Input::Event { event, errands } => self.event(now, event, errands, actions),
+            Input::Event { event, errands: hook_jobs } => self.event(now, event, hook_jobs, actions),
             Input::Own { done } => {
                 self.is_owner = true;
                 self.reported = None;
                 // Skip jobs that are still running from an earlier term as leader.
-                let known = |event: &Event, errand: &HookJob| {
+                let known = |event: &Event, hook_job: &HookJob| {
                     let same =
-                        |job: &Job| job.event.id == event.id && job.errand.purpose() == errand.purpose();
+                        |job: &Job| job.event.id == event.id && job.errand.purpose() == hook_job.purpose();
                     self.queue.iter().any(same)
                 };
                 let due: Vec<(Event, HookJob)> = self
                     .due(&done)
-                    .filter(|(event, errand)| !known(event, errand))
-                    .map(|(event, errand)| (event.clone(), errand.clone()))
+                    .filter(|(event, hook_job)| !known(event, hook_job))
+                    .map(|(event, hook_job)| (event.clone(), hook_job.clone()))
                     .collect();
-                for (event, errand) in due {
-                    self.enqueue(now, &event, errand, actions);
+                for (event, hook_job) in due {
+                    self.enqueue(now, &event, hook_job, actions);
                 }
             }
             Input::Disown => {
@@ -179,27 +179,27 @@ impl HookQueue {
         self.report(actions);
     }
 
-    fn event(&mut self, now: Instant, event: Event, errands: Vec<HookJob>, actions: &mut Vec<Action>) {
+    fn event(&mut self, now: Instant, event: Event, hook_jobs: Vec<HookJob>, actions: &mut Vec<Action>) {
         self.newest = self.newest.max(event.id);
-        if errands.is_empty() {
+        if hook_jobs.is_empty() {
             return;
         }
         if self.is_owner {
-            for errand in &errands {
-                self.enqueue(now, &event, errand.clone(), actions);
+            for hook_job in &hook_jobs {
+                self.enqueue(now, &event, hook_job.clone(), actions);
             }
         }
-        self.kept.push_back((event, errands));
+        self.kept.push_back((event, hook_jobs));
         while self.kept.len() > KEPT_MAX {
             self.kept.pop_front();
         }
     }
 
-    fn enqueue(&mut self, now: Instant, event: &Event, errand: HookJob, actions: &mut Vec<Action>) {
+    fn enqueue(&mut self, now: Instant, event: &Event, hook_job: HookJob, actions: &mut Vec<Action>) {
         self.next_id += 1;
         let id = JobId(self.next_id);
         let state = State::Waiting { until: now };
-        self.queue.push_back(Job { id, event: event.clone(), errand, retries: 0, state });
+        self.queue.push_back(Job { id, event: event.clone(), errand: hook_job, retries: 0, state });
         if self.queue.len() > QUEUE_MAX
             && let Some(at) = self.queue.iter().position(|job| !job.running())
             && let Some(dropped) = self.queue.remove(at)
@@ -225,8 +225,8 @@ impl HookQueue {
                 HookJob::Script { .. } => timers.script_max_runtime,
                 HookJob::Hook { hook, .. } => hook.deadline(),
             };
-            let (event, errand) = (Box::new(job.event.clone()), Box::new(job.errand.clone()));
-            actions.push(Action::Run { job: job.id, event, errand, limit });
+            let (event, hook_job) = (Box::new(job.event.clone()), Box::new(job.errand.clone()));
+            actions.push(Action::Run { job: job.id, event, errand: hook_job, limit });
         }
     }
 

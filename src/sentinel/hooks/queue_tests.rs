@@ -4,11 +4,11 @@ use super::*;
 use crate::model::event::EventKind;
 use crate::sentinel::hooks::job::{Purpose, Script};
 
-const PACE: ScriptTimers =
+const TIMERS: ScriptTimers =
     ScriptTimers { script_max_runtime: Duration::from_secs(60), script_retry_delay: Duration::from_secs(30) };
 
 struct Harness {
-    errands: HookQueue,
+    queue: HookQueue,
     now: Instant,
     ran: Vec<(u64, JobId)>,
     done: Done,
@@ -18,12 +18,12 @@ struct Harness {
 impl Harness {
     fn new() -> Self {
         let (errands, now) = (HookQueue::default(), Instant::from_millis(1000));
-        Harness { errands, now, ran: Vec::new(), done: Done::default(), emitted: Vec::new() }
+        Harness { queue: errands, now, ran: Vec::new(), done: Done::default(), emitted: Vec::new() }
     }
 
     fn feed(&mut self, input: Input) {
         let mut actions = Vec::new();
-        self.errands.handle(self.now, PACE, input, &mut actions);
+        self.queue.handle(self.now, TIMERS, input, &mut actions);
         for action in actions {
             match action {
                 Action::Run { job, event, .. } => self.ran.push((event.id, job)),
@@ -113,7 +113,7 @@ fn retried_script_does_not_cause_other_jobs_to_rerun() {
     for id in 1..=4 {
         next.event(id, 2);
     }
-    assert_eq!(next.errands.of_others(&first.done).count(), 1);
+    assert_eq!(next.queue.of_others(&first.done).count(), 1);
     next.feed(Input::Own { done: first.done });
     assert_eq!(next.events_run(), [1]);
     next.end(0, Ending::Exit(0));
@@ -125,10 +125,10 @@ fn exit_1_and_signals_retry_with_backoff_and_exit_2_is_final() {
     let mut harness = Harness::new();
     harness.own(0);
     harness.event(1, 1);
-    let mut delay = PACE.script_retry_delay;
+    let mut delay = TIMERS.script_retry_delay;
     for turn in 0..10 {
         harness.end(turn, if turn % 2 == 0 { Ending::Exit(1) } else { Ending::Signal(15) });
-        assert_eq!(harness.errands.next_wakeup(), Some(harness.now + delay));
+        assert_eq!(harness.queue.next_wakeup(), Some(harness.now + delay));
         harness.now = harness.now + delay;
         harness.feed(Input::Tick);
         delay *= 2;
@@ -144,7 +144,7 @@ fn exit_1_and_signals_retry_with_backoff_and_exit_2_is_final() {
     harness.event(3, 1);
     harness.end(12, Ending::TimedOut);
     assert_eq!(harness.emitted[2..], ["-script-timeout /bin/told 7"]);
-    assert_eq!(harness.errands.jobs().next().map(|job| job.retries), Some(1), "a timeout is tried again");
+    assert_eq!(harness.queue.jobs().next().map(|job| job.retries), Some(1), "a timeout is tried again");
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn queue_length_and_parallelism_are_bounded() {
         harness.event(id, 1);
     }
     assert_eq!(harness.ran.len(), PARALLEL_MAX);
-    assert_eq!(harness.errands.jobs().count(), QUEUE_MAX);
+    assert_eq!(harness.queue.jobs().count(), QUEUE_MAX);
     assert_eq!(harness.emitted.len(), 5);
     harness.end(0, Ending::Exit(0));
     assert_eq!(harness.ran.len(), PARALLEL_MAX + 1, "the next one has its turn");
@@ -167,13 +167,13 @@ fn follower_lists_pending_jobs_of_the_fleet() {
     harness.event(1, 1);
     harness.event(2, 2);
     let pending = |harness: &Harness, up_to| {
-        let agreed = done(up_to, &[]);
-        harness.errands.of_others(&agreed).map(|(event, _)| event.id).collect::<Vec<_>>()
+        let committed = done(up_to, &[]);
+        harness.queue.of_others(&committed).map(|(event, _)| event.id).collect::<Vec<_>>()
     };
     assert_eq!(pending(&harness, 0), [1, 2, 2]);
     assert_eq!(pending(&harness, 1), [2, 2], "the fleet agreed that the first is done");
     assert!(pending(&harness, 2).is_empty());
     harness.own(1);
     assert!(pending(&harness, 1).is_empty(), "the owner lists its own jobs instead");
-    assert_eq!(harness.errands.jobs().count(), 2);
+    assert_eq!(harness.queue.jobs().count(), 2);
 }

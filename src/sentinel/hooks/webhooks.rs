@@ -48,7 +48,7 @@ impl WebhookCursors {
     }
 
     /// Takes the content of one log entry. Each dropped count is committed together with its dead letters.
-    fn next(&mut self) -> Decision {
+    fn take_decision(&mut self) -> Decision {
         let mut dead = BTreeMap::new();
         let mut dropped = BTreeMap::new();
         let mut room = DEAD_LETTERS_PER_ENTRY;
@@ -120,7 +120,7 @@ impl Hooks {
     /// As leader, returns the decision that records delivery progress, if one is due. The caller proposes it
     /// and then calls [`Self::webhook_report_done`].
     pub(crate) fn take_webhook_report(&mut self, now: Instant) -> Option<Decision> {
-        self.webhooks.due.is_some_and(|at| at <= now).then(|| self.webhooks.next())
+        self.webhooks.due.is_some_and(|at| at <= now).then(|| self.webhooks.take_decision())
     }
 
     /// Schedules the next report. `refused` is the last one, if it could not be proposed.
@@ -133,9 +133,9 @@ impl Hooks {
     }
 }
 
-pub(super) fn assign(config: &SentinelConfig, ledger: &Ledger, ours: bool, actions: &mut Vec<Action>) {
+pub(super) fn assign(config: &SentinelConfig, ledger: &Ledger, is_owner: bool, actions: &mut Vec<Action>) {
     for webhook in &config.webhooks {
-        let office = ours.then(|| ledger.webhook_office(&webhook.name));
+        let office = is_owner.then(|| ledger.webhook_office(&webhook.name));
         actions.push(Action::Webhook { name: webhook.name.clone(), office });
     }
 }

@@ -12,12 +12,12 @@ impl Group {
         &mut self,
         epoch: Epoch,
         master_epoch: Option<Epoch>,
-        of: Epoch,
+        failover_epoch: Epoch,
         kind: AbortKind,
         reason: &str,
         writer: &mut EventWriter<'_>,
     ) {
-        let Some(failover) = self.failover.as_ref().filter(|f| f.epoch == of) else { return };
+        let Some(failover) = self.failover.as_ref().filter(|f| f.epoch == failover_epoch) else { return };
         let promoted = failover.phase == Phase::Promoted;
         // After a successor is committed, only its own failure can abort the attempt. After the switch,
         // clients already use the new master.

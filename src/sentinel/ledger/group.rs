@@ -248,8 +248,8 @@ impl Rule {
         let away: Vec<Address> = missing.iter().chain(away).cloned().collect();
         let start = (!away.is_empty()).then(|| format!("start {}", list(&away, " and ")));
         let force = force_helps.then(|| format!("take the loss with `vedette failover {group} --force`"));
-        let ways: Vec<String> = start.into_iter().chain(force).collect();
-        (!ways.is_empty()).then(|| ways.join(", or "))
+        let remedies: Vec<String> = start.into_iter().chain(force).collect();
+        (!remedies.is_empty()).then(|| remedies.join(", or "))
     }
 }
 

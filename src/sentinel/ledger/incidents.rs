@@ -199,20 +199,20 @@ fn down_events<'a>(
     found.into_iter().rev()
 }
 
-fn short(text: &str) -> String {
-    cut(text, TEXT_BYTES_MAX)
+fn truncate_text(text: &str) -> String {
+    truncate_to(text, TEXT_BYTES_MAX)
 }
 
-fn cut(text: &str, most: usize) -> String {
-    if text.len() <= most {
+fn truncate_to(text: &str, max_bytes: usize) -> String {
+    if text.len() <= max_bytes {
         return text.to_owned();
     }
-    let end = (0..=most).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
+    let end = (0..=max_bytes).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
     format!("{}...", &text[..end])
 }
 
 fn reason(event: &Event) -> Option<String> {
-    event.detail("reason").map(|reason| cut(reason, REASON_BYTES_MAX))
+    event.detail("reason").map(|reason| truncate_to(reason, REASON_BYTES_MAX))
 }
 
 impl Incident {
@@ -233,18 +233,19 @@ impl Incident {
             self.steps_dropped += 1;
             return;
         }
-        let seen = kind <= StepKind::Quorum || matches!(kind, StepKind::Stopped | StepKind::Frozen);
-        let place = if seen {
+        let is_observation = kind <= StepKind::Quorum || matches!(kind, StepKind::Stopped | StepKind::Frozen);
+        let place = if is_observation {
             let later = |step: &Step| step.step > kind || (step.step == kind && step.at_ms > at_ms);
             self.steps.iter().position(later).unwrap_or(self.steps.len())
         } else {
             self.steps.len()
         };
-        let at_ms = match self.steps.last().filter(|_| !seen) {
+        let at_ms = match self.steps.last().filter(|_| !is_observation) {
             Some(last) => at_ms.max(last.at_ms),
             None => at_ms,
         };
-        let step = Step { at_ms, step: kind, instance: instance.cloned(), by: entry.by, text: short(text) };
+        let step =
+            Step { at_ms, step: kind, instance: instance.cloned(), by: entry.by, text: truncate_text(text) };
         self.steps.insert(place, step);
     }
 
@@ -345,7 +346,7 @@ impl Incident {
         self.successor = Some(successor.clone());
         self.receipt.successor_offset = Some(offset);
         self.receipt.waits_kept = Some(risk.is_none());
-        self.receipt.risk = risk.as_deref().map(short);
+        self.receipt.risk = risk.as_deref().map(truncate_text);
         self.add_step(entry, StepKind::Chosen, entry.at_ms, event.instance.as_ref(), &why);
         self.receipt.settle();
     }
@@ -419,7 +420,7 @@ impl Incident {
         };
         self.add_step(entry, StepKind::Returned, entry.at_ms, Some(&master), &text);
         if let Some(file) = saved_as {
-            self.receipt.saved_as = Some(short(file));
+            self.receipt.saved_as = Some(truncate_text(file));
             self.add_step(
                 entry,
                 StepKind::Saved,

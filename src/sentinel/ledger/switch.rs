@@ -19,7 +19,7 @@ impl Group {
         let Some(successor) = failover.successor.clone() else { return };
         failover.phase = Phase::Switched;
         let old = failover.old_master.clone();
-        let (up_to, apart) = (failover.offset, failover.apart);
+        let (up_to, detached) = (failover.offset, failover.apart);
         let mut equals = std::mem::take(&mut failover.equals);
         let cause = failover.cause;
         writer.replica(EventKind::PromotedReplica, self, &successor, "");
@@ -39,7 +39,7 @@ impl Group {
         if writer.level >= IDENTITY_LEVEL {
             self.servers.entry(old.clone()).or_default().was_master = true;
         }
-        if apart {
+        if detached {
             self.detach_replication_ids();
         }
         if let Some(history) = self.history.take() {

@@ -85,7 +85,7 @@ impl Ledger {
     pub(super) fn replay_webhook(&mut self, name: &str, from: Option<u64>) {
         let delivered = self.webhooks.get(name).copied().unwrap_or(0);
         // Events after the cursor will be delivered anyway.
-        let again: Vec<Event> = match from {
+        let redeliver: Vec<Event> = match from {
             None => Vec::new(),
             Some(from) => {
                 let range = |event: &&Event| (from..=delivered).contains(&event.id);
@@ -97,7 +97,7 @@ impl Ledger {
         let (to_replay, rest): (VecDeque<DeadLetter>, VecDeque<DeadLetter>) =
             std::mem::take(&mut state.dead).into_iter().partition(wanted);
         state.dead = rest;
-        for event in to_replay.into_iter().map(|letter| letter.event).chain(again) {
+        for event in to_replay.into_iter().map(|letter| letter.event).chain(redeliver) {
             if !state.replay.iter().any(|known| known.id == event.id) {
                 state.replay.push(event);
             }

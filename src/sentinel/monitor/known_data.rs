@@ -28,8 +28,8 @@ impl Monitor {
         for address in group.instances() {
             let Some(instance) = self.registry.get_mut(address) else { continue };
             let Some(info) = instance.current() else { continue };
-            let due = *address != group.master && is_new(info);
-            if info.bundled.is_some() || info.loading || !(due || has_group_repl_id(group, info)) {
+            let is_new_replica = *address != group.master && is_new(info);
+            if info.bundled.is_some() || info.loading || !(is_new_replica || has_group_repl_id(group, info)) {
                 continue;
             }
             let keys = info.keys;

@@ -7,8 +7,8 @@ use crate::stdx::time::{Duration, Instant};
 
 impl Instance {
     /// Tracks when loading began, from the error in the last PING reply.
-    pub(crate) fn note_loading(&mut self, complaint: Option<PingError>, now: Instant) {
-        match complaint {
+    pub(crate) fn note_loading(&mut self, ping_error: Option<PingError>, now: Instant) {
+        match ping_error {
             Some(PingError::Loading) => {
                 self.loading_since.get_or_insert(now);
             }
@@ -21,16 +21,16 @@ impl Instance {
 /// elapsed, so that the master is marked down exactly when the period ends.
 pub fn counts_as_answer(instance: &Instance, group: &Group, now: Instant) -> bool {
     let period = Duration::from_millis(group.settings.reboot_down_after_ms);
-    loads_for(instance, now).is_some_and(|long| long + group.settings.down_after() < period)
+    loading_duration(instance, now).is_some_and(|elapsed| elapsed + group.settings.down_after() < period)
 }
 
 /// Whether the master is loading after a restart and its grace period is still running.
 pub fn in_reboot_grace(instance: &Instance, group: &Group, now: Instant) -> bool {
     let period = Duration::from_millis(group.settings.reboot_down_after_ms);
     let loads = instance.up() && instance.complaint == Some(PingError::Loading);
-    loads && loads_for(instance, now).is_some_and(|long| long < period)
+    loads && loading_duration(instance, now).is_some_and(|elapsed| elapsed < period)
 }
 
-fn loads_for(instance: &Instance, now: Instant) -> Option<Duration> {
+fn loading_duration(instance: &Instance, now: Instant) -> Option<Duration> {
     instance.loading_since.map(|since| now.since(since))
 }

@@ -42,8 +42,8 @@ impl ReplicaProblem {
     }
 
     /// The problem that a PING error indicates, if it is more specific than not answering.
-    pub(crate) fn from_ping_error(complaint: PingError) -> Option<Self> {
-        match complaint {
+    pub(crate) fn from_ping_error(error: PingError) -> Option<Self> {
+        match error {
             PingError::Loading => Some(ReplicaProblem::Loads),
             PingError::Busy => Some(ReplicaProblem::Busy),
             PingError::AuthRefused => Some(ReplicaProblem::RefusesUs),

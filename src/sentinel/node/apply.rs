@@ -63,7 +63,7 @@ impl Sentinel {
                 consensus::Action::Fatal { message } => self.stop_fatally(message, true, actions),
             }
         }
-        self.follow_members(actions);
+        self.on_raft_members_changed(actions);
         if self.consensus.snapshot_due() {
             let mut out = Vec::new();
             let result = self.consensus.compact(self.consensus.applied(), self.ledger.encode(), &mut out);
@@ -119,7 +119,7 @@ impl Sentinel {
             actions.extend(exit);
         }
         if !replayed && self.is_active_leader() {
-            self.note_returned(now.mono, &entry.decisions);
+            self.note_replicas_returned_during_reset(now.mono, &entry.decisions);
         }
         let touched: BTreeSet<&str> = entry.decisions.iter().filter_map(Decision::group).collect();
         for group in touched {
@@ -157,7 +157,7 @@ impl Sentinel {
             if proposed_in != term {
                 reply_to.answer(Some(OUTCOME_UNKNOWN), actions);
             } else if !self.releases.defer_answer(index, reply_to) {
-                self.answer_applied(now.mono, reply_to, &entry.decisions, actions);
+                self.reply_to_applied_command(now.mono, reply_to, &entry.decisions, actions);
             }
         }
     }

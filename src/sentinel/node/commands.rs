@@ -2,7 +2,7 @@
 
 use super::Sentinel;
 use crate::model::NodeId;
-use crate::sentinel::fleet::membership::{PeerCommand, too_few_left};
+use crate::sentinel::fleet::membership::{PeerCommand, majority_loss_error};
 use crate::sentinel::fleet::proposals::{QueuedCommand, REMOVED, ReplyTo};
 use crate::sentinel::fleet::secrets::seal_command;
 use crate::sentinel::ledger::decision::WebhookRequest;
@@ -91,7 +91,7 @@ impl Sentinel {
     /// As leader, validates a command and proposes its decisions.
     fn decide(&mut self, now: Now, reply_to: ReplyTo, command: &Command, actions: &mut Vec<Action>) {
         if let Command::Peer(change) = command
-            && let Some(error) = too_few_left(&view!(self), change)
+            && let Some(error) = majority_loss_error(&view!(self), change)
         {
             return reply_to.answer(Some(&error), actions);
         }

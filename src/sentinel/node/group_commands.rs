@@ -60,7 +60,7 @@ impl Sentinel {
 
     /// Replies to a command whose entry was applied. The reply is deferred if the command began a plain
     /// switchover.
-    pub(super) fn answer_applied(
+    pub(super) fn reply_to_applied_command(
         &mut self,
         now: Instant,
         reply_to: ReplyTo,
@@ -89,7 +89,7 @@ impl Sentinel {
     }
 
     /// Notes replicas that returned while an applied SENTINEL RESET was being committed.
-    pub(super) fn note_returned(&mut self, now: Instant, decisions: &[Decision]) {
+    pub(super) fn note_replicas_returned_during_reset(&mut self, now: Instant, decisions: &[Decision]) {
         for decision in decisions {
             if let Decision::Reset { group, forget } = decision
                 && let Some(runtime) = self.groups.get_mut(group)
@@ -130,7 +130,7 @@ impl Sentinel {
         }
     }
 
-    pub(super) fn release_answered(
+    pub(super) fn on_release_reply(
         &mut self,
         address: &Address,
         request: RequestId,

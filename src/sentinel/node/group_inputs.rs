@@ -12,7 +12,7 @@ use crate::stdx::time::Instant;
 impl Sentinel {
     /// Handles the reply to a command that reconfigures an instance. Returns whether the group must be
     /// checked at once.
-    pub(super) fn command_answered(
+    pub(super) fn on_command_reply(
         &mut self,
         now: Instant,
         name: &str,
@@ -39,7 +39,7 @@ impl Sentinel {
         }
     }
 
-    pub(super) fn hook_answered(&mut self, now: Instant, group: &str, epoch: Epoch, verdict: Verdict) {
+    pub(super) fn on_hook_verdict(&mut self, now: Instant, group: &str, epoch: Epoch, verdict: Verdict) {
         if self.groups.get_mut(group).is_some_and(|runtime| runtime.on_hook_verdict(epoch, verdict)) {
             self.monitor.wake_group(group, now);
         }
@@ -64,7 +64,7 @@ impl Sentinel {
     }
 
     /// As relay: returns the master's reply to the leader.
-    pub(super) fn relay_answer(
+    pub(super) fn relay_lease_reply(
         &self,
         to: NodeId,
         group: &str,

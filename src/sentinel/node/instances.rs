@@ -60,10 +60,10 @@ impl Sentinel {
                 self.monitor.identify_servers(now, &self.ledger, &group, actions)
             }
             Request::RelayedLease { to, .. } => {
-                self.relay_answer(*to, &group, address, reply, actions);
+                self.relay_lease_reply(*to, &group, address, reply, actions);
                 false
             }
-            request => self.command_answered(now, &group, address, request, reply),
+            request => self.on_command_reply(now, &group, address, request, reply),
         };
         // During a failover, the next step may be waiting for this reply.
         if changed || self.ledger.group(&group).is_some_and(|group| group.failing_over()) {

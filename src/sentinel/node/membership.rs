@@ -186,13 +186,13 @@ impl Sentinel {
 
     /// Reacts to a change of the Raft configuration: updates the peers, or leaves if this sentinel was
     /// removed.
-    pub(super) fn follow_members(&mut self, actions: &mut Vec<Action>) {
+    pub(super) fn on_raft_members_changed(&mut self, actions: &mut Vec<Action>) {
         let members = self.consensus.members();
         if !self.membership.observe(members) {
             return;
         }
-        let (own, counted) = (self.config.id, !members.voters.is_empty());
-        if counted && !members.contains(own) && self.ledger.membership.is_removed(own) {
+        let (own, has_voters) = (self.config.id, !members.voters.is_empty());
+        if has_voters && !members.contains(own) && self.ledger.membership.is_removed(own) {
             self.leave(actions);
         } else {
             self.sync_peers();

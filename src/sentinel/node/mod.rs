@@ -128,7 +128,7 @@ impl Sentinel {
                 self.monitor.link_down(now.mono, &instance, why, &self.ledger)
             }
             Input::Replied { instance, request, reply } => {
-                self.release_answered(&instance, request, actions);
+                self.on_release_reply(&instance, request, actions);
                 // Replies are very frequent and mostly routine. Any work that one triggers is scheduled for
                 // now, and runs together with that of the other replies already received.
                 return self.on_reply(now.mono, &instance, request, &reply, actions);
@@ -137,7 +137,7 @@ impl Sentinel {
             Input::ErrandsProgress(done) => self.hooks.on_job_progress(now.mono, done),
             Input::ErrandTold { kind, payload } => self.hooks.queue_event(now.mono, kind, payload),
             Input::HookAnswered { group, epoch, verdict } => {
-                self.hook_answered(now.mono, &group, epoch, verdict);
+                self.on_hook_verdict(now.mono, &group, epoch, verdict);
             }
             Input::Credentials { by_group, cluster } => {
                 self.take_credentials(by_group, cluster.as_ref(), actions);

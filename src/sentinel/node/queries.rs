@@ -162,11 +162,11 @@ impl Sentinel {
 
     /// The snapshot for SENTINEL commands. The caller supplies the process statistics.
     pub fn facts(&self, now: Instant, process: ProcessFacts) -> ApiSnapshot {
-        self.facts_about(now, process, self.ledger.groups.values())
+        self.snapshot_of_groups(now, process, self.ledger.groups.values())
     }
 
     /// Like [`Self::facts`], but limited to these groups, for a command that needs no others.
-    pub(crate) fn facts_about<'a>(
+    pub(crate) fn snapshot_of_groups<'a>(
         &self,
         now: Instant,
         process: ProcessFacts,

@@ -56,8 +56,8 @@ pub(crate) fn discover_replicas(
 ) {
     // A restarted stock master keeps serving if no known replica can be promoted. Its replicas may have
     // restarted with it at new addresses, so its list is used too.
-    let stays = !view.group.bundled && view.master_restarted() && view.group.refused.is_some();
-    let master = view.master_info().filter(|_| stays || view.master_matches_ledger());
+    let keeps_serving = !view.group.bundled && view.master_restarted() && view.group.refused.is_some();
+    let master = view.master_info().filter(|_| keeps_serving || view.master_matches_ledger());
     let new = undiscovered(view, master.iter().flat_map(|info| &info.replicas));
     add_replicas(view, out, lease, configured, new);
     discover_waiting(view, out, lease, configured);

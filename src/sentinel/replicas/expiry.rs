@@ -149,12 +149,12 @@ pub(crate) fn forget_absent_replicas(view: &GroupView, out: &mut Output, configu
 
 /// Whether the committed master is healthy and listed its replicas recently.
 fn list_is_fresh(view: &GroupView) -> bool {
-    let well = view.master().is_some_and(|master| {
+    let is_healthy = view.master().is_some_and(|master| {
         let asked_at = master.current().map(|info| info.asked_at);
         !sdown::suspect(master, view.group, view.now)
             && asked_at.is_some_and(|at| view.now.since(at) < LIST_AGE_MAX)
     });
-    well && view.master_matches_ledger()
+    is_healthy && view.master_matches_ledger()
 }
 
 /// Whether any monitored master lists the replica. Scans all instances, so callers test it last.

@@ -95,9 +95,9 @@ pub(crate) fn report_foreign_data(view: &GroupView, out: &mut Output) {
         let follows = info.is_some_and(|info| info.follows(&view.group.master));
         let foreign = is_foreign_replica(view, address) && !follows;
         // Without the master, a server that was never seen before cannot be classified.
-        let judged = committed_master_info(view).is_some()
+        let can_classify = committed_master_info(view).is_some()
             || view.registry.get(address).is_some_and(|instance| instance.own.is_some());
-        if foreign && !reported && judged {
+        if foreign && !reported && can_classify {
             let keys = info.map_or(0, |info| info.keys);
             let (name, master) = (&view.group.name, &view.group.master);
             let text = format!(

@@ -82,11 +82,14 @@ fn combine(wanted: usize, lag_s: u64, own: MinReplicas) -> MinReplicas {
 /// The requests that restore the operator's values before a group is removed, because no sentinel would lower
 /// them afterwards. If the removal fails, management resumes.
 pub(crate) fn restore_requests(group: &Group) -> impl Iterator<Item = (&Address, Request)> {
-    group.managed.iter().flat_map(|(address, managed)| setting(managed.own).map(|request| (address, request)))
+    group
+        .managed
+        .iter()
+        .flat_map(|(address, managed)| set_requests(managed.own).map(|request| (address, request)))
 }
 
 /// Sets the lag first, so that a new count never applies with the old lag.
-fn setting(value: MinReplicas) -> [Request; 2] {
+fn set_requests(value: MinReplicas) -> [Request; 2] {
     [Request::SetMinReplicasLag { lag_s: value.lag_s }, Request::SetMinReplicas { count: value.count }]
 }
 
@@ -220,7 +223,7 @@ pub(super) fn set_min_replicas(
     address: &Address,
     value: MinReplicas,
 ) -> bool {
-    setting(value).into_iter().all(|request| out.send(view, address, request))
+    set_requests(value).into_iter().all(|request| out.send(view, address, request))
 }
 
 fn unmanage(view: &GroupView, out: &mut Output, address: &Address) {

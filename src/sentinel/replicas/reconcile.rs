@@ -58,8 +58,8 @@ impl Reconciler {
         let mut syncing = switched.map_or(0, |_| syncing_count(view, corrections, phase_since));
         let mut all_done = true;
         let paused = switched.is_none() && view.group.policy.pause.is_some();
-        let mut would = Vec::new();
-        let spared = protect_rogue_masters(view, out);
+        let mut held_actions = Vec::new();
+        let protected = protect_rogue_masters(view, out);
         for address in &view.group.replicas {
             let Some(replica) = view.registry.get(address) else { continue };
             let reachable = replica.ownership.is_ours() && !sdown::suspect(replica, view.group, view.now);
@@ -104,11 +104,11 @@ impl Reconciler {
             let in_maintenance = switched.is_none() && view.in_maintenance(address) && !info.awaiting();
             // Its data is unknown until it has loaded, and a stock server would be wiped.
             let unread = info.loading && info.bundled.is_none();
-            if in_maintenance || unread || foreign || spared.contains(address) {
+            if in_maintenance || unread || foreign || protected.contains(address) {
                 continue;
             }
             if paused {
-                would.push(format!("{address} would be made to follow {}", view.group.master));
+                held_actions.push(format!("{address} would be made to follow {}", view.group.master));
                 continue;
             }
             // Clients are waiting on the old master. Demote it only once every sentinel can give them the new
@@ -151,8 +151,8 @@ impl Reconciler {
                 out.propose_event(view, address, EventKind::FixReplicaConfig, "");
             }
         }
-        if !would.is_empty() {
-            out.held_back(view, &would.join(", "));
+        if !held_actions.is_empty() {
+            out.held_back(view, &held_actions.join(", "));
         }
         if let Some(failover) = switched {
             end_repointing(view, out, phase_since, failover, stages, all_done);

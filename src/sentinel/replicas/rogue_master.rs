@@ -27,7 +27,7 @@ enum Ahead {
 /// Returns the servers that must not be reconfigured now. Commits changes to the protected set, and sets
 /// a hold that tells the operator what to do.
 pub(super) fn protect_rogue_masters(view: &GroupView, out: &mut Output) -> BTreeSet<Address> {
-    let mut untouched = BTreeSet::new();
+    let mut protected = BTreeSet::new();
     let mut to_report = None;
     for address in &view.group.replicas {
         let known = view.group.policy.spared.contains(address);
@@ -43,7 +43,7 @@ pub(super) fn protect_rogue_masters(view: &GroupView, out: &mut Output) -> BTree
                     let master = &view.group.master;
                     out.ensure_info_requested(view, master);
                     out.check_again_at(view.now + ANSWER_EXPECTED);
-                    untouched.insert(address.clone());
+                    protected.insert(address.clone());
                     continue;
                 }
             },
@@ -55,13 +55,13 @@ pub(super) fn protect_rogue_masters(view: &GroupView, out: &mut Output) -> BTree
         if spared {
             let in_maintenance = view.in_maintenance(address);
             to_report = to_report.or((!in_maintenance).then_some(address));
-            untouched.insert(address.clone());
+            protected.insert(address.clone());
         }
     }
     if let Some(rogue) = to_report {
         hold_for_rogue_master(view, out, rogue);
     }
-    untouched
+    protected
 }
 
 /// Checks a stock server that was promoted externally after it followed the committed master. A returning

@@ -142,8 +142,8 @@ impl SyncSetTracker {
                 None => {
                     self.unhealthy_since.remove(address);
                     let (Some(info), Some(run_id)) = (info, run_id) else { continue };
-                    let well = following && !sdown::suspect(replica, view.group, view.now);
-                    if well && master_sample.is_caught_up(view, info.asked_at, info.offset) {
+                    let is_healthy = following && !sdown::suspect(replica, view.group, view.now);
+                    if is_healthy && master_sample.is_caught_up(view, info.asked_at, info.offset) {
                         wanted.insert(address.clone(), run_id);
                     }
                 }

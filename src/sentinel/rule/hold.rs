@@ -99,8 +99,8 @@ impl Output {
             }
             None => {
                 // A master that answers again may be a new process. Its INFO shows that a moment later.
-                let well = verdict == Verdict::Well && view.master_info().is_some();
-                let over = self.hold.guards_passed || view.group.failing_over() || well;
+                let is_healthy = verdict == Verdict::Well && view.master_info().is_some();
+                let over = self.hold.guards_passed || view.group.failing_over() || is_healthy;
                 if committed.is_some() && over {
                     let group = view.group.name.clone();
                     self.propose(Decision::Policy(PolicyDecision::Release { group }));

@@ -16,17 +16,17 @@ type Done = Result<(), CommandError>;
 
 fn command(server: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let Some(subcommand) = argv.get(1) else {
-        all_rows(server, out);
+        write_all_commands(server, out);
         return Ok(());
     };
     let args = &argv[2..];
     match subcommand.to_ascii_lowercase().as_slice() {
         b"count" => out.integer(server.table.len() as i64),
-        b"info" if args.is_empty() => all_rows(server, out),
+        b"info" if args.is_empty() => write_all_commands(server, out),
         b"info" => {
             out.array(args.len());
             for name in args {
-                match named(server, name) {
+                match find_command(server, name) {
                     Some(command) => command_reply::info(command, out),
                     None => out.null(),
                 }
@@ -36,7 +36,7 @@ fn command(server: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &m
         b"docs" => {
             let commands: Vec<&Command> = match args {
                 [] => server.table.iter().map(|entry| entry.command).collect(),
-                names => names.iter().filter_map(|name| named(server, name)).collect(),
+                names => names.iter().filter_map(|name| find_command(server, name)).collect(),
             };
             out.map(commands.len());
             commands.into_iter().for_each(|command| command_reply::docs(command, out));
@@ -53,13 +53,13 @@ fn command(server: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &m
     Ok(())
 }
 
-fn all_rows(server: &Server, out: &mut Writer<'_>) {
+fn write_all_commands(server: &Server, out: &mut Writer<'_>) {
     out.array(server.table.len());
     server.table.iter().for_each(|entry| command_reply::info(entry.command, out));
 }
 
 /// The command, or the subcommand such as `config|get`, that clients know by this name.
-fn named(server: &Server, name: &[u8]) -> Option<&'static Command> {
+fn find_command(server: &Server, name: &[u8]) -> Option<&'static Command> {
     let name = server.original_command_name(&String::from_utf8_lossy(name).to_lowercase())?;
     let Some((container, _)) = name.split_once('|') else { return server.table.command(name.as_bytes()) };
     server.table.command(container.as_bytes())?.documented_subcommands().find(|row| row.spec.name == name)

@@ -11,7 +11,7 @@ use crate::session::acl::Acl;
 use std::borrow::Cow;
 
 /// Returns the ACL text that `config` produces, with and without its `user` lines.
-fn users_of(config: &ServerConfig) -> Result<(String, String), String> {
+fn acl_texts(config: &ServerConfig) -> Result<(String, String), String> {
     let mut acl = Acl::beginning_with_channels(config.stock.channels_open);
     let password = config.requirepass.as_ref().map(|secret| secret.expose().as_bytes());
     if password.is_some() {
@@ -36,14 +36,14 @@ impl Server {
         Cow::Owned(ServerConfig { replicaof: replicaof.cloned(), ..self.config.clone() })
     }
 
-    fn rewritten(&self, text: &str, read: &Reader<'_>) -> Result<String, String> {
+    fn rewritten_text(&self, text: &str, read: &Reader<'_>) -> Result<String, String> {
         let config = self.effective_config();
         // Use the effective password, wherever it was set.
         let mut from_file = ServerConfig::said_by(text, read);
         from_file.requirepass.clone_from(&config.requirepass);
         let acl = &self.hub.auth.acl;
         let effective_acl = acl.text();
-        let users: Option<Vec<String>> = match users_of(&from_file) {
+        let users: Option<Vec<String>> = match acl_texts(&from_file) {
             _ if config.aclfile.is_some() => None,
             Ok((text, _)) if text == effective_acl => None,
             known => {
@@ -58,14 +58,14 @@ impl Server {
         };
         let new = config.rewrite(text, read, users.as_deref())?;
         // Check the result, because a user from an included file would now be defined twice.
-        match users_of(&ServerConfig::said_by(&new, read)) {
+        match acl_texts(&ServerConfig::said_by(&new, read)) {
             Err(reason) if users.is_some() => Err(format!("{reason}; keep users in one file")),
             _ => Ok(new),
         }
     }
 
     pub(super) fn rewrite_config(&mut self, applier: &dyn ConfigApplier) -> Result<(), CommandError> {
-        let edited = applier.edit_file(&|text: &str, read: &Reader<'_>| self.rewritten(text, read));
+        let edited = applier.edit_file(&|text: &str, read: &Reader<'_>| self.rewritten_text(text, read));
         match edited {
             Ok(()) => {
                 self.log(Level::Info, "CONFIG REWRITE: the configuration file was updated");

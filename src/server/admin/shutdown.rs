@@ -262,15 +262,15 @@ mod tests {
 
     #[test]
     fn option_combinations_match_redis() {
-        let fits = |line: &str| {
+        let is_valid = |line: &str| {
             let args: Vec<&[u8]> = line.split_whitespace().map(str::as_bytes).collect();
             ShutdownOptions::parse(&args).is_ok()
         };
         for line in ["", "nosave", "SAVE", "nosave nosave", "now force save", "abort"] {
-            assert!(fits(line), "{line}");
+            assert!(is_valid(line), "{line}");
         }
         for line in ["save nosave", "nosave save", "abort now", "force abort", "else"] {
-            assert!(!fits(line), "{line}");
+            assert!(!is_valid(line), "{line}");
         }
     }
 }

@@ -35,7 +35,14 @@ fn bmove(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Wr
     s.wait_or_reply(c, now, BlockingRequest { kind: Kind::Move, argv, timeout, keys: &argv[1..2] }, out)
 }
 
-fn many(kind: Kind, s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+fn bmpop(
+    kind: Kind,
+    s: &mut Server,
+    c: &mut Session,
+    now: Now,
+    argv: &[&[u8]],
+    out: &mut Writer<'_>,
+) -> Done {
     let count = parse_i64(argv[2]).and_then(|count| usize::try_from(count).ok()).filter(|&count| count > 0);
     let count = count.ok_or("ERR numkeys should be greater than 0")?;
     // If arguments are missing, the non-blocking command reports the error.
@@ -44,11 +51,11 @@ fn many(kind: Kind, s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], o
 }
 
 fn blmpop(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    many(Kind::Many("LMPOP"), s, c, now, argv, out)
+    bmpop(Kind::Many("LMPOP"), s, c, now, argv, out)
 }
 
 fn bzmpop(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    many(Kind::Many("ZMPOP"), s, c, now, argv, out)
+    bmpop(Kind::Many("ZMPOP"), s, c, now, argv, out)
 }
 
 #[rustfmt::skip]

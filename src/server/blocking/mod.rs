@@ -344,6 +344,6 @@ fn parse_timeout(word: &[u8]) -> Result<Option<Duration>, CommandError> {
         return Err("ERR timeout is out of range".into());
     }
     // A value that underflows to zero is still a timeout.
-    let is_for_ever = parse_f64(word) == Some(0.0);
-    Ok((!is_for_ever).then(|| Duration::from_secs_f64(seconds.max(0.001))))
+    let is_infinite = parse_f64(word) == Some(0.0);
+    Ok((!is_infinite).then(|| Duration::from_secs_f64(seconds.max(0.001))))
 }

@@ -29,17 +29,17 @@ impl Server {
         argv: &[&[u8]],
         out: &mut Writer<'_>,
     ) -> Done {
-        let asked = ReadRequest::parse(argv, group)?;
+        let read_request = ReadRequest::parse(argv, group)?;
         if self.attempt_read(now, session.db, group, argv, out)? {
             return Ok(());
         }
-        let Some(block_ms) = asked.block_ms else {
+        let Some(block_ms) = read_request.block_ms else {
             out.null_array();
             return Ok(());
         };
         let argv = stream_read::resolve_last_ids(argv, |key| self.last_id(now, session.db, key));
         let timeout = (block_ms > 0).then(|| Duration::from_millis(block_ms));
-        let waiting = Waiting { kind: Kind::Read { group }, argv, keys: asked.keys, timeout };
+        let waiting = Waiting { kind: Kind::Read { group }, argv, keys: read_request.keys, timeout };
         self.wait(session, now, waiting, out);
         Ok(())
     }

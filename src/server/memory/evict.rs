@@ -60,7 +60,7 @@ impl Eviction {
     }
 
     /// Updates the time spent above the limit. Called after each slice.
-    fn note_excess(&mut self, now: Instant) {
+    fn update_exceeded_time(&mut self, now: Instant) {
         if self.is_running || self.is_out_of_memory {
             self.exceeded_since.get_or_insert(now);
         } else if let Some(since) = self.exceeded_since.take() {
@@ -152,7 +152,7 @@ impl Server {
     /// limit.
     pub(crate) fn evict(&mut self, now: Now) {
         self.evict_slice(now);
-        self.eviction.note_excess(now.mono);
+        self.eviction.update_exceeded_time(now.mono);
     }
 
     fn evict_slice(&mut self, now: Now) {
@@ -303,7 +303,7 @@ mod tests {
         let mut eviction = Eviction::default();
         for (ms, is_running) in [(10, true), (20, true), (30, false), (40, false), (50, true)] {
             eviction.is_running = is_running;
-            eviction.note_excess(at(ms));
+            eviction.update_exceeded_time(at(ms));
         }
         assert_eq!(eviction.exceeded(at(55)), [5, 25].map(Duration::from_millis));
         eviction.reset_stats();

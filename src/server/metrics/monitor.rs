@@ -63,9 +63,9 @@ impl Server {
 
     pub(crate) fn show_command(&self, now: Now, session: &Session, id: CommandId, argv: &[&[u8]]) {
         let spec = &self.table.entry(id).spec;
-        let administers = catalogue::of_request(argv)
+        let is_admin = catalogue::of_request(argv)
             .is_none_or(|index| catalogue::entries()[index].categories & acl::ADMIN != 0);
-        if !administers && !spec.has(SUPERVISOR) && !spec.has(RUNS_SCRIPT) {
+        if !is_admin && !spec.has(SUPERVISOR) && !spec.has(RUNS_SCRIPT) {
             // A script's session has its caller's address, but MONITOR shows `lua`.
             let source = if session.in_script { "lua".to_owned() } else { client_address(session) };
             self.show(now, session.db, &source, argv);

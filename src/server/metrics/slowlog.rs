@@ -35,20 +35,20 @@ pub struct Entry {
 /// Indexes of the arguments to redact: passwords and ACL user definitions.
 fn secrets(argv: &[&[u8]]) -> Vec<usize> {
     let is = |at: usize, name: &str| argv.get(at).is_some_and(|w| w.eq_ignore_ascii_case(name.as_bytes()));
-    let behind = |from: usize, word: &str, count: usize| {
+    let args_after = |from: usize, word: &str, count: usize| {
         let found = (from..argv.len()).find(|&at| is(at, word));
         found.map_or(Vec::new(), |at| (at + 1..=at + count).collect())
     };
     match argv[0].to_ascii_lowercase().as_slice() {
         b"auth" => (1..argv.len()).collect(),
-        b"hello" => behind(2, "auth", 2),
+        b"hello" => args_after(2, "auth", 2),
         b"acl" if is(1, "setuser") => (2..argv.len()).collect(),
         b"config" if is(1, "set") => {
             let names = (2..argv.len()).step_by(2);
             let secret = names.filter(|&at| directives::is_secret(argv[at]));
             secret.map(|at| at + 1).collect()
         }
-        b"migrate" => [behind(6, "auth", 1), behind(6, "auth2", 2)].concat(),
+        b"migrate" => [args_after(6, "auth", 1), args_after(6, "auth2", 2)].concat(),
         _ => Vec::new(),
     }
 }

@@ -177,7 +177,7 @@ impl Server {
             return refuse_if(is_refused, "LOADING Redis is loading the dataset in memory");
         }
         let is_allowed =
-            self.is_supervision(session, name, argv) || is_allowed_while_busy(command, flags, argv);
+            self.is_supervision_command(session, name, argv) || is_allowed_while_busy(command, flags, argv);
         if is_allowed { Ok(()) } else { Err(self.busy_error()) }
     }
 

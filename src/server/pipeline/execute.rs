@@ -141,7 +141,7 @@ impl Server {
         argv: &[&[u8]],
         out: &mut Writer<'_>,
     ) -> RequestOutcome {
-        if self.hub.is_leaving() && self.waits_for_a_master(session, argv) {
+        if self.hub.is_leaving() && self.must_wait_for_master(session, argv) {
             return RequestOutcome::Paused;
         }
         let id = match self.admit(now, session, argv) {
@@ -161,7 +161,7 @@ impl Server {
             let flags = self.transactions.flags(session.id) | self.flags_of_request(&spec, argv);
             let exempt = session.class == Class::Replica
                 || spec.name == "client"
-                || self.sentinel_passes_pause(session, spec.name, argv);
+                || self.is_exempt_from_pause(session, spec.name, argv);
             if !exempt && self.hub.is_paused(now.mono, flags & (WRITE | MAY_REPLICATE) != 0) {
                 return RequestOutcome::Paused;
             }

@@ -17,7 +17,7 @@ pub struct Propagation {
     pub no_touch: bool,
     /// Inside EXEC: propagated commands are wrapped in MULTI and EXEC.
     pub in_exec: bool,
-    opened: bool,
+    multi_written: bool,
     /// A command called by a script has failed. A caller that reads this flag resets it before running the
     /// script.
     pub(crate) script_call_failed: bool,
@@ -115,8 +115,8 @@ impl Server {
             let targets = capture.targets & TO_REPLICAS;
             return capture.effects.push(Captured::new(db, argv, targets));
         }
-        if self.propagation.in_exec && !self.propagation.opened {
-            self.propagation.opened = true;
+        if self.propagation.in_exec && !self.propagation.multi_written {
+            self.propagation.multi_written = true;
             self.replication.feed(db, &[b"MULTI"]);
         }
         self.replication.feed(db, argv);
@@ -129,7 +129,7 @@ impl Server {
     /// Closes the open MULTI in the replication stream when the role changes inside EXEC, so that the
     /// commands run so far form a complete transaction.
     pub(crate) fn end_exec_for_replicas(&mut self) {
-        if std::mem::take(&mut self.propagation.opened) {
+        if std::mem::take(&mut self.propagation.multi_written) {
             self.replication.stream.control(&[b"EXEC"]);
         }
     }
@@ -137,7 +137,7 @@ impl Server {
     pub(crate) fn end_exec(&mut self, db: usize) {
         self.propagation.in_exec = false;
         self.aof.end_exec();
-        if std::mem::take(&mut self.propagation.opened) {
+        if std::mem::take(&mut self.propagation.multi_written) {
             self.replication.feed(db, &[b"EXEC"]);
         }
     }

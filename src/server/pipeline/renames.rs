@@ -70,7 +70,7 @@ mod tests {
     #[test]
     fn commands_can_be_renamed_disabled_and_swapped() {
         let (table, mut renames) = (Table::new(), Renames::default());
-        let meant = |renames: &Renames, given: &'static str| {
+        let translated = |renames: &Renames, given: &'static str| {
             let mut argv = [given.as_bytes()];
             renames.translate(&mut argv).then(|| String::from_utf8_lossy(argv[0]).into_owned())
         };
@@ -79,11 +79,11 @@ mod tests {
         {
             renames.add(&table, old, new).unwrap();
         }
-        assert_eq!(meant(&renames, "B840FC02").as_deref(), Some("config"));
-        assert_eq!([meant(&renames, "config"), meant(&renames, "FLUSHALL")], [None, None]);
-        assert_eq!(meant(&renames, "GET").as_deref(), Some("set"));
-        assert_eq!(meant(&renames, "set").as_deref(), Some("get"));
-        assert_eq!(meant(&renames, "PING").as_deref(), Some("PING"));
+        assert_eq!(translated(&renames, "B840FC02").as_deref(), Some("config"));
+        assert_eq!([translated(&renames, "config"), translated(&renames, "FLUSHALL")], [None, None]);
+        assert_eq!(translated(&renames, "GET").as_deref(), Some("set"));
+        assert_eq!(translated(&renames, "set").as_deref(), Some("get"));
+        assert_eq!(translated(&renames, "PING").as_deref(), Some("PING"));
         assert!(renames.add(&table, "flushall", "y").is_err(), "the command is disabled");
         assert!(renames.add(&table, "ping", "del").is_err(), "the name is taken");
     }

@@ -11,7 +11,7 @@ pub struct Backlog {
     /// All but the last are full.
     blocks: VecDeque<Vec<u8>>,
     /// Bytes at the front of the first block that were already evicted.
-    passed: usize,
+    evicted_prefix: usize,
     len: usize,
     bytes_max: usize,
     /// Replication offset of the last byte held.
@@ -20,7 +20,7 @@ pub struct Backlog {
 
 impl Backlog {
     pub fn new(bytes_max: usize, end: Offset) -> Self {
-        Backlog { blocks: VecDeque::new(), passed: 0, len: 0, bytes_max: bytes_max.max(1), end }
+        Backlog { blocks: VecDeque::new(), evicted_prefix: 0, len: 0, bytes_max: bytes_max.max(1), end }
     }
 
     pub fn append(&mut self, bytes: &[u8]) {
@@ -51,17 +51,17 @@ impl Backlog {
     fn evict_oldest(&mut self) {
         let over = self.len.saturating_sub(self.bytes_max);
         self.len -= over;
-        self.passed += over;
-        let gone = self.passed / BLOCK_BYTES;
+        self.evicted_prefix += over;
+        let gone = self.evicted_prefix / BLOCK_BYTES;
         self.blocks.drain(..gone);
-        self.passed -= gone * BLOCK_BYTES;
+        self.evicted_prefix -= gone * BLOCK_BYTES;
     }
 
     /// Returns all stream bytes after `offset`, or `None` if some have been evicted or `offset` is beyond the
     /// end of the stream.
     pub fn since(&self, offset: Offset) -> Option<Vec<u8>> {
         let missing = usize::try_from(self.end.checked_sub(offset)?).ok()?;
-        let from = self.passed + self.len.checked_sub(missing)?;
+        let from = self.evicted_prefix + self.len.checked_sub(missing)?;
         let mut bytes = Vec::with_capacity(missing);
         let mut skip = from % BLOCK_BYTES;
         for block in self.blocks.iter().skip(from / BLOCK_BYTES) {

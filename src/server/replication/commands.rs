@@ -282,13 +282,13 @@ impl Server {
             _ if is_fenced => {}
             _ => return Err(NO_MASTER_LINK.into()),
         }
-        let came_from = peer_address(session);
+        let peer = peer_address(session);
         let own_epoch = self.replication.supervision.epoch;
         self.replication.flush(now);
         let fresh_id = ReplId::random(&mut self.rng);
         self.replication.stream.activate(|| fresh_id);
         let Settings { limit, .. } = self.replication.settings;
-        let replica = self.replication.replicas.entry(session.id, &session.outbox, came_from, now.mono);
+        let replica = self.replication.replicas.entry(session.id, &session.outbox, peer, now.mono);
         if replica.is_attached() {
             // Redis ignores a second PSYNC on one connection as well.
             return Ok(());
@@ -302,9 +302,9 @@ impl Server {
         // behind it. A full sync could erase writes that only the replica and the new master have. The
         // replica will soon be given the new master.
         let demoted = own_epoch > 0 && !matches!(self.replication.role, Role::Master);
-        let sent = replica.epoch.is_some_and(|epoch| epoch > 0);
+        let is_assigned = replica.epoch.is_some_and(|epoch| epoch > 0);
         let is_supplied = is_supplying && replica.epoch.is_none_or(|epoch| epoch == own_epoch);
-        if !is_supplied && demoted && sent && resume == Resume::Full {
+        if !is_supplied && demoted && is_assigned && resume == Resume::Full {
             return Err(NO_MASTER_LINK.into());
         }
         if !is_supplied && is_fenced && (replica.epoch != Some(own_epoch) || resume == Resume::Full) {

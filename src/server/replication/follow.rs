@@ -38,9 +38,9 @@ impl Server {
         let Some(upstream) = replication.upstream().filter(|_| self.is_supervised()) else {
             return replication.settings.timeout;
         };
-        let least =
+        let minimum =
             if upstream.stock { replication.settings.ping_period * 3 / 2 } else { STREAM_SILENCE_MIN };
-        replication.supervision.down_after.max(least).min(replication.settings.timeout)
+        replication.supervision.down_after.max(minimum).min(replication.settings.timeout)
     }
 
     /// `None` for a server that has never been supervised.
@@ -86,9 +86,9 @@ impl Server {
         upstream.parser = Parser::default();
         // The master was demoted, and the sentinels that know this may not know about this replica. Ask the
         // former master to list this replica in INFO so that they discover it.
-        let stranded = std::mem::take(&mut upstream.should_announce) && !group.is_empty();
-        upstream.is_announcing = stranded;
-        let (presence_in, is_brief) = (stranded.then_some(group), stranded);
+        let should_announce = std::mem::take(&mut upstream.should_announce) && !group.is_empty();
+        upstream.is_announcing = should_announce;
+        let (presence_in, is_brief) = (should_announce.then_some(group), should_announce);
         let (master, stock_master) = (upstream.master.clone(), upstream.stock);
         Some(HandshakeParams { master, stock_master, presence_in, is_brief, ..common })
     }
@@ -145,7 +145,7 @@ impl Server {
         let known = upstream
             .last_logged
             .as_ref()
-            .is_some_and(|(told, at)| told == why && now.mono.since(*at) < REPEAT_LOG_INTERVAL);
+            .is_some_and(|(logged, at)| logged == why && now.mono.since(*at) < REPEAT_LOG_INTERVAL);
         if !known {
             upstream.last_logged = Some((why.to_owned(), now.mono));
         }

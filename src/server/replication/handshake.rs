@@ -144,7 +144,7 @@ impl Handshake {
                 send_command(&["REPLCONF", "version", env!("CARGO_PKG_VERSION")])
             }
             Step::Version => self.group(),
-            Step::Group => match self.other_group(&text) {
+            Step::Group => match self.group_conflict(&text) {
                 Some(why) => Outcome::Failed(Fault::OtherGroup(why)),
                 None => self.epoch(),
             },
@@ -207,7 +207,7 @@ impl Handshake {
 
     /// Describes the conflict if the reply shows that the master is in another group. Errors other than
     /// WRONGGROUP come from a stock server or an older version, whose group cannot be checked.
-    fn other_group(&self, reply: &str) -> Option<String> {
+    fn group_conflict(&self, reply: &str) -> Option<String> {
         if let Some(why) = reply.strip_prefix("-WRONGGROUP") {
             return Some(format!("WRONGGROUP{why}"));
         }

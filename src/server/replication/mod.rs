@@ -117,7 +117,7 @@ pub struct Replication {
     pub failover: failover::Failover,
     pub presence: Option<presence::Presence>,
     /// Since when this master has had no replicas.
-    alone_since: Option<Instant>,
+    no_replicas_since: Option<Instant>,
     pub freshness: freshness::Freshness,
     /// The data set comes from a completed sync, or this server is or was its master.
     pub synced: bool,
@@ -164,7 +164,7 @@ impl Replication {
             waits: waits::Waits::default(),
             failover: failover::Failover::default(),
             presence: None,
-            alone_since: None,
+            no_replicas_since: None,
             freshness: freshness::Freshness::default(),
             synced: true,
             diverged: None,
@@ -436,15 +436,15 @@ impl Server {
     fn expire_unused_backlog(&mut self, now: Now) {
         let replication = &mut self.replication;
         let ttl = replication.settings.backlog_ttl;
-        let keeps = !matches!(replication.role, Role::Master)
+        let keeps_backlog = !matches!(replication.role, Role::Master)
             || replication.supervision.is_supervised()
             || !replication.replicas.is_empty()
             || !replication.stream.is_active()
             || ttl.is_zero();
-        if keeps {
-            replication.alone_since = None;
-        } else if now.mono.since(*replication.alone_since.get_or_insert(now.mono)) >= ttl {
-            replication.alone_since = None;
+        if keeps_backlog {
+            replication.no_replicas_since = None;
+        } else if now.mono.since(*replication.no_replicas_since.get_or_insert(now.mono)) >= ttl {
+            replication.no_replicas_since = None;
             replication.stream.forget(ReplId::random(&mut self.rng));
             self.log(super::Level::Info, "replication backlog freed: no replicas for repl-backlog-ttl");
         }

@@ -55,8 +55,7 @@ impl Replicas {
         let replica = self.by_session.remove(&session)?;
         self.disconnected_sent_bytes += replica.sent_bytes;
         if let (Some(epoch), Some(fresh_at)) = (replica.epoch, replica.fresh_at) {
-            self.disconnected
-                .retain(|parted| parted.address != replica.address || parted.fresh_at > fresh_at);
+            self.disconnected.retain(|entry| entry.address != replica.address || entry.fresh_at > fresh_at);
             self.disconnected.push(DisconnectedReplica { address: replica.address.clone(), epoch, fresh_at });
             if self.disconnected.len() > DISCONNECTED_MAX {
                 self.disconnected.remove(0);
@@ -159,8 +158,8 @@ impl Replicas {
             let gone = self
                 .disconnected
                 .iter()
-                .filter(|parted| parted.epoch == epoch && parted.address == *member)
-                .map(|parted| parted.fresh_at);
+                .filter(|entry| entry.epoch == epoch && entry.address == *member)
+                .map(|entry| entry.fresh_at);
             moments.extend(here.chain(gone).max());
         }
         moments.sort_unstable_by(|a, b| b.cmp(a));
@@ -237,7 +236,7 @@ impl Replicas {
         timeout: Duration,
         limit: &OutputLimit,
     ) -> Vec<ReplicaDisconnect> {
-        let mut cuts = Vec::new();
+        let mut disconnects = Vec::new();
         for replica in self.by_session.values_mut().filter(|replica| replica.is_attached()) {
             let silent =
                 replica.is_stuck(now, timeout) || (replica.is_online() && now - replica.heard_at > timeout);
@@ -247,10 +246,10 @@ impl Replicas {
             let slow = !silent && replica.check_soft_limit(now, limit);
             if silent || slow {
                 let why = if silent { "was silent for repl-timeout" } else { "does not read fast enough" };
-                cuts.push(ReplicaDisconnect { address: replica.address.clone(), why });
+                disconnects.push(ReplicaDisconnect { address: replica.address.clone(), why });
             }
         }
-        cuts
+        disconnects
     }
 
     /// Ends the stream: online replicas receive all of it and are then disconnected.

@@ -106,19 +106,19 @@ impl Server {
 
     /// Stops all master-only activity. Clients of a supervised master are disconnected so that they ask a
     /// sentinel again, and replies held at the gate are discarded.
-    fn leave_master_role(&mut self, now: Now, cut_off_clients: bool) {
+    fn leave_master_role(&mut self, now: Now, should_disconnect: bool) {
         if !matches!(self.replication.role, Role::Master) {
             return;
         }
         self.end_exec_for_replicas();
         // Executed writes must reach the stream before it ends.
         self.replication.flush(now);
-        self.unblock_all(cut_off_clients);
-        self.resume_held_writes(cut_off_clients);
+        self.unblock_all(should_disconnect);
+        self.resume_held_writes(should_disconnect);
         self.abort_full_sync();
         // A planned switchover waits until the standby has reached the offset that this master reported.
         self.replication.replicas.finish();
-        if cut_off_clients {
+        if should_disconnect {
             self.replication.silence();
             self.disconnect_clients(now);
             // Clients reconnect here until a new master is announced.
@@ -161,7 +161,7 @@ impl Server {
     }
 
     /// Whether the command accesses data and so must wait while the new master is being chosen.
-    pub(crate) fn waits_for_a_master(&self, session: &Session, argv: &[&[u8]]) -> bool {
+    pub(crate) fn must_wait_for_master(&self, session: &Session, argv: &[&[u8]]) -> bool {
         if session.class == Class::Replica || self.replication.supervision.supervisors.contains(&session.id) {
             return false;
         }

@@ -23,7 +23,7 @@ impl SnapshotFraming {
 /// Splits chunks read from the connection into snapshot bytes and stream bytes.
 #[derive(Debug)]
 pub struct SnapshotReceiver {
-    form: SnapshotFraming,
+    framing: SnapshotFraming,
     /// With an EOF mark: the most recent bytes, held back because they may start the mark.
     tail: Vec<u8>,
     received: u64,
@@ -40,7 +40,7 @@ pub struct ReceivedChunk {
 
 impl SnapshotReceiver {
     pub fn new(form: SnapshotFraming) -> Self {
-        SnapshotReceiver { form, tail: Vec::new(), received: 0 }
+        SnapshotReceiver { framing: form, tail: Vec::new(), received: 0 }
     }
 
     /// Snapshot bytes received so far.
@@ -50,14 +50,14 @@ impl SnapshotReceiver {
 
     /// Total size of the snapshot, if announced.
     pub fn total(&self) -> Option<u64> {
-        match self.form {
+        match self.framing {
             SnapshotFraming::Length(length) => Some(length),
             SnapshotFraming::Mark(_) => None,
         }
     }
 
     pub fn take(&mut self, chunk: &[u8]) -> ReceivedChunk {
-        let parts = match &self.form {
+        let parts = match &self.framing {
             SnapshotFraming::Length(length) => {
                 let missing = usize::try_from(length - self.received).unwrap_or(usize::MAX);
                 let cut = missing.min(chunk.len());
@@ -75,8 +75,8 @@ impl SnapshotReceiver {
                         ReceivedChunk { image: std::mem::take(&mut self.tail), rest: Some(rest) }
                     }
                     None => {
-                        let certain = self.tail.len().saturating_sub(MARK_BYTES - 1);
-                        let kept = self.tail.split_off(certain);
+                        let snapshot_len = self.tail.len().saturating_sub(MARK_BYTES - 1);
+                        let kept = self.tail.split_off(snapshot_len);
                         ReceivedChunk { image: std::mem::replace(&mut self.tail, kept), rest: None }
                     }
                 }
@@ -92,9 +92,9 @@ mod tests {
     use super::*;
 
     fn feed(form: SnapshotFraming, bytes: &[u8], step: usize) -> (Vec<u8>, Option<Vec<u8>>) {
-        let (mut arrival, mut image) = (SnapshotReceiver::new(form), Vec::new());
+        let (mut receiver, mut image) = (SnapshotReceiver::new(form), Vec::new());
         for (index, chunk) in bytes.chunks(step).enumerate() {
-            let parts = arrival.take(chunk);
+            let parts = receiver.take(chunk);
             image.extend(parts.image);
             if let Some(mut rest) = parts.rest {
                 rest.extend(bytes.chunks(step).skip(index + 1).flatten());

@@ -68,8 +68,8 @@ impl Upstream {
         // The peer address shown by SLOWLOG and MONITOR. Host names are not resolved for this.
         let ip = master.host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
         let peer = SocketAddr::new(ip, master.port);
-        let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let mut session = Session::new(0, peer, nowhere, Arc::new(Outbox::default()), now);
+        let placeholder_address = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        let mut session = Session::new(0, peer, placeholder_address, Arc::new(Outbox::default()), now);
         session.authenticated = true;
         Upstream {
             master,

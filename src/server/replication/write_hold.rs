@@ -104,10 +104,10 @@ impl Server {
     fn may_write_data(&self, session: &Session, spec: &CommandSpec, argv: &[&[u8]]) -> bool {
         match spec.name {
             "exec" => self.transactions.flags(session.id) & (WRITE | MAY_REPLICATE) != 0,
-            "function" => argv.get(1).is_some_and(|word| {
+            "function" => argv.get(1).is_some_and(|arg| {
                 ["load", "delete", "flush", "restore"]
                     .iter()
-                    .any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
+                    .any(|name| arg.eq_ignore_ascii_case(name.as_bytes()))
             }),
             _ if spec.has(RUNS_SCRIPT) => self.flags_of_request(spec, argv) & MAY_REPLICATE != 0,
             _ => spec.has(WRITE),

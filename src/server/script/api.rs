@@ -53,11 +53,11 @@ fn fail(lua: &Lua, text: &str) -> Raised {
     Ok(Err(Value::Table(convert::error(lua, text.as_bytes())?)))
 }
 
-fn one(value: Value) -> Raised {
+fn single_value(value: Value) -> Raised {
     Ok(Ok(MultiValue::from_vec(vec![value])))
 }
 
-fn ask_with_args(
+fn request_with_args(
     link: &Link,
     args: &MultiValue,
     ask: impl FnOnce(Vec<Vec<u8>>) -> ScriptRequest,
@@ -79,7 +79,7 @@ fn reply_constructor(lua: &Lua, field: &'static str) -> mlua::Result<Function> {
             _ => {
                 let table = lua.create_table_with_capacity(0, 1)?;
                 table.raw_set("err", "ERR wrong number or type of arguments")?;
-                return one(Value::Table(table));
+                return single_value(Value::Table(table));
             }
         };
         let text = match (field, text.split_first()) {
@@ -91,7 +91,7 @@ fn reply_constructor(lua: &Lua, field: &'static str) -> mlua::Result<Function> {
             }
         };
         table.raw_set(field, lua.create_string(text)?)?;
-        one(Value::Table(table))
+        single_value(Value::Table(table))
     })
 }
 
@@ -106,7 +106,7 @@ fn sha1hex(lua: &Lua, args: MultiValue) -> Raised {
         }
         _ => Vec::new(),
     };
-    one(Value::String(lua.create_string(sha1::hex(&text))?))
+    single_value(Value::String(lua.create_string(sha1::hex(&text))?))
 }
 
 fn log(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
@@ -181,10 +181,10 @@ fn set_repl(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
 fn acl_check_cmd(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
     let link = link.clone();
     raising(lua, move |lua, args| {
-        match ask_with_args(&link, &args, |argv| ScriptRequest::Permitted { argv }) {
-            Ok(ScriptResponse::Yes) => one(Value::Boolean(true)),
+        match request_with_args(&link, &args, |argv| ScriptRequest::Permitted { argv }) {
+            Ok(ScriptResponse::Yes) => single_value(Value::Boolean(true)),
             Ok(ScriptResponse::Refused(text)) => fail(lua, &text),
-            Ok(_) => one(Value::Boolean(false)),
+            Ok(_) => single_value(Value::Boolean(false)),
             Err(text) => fail(lua, text),
         }
     })

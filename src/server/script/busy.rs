@@ -34,7 +34,7 @@ impl Server {
     /// Whether this is a sentinel request that is served while a script is suspended. The write lease must
     /// end only by the sentinels' decision (PING gets BUSY, and down-after applies), never because a renewal
     /// was blocked. FOLLOW is excluded, because it would replace the data under the script.
-    pub(crate) fn is_supervision(&self, session: &Session, name: &str, argv: &[&[u8]]) -> bool {
+    pub(crate) fn is_supervision_command(&self, session: &Session, name: &str, argv: &[&[u8]]) -> bool {
         match name {
             "vedette" => argv.get(1).is_some_and(|arg| !arg.eq_ignore_ascii_case(b"follow")),
             "info" | "role" => self.replication.supervision.supervisors.contains(&session.id),
@@ -120,12 +120,12 @@ impl Server {
             self.exec_queue(&mut session, now, rest, 0, out);
             self.hub.put_back(session);
         } else {
-            let mut stand_in = super::detached_session();
-            if let Some(speaker) = &self.scripting.script_session {
-                stand_in.user.clone_from(&speaker.user);
+            let mut detached = super::detached_session();
+            if let Some(script_session) = &self.scripting.script_session {
+                detached.user.clone_from(&script_session.user);
             }
-            stand_in.db = rest.db();
-            self.exec_queue(&mut stand_in, now, rest, 0, out);
+            detached.db = rest.db();
+            self.exec_queue(&mut detached, now, rest, 0, out);
         }
     }
 

@@ -142,8 +142,8 @@ impl Server {
         if needs_multi {
             self.begin_exec();
         }
-        for Captured { db, args: words, targets } in &effects {
-            let argv = words.argv();
+        for Captured { db, args: packed_args, targets } in &effects {
+            let argv = packed_args.argv();
             if targets & TO_REPLICAS != 0 {
                 self.feed_replicas(*db, &argv);
             }

@@ -204,11 +204,11 @@ unsafe fn write_verbatim(state: *mut lua_State, out: &mut Writer<'_>) -> bool {
             lua_pushvalue(state, -2);
             push_field(state, b"format");
             if let (Some(string), Some(format)) = (string, text(state)) {
-                let mut three = [b' '; 3];
-                for (to, from) in three.iter_mut().zip(format) {
+                let mut format_code = [b' '; 3];
+                for (to, from) in format_code.iter_mut().zip(format) {
                     *to = *from;
                 }
-                out.verbatim(three, string);
+                out.verbatim(format_code, string);
                 found = true;
             }
         }

@@ -62,8 +62,8 @@ impl Server {
         let (keys, args) = split_keys(argv)?;
         let machine = self.scripting.machine()?;
         let (function, flags) = machine.program(&digest, text)?;
-        let world = machine.world();
-        lua::set_lists(&world.lua, &world.globals, [(c"KEYS", keys), (c"ARGV", args)])
+        let sandbox = machine.world();
+        lua::set_lists(&sandbox.lua, &sandbox.globals, [(c"KEYS", keys), (c"ARGV", args)])
             .map_err(|error| CommandError::Text(format!("ERR {}", lua::text_of(&error))))?;
         let call =
             Call { kind: Kind::Eval, name: digest, function, args: MultiValue::new(), flags, read_only };
@@ -174,7 +174,7 @@ fn script(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Wri
             if argv.len() > 3 || !how {
                 return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
             }
-            s.scripting.forget_machine();
+            s.scripting.flush_cache();
             out.ok();
         }
         b"kill" if argv.len() != 2 => return arity("kill"),

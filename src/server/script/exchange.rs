@@ -47,7 +47,7 @@ unsafe extern "C-unwind" fn call(state: *mut lua_State) -> c_int {
     // next call, because no script code runs while the values are built.
     unsafe {
         let link = &*lua_touserdata(state, lua_upvalueindex(1)).cast::<Link>();
-        ask(state, link);
+        send_command(state, link);
         lua_settop(state, 0);
         let mut reply = link.reply();
         let failed = reply.first() == Some(&b'-');
@@ -60,7 +60,7 @@ unsafe extern "C-unwind" fn call(state: *mut lua_State) -> c_int {
 }
 
 /// Sends the command to the server. It raises no Lua error, so it may own values.
-unsafe fn ask(state: *mut lua_State, link: &Link) {
+unsafe fn send_command(state: *mut lua_State, link: &Link) {
     let mut exchange = link.take_exchange();
     exchange.words.clear();
     // SAFETY: the arguments are on the stack.
@@ -142,7 +142,7 @@ unsafe fn push(state: *mut lua_State, reply: &mut &[u8]) {
             b'$' | b'*' if rest == b"-1" => lua_pushboolean(state, 0),
             b'$' => push_text(state, bulk(reply, number())),
             b'+' => {
-                field(state, b"ok");
+                push_table_and_key(state, b"ok");
                 push_text(state, rest);
                 lua_rawset(state, -3);
             }
@@ -163,7 +163,7 @@ unsafe fn push(state: *mut lua_State, reply: &mut &[u8]) {
                 }
             }
             b'%' => {
-                field(state, b"map");
+                push_table_and_key(state, b"map");
                 lua_createtable(state, 0, capacity());
                 for _ in 0..number() {
                     push(state, reply);
@@ -173,7 +173,7 @@ unsafe fn push(state: *mut lua_State, reply: &mut &[u8]) {
                 lua_rawset(state, -3);
             }
             b'~' => {
-                field(state, b"set");
+                push_table_and_key(state, b"set");
                 lua_createtable(state, 0, capacity());
                 for _ in 0..number() {
                     push(state, reply);
@@ -184,19 +184,19 @@ unsafe fn push(state: *mut lua_State, reply: &mut &[u8]) {
             }
             b'#' => lua_pushboolean(state, c_int::from(rest == b"t")),
             b',' => {
-                field(state, b"double");
+                push_table_and_key(state, b"double");
                 lua_pushnumber(state, parse_f64(rest).unwrap_or(f64::NAN));
                 lua_rawset(state, -3);
             }
             b'(' => {
-                field(state, b"big_number");
+                push_table_and_key(state, b"big_number");
                 push_text(state, rest);
                 lua_rawset(state, -3);
             }
             b'=' => {
                 let bulk = bulk(reply, number());
                 let (format, text) = bulk.split_at_checked(4).unwrap_or((b"txt:", bulk));
-                field(state, b"verbatim_string");
+                push_table_and_key(state, b"verbatim_string");
                 lua_createtable(state, 0, 2);
                 push_text(state, b"format");
                 push_text(state, &format[..3]);
@@ -212,7 +212,7 @@ unsafe fn push(state: *mut lua_State, reply: &mut &[u8]) {
 }
 
 /// Pushes a new table and a field name. The caller pushes the value.
-unsafe fn field(state: *mut lua_State, name: &[u8]) {
+unsafe fn push_table_and_key(state: *mut lua_State, name: &[u8]) {
     // SAFETY: stack operations only.
     unsafe {
         lua_createtable(state, 0, 1);

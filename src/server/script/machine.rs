@@ -42,7 +42,7 @@ pub enum Step {
 }
 
 pub struct Machine {
-    world: Sandbox,
+    sandbox: Sandbox,
     stack: Option<DefaultStack>,
     running: Option<Running>,
     /// Cached EVAL scripts, by digest.
@@ -57,7 +57,7 @@ unsafe impl Send for Machine {}
 impl Machine {
     pub fn new(world: Sandbox) -> std::io::Result<Self> {
         Ok(Machine {
-            world,
+            sandbox: world,
             stack: Some(DefaultStack::new(STACK_BYTES)?),
             running: None,
             programs: BTreeMap::new(),
@@ -65,12 +65,12 @@ impl Machine {
     }
 
     pub fn world(&self) -> &Sandbox {
-        &self.world
+        &self.sandbox
     }
 
     /// Compiles source text, or returns the parser's error. Bytecode is rejected.
     pub fn compile(&self, name: &str, text: &[u8]) -> Result<Function, String> {
-        let lua = &self.world.lua;
+        let lua = &self.sandbox.lua;
         // The Lua 5.1 parser does not protect the chunk name from garbage collection (CVE-2025-49844).
         lua.gc_stop();
         let function = lua.load(text).set_name(name).set_mode(mlua::chunk::ChunkMode::Text).into_function();
@@ -88,14 +88,14 @@ impl Machine {
     /// Starts a script and runs it until its first request.
     pub fn start(&mut self, function: Function, args: MultiValue) -> Result<Step, String> {
         debug_assert!(self.running.is_none());
-        super::lua::reset_hook(&self.world.lua).map_err(|error| super::lua::text_of(&error))?;
+        super::lua::reset_hook(&self.sandbox.lua).map_err(|error| super::lua::text_of(&error))?;
         let stack = match self.stack.take() {
             Some(stack) => stack,
             None => DefaultStack::new(STACK_BYTES)
                 .map_err(|error| format!("ERR cannot allocate the stack for a script: {error}"))?,
         };
-        let (guard, handler) = (self.world.guard.clone(), self.world.handler.clone());
-        let link = self.world.link.clone();
+        let (guard, handler) = (self.sandbox.guard.clone(), self.sandbox.handler.clone());
+        let link = self.sandbox.link.clone();
         let running = Coroutine::with_stack(
             stack,
             move |yielder: &super::channel::ScriptYielder, _: ScriptResponse| {
@@ -133,13 +133,13 @@ impl Machine {
         if self.used_bytes() > super::sandbox::MEMORY_BYTES_MAX / 4 {
             // Collect twice, because objects with finalizers are freed in the second cycle. Finalizer errors
             // are ignored.
-            let _ = self.world.lua.gc_collect();
-            let _ = self.world.lua.gc_collect();
+            let _ = self.sandbox.lua.gc_collect();
+            let _ = self.sandbox.lua.gc_collect();
         }
     }
 
     pub fn used_bytes(&self) -> usize {
-        self.world.lua.used_memory()
+        self.sandbox.lua.used_memory()
     }
 }
 

@@ -72,8 +72,9 @@ impl Default for Scripting {
 
 /// A session without a connection.
 fn detached_session() -> Box<Session> {
-    let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let mut session = Session::new(0, nowhere, nowhere, Arc::new(Outbox::default()), Instant::ZERO);
+    let placeholder_address = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let mut session =
+        Session::new(0, placeholder_address, placeholder_address, Arc::new(Outbox::default()), Instant::ZERO);
     session.authenticated = true;
     Box::new(session)
 }
@@ -103,7 +104,7 @@ impl Scripting {
     }
 
     /// Drops all cached scripts. The `math.random` sequence continues, as in Redis.
-    fn forget_machine(&mut self) {
+    fn flush_cache(&mut self) {
         if let Some(machine) = self.machine.take() {
             self.random_state = machine.world().chance.get();
         }
@@ -112,11 +113,11 @@ impl Scripting {
     /// The machine for EVAL, created on first use.
     fn machine(&mut self) -> Result<&mut Machine, CommandError> {
         if self.machine.is_none() {
-            let world = sandbox::build(|_, _| Ok(())).map_err(|error| {
+            let sandbox = sandbox::build(|_, _| Ok(())).map_err(|error| {
                 CommandError::Text(format!("ERR cannot initialize Lua for scripts: {}", lua::text_of(&error)))
             })?;
-            world.chance.set(self.random_state);
-            let machine = Machine::new(world).map_err(|error| {
+            sandbox.chance.set(self.random_state);
+            let machine = Machine::new(sandbox).map_err(|error| {
                 CommandError::Text(format!("ERR cannot allocate the stack for scripts: {error}"))
             })?;
             self.machine = Some(Box::new(machine));

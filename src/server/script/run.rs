@@ -142,11 +142,11 @@ impl Server {
     ) -> Option<Outcome> {
         let mut step = first;
         loop {
-            let ask = match step {
+            let request = match step {
                 Step::Ends(outcome) => return Some(outcome),
-                Step::Asks(ask) => ask,
+                Step::Asks(request) => request,
             };
-            let answer = match ask {
+            let response = match request {
                 ScriptRequest::Call(mut exchange) => {
                     exchange.reply.clear();
                     exchange.reply.shrink_to(REPLY_BYTES_KEPT);
@@ -183,7 +183,7 @@ impl Server {
                     ScriptResponse::Yes
                 }
             };
-            step = run.machine.resume(answer);
+            step = run.machine.resume(response);
         }
     }
 

@@ -65,7 +65,7 @@ pub fn build(more: impl FnOnce(&Lua, &Table) -> mlua::Result<()>) -> mlua::Resul
     let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, options)?;
     let link = Rc::new(Link::default());
     let stock = lua.globals();
-    let chance = random::install(&lua, &stock.raw_get("math")?)?;
+    let random_state = random::install(&lua, &stock.raw_get("math")?)?;
     lua::patch(&lua, &stock)?;
     libraries::install(&lua)?;
     let proxies = ReadonlyProxies::new(&lua)?;
@@ -99,7 +99,7 @@ pub fn build(more: impl FnOnce(&Lua, &Table) -> mlua::Result<()>) -> mlua::Resul
     lua::set_hook(&lua, &link)?;
     lua.set_memory_limit(MEMORY_BYTES_MAX)?;
     let guard = lua::guard(&lua)?;
-    Ok(Sandbox { lua, globals, guard, handler, link, chance })
+    Ok(Sandbox { lua, globals, guard, handler, link, chance: random_state })
 }
 
 fn proxy_if_table(lua: &Lua, proxies: &ReadonlyProxies, value: Value) -> mlua::Result<Value> {

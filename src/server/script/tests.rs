@@ -56,8 +56,8 @@ impl Fixture {
 
 #[test]
 fn sandbox_is_isolated_and_immutable() {
-    let mut bench = Fixture::new();
-    let id = bench.connect();
+    let mut fixture = Fixture::new();
+    let id = fixture.connect();
     for (script, want) in [
         // CVE-2022-0543: the package library gives access to the operating system.
         ("return package.loadlib('x', 'y')", "nonexistent global variable 'package'"),
@@ -102,7 +102,7 @@ fn sandbox_is_isolated_and_immutable() {
         ("local t = {} for i = 1, 1e9 do t[i] = (i .. ','):rep(200000) end", "not enough memory"),
         ("local function f() return f() + 1 end return f()", "stack overflow"),
     ] {
-        let reply = bench.eval(id, script);
+        let reply = fixture.eval(id, script);
         assert!(reply.contains(want), "{script}: {reply}");
     }
     // The scripts above left the environment unchanged.
@@ -117,15 +117,15 @@ fn sandbox_is_isolated_and_immutable() {
         ),
         ("return #{unpack({1, 2, 3})}", ":3\r\n"),
     ] {
-        assert_eq!(bench.eval(id, script), want, "{script}");
+        assert_eq!(fixture.eval(id, script), want, "{script}");
     }
 }
 
 /// CVE-2025-49844 and CVE-2024-46981: garbage collection forced during parsing.
 #[test]
 fn forced_garbage_collection_is_safe() {
-    let mut bench = Fixture::new();
-    let id = bench.connect();
+    let mut fixture = Fixture::new();
+    let id = fixture.connect();
     let script = "
         collectgarbage('stop') collectgarbage('setpause', 1) collectgarbage('setstepmul', 1000000)
         local made = {}
@@ -138,91 +138,94 @@ fn forced_garbage_collection_is_safe() {
         local co = coroutine.wrap(function() while true do coroutine.yield(collectgarbage('count') > 0) end end)
         for i = 1, 100 do co() end
         return loadstring('return 7')()";
-    assert_eq!(bench.eval(id, script), ":7\r\n");
+    assert_eq!(fixture.eval(id, script), ":7\r\n");
     for _ in 0..50 {
-        bench.send(id, &[b"SCRIPT", b"FLUSH"]);
-        assert_eq!(bench.eval(id, "return #('x'):rep(100000)"), ":100000\r\n");
+        fixture.send(id, &[b"SCRIPT", b"FLUSH"]);
+        assert_eq!(fixture.eval(id, "return #('x'):rep(100000)"), ":100000\r\n");
     }
 }
 
 #[test]
 fn long_script_is_suspended_and_others_get_busy() {
-    let mut bench = Fixture::new();
-    bench.server.config.scripts.busy_reply_threshold_ms = 5;
-    let (caller, other) = (bench.connect(), bench.connect());
+    let mut fixture = Fixture::new();
+    fixture.server.config.scripts.busy_reply_threshold_ms = 5;
+    let (caller, other) = (fixture.connect(), fixture.connect());
     let script = b"local n = 0 while true do pcall(function() n = n + 1 end) end";
-    let (reply, stop) = bench.send(caller, &[b"EVAL", script, b"0"]);
+    let (reply, stop) = fixture.send(caller, &[b"EVAL", script, b"0"]);
     assert_eq!((reply.as_str(), stop), ("", Stop::Blocked));
-    let (reply, _) = bench.send(other, &[b"GET", b"a"]);
+    let (reply, _) = fixture.send(other, &[b"GET", b"a"]);
     assert_eq!(
         reply,
         "-BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.\r\n"
     );
-    assert!(bench.send(other, &[b"PING"]).0.starts_with("-BUSY"));
-    assert!(bench.send(other, &[b"EVAL", b"return 1", b"0"]).0.starts_with("-BUSY"));
-    bench.tick();
-    assert!(bench.server.scripting.is_busy());
-    assert_eq!(bench.send(other, &[b"SCRIPT", b"KILL"]).0, "+OK\r\n");
-    bench.tick();
-    assert!(!bench.server.scripting.is_busy(), "pcall must not catch the kill");
-    let end = bench.received(caller);
+    assert!(fixture.send(other, &[b"PING"]).0.starts_with("-BUSY"));
+    assert!(fixture.send(other, &[b"EVAL", b"return 1", b"0"]).0.starts_with("-BUSY"));
+    fixture.tick();
+    assert!(fixture.server.scripting.is_busy());
+    assert_eq!(fixture.send(other, &[b"SCRIPT", b"KILL"]).0, "+OK\r\n");
+    fixture.tick();
+    assert!(!fixture.server.scripting.is_busy(), "pcall must not catch the kill");
+    let end = fixture.received(caller);
     assert!(end.starts_with("-ERR Script killed by user with SCRIPT KILL... script: "), "{end}");
-    assert_eq!(bench.eval(other, "return 1"), ":1\r\n");
-    assert_eq!(bench.send(other, &[b"SCRIPT", b"KILL"]).0, "-NOTBUSY No scripts in execution right now.\r\n");
+    assert_eq!(fixture.eval(other, "return 1"), ":1\r\n");
+    assert_eq!(
+        fixture.send(other, &[b"SCRIPT", b"KILL"]).0,
+        "-NOTBUSY No scripts in execution right now.\r\n"
+    );
 }
 
 #[test]
 fn script_that_wrote_is_unkillable_and_completes() {
-    let mut bench = Fixture::new();
-    bench.server.config.scripts.busy_reply_threshold_ms = 5;
-    let (caller, other) = (bench.connect(), bench.connect());
+    let mut fixture = Fixture::new();
+    fixture.server.config.scripts.busy_reply_threshold_ms = 5;
+    let (caller, other) = (fixture.connect(), fixture.connect());
     let script = b"redis.call('set', 'a', 1) for i = 1, 3e6 do end redis.call('incr', 'a') return 'done'";
-    assert_eq!(bench.send(caller, &[b"EVAL", script, b"0"]).1, Stop::Blocked);
-    assert!(bench.send(other, &[b"SCRIPT", b"KILL"]).0.starts_with("-UNKILLABLE"));
-    assert_eq!(bench.server.propagation.writes, 1);
+    assert_eq!(fixture.send(caller, &[b"EVAL", script, b"0"]).1, Stop::Blocked);
+    assert!(fixture.send(other, &[b"SCRIPT", b"KILL"]).0.starts_with("-UNKILLABLE"));
+    assert_eq!(fixture.server.propagation.writes, 1);
     for _ in 0..1000 {
-        if !bench.server.scripting.is_busy() {
+        if !fixture.server.scripting.is_busy() {
             break;
         }
-        bench.tick();
+        fixture.tick();
     }
-    assert_eq!(bench.received(caller), "$4\r\ndone\r\n");
-    assert_eq!(bench.send(other, &[b"GET", b"a"]).0, "$1\r\n2\r\n");
+    assert_eq!(fixture.received(caller), "$4\r\ndone\r\n");
+    assert_eq!(fixture.send(other, &[b"GET", b"a"]).0, "$1\r\n2\r\n");
 }
 
 #[test]
 fn errors_name_script_and_line() {
-    let mut bench = Fixture::new();
-    let id = bench.connect();
+    let mut fixture = Fixture::new();
+    let id = fixture.connect();
     let digest = crate::stdx::sha1::hex(b"\n\nreturn redis.call('nope')");
     assert_eq!(
-        bench.eval(id, "\n\nreturn redis.call('nope')"),
+        fixture.eval(id, "\n\nreturn redis.call('nope')"),
         format!("-ERR Unknown Redis command called from script script: {digest}, on @user_script:3.\r\n")
     );
-    let reply = bench.eval(id, "local a = nil\nreturn a.b");
+    let reply = fixture.eval(id, "local a = nil\nreturn a.b");
     assert!(reply.starts_with("-ERR user_script:2: attempt to index local 'a' (a nil value)"), "{reply}");
     assert!(reply.ends_with("on @user_script:2.\r\n"), "{reply}");
 }
 
 #[test]
 fn sort_by_nosort_is_deterministic_in_scripts() {
-    let mut bench = Fixture::new();
-    let id = bench.connect();
-    bench.send(id, &[b"SADD", b"s", b"pear", b"apple", b"fig"]);
+    let mut fixture = Fixture::new();
+    let id = fixture.connect();
+    fixture.send(id, &[b"SADD", b"s", b"pear", b"apple", b"fig"]);
     let all = "*3\r\n$5\r\napple\r\n$3\r\nfig\r\n$4\r\npear\r\n";
-    assert_eq!(bench.eval(id, "return redis.call('SORT', 's', 'BY', 'nosort')"), all);
-    assert_eq!(bench.eval(id, "return redis.call('SORT_RO', 's', 'BY', 'nosort')"), all);
+    assert_eq!(fixture.eval(id, "return redis.call('SORT', 's', 'BY', 'nosort')"), all);
+    assert_eq!(fixture.eval(id, "return redis.call('SORT_RO', 's', 'BY', 'nosort')"), all);
 }
 
 /// The expected counts are those of redis-server 7.0.15.
 #[test]
 fn errors_of_scripts_are_counted_once() {
-    let mut bench = Fixture::new();
-    let id = bench.connect();
+    let mut fixture = Fixture::new();
+    let id = fixture.connect();
     let mut counts = |script: &str| {
-        bench.send(id, &[b"CONFIG", b"RESETSTAT"]);
-        bench.eval(id, script);
-        let info = bench.send(id, &[b"INFO", b"errorstats", b"commandstats"]).0;
+        fixture.send(id, &[b"CONFIG", b"RESETSTAT"]);
+        fixture.eval(id, script);
+        let info = fixture.send(id, &[b"INFO", b"errorstats", b"commandstats"]).0;
         let line =
             |name: &str| info.lines().find_map(|line| line.strip_prefix(name)).unwrap_or("").to_owned();
         let eval = line("cmdstat_eval:");
@@ -240,12 +243,12 @@ fn errors_of_scripts_are_counted_once() {
 /// The cache must not be limited by the 8000 references that `mlua` can hold.
 #[test]
 fn script_cache_has_no_entry_limit() {
-    let mut bench = Fixture::new();
-    let id = bench.connect();
+    let mut fixture = Fixture::new();
+    let id = fixture.connect();
     for number in 0..9000 {
-        assert_eq!(bench.eval(id, &format!("return {number}")), format!(":{number}\r\n"));
+        assert_eq!(fixture.eval(id, &format!("return {number}")), format!(":{number}\r\n"));
     }
-    assert_eq!(bench.eval(id, "return 17"), ":17\r\n");
-    let whole = bench.eval(id, "local t = {} for i = 1, 30000 do t[i] = 'v' .. i end return t");
+    assert_eq!(fixture.eval(id, "return 17"), ":17\r\n");
+    let whole = fixture.eval(id, "local t = {} for i = 1, 30000 do t[i] = 'v' .. i end return t");
     assert!(whole.starts_with("*30000\r\n") && whole.ends_with("$6\r\nv30000\r\n"));
 }

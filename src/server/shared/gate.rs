@@ -36,7 +36,7 @@ pub struct Gate {
     /// Incremented when earlier replies must never be sent: on demotion or fencing.
     generation: AtomicU64,
     /// The required [`Durability`].
-    needs: AtomicU8,
+    required_durability: AtomicU8,
     /// AOF position written to the kernel.
     written: AtomicU64,
     /// AOF position synced to disk.
@@ -49,7 +49,7 @@ impl Default for Gate {
         Gate {
             deadline_us: AtomicU64::new(UNSUPERVISED),
             generation: AtomicU64::new(0),
-            needs: AtomicU8::new(Durability::Nothing as u8),
+            required_durability: AtomicU8::new(Durability::Nothing as u8),
             written: AtomicU64::new(0),
             durable: AtomicU64::new(0),
             wakers: Mutex::default(),
@@ -92,7 +92,7 @@ impl Gate {
 
     /// Sets the durability that acknowledgements wait for.
     pub fn require(&self, durability: Durability) {
-        if self.needs.swap(durability as u8, Ordering::AcqRel) != durability as u8 {
+        if self.required_durability.swap(durability as u8, Ordering::AcqRel) != durability as u8 {
             self.wake();
         }
     }
@@ -100,7 +100,7 @@ impl Gate {
     /// Records that the AOF is written to the kernel up to `position`.
     pub fn kernel_reached(&self, position: u64) {
         self.written.fetch_max(position, Ordering::AcqRel);
-        if self.needs.load(Ordering::Acquire) == Durability::Written as u8 {
+        if self.required_durability.load(Ordering::Acquire) == Durability::Written as u8 {
             self.wake();
         }
     }
@@ -109,14 +109,14 @@ impl Gate {
     pub fn disk_reached(&self, position: u64) {
         self.durable.fetch_max(position, Ordering::AcqRel);
         self.written.fetch_max(position, Ordering::AcqRel);
-        if self.needs.load(Ordering::Acquire) != Durability::Nothing as u8 {
+        if self.required_durability.load(Ordering::Acquire) != Durability::Nothing as u8 {
             self.wake();
         }
     }
 
     /// The decision for a reply whose write is not yet durable enough, or `None` if it is.
     fn pending_durability(&self, hold: Hold) -> Option<GateDecision> {
-        match self.needs.load(Ordering::Acquire) {
+        match self.required_durability.load(Ordering::Acquire) {
             needs if needs == Durability::Synced as u8 => {
                 (self.durable() < hold.logged).then_some(GateDecision::Wait)
             }

@@ -11,8 +11,8 @@ pub struct Fork {
 }
 
 /// The host argument of REPLICAOF and VEDETTE FOLLOW.
-pub(crate) fn master_host(word: &[u8]) -> Result<&str, CommandError> {
-    let host = std::str::from_utf8(word).ok().filter(|host| Address::is_valid_host(host));
+pub(crate) fn master_host(arg: &[u8]) -> Result<&str, CommandError> {
+    let host = std::str::from_utf8(arg).ok().filter(|host| Address::is_valid_host(host));
     host.ok_or_else(|| {
         "ERR Invalid master host: expected a host name or an IP address, without port or brackets".into()
     })

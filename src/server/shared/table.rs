@@ -38,7 +38,7 @@ pub enum LookupError {
 }
 
 impl Entry {
-    fn slot_of(&self, argv: &[&[u8]]) -> Option<CommandId> {
+    fn subcommand_slot(&self, argv: &[&[u8]]) -> Option<CommandId> {
         let arg = argv.get(1)?;
         let is_named = |subcommand: &Command| arg.eq_ignore_ascii_case(subcommand.short_name().as_bytes());
         self.subcommands.iter().position(is_named).map(|at| self.first_subcommand + at)
@@ -98,7 +98,7 @@ impl Table {
         if entry.subcommands.is_empty() || argv.len() < 2 {
             return Ok(());
         }
-        let slot = entry.slot_of(argv).ok_or(LookupError::UnknownSubcommand)?;
+        let slot = entry.subcommand_slot(argv).ok_or(LookupError::UnknownSubcommand)?;
         let CommandSpec { name, arity, .. } = entry.subcommands[slot - entry.first_subcommand].spec;
         if arity.accepts(argv.len()) { Ok(()) } else { Err(LookupError::Arity(slot, name)) }
     }
@@ -107,7 +107,7 @@ impl Table {
     #[inline]
     pub fn slot(&self, id: CommandId, argv: &[&[u8]]) -> CommandId {
         let entry = &self.entries[id];
-        if entry.subcommands.is_empty() { id } else { entry.slot_of(argv).unwrap_or(id) }
+        if entry.subcommands.is_empty() { id } else { entry.subcommand_slot(argv).unwrap_or(id) }
     }
 
     /// Number of statistics slots.

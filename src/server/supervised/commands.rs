@@ -47,8 +47,8 @@ fn split_option<'a, 'b>(argv: Args<'a, 'b>, name: &[u8]) -> (Args<'a, 'b>, Optio
     }
 }
 
-fn parse_down_after(word: &str) -> Result<Duration, CommandError> {
-    let ms = word
+fn parse_down_after(arg: &str) -> Result<Duration, CommandError> {
+    let ms = arg
         .parse()
         .ok()
         .filter(|ms| *ms > 0)
@@ -75,9 +75,9 @@ fn vedette(
         return server.release(session, now, None, out);
     }
     server.replication.supervision.supervisors.insert(session.id);
-    let word = |index: usize| std::str::from_utf8(argv[index]).map_err(|_| CommandError::Syntax);
+    let arg = |index: usize| std::str::from_utf8(argv[index]).map_err(|_| CommandError::Syntax);
     let number = |index: usize| -> Result<u64, CommandError> {
-        word(index)?.parse().map_err(|_| CommandError::NotInteger)
+        arg(index)?.parse().map_err(|_| CommandError::NotInteger)
     };
     if argv.len() < 4 {
         return Err(CommandError::Arity("vedette".into()));
@@ -87,7 +87,7 @@ fn vedette(
         group_id.map(|id| GroupId::parse(id).ok_or("ERR group id must be 32 hex digits")).transpose()?;
     let (argv, down_after) = split_option(argv, b"DOWNAFTER");
     let down_after = down_after.map(parse_down_after).transpose()?;
-    let (group, epoch) = (word(2)?.to_owned(), number(3)?);
+    let (group, epoch) = (arg(2)?.to_owned(), number(3)?);
     if epoch > EPOCH_MAX {
         return Err(CommandError::Text(format!("ERR epoch must be at most {EPOCH_MAX}")));
     }
@@ -107,7 +107,7 @@ fn vedette(
         return Err(refusal);
     }
     if is_drill {
-        let words: Result<Vec<&str>, _> = (4..argv.len()).map(word).collect();
+        let words: Result<Vec<&str>, _> = (4..argv.len()).map(arg).collect();
         super::drill::drill(server, session, &group, epoch, &words?)?;
         out.ok();
         return Ok(());
@@ -119,7 +119,7 @@ fn vedette(
                 return Err(CommandError::Syntax);
             }
             let members: Result<Vec<Address>, _> =
-                word(8)?.split(',').filter(|text| !text.is_empty()).map(str::parse).collect();
+                arg(8)?.split(',').filter(|text| !text.is_empty()).map(str::parse).collect();
             let members = members
                 .ok()
                 .filter(|members| members.iter().all(|member| Address::is_valid_host(&member.host)))
@@ -152,7 +152,7 @@ fn vedette(
                         rest += 1;
                     }
                     b"FORK" if rest + 2 < argv.len() => {
-                        let history = ReplId::parse(word(rest + 1)?).ok_or(CommandError::Syntax)?;
+                        let history = ReplId::parse(arg(rest + 1)?).ok_or(CommandError::Syntax)?;
                         fork = Some(Fork { history, offset: number(rest + 2)? });
                         rest += 3;
                     }
@@ -297,13 +297,13 @@ impl Server {
 
     /// Handles the result of a state file write, then executes and answers the pending order.
     pub(crate) fn on_state_persisted(&mut self, now: Now, ticket: u64, result: Result<(), String>) {
-        if self.release_stored(ticket, &result) {
+        if self.complete_release(ticket, &result) {
             return;
         }
         let Some(request) = self.replication.orders.pending.remove(&ticket) else {
             self.retry_group_id_if(result.is_err(), now);
-            if let Err(why) = result {
-                self.log(Level::Error, format!("cannot write the state file: {why}"));
+            if let Err(reason) = result {
+                self.log(Level::Error, format!("cannot write the state file: {reason}"));
             }
             return;
         };
@@ -311,14 +311,14 @@ impl Server {
         let is_first = self.replication.supervision.epoch == 0;
         let reply = match result {
             // Without a state file, a restarted server would not know that it is supervised.
-            Err(why) if is_first => {
-                self.log(Level::Error, format!("cannot write the state file: {why}"));
-                Err(CommandError::Text(format!("ERR cannot write the state file: {why}")))
+            Err(reason) if is_first => {
+                self.log(Level::Error, format!("cannot write the state file: {reason}"));
+                Err(CommandError::Text(format!("ERR cannot write the state file: {reason}")))
             }
             result => {
-                if let Err(why) = &result {
+                if let Err(reason) = &result {
                     let text = format!(
-                        "cannot write the state file: {why}; the order is executed, but will not survive a \
+                        "cannot write the state file: {reason}; the order is executed, but will not survive a \
                          restart"
                     );
                     self.log(Level::Error, text);

@@ -40,8 +40,8 @@ impl GroupIdentity {
 
     /// `None` for any other reply line: the server has no group, or does not know the option.
     pub(crate) fn from_reply(line: &str) -> Option<Self> {
-        let mut words = line.strip_prefix("+GROUP ")?.split(' ');
-        GroupIdentity::parse(words.next()?, words.next())
+        let mut tokens = line.strip_prefix("+GROUP ")?.split(' ');
+        GroupIdentity::parse(tokens.next()?, tokens.next())
     }
 
     /// The error that a server of this group gives to a server or sentinel of another group.

@@ -40,8 +40,10 @@ impl Server {
     pub(crate) fn request_lease_if_due(&mut self, now: Instant) {
         let replication = &self.replication;
         let Some(lessor) = replication.supervision.lessor else { return };
-        let lasts = replication.vouched_until().since(now);
-        if replication.is_replica() || lasts >= lease::lease_request_threshold(replication.supervision.ttl) {
+        let remaining = replication.vouched_until().since(now);
+        if replication.is_replica()
+            || remaining >= lease::lease_request_threshold(replication.supervision.ttl)
+        {
             return;
         }
         let Some(session) = self.hub.session_mut(lessor) else { return };
@@ -62,8 +64,8 @@ impl Server {
         out.integer(now.as_millis() as i64);
         out.integer(supervision.epoch as i64);
         let by_replicas = now < supervision.by_replicas(&replication.fresh_members());
-        let vouched = by_replicas || now < replication.vouched_until();
-        out.integer(i64::from(vouched) + i64::from(by_replicas));
+        let has_lease = by_replicas || now < replication.vouched_until();
+        out.integer(i64::from(has_lease) + i64::from(by_replicas));
         out.integer(supervision.set_version as i64);
     }
 }

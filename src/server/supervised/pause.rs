@@ -6,9 +6,10 @@ use crate::session::Session;
 
 impl Server {
     /// Whether a sentinel's command is exempt from the pause. None of these commands changes the data set.
-    pub(crate) fn sentinel_passes_pause(&self, session: &Session, name: &str, argv: &[&[u8]]) -> bool {
+    pub(crate) fn is_exempt_from_pause(&self, session: &Session, name: &str, argv: &[&[u8]]) -> bool {
         let is_probe = matches!(name, "ping" | "info") && session.name.starts_with("sentinel-");
         // A sentinel sends AUTH before it sets its client name, so AUTH is exempt for every client.
-        self.is_supervised() && (is_probe || name == "auth" || self.is_supervision(session, name, argv))
+        self.is_supervised()
+            && (is_probe || name == "auth" || self.is_supervision_command(session, name, argv))
     }
 }

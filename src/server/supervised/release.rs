@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 /// How long delayed orders of the removed group are refused. They are not refused permanently, because a new
 /// fleet starts at low epochs again and may derive the same group id.
-const LATE_ORDERS_FOR: Duration = Duration::from_secs(5);
+const LATE_ORDER_WINDOW: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 struct RemovedGroup {
@@ -93,7 +93,7 @@ impl Server {
         let replication = &mut self.replication;
         let node = replication.supervision.node.clone();
         let id = std::mem::replace(&mut replication.supervision, Supervision::new(node)).group_id;
-        let until = now.mono + LATE_ORDERS_FOR;
+        let until = now.mono + LATE_ORDER_WINDOW;
         replication.releases.removed =
             epoch.map(|epoch| RemovedGroup { name: name.clone(), id, epoch, until });
         replication.open_gate();
@@ -131,15 +131,16 @@ impl Server {
     }
 
     /// Replies to the RELEASE with this ticket. Returns false if the ticket does not belong to a release.
-    pub(super) fn release_stored(&mut self, ticket: u64, result: &Result<(), String>) -> bool {
+    pub(super) fn complete_release(&mut self, ticket: u64, result: &Result<(), String>) -> bool {
         let Some(session) = self.replication.releases.waiting.remove(&ticket) else { return false };
         let mut reply = Vec::new();
         let mut out = Writer::new(&mut reply, Protocol::Resp2);
         match result {
             Ok(()) => out.ok(),
-            Err(why) => {
-                let text =
-                    format!("released only until the next restart: {why}; remove vedette-PORT.state by hand");
+            Err(reason) => {
+                let text = format!(
+                    "released only until the next restart: {reason}; remove vedette-PORT.state by hand"
+                );
                 out.error(&format!("ERR {}", crate::stdx::text::one_line(&text)));
                 self.log(Level::Error, text);
             }

@@ -66,7 +66,7 @@ impl Server {
             self.log(Level::Info, "another server is master now; shutting down");
             return false;
         }
-        if let Some(reason) = self.why_no_switchover(now, wait) {
+        if let Some(reason) = self.switchover_abort_reason(now, wait) {
             self.log(Level::Warning, format!("shutting down without a completed switchover: {reason}"));
             return false;
         }
@@ -77,7 +77,7 @@ impl Server {
         true
     }
 
-    fn why_no_switchover(&self, now: Instant, wait: &SwitchoverWait) -> Option<&'static str> {
+    fn switchover_abort_reason(&self, now: Instant, wait: &SwitchoverWait) -> Option<&'static str> {
         let replication = &self.replication;
         let last_order = replication.supervision.last_order_at.max(wait.started);
         Some(if wait.declined {

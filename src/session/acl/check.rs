@@ -86,8 +86,9 @@ impl Hub {
         }
         let option = names_keys_by_pattern(argv)?;
         let user = self.auth.acl.user(&session.user)?;
-        let may = user.allows_key_patterns(catalogue::of_request(argv), argv, keys());
-        (!may).then(|| format!("ERR {option} option of SORT denied due to insufficient ACL permissions."))
+        let is_allowed = user.allows_key_patterns(catalogue::of_request(argv), argv, keys());
+        (!is_allowed)
+            .then(|| format!("ERR {option} option of SORT denied due to insufficient ACL permissions."))
     }
 
     /// Records a denial in ACL LOG.
@@ -98,17 +99,17 @@ impl Hub {
             _ => "toplevel",
         };
         let client = crate::session::client::line(session, now.mono).trim_end().to_owned();
-        self.note(session.user.clone(), now.wall, reason, context, object, client);
+        self.add_acl_log_entry(session.user.clone(), now.wall, reason, context, object, client);
     }
 
     /// Records a failed authentication in ACL LOG, under the attempted user name.
     pub fn note_failed_login(&mut self, session: &Session, now: Now, user: &[u8], object: &[u8]) {
         let name = String::from_utf8_lossy(&user[..user.len().min(128)]).into_owned();
         let client = crate::session::client::line(session, now.mono).trim_end().to_owned();
-        self.note(name, now.wall, Reason::Auth, "toplevel", object.to_vec(), client);
+        self.add_acl_log_entry(name, now.wall, Reason::Auth, "toplevel", object.to_vec(), client);
     }
 
-    fn note(
+    fn add_acl_log_entry(
         &mut self,
         user: String,
         at: Wall,
@@ -136,13 +137,13 @@ impl Hub {
                     || session.patterns.iter().any(|pattern| !user.allows_channel(pattern, true))
             }
         };
-        let doomed: Vec<SessionId> =
+        let to_close: Vec<SessionId> =
             self.others().filter(|session| forbidden(session)).map(|session| session.id).collect();
         if forbidden(running) {
             running.outbox.close(Close::AfterFlush);
             running.close = true;
         }
-        self.close_where(|session| doomed.contains(&session.id));
+        self.close_where(|session| to_close.contains(&session.id));
     }
 
     /// Completes ACL LOAD or ACL SAVE after the daemon's file I/O. Returns the result for the client.
@@ -153,7 +154,7 @@ impl Hub {
     ) -> Result<(), String> {
         match (order, result) {
             (super::Order::Load, Ok(text)) => {
-                self.auth.acl.load(&text, "aclfile").map_err(|why| format!("ERR {why}"))?;
+                self.auth.acl.load(&text, "aclfile").map_err(|reason| format!("ERR {reason}"))?;
                 let gone: Vec<SessionId> = self
                     .others()
                     .filter(|session| self.auth.acl.user(&session.user).is_none())
@@ -163,7 +164,7 @@ impl Hub {
                 Ok(())
             }
             (super::Order::Save { .. }, Ok(_)) => Ok(()),
-            (_, Err(why)) => Err(format!("ERR cannot access the ACL file: {why}")),
+            (_, Err(reason)) => Err(format!("ERR cannot access the ACL file: {reason}")),
         }
     }
 }

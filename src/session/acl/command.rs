@@ -101,8 +101,8 @@ fn acl(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &mut
     Ok(())
 }
 
-fn text(word: &[u8]) -> String {
-    String::from_utf8_lossy(word).into_owned()
+fn text(arg: &[u8]) -> String {
+    String::from_utf8_lossy(arg).into_owned()
 }
 
 fn error(why: String) -> SessionError {
@@ -162,7 +162,7 @@ fn genpass(hub: &Hub, bits: Option<&[u8]>, out: &mut Writer<'_>) -> Done {
     let bad = "ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096";
     let bits = match bits {
         None => 256,
-        Some(word) => Some(parse_i64(word).ok_or("ERR value is not an integer or out of range")?)
+        Some(arg) => Some(parse_i64(arg).ok_or("ERR value is not an integer or out of range")?)
             .filter(|bits| (1..=GENPASS_BITS_MAX).contains(bits))
             .ok_or(bad)?,
     };
@@ -203,7 +203,7 @@ fn dry_run(hub: &Hub, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     match user.denies(Some(index), argv, &keys) {
         None => out.ok(),
         Some(denied) => {
-            let shown = |at: usize| argv.get(at).map(|word| text(word)).unwrap_or_default();
+            let shown = |at: usize| argv.get(at).map(|arg| text(arg)).unwrap_or_default();
             let message = match denied {
                 Denied::Command => format!(
                     "This user has no permissions to run the '{}' command",
@@ -220,17 +220,17 @@ fn dry_run(hub: &Hub, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-fn log(hub: &mut Hub, word: Option<&[u8]>, now: Now, out: &mut Writer<'_>) -> Done {
+fn log(hub: &mut Hub, arg: Option<&[u8]>, now: Now, out: &mut Writer<'_>) -> Done {
     let log = &mut hub.auth.acl.log;
-    let count = match word {
+    let count = match arg {
         None => 10,
-        Some(word) if word.eq_ignore_ascii_case(b"reset") => {
+        Some(arg) if arg.eq_ignore_ascii_case(b"reset") => {
             log.entries.clear();
             out.ok();
             return Ok(());
         }
-        Some(word) => {
-            let count = parse_i64(word).ok_or(SessionError::NotInteger)?;
+        Some(arg) => {
+            let count = parse_i64(arg).ok_or(SessionError::NotInteger)?;
             usize::try_from(count).unwrap_or(0)
         }
     };

@@ -5,7 +5,7 @@ use crate::stdx::time::{Duration, Wall};
 use std::collections::VecDeque;
 
 /// Identical denials within this interval share one entry.
-const SAME_WITHIN: Duration = Duration::from_secs(60);
+const GROUPING_WINDOW: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
@@ -64,7 +64,8 @@ impl Log {
                 && known.context == entry.context
                 && known.user == entry.user
                 && known.object == entry.object
-                && entry.at.as_millis().saturating_sub(known.at.as_millis()) < SAME_WITHIN.as_millis() as u64
+                && entry.at.as_millis().saturating_sub(known.at.as_millis())
+                    < GROUPING_WINDOW.as_millis() as u64
         };
         if let Some(at) = self.entries.iter().position(same)
             && let Some(mut known) = self.entries.remove(at)

@@ -137,8 +137,8 @@ impl Acl {
     pub fn define<'a>(&mut self, lines: impl IntoIterator<Item = &'a str>) -> Result<(), String> {
         let mut seen: Vec<String> = Vec::new();
         for line in lines {
-            let words = split(line);
-            let (name, rules) = words.split_first().ok_or("a user needs a name")?;
+            let tokens = split(line);
+            let (name, rules) = tokens.split_first().ok_or("a user needs a name")?;
             let name = String::from_utf8_lossy(name).into_owned();
             if seen.contains(&name) {
                 return Err(format!(

@@ -91,7 +91,7 @@ impl Selector {
                     if self.all_channels {
                         return Err(RuleError::AfterAllChannels);
                     }
-                    printable(pattern)?;
+                    check_printable(pattern)?;
                     if !self.channels.iter().any(|known| known == pattern) {
                         self.channels.push(pattern.to_vec());
                     }
@@ -129,7 +129,7 @@ impl Selector {
         if self.all_keys {
             return Err(RuleError::AfterAllKeys);
         }
-        printable(pattern)?;
+        check_printable(pattern)?;
         match self.keys.iter_mut().find(|known| known.pattern == pattern) {
             Some(known) => known.access |= access,
             None => self.keys.push(KeyPattern { pattern: pattern.to_vec(), access }),
@@ -178,16 +178,16 @@ impl Selector {
             let known = &rule[1..];
             known != name && !known.strip_prefix(name).is_some_and(|rest| rest.starts_with('|'))
         });
-        let (before, arguments) = self.replay();
+        let (before, arguments) = self.evaluate_rules();
         self.rules.push(format!("{}{name}", if adds { '+' } else { '-' }));
-        let after = self.replay();
+        let after = self.evaluate_rules();
         if after == (before, arguments.clone()) {
             self.rules.pop();
         }
         (self.allowed, self.first_arguments) = after;
     }
 
-    fn replay(&self) -> ([u64; WORDS], BTreeMap<usize, Vec<Vec<u8>>>) {
+    fn evaluate_rules(&self) -> ([u64; WORDS], BTreeMap<usize, Vec<Vec<u8>>>) {
         let mut allowed = [if self.all_commands { u64::MAX } else { 0 }; WORDS];
         let mut arguments: BTreeMap<usize, Vec<Vec<u8>>> = BTreeMap::new();
         for rule in &self.rules {
@@ -223,9 +223,7 @@ impl Selector {
         }
         let firsts = self.first_arguments.get(&index);
         let first = argv.get(1);
-        firsts
-            .zip(first)
-            .is_some_and(|(list, word)| list.iter().any(|known| word.eq_ignore_ascii_case(known)))
+        firsts.zip(first).is_some_and(|(list, arg)| list.iter().any(|known| arg.eq_ignore_ascii_case(known)))
     }
 
     pub fn allows_key(&self, key: &[u8], access: Access) -> bool {
@@ -320,7 +318,7 @@ impl Selector {
 }
 
 /// Rejects patterns that an ACL file cannot represent.
-fn printable(pattern: &[u8]) -> Result<(), RuleError> {
+fn check_printable(pattern: &[u8]) -> Result<(), RuleError> {
     let bad = |byte: &u8| byte.is_ascii_whitespace() || *byte == 0;
     if pattern.iter().any(bad) || std::str::from_utf8(pattern).is_err() {
         return Err(RuleError::Syntax);

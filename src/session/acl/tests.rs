@@ -99,7 +99,7 @@ fn acl_file_loads_atomically() {
     acl.load("# team\nuser default off\nuser ann on >a ~* +@all\n", "users.acl").unwrap();
     assert!(acl.default_needs_password());
     let text = acl.text();
-    for (bad, says) in [
+    for (bad, expected) in [
         ("user x +nothing", "users.acl:1: user 'x': Error in rule '+nothing': Unknown command"),
         ("user a on\nuser a off", "users.acl:2: duplicate user 'a'"),
         ("ann on", "users.acl:1: line should start with user"),
@@ -107,7 +107,7 @@ fn acl_file_loads_atomically() {
         ("user x <hunter2", "does not exist"),
     ] {
         let error = acl.load(bad, "users.acl").unwrap_err();
-        assert!(error.contains(says) && !error.contains("hunter2"), "{error}");
+        assert!(error.contains(expected) && !error.contains("hunter2"), "{error}");
         assert_eq!(acl.text(), text, "nothing changed");
     }
     let mut again = Acl::default();

@@ -7,11 +7,11 @@ use crate::stdx::number::parse_i64;
 
 type Done = Result<(), SessionError>;
 
-const MODE_KEPT: &str = "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with a different mode.";
-const OPTION_KEPT: &str = "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.";
+const BCAST_SWITCH_ERROR: &str = "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with a different mode.";
+const OPT_MODE_SWITCH_ERROR: &str = "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.";
 
-fn is(word: &[u8], name: &str) -> bool {
-    word.eq_ignore_ascii_case(name.as_bytes())
+fn is(arg: &[u8], name: &str) -> bool {
+    arg.eq_ignore_ascii_case(name.as_bytes())
 }
 
 /// CLIENT TRACKING. `args` starts with ON or OFF.
@@ -63,7 +63,7 @@ pub fn tracking(hub: &mut Hub, session: &mut Session, args: &[&[u8]], out: &mut 
     }
     let current = hub.tracking.trackers.get(&session.id);
     if current.is_some_and(|tracker| tracker.mode.broadcast != mode.broadcast) {
-        return Err(MODE_KEPT.into());
+        return Err(BCAST_SWITCH_ERROR.into());
     }
     if mode.broadcast && (mode.opt_in || mode.opt_out) {
         return Err("ERR OPTIN and OPTOUT are not compatible with BCAST".into());
@@ -73,7 +73,7 @@ pub fn tracking(hub: &mut Hub, session: &mut Session, args: &[&[u8]], out: &mut 
     }
     let switches = |now: Mode| mode.opt_in && now.opt_out || mode.opt_out && now.opt_in;
     if current.is_some_and(|tracker| switches(tracker.mode)) {
-        return Err(OPTION_KEPT.into());
+        return Err(OPT_MODE_SWITCH_ERROR.into());
     }
     if mode.broadcast {
         check_overlaps(current.into_iter().flat_map(|tracker| tracker.prefixes.iter()), &prefixes)?;
@@ -104,12 +104,12 @@ fn check_overlaps<'a>(known: impl Iterator<Item = &'a Box<[u8]>>, given: &[&[u8]
     Ok(())
 }
 
-pub fn caching(hub: &mut Hub, session: &Session, word: &[u8], out: &mut Writer<'_>) -> Done {
+pub fn caching(hub: &mut Hub, session: &Session, arg: &[u8], out: &mut Writer<'_>) -> Done {
     let tracker = hub.tracking.trackers.get_mut(&session.id);
     let tracker = tracker.ok_or("ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled")?;
-    let (fits, refusal) = if is(word, "yes") {
+    let (fits, refusal) = if is(arg, "yes") {
         (tracker.mode.opt_in, "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
-    } else if is(word, "no") {
+    } else if is(arg, "no") {
         (tracker.mode.opt_out, "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
     } else {
         return Err(SessionError::Syntax);
@@ -135,7 +135,7 @@ pub fn info(hub: &Hub, session: &Session, out: &mut Writer<'_>) {
             flag(mode.opt_out, "optout"),
             flag(mode.opt_out && tracker.caching, "caching-no"),
             flag(mode.no_loop, "noloop"),
-            flag(tracker.is_broken, "broken_redirect"),
+            flag(tracker.is_redirect_broken, "broken_redirect"),
         ];
         flags.extend(more.into_iter().flatten());
     }

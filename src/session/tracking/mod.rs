@@ -35,7 +35,7 @@ struct Tracker {
     mode: Mode,
     /// The session that receives this tracker's invalidation messages.
     redirect: Option<(SessionId, Arc<Outbox>)>,
-    is_broken: bool,
+    is_redirect_broken: bool,
     /// CLIENT CACHING was sent for the next command.
     caching: bool,
     prefixes: BTreeSet<Key>,
@@ -103,11 +103,11 @@ impl Tracking {
             protocol: session.protocol,
             mode,
             redirect: None,
-            is_broken: false,
+            is_redirect_broken: false,
             caching: false,
             prefixes: BTreeSet::new(),
         });
-        (tracker.mode, tracker.redirect, tracker.is_broken) = (mode, redirect, false);
+        (tracker.mode, tracker.redirect, tracker.is_redirect_broken) = (mode, redirect, false);
         if mode.broadcast {
             let all: &[&[u8]] = if prefixes.is_empty() { &[b""] } else { prefixes };
             for &prefix in all {
@@ -180,7 +180,7 @@ impl Tracking {
         match self.trackers.get(&id) {
             None => ("", -1),
             Some(tracker) => {
-                let flags = match (tracker.is_broken, tracker.mode.broadcast) {
+                let flags = match (tracker.is_redirect_broken, tracker.mode.broadcast) {
                     (false, false) => "t",
                     (false, true) => "tB",
                     (true, false) => "tR",
@@ -300,22 +300,22 @@ impl Hub {
     fn push_invalidation(&mut self, id: SessionId, payload: &[u8]) {
         let bytes_max = self.settings.output_bytes_max(super::Class::PubSub);
         let Some(tracker) = self.tracking.trackers.get_mut(&id) else { return };
-        let (outbox, protocol, listens) = match &tracker.redirect {
+        let (outbox, protocol, is_subscribed) = match &tracker.redirect {
             None => (tracker.outbox.clone(), tracker.protocol, false),
             Some((target, outbox)) => {
-                let facts = match (self.sessions.get(target), self.running) {
+                let target_state = match (self.sessions.get(target), self.running) {
                     // A client that sent QUIT receives nothing more, even if its connection is still open.
                     (Some(Some(session)), _) if session.has_left() => None,
                     (Some(Some(session)), _) => Some((session.protocol, session.is_subscribed())),
-                    (Some(None), Some((running, protocol, listens))) if running == *target => {
-                        Some((protocol, listens))
+                    (Some(None), Some((running, protocol, is_subscribed))) if running == *target => {
+                        Some((protocol, is_subscribed))
                     }
                     _ => None,
                 };
-                match facts {
-                    Some((protocol, listens)) => (outbox.clone(), protocol, listens),
+                match target_state {
+                    Some((protocol, is_subscribed)) => (outbox.clone(), protocol, is_subscribed),
                     None => {
-                        tracker.is_broken = true;
+                        tracker.is_redirect_broken = true;
                         if tracker.protocol == Protocol::Resp3 {
                             let mut bytes = Vec::new();
                             let mut writer = Writer::new(&mut bytes, Protocol::Resp3);
@@ -334,7 +334,7 @@ impl Hub {
         if protocol == Protocol::Resp3 {
             writer.push(2);
             writer.bulk(b"invalidate");
-        } else if listens {
+        } else if is_subscribed {
             writer.push(3);
             writer.bulk(b"message");
             writer.bulk(CHANNEL);

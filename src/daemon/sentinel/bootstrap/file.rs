@@ -42,9 +42,9 @@ impl Directory {
         raft_log::exists(&self.path)
     }
 
-    pub(super) fn save(&self, kept: &BootstrapState) -> Result<(), String> {
+    pub(super) fn save(&self, state: &BootstrapState) -> Result<(), String> {
         let path = self.path.join(FILE);
-        let text = serde_json::to_vec_pretty(kept).unwrap_or_default();
+        let text = serde_json::to_vec_pretty(state).unwrap_or_default();
         atomic_file::replace(&path, &text).map_err(|error| {
             format!("{} cannot be written: {error}; check the free disk space", path.display())
         })
@@ -86,9 +86,9 @@ mod tests {
         let directory = Directory::open(dir.path()).unwrap();
         assert!(Directory::open(dir.path()).err().unwrap().contains("in use by another process"));
         let promised = vec![BootstrapPeer { run_id: "a".into(), address: Address::new("h", 1) }];
-        let kept = BootstrapState { run_id: "a".into(), promised, founded: true };
-        directory.save(&kept).unwrap();
-        assert_eq!(read(dir.path()).unwrap(), Some(kept));
+        let state = BootstrapState { run_id: "a".into(), promised, founded: true };
+        directory.save(&state).unwrap();
+        assert_eq!(read(dir.path()).unwrap(), Some(state));
         std::fs::write(dir.path().join(FILE), "{").unwrap();
         assert!(read(dir.path()).unwrap_err().to_string().contains("damaged"));
     }

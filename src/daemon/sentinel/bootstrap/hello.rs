@@ -68,18 +68,18 @@ async fn exchange_hellos(
         return Ok(());
     }
     let reply = subscriber.call(&["SUBSCRIBE", CHANNEL], DEADLINE).await.map_err(|e| e.to_string())?;
-    refused("SUBSCRIBE", &reply)?;
+    check_reply("SUBSCRIBE", &reply)?;
     let mut publish_at = Instant::now();
     loop {
-        let founder = own.borrow().clone();
-        if let Some(founder) = founder
+        let own_peer = own.borrow().clone();
+        if let Some(own_peer) = own_peer
             && publish_at <= Instant::now()
         {
             publish_at = Instant::now() + PUBLISH_INTERVAL;
-            let line = hello::line(&founder, &master.group, &master.address);
+            let line = hello::line(&own_peer, &master.group, &master.address);
             let reply =
                 publisher.call(&["PUBLISH", CHANNEL, &line], DEADLINE).await.map_err(|e| e.to_string())?;
-            refused("PUBLISH", &reply)?;
+            check_reply("PUBLISH", &reply)?;
             if last_state.as_ref() != Some(&None) {
                 *last_state = Some(None);
                 let state = HelloEvent::State { group: master.group.clone(), error: None };
@@ -116,6 +116,6 @@ async fn connect(master: &Master) -> Result<(Client, IpAddr), String> {
     Ok((client, local.to_canonical()))
 }
 
-fn refused(what: &str, reply: &Reply) -> Result<(), String> {
+fn check_reply(what: &str, reply: &Reply) -> Result<(), String> {
     reply.error().map_or(Ok(()), |error| Err(format!("{what} is refused: {error}")))
 }

@@ -69,8 +69,8 @@ pub(super) async fn bootstrap(
         return Ok(true);
     }
     let directory = Directory::open(&config.dir).map_err(Fatal::Failed)?;
-    let kept = match file::read(&config.dir)? {
-        Some(kept) => kept,
+    let stored_state = match file::read(&config.dir)? {
+        Some(stored_state) => stored_state,
         None if directory.has_raft_log() => {
             return Err(Fatal::Failed(format!(
                 "{} holds the log of a sentinel whose fleet already exists, so there is nothing to \
@@ -80,17 +80,17 @@ pub(super) async fn bootstrap(
             )));
         }
         None => {
-            let kept = BootstrapState { run_id: new_run_id()?, ..BootstrapState::default() };
-            directory.save(&kept).map_err(Fatal::Failed)?;
-            kept
+            let stored_state = BootstrapState { run_id: new_run_id()?, ..BootstrapState::default() };
+            directory.save(&stored_state).map_err(Fatal::Failed)?;
+            stored_state
         }
     };
-    let kept = if kept.founded {
-        kept
+    let stored_state = if stored_state.founded {
+        stored_state
     } else {
-        let phase = BootstrapPhase::start(config, expect, tls, secrets, kept, directory, logger)?;
+        let phase = BootstrapPhase::start(config, expect, tls, secrets, stored_state, directory, logger)?;
         match phase.run(io).await? {
-            Outcome::Founded(kept) => kept,
+            Outcome::Bootstrapped(stored_state) => stored_state,
             Outcome::Joins { id, member, own } => {
                 info!(logger, "found an existing fleet; joining it"; "id" => id, "member" => %member);
                 late_join::configure(config, id, Some(own.host));
@@ -100,7 +100,7 @@ pub(super) async fn bootstrap(
             Outcome::Stopped => return Ok(false),
         }
     };
-    take_voters(config, &kept)?;
+    apply_voters(config, &stored_state)?;
     // The sentinel may have moved since bootstrap, so the current configuration takes precedence.
     let previous = config.own_peer().map(|own| own.address.host.clone());
     let now = (search::current_host(config, previous).await, port(config));
@@ -118,14 +118,14 @@ pub(super) fn load_stored_membership(config: &mut SentinelConfig) -> Result<(), 
     }
     if let Some(id) = late_join::stored_id(&config.dir)? {
         late_join::configure(config, id, None);
-    } else if let Some(kept) = file::read(&config.dir)?.filter(|kept| kept.founded) {
-        take_voters(config, &kept)?;
+    } else if let Some(stored_state) = file::read(&config.dir)?.filter(|stored_state| stored_state.founded) {
+        apply_voters(config, &stored_state)?;
     }
     Ok(())
 }
 
-fn take_voters(config: &mut SentinelConfig, kept: &BootstrapState) -> Result<(), Fatal> {
-    let Some((id, voters)) = kept.voters() else {
+fn apply_voters(config: &mut SentinelConfig, stored_state: &BootstrapState) -> Result<(), Fatal> {
+    let Some((id, voters)) = stored_state.voters() else {
         return Err(Fatal::Failed(format!(
             "{}: founding.json does not list this sentinel",
             config.dir.display()
@@ -139,10 +139,13 @@ fn take_voters(config: &mut SentinelConfig, kept: &BootstrapState) -> Result<(),
 /// The reply of a sentinel in an existing fleet to a bootstrap query.
 pub(super) fn statement(core: &Sentinel) -> Vec<u8> {
     let config = core.config();
-    let kept = file::read(&config.dir).ok().flatten().filter(|kept| kept.founded);
-    let run_id = kept.as_ref().map_or_else(|| core.identity().run_id.clone(), |kept| kept.run_id.clone());
+    let stored_state = file::read(&config.dir).ok().flatten().filter(|stored_state| stored_state.founded);
+    let run_id = stored_state
+        .as_ref()
+        .map_or_else(|| core.identity().run_id.clone(), |stored_state| stored_state.run_id.clone());
     let next = core.ledger().membership.next_id().max(config.id + 1);
-    let stage = kept.map_or(Stage::Stands, |kept| Stage::Founded { set: kept.promised });
+    let stage =
+        stored_state.map_or(Stage::Stands, |stored_state| Stage::Founded { set: stored_state.promised });
     let statement = Statement {
         version: VERSION,
         who: BootstrapPeer { run_id, address: core.address().clone() },
@@ -174,7 +177,7 @@ fn port(config: &SentinelConfig) -> u16 {
 }
 
 enum Outcome {
-    Founded(BootstrapState),
+    Bootstrapped(BootstrapState),
     /// A fleet exists, and its leader `member` assigned this id.
     Joins {
         id: NodeId,
@@ -202,7 +205,7 @@ enum QueryEvent {
 struct BootstrapPhase {
     expect: usize,
     config: SentinelConfig,
-    kept: BootstrapState,
+    state: BootstrapState,
     directory: Directory,
     logger: Logger,
     transport: PeerTransport,
@@ -225,7 +228,7 @@ impl BootstrapPhase {
         expect: usize,
         tls: &TlsContext,
         secrets: &Secrets,
-        kept: BootstrapState,
+        stored_state: BootstrapState,
         directory: Directory,
         logger: &Logger,
     ) -> Result<Self, Fatal> {
@@ -246,20 +249,20 @@ impl BootstrapPhase {
         let identity = PeerIdentity {
             cluster: String::new(),
             id: peer_link::id_of_asker(random_u64()?),
-            uuid: kept.run_id.clone(),
-            run_id: kept.run_id.clone(),
+            uuid: stored_state.run_id.clone(),
+            run_id: stored_state.run_id.clone(),
             address: None,
             log_version: LOG_VERSION,
         };
         info!(logger, "bootstrapping: waiting until {} sentinels of these masters see each other", expect;
-            "run_id" => &kept.run_id);
+            "run_id" => &stored_state.run_id);
         Ok(BootstrapPhase {
             expect,
             config: config.clone(),
-            kept,
+            state: stored_state,
             directory,
             logger: logger.clone(),
-            transport: tls.peer_way(),
+            transport: tls.peer_transport(),
             secret: start::cluster_secret(secrets)?,
             identity,
             core: None,
@@ -281,7 +284,7 @@ impl BootstrapPhase {
         if let Some(host) = configured_host(&self.config) {
             self.begin(Address::new(host, port(&self.config)));
         }
-        while !self.kept.founded {
+        while !self.state.founded {
             notifier.beat(clock::now().mono);
             while self.tasks.try_join_next().is_some() {}
             tokio::select! {
@@ -296,7 +299,7 @@ impl BootstrapPhase {
                     QueryEvent::Answered { address, answer } => self.input(Input::Answered { address, answer })?,
                     QueryEvent::IdAssigned { id, member } => {
                         // A sentinel that has made a bootstrap promise gets its ID from that bootstrap.
-                        if let Some(own) = self.identity.address.clone().filter(|_| self.kept.promised.is_empty()) {
+                        if let Some(own) = self.identity.address.clone().filter(|_| self.state.promised.is_empty()) {
                             return Ok(Outcome::Joins { id, member, own });
                         }
                     }
@@ -305,12 +308,12 @@ impl BootstrapPhase {
                 _ = tick.tick() => self.input(Input::Tick)?,
             }
         }
-        Ok(Outcome::Founded(self.kept))
+        Ok(Outcome::Bootstrapped(self.state))
     }
 
     fn begin(&mut self, address: Address) {
         let groups = self.config.masters.iter().map(|master| master.name.clone()).collect();
-        let core = Bootstrap::new(address, self.expect, groups, self.kept.clone(), clock::now().mono);
+        let core = Bootstrap::new(address, self.expect, groups, self.state.clone(), clock::now().mono);
         self.identity.address = Some(core.own().address.clone());
         self.statement.send_replace(core.statement().encode());
         self.own.send_replace(Some(core.own().clone()));
@@ -342,9 +345,9 @@ impl BootstrapPhase {
         core.handle(clock::now().mono, input, &mut actions);
         for action in actions {
             match action {
-                Action::Keep(kept) => {
-                    self.directory.save(&kept).map_err(Fatal::Failed)?;
-                    self.kept = kept;
+                Action::Keep(stored_state) => {
+                    self.directory.save(&stored_state).map_err(Fatal::Failed)?;
+                    self.state = stored_state;
                 }
                 Action::Tell(sentence) => warn!(self.logger, "{}", sentence),
                 Action::Founded => info!(self.logger, "bootstrap complete"; "sentinels" => self.expect),
@@ -361,7 +364,7 @@ impl BootstrapPhase {
         let (transport, identity, secret) =
             (self.transport.clone(), self.identity.clone(), self.secret.clone());
         let (statement, queries) = (self.statement.subscribe(), self.query_sender.clone());
-        let (may_join, announced) = (self.kept.promised.is_empty(), self.config.announce_ip.is_some());
+        let (may_join, announced) = (self.state.promised.is_empty(), self.config.announce_ip.is_some());
         self.tasks.spawn(async move {
             let ours = statement.borrow().clone();
             let answer = match peer_link::ask(&address, &transport, &identity, &secret, &ours).await {

@@ -46,7 +46,7 @@ impl PeerSearch {
         let configured = config.masters.iter().map(|master| (&master.name, &master.address));
         let committed = ledger.groups.values().map(|group| (&group.name, &group.master));
         let servers: BTreeSet<_> = configured.chain(committed).collect();
-        let (_, founder) = watch::channel(Some(BootstrapPeer {
+        let (_, own_peer) = watch::channel(Some(BootstrapPeer {
             run_id: core.identity().run_id.clone(),
             address: own.clone(),
         }));
@@ -55,10 +55,10 @@ impl PeerSearch {
         for (group, address) in servers.into_iter().take(SERVERS_MAX) {
             let (auth, route) = (secrets.masters.get(group).cloned(), tls.route(group));
             let master = Master { group: group.clone(), address: address.clone(), auth, route };
-            let (founder, sender) = (founder.clone(), sender.clone());
+            let (own_peer, sender) = (own_peer.clone(), sender.clone());
             tasks.spawn(async move {
                 tokio::time::sleep(SEARCH_DELAY).await;
-                hello::run_hello_channel(master, founder, sender).await;
+                hello::run_hello_channel(master, own_peer, sender).await;
             });
         }
         Some(PeerSearch { own, hello_events: received, _tasks: tasks })

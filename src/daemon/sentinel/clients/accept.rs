@@ -35,7 +35,7 @@ pub(crate) struct NewClient {
 pub(crate) async fn accept(
     listener: TcpListener,
     tls: Option<Arc<Acceptor>>,
-    silent: Arc<Semaphore>,
+    pending_permits: Arc<Semaphore>,
     clients: mpsc::Sender<NewClient>,
     peers: mpsc::Sender<Stream>,
     logger: Logger,
@@ -60,7 +60,7 @@ pub(crate) async fn accept(
             }
         };
         keep_alive(&stream, KEEPALIVE);
-        let Ok(silent_permit) = silent.clone().try_acquire_owned() else { continue };
+        let Ok(pending_permit) = pending_permits.clone().try_acquire_owned() else { continue };
         let handshake_permit = tls.is_some().then(|| handshakes.clone().try_acquire_owned());
         if matches!(handshake_permit, Some(Err(_))) {
             continue;
@@ -71,7 +71,7 @@ pub(crate) async fn accept(
             let greeted =
                 timeout(FIRST_BYTE_TIMEOUT, handshake(stream, tls, handshake_permit.and_then(Result::ok)))
                     .await;
-            drop(silent_permit);
+            drop(pending_permit);
             match greeted {
                 Ok(Ok((stream, Some(PEER_BYTE)))) => drop(peers.send(stream).await),
                 Ok(Ok((stream, Some(_)))) => drop(clients.send(NewClient { stream, from }).await),
@@ -103,10 +103,10 @@ async fn handshake(
 /// Sends the refusal to a client and closes the connection.
 pub(crate) fn refuse(mut stream: Stream, refusal: String) {
     tokio::spawn(async move {
-        let say = async {
+        let send = async {
             stream.write_all(refusal.as_bytes()).await?;
             stream.shutdown().await
         };
-        let _ = timeout(REFUSAL_WRITE_TIMEOUT, say).await;
+        let _ = timeout(REFUSAL_WRITE_TIMEOUT, send).await;
     });
 }

@@ -15,7 +15,7 @@ use crate::stdx::time::Now;
 use std::sync::Arc;
 
 impl Shell {
-    pub(crate) fn client(&mut self, arrived: Arrived) -> Result<(), Fatal> {
+    pub(crate) fn handle_client_input(&mut self, arrived: Arrived) -> Result<(), Fatal> {
         let (id, count) = match arrived {
             Arrived::Bytes { id, count } => (id, count),
             Arrived::End { id } => {
@@ -26,16 +26,17 @@ impl Shell {
         let now = clock::now();
         let mut requests = Vec::new();
         let Shell { core, cache, clients, hooks, alert_status, served, .. } = self;
-        let mut source = reply_cache::answers(core, cache, now, self.started, clients, hooks, alert_status);
+        let mut source =
+            reply_cache::reply_source(core, cache, now, self.started, clients, hooks, alert_status);
         clients.feed(now, id, served.bytes(count), &mut source, &mut requests);
         served.answer(id);
         self.execute_client_requests(now, requests)
     }
 
     /// Borrows the reply source and the clients at the same time.
-    pub(crate) fn answers(&mut self, now: Now) -> (ReplySource<'_>, &mut Clients) {
+    pub(crate) fn source_and_clients(&mut self, now: Now) -> (ReplySource<'_>, &mut Clients) {
         let Shell { core, cache, clients, hooks, alert_status, .. } = self;
-        let answers = reply_cache::answers(core, cache, now, self.started, clients, hooks, alert_status);
+        let answers = reply_cache::reply_source(core, cache, now, self.started, clients, hooks, alert_status);
         (answers, &mut self.clients)
     }
 
@@ -46,11 +47,11 @@ impl Shell {
         if has_quorum {
             self.cache.last_quorum_contact = now.mono;
         }
-        if self.clients.holds_any()
+        if self.clients.has_held_clients()
             && (has_quorum || now.mono >= self.cache.last_quorum_contact + QUORUM_WAIT_MAX)
         {
             let mut requests = Vec::new();
-            let (mut source, clients) = self.answers(now);
+            let (mut source, clients) = self.source_and_clients(now);
             clients.answer_held(now, &mut source, &mut requests);
             self.execute_client_requests(now, requests)?;
         }
@@ -92,7 +93,7 @@ impl Shell {
                         self.secrets.users = Some(Secret::new(text));
                     }
                     let mut more = Vec::new();
-                    let (mut source, clients) = self.answers(now);
+                    let (mut source, clients) = self.source_and_clients(now);
                     clients.respond(now, session, &answer, &mut source, &mut more);
                     self.execute_client_requests(now, more)?;
                 }

@@ -48,7 +48,7 @@ mod tests {
     use std::time::Duration;
 
     #[tokio::test]
-    async fn payloads_name_addresses_and_leave_groups_alone() {
+    async fn payload_hostnames_are_resolved_but_group_names_are_not() {
         let lookup = |_: String| -> Found { Box::pin(async { Ok(vec![[10, 0, 0, 7].into()]) }) };
         let names = Names::new(Box::new(lookup), Box::new(|_, _, _| ()), Duration::from_secs(60));
         names.find("redis-a").await.unwrap();

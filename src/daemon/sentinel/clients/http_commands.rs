@@ -76,7 +76,7 @@ impl Shell {
         let mut out = Vec::new();
         // Every action names one group or `*`. A snapshot of all groups would cost too much per request.
         let group = request.words.get(2).and_then(|name| self.core.ledger().group(name));
-        let facts = self.core.facts_about(now.mono, api::ProcessFacts::default(), group);
+        let facts = self.core.snapshot_of_groups(now.mono, api::ProcessFacts::default(), group);
         let outcome = api::execute(&facts, &argv, &mut Writer::new(&mut out, Protocol::Resp2));
         let command = request.words.join(" ");
         match outcome {
@@ -105,16 +105,16 @@ mod tests {
 
     #[tokio::test]
     async fn reply_reaches_its_caller_and_late_reply_is_dropped() {
-        let mut asks = HttpCommands::new(mpsc::channel(1).1);
+        let mut commands = HttpCommands::new(mpsc::channel(1).1);
         let (answer, asked) = oneshot::channel();
-        let session = asks.register(answer);
-        assert!(!asks.answer(7, b"+OK\r\n"), "session 7 is a normal connection");
-        assert!(asks.answer(session, b"-ERR no such master\r\n"));
+        let session = commands.register(answer);
+        assert!(!commands.answer(7, b"+OK\r\n"), "session 7 is a normal connection");
+        assert!(commands.answer(session, b"-ERR no such master\r\n"));
         assert_eq!(asked.await.unwrap(), Err("no such master".to_owned()));
-        assert!(asks.answer(session, b"+OK\r\n"), "still an HTTP session after its reply");
+        assert!(commands.answer(session, b"+OK\r\n"), "still an HTTP session after its reply");
         for _ in 0..2 * OPEN_MAX {
-            let _ = asks.register(oneshot::channel().0);
+            let _ = commands.register(oneshot::channel().0);
         }
-        assert!(asks.open.len() <= OPEN_MAX);
+        assert!(commands.open.len() <= OPEN_MAX);
     }
 }

@@ -269,7 +269,7 @@ impl Clients {
     }
 
     /// Whether any client is waiting for quorum contact.
-    pub(super) fn holds_any(&self) -> bool {
+    pub(super) fn has_held_clients(&self) -> bool {
         !self.held.is_empty()
     }
 

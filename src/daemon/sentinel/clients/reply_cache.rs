@@ -71,7 +71,7 @@ pub(crate) struct ReplySource<'a> {
     webhooks: &'a watch::Receiver<Vec<WebhookStatus>>,
 }
 
-pub(crate) fn answers<'a>(
+pub(crate) fn reply_source<'a>(
     core: &'a Sentinel,
     cache: &'a mut Cache,
     now: Now,

@@ -31,7 +31,7 @@ impl Shell {
                     if self.http_commands.answer(session, &bytes) {
                         continue;
                     }
-                    let (mut source, clients) = self.answers(now);
+                    let (mut source, clients) = self.source_and_clients(now);
                     clients.respond(now, session, &bytes, &mut source, &mut requests);
                 }
                 Action::Webhook { name, office } => match office {

@@ -36,13 +36,13 @@ impl Shell {
     pub(crate) fn run_batch(&mut self, now: Now) -> Result<(), Fatal> {
         // Handle peer events first, so that a received heartbeat resets the election timer before it fires.
         for event in std::mem::take(&mut self.batch.peers) {
-            self.peer(now, event)?;
+            self.handle_peer_event(now, event)?;
         }
         // Run the timers before the replies: while a timer is overdue, each reply makes the core assume that
         // this process was paused and check all servers.
         self.tick(now)?;
         while let Some(event) = self.batch.links.pop_front() {
-            self.link(now, event)?;
+            self.handle_link_event(now, event)?;
         }
         self.tick(now)
     }

@@ -38,11 +38,11 @@ impl DrillRunner {
 
     /// Checks that the sentinels accept the canary's commands.
     pub(crate) fn preflight_check(&self, group: String, core: &Sentinel) {
-        let (field, sender) = (self.target(&group, core), self.sender.clone());
+        let (drill_target, sender) = (self.target(&group, core), self.sender.clone());
         tokio::spawn(async move {
-            let trouble = drill::preflight_check(field).await;
+            let error = drill::preflight_check(drill_target).await;
             // The receiver is dropped only when the process exits.
-            let _ = sender.send(Input::Rehearsed { group, trouble });
+            let _ = sender.send(Input::Rehearsed { group, trouble: error });
         });
     }
 
@@ -62,8 +62,8 @@ impl DrillRunner {
     }
 
     pub(crate) fn start(&mut self, drill: &Drill, core: &Sentinel) {
-        let field = self.target(&drill.plan.group, core);
-        let order = DrillPlan {
+        let drill_target = self.target(&drill.plan.group, core);
+        let plan = DrillPlan {
             id: drill.id,
             name: drill.plan.name.clone(),
             scenario: drill.plan.scenario,
@@ -83,7 +83,7 @@ impl DrillRunner {
         });
         let sender = self.sender.clone();
         tokio::spawn(async move {
-            let card = Box::new(drill::run_live(field, order, progress, abort_reason).await);
+            let card = Box::new(drill::run_live(drill_target, plan, progress, abort_reason).await);
             // The receiver is dropped only when the process exits.
             let _ = sender.send(Input::DrillEnded { card });
         });

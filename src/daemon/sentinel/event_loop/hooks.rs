@@ -10,7 +10,7 @@ use crate::sentinel::hooks::queue::{Done, Input as Errand, ScriptTimers};
 use crate::stdx::time::{Duration, Now};
 
 impl Shell {
-    fn pace(&self) -> ScriptTimers {
+    fn script_timers(&self) -> ScriptTimers {
         let fleet = &self.core.ledger().fleet;
         ScriptTimers {
             script_max_runtime: Duration::from_millis(fleet.script_max_runtime_ms),
@@ -19,14 +19,14 @@ impl Shell {
     }
 
     fn hook_input(&mut self, now: Now, input: Errand) {
-        let pace = self.pace();
-        let reports = self.hooks.handle(now.mono, pace, input);
+        let timers = self.script_timers();
+        let reports = self.hooks.handle(now.mono, timers, input);
         self.hook_reports.extend(reports);
     }
 
     pub(crate) fn queue_hooks(&mut self, event: &Event) {
-        let errands = self.core.errands(event);
-        self.hook_input(clock::now(), Errand::Event { event: event.clone(), errands });
+        let jobs = self.core.errands(event);
+        self.hook_input(clock::now(), Errand::Event { event: event.clone(), errands: jobs });
     }
 
     pub(crate) fn set_hook_ownership(&mut self, now: Now, done: Option<Done>) {

@@ -11,7 +11,7 @@ use crate::stdx::time::Now;
 use slog::{debug, error, info, warn};
 
 impl Shell {
-    pub(crate) fn peer(&mut self, now: Now, event: peer_link::LinkEvent) -> Result<(), Fatal> {
+    pub(crate) fn handle_peer_event(&mut self, now: Now, event: peer_link::LinkEvent) -> Result<(), Fatal> {
         use peer_link::LinkEvent;
         match event {
             LinkEvent::Up { peer } => {
@@ -87,7 +87,7 @@ impl Shell {
         }
     }
 
-    pub(crate) fn link(&mut self, now: Now, event: LinkEvent<Address>) -> Result<(), Fatal> {
+    pub(crate) fn handle_link_event(&mut self, now: Now, event: LinkEvent<Address>) -> Result<(), Fatal> {
         let input = match event {
             LinkEvent::Up { whom: instance } => {
                 debug!(self.logger, "link up"; "instance" => %instance);

@@ -117,15 +117,15 @@ impl Shell {
     /// The earliest deadline of the core, the hooks, the status, the watchdog, held clients and a leadership
     /// transfer.
     fn next_deadline(&self, now: Instant) -> Instant {
-        let beat = self.notifier.beat_every().map(|every: Duration| now + every);
-        let held = self.clients.holds_any().then(|| self.cache.last_quorum_contact + QUORUM_WAIT_MAX);
+        let watchdog = self.notifier.beat_every().map(|every: Duration| now + every);
+        let held = self.clients.has_held_clients().then(|| self.cache.last_quorum_contact + QUORUM_WAIT_MAX);
         let transfer =
             self.transfer.as_ref().map(crate::daemon::sentinel::lifecycle::stopping::Transfer::next_wakeup);
         [
             self.core.next_wakeup(),
             self.hooks.next_wakeup(),
             self.publisher.next_wakeup(),
-            beat,
+            watchdog,
             held,
             transfer,
         ]
@@ -177,11 +177,13 @@ impl Shell {
         }
         match source {
             Source::Peers => some(self.peer_events.poll_recv(context), LoopInput::Peer),
-            Source::PeerConnections => some(self.to_peers.poll_recv(context), LoopInput::PeerConnection),
-            Source::NewClients => some(self.new_clients.poll_recv(context), LoopInput::NewClient),
-            Source::Secrets => {
-                some(self.fresh_secrets.poll_recv(context), |secrets| LoopInput::Secrets(Box::new(secrets)))
+            Source::PeerConnections => {
+                some(self.peer_connections.poll_recv(context), LoopInput::PeerConnection)
             }
+            Source::NewClients => some(self.new_clients.poll_recv(context), LoopInput::NewClient),
+            Source::Secrets => some(self.reloaded_secrets.poll_recv(context), |secrets| {
+                LoopInput::Secrets(Box::new(secrets))
+            }),
             Source::Webhooks => some(self.alert_progress.poll_recv(context), LoopInput::Webhook),
             Source::HttpCommands => some(self.http_commands.poll_next(context), LoopInput::HttpCommand),
             Source::Drills => {

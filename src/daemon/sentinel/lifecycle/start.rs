@@ -60,7 +60,8 @@ pub(crate) async fn start(
     let tls_context = TlsContext::read(&config, &logger)?;
     let descriptors = Descriptors::reserve(&config).map_err(Fatal::Unfit)?;
     // Bind the ports first, so that a second instance fails before it touches the running sentinel's log.
-    let (mut new_clients, mut to_peers) = open_ports(&config, &tls_context, descriptors.silent, &logger)?;
+    let (mut new_clients, mut to_peers) =
+        open_ports(&config, &tls_context, descriptors.pending_connections, &logger)?;
     let mut notifier = Notifier::from_environment();
     let bootstrap_io = bootstrap::BootstrapIo {
         clients: &mut new_clients,
@@ -71,8 +72,8 @@ pub(crate) async fn start(
     if !bootstrap::bootstrap(&mut config, &tls_context, &secrets, bootstrap_io, &logger).await? {
         return Ok(None);
     }
-    let (peer_way, peer_secret) = (tls_context.peer_way(), cluster_secret(&secrets)?);
-    let (mut log, stored, node) = open_log(&config, &peer_way, &peer_secret).await?;
+    let (peer_transport, peer_secret) = (tls_context.peer_transport(), cluster_secret(&secrets)?);
+    let (mut log, stored, node) = open_log(&config, &peer_transport, &peer_secret).await?;
     let seed =
         getrandom::u64().map_err(|error| Fatal::Failed(format!("the system has no entropy: {error}")))?;
     let mut rng = Rng::with_seed(seed);
@@ -87,7 +88,7 @@ pub(crate) async fn start(
         Err(error) => {
             let why = format!("{}: {error}", log.path().display());
             return Err(match error.must_rejoin() {
-                true => rejoin::advise(&why, &config, &peer_way, &peer_secret, 0).await,
+                true => rejoin::advise(&why, &config, &peer_transport, &peer_secret, 0).await,
                 false => Fatal::Unfit(why),
             });
         }
@@ -123,7 +124,7 @@ pub(crate) async fn start(
             log_version: LOG_VERSION,
         },
         secret: peer_secret,
-        way: peer_way,
+        way: peer_transport,
         peers: core.reach(),
         // Needed even if a Raft log exists, because all member addresses in it may be stale.
         join: config.join.clone(),
@@ -132,7 +133,7 @@ pub(crate) async fn start(
     };
     crate::daemon::sentinel::recover::ask_if_superseded(&links, &peer_sender);
     let peers = PeerLinks::start(links, peer_sender);
-    let (ask_sender, asks) = mpsc::channel(http::ACTION_REQUESTS_MAX);
+    let (action_sender, asks) = mpsc::channel(http::ACTION_REQUESTS_MAX);
     let (status, status_reader) = watch::channel(Arc::new(Status::default()));
     let http_auth = Arc::new(http::HttpAuth::new(secrets.http_users(), config.http_view));
     let freshness = Arc::new(http::Freshness::new(QUORUM_WAIT_MAX));
@@ -141,7 +142,7 @@ pub(crate) async fn start(
         let service = http::Service {
             status: status_reader,
             auth: http_auth.clone(),
-            action_requests: ask_sender,
+            action_requests: action_sender,
             tls: tls_context.https.clone(),
             live: Some(http::Live { freshness: freshness.clone(), names: tls_context.ways.names.clone() }),
         };
@@ -166,7 +167,7 @@ pub(crate) async fn start(
         cluster,
         links: Links::new(&run_id[..8]),
         tls: tls_context,
-        fresh_secrets,
+        reloaded_secrets: fresh_secrets,
         secrets,
         link_faults_logged: BTreeMap::new(),
         http_auth,
@@ -175,7 +176,7 @@ pub(crate) async fn start(
         voters,
         logged_join_obstacle: None,
         peer_search,
-        to_peers,
+        peer_connections: to_peers,
         served: Served::default(),
         new_clients,
         alerts,
@@ -222,14 +223,14 @@ fn open_ports(
         let encrypted = listen("tls-port", &config.bind.0, config.tls_port, logger)?;
         listeners.extend(encrypted.into_iter().map(|listener| (listener, Some(acceptor.clone()))));
     }
-    let (newcomer_sender, new_clients) = mpsc::channel(CLIENT_QUEUE);
+    let (client_sender, new_clients) = mpsc::channel(CLIENT_QUEUE);
     let (to_peers_sender, to_peers) = mpsc::channel(PEER_QUEUE);
     let silent = Arc::new(Semaphore::new(silent_max));
     for (listener, tls) in listeners {
         let address = listener.local_addr().map_or_else(|_| "?".to_owned(), |address| address.to_string());
         info!(logger, "sentinel listens"; "address" => address, "tls" => tls.is_some(),
             "dir" => %config.dir.display());
-        let (clients, peers) = (newcomer_sender.clone(), to_peers_sender.clone());
+        let (clients, peers) = (client_sender.clone(), to_peers_sender.clone());
         tokio::spawn(accept::accept(listener, tls, Arc::clone(&silent), clients, peers, logger.clone()));
     }
     Ok((new_clients, to_peers))
@@ -238,7 +239,7 @@ fn open_ports(
 /// Opens the Raft log. A log that is unsafe to vote with is a fatal error, reported with its remedy.
 async fn open_log(
     config: &SentinelConfig,
-    way: &PeerTransport,
+    transport: &PeerTransport,
     secret: &peer_link::Secret,
 ) -> Result<(RaftLog, Stored, NodeIdentity), Fatal> {
     let opened = if config.joins() {
@@ -250,7 +251,7 @@ async fn open_log(
     match opened {
         Ok(opened) => Ok(opened),
         Err(error @ OpenError::Damaged { .. }) => {
-            Err(rejoin::advise(&error.to_string(), config, way, secret, 0).await)
+            Err(rejoin::advise(&error.to_string(), config, transport, secret, 0).await)
         }
         Err(
             error @ (OpenError::OtherNode { .. }

@@ -105,10 +105,10 @@ impl Secrets {
 
 impl Shell {
     /// Applies reloaded secrets to every component that uses them.
-    pub(crate) fn apply_secrets(&mut self, mut fresh: Secrets) -> Result<(), Fatal> {
+    pub(crate) fn apply_secrets(&mut self, mut reloaded: Secrets) -> Result<(), Fatal> {
         let mut changed_keys = Vec::new();
-        if fresh.cluster != self.secrets.cluster {
-            match start::cluster_secret(&fresh) {
+        if reloaded.cluster != self.secrets.cluster {
+            match start::cluster_secret(&reloaded) {
                 Ok(secret) => {
                     self.peers.set_secret(secret);
                     changed_keys.push("cluster-secret-file");
@@ -117,40 +117,40 @@ impl Shell {
                     error!(self.logger, "{}; keeping the previous cluster secret", why);
                     // Passwords are encrypted with this secret, so one rejected for peer links must not be
                     // used for them either.
-                    fresh.cluster = self.secrets.cluster.clone();
+                    reloaded.cluster = self.secrets.cluster.clone();
                 }
             }
         }
-        if fresh.requirepass != self.secrets.requirepass {
-            self.clients.set_password(fresh.requirepass.as_ref());
+        if reloaded.requirepass != self.secrets.requirepass {
+            self.clients.set_password(reloaded.requirepass.as_ref());
             changed_keys.push("requirepass-file");
         }
-        if fresh.sentinel_pass != self.secrets.sentinel_pass {
+        if reloaded.sentinel_pass != self.secrets.sentinel_pass {
             changed_keys.push("sentinel-pass-file");
         }
-        if fresh.users != self.secrets.users {
-            let (lines, password) = (&self.core.config().users, fresh.requirepass.as_ref());
-            match self.clients.load_users(fresh.users.as_ref(), lines, password) {
+        if reloaded.users != self.secrets.users {
+            let (lines, password) = (&self.core.config().users, reloaded.requirepass.as_ref());
+            match self.clients.load_users(reloaded.users.as_ref(), lines, password) {
                 Ok(()) => changed_keys.push("aclfile"),
                 Err(why) => error!(self.logger, "{}; keeping the previous users", why),
             }
         }
-        if fresh.http_users != self.secrets.http_users {
-            self.http_auth.replace(fresh.http_users());
+        if reloaded.http_users != self.secrets.http_users {
+            self.http_auth.replace(reloaded.http_users());
             changed_keys.push("http-users");
         }
-        if fresh.masters != self.secrets.masters || fresh.cluster != self.secrets.cluster {
-            if fresh.masters != self.secrets.masters {
+        if reloaded.masters != self.secrets.masters || reloaded.cluster != self.secrets.cluster {
+            if reloaded.masters != self.secrets.masters {
                 changed_keys.push("auth-pass-file");
             }
-            let (by_group, cluster) = (fresh.masters.clone(), fresh.cluster.clone());
+            let (by_group, cluster) = (reloaded.masters.clone(), reloaded.cluster.clone());
             let input = Input::Credentials { by_group, cluster };
             self.input(clock::now(), input)?;
             for problem in self.core.password_problems() {
                 error!(self.logger, "{}", problem);
             }
         }
-        for (webhook, secrets) in &mut fresh.webhooks {
+        for (webhook, secrets) in &mut reloaded.webhooks {
             let Some(old) = self.secrets.webhooks.get(webhook).filter(|old| **old != *secrets) else {
                 continue;
             };
@@ -178,8 +178,8 @@ impl Shell {
         } else {
             info!(self.logger, "new secrets loaded: {}", changed_keys.join(", "));
         }
-        self.drills.renew(&fresh);
-        self.secrets = fresh;
+        self.drills.renew(&reloaded);
+        self.secrets = reloaded;
         Ok(())
     }
 }

@@ -83,9 +83,9 @@ impl TlsContext {
             if let Some(files) = config.tls_to_group(name)
                 && !groups.contains_key(&files)
             {
-                let dialling = TlsClientFiles::verifying(files.clone(), config.tls_verify_name, logger)
+                let client_files = TlsClientFiles::verifying(files.clone(), config.tls_verify_name, logger)
                     .map_err(Fatal::Failed)?;
-                groups.insert(files, dialling);
+                groups.insert(files, client_files);
             }
         }
         let dns_logger = logger.clone();
@@ -107,14 +107,14 @@ impl TlsContext {
         })
     }
 
-    pub(crate) fn peer_way(&self) -> PeerTransport {
-        let tls = self.files.lock().peers.as_ref().map(|dialling| dialling.connector.clone());
+    pub(crate) fn peer_transport(&self) -> PeerTransport {
+        let tls = self.files.lock().peers.as_ref().map(|client_files| client_files.connector.clone());
         PeerTransport { ways: self.ways.clone(), tls }
     }
 
     /// The route for client connections to other sentinels.
     pub(crate) fn route_to_peers(&self) -> Route {
-        let PeerTransport { ways, tls } = self.peer_way();
+        let PeerTransport { ways, tls } = self.peer_transport();
         Route { ways, tls }
     }
 
@@ -140,9 +140,9 @@ impl TlsContext {
 
     fn paths(&self) -> Vec<PathBuf> {
         let files = self.files.lock();
-        let dialling = files.peers.iter().chain(files.groups.values()).flat_map(TlsClientFiles::paths);
+        let client_files = files.peers.iter().chain(files.groups.values()).flat_map(TlsClientFiles::paths);
         let mut paths: Vec<PathBuf> =
-            files.serving.iter().flat_map(TlsServerFiles::paths).chain(dialling).collect();
+            files.serving.iter().flat_map(TlsServerFiles::paths).chain(client_files).collect();
         paths.sort();
         paths.dedup();
         paths

@@ -23,7 +23,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy)]
 pub(crate) struct Descriptors {
     pub(crate) clients: usize,
-    pub(crate) silent: usize,
+    pub(crate) pending_connections: usize,
     /// Descriptors for links, one per monitored server. The Raft log, peers and webhooks also use this share.
     links: usize,
 }
@@ -43,7 +43,7 @@ impl Descriptors {
         // Clients must not be able to take the descriptors that the log, peers and servers need.
         let spare = total - servers;
         let (clients, silent) = (CLIENTS_MAX.min(spare / 2), SILENT_MAX.min(spare / 4));
-        Ok(Descriptors { clients, silent, links: total - clients - silent })
+        Ok(Descriptors { clients, pending_connections: silent, links: total - clients - silent })
     }
 }
 

@@ -21,7 +21,8 @@ impl PeerLinks {
         tasks.spawn(async move {
             let (mut identity, secret) = (shared.identity.lock().clone(), shared.secret.lock().clone());
             identity.id = one_shot::id_of_asker(identity.id);
-            let reply = one_shot::request_join(&address, &shared.way, &identity, &secret, &request).await;
+            let reply =
+                one_shot::request_join(&address, &shared.transport, &identity, &secret, &request).await;
             shared.join_targets.lock().remove(&address);
             let _ = shared.events.send(LinkEvent::JoinReplied { address, reply }).await;
         });

@@ -29,7 +29,7 @@ impl Shared {
         let ours = self.identity.lock().cluster.clone();
         let known = self.peers.lock().contains_key(&peer.id);
         let of_our_fleet = !ours.is_empty() && ours == peer.cluster;
-        let joining = self.joins.load(Ordering::Relaxed) && ours.is_empty();
+        let joining = self.is_joining.load(Ordering::Relaxed) && ours.is_empty();
         if !(known || of_our_fleet || joining) {
             // Run the daemon's check first, so that a removed peer gets the more specific refusal.
             (self.check)(peer)?;
@@ -71,7 +71,7 @@ impl Shared {
     pub(super) async fn run_link(&self, connection: PeerConnection) {
         let PeerConnection { peer, mut reader, mut writer } = connection;
         let id = peer.id;
-        let number = self.numbers.fetch_add(1, Ordering::Relaxed);
+        let number = self.next_link_number.fetch_add(1, Ordering::Relaxed);
         let live = ActiveLink {
             number,
             peer: peer.clone(),

@@ -99,10 +99,10 @@ struct ActiveLink {
 struct Shared {
     identity: Mutex<PeerIdentity>,
     secret: Mutex<Secret>,
-    way: PeerTransport,
+    transport: PeerTransport,
     peers: Mutex<BTreeMap<NodeId, Vec<Address>>>,
     /// This node is joining and accepts unknown authenticated peers.
-    joins: AtomicBool,
+    is_joining: AtomicBool,
     /// Addresses with a join request under way.
     join_targets: Mutex<BTreeSet<Address>>,
     /// Ends the retry delay after a refusal, because the admission check may now give a different result.
@@ -113,7 +113,7 @@ struct Shared {
     live: Mutex<BTreeMap<NodeId, ActiveLink>>,
     /// The last failure reported for each peer.
     last_failures: Mutex<BTreeMap<NodeId, String>>,
-    numbers: AtomicU64,
+    next_link_number: AtomicU64,
     handshake_slots: Arc<Semaphore>,
     /// Held while `Up` or `Down` is emitted, so that they alternate.
     order: tokio::sync::Mutex<()>,
@@ -134,9 +134,9 @@ impl PeerLinks {
         let shared = Arc::new(Shared {
             identity: Mutex::new(identity),
             secret: Mutex::new(secret),
-            way,
+            transport: way,
             peers: Mutex::default(),
-            joins: AtomicBool::new(!join.is_empty()),
+            is_joining: AtomicBool::new(!join.is_empty()),
             join_targets: Mutex::default(),
             redial: Notify::new(),
             statement: Mutex::new(statement),
@@ -144,7 +144,7 @@ impl PeerLinks {
             events,
             live: Mutex::default(),
             last_failures: Mutex::default(),
-            numbers: AtomicU64::new(0),
+            next_link_number: AtomicU64::new(0),
             handshake_slots: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
             order: tokio::sync::Mutex::default(),
         });
@@ -187,7 +187,7 @@ impl PeerLinks {
 
     /// Accepts unknown peers until the cluster is known: the leader need not be among the configured ones.
     pub(crate) fn accept_unknown_peers(&self) {
-        self.shared.joins.store(true, Ordering::Relaxed);
+        self.shared.is_joining.store(true, Ordering::Relaxed);
     }
 
     /// Connects to the member at `address`, unless a link to that member already exists.
@@ -202,9 +202,15 @@ impl PeerLinks {
                 let linked = shared.live.lock().contains_key(&peer.id);
                 if linked { Err(Refusal::Duplicate) } else { shared.check_peer(peer) }
             };
-            let dialled =
-                handshake::connect(&address, &shared.way, &identity, &secret, handshake::ANYONE, &check)
-                    .await;
+            let dialled = handshake::connect(
+                &address,
+                &shared.transport,
+                &identity,
+                &secret,
+                handshake::ANYONE,
+                &check,
+            )
+            .await;
             drop(permit);
             // Hints are unauthenticated, so a failure is not worth a log line.
             if let Ok(connection) = dialled {
@@ -227,7 +233,7 @@ impl PeerLinks {
             let identity = shared.identity.lock().clone();
             let check = |peer: &Hello| shared.check_peer(peer);
             let secret = shared.secret.lock().clone();
-            let accepted = if shared.way.tls.is_some() && !stream.is_tls() {
+            let accepted = if shared.transport.tls.is_some() && !stream.is_tls() {
                 Err(HandshakeError::PlainText)
             } else {
                 handshake::accept(stream, &identity, &secret, &check).await
@@ -297,23 +303,24 @@ async fn keep_dialling(shared: Arc<Shared>, id: NodeId) {
         };
         let check = |peer: &Hello| shared.check_peer(peer);
         let secret = shared.secret.lock().clone();
-        let pause = match handshake::connect(&address, &shared.way, &identity, &secret, id, &check).await {
-            Ok(connection) => {
-                shared.run_link(connection).await;
-                down_since = Instant::now();
-                Duration::ZERO
-            }
-            Err(error) => {
-                failed += 1;
-                shared.report_failure(id, format!("peer {id} at {address}"), &error).await;
-                match error {
-                    HandshakeError::Refused { .. } | HandshakeError::Refusing(_) | HandshakeError::Tls(_) => {
-                        REDIAL_REFUSED
-                    }
-                    _ => Duration::ZERO,
+        let pause =
+            match handshake::connect(&address, &shared.transport, &identity, &secret, id, &check).await {
+                Ok(connection) => {
+                    shared.run_link(connection).await;
+                    down_since = Instant::now();
+                    Duration::ZERO
                 }
-            }
-        };
+                Err(error) => {
+                    failed += 1;
+                    shared.report_failure(id, format!("peer {id} at {address}"), &error).await;
+                    match error {
+                        HandshakeError::Refused { .. }
+                        | HandshakeError::Refusing(_)
+                        | HandshakeError::Tls(_) => REDIAL_REFUSED,
+                        _ => Duration::ZERO,
+                    }
+                }
+            };
         let jitter = Duration::from_millis(fastrand::u64(50..=100));
         // Two peers that dial each other in lockstep would keep replacing each other's connection.
         let pause = if id < identity.id { pause.max(OVERDUE) } else { pause };
@@ -330,7 +337,7 @@ async fn keep_joining(shared: Arc<Shared>, join: Vec<Address>) {
             let check = |peer: &Hello| shared.check_peer(peer);
             let anyone = handshake::ANYONE;
             let secret = shared.secret.lock().clone();
-            match handshake::connect(address, &shared.way, &identity, &secret, anyone, &check).await {
+            match handshake::connect(address, &shared.transport, &identity, &secret, anyone, &check).await {
                 Ok(connection) => shared.run_link(connection).await,
                 Err(error) => shared.report_failure(anyone, format!("the fleet at {address}"), &error).await,
             }

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 /// Margin by which the pause outlasts the switchover. The pause is finite, so the master resumes by itself if
 /// no sentinel unpauses it.
 const PAUSE_SPARE: Duration = Duration::from_secs(1);
-const PAUSE_AGAIN: Duration = Duration::from_secs(1);
+const PAUSE_RESEND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The promoted standby's identity, to be committed.
 pub(super) struct PromotedStandby {
@@ -43,7 +43,7 @@ impl FailoverAttempt {
         let Some(master) = view.registry.get(address) else { return };
         // A pause blocks PUBLISH like a write, and every command behind it on that connection.
         let hello = master.awaits(|request| matches!(request, Request::Hello { .. }));
-        let due = switchover.pause_sent_at.is_none_or(|at| view.now.since(at) >= PAUSE_AGAIN);
+        let due = switchover.pause_sent_at.is_none_or(|at| view.now.since(at) >= PAUSE_RESEND_INTERVAL);
         if hello {
             unblock_master_link(view, out);
         } else if due

@@ -64,11 +64,11 @@ impl PreferredHandover {
             let ended = PolicyDecision::HandoverEnded { group, target, reason };
             return out.propose(Decision::Policy(ended));
         }
-        let sound = verdict == Verdict::Well && !view.group.confirm && view.master_matches_ledger();
+        let healthy = verdict == Verdict::Well && !view.group.confirm && view.master_matches_ledger();
         let held = active_hold(view.group, view.fleet, view.wall_ms).is_some();
         let earlier = view.now.earlier_by(INFO_AGE_MAX);
         let in_sync = view.group.sync_set().members.contains_key(&target);
-        if !sound || held || !in_sync || check_eligibility(view, &target, earlier).is_err() {
+        if !healthy || held || !in_sync || check_eligibility(view, &target, earlier).is_err() {
             return;
         }
         let begins = PolicyDecision::HandoverBegins { group: group.clone(), target: target.clone() };

@@ -97,7 +97,7 @@ pub(super) fn check_eligibility(
     let live = replica.up() && !sdown::suspect(replica, view.group, view.now);
     let info = replica.since(since).filter(|_| live).ok_or("does not answer")?;
     let run_id = info.run_id.clone().ok_or("does not name its process")?;
-    let in_step = info.bundled.as_ref().is_none_or(|b| b.synced && b.epoch >= view.group.epoch);
+    let is_synced = info.bundled.as_ref().is_none_or(|b| b.synced && b.epoch >= view.group.epoch);
     if info.priority == 0 {
         Err("has priority 0: never to be master".into())
     } else if info.bundled.as_ref().is_some_and(|b| b.stopping) {
@@ -106,7 +106,7 @@ pub(super) fn check_eligibility(
         Err(format!("is in maintenance{}", pause.describe()))
     } else if !info.follows(&view.group.master) || !info.link_up || info.syncing || info.loading {
         Err("does not stream from the master".into())
-    } else if info.history != view.group.history || !in_step {
+    } else if info.history != view.group.history || !is_synced {
         Err("is of another history".into())
     } else {
         Ok((run_id, info.priority, info.offset))

@@ -138,8 +138,8 @@ impl Bootstrap {
             last_message: String::new(),
             state: kept,
         };
-        for founder in this.state.promised.clone() {
-            this.add_candidate(now, founder.address);
+        for member in this.state.promised.clone() {
+            this.add_candidate(now, member.address);
         }
         this
     }
@@ -294,24 +294,24 @@ impl Bootstrap {
         if let Some((member, other)) = fresh.iter().find(|(_, other)| bootstrapped(other)) {
             return Some(self.join_instructions(member, other));
         }
-        let (mut with, mut problems) = (BTreeMap::new(), Vec::new());
+        let (mut matching_peers, mut problems) = (BTreeMap::new(), Vec::new());
         for (address, other) in fresh {
             match self.mismatch(address, other) {
                 Some(reason) => problems.push(reason),
                 None => {
-                    with.insert(other.who.clone(), other);
+                    matching_peers.insert(other.who.clone(), other);
                 }
             }
         }
         // If a peer has already promised, its set is binding even if more sentinels have appeared since.
-        let bound = with.values().find_map(|other| match &other.stage {
+        let bound = matching_peers.values().find_map(|other| match &other.stage {
             Stage::Promised { set } => Some(set.clone()),
             _ => None,
         });
-        let everybody: BTreeSet<&BootstrapPeer> = with.keys().chain([&self.own]).collect();
+        let present: BTreeSet<&BootstrapPeer> = matching_peers.keys().chain([&self.own]).collect();
         let set: Vec<BootstrapPeer> =
-            bound.unwrap_or_else(|| everybody.iter().map(|one| (*one).clone()).collect());
-        let here: Vec<String> = everybody.iter().map(|one| one.address.to_string()).collect();
+            bound.unwrap_or_else(|| present.iter().map(|one| (*one).clone()).collect());
+        let here: Vec<String> = present.iter().map(|one| one.address.to_string()).collect();
         for (address, candidate) in &self.candidates {
             if let Some(reason) = &candidate.error
                 && candidate.answer.as_ref().is_none_or(|(at, _)| now.since(*at) >= ANSWER_TTL)
@@ -320,7 +320,7 @@ impl Bootstrap {
             }
         }
         let problems = if problems.is_empty() { String::new() } else { format!("; {}", problems.join("; ")) };
-        let there = set.iter().filter(|one| everybody.contains(one)).count();
+        let present_count = set.iter().filter(|one| present.contains(one)).count();
         if set.len() > self.expect {
             return Some(format!(
                 "{} sentinels are here and {} are expected, so the initial membership is ambiguous: stop \
@@ -330,16 +330,16 @@ impl Bootstrap {
                 here.join(", ")
             ));
         }
-        if there < self.expect {
+        if present_count < self.expect {
             return Some(format!(
-                "{there} of {} sentinels are here ({}); bootstrap starts when all are present{problems}",
+                "{present_count} of {} sentinels are here ({}); bootstrap starts when all are present{problems}",
                 self.expect,
                 here.join(", ")
             ));
         }
         let same = |one: &BootstrapPeer| {
             one.run_id == self.own.run_id
-                || with.get(one).is_some_and(|other| match &other.stage {
+                || matching_peers.get(one).is_some_and(|other| match &other.stage {
                     Stage::Agreed { set: theirs } | Stage::Promised { set: theirs } => *theirs == set,
                     _ => false,
                 })
@@ -348,7 +348,7 @@ impl Bootstrap {
             self.promised_by = set
                 .iter()
                 .filter(|one| {
-                    with.get(one).is_some_and(|other| matches!(other.stage, Stage::Promised { .. }))
+                    matching_peers.get(one).is_some_and(|other| matches!(other.stage, Stage::Promised { .. }))
                 })
                 .map(|one| one.run_id.clone())
                 .collect();

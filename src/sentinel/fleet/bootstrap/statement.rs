@@ -60,14 +60,14 @@ impl Statement {
         let statement = statement.filter(|statement| statement.version == VERSION).ok_or_else(unreadable)?;
         // These strings are logged, so they must be short and printable.
         let plain = |text: &str| text.len() <= 300 && text.bytes().all(|b| b.is_ascii_graphic());
-        let founder = |one: &BootstrapPeer| plain(&one.run_id) && plain(&one.address.host);
+        let is_valid_peer = |one: &BootstrapPeer| plain(&one.run_id) && plain(&one.address.host);
         let set = match &statement.stage {
             Stage::Agreed { set } | Stage::Promised { set } | Stage::Founded { set } => set.as_slice(),
             Stage::Gathering | Stage::Stands => &[],
         };
         let sorted = set.windows(2).all(|two| two[0] < two[1]);
-        let fits = set.len() <= MEMBERS_MAX && sorted && set.iter().all(founder);
-        if !fits || !founder(&statement.who) || !statement.groups.iter().all(|name| plain(name)) {
+        let fits = set.len() <= MEMBERS_MAX && sorted && set.iter().all(is_valid_peer);
+        if !fits || !is_valid_peer(&statement.who) || !statement.groups.iter().all(|name| plain(name)) {
             return Err("its statement is invalid".to_owned());
         }
         Ok(statement)

@@ -32,8 +32,9 @@ impl Command {
                 if *quorum == 0 {
                     return Err("ERR Quorum must be 1 or greater.".to_owned());
                 }
-                let names = ledger.fleet.resolve_hostnames.unwrap_or(true) && !is_mistyped(&address.host);
-                if !names && address.host.parse::<std::net::IpAddr>().is_err() {
+                let allow_hostname =
+                    ledger.fleet.resolve_hostnames.unwrap_or(true) && !looks_like_ipv4(&address.host);
+                if !allow_hostname && address.host.parse::<std::net::IpAddr>().is_err() {
                     return Err("ERR Invalid IP address or hostname specified".to_owned());
                 }
                 if let Some(known) = ledger.group(name) {
@@ -134,7 +135,7 @@ impl Command {
                 .filter(|group| glob::matches(pattern.as_bytes(), group.name.as_bytes()))
                 .flat_map(|group| {
                     let forget: Vec<Address> = group.replicas.iter().cloned().collect();
-                    let healed = Decision::Flag {
+                    let odown_end = Decision::Flag {
                         group: group.name.clone(),
                         instance: group.master.clone(),
                         kind: EventKind::ODownEnd,
@@ -142,8 +143,8 @@ impl Command {
                         reason: None,
                     };
                     // During a failover the master is still down, and no replica is forgotten.
-                    let healed = (!group.failing_over()).then_some(healed);
-                    std::iter::once(Decision::Reset { group: group.name.clone(), forget }).chain(healed)
+                    let odown_end = (!group.failing_over()).then_some(odown_end);
+                    std::iter::once(Decision::Reset { group: group.name.clone(), forget }).chain(odown_end)
                 })
                 .collect()),
         }
@@ -151,13 +152,13 @@ impl Command {
 }
 
 /// Whether the host has four numeric parts, and so is meant as an IPv4 address rather than a hostname.
-fn is_mistyped(host: &str) -> bool {
+fn looks_like_ipv4(host: &str) -> bool {
     host.split('.').count() == 4 && host.bytes().all(|b| b.is_ascii_digit() || b == b'.')
 }
 
 fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, String> {
     let name = &group.name;
-    let (how, at_ms) = match wish {
+    let (switchover, at_ms) = match wish {
         // The sentinel that received this query answers it.
         FailoverRequest::Scheduled => return Ok(Vec::new()),
         FailoverRequest::Cancel => {
@@ -165,8 +166,8 @@ fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, Stri
             let at_ms = scheduled.ok_or_else(|| format!("ERR No switchover of '{name}' is scheduled"))?.at_ms;
             return Ok(vec![Decision::Unschedule { group: name.clone(), at_ms, refused: None }]);
         }
-        FailoverRequest::Now(how) => (how, None),
-        FailoverRequest::At { at_ms, how } => (how, Some(*at_ms)),
+        FailoverRequest::Now(switchover) => (switchover, None),
+        FailoverRequest::At { at_ms, how: switchover } => (switchover, Some(*at_ms)),
     };
     if group.failover.is_some() && at_ms.is_none() {
         return Err("INPROG Failover already in progress".to_owned());
@@ -175,7 +176,7 @@ fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, Stri
     if group.replicas.is_empty() || group.run_id.is_none() {
         return Err("NOGOODSLAVE No suitable replica to promote".to_owned());
     }
-    if let Some(to) = &how.to {
+    if let Some(to) = &switchover.to {
         if *to == group.master {
             return Err(format!("ERR {to} is already the master"));
         }
@@ -183,13 +184,13 @@ fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, Stri
             return Err(format!("ERR {to} is not a known replica of '{name}'"));
         }
     }
-    let (group_name, target, timeout_ms) = (name.clone(), how.to.clone(), how.timeout_ms);
+    let (group_name, target, timeout_ms) = (name.clone(), switchover.to.clone(), switchover.timeout_ms);
     Ok(vec![match at_ms {
         Some(at_ms) => Decision::Schedule { group: group_name, at_ms, target, timeout_ms },
         None => Decision::Begin {
             group: group_name,
             after: group.last_epoch,
-            cause: if how.force { Cause::Forced } else { Cause::Manual },
+            cause: if switchover.force { Cause::Forced } else { Cause::Manual },
             target,
             timeout_ms,
         },

@@ -60,7 +60,7 @@ impl DrillCommand {
 
     /// `START group scenario [SLO-GAP-MS n] [COOL-DOWN-SECONDS n] [STAY] [DRYRUN]` or `ABORT`.
     pub fn from_client(args: &[&str]) -> Result<Self, ParseError> {
-        let shape = "ERR expected START <group> <scenario> [SLO-GAP-MS <ms>] [COOL-DOWN-SECONDS <s>] [STAY] [DRYRUN], ABORT, STATUS, LIST or REPORT <id>";
+        let usage = "ERR expected START <group> <scenario> [SLO-GAP-MS <ms>] [COOL-DOWN-SECONDS <s>] [STAY] [DRYRUN], ABORT, STATUS, LIST or REPORT <id>";
         match args {
             [verb] if verb.eq_ignore_ascii_case("ABORT") => Ok(DrillCommand::Abort),
             [verb, group, scenario, options @ ..] if verb.eq_ignore_ascii_case("START") => {
@@ -88,13 +88,13 @@ impl DrillCommand {
                         }
                         "STAY" => go_back = false,
                         "DRYRUN" => dry_run = true,
-                        _ => return Err(shape.to_owned()),
+                        _ => return Err(usage.to_owned()),
                     }
                 }
                 let group = (*group).to_owned();
                 Ok(DrillCommand::Start { group, scenario, slo_gap_ms, cool_down_s, go_back, dry_run })
             }
-            _ => Err(shape.to_owned()),
+            _ => Err(usage.to_owned()),
         }
     }
 }
@@ -124,7 +124,7 @@ mod tests {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         assert_eq!(DrillCommand::parse(&args), Some(start));
         assert_eq!(DrillCommand::parse(&["ABORT"]), Some(DrillCommand::Abort));
-        for (bad, says) in [
+        for (bad, expected) in [
             (vec!["START", "m", "isolate"], "hosts"),
             (vec!["START", "m", "dance"], "kill"),
             (vec!["START", "m", "kill", "SLO-GAP-MS"], "number"),
@@ -132,7 +132,7 @@ mod tests {
             (vec!["END", "{}"], "expected START"),
         ] {
             let error = DrillCommand::from_client(&bad).unwrap_err();
-            assert!(error.contains(says), "{bad:?}: {error}");
+            assert!(error.contains(expected), "{bad:?}: {error}");
         }
     }
 }

@@ -49,19 +49,19 @@ fn liveness_change(node: &NodeView<'_>, id: NodeId, now: Instant) -> Option<Deci
         return groups.any(reported).then_some(Decision::Silence { node: id, silent_ms: 0 });
     }
     let silent_ms = silence.as_millis() as u64;
-    let decisions = groups.any(|group| !reported(group) && silent_ms >= group.settings.down_after_ms);
-    decisions.then_some(Decision::Silence { node: id, silent_ms })
+    let newly_down = groups.any(|group| !reported(group) && silent_ms >= group.settings.down_after_ms);
+    newly_down.then_some(Decision::Silence { node: id, silent_ms })
 }
 
 /// How long this peer has been silent while this leader could have heard it. `None` if it is too early to
 /// tell.
 fn silence_of(node: &NodeView<'_>, id: NodeId, now: Instant) -> Option<Duration> {
-    let (peer, led) = (node.peers.get(&id)?, node.leadership.since()?);
+    let (peer, leader_since) = (node.peers.get(&id)?, node.leadership.since()?);
     // Messages from a peer whose id is bound to another data directory do not count.
     let heard = peer.heard_at.filter(|_| !peer.rejected);
-    if let Some(at) = heard.filter(|at| *at > led) {
+    if let Some(at) = heard.filter(|at| *at > leader_since) {
         return Some(now.since(at));
     }
-    let since = led.max(heard.unwrap_or(node.local.started_at() + STARTUP_GRACE));
+    let since = leader_since.max(heard.unwrap_or(node.local.started_at() + STARTUP_GRACE));
     Some(now.since(since)).filter(|silence| *silence >= node.leader_limit())
 }

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 /// How long a newer leader tries to transfer leadership to a sentinel of an older version, and the retry
 /// interval.
 const OFFER_LIMIT: Duration = Duration::from_secs(3);
-const OFFER_AGAIN: Duration = Duration::from_millis(500);
+const OFFER_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub(crate) struct Leadership {
@@ -114,7 +114,7 @@ impl Leadership {
         if older.is_empty() || !offers {
             return Some(Takeover::Announce);
         }
-        if self.offered_at.is_none_or(|at| now.since(at) >= OFFER_AGAIN) {
+        if self.offered_at.is_none_or(|at| now.since(at) >= OFFER_RETRY_INTERVAL) {
             self.offered_at = Some(now);
             return Some(Takeover::Offer(older));
         }

@@ -10,7 +10,7 @@ use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::ledger::{MemberDecision, groups_max};
 
 /// Approximate limit on decisions per entry when importing groups from the configuration file.
-const CONFIGURED_AT_ONCE: usize = 100;
+const DECISIONS_PER_ENTRY: usize = 100;
 
 /// The decisions that begin a term, in the order in which they are applied.
 pub(crate) fn first_decisions(node: &NodeView<'_>) -> Vec<Decision> {
@@ -127,7 +127,7 @@ pub(crate) fn split_into_entries(decisions: Vec<Decision>) -> Vec<Vec<Decision>>
         let belongs = matches!(decision, Decision::AddReplica { .. });
         let size = serde_json::to_vec(&decision).map_or(0, |json| json.len());
         let has_room =
-            |entry: &Vec<Decision>| entry.len() < CONFIGURED_AT_ONCE && bytes + size <= ENTRY_BYTES_MAX / 2;
+            |entry: &Vec<Decision>| entry.len() < DECISIONS_PER_ENTRY && bytes + size <= ENTRY_BYTES_MAX / 2;
         match entries.last_mut().filter(|entry| belongs || has_room(entry)) {
             Some(entry) => entry.push(decision),
             None => {

@@ -109,7 +109,7 @@ impl Applicant {
         }
     }
 
-    fn take_turn(&mut self, now: Instant) -> bool {
+    fn begin_request_round(&mut self, now: Instant) -> bool {
         let Some(since) = self.since.filter(|_| self.next_request.is_none_or(|at| at <= now)) else {
             return false;
         };
@@ -139,7 +139,10 @@ impl MembershipManager {
         let (id, empty_log) = (node.config.id, node.has_empty_log());
         // The leader cannot tell a non-voter that it has expired, because that happens while it is unreachable.
         let may_have_expired = !node.consensus.members().voters.contains(&id) && !node.is_fresh(now);
-        if node.local.is_removed() || !(empty_log || may_have_expired) || !self.applicant.take_turn(now) {
+        if node.local.is_removed()
+            || !(empty_log || may_have_expired)
+            || !self.applicant.begin_request_round(now)
+        {
             return Vec::new();
         }
         let configured = node.config.announce_ip.as_deref();

@@ -47,9 +47,9 @@ impl PeerCommand {
         }
     }
 
-    pub fn parse(words: &[&str]) -> Option<Self> {
+    pub fn parse(args: &[&str]) -> Option<Self> {
         let is = |word: &str, name: &str| word.eq_ignore_ascii_case(name);
-        Some(match *words {
+        Some(match *args {
             [word, id, address] if is(word, "ADD") => {
                 PeerCommand::Add { id: id.parse().ok()?, address: address.parse().ok()? }
             }
@@ -167,8 +167,8 @@ fn job_error(ledger: &Ledger, job: &Job) -> Option<String> {
     if left == 0 {
         return Some("the last sentinel cannot be removed".to_owned());
     }
-    let unreachable = ledger.groups.values().find(|group| group.settings.quorum > left);
-    unreachable.map(|group| {
+    let blocking_group = ledger.groups.values().find(|group| group.settings.quorum > left);
+    blocking_group.map(|group| {
         format!(
             "the quorum of '{}' is {}, which {left} sentinels cannot reach; lower it first with SENTINEL \
              SET {} quorum {left}",
@@ -178,7 +178,7 @@ fn job_error(ledger: &Ledger, job: &Job) -> Option<String> {
 }
 
 /// Returns an error if the command would leave too few connected voters for a majority.
-pub(crate) fn too_few_left(node: &NodeView<'_>, command: &PeerCommand) -> Option<String> {
+pub(crate) fn majority_loss_error(node: &NodeView<'_>, command: &PeerCommand) -> Option<String> {
     let leaving = match command {
         PeerCommand::Remove { id } => *id,
         PeerCommand::Replace { old, .. } => *old,

@@ -50,14 +50,14 @@ fn refusals_give_reason_and_remedy() {
     let mut ledger = ledger();
     assert_eq!(refusal(&ledger, "ADD 4 10.0.0.1:4"), "agreed");
     assert_eq!(refusal(&ledger, "ADD 3 10.0.0.1:3"), "nothing to do");
-    for (args, why) in [
+    for (args, message) in [
         ("ADD 3 10.0.0.1:9", "used before, and ids are never reused; the next free one is 4"),
         ("ADD 0 10.0.0.1:9", "0 is not a valid id"),
         ("ADD 4 10.0.0.1:3", "10.0.0.1:3 is the address of sentinel 3"),
         ("REMOVE 9", "there is no sentinel 9; the fleet is 1, 2, 3"),
         ("REPLACE 9 10 10.0.0.1:9", "there is no sentinel 9"),
     ] {
-        assert!(refusal(&ledger, args).contains(why), "{args}: {}", refusal(&ledger, args));
+        assert!(refusal(&ledger, args).contains(message), "{args}: {}", refusal(&ledger, args));
     }
     assert_eq!(refusal(&ledger, "REPLACE 3 4 10.0.0.1:3"), "agreed", "a replacement may reuse the address");
 
@@ -74,8 +74,8 @@ fn refusals_give_reason_and_remedy() {
         timeout_ms: 0,
     };
     decide(&mut ledger, begin);
-    let why = refusal(&ledger, "ADD 4 10.0.0.1:4");
-    assert!(why.contains("the failover of 'm' (epoch 3) is in progress"), "{why}");
+    let message = refusal(&ledger, "ADD 4 10.0.0.1:4");
+    assert!(message.contains("the failover of 'm' (epoch 3) is in progress"), "{message}");
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn one_change_at_a_time_and_an_addition_can_be_undone() {
     let job = Job::Add { id: 4, address: at(4), replaces: Some(3) };
     decide(&mut ledger, Decision::Member(MemberDecision::Begin { job }));
     assert_eq!(refusal(&ledger, "REPLACE 3 4 10.0.0.1:4"), "nothing to do");
-    let why = refusal(&ledger, "REMOVE 2");
-    assert!(why.contains("sentinel 3 is being replaced by 4"), "{why}");
+    let message = refusal(&ledger, "REMOVE 2");
+    assert!(message.contains("sentinel 3 is being replaced by 4"), "{message}");
     assert_eq!(refusal(&ledger, "REMOVE 4"), "agreed");
 }

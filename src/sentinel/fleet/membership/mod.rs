@@ -13,7 +13,7 @@ pub(crate) use admission::{Admission, next_admission_step};
 pub use bindings::{Bindings, LinkRefusal};
 pub(crate) use bindings::{peer_record, voter_decision};
 pub use command::PeerCommand;
-pub(crate) use command::too_few_left;
+pub(crate) use command::majority_loss_error;
 pub(crate) use job::JobStep;
 pub use join::{JoinReply, JoinRequest, JoinVerdict};
 

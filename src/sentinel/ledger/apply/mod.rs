@@ -186,8 +186,8 @@ impl Ledger {
                 }
             }
             Decision::Returned { group, epoch, instance, divergent_bytes, saved_as, .. } => {
-                let news = self.incidents.awaits(group, *epoch, instance);
-                if let Some(group) = self.groups.get(group).filter(|_| news) {
+                let is_awaited = self.incidents.awaits(group, *epoch, instance);
+                if let Some(group) = self.groups.get(group).filter(|_| is_awaited) {
                     group.emit_divergent_writes(instance, *divergent_bytes, saved_as.as_deref(), writer);
                 }
             }

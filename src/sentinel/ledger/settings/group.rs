@@ -89,8 +89,8 @@ impl Settings {
     /// Zero disables fast crash detection. A down-after above 60 s disables it too: as with Redis Sentinel,
     /// such a value is meant to allow restarts without a failover, or to prevent failovers entirely.
     pub fn crash_grace(&self) -> Duration {
-        let patient = self.down_after_ms > CRASH_DETECTION_DOWN_AFTER_MAX_MS;
-        if patient { Duration::ZERO } else { Duration::from_millis(self.crash_grace_ms) }
+        let disabled = self.down_after_ms > CRASH_DETECTION_DOWN_AFTER_MAX_MS;
+        if disabled { Duration::ZERO } else { Duration::from_millis(self.crash_grace_ms) }
     }
 
     pub fn failover_timeout(&self) -> Duration {
@@ -398,12 +398,12 @@ mod tests {
 
     #[test]
     fn differences_from_the_file_are_listed() {
-        let (file, mut agreed) = (Settings::with_quorum(2), Settings::with_quorum(2));
-        assert_eq!(agreed.unlike(&file), [""; 0]);
-        agreed.set("down-after-milliseconds", "9000").unwrap();
-        agreed.set("prefer-zone", "a").unwrap();
+        let (file, mut committed) = (Settings::with_quorum(2), Settings::with_quorum(2));
+        assert_eq!(committed.unlike(&file), [""; 0]);
+        committed.set("down-after-milliseconds", "9000").unwrap();
+        committed.set("prefer-zone", "a").unwrap();
         assert_eq!(
-            agreed.unlike(&file),
+            committed.unlike(&file),
             [format!("down-after-milliseconds is 9000 (file: {})", file.down_after_ms)]
         );
     }

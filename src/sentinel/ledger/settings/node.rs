@@ -27,8 +27,8 @@ impl OwnSettings {
     pub fn set(&mut self, name: &str, value: &str) -> Option<()> {
         match name {
             "announce-ip" => {
-                let fits = value.is_empty() || is_host(value);
-                self.announce_ip = fits.then(|| text(value))?;
+                let is_accepted = value.is_empty() || is_host(value);
+                self.announce_ip = is_accepted.then(|| text(value))?;
             }
             "announce-port" => {
                 let port: u16 = if value.is_empty() { 0 } else { value.parse().ok()? };
@@ -36,12 +36,12 @@ impl OwnSettings {
             }
             "announce-hostnames" => self.announce_hostnames = Some(yes_no(value)?),
             "sentinel-user" => {
-                let fits = value.len() <= 128 && value.bytes().all(|b| b.is_ascii_graphic());
-                self.sentinel_user = fits.then(|| text(value))?;
+                let is_accepted = value.len() <= 128 && value.bytes().all(|b| b.is_ascii_graphic());
+                self.sentinel_user = is_accepted.then(|| text(value))?;
             }
             "sentinel-pass" => {
-                let fits = value.is_empty() || seal::is_sealed(value);
-                self.sealed_pass = fits.then(|| text(value))?;
+                let is_accepted = value.is_empty() || seal::is_sealed(value);
+                self.sealed_pass = is_accepted.then(|| text(value))?;
             }
             _ => return None,
         }
@@ -54,7 +54,7 @@ impl OwnSettings {
     }
 
     /// Applies the address overrides to `base`.
-    pub(crate) fn over(&self, base: Address) -> Address {
+    pub(crate) fn apply_overrides(&self, base: Address) -> Address {
         let host = self.announce_ip.clone().unwrap_or(base.host);
         Address::new(host, self.announce_port.unwrap_or(base.port))
     }
@@ -93,13 +93,13 @@ mod tests {
     fn settings_override_the_file_and_empty_values_clear_them() {
         let base = || Address::new("10.0.0.1", 26379);
         let mut own = OwnSettings::default();
-        assert!(!own.announces() && own.over(base()) == base());
+        assert!(!own.announces() && own.apply_overrides(base()) == base());
         own.set("announce-ip", "203.0.113.5").unwrap();
         own.set("announce-port", "7000").unwrap();
-        assert_eq!(own.over(base()), Address::new("203.0.113.5", 7000));
+        assert_eq!(own.apply_overrides(base()), Address::new("203.0.113.5", 7000));
         own.set("announce-ip", "").unwrap();
         own.set("announce-port", "0").unwrap();
-        assert_eq!((own.over(base()), own.announces()), (base(), false));
+        assert_eq!((own.apply_overrides(base()), own.announces()), (base(), false));
         for (name, value) in [
             ("announce-ip", "a b"),
             ("announce-port", "70000"),

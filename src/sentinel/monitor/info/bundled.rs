@@ -118,12 +118,13 @@ fn diverged(text: &str) -> Option<Diverged> {
         text.split(',').find_map(|pair| pair.split_once('=').filter(|(n, _)| *n == wanted)).map(|(_, v)| v)
     };
     let file = field("file")?;
-    let named = file.len() <= 128 && file.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
+    let is_safe_name =
+        file.len() <= 128 && file.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
     Some(Diverged {
         history: ReplId::parse(field("replid")?)?,
         from: field("from")?.parse().ok()?,
         bytes: field("bytes")?.parse().ok()?,
         file: file.to_owned(),
     })
-    .filter(|_| named)
+    .filter(|_| is_safe_name)
 }

@@ -30,7 +30,7 @@ impl InstanceInfo {
         let own_offset = info.offset("master_repl_offset").unwrap_or(0);
         let offset = match role {
             // Redis 8 restores the offset from the AOF manifest, but not the replication ID that it belongs to.
-            Role::Master if has_no_stream(&info) && replid("master_replid2").is_none() => 0,
+            Role::Master if has_aof_without_backlog(&info) && replid("master_replid2").is_none() => 0,
             Role::Master => own_offset,
             Role::Replica => info.offset("slave_repl_offset").unwrap_or(own_offset),
         };
@@ -43,7 +43,7 @@ impl InstanceInfo {
         let bundled = bundled(&info);
         let (history2, keys) = (replid("master_replid2"), keys(&info));
         let link_up = info.get("master_link_status") == Some("up");
-        let by_itself = history2.is_none() && !link_up;
+        let never_synced = history2.is_none() && !link_up;
         let seconds = info.number("master_last_io_seconds_ago").and_then(|s| u64::try_from(s).ok());
         let silence = match &bundled {
             Some(bundled) => bundled.silence,
@@ -83,7 +83,7 @@ impl InstanceInfo {
                 || info.get("redis_version").is_some_and(is_before_redis_7),
             untouched: info.number("rdb_changes_since_last_save") == Some(0)
                 && info.number("rdb_saves") == Some(0),
-            began_empty: by_itself.then(|| began_empty(&info, keys, bundled.is_some())).flatten(),
+            began_empty: never_synced.then(|| began_empty(&info, keys, bundled.is_some())).flatten(),
             connected_clients: info.offset("connected_clients"),
             takes_sections: bundled.is_some()
                 || info.get("redis_version").is_some_and(|version| !is_before_redis_7(version)),
@@ -99,7 +99,7 @@ impl InstanceInfo {
 }
 
 /// A stock server with an append-only file that has no replication backlog.
-fn has_no_stream(info: &Info<'_>) -> bool {
+fn has_aof_without_backlog(info: &Info<'_>) -> bool {
     info.get("aof_enabled") == Some("1")
         && info.get("repl_backlog_active") == Some("0")
         && info.get("vedette_role").is_none()

@@ -14,7 +14,7 @@ use crate::model::Address;
 use crate::sentinel::Action;
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::stdx::time::{Duration, Instant};
-pub(crate) use replies::{is_committed_master, is_displaced};
+pub(crate) use replies::{configured_master_is_replica, is_committed_master};
 pub(crate) use requests::can_send;
 pub(super) use requests::send;
 
@@ -59,7 +59,7 @@ fn reply_timeout(down_after: Duration, instance: &Instance) -> Duration {
     (down_after / 2).clamp(Duration::from_millis(100), Duration::from_secs(5)).max(instance.round_trip() * 3)
 }
 
-fn dial_limit(down_after: Duration, instance: &Instance) -> Duration {
+fn dial_timeout(down_after: Duration, instance: &Instance) -> Duration {
     let usual =
         reply_timeout(down_after, instance).min(DIAL_LIMIT).max(instance.round_trip() * DIAL_ROUND_TRIPS);
     let retries_long = instance.dial_failures % LONG_DIAL_EVERY == LONG_DIAL_EVERY - 1;
@@ -130,7 +130,7 @@ impl Monitor {
         let Some(instance) = self.registry.get_mut(address) else { return };
         let next = match instance.link {
             Link::Down if instance.next_dial <= now => {
-                let limit = dial_limit(down_after, instance);
+                let limit = dial_timeout(down_after, instance);
                 instance.link = Link::Dialing { until: now + limit };
                 let timeout_ms = limit.as_millis() as u64;
                 actions.push(Action::Dial { instance: address.clone(), timeout_ms });

@@ -60,7 +60,7 @@ impl Monitor {
 }
 
 /// Whether the configured master of a new group reports the replica role.
-pub(crate) fn is_displaced(group: &Group, master: &Instance) -> bool {
+pub(crate) fn configured_master_is_replica(group: &Group, master: &Instance) -> bool {
     let follows = |facts: &InstanceInfo| facts.role == Role::Replica && !facts.awaiting();
     group.run_id.is_none() && master.current().is_some_and(follows)
 }
@@ -70,7 +70,9 @@ pub(crate) fn is_displaced(group: &Group, master: &Instance) -> bool {
 fn on_ping_reply(instance: &mut Instance, now: Instant, reply: &Reply, as_master: Option<&Group>) -> bool {
     let before = instance.complaint;
     let ping_error = match reply.error() {
-        None => as_master.filter(|group| is_displaced(group, instance)).map(|_| PingError::NotMaster),
+        None => as_master
+            .filter(|group| configured_master_is_replica(group, instance))
+            .map(|_| PingError::NotMaster),
         Some(error) => match error.split(' ').next().unwrap_or_default() {
             "LOADING" => Some(PingError::Loading),
             "BUSY" => Some(PingError::Busy),

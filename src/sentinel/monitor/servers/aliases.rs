@@ -38,14 +38,14 @@ pub(super) fn is_alias(group: &Group, registry: &Registry, replica: &Address, le
 
 /// Rewrites the master address of replicas that follow the master under another of its names.
 pub(super) fn resolve_master_aliases(group: &Group, registry: &mut Registry) {
-    let agreed = &group.master;
-    let Some(master) = registry.get(agreed).and_then(Instance::current).filter(|f| f.is_master()) else {
+    let committed = &group.master;
+    let Some(master) = registry.get(committed).and_then(Instance::current).filter(|f| f.is_master()) else {
         return;
     };
     let follows_by_name = |address: &&Address| {
         let Some(facts) = registry.get(address).and_then(Instance::current) else { return false };
-        let other = facts.master.as_ref().filter(|other| *other != agreed);
-        if !other.is_some_and(|other| other.port == agreed.port && !(other.is_ip() && agreed.is_ip())) {
+        let other = facts.master.as_ref().filter(|other| *other != committed);
+        if !other.is_some_and(|other| other.port == committed.port && !(other.is_ip() && committed.is_ip())) {
             return false;
         }
         let recorded = facts.run_id.as_ref().map(|run_id| group.listed_address(address, run_id));
@@ -58,7 +58,7 @@ pub(super) fn resolve_master_aliases(group: &Group, registry: &mut Registry) {
     let found: Vec<&Address> = group.replicas.iter().filter(follows_by_name).collect();
     for address in found {
         if let Some(facts) = registry.get_mut(address).and_then(|instance| instance.facts.as_mut()) {
-            facts.master = Some(agreed.clone());
+            facts.master = Some(committed.clone());
         }
     }
 }

@@ -167,14 +167,14 @@ impl Rules<'_> {
             // It gets the same verdict as its upstream server, so that one is classified first.
             let unseen = facts.link_up
                 && self.registry.get(upstream).is_some_and(|known| known.current().is_none())
-                && instance.ownership.watched_for(facts, self.now) < PROBATION;
-            let unjudged =
+                && instance.ownership.observed_for(facts, self.now) < PROBATION;
+            let upstream_pending =
                 if *upstream == self.group.master { self.master == Verdict::Pending } else { unseen };
             // The same address may lead to another master from this server's network.
             return self.unless_other_fleet(
                 instance,
                 facts,
-                if unjudged { Verdict::Pending } else { Verdict::Ours },
+                if upstream_pending { Verdict::Pending } else { Verdict::Ours },
             );
         }
         let mut verdict = Verdict::Ours;
@@ -209,7 +209,7 @@ impl Rules<'_> {
             return foreign("it holds keys and none of this group's replication IDs".to_owned());
         }
         let doubtful = replaced || self.outside_master(facts).is_some();
-        if doubtful && instance.ownership.watched_for(facts, self.now) < PROBATION {
+        if doubtful && instance.ownership.observed_for(facts, self.now) < PROBATION {
             verdict = Verdict::Pending;
         }
         self.unless_other_fleet(instance, facts, verdict)

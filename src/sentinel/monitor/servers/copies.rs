@@ -28,14 +28,14 @@ impl UnreadReplicas {
         // A stock server that loaded an append-only file has its data and no offset to compare.
         let incomparable = !group.bundled && best == 0 && copies().any(|copy| copy.keys > 0);
         let may_hold_more = |up_to: Offset| best < up_to && !incomparable;
-        let has_volume = master.is_some_and(|master| master.keys > 0 && !master.began_empty);
+        let loaded_data = master.is_some_and(|master| master.keys > 0 && !master.began_empty);
         let mut unread = UnreadReplicas::default();
         for address in group.replicas.iter().filter(|address| !was_read(group, address, master, replicas)) {
             match group.absence(address).filter(|_| !group.in_open_set(address)) {
                 Some(absence) if !may_hold_more(absence.up_to) => {}
                 Some(absence) if absence.covered => unread.given_up.push(address.clone()),
                 // A stock server cannot be recognised at its new address, and its master serves what it loaded.
-                _ if !group.bundled && has_volume && group.is_replaced(address) => {
+                _ if !group.bundled && loaded_data && group.is_replaced(address) => {
                     unread.given_up.push(address.clone())
                 }
                 _ => unread.awaited.push(address.clone()),

@@ -19,9 +19,9 @@ pub(crate) fn choose(group: &Group, registry: &Registry, now: Instant) -> Option
         return Some(id);
     }
     // A bundled master gets the id first, so only the replicas of a stock master can have one that it lacks.
-    let unheard =
+    let awaits_info =
         |replica: &Instance| replica.latest_info().is_none() && !sdown::suspect(replica, group, now);
-    let waits = master.replicas.iter().any(|listed| registry.get(&listed.address).is_some_and(unheard));
+    let waits = master.replicas.iter().any(|listed| registry.get(&listed.address).is_some_and(awaits_info));
     if master.bundled.is_none() && waits {
         return None;
     }

@@ -78,7 +78,7 @@ impl Ownership {
     }
 
     /// How long this process has been answering here.
-    pub(super) fn watched_for(&self, facts: &InstanceInfo, now: Instant) -> Duration {
+    pub(super) fn observed_for(&self, facts: &InstanceInfo, now: Instant) -> Duration {
         self.first_seen.filter(|_| self.describes(facts)).map_or(Duration::ZERO, |at| now.since(at))
     }
 

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn distance_extends_the_lease_and_a_stall_does_not() {
+    fn sustained_latency_extends_lease_but_stall_does_not() {
         let mut extension = LeaseExtension::default();
         observe(&mut extension, 0, 3000, 1);
         observe(&mut extension, 3000, 4000, 2000);

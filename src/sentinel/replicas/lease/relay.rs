@@ -68,7 +68,7 @@ impl LeaseTracker {
 
 /// The next peer, round robin, that does not report the master as down or refusing.
 fn next_relay(view: &GroupView, after: Option<NodeId>) -> Option<Path> {
-    let fit = |id: &NodeId| {
+    let is_usable = |id: &NodeId| {
         view.peers.get(id).is_some_and(|peer| {
             let cannot_reach = peer.views.iter().any(|report| {
                 report.group == view.group.name
@@ -78,8 +78,8 @@ fn next_relay(view: &GroupView, after: Option<NodeId>) -> Option<Path> {
             peer.connected && !peer.rejected && !cannot_reach
         })
     };
-    let turn = view.peers.keys().filter(|id| after.is_none_or(|after| **id > after));
-    let peer = turn.chain(view.peers.keys()).copied().find(|id| fit(id))?;
+    let later_peers = view.peers.keys().filter(|id| after.is_none_or(|after| **id > after));
+    let peer = later_peers.chain(view.peers.keys()).copied().find(|id| is_usable(id))?;
     Some(Path::Via { peer, generation: None })
 }
 

@@ -152,15 +152,18 @@ impl Refusals {
         }
         *checked_at = Some(view.now);
         for (address, text) in &group.refusing {
-            let is_well = |instance: &Instance| instance.served && instance.complaint.is_none();
-            if !view.registry.get(address).is_some_and(is_well) {
+            let is_healthy = |instance: &Instance| instance.served && instance.complaint.is_none();
+            if !view.registry.get(address).is_some_and(is_healthy) {
                 continue;
             }
             match reasons::right_of(text) {
                 Some("config|rewrite") if has_committed_role(view, address) => {
                     _ = persist_role(view, out, address)
                 }
-                Some(right) => _ = reasons::check(right).is_some_and(|check| out.send(view, address, check)),
+                Some(right) => {
+                    _ = reasons::permission_check_request(right)
+                        .is_some_and(|check| out.send(view, address, check))
+                }
                 None => {}
             }
         }
@@ -200,7 +203,7 @@ mod tests {
         );
         refusals.note(&address, &Request::Freeze, &no("LOADING Redis is loading the dataset in memory"));
         assert!(refusals.replicaof_refusal(&address).is_some());
-        let check = reasons::check("slaveof").unwrap();
+        let check = reasons::permission_check_request("slaveof").unwrap();
         refusals.note(&address, &check, &no("ERR value is not an integer or out of range"));
         assert_eq!(refusals.replicaof_refusal(&address), None);
     }

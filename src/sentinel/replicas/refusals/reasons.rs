@@ -81,7 +81,7 @@ pub(super) fn is_essential(right: &str) -> bool {
 
 /// A request that needs `right` and changes nothing. A server checks the ACL before it looks at arguments, so most of
 /// these carry an invalid one.
-pub(super) fn check(right: &'static str) -> Option<Request> {
+pub(super) fn permission_check_request(right: &'static str) -> Option<Request> {
     let (right, words): (_, &[&str]) = match right {
         "slaveof" => (right, &["SLAVEOF", "127.0.0.1", "acl-check"]),
         "config|set" => (right, &["CONFIG", "SET", "min-replicas-to-write", "acl-check"]),

@@ -16,11 +16,11 @@ impl Aof {
     /// Discards the bytes buffered since `checkpoint`, which must have been taken in the current turn.
     pub(crate) fn roll_back(&mut self, checkpoint: Checkpoint) {
         let since = usize::try_from(self.fed - checkpoint.fed).unwrap_or(usize::MAX);
-        let Some(len) = self.fresh.len().checked_sub(since) else { return };
-        self.fresh.truncate(len);
+        let Some(len) = self.pending.len().checked_sub(since) else { return };
+        self.pending.truncate(len);
         self.fed = checkpoint.fed;
         // The discarded bytes may have held a MULTI or a SELECT.
-        self.opened = false;
+        self.multi_written = false;
         self.selected = None;
     }
 }

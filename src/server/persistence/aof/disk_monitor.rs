@@ -64,7 +64,7 @@ impl DiskMonitor {
     }
 
     /// Whether `waiting` bytes exceed the current queue limit.
-    pub(super) fn is_overdue(&self, waiting: u64) -> bool {
+    pub(super) fn exceeds_queue_limit(&self, waiting: u64) -> bool {
         waiting > if self.is_stalled { STALLED_BYTES_MAX } else { WAITING_BYTES_MAX }
     }
 
@@ -74,6 +74,7 @@ impl DiskMonitor {
             let seconds = UNCONFIRMED_MAX.as_secs();
             return Some(format!("the disk has not confirmed a write for more than {seconds} seconds"));
         }
-        self.is_overdue(waiting).then(|| format!("{waiting} bytes are already waiting to be written to disk"))
+        self.exceeds_queue_limit(waiting)
+            .then(|| format!("{waiting} bytes are already waiting to be written to disk"))
     }
 }

@@ -19,7 +19,7 @@ const IDLE_BYTES_MAX: usize = 1 << 20;
 
 impl Aof {
     /// Whether writes are currently appended to the AOF.
-    fn is_fed(&self) -> bool {
+    fn is_appending(&self) -> bool {
         match self.state {
             State::Off => false,
             State::On => true,
@@ -29,29 +29,29 @@ impl Aof {
     }
 
     fn put(&mut self, argv: &[&[u8]]) {
-        let from = self.fresh.len();
-        encode::command(&mut self.fresh, argv);
-        self.fed += (self.fresh.len() - from) as u64;
+        let from = self.pending.len();
+        encode::command(&mut self.pending, argv);
+        self.fed += (self.pending.len() - from) as u64;
     }
 
     fn line(&mut self, line: std::fmt::Arguments<'_>) {
         use std::io::Write;
-        let from = self.fresh.len();
+        let from = self.pending.len();
         // Writing to a `Vec` cannot fail.
-        let _ = write!(self.fresh, "{line}\r\n");
-        self.fed += (self.fresh.len() - from) as u64;
+        let _ = write!(self.pending, "{line}\r\n");
+        self.fed += (self.pending.len() - from) as u64;
     }
 
     /// Appends a command that ran in `db`. `in_exec` is set if it is part of a transaction.
     pub fn feed(&mut self, db: usize, argv: &[&[u8]], in_exec: bool) {
-        if !self.is_fed() {
+        if !self.is_appending() {
             return;
         }
         if std::mem::take(&mut self.has_gap) {
             self.line(format_args!("#G"));
         }
-        if in_exec && !self.opened {
-            self.opened = true;
+        if in_exec && !self.multi_written {
+            self.multi_written = true;
             self.put(&[b"MULTI"]);
         }
         if self.selected != Some(db) {
@@ -63,11 +63,11 @@ impl Aof {
 
     /// Records that some of the following writes are excluded from the AOF.
     pub fn leaves_gaps(&mut self) {
-        self.has_gap |= self.is_fed();
+        self.has_gap |= self.is_appending();
     }
 
     pub fn end_exec(&mut self) {
-        if std::mem::take(&mut self.opened) && self.is_fed() {
+        if std::mem::take(&mut self.multi_written) && self.is_appending() {
             self.put(&[b"EXEC"]);
         }
     }
@@ -108,8 +108,9 @@ impl Server {
         let stream = &self.replication.stream;
         // Record the final offset on shutdown. Replication control commands advance the offset but are not in
         // the AOF, so a replica would otherwise appear to be ahead of the restarted master.
-        let ends = self.actions.iter().any(|action| matches!(action, Action::Exit { .. })) && aof.is_fed();
-        if !aof.fresh.is_empty() || ends {
+        let ends =
+            self.actions.iter().any(|action| matches!(action, Action::Exit { .. })) && aof.is_appending();
+        if !aof.pending.is_empty() || ends {
             if stream.is_active() {
                 if aof.replid.as_ref() != Some(stream.replid()) {
                     aof.replid = Some(stream.replid().clone());
@@ -125,11 +126,11 @@ impl Server {
                 aof.fed += line.len() as u64;
                 aof.queue.push(line.as_bytes());
             }
-            aof.queue.push(&aof.fresh);
-            aof.fresh.clear();
-            aof.fresh.shrink_to(IDLE_BYTES_MAX);
+            aof.queue.push(&aof.pending);
+            aof.pending.clear();
+            aof.pending.shrink_to(IDLE_BYTES_MAX);
         }
-        if stream.is_active() && aof.is_fed() {
+        if stream.is_active() && aof.is_appending() {
             aof.stamp(stream.offset());
         }
     }
@@ -140,7 +141,7 @@ mod tests {
     use super::*;
 
     fn text(aof: &Aof) -> String {
-        String::from_utf8_lossy(&aof.fresh).replace("\r\n", " ")
+        String::from_utf8_lossy(&aof.pending).replace("\r\n", " ")
     }
 
     #[test]
@@ -154,7 +155,7 @@ mod tests {
         let words: Vec<String> =
             text(&aof).split(' ').filter(|word| !word.starts_with(['*', '$'])).map(str::to_owned).collect();
         assert_eq!(words.join(" ").trim(), "SELECT 0 DEL a MULTI DEL b SELECT 2 DEL c EXEC",);
-        assert_eq!(aof.position(), aof.fresh.len() as u64);
+        assert_eq!(aof.position(), aof.pending.len() as u64);
         aof.reset_file_state();
         aof.feed(2, &[b"DEL", b"c"], false);
         assert_eq!(text(&aof).matches("SELECT").count(), 3, "a new file begins with one");

@@ -62,7 +62,7 @@ pub struct Aof {
     pub queue: Arc<Queue>,
     state: State,
     /// Bytes produced in this turn and not yet queued.
-    fresh: Vec<u8>,
+    pending: Vec<u8>,
     /// Total bytes produced since startup.
     fed: u64,
     /// The database last selected in the file. `None` forces a new SELECT.
@@ -70,7 +70,7 @@ pub struct Aof {
     /// A script is excluding writes, and `#G` has not been written yet.
     has_gap: bool,
     /// MULTI has been written for the current transaction, and EXEC has not.
-    opened: bool,
+    multi_written: bool,
     /// The replication ID last written to the current file.
     replid: Option<ReplId>,
     stamped_s: u64,
@@ -80,7 +80,7 @@ pub struct Aof {
     rewrite: rewrite::Rewrites,
     /// The error for which writes are refused.
     error: Option<String>,
-    pace: DiskMonitor,
+    disk_monitor: DiskMonitor,
     pub waits: waits::Waits,
 }
 
@@ -89,18 +89,18 @@ impl Default for Aof {
         Aof {
             queue: Arc::default(),
             state: State::Off,
-            fresh: Vec::new(),
+            pending: Vec::new(),
             fed: 0,
             selected: None,
             has_gap: false,
-            opened: false,
+            multi_written: false,
             replid: None,
             stamped_s: 0,
             stamps: VecDeque::new(),
             synced_offset: 0,
             rewrite: rewrite::Rewrites::default(),
             error: None,
-            pace: DiskMonitor::default(),
+            disk_monitor: DiskMonitor::default(),
             waits: waits::Waits::default(),
         }
     }
@@ -109,7 +109,7 @@ impl Default for Aof {
 impl Aof {
     /// Memory held by bytes not yet written.
     pub fn waiting_bytes(&self) -> u64 {
-        self.queue.waiting_bytes() + self.fresh.capacity() as u64
+        self.queue.waiting_bytes() + self.pending.capacity() as u64
     }
 
     pub fn is_on(&self) -> bool {
@@ -126,13 +126,14 @@ impl Aof {
         if self.state == State::Off {
             return None;
         }
-        let reason = self.error.clone().or_else(|| self.pace.refusal_reason(self.queue.waiting_bytes()))?;
+        let reason =
+            self.error.clone().or_else(|| self.disk_monitor.refusal_reason(self.queue.waiting_bytes()))?;
         Some(CommandError::Text(format!("MISCONF Errors writing to the AOF file: {reason}")))
     }
 
     /// Whether the queued bytes exceed their limit.
-    fn is_overdue(&self) -> bool {
-        self.pace.is_overdue(self.queue.waiting_bytes())
+    fn is_queue_over_limit(&self) -> bool {
+        self.disk_monitor.exceeds_queue_limit(self.queue.waiting_bytes())
     }
 }
 
@@ -168,9 +169,10 @@ impl Server {
         let policy = Policy { fsync: config.fsync, paused, keeps_history: config.keep_history, slow_ms };
         self.aof.queue.set_policy(policy);
         // An AOF invalidated by a disk error must keep holding back unacknowledged replies.
-        let counts = self.aof.is_on() || (self.aof.state == State::Waiting && self.aof.error.is_some());
+        let gates_replies =
+            self.aof.is_on() || (self.aof.state == State::Waiting && self.aof.error.is_some());
         self.gate.require(match config.fsync {
-            _ if !counts => Durability::Nothing,
+            _ if !gates_replies => Durability::Nothing,
             // As in Redis, `no-appendfsync-on-rewrite` trades durability for latency, but not after a disk
             // error.
             Fsync::Always if paused && self.aof.is_on() => Durability::Written,
@@ -259,7 +261,7 @@ impl Server {
                 self.aof.rewrite.void();
                 self.aof.rewrite.failed(now.mono);
             }
-            AofWriterEvent::Rewritten(result) => self.rewrite_adopted(now, result),
+            AofWriterEvent::Rewritten(result) => self.on_base_installed(now, result),
             AofWriterEvent::Synced => {}
             AofWriterEvent::Slow { event, took } => self.latency.note(now, event, took),
         }
@@ -272,10 +274,10 @@ impl Server {
         let policy = self.aof.queue.policy();
         let is_synced = policy.fsync != Fsync::Never && !policy.paused;
         let confirmed = if is_synced { self.gate.durable() } else { self.gate.written() };
-        let handed = self.aof.fed - self.aof.fresh.len() as u64;
+        let handed = self.aof.fed - self.aof.pending.len() as u64;
         let taken = handed.saturating_sub(self.aof.queue.waiting_bytes());
         let at = Positions { handed, taken, confirmed, counts: self.aof.is_on() };
-        match self.aof.pace.check(now.mono, &at) {
+        match self.aof.disk_monitor.check(now.mono, &at) {
             Some(DiskTransition::Stalled) => self.log(
                 Level::Error,
                 "append-only file: disk I/O is stalled; writes are refused until it resumes",
@@ -285,7 +287,7 @@ impl Server {
             }
             None => {}
         }
-        if self.replication.is_replica() && self.aof.is_overdue() {
+        if self.replication.is_replica() && self.aof.is_queue_over_limit() {
             let awaiting_retry = self.aof.state == State::Waiting && self.aof.rewrite.is_void();
             if !awaiting_retry {
                 self.log(

@@ -72,8 +72,9 @@ pub struct Replay {
 
 impl Replay {
     pub fn new(now: Now) -> Self {
-        let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let mut session = Session::new(0, nowhere, nowhere, Arc::new(Outbox::default()), now.mono);
+        let dummy_address = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        let mut session =
+            Session::new(0, dummy_address, dummy_address, Arc::new(Outbox::default()), now.mono);
         session.authenticated = true;
         Replay {
             session,

@@ -18,7 +18,10 @@ impl Server {
             .field("aof_last_bgrewrite_status", status(rewrite.failing))
             .field("aof_rewrites", rewrite.count)
             .field("aof_rewrites_consecutive_failures", rewrite.failures)
-            .field("aof_last_write_status", status(aof.error.is_some() || aof.pace.is_unresponsive()));
+            .field(
+                "aof_last_write_status",
+                status(aof.error.is_some() || aof.disk_monitor.is_unresponsive()),
+            );
         if aof.state != State::Off {
             let pending = aof.position() > self.gate.durable();
             out.field("aof_current_size", aof.queue.files_bytes())
@@ -26,7 +29,7 @@ impl Server {
                 .field("aof_pending_rewrite", u8::from(aof.state == State::Waiting))
                 .field("aof_buffer_length", aof.queue.waiting_bytes())
                 .field("aof_pending_bio_fsync", u8::from(pending))
-                .field("aof_delayed_fsync", aof.pace.delays);
+                .field("aof_delayed_fsync", aof.disk_monitor.delays);
         }
     }
 }

@@ -114,7 +114,7 @@ impl Server {
         } else {
             FileWriter::Commands(Box::new(CommandWriter::new(position, self.functions.texts())))
         };
-        if !self.begin_base_walk(now, Box::new(sink)) {
+        if !self.begin_base_snapshot(now, Box::new(sink)) {
             return false;
         }
         let aof = &mut self.aof;
@@ -144,7 +144,7 @@ impl Server {
         self.log_policy_changed();
     }
 
-    pub(super) fn rewrite_adopted(&mut self, now: Now, result: Result<u64, String>) {
+    pub(super) fn on_base_installed(&mut self, now: Now, result: Result<u64, String>) {
         let Some(running) = self.aof.rewrite.running.take() else { return };
         let took = now.mono.since(running.began);
         match result {
@@ -187,8 +187,8 @@ fn bgrewriteaof(
     if server.aof.rewrite.is_running() {
         return Err("ERR Background append only file rewriting already in progress".into());
     }
-    if let Some(surroundings) = &server.config_applier {
-        surroundings.claim_log(&server.config).map_err(|why| CommandError::Text(format!("ERR {why}")))?;
+    if let Some(applier) = &server.config_applier {
+        applier.claim_log(&server.config).map_err(|why| CommandError::Text(format!("ERR {why}")))?;
     }
     if server.propagation.in_exec || !server.begin_rewrite(now) {
         server.aof.rewrite.scheduled = true;

@@ -69,8 +69,8 @@ impl Server {
             let have = (self.local_count(wait.position), self.replication.count_synced(wait.offset));
             let late = wait.deadline.is_some_and(|deadline| deadline <= now.mono);
             // The AOF was disabled, so the local fsync will never happen.
-            let hopeless = wait.local > 0 && self.aof.state == State::Off;
-            let over = late || hopeless || (have.0 >= wait.local && have.1 >= wait.replicas);
+            let is_unsatisfiable = wait.local > 0 && self.aof.state == State::Off;
+            let over = late || is_unsatisfiable || (have.0 >= wait.local && have.1 >= wait.replicas);
             if over {
                 done.push((wait.session, have));
             }

@@ -36,8 +36,8 @@ impl Server {
 
     /// Starts the snapshot that is due after a flush, replacing one in progress.
     pub(crate) fn save_after_flush(&mut self, now: Now) {
-        let is_halfway = self.propagation.in_exec || self.scripting.is_busy();
-        if !self.admin.snapshot.flushed.is_due || is_halfway {
+        let is_in_transaction = self.propagation.in_exec || self.scripting.is_busy();
+        if !self.admin.snapshot.flushed.is_due || is_in_transaction {
             return;
         }
         let waiting = match self.admin.snapshot.is_running() {
@@ -109,24 +109,24 @@ mod tests {
 
         /// Collects snapshot actions until a snapshot ends, for at most 100 ticks.
         fn snapshot_steps(&mut self) -> Vec<&'static str> {
-            let (mut orders, mut actions) = (Vec::new(), self.server.take_actions());
+            let (mut steps, mut actions) = (Vec::new(), self.server.take_actions());
             for _ in 0..100 {
                 for action in std::mem::take(&mut actions) {
                     match action {
-                        Action::SnapshotBegin => orders.push("begin"),
+                        Action::SnapshotBegin => steps.push("begin"),
                         Action::SnapshotPart { .. } => {
                             self.server.handle(self.now, Input::SnapshotPartWritten, &mut actions);
                         }
-                        Action::SnapshotEnd => orders.push("end"),
+                        Action::SnapshotEnd => steps.push("end"),
                         _ => {}
                     }
                 }
-                if orders.last() == Some(&"end") {
+                if steps.last() == Some(&"end") {
                     break;
                 }
                 self.server.handle(self.now, Input::Tick, &mut actions);
             }
-            orders
+            steps
         }
 
         fn snapshot_ends(&mut self, result: Result<(), String>) -> String {
@@ -141,52 +141,52 @@ mod tests {
 
     #[test]
     fn flushall_replies_after_snapshot_is_replaced() {
-        let mut bench = Fixture::new(ServerConfig::default());
-        bench.send(&[b"SET", b"a", b"1"]);
-        assert_eq!(bench.send(&[b"FLUSHALL"]), HELD_BACK);
-        assert_eq!(bench.snapshot_steps(), ["begin", "end"]);
-        assert_eq!(bench.snapshot_ends(Ok(())), "+OK\r\n");
-        assert_eq!(bench.server.stats.dirty, 0);
-        assert_eq!(bench.snapshot_steps(), [""; 0], "one is enough");
-        assert!(bench.send(&[b"FLUSHALL", b"now"]).0.starts_with("-ERR syntax"));
+        let mut fixture = Fixture::new(ServerConfig::default());
+        fixture.send(&[b"SET", b"a", b"1"]);
+        assert_eq!(fixture.send(&[b"FLUSHALL"]), HELD_BACK);
+        assert_eq!(fixture.snapshot_steps(), ["begin", "end"]);
+        assert_eq!(fixture.snapshot_ends(Ok(())), "+OK\r\n");
+        assert_eq!(fixture.server.stats.dirty, 0);
+        assert_eq!(fixture.snapshot_steps(), [""; 0], "one is enough");
+        assert!(fixture.send(&[b"FLUSHALL", b"now"]).0.starts_with("-ERR syntax"));
         // A disk failure must not leave the client blocked.
-        assert_eq!(bench.send(&[b"FLUSHALL"]), HELD_BACK);
-        bench.snapshot_steps();
-        assert_eq!(bench.snapshot_ends(Err("no space left on device".into())), "+OK\r\n");
+        assert_eq!(fixture.send(&[b"FLUSHALL"]), HELD_BACK);
+        fixture.snapshot_steps();
+        assert_eq!(fixture.snapshot_ends(Err("no space left on device".into())), "+OK\r\n");
     }
 
     #[test]
     fn flushall_abandons_or_replaces_running_snapshot() {
-        let mut bench = Fixture::new(ServerConfig::default());
-        bench.send(&[b"SET", b"a", b"1"]);
-        bench.send(&[b"BGSAVE"]);
-        assert_eq!(bench.send(&[b"FLUSHALL"]), HELD_BACK);
-        assert_eq!(bench.snapshot_steps(), ["begin", "begin", "end"]);
-        assert_eq!(bench.snapshot_ends(Ok(())), "+OK\r\n");
+        let mut fixture = Fixture::new(ServerConfig::default());
+        fixture.send(&[b"SET", b"a", b"1"]);
+        fixture.send(&[b"BGSAVE"]);
+        assert_eq!(fixture.send(&[b"FLUSHALL"]), HELD_BACK);
+        assert_eq!(fixture.snapshot_steps(), ["begin", "begin", "end"]);
+        assert_eq!(fixture.snapshot_ends(Ok(())), "+OK\r\n");
         // This snapshot is fully serialized and is being renamed into place.
-        bench.send(&[b"SET", b"a", b"1"]);
-        bench.send(&[b"BGSAVE"]);
-        assert_eq!(bench.snapshot_steps(), ["begin", "end"]);
-        assert_eq!(bench.send(&[b"FLUSHALL"]), HELD_BACK);
-        assert_eq!(bench.snapshot_steps(), [""; 0]);
-        assert_eq!(bench.snapshot_ends(Ok(())), "", "that was the old data");
-        assert_eq!(bench.server.admin.snapshot.running.as_ref().map(|running| running.keys), Some(0));
+        fixture.send(&[b"SET", b"a", b"1"]);
+        fixture.send(&[b"BGSAVE"]);
+        assert_eq!(fixture.snapshot_steps(), ["begin", "end"]);
+        assert_eq!(fixture.send(&[b"FLUSHALL"]), HELD_BACK);
+        assert_eq!(fixture.snapshot_steps(), [""; 0]);
+        assert_eq!(fixture.snapshot_ends(Ok(())), "", "that was the old data");
+        assert_eq!(fixture.server.admin.snapshot.running.as_ref().map(|running| running.keys), Some(0));
     }
 
     #[test]
     fn flushall_without_save_points_writes_no_snapshot() {
-        let mut bench = Fixture::new(ServerConfig { save: Vec::new(), ..ServerConfig::default() });
-        assert_eq!(bench.send(&[b"FLUSHALL"]), ("+OK\r\n".into(), Stop::No));
-        assert_eq!(bench.snapshot_steps(), [""; 0]);
+        let mut fixture = Fixture::new(ServerConfig { save: Vec::new(), ..ServerConfig::default() });
+        assert_eq!(fixture.send(&[b"FLUSHALL"]), ("+OK\r\n".into(), Stop::No));
+        assert_eq!(fixture.snapshot_steps(), [""; 0]);
     }
 
     #[test]
     fn flushall_in_transaction_replies_before_saving() {
-        let mut bench = Fixture::new(ServerConfig::default());
-        bench.send(&[b"MULTI"]);
-        bench.send(&[b"FLUSHALL"]);
-        bench.send(&[b"SET", b"a", b"1"]);
-        assert_eq!(bench.send(&[b"EXEC"]), ("*2\r\n+OK\r\n+OK\r\n".into(), Stop::No));
-        assert_eq!(bench.server.admin.snapshot.running.as_ref().map(|running| running.keys), Some(1));
+        let mut fixture = Fixture::new(ServerConfig::default());
+        fixture.send(&[b"MULTI"]);
+        fixture.send(&[b"FLUSHALL"]);
+        fixture.send(&[b"SET", b"a", b"1"]);
+        assert_eq!(fixture.send(&[b"EXEC"]), ("*2\r\n+OK\r\n+OK\r\n".into(), Stop::No));
+        assert_eq!(fixture.server.admin.snapshot.running.as_ref().map(|running| running.keys), Some(1));
     }
 }

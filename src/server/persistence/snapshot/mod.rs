@@ -61,7 +61,7 @@ struct Running {
     /// Size of the part being written; 0 if there is none.
     ahead_bytes: usize,
     pacer: Pacer,
-    walked: bool,
+    is_serialized: bool,
     /// The final snapshot before exit. Writes were paused when it began, so it contains every acknowledged
     /// write.
     is_last: bool,
@@ -102,9 +102,9 @@ impl Snapshot {
     /// Returns keys written and total keys, or zeros if no snapshot is running. `written` is the keyspace's
     /// count so far.
     pub fn progress(&self, written: usize) -> [usize; 2] {
-        self.running
-            .as_ref()
-            .map_or([0; 2], |running| [if running.walked { running.keys } else { written }, running.keys])
+        self.running.as_ref().map_or([0; 2], |running| {
+            [if running.is_serialized { running.keys } else { written }, running.keys]
+        })
     }
 
     /// Memory held by the part being written: the raw bytes plus the compressed copy.
@@ -121,7 +121,7 @@ impl Snapshot {
 
 impl Running {
     fn is_ready_for_slice(&self) -> bool {
-        !self.walked && self.ahead_bytes == 0
+        !self.is_serialized && self.ahead_bytes == 0
     }
 }
 
@@ -153,7 +153,7 @@ impl Server {
             flushers: std::mem::take(&mut self.admin.snapshot.flushed.waiting),
             ahead_bytes: 0,
             pacer: Pacer::default(),
-            walked: false,
+            is_serialized: false,
             is_last: self.admin.snapshot.then_exit,
         });
         self.log_policy_changed();
@@ -163,7 +163,7 @@ impl Server {
     }
 
     /// Starts serializing the keyspace for an AOF base. Returns false if another snapshot is running.
-    pub(crate) fn begin_base_walk(&mut self, now: Now, sink: Box<FileWriter>) -> bool {
+    pub(crate) fn begin_base_snapshot(&mut self, now: Now, sink: Box<FileWriter>) -> bool {
         if self.admin.snapshot.running.is_some() || !self.keyspace.begin_snapshot(sink) {
             return false;
         }
@@ -176,7 +176,7 @@ impl Server {
             flushers: Vec::new(),
             ahead_bytes: 0,
             pacer: Pacer::default(),
-            walked: false,
+            is_serialized: false,
             is_last: false,
         });
         self.log_policy_changed();
@@ -206,7 +206,7 @@ impl Server {
         if self.is_save_awaited() {
             return false;
         }
-        let running = self.admin.snapshot.running.as_mut().filter(|running| !running.walked);
+        let running = self.admin.snapshot.running.as_mut().filter(|running| !running.is_serialized);
         let slice = running.and_then(|running| {
             running.pacer.take_idle_slice(now.mono).filter(|_| running.is_ready_for_slice())
         });
@@ -232,7 +232,7 @@ impl Server {
         let done = self.keyspace.step_snapshot(size);
         let mut part = None;
         if done {
-            running.walked = true;
+            running.is_serialized = true;
             let sink = self.keyspace.take_snapshot_sink().map(|sink| sink as Box<dyn Any>);
             // The downcast succeeds because a snapshot has one owner from start to end.
             if let Some(writer) = sink.and_then(|sink| sink.downcast::<FileWriter>().ok()) {
@@ -262,7 +262,7 @@ impl Server {
     pub(crate) fn snapshot_ended(&mut self, now: Now, result: Result<(), String>) {
         let Some(running) = self.admin.snapshot.running.take() else { return };
         self.log_policy_changed();
-        if !running.walked {
+        if !running.is_serialized {
             // The write failed before serialization finished.
             self.keyspace.take_snapshot_sink();
         }
@@ -384,7 +384,7 @@ impl Server {
     /// snapshot lacks the latest writes. One that is fully serialized finishes soon and is kept. Returns the
     /// sessions that were waiting for it.
     fn abandon_unfinished(&mut self) -> Vec<SessionId> {
-        let Some(running) = self.admin.snapshot.running.take_if(|running| !running.walked) else {
+        let Some(running) = self.admin.snapshot.running.take_if(|running| !running.is_serialized) else {
             return Vec::new();
         };
         self.keyspace.take_snapshot_sink();

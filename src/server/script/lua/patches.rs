@@ -19,7 +19,7 @@ pub fn patch(lua: &Lua, base: &Table) -> mlua::Result<()> {
     let string: Table = base.raw_get("string")?;
     for name in ["find", "match", "gmatch", "gsub"] {
         let stock: Function = string.raw_get(name)?;
-        string.raw_set(name, closure(lua, matching, (stock, name == "find"))?)?;
+        string.raw_set(name, closure(lua, checked_match, (stock, name == "find"))?)?;
     }
     base.raw_set("collectgarbage", closure(lua, collectgarbage, ())?)
 }
@@ -30,7 +30,7 @@ const REPETITIONS_MAX: usize = 10_000;
 /// The stock matcher recurses for each quantifier without a limit, so a one-line script could overflow the
 /// stack and crash the server, as it crashes redis-server 7.0. Upvalue 2 is true if argument 4 can request a
 /// plain-text match.
-unsafe extern "C-unwind" fn matching(state: *mut lua_State) -> c_int {
+unsafe extern "C-unwind" fn checked_match(state: *mut lua_State) -> c_int {
     // SAFETY: the pattern stays on the stack while it is read.
     unsafe {
         let mut length = 0;

@@ -37,8 +37,8 @@ impl ReadonlyProxies {
     /// Wraps the stock functions that could modify a proxy or would see it as empty.
     pub fn guard(&self, lua: &Lua, base: &Table) -> mlua::Result<()> {
         let table: Table = base.raw_get("table")?;
-        for (home, name) in [(base, "rawset"), (base, "setmetatable")] {
-            self.wrap(lua, home, name, reject_proxy)?;
+        for (owner, name) in [(base, "rawset"), (base, "setmetatable")] {
+            self.wrap(lua, owner, name, reject_proxy)?;
         }
         for name in ["insert", "remove", "sort", "setn"] {
             self.wrap(lua, &table, name, reject_proxy)?;
@@ -51,15 +51,18 @@ impl ReadonlyProxies {
         }
         let next: Function = base.raw_get("next")?;
         let pairs: Function = base.raw_get("pairs")?;
-        base.raw_set("pairs", closure(lua, pairs_of, (pairs, &self.faces, next))?)?;
+        base.raw_set("pairs", closure(lua, proxy_pairs, (pairs, &self.faces, next))?)?;
         let getmetatable: Function = base.raw_get("getmetatable")?;
-        base.raw_set("getmetatable", closure(lua, meta_of, (getmetatable, &self.faces, &self.metas))?)?;
+        base.raw_set(
+            "getmetatable",
+            closure(lua, proxy_getmetatable, (getmetatable, &self.faces, &self.metas))?,
+        )?;
         Ok(())
     }
 
-    fn wrap(&self, lua: &Lua, home: &Table, name: &str, with: lua_CFunction) -> mlua::Result<()> {
-        let stock: Function = home.raw_get(name)?;
-        home.raw_set(name, closure(lua, with, (stock, &self.faces))?)
+    fn wrap(&self, lua: &Lua, owner: &Table, name: &str, with: lua_CFunction) -> mlua::Result<()> {
+        let stock: Function = owner.raw_get(name)?;
+        owner.raw_set(name, closure(lua, with, (stock, &self.faces))?)
     }
 }
 
@@ -121,7 +124,7 @@ unsafe extern "C-unwind" fn read_copy(state: *mut lua_State) -> c_int {
     }
 }
 
-unsafe extern "C-unwind" fn pairs_of(state: *mut lua_State) -> c_int {
+unsafe extern "C-unwind" fn proxy_pairs(state: *mut lua_State) -> c_int {
     // SAFETY: stack operations only. Upvalue 3 is the proxy-aware `next`.
     unsafe {
         if is_proxy(state) {
@@ -139,7 +142,7 @@ unsafe extern "C-unwind" fn pairs_of(state: *mut lua_State) -> c_int {
     }
 }
 
-unsafe extern "C-unwind" fn meta_of(state: *mut lua_State) -> c_int {
+unsafe extern "C-unwind" fn proxy_getmetatable(state: *mut lua_State) -> c_int {
     // SAFETY: stack operations only. Upvalue 3 maps proxies to their visible metatables.
     unsafe {
         if is_proxy(state) {

@@ -54,27 +54,27 @@ type Shared = Arc<Mutex<Settings>>;
 pub fn table(lua: &Lua) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     let settings = Shared::default();
-    let of = settings.clone();
+    let shared = settings.clone();
     let encode = function(lua, move |lua, arguments| {
         one_argument(arguments)?;
-        let settings = *of.lock();
+        let settings = *shared.lock();
         let value = arguments.get(1).cloned().unwrap_or(Value::Nil);
         Ok(lua.create_string(json_encode::encode(&settings, lua, value)?)?)
     })?;
     table.raw_set("encode", encode)?;
-    let of = settings.clone();
+    let shared = settings.clone();
     let decode = function(lua, move |lua, arguments| {
         one_argument(arguments)?;
-        let settings = *of.lock();
+        let settings = *shared.lock();
         let text = arguments.string(1)?;
         json_decode::decode(&settings, lua, &text.as_bytes())
     })?;
     table.raw_set("decode", decode)?;
 
     let option = |name: &str, read: fn(&mut Settings, &Arguments<'_>) -> Result<Vec<Value>, Failure>| {
-        let of = settings.clone();
+        let shared = settings.clone();
         let made = function(lua, move |_, arguments| {
-            let mut settings = of.lock();
+            let mut settings = shared.lock();
             // Options that precede a rejected one stay applied, as in the C library.
             read(&mut settings, arguments).map(MultiValue::from_vec)
         })?;
@@ -107,10 +107,10 @@ pub fn table(lua: &Lua) -> mlua::Result<Table> {
         at_most(arguments, 1)?;
         Ok(vec![on_or_off(arguments, &mut settings.decode_invalid)?])
     })?;
-    let of = settings.clone();
+    let shared = settings.clone();
     let invalid = function(lua, move |lua, arguments| {
         at_most(arguments, 1)?;
-        let settings = &mut of.lock().encode_invalid;
+        let settings = &mut shared.lock().encode_invalid;
         match arguments.get(1) {
             None | Some(Value::Nil) => {}
             Some(Value::Boolean(write)) => *settings = if *write { Invalid::Write } else { Invalid::Refuse },

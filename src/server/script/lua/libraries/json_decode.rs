@@ -214,9 +214,9 @@ impl Reader<'_> {
     }
 
     fn literal(&mut self) -> Token {
-        let words =
+        let literals =
             [(&b"true"[..], Token::Boolean(true)), (b"false", Token::Boolean(false)), (b"null", Token::Null)];
-        for (word, token) in words {
+        for (word, token) in literals {
             if self.rest().starts_with(word) {
                 self.at += word.len();
                 return token;

@@ -96,7 +96,7 @@ impl<'a> Reader<'a> {
         let base = self.slots;
         let mut open: Vec<Open> = Vec::new();
         loop {
-            let found = self.mark()?;
+            let found = self.read_item()?;
             let mut key_fault = match found {
                 Item::Nil => Some("table index is nil"),
                 Item::Number(number) if number.is_nan() => Some("table index is NaN"),
@@ -149,7 +149,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn mark(&mut self) -> Result<Item<'a>, Failure> {
+    fn read_item(&mut self) -> Result<Item<'a>, Failure> {
         let mark = *self.peek(1)?.first().unwrap_or(&0);
         if self.slots + 1 > STACK_SLOTS {
             return message(

@@ -6,7 +6,7 @@ use mlua::{Lua, LuaOptions, StdLib};
 /// Formats any value as one line. `recorded.txt` was produced with the same code.
 const SHOW: &str = include_str!("show.lua");
 
-fn shown(lua: &Lua, snippet: &str) -> String {
+fn run_snippet(lua: &Lua, snippet: &str) -> String {
     let script = format!("{} return show(pcall(function() {snippet} end))", SHOW.trim_end());
     lua.load(script).set_name("@user_script").eval::<String>().unwrap()
 }
@@ -18,7 +18,7 @@ fn libraries_match_recorded_output() {
     while let (Some(snippet), Some(answer)) = (lines.next(), lines.next()) {
         let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::new()).unwrap();
         super::install(&lua).unwrap();
-        let got = shown(&lua, snippet);
+        let got = run_snippet(&lua, snippet);
         if got != answer {
             different.push(format!("{snippet}\n  Redis   {answer}\n  Vedette {got}"));
         }
