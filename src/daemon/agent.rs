@@ -104,7 +104,7 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
             let wait = notifier.beat_every().map_or(wait, |every| wait.min(every));
             input = tokio::select! {
                 event = links.next() => match event {
-                    LinkEvent::Up { peer } => Input::Up(peer),
+                    LinkEvent::Up { whom: peer } => Input::Up(peer),
                     LinkEvent::Down { whom, why } => Input::Down { whom, why: describe_link_error(why) },
                     LinkEvent::Replied { whom, request, reply } => Input::Replied { whom, id: request, reply },
                     // The agent does not subscribe to push messages.
