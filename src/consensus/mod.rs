@@ -2,7 +2,7 @@
 //! number.
 //!
 //! The caller must execute actions in the order they were pushed, because that order enforces *persist before
-//! send*. A caller that cannot persist must stop the process. After [`Consensus::write_in_background`] the
+//! send*. A caller that cannot persist must stop the process. After `Consensus::write_in_background` the
 //! caller only starts each write and reports its completion with [`Input::Persisted`]. Messages that depend
 //! on a write are held here until then.
 //!

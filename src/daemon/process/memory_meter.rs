@@ -1,6 +1,6 @@
 //! A counting allocator. `used_memory` and `maxmemory` refer to its total, which uses the allocator's size
 //! classes. Each thread counts locally and flushes to the global total occasionally, which keeps counting
-//! cheap and avoids cache line contention. The total is off by less than [`FLUSH_BYTES`] per thread.
+//! cheap and avoids cache line contention. The total is off by less than `FLUSH_BYTES` per thread.
 
 #![allow(unsafe_code, reason = "implements GlobalAlloc and calls mimalloc")]
 

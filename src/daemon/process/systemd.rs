@@ -1,7 +1,7 @@
 //! systemd notifications: READY, STATUS, WATCHDOG and STOPPING.
 //!
 //! The main loop notifies the watchdog every second, so a stuck loop gets the service restarted, unless
-//! [`Notifier::cover_long_commands`] finds the process busy computing. Without systemd, every call is a
+//! `Notifier::cover_long_commands` finds the process busy computing. Without systemd, every call is a
 //! no-op.
 
 use crate::stdx::time::{Duration, Instant};

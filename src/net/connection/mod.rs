@@ -5,7 +5,7 @@
 //! still processed until [`Service::untaken_bytes_max`] of replies are unsent. An unauthenticated connection
 //! is limited in memory and time. An idle connection holds no buffer.
 //!
-//! The owner calls [`Connection::run`] and then [`Connection::flush`] whenever the waker fires or the socket
+//! The owner calls `Connection::run` and then `Connection::flush` whenever the waker fires or the socket
 //! is ready. Does not depend on any command.
 
 pub(super) mod batch_io;

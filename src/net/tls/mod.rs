@@ -2,7 +2,7 @@
 //!
 //! The caller reads the files and passes PEM text. A replacement ([`Acceptor::replace`],
 //! [`Connector::replace`]) applies to new connections, and an invalid one changes nothing. A handshake ends
-//! within [`HANDSHAKE`], failures are reported as a [`TlsFault`], and there is no fallback to plaintext. Does
+//! within [`HANDSHAKE`], failures are reported as a `TlsFault`, and there is no fallback to plaintext. Does
 //! not depend on the application protocol.
 
 mod context;

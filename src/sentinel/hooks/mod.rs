@@ -1,5 +1,5 @@
 //! Scripts, hooks and webhooks: which of them an event triggers, and how far they have run. The leader's daemon
-//! runs them, and [`Hooks`] commits their progress so that the next leader does not repeat them.
+//! runs them, and `Hooks` commits their progress so that the next leader does not repeat them.
 
 pub mod job;
 pub mod queue;

@@ -1,5 +1,5 @@
 //! This sentinel's own view of the data servers: probes, parsed INFO, and the SDOWN and ODOWN verdicts.
-//! Nothing here is replicated. [`Monitor`] owns the state.
+//! Nothing here is replicated. `Monitor` owns the state.
 
 pub(crate) mod credentials;
 pub(crate) mod frozen;

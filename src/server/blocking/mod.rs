@@ -1,4 +1,4 @@
-//! Commands that block on keys: BLPOP and related commands, and the stream reads in [`reads`].
+//! Commands that block on keys: BLPOP and related commands, and the stream reads in `reads`.
 //!
 //! Each first tries its non-blocking counterpart (LPOP, LMOVE, LMPOP, ZPOPMIN, ZMPOP). When a key is
 //! modified, its blocked clients are retried in arrival order against that key alone, so a client is served

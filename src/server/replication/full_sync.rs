@@ -1,7 +1,7 @@
 //! Full syncs. One snapshot serves all replicas that asked before it started, and is produced in slices
 //! between commands.
 //!
-//! The [`Pacer`] decides when each slice is due.
+//! The `Pacer` decides when each slice is due.
 
 use super::rdb_transfer::{MARK_BYTES, SyncSnapshot};
 use super::replica::{Phase, Replica, WithoutKeys};

@@ -5,7 +5,7 @@
 //! yield, so that other clients can get BUSY (`busy`). Its effects are propagated to replicas and the AOF
 //! atomically when it ends.
 //!
-//! The entry point is [`Server::run_script`] with a [`Call`].
+//! The entry point is `Server::run_script` with a [`Call`].
 
 mod api;
 mod busy;
