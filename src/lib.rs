@@ -53,8 +53,13 @@ pub mod stdx;
 #[doc(hidden)]
 pub mod store;
 
-/// The command rows that ACL rules may name. This is the only reference that points up the list above: each row
-/// is next to its handler, but `session` must parse the same rules for a server and for a sentinel.
+// These two functions are the only references against the import order. Each command's row is next to its
+// handler, but `session` must parse the same ACL rules for a server and for a sentinel.
+
 fn all_commands() -> impl Iterator<Item = &'static resp::command::Command> {
     server::all_commands()
+}
+
+fn sentinel_acl_entries() -> Vec<(String, u32)> {
+    sentinel::api::family::acl_entries()
 }

@@ -1,5 +1,5 @@
 //! Dispatch of SENTINEL subcommands. `TABLE` is the only definition of their names, arity (counting SENTINEL
-//! and the subcommand) and help text.
+//! and the subcommand), ACL categories and help text.
 
 use super::facts::ApiSnapshot;
 use super::{
@@ -7,8 +7,9 @@ use super::{
     vouch, webhooks,
 };
 use crate::resp::Writer;
+use crate::resp::command::acl;
 use crate::resp::spec::Arity::{self, AtLeast, Exactly};
-use crate::session::acl::catalogue;
+use Access::{Admin, AdminExcept, Open};
 
 /// The context of one call: state snapshot, arguments and reply writer.
 pub(super) struct Call<'a, 'w> {
@@ -19,10 +20,24 @@ pub(super) struct Call<'a, 'w> {
 
 type Run = fn(&mut Call<'_, '_>) -> Outcome;
 
+const ADMIN_CATEGORIES: u32 = acl::ADMIN | acl::DANGEROUS | acl::SLOW;
+
+/// The ACL categories of a subcommand.
+#[derive(Clone, Copy)]
+enum Access {
+    /// `@slow` only.
+    Open,
+    /// `@admin @dangerous @slow`: a subcommand that changes the fleet, or one that Redis Sentinel restricts.
+    Admin,
+    /// Like `Admin`, except for these read-only verbs. A new verb is therefore restricted by default.
+    AdminExcept(&'static [&'static str]),
+}
+
 struct Row {
     /// The first name appears in help and errors. The others are aliases.
     names: &'static [&'static str],
     arity: Arity,
+    access: Access,
     run: Run,
     help: &'static [&'static str],
 }
@@ -87,22 +102,39 @@ pub(super) fn rows() -> impl Iterator<Item = (&'static str, Arity, &'static str)
     })
 }
 
-const fn row(names: &'static [&'static str], arity: Arity, run: Run, help: &'static [&'static str]) -> Row {
-    let mut at = 0;
-    while at < names.len() {
-        assert!(
-            catalogue::has_row("sentinel|", names[at]),
-            "add its ACL categories to session::acl::sentinel_commands"
-        );
-        at += 1;
+/// The ACL names of SENTINEL, its subcommands and their verbs, with their categories.
+pub(crate) fn acl_entries() -> Vec<(String, u32)> {
+    let mut entries = vec![("sentinel".to_owned(), acl::SLOW)];
+    for row in TABLE {
+        let (categories, open_verbs) = match row.access {
+            Open => (acl::SLOW, &[][..]),
+            Admin => (ADMIN_CATEGORIES, &[][..]),
+            AdminExcept(verbs) => (ADMIN_CATEGORIES, verbs),
+        };
+        for name in row.names {
+            entries.push((format!("sentinel|{name}").to_ascii_lowercase(), categories));
+            let verb_entry = |verb| (format!("sentinel|{name}|{verb}").to_ascii_lowercase(), acl::SLOW);
+            entries.extend(open_verbs.iter().map(verb_entry));
+        }
     }
-    Row { names, arity, run, help }
+    entries
+}
+
+const fn row(
+    names: &'static [&'static str],
+    arity: Arity,
+    access: Access,
+    run: Run,
+    help: &'static [&'static str],
+) -> Row {
+    Row { names, arity, access, run, help }
 }
 
 const TABLE: &[Row] = &[
     row(
         &["ACKNOWLEDGE"],
         Exactly(3),
+        Admin,
         policy::command,
         &[
             "ACKNOWLEDGE <master-name> | *",
@@ -112,6 +144,7 @@ const TABLE: &[Row] = &[
     row(
         &["CKQUORUM"],
         Exactly(3),
+        Admin,
         groups::ckquorum,
         &[
             "CKQUORUM <master-name>",
@@ -121,6 +154,7 @@ const TABLE: &[Row] = &[
     row(
         &["CONFIG"],
         AtLeast(4),
+        Admin,
         settings::config,
         &[
             "CONFIG SET <param> <value> [<param> <value> ...]",
@@ -132,6 +166,7 @@ const TABLE: &[Row] = &[
     row(
         &["DEBUG"],
         AtLeast(2),
+        Admin,
         debug::debug,
         &[
             "DEBUG [<param> <value> ...]",
@@ -139,10 +174,11 @@ const TABLE: &[Row] = &[
             "    With arguments, change them on all sentinels.",
         ],
     ),
-    row(&["DRILL"], AtLeast(3), drill::drill, drill::HELP),
+    row(&["DRILL"], AtLeast(3), AdminExcept(&["LIST", "REPORT", "STATUS"]), drill::drill, drill::HELP),
     row(
-        &["GET-MASTER-ADDR-BY-NAME", "GET-PRIMARY-ADDR-BY-NAME", "GET-MASTER-ADDR", "GET-PRIMARY-ADDR"],
+        &["GET-MASTER-ADDR-BY-NAME", "GET-PRIMARY-ADDR-BY-NAME"],
         Exactly(3),
+        Admin,
         groups::master_address,
         &[
             "GET-MASTER-ADDR-BY-NAME <master-name>",
@@ -150,24 +186,34 @@ const TABLE: &[Row] = &[
         ],
     ),
     row(
+        &["GET-MASTER-ADDR", "GET-PRIMARY-ADDR"],
+        Exactly(3),
+        Open,
+        groups::master_address,
+        &["GET-MASTER-ADDR <master-name>", "    Return the same as GET-MASTER-ADDR-BY-NAME."],
+    ),
+    row(
         &["EXPLAIN"],
         Exactly(3),
+        Open,
         policy::explain,
         &[
             "EXPLAIN <master-name>",
             "    Show which replica would be promoted, why the others would not, and any holds (JSON).",
         ],
     ),
-    row(&["FAILOVER"], AtLeast(3), failover::failover, failover::HELP),
+    row(&["FAILOVER"], AtLeast(3), Admin, failover::failover, failover::HELP),
     row(
         &["FLUSHCONFIG"],
         Exactly(2),
+        Admin,
         flush_config,
         &["FLUSHCONFIG", "    No effect: all state is already on disk."],
     ),
     row(
         &["INCIDENTS"],
         AtLeast(2),
+        Open,
         incidents::incidents,
         &[
             "INCIDENTS [<master-name>]",
@@ -177,12 +223,14 @@ const TABLE: &[Row] = &[
     row(
         &["INCIDENT"],
         Exactly(3),
+        Open,
         incidents::incident,
         &["INCIDENT <id>", "    Return one record as JSON: steps, evidence, offsets, what was lost."],
     ),
     row(
         &["INFO-CACHE"],
         AtLeast(3),
+        Admin,
         groups::info_cache,
         &[
             "INFO-CACHE <master-name> [<master-name> ...]",
@@ -192,6 +240,7 @@ const TABLE: &[Row] = &[
     row(
         &["IS-MASTER-DOWN-BY-ADDR", "IS-PRIMARY-DOWN-BY-ADDR"],
         Exactly(6),
+        Admin,
         groups::is_master_down,
         &[
             "IS-MASTER-DOWN-BY-ADDR <ip> <port> <current-epoch> <runid>",
@@ -201,18 +250,21 @@ const TABLE: &[Row] = &[
     row(
         &["MASTER", "PRIMARY"],
         Exactly(3),
+        Admin,
         groups::master,
         &["MASTER <master-name>", "    Describe the group's master."],
     ),
     row(
         &["MASTERS", "PRIMARIES"],
         Exactly(2),
+        Admin,
         groups::masters,
         &["MASTERS", "    Describe the master of every group."],
     ),
     row(
         &["MONITOR"],
         Exactly(6),
+        Admin,
         change::monitor,
         &[
             "MONITOR <name> <ip> <port> <quorum>",
@@ -220,20 +272,28 @@ const TABLE: &[Row] = &[
             "    Repeating it changes nothing.",
         ],
     ),
-    row(&["MYID"], Exactly(2), my_id, &["MYID", "    Return this sentinel's ID."]),
+    row(&["MYID"], Exactly(2), Admin, my_id, &["MYID", "    Return this sentinel's ID."]),
     row(
         &["PENDING-SCRIPTS"],
         Exactly(2),
+        Admin,
         scripts::pending_scripts,
         &[
             "PENDING-SCRIPTS",
             "    List waiting and running hook scripts. A follower lists the replicated queue.",
         ],
     ),
-    row(&["REMOVE"], Exactly(3), change::remove, &["REMOVE <master-name>", "    Stop monitoring the group."]),
+    row(
+        &["REMOVE"],
+        Exactly(3),
+        Admin,
+        change::remove,
+        &["REMOVE <master-name>", "    Stop monitoring the group."],
+    ),
     row(
         &["PAUSE"],
         AtLeast(3),
+        Admin,
         policy::command,
         &[
             "PAUSE <master-name> [INSTANCE <host:port>] [FOR <seconds>] [OWNER <who>] [REASON <text>]",
@@ -243,6 +303,7 @@ const TABLE: &[Row] = &[
     row(
         &["PEER"],
         AtLeast(4),
+        Admin,
         peers::change,
         &[
             "PEER ADD <id> <host:port>",
@@ -253,56 +314,75 @@ const TABLE: &[Row] = &[
             "    Replace a sentinel with a new one.",
         ],
     ),
-    row(&["PEERS"], Exactly(2), peers::list, &["PEERS", "    Show the committed membership of the fleet."]),
+    row(
+        &["PEERS"],
+        Exactly(2),
+        Open,
+        peers::list,
+        &["PEERS", "    Show the committed membership of the fleet."],
+    ),
     row(
         &["REPLICAS", "SLAVES"],
         Exactly(3),
+        Admin,
         groups::replicas,
         &["REPLICAS <master-name>", "    Describe the group's replicas."],
     ),
     row(
         &["RESET"],
         Exactly(3),
+        Admin,
         change::reset,
         &["RESET <pattern>", "    Forget replicas that are gone, in groups whose name matches."],
     ),
     row(
         &["RESUME"],
         AtLeast(3),
+        Admin,
         policy::command,
         &["RESUME <master-name> [INSTANCE <host:port>]", "    End maintenance."],
     ),
     row(
         &["SENTINELS"],
         Exactly(3),
+        Admin,
         groups::sentinels,
         &["SENTINELS <master-name>", "    Describe the other sentinels."],
     ),
     row(
         &["SET"],
         AtLeast(5),
+        Admin,
         change::set,
         &["SET <master-name> <option> <value> [<option> <value> ...]", "    Change the group's settings."],
     ),
     row(
         &["SIMULATE-FAILURE"],
         AtLeast(3),
+        Admin,
         debug::simulate_failure,
         &[
             "SIMULATE-FAILURE [CRASH-AFTER-ELECTION] [CRASH-AFTER-PROMOTION] [HELP]",
             "    Make this sentinel exit at that step of its next failover.",
         ],
     ),
-    row(&["VOUCH"], Exactly(5), vouch::vouch, vouch::HELP),
-    row(&["STATUS"], Exactly(2), status, &["STATUS", "    Return the full state of this sentinel as JSON."]),
+    row(&["VOUCH"], Exactly(5), Open, vouch::vouch, vouch::HELP),
+    row(
+        &["STATUS"],
+        Exactly(2),
+        Admin,
+        status,
+        &["STATUS", "    Return the full state of this sentinel as JSON."],
+    ),
     row(
         &["WEBHOOKS"],
         AtLeast(4),
+        Admin,
         webhooks::webhooks,
         &[
             "WEBHOOKS TEST|ENABLE|REPLAY <name> [FROM <event-id>]",
             "    Send a test event, re-enable a disabled webhook, or resend undelivered events.",
         ],
     ),
-    row(&["HELP"], Exactly(2), help, &["HELP", "    List the subcommands."]),
+    row(&["HELP"], Exactly(2), Admin, help, &["HELP", "    List the subcommands."]),
 ];

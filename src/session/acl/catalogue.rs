@@ -1,7 +1,6 @@
 //! The index of every name that an ACL rule may use, sorted, with its categories and key access. It is built
-//! from the command rows and from `sentinel_commands`.
+//! from the command rows. A data server lists the SENTINEL subcommands too, because one ACL file may serve both.
 
-use super::sentinel_commands::{ADMIN, UNRESTRICTED};
 pub use crate::resp::command::acl::{Access, CATEGORIES, R, RW, W};
 use crate::resp::command::{Command, acl};
 use smallvec::SmallVec;
@@ -33,10 +32,11 @@ fn catalogue() -> &'static Catalogue {
             let (categories, access) = (command.categories(), command.declared_access());
             (Entry { name: command.spec.name, categories, access }, Some(command))
         };
-        let from_name = |name, categories| (Entry { name, categories, access: [0; 2] }, None);
         let mut all: Vec<_> = commands.map(from_row).collect();
-        all.extend(ADMIN.iter().map(|name| from_name(*name, acl::ADMIN | acl::DANGEROUS | acl::SLOW)));
-        all.extend(UNRESTRICTED.iter().map(|name| from_name(*name, acl::SLOW)));
+        for (name, categories) in crate::sentinel_acl_entries() {
+            // The catalogue is built once and lives as long as the process.
+            all.push((Entry { name: name.leak(), categories, access: [0; 2] }, None));
+        }
         all.sort_unstable_by_key(|(entry, _)| entry.name);
         let (entries, commands) = all.into_iter().unzip();
         Catalogue { entries, commands }
@@ -93,24 +93,6 @@ pub fn of_request(argv: &[&[u8]]) -> Option<usize> {
 /// Whether the entry with this name is in `@admin`. Unknown names count as `@admin`.
 pub(crate) fn is_admin(name: &str) -> bool {
     find(name).is_none_or(|index| entries()[index].categories & acl::ADMIN != 0)
-}
-
-/// Whether `sentinel_commands` lists `prefix` followed by `name`, ignoring case. The sentinel's dispatch table
-/// asserts this at compile time, because an unlisted subcommand would be unrestricted like its container.
-pub(crate) const fn has_row(prefix: &str, name: &str) -> bool {
-    const fn lists(mut names: &[&str], prefix: &str, name: &str) -> bool {
-        while let [first, others @ ..] = names {
-            if let Some((start, rest)) = first.as_bytes().split_at_checked(prefix.len())
-                && rest.eq_ignore_ascii_case(name.as_bytes())
-                && start.eq_ignore_ascii_case(prefix.as_bytes())
-            {
-                return true;
-            }
-            names = others;
-        }
-        false
-    }
-    lists(ADMIN, prefix, name) || lists(UNRESTRICTED, prefix, name)
 }
 
 #[cfg(test)]

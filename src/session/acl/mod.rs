@@ -10,7 +10,6 @@ mod check;
 pub mod command;
 pub mod log;
 pub mod selector;
-mod sentinel_commands;
 pub mod user;
 
 use crate::config::limits::USERS_MAX;
