@@ -172,7 +172,7 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec
     check(
         "enough-writes",
         before >= PROMISED_MIN,
-        format!("{before} writes were promised before the fault; a valid drill needs {PROMISED_MIN}"),
+        format!("{before} writes were confirmed before the fault; a valid drill needs {PROMISED_MIN}"),
     );
     let readable = master(record).is_some_and(|master| {
         let index = record.servers.iter().position(|server| server == master);
@@ -183,9 +183,9 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec
         readable && lost.is_empty(),
         match (readable, lost) {
             (false, _) => "the master could not be read, so data loss cannot be ruled out".to_owned(),
-            (true, []) => format!("all {} promised writes are on the master", writes.promised),
+            (true, []) => format!("all {} confirmed writes are on the master", writes.promised),
             (true, lost) => format!(
-                "{} of {} promised writes are lost (numbers {})",
+                "{} of {} confirmed writes are lost (numbers {})",
                 lost.len(),
                 writes.promised,
                 abbreviated_list(lost.iter())
@@ -360,8 +360,8 @@ fn verdict(record: &Record, gap: &Gap, writes: &WriteCounts, checks: &[Check]) -
         let texts: Vec<&str> = broken.iter().map(|check| check.detail.as_str()).collect();
         return (Verdict::Failed, texts.join("; "));
     }
-    let kept = format!("none of {} promised writes is lost", writes.promised);
-    let back = gap.any.map_or(String::new(), |us| format!("writes were back after {}", figure(us)));
+    let kept = format!("none of {} confirmed writes was lost", writes.promised);
+    let back = gap.any.map_or(String::new(), |us| format!("writes resumed after {}", figure(us)));
     match checks.iter().find(|check| !check.passed) {
         Some(missed) => (Verdict::SloMissed, format!("{}; {kept}", missed.detail)),
         None => (Verdict::Passed, format!("{back}, {kept}")),

@@ -37,7 +37,7 @@ pub fn document(cards: &[Scorecard]) -> String {
     let _ = writeln!(
         html,
         "<footer>Written by vedette {}. The gap is what a client saw: from its last acknowledged write before the \
-         fault to its first one after it. A write is promised when WAIT named at least the sync quorum of replicas.\
+         fault to its first one after it. A write is confirmed when WAIT reported at least the sync quorum of replicas.\
          </footer></main></body></html>",
         escape(version)
     );
@@ -47,7 +47,7 @@ pub fn document(cards: &[Scorecard]) -> String {
 fn overview(html: &mut String, cards: &[Scorecard]) {
     html.push_str(
         "<table class=\"overview\"><thead><tr><th>Drill</th><th>Verdict</th><th class=\"n\">Gap</th>\
-         <th class=\"n\">Promised</th><th class=\"n\">Lost</th><th class=\"n\">In sync after</th></tr></thead><tbody>",
+         <th class=\"n\">Confirmed</th><th class=\"n\">Lost</th><th class=\"n\">In sync after</th></tr></thead><tbody>",
     );
     for card in cards {
         let name = escape(card.scenario.name());
@@ -86,7 +86,7 @@ fn section(html: &mut String, card: &Scorecard) {
     if !svg.is_empty() {
         let _ = write!(
             html,
-            "<figure><div class=\"scroll\">{svg}</div><figcaption><span class=\"key promised\">promised write</span>\
+            "<figure><div class=\"scroll\">{svg}</div><figcaption><span class=\"key promised\">confirmed write</span>\
              <span class=\"key acknowledged\">acknowledged only</span><span class=\"key failed\">failed</span>\
              <span class=\"key detect\">detect</span><span class=\"key decide\">decide</span>\
              <span class=\"key promote\">promote</span><span class=\"key clients\">clients</span>\
@@ -133,8 +133,8 @@ fn figures(html: &mut String, card: &Scorecard) {
         (
             lost_class,
             card.writes.lost.to_string(),
-            "promised writes lost",
-            format!("of {} promised by WAIT", card.writes.promised),
+            "confirmed writes lost",
+            format!("of {} confirmed by WAIT", card.writes.promised),
         ),
         ("", step(card, "published"), "to publish the new master", "+switch-master".to_owned()),
         ("", step(card, "in-sync"), "to all replicas in sync", format!("{} replicas", card.replicas)),
@@ -183,8 +183,8 @@ fn facts(html: &mut String, card: &Scorecard) {
         ("writes sent", card.writes.attempted.to_string()),
         ("acknowledged", card.writes.acknowledged.to_string()),
         ("failed", card.writes.failed.to_string()),
-        ("lost, not promised", card.writes.lost_unpromised.to_string()),
-        ("promised gap", card.promised_gap_us.map_or("–".to_owned(), figure)),
+        ("lost, not confirmed", card.writes.lost_unpromised.to_string()),
+        ("gap in confirmed writes", card.promised_gap_us.map_or("–".to_owned(), figure)),
         ("started", rfc3339(Wall(card.started_ms))),
     ];
     if !card.name.is_empty() {

@@ -23,11 +23,11 @@ pub fn card(card: &Scorecard) -> String {
     let writes = &card.writes;
     text.push_str(&format!("\n  gap       {gap}{objective}\n"));
     text.push_str(&format!(
-        "  writes    {} sent, {} acknowledged, {} promised by WAIT, {} failed\n",
+        "  writes    {} sent, {} acknowledged, {} confirmed by WAIT, {} failed\n",
         writes.attempted, writes.acknowledged, writes.promised, writes.failed
     ));
     text.push_str(&format!(
-        "  lost      {} promised, {} not promised\n",
+        "  lost      {} confirmed, {} not confirmed\n",
         writes.lost, writes.lost_unpromised
     ));
     if let (Some(old), Some(new)) = (&card.old_master, &card.new_master) {
@@ -101,7 +101,7 @@ mod tests {
     fn card_contains_the_key_figures() {
         let text = card(&evaluate(&killed()));
         for expected in
-            ["PASSED  kill", "gap       410 ms (objective 500 ms)", "160 promised by WAIT", "ok    no-loss"]
+            ["PASSED  kill", "gap       410 ms (objective 500 ms)", "160 confirmed by WAIT", "ok    no-loss"]
         {
             assert!(text.contains(expected), "{expected}:\n{text}");
         }

@@ -52,26 +52,30 @@ impl TlsFault {
     pub fn sentence(self) -> &'static str {
         match self {
             TlsFault::UnknownCa => {
-                "its certificate is not signed by a CA of ours; name its CA in tls-ca-cert-file, or give it a certificate of that CA"
+                "its certificate is not signed by a trusted CA; add its CA to tls-ca-cert-file, or issue it a \
+                 certificate from a CA in that file"
             }
             TlsFault::Expired => "its certificate has expired; renew it",
             TlsFault::NotYetValid => "its certificate is not valid yet; compare the clocks of both machines",
             TlsFault::WrongName => {
-                "its certificate is for another name; issue one for the name or address that is dialled, or set tls-server-name to the name it has"
+                "its certificate is for another name; issue one for the name or address used to connect, or set \
+                 tls-server-name to the name in the certificate"
             }
-            TlsFault::BadCertificate => "its certificate is damaged, revoked, or not made for this use",
+            TlsFault::BadCertificate => "its certificate is damaged, revoked, or not valid for this purpose",
             TlsFault::WantsCertificate => {
-                "it wants a client certificate and none is set; give tls-cert-file and tls-key-file"
+                "it requires a client certificate and none is configured; set tls-cert-file and tls-key-file"
             }
             TlsFault::OursRefused => {
-                "it does not accept our certificate; it must be signed by a CA that it knows, and be in date"
+                "it does not accept our certificate; the certificate must be signed by a CA that it trusts and \
+                 be within its validity period"
             }
-            TlsFault::NothingInCommon => "it offers no version or cipher of TLS that we accept (1.2 or 1.3)",
+            TlsFault::NothingInCommon => "it offers no supported TLS version (1.2 or 1.3) or cipher suite",
             TlsFault::NotTls => {
-                "what answers there does not speak TLS; give the port that does, or turn TLS off for it"
+                "the server does not speak TLS on this port; use its TLS port, or turn TLS off for it"
             }
             TlsFault::Broken => {
-                "it ended the TLS handshake without a word; does it speak TLS, and does it want a client certificate?"
+                "it closed the connection during the TLS handshake; check that it uses TLS and whether it \
+                 requires a client certificate"
             }
             TlsFault::NoAltName => {
                 "its certificate has no subjectAltName; set tls-verify-name to optional to accept it by its CA as Redis does, or tls-server-name (tls-peer-name for sentinels) to its common name, or reissue it: openssl req -new -key server.key -subj /CN=NAME -addext subjectAltName=IP:ADDRESS | openssl x509 -req -CA ca.crt -CAkey ca.key -days 365 -copy_extensions copy -out server.crt"
@@ -90,10 +94,11 @@ impl TlsFault {
                  set tls-auth-clients no here"
             }
             TlsFault::UnknownCa => {
-                "its client certificate is not signed by a CA of ours; give it one of a CA in tls-ca-cert-file"
+                "its client certificate is not signed by a trusted CA; issue it one from a CA in tls-ca-cert-file"
             }
             TlsFault::OursRefused => {
-                "it does not accept our certificate; does it know the CA that signed it (redis-cli --cacert FILE)?"
+                "it does not accept our certificate; check that it trusts the CA that signed the certificate \
+                 (redis-cli --cacert FILE)"
             }
             TlsFault::NotTls => {
                 "it does not speak TLS; enable TLS in the client (redis-cli --tls), or connect it to the \

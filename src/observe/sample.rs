@@ -146,7 +146,7 @@ fn drills(at: u64) -> DrillsStatus {
         group: "mymaster".into(),
         scenario: Scenario::Kill,
         verdict: Verdict::Passed,
-        summary: "passed: writes were back after 412 ms, none of 1204 promised writes is lost".into(),
+        summary: "passed: writes resumed after 412 ms, none of 1204 confirmed writes was lost".into(),
         started_ms: at - 600_000,
         ended_ms: at - 588_000,
         gap_us: Some(412_300),
@@ -173,7 +173,7 @@ fn drills(at: u64) -> DrillsStatus {
         checks: vec![Check {
             name: "no-loss".into(),
             passed: true,
-            detail: "all 1204 promised writes are on the master".into(),
+            detail: "all 1204 confirmed writes are on the master".into(),
         }],
     };
     let planned = DrillSchedule {

@@ -146,11 +146,11 @@ pub(crate) fn incidents(at: u64) -> Vec<Arc<Incident>> {
             (silent + 5004, Down, Some(3), ""),
             (silent + 5004, Quorum, Some(3), "quorum 2/2"),
             (silent + 5004, Began, Some(3), "cause: silent"),
-            (silent + 5600, Aborted, None, "the master answers again as it was"),
+            (silent + 5600, Aborted, None, "the master is reachable again and unchanged"),
         ],
     );
     given_up.earlier_attempts = 2;
-    given_up.reason = Some("the master answers again as it was".into());
+    given_up.reason = Some("the master is reachable again and unchanged".into());
     given_up.receipt.settle();
     vec![Arc::new(crashed), Arc::new(manual), Arc::new(given_up)]
 }

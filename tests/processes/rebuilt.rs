@@ -95,7 +95,7 @@ fn stale_master_starting_first_waits_for_newer_servers() {
     }
     fleet.data[first].start();
     fleet.wait("the status names the missing server", PATIENCE, || {
-        situation(&fleet).contains("may hold the most")
+        situation(&fleet).contains("may have the most data")
     });
     for server in fleet.data.iter_mut().filter(|server| server.child.is_none()) {
         server.start();
@@ -121,7 +121,7 @@ fn operator_accepts_loss_of_unknown_last_master() {
         server.start();
     }
     fleet.wait("the status names the missing server", PATIENCE, || {
-        situation(&fleet).contains("may hold the most")
+        situation(&fleet).contains("may have the most data")
     });
     let refused = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP]).unwrap();
     assert!(refused.error().is_some_and(|error| error.contains("--force")), "{refused:?}");

@@ -184,8 +184,8 @@ fn unverifiable_master_is_reported_without_failover() {
             text.contains("master-tls")
         },
     );
-    assert!(text.contains("not signed by a CA of ours"), "{text}");
-    eventually("the log gives the cause", || one.log().contains("not signed by a CA of ours"));
+    assert!(text.contains("not signed by a trusted CA"), "{text}");
+    eventually("the log gives the cause", || one.log().contains("not signed by a trusted CA"));
     assert!(!one.log().contains("+try-failover"), "{}", one.log());
     drop(data);
 }

@@ -138,7 +138,7 @@ fn tls_replication_with_redis_works_both_ways() {
     let mut tls = untrusted_ca.directives(&own, port);
     tls.extend(["--tls-auth-clients".to_owned(), "no".to_owned()]);
     let lost = server("vedette", dir.path(), "lost", &tls, &more);
-    eventually("the replica logs why it cannot sync", || lost.log().contains("not signed by a CA of ours"));
+    eventually("the replica logs why it cannot sync", || lost.log().contains("not signed by a trusted CA"));
     assert_eq!(redis_cli(port, &untrusted_ca.cli(None), &["GET", "k"]), "");
 }
 

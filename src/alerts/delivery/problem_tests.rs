@@ -288,7 +288,8 @@ fn only_a_refused_command_that_a_failover_needs_is_critical() {
         ("PING", "critical"),
         ("VEDETTE LEASE", "critical"),
     ] {
-        let payload = format!("master g h 1 #command {command} not permitted: its user there needs +x");
+        let payload =
+            format!("master g h 1 #command {command} not permitted: the sentinel's ACL user needs +x");
         let (mut pager, mut am) = (Harness::leader("pagerduty"), Harness::leader("alertmanager"));
         pager.emit(pager.make(EventKind::CommandRefused, "g", 1, &payload));
         am.emit(am.make(EventKind::CommandRefused, "g", 1, &payload));

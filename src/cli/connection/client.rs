@@ -201,7 +201,7 @@ mod tests {
             "there is no sentinel 9; the fleet is 1, 2, 3",
             "10.0.0.9:1 is not a known replica of 'm'",
             "10.0.0.1:1 is the master; pause the whole group, or move the master away first with SENTINEL FAILOVER m",
-            "2020-01-01T00:00:00.000Z is over, it is 2026-12-23T00:00:00.000Z; without AT the switchover begins at once",
+            "2020-01-01T00:00:00.000Z is over, it is 2026-12-23T00:00:00.000Z; omit AT to start the switchover now",
         ] {
             assert!(is_usage_error(reason), "{reason}");
         }

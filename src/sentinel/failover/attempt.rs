@@ -246,7 +246,7 @@ impl FailoverAttempt {
                 out,
                 failover,
                 AbortKind::MasterBack,
-                "the master answers again as it was",
+                "the master is reachable again and unchanged",
             );
         }
         if !failover.cause.planned() && adopt_new_master(view, out, failover) {
@@ -298,7 +298,7 @@ impl FailoverAttempt {
         }
         let Some(info) = view.info(&address) else { return };
         if info.run_id != failover.successor_run {
-            let reason = format!("{address} restarted before it was master");
+            let reason = format!("{address} restarted before its promotion completed");
             return self.abort(view, out, failover, AbortKind::ReplicaTimeout, reason);
         }
         let sent_at = self.sent.get(&address).map(|asked| asked.first);

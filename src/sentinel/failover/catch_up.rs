@@ -60,7 +60,7 @@ impl FailoverAttempt {
             let next = if failover.cause.planned() && master_answers {
                 "ask again"
             } else {
-                "the failover begins anew"
+                "the failover restarts"
             };
             let reason = format!("{target} has caught up with {source}; {next}");
             if from.bundled.is_none()

@@ -59,7 +59,7 @@ pub(crate) fn change(group: &Group, registry: &Registry) -> Option<Change> {
         match fork {
             Some(fork) => (held > fork)
                 .then(|| format!("{at} holds {} that {address} lacks", format_byte_count(held - fork))),
-            None => Some(format!("what {at} holds cannot be compared with {address}")),
+            None => Some(format!("the data of {at} cannot be compared with that of {address}")),
         }
     });
     Some(Change::Done(NewMaster {
@@ -69,6 +69,6 @@ pub(crate) fn change(group: &Group, registry: &Registry) -> Option<Change> {
         bundled: info.bundled.is_some(),
         fork,
         offsets: copies().map(|(at, copy)| (at.clone(), copy.offset)).collect(),
-        risk: ahead.map(|ahead| format!("somebody else made {address} master, and {ahead}")),
+        risk: ahead.map(|ahead| format!("{address} was promoted externally, and {ahead}")),
     }))
 }

@@ -101,7 +101,7 @@ pub(crate) fn exceeded_limit(group: &Group, loss: Option<Loss>) -> Option<String
     }
     let Some(loss) = loss else {
         return Some(
-            "the loss cannot be estimated, for this leader never saw the master's offset, and max-loss is set".to_owned(),
+            "the loss cannot be estimated because this leader never saw the master's offset, and max-loss is set".to_owned(),
         );
     };
     let about = if loss.at_least { "at least" } else { "about" };

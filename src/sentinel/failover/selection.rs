@@ -196,7 +196,7 @@ impl FailoverAttempt {
         }
         let Some(chosen) = self.frozen.get(&address) else { return };
         if failover.standby.as_ref().is_some_and(|standby| standby.run_id != chosen.run_id) {
-            let reason = format!("{address} restarted before it was master");
+            let reason = format!("{address} restarted before its promotion completed");
             return self.abort(view, out, failover, AbortKind::ReplicaTimeout, reason);
         }
         let risk = risk.or_else(|| self.newer_copy(view, failover, chosen));
@@ -351,7 +351,7 @@ impl FailoverAttempt {
         {
             return;
         }
-        let reason = "the restarted master has less than its replicas, and the limit of automatic failovers is reached";
+        let reason = "the restarted master has less data than its replicas, and the automatic failover limit is reached";
         self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
     }
 
@@ -369,7 +369,7 @@ impl FailoverAttempt {
         let risk = risk.or_else(|| {
             let bytes = format_byte_count(lost.filter(|bytes| *bytes > 0)?);
             Some(format!(
-                "it restarted with {bytes} of writes less than it was seen with, and nobody has more"
+                "it restarted with {bytes} of its previously observed writes missing, and no replica has more data"
             ))
         });
         // The last acknowledged writes were in the memory of these replicas.
@@ -378,7 +378,7 @@ impl FailoverAttempt {
             |(at, run): (&Address, &RunId)| self.frozen.get(at).is_some_and(|f| f.run_id == *run);
         let restart_note = match members.is_empty() || members.iter().any(is_same_process) {
             true => "",
-            false => "; all of them restarted too, so writes that none had saved are gone",
+            false => "; all of them restarted too, so writes not saved to disk are lost",
         };
         out.propose(Decision::Reconfirm {
             group: view.group.name.clone(),

@@ -27,7 +27,9 @@ pub fn choose(
     let holders: Vec<(&Address, &FrozenReplica, Offset)> =
         frozen.iter().filter_map(|(a, f)| f.holds(group).map(|offset| (a, f, offset))).collect();
     let Some(best) = holders.iter().map(|(_, _, offset)| *offset).max() else {
-        return Choice::Nobody("no frozen replica holds a completed sync of the agreed history".into());
+        return Choice::Nobody(
+            "no frozen replica has completed a sync of the group's replication history".into(),
+        );
     };
     let fit = |least: Offset| {
         holders
@@ -50,7 +52,7 @@ pub fn choose(
     let choice = fit(best).or_else(|| if take_risk { fit(0) } else { None });
     match (choice, wanted) {
         (Some((address, _)), Some(wanted)) if address != *wanted => {
-            Choice::Nobody(format!("{wanted} does not hold everything that {address} holds (offset {best})"))
+            Choice::Nobody(format!("{wanted} lacks writes that {address} has (offset {best})"))
         }
         (Some((address, offset)), _) => Choice::Promote(address, offset),
         (None, _) => {
@@ -63,7 +65,7 @@ pub fn choose(
                 };
             let offsets: Vec<String> = holders.iter().map(each).collect();
             Choice::Nobody(format!(
-                "only replicas that may not be master hold everything: {}",
+                "only replicas ineligible for promotion have all writes: {}",
                 offsets.join(", ")
             ))
         }
@@ -138,7 +140,7 @@ pub fn loss_to_ineligible_replica(
     let (most, address, holder) = held.max_by_key(|(held, address, _)| (*held, *address))?;
     let why = ineligible_reason(group, address, holder).filter(|_| most > offset)?;
     let bytes = format_byte_count(most - offset);
-    Some(format!("{address} holds {bytes} more and may not be master ({why})"))
+    Some(format!("{address} holds {bytes} more but is ineligible for promotion ({why})"))
 }
 
 /// Describes known writes that are lost because they are on another branch of the replication history than
@@ -151,7 +153,7 @@ pub fn loss_on_other_branch<'a>(
     let (address, copy) =
         copies.find(|(_, copy)| copy.beyond(group) > 0 && copy.history != chosen.history)?;
     Some(format!(
-        "{address} holds {} that were written under a master that somebody else promoted",
+        "{address} holds {} that were written under an externally promoted master",
         format_byte_count(copy.beyond(group))
     ))
 }
@@ -161,7 +163,7 @@ pub fn holds_nothing(group: &Group, frozen: &FrozenReplica) -> Option<String> {
     if !frozen.synced {
         return Some("never completed a sync".to_owned());
     }
-    frozen.holds(group).is_none().then(|| "holds another history than the group's".to_owned())
+    frozen.holds(group).is_none().then(|| "has a different replication history".to_owned())
 }
 
 /// Sort key, lower is better: the server's `replica-priority`, then the operator's preferred zone.

@@ -220,6 +220,6 @@ fn replica_in_maintenance_is_not_chosen_but_its_offset_counts() {
     // In available mode the loss is accepted and reported.
     assert_eq!(choose(&group, &ahead, None, true), Choice::Promote(address(6), 19));
     let lost = loss_to_ineligible_replica(&group, &ahead, 19).unwrap();
-    assert_eq!(lost, "h:5 holds 1 byte more and may not be master (in maintenance by ops)");
+    assert_eq!(lost, "h:5 holds 1 byte more but is ineligible for promotion (in maintenance by ops)");
     assert_eq!(loss_to_ineligible_replica(&group, &equal, 20), None);
 }

@@ -177,7 +177,7 @@ pub(super) fn refusal_reason(
     let refuses = |address: &Address| Some(format!("; {address}: {}", refused_replicaof(address)?));
     let refusing = view.group.replicas.iter().filter_map(refuses);
     let loading = view.group.instances().filter(|address| loads(address));
-    let loading = loading.map(|address| format!("; {address} is loading its data set, which takes its time"));
+    let loading = loading.map(|address| format!("; {address} is still loading its data set"));
     let reasons = frozen.iter().filter_map(useless).chain(refusing).chain(loading);
     let reason = reasons.fold(rule.explain(), |text, why| text + &why);
     // A healthy master does not need to be started.

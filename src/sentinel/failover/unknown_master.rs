@@ -80,7 +80,7 @@ pub(super) fn unknown_master_reason(view: &GroupView) -> Option<String> {
     displaced_master_reason(view).or_else(|| {
             unknown.then(|| {
                 format!(
-                    "{master} was never seen as the master of {name}, so what its replicas should hold is not known; \
+                    "{master} was never seen as the master of {name}, so it is unknown what data its replicas should have; \
                      make one of them master (REPLICAOF NO ONE), then SENTINEL REMOVE {name} and SENTINEL MONITOR \
                      {name} with its address"
                 )
@@ -103,8 +103,8 @@ pub(crate) fn displaced_master_reason(view: &GroupView) -> Option<String> {
             other.host, other.port
         ),
         None => format!(
-            "{master} should be the master of {name} and is a replica of nobody: REPLICAOF NO ONE there makes it the \
-                 master"
+            "{master} should be the master of {name} and is a replica with no master: run REPLICAOF NO ONE on \
+             it to make it the master"
         ),
     })
 }
@@ -119,10 +119,11 @@ fn unknown_last_master_reason(view: &GroupView) -> Option<String> {
     let silent: Vec<String> = silent.map(|address| address.to_string()).collect();
     let name = &view.group.name;
     (!silent.is_empty()).then(|| {
-            format!(
-                "no server of {name} is master, and {}, which may hold the most, does not answer; start it, or take the \
+        format!(
+            "no server of {name} is master, and {}, which may have the most data, does not answer; start \
+                 it, or take the \
                  loss with `vedette failover {name} --force`",
-                silent.join(" or ")
-            )
-        })
+            silent.join(" or ")
+        )
+    })
 }

@@ -124,7 +124,7 @@ fn adopt(view: &GroupView, failover: &Failover, address: &Address) -> Vec<Decisi
         equals: BTreeMap::new(),
         offsets: vec![(address.clone(), info.offset)],
         risk: Some(format!(
-            "{address} was promoted before the recovery; what that failover lost is not known"
+            "{address} was promoted before the recovery; the data loss of that failover is unknown"
         )),
         branch: None,
         apart: fork.is_none(),

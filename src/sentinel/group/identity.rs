@@ -74,8 +74,8 @@ impl EpochRaiser {
         let yields = last_raise.yield_until.is_some();
         if yields {
             let reason = format!(
-                "another fleet of sentinels supervises this group too and has raised its epoch above ours: the group is \
-                 left to that fleet; SENTINEL REMOVE {} in one of the two",
+                "another fleet of sentinels supervises this group too and has raised its epoch above this \
+                 fleet's: this fleet no longer manages the group; run SENTINEL REMOVE {} in one of the two fleets",
                 view.group.name
             );
             out.set_hold(Hold { guard: Guard::RivalFleet, reason, until_ms: None });

@@ -55,18 +55,19 @@ pub(crate) fn switchover_error(
         let gone = match group.run_id {
             Some(_) => String::new(),
             None => format!(
-                "; if that is gone for good, SENTINEL REMOVE {name}, then REPLICAOF NO ONE at a server that has its data, \
+                "; if it is permanently lost, run SENTINEL REMOVE {name}, then REPLICAOF NO ONE on a server \
+                 that has its data, \
                      and SENTINEL MONITOR {name} with its address"
             ),
         };
-        return refuse(&format!("none answers; start {}{gone}", all.join(" or ")));
+        return refuse(&format!("no replica answers; start {}{gone}", all.join(" or ")));
     }
     let is_promotable = |address: &&&Address| {
         let info = live(address).and_then(Instance::current);
         info.is_some_and(|info| info.priority != 0)
     };
     if !reachable.iter().any(|address| is_promotable(&address)) {
-        return refuse("replica-priority is 0 on each that answers");
+        return refuse("replica-priority is 0 on every reachable replica");
     }
     // An earlier refusal still applies if nothing has changed.
     let offsets = runtime?.offset_history();

@@ -24,9 +24,9 @@ pub fn is_refusing_service(instance: &Instance) -> bool {
 pub fn service_refusal_reason(instance: &Instance) -> Option<&'static str> {
     match instance.complaint.filter(|_| instance.up())? {
         PingError::Loading => Some("it is loading its data set"),
-        PingError::Busy => Some("a script keeps it busy"),
+        PingError::Busy => Some("it is busy running a script"),
         PingError::CannotPersist => Some("it cannot save to its disk and refuses writes"),
-        PingError::NotMaster => Some("it is no master"),
+        PingError::NotMaster => Some("it is not a master"),
         PingError::AuthRefused | PingError::Tls(_) | PingError::Other | PingError::Rejected(_) => None,
     }
 }

@@ -85,7 +85,8 @@ pub(crate) fn report_foreign_data(view: &GroupView, out: &mut Output) {
         let reported = view.group.foreign.contains(address);
         if let Some(reason) = view.registry.get(address).and_then(|known| known.ownership.foreign()) {
             if !reported {
-                let text = format!("#not a server of {}, and left alone: {reason}", view.group.name);
+                let text =
+                    format!("#not a server of {}, so it is not reconfigured: {reason}", view.group.name);
                 out.propose_event(view, address, EventKind::ForeignData, text);
             }
             continue;
@@ -101,8 +102,8 @@ pub(crate) fn report_foreign_data(view: &GroupView, out: &mut Output) {
             let keys = info.map_or(0, |info| info.keys);
             let (name, master) = (&view.group.name, &view.group.master);
             let text = format!(
-                "#keys {keys} not of {name}: left alone; if they are not wanted REPLICAOF {} {} there, else \
-                     SENTINEL RESET {name}",
+                "#keys {keys} not of {name}: not reconfigured; to discard the keys, run REPLICAOF {} {} on it; \
+                 to keep them, run SENTINEL RESET {name}",
                 master.host, master.port
             );
             out.propose_event(view, address, EventKind::ForeignData, text);

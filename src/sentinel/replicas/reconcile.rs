@@ -108,7 +108,7 @@ impl Reconciler {
                 continue;
             }
             if paused {
-                held_actions.push(format!("{address} would be made to follow {}", view.group.master));
+                held_actions.push(format!("{address} would be made a replica of {}", view.group.master));
                 continue;
             }
             // Clients are waiting on the old master. Demote it only once every sentinel can give them the new

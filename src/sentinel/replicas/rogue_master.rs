@@ -97,8 +97,8 @@ fn is_ahead_of_master(view: &GroupView, address: &Address, rogue: &InstanceInfo)
 fn hold_for_rogue_master(view: &GroupView, out: &mut Output, address: &Address) {
     let (group, master) = (&view.group.name, &view.group.master);
     let reason = format!(
-        "{address} was made master by somebody and has more than {master}, the elected one: demoting it would \
-             wipe what only it has; save that and make it a replica (REPLICAOF {} {}), or remove {group}, make its other \
+        "{address} was promoted externally and has more data than {master}, the elected master: demoting it \
+         would discard that data; save the data and make it a replica (REPLICAOF {} {}), or remove {group}, make its other \
              servers replicas of {address}, and monitor it there",
         master.host, master.port
     );

@@ -40,7 +40,7 @@ pub(crate) fn active_hold(group: &Group, fleet: &FleetView, wall_ms: u64) -> Opt
     let limits = &group.settings.policy;
     let until_ms = limited_until(group, wall_ms)?;
     let reason = format!(
-        "{} automatic failovers within {} s are the limit; SENTINEL ACKNOWLEDGE {} lets it go on",
+        "{} automatic failovers within {} s reached the limit; SENTINEL ACKNOWLEDGE {} releases the hold",
         limits.failovers_max,
         limits.failovers_window_ms / 1000,
         group.name

@@ -203,8 +203,9 @@ impl Server {
         let own = GroupIdentity { name: name.clone(), id: id.clone() };
         Err(CommandError::Text(if name == group && group_id.is_none() {
             format!(
-                "WRONGGROUP this server belongs to {own} and the order has no GROUPID; if the sentinel is of this \
-                 group, upgrade it; to move the server to another group, send it VEDETTE RELEASE {name}, or stop it and remove its vedette-PORT.state"
+                "WRONGGROUP this server belongs to {own} and the command has no GROUPID; if the sentinel \
+                 monitors this group, upgrade it; to move the server to another group, send it VEDETTE RELEASE \
+                 {name}, or stop it and remove its vedette-PORT.state"
             )
         } else {
             own.wrong_group_error()
@@ -318,7 +319,7 @@ impl Server {
             result => {
                 if let Err(reason) = &result {
                     let text = format!(
-                        "cannot write the state file: {reason}; the order is executed, but will not survive a \
+                        "cannot write the state file: {reason}; the command took effect, but will not survive a \
                          restart"
                     );
                     self.log(Level::Error, text);

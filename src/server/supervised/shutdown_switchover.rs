@@ -91,7 +91,7 @@ impl Server {
         } else if !self.has_sentinel_connection() {
             "no sentinel is connected"
         } else if now.since(last_order) > LEADER_SILENCE_MAX {
-            "no leading sentinel answers"
+            "the sentinel leader did not respond"
         } else {
             return None;
         })

@@ -150,7 +150,7 @@ impl FailoverAttempt {
         let address = &standby.address;
         let Some(info) = view.info(address) else { return };
         if info.run_id.as_ref() != Some(&standby.run_id) {
-            let reason = format!("{address} restarted before it was master");
+            let reason = format!("{address} restarted before its promotion completed");
             return self.abort(view, out, failover, AbortKind::ReplicaTimeout, reason);
         }
         let bundled = info.bundled.is_some();

@@ -129,7 +129,7 @@ impl FailoverAttempt {
             if gone {
                 if view.now.since(self.since) > failover.pause_limit(self) {
                     let reason = format!(
-                        "{master} does not answer, and a quorum does not find it down; FORCE replaces it all the same"
+                        "{master} does not answer, but no quorum reports it as down; use FORCE to replace it anyway"
                     );
                     self.abort(view, out, failover, AbortKind::RolledBack, reason);
                 }
@@ -210,7 +210,7 @@ impl FailoverAttempt {
                 )
             }
             (None, _) => {
-                format!("{master} did not say within {limit} ms that it holds writes back")
+                format!("{master} did not report within {limit} ms that writes are paused")
             }
         }
     }

@@ -60,7 +60,7 @@ impl PreferredHandover {
         let limit = view.group.settings.failover_timeout();
         let (group, target) = (view.group.name.clone(), handover.target.clone());
         if view.now.since(since) > limit {
-            let reason = format!("it was not fit within {} s", limit.as_secs());
+            let reason = format!("it was not ready for promotion within {} s", limit.as_secs());
             let ended = PolicyDecision::HandoverEnded { group, target, reason };
             return out.propose(Decision::Policy(ended));
         }

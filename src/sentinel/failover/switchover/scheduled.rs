@@ -22,7 +22,7 @@ const INFO_AGE_MAX: Duration = Duration::from_secs(3);
 pub(crate) fn past_schedule_error(now_ms: u64, at_ms: u64) -> Option<String> {
     (now_ms.saturating_sub(at_ms) > LATE_MAX_MS).then(|| {
         let [then, here] = [at_ms, now_ms].map(|ms| rfc3339(Wall(ms)));
-        format!("ERR {then} is over, it is {here}; without AT the switchover begins at once")
+        format!("ERR {then} is over, it is {here}; omit AT to start the switchover now")
     })
 }
 
@@ -42,7 +42,10 @@ pub(crate) fn run_scheduled_switchover(
     }
     let late_ms = now_ms - scheduled.at_ms;
     let obstacle = if late_ms > LATE_MAX_MS {
-        Some(format!("no sentinel led at that time; {} s later it is not done", late_ms / 1000))
+        Some(format!(
+            "there was no leader at the scheduled time; skipped because it is {} s overdue",
+            late_ms / 1000
+        ))
     } else {
         switchover_obstacle(view, situation, verdict, scheduled.target.as_ref())
     };
@@ -74,7 +77,7 @@ pub(super) fn switchover_obstacle(
         return Some("a failover was under way".to_owned());
     }
     if verdict != Verdict::Well || !view.master_matches_ledger() {
-        return Some(format!("the master was not well ({})", situation.name()));
+        return Some(format!("the group was not healthy ({})", situation.name()));
     }
     let earlier = view.now.earlier_by(INFO_AGE_MAX);
     let mut obstacles = Vec::new();
@@ -86,7 +89,7 @@ pub(super) fn switchover_obstacle(
     }
     Some(match (obstacles.is_empty(), target) {
         (false, _) => format!("no replica could take over: {}", obstacles.join("; ")),
-        (true, Some(target)) => format!("{target} is no replica any more"),
+        (true, Some(target)) => format!("{target} is no longer a replica"),
         (true, None) => "there was no replica".to_owned(),
     })
 }

@@ -96,18 +96,18 @@ pub(super) fn check_eligibility(
     let replica = view.registry.get(address).ok_or("is not known yet")?;
     let live = replica.up() && !sdown::suspect(replica, view.group, view.now);
     let info = replica.since(since).filter(|_| live).ok_or("does not answer")?;
-    let run_id = info.run_id.clone().ok_or("does not name its process")?;
+    let run_id = info.run_id.clone().ok_or("does not report a run ID")?;
     let is_synced = info.bundled.as_ref().is_none_or(|b| b.synced && b.epoch >= view.group.epoch);
     if info.priority == 0 {
-        Err("has priority 0: never to be master".into())
+        Err("has priority 0 and cannot be promoted".into())
     } else if info.bundled.as_ref().is_some_and(|b| b.stopping) {
         Err("is shutting down".into())
     } else if let Some(pause) = view.group.policy.instances.get(address) {
         Err(format!("is in maintenance{}", pause.describe()))
     } else if !info.follows(&view.group.master) || !info.link_up || info.syncing || info.loading {
-        Err("does not stream from the master".into())
+        Err("is not replicating from the master".into())
     } else if info.history != view.group.history || !is_synced {
-        Err("is of another history".into())
+        Err("has a different replication history".into())
     } else {
         Ok((run_id, info.priority, info.offset))
     }

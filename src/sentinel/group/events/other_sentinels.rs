@@ -19,7 +19,8 @@ pub(crate) fn report_other_sentinels(view: &GroupView, out: &mut Output) {
         0 if view.group.other_sentinels => out.propose_event(view, master, EventKind::OtherSentinelsEnd, ""),
         1.. if !view.group.other_sentinels => {
             let text = format!(
-                "#listeners {subscribers} on __sentinel__:hello: stop them, or both promote at the next failure"
+                "#listeners {subscribers} on __sentinel__:hello: stop these other sentinels, or both fleets \
+                 will promote a replica at the next failure"
             );
             out.propose_event(view, master, EventKind::OtherSentinels, text);
         }

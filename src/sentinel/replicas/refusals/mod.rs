@@ -123,7 +123,7 @@ impl Refusals {
             let instance = view.registry.get(address);
             let reason = match instance.and_then(|instance| instance.complaint) {
                 _ if instance.is_some_and(Instance::refuses_login) => Some(
-                    "refused: it wants other credentials than ours; set auth-pass-file (and auth-user) for this group, or \
+                    "refused: it rejects the sentinel's credentials; set auth-pass-file (and auth-user) for this group, or \
                      SENTINEL SET auth-pass".to_owned(),
                 ),
                 Some(PingError::Rejected(reason)) => Some(format!("not sent: it rejects connections: {reason}")),
@@ -195,7 +195,7 @@ mod tests {
         let no = |text: &str| Reply::Error(text.into());
         let denied = no("NOPERM User s has no permissions to run the 'slaveof' command");
         refusals.note(&address, &Request::Freeze, &denied);
-        let expected = "#command SLAVEOF not permitted: its user there needs +slaveof";
+        let expected = "#command SLAVEOF not permitted: the sentinel's ACL user needs +slaveof";
         assert_eq!(refusals.replicaof_refusal(&address), Some(expected));
         refusals.note(&address, &Request::ReplicaOfNoOne, &no("ERR unknown command 'SLAVEOF', with args"));
         assert!(

@@ -37,13 +37,14 @@ pub(super) fn outcome(right: &'static str, reply: &Reply) -> Outcome {
     let lower = error.to_ascii_lowercase();
     let begins = |prefix: &str| lower.starts_with(prefix);
     let why = if begins("noperm supervisor commands") {
-        "not permitted: this older server takes it only over loopback or with requirepass; upgrade it, or set requirepass".to_owned()
+        "not permitted: this older server accepts it only over loopback or with requirepass; upgrade it, or set \
+         requirepass".to_owned()
     } else if begins("noperm") && right == "publish" {
-        "not permitted: its user there needs +publish and &__sentinel__:hello".to_owned()
+        "not permitted: the sentinel's ACL user needs +publish and &__sentinel__:hello".to_owned()
     } else if begins("noperm") {
-        format!("not permitted: its user there needs +{right}")
+        format!("not permitted: the sentinel's ACL user needs +{right}")
     } else if begins("err unknown command") || begins("err unknown subcommand") {
-        "unknown there: rename-commands is to say its name".to_owned()
+        "unknown to the server: if it was renamed, set its new name in rename-commands".to_owned()
     } else if begins("err rewriting config file") {
         format!(
             "failed, so the server would restart in its former role; make its configuration file and directory writable \
