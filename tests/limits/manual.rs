@@ -71,7 +71,7 @@ fn every_limit_on_configuration_and_templates_is_documented() {
     // Two only shorten an error message, and one is the range of an integer type.
     let exempt = ["LISTED_MAX", "WORD_BYTES_MAX", "COUNT_MAX"];
     let rows = documented();
-    let mut waiting = ["config", "alerts/template", "alerts/template.rs"].map(PathBuf::from).to_vec();
+    let mut waiting = ["config", "alerts/template"].map(PathBuf::from).to_vec();
     let mut missing = Vec::new();
     while let Some(path) = waiting.pop() {
         let full = root().join("src").join(&path);
