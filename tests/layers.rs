@@ -39,7 +39,7 @@ const INNER_LAYERS: &[(&str, &str)] = &[
     ("sentinel", "injected_bugs ledger monitor fleet rule replicas failover group hooks drill api node"),
     (
         "server",
-        "shared memory metrics supervised replication persistence pipeline blocking migrate script function admin lifecycle",
+        "shared memory metrics supervised replication persistence cluster pipeline blocking migrate script function admin lifecycle",
     ),
     ("daemon", "process secrets delivery drill agent server sentinel"),
 ];

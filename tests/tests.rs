@@ -10,6 +10,7 @@
 mod alerting;
 mod aof;
 mod chaos;
+mod cluster;
 mod command_line;
 mod consensus;
 mod differential;

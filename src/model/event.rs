@@ -130,6 +130,17 @@ catalogue! {
     ApplyError         "+replica-apply-error"           Warning "a replica cannot apply what its master sends: it acknowledges nothing until it has resynced";
     ApplyErrorEnd      "-replica-apply-error"           Notice  "the replica applies its master's stream again";
     FleetRecovered     "+fleet-recovered"               Warning "the fleet was rebuilt from one sentinel with vedette recover";
+    ClusterCreated     "+cluster-created"               Notice  "a cluster was created, or its slot map was taken over from its servers";
+    ClusterRemoved     "+cluster-removed"               Warning "a cluster was removed with its last shard";
+    ShardAdded         "+shard-added"                   Notice  "a group became a shard of a cluster";
+    ShardRemoved       "+shard-removed"                 Notice  "a shard without slots left its cluster";
+    RebalanceStarted   "+rebalance-started"             Notice  "slot moves were queued to balance or drain shards";
+    RebalanceDone      "+rebalance-done"                Notice  "the last move of a rebalance has ended";
+    MoveStarted        "+move-started"                  Notice  "an attempt to move slots begins";
+    MoveCommitted      "+move-committed"                Notice  "slots have a new owner";
+    MoveAborted        "+move-aborted"                  Warning "an attempt to move slots was aborted and will be repeated; the text says why";
+    MoveFailed         "+move-failed"                   Warning "a slot move was given up; the text says why";
+    MoveCancelled      "+move-cancelled"                Notice  "an operator cancelled a slot move";
 }
 
 impl EventKind {

@@ -1,6 +1,7 @@
 //! Data types shared by the sentinel and the data server. No I/O, failover logic or clock access.
 
 pub mod address;
+pub mod cluster;
 mod compat;
 pub mod drill;
 pub mod event;

@@ -16,6 +16,7 @@ const ALARMS: &[EventKind] = &[
     EventKind::DataLossRisk,
     EventKind::FailoverEndTimeout,
     EventKind::FleetRecovered,
+    EventKind::MoveFailed,
     EventKind::RebootEmpty,
     EventKind::SentinelDisk,
     EventKind::WebhookDropped,
@@ -24,12 +25,16 @@ const ALARMS: &[EventKind] = &[
 /// Events sent to chats in addition to alerts.
 const CHAT_EVENTS: &[EventKind] = &[
     EventKind::AbortVetoed,
+    EventKind::ClusterCreated,
+    EventKind::ClusterRemoved,
     EventKind::DivergentSaved,
     EventKind::DivergentWrites,
     EventKind::DrillFailed,
     EventKind::DrillSloMissed,
     EventKind::Pause,
     EventKind::PauseEnd,
+    EventKind::RebalanceDone,
+    EventKind::RebalanceStarted,
     EventKind::Reconfirmed,
     EventKind::RolledBack,
     EventKind::ScheduledRefused,
@@ -37,6 +42,8 @@ const CHAT_EVENTS: &[EventKind] = &[
     EventKind::ScriptTimeout,
     EventKind::SentinelDuplicate,
     EventKind::SentinelGone,
+    EventKind::ShardAdded,
+    EventKind::ShardRemoved,
     EventKind::SyncQuorumRaised,
 ];
 

@@ -1,6 +1,7 @@
 //! The status snapshot: the only input of the status page, metrics, health checks and `vedette status`. Plain
 //! data, produced by the sentinel.
 
+use crate::model::cluster::status::ClusterStatus;
 use crate::model::drill::DrillsStatus;
 use crate::model::event::{Event, EventKind};
 use crate::model::incident::Incident;
@@ -47,6 +48,8 @@ pub struct Status {
     /// Failover drills: running, scheduled and recent results.
     #[serde(default)]
     pub drills: DrillsStatus,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clusters: Vec<ClusterStatus>,
     /// Newest first. Only the newest [`INCIDENTS_WRITTEN`] are serialized.
     #[serde(default, serialize_with = "newest")]
     pub incidents: Vec<Arc<Incident>>,

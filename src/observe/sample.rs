@@ -133,6 +133,7 @@ pub(crate) fn healthy() -> Status {
             ..WebhookStatus::default()
         }],
         drills: drills(at),
+        clusters: Vec::new(),
         incidents: super::sample_incidents::incidents(at),
     }
 }

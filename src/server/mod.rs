@@ -7,10 +7,12 @@
 //! reply persists it first. This module does not depend on sockets, files, system clocks or threads.
 //!
 //! A folder may import only this file and the folders before it: `shared`, `memory`, `metrics`, `supervised`,
-//! `replication`, `persistence`, `pipeline`, `blocking`, `migrate`, `script`, `function`, `admin`, `lifecycle`.
+//! `replication`, `persistence`, `cluster`, `pipeline`, `blocking`, `migrate`, `script`, `function`, `admin`,
+//! `lifecycle`.
 
 pub mod admin;
 pub mod blocking;
+pub mod cluster;
 mod compat;
 pub mod function;
 mod lifecycle;
@@ -74,6 +76,8 @@ pub enum Input {
     Kept { ticket: u64, result: Result<(), String> },
     /// `Action::KeepDivergent` is done, or failed.
     DivergentKept { report: Diverged, result: Result<(), String> },
+    /// An event of a connection that `Action::Link` opened.
+    Link(cluster::link::LinkEvent),
 }
 
 /// Passwords reloaded from files; `None` means unchanged. They apply to subsequent logins.
@@ -170,6 +174,8 @@ pub enum Action {
     ForgetReleasedRole,
     /// CONFIG REWRITE has written this `replicaof` value to the configuration file.
     RoleConfigured(Option<Address>),
+    /// Open, write to or close a connection to another server of the cluster.
+    Link(cluster::link::LinkAction),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -194,6 +200,7 @@ pub struct Server {
     pub(crate) replication: replication::Replication,
     pub(crate) gate: Arc<Gate>,
     pub(crate) aof: persistence::aof::Aof,
+    pub(crate) cluster: cluster::Cluster,
     pub(crate) table: shared::table::Table,
     pub(crate) renames: pipeline::renames::Renames,
     pub(crate) transactions: pipeline::transaction::Transactions,
@@ -264,6 +271,7 @@ impl Server {
             Input::Log(event) => self.handle_aof_event(now, event),
             Input::Kept { ticket, result } => self.on_state_persisted(now, ticket, result),
             Input::DivergentKept { report, result } => self.divergent_kept(report, result),
+            Input::Link(_) => {}
         }
         self.end_of_turn(now);
         actions.append(&mut self.actions);

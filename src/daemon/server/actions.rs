@@ -105,6 +105,7 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
                 }
             }
             Action::Follow { generation } => workers.link.order(Some(generation)),
+            Action::Link(_) => {}
             Action::Unfollow => workers.link.order(None),
             Action::Exit { code } => return Some(code),
         }

@@ -71,6 +71,7 @@ pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStat
             .collect(),
         groups,
         events: node.ledger.events.iter().skip(newest).cloned().collect(),
+        clusters: Vec::new(),
         incidents: node.ledger.incidents.iter().cloned().collect(),
         held: node.ledger.held.as_ref().filter(|held| !held.acknowledged).map(|held| HeldStatus {
             guard: Guard::BlastRadius.name().to_owned(),

@@ -45,6 +45,7 @@ impl Server {
             replication: replication::Replication::new(&config, &mut rng, gate.clone()),
             gate,
             aof: aof::Aof::default(),
+            cluster: crate::server::cluster::Cluster::default(),
             transactions: transaction::Transactions::default(),
             blocking: blocking::Blocking::default(),
             stats: stats::Stats::new(table.slots()),
