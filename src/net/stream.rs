@@ -66,6 +66,15 @@ impl Stream {
         let _ = socket2::SockRef::from(self.socket()).set_linger(Some(std::time::Duration::ZERO));
     }
 
+    /// Makes the kernel end the connection if the peer acknowledges nothing for `timeout`, idle or not.
+    pub(crate) fn set_peer_timeout(&self, timeout: std::time::Duration) {
+        let socket = socket2::SockRef::from(self.socket());
+        let keepalive = socket2::TcpKeepalive::new().with_time(timeout / 2).with_interval(timeout / 6);
+        // If these fail, a lost peer is only detected later.
+        let _ = socket.set_tcp_keepalive(&keepalive);
+        let _ = socket.set_tcp_user_timeout(Some(timeout));
+    }
+
     /// The next read begins with these bytes.
     pub fn unread(&mut self, bytes: &[u8]) {
         self.head.splice(..0, bytes.iter().copied());

@@ -271,7 +271,7 @@ impl Server {
             Input::Log(event) => self.handle_aof_event(now, event),
             Input::Kept { ticket, result } => self.on_state_persisted(now, ticket, result),
             Input::DivergentKept { report, result } => self.divergent_kept(report, result),
-            Input::Link(_) => {}
+            Input::Link(event) => self.on_link_event(now, &event),
         }
         self.end_of_turn(now);
         actions.append(&mut self.actions);

@@ -1,5 +1,6 @@
 //! Executes the engine's actions in order.
 
+use super::cluster_links::LinkWorker;
 use super::engine::Engine;
 use super::snapshot_writer::SnapshotJob;
 use super::state_writer;
@@ -27,6 +28,7 @@ pub(super) struct Workers {
     /// Name of the AOF directory in `dir`.
     pub(super) log_folder: String,
     pub(super) link: ReplicaLink,
+    pub(super) cluster_links: LinkWorker,
     pub(super) snapshot_jobs: Sender<SnapshotJob>,
     pub(super) state: state_writer::StateWriter,
     pub(super) garbage: Sender<Vec<Garbage>>,
@@ -105,7 +107,7 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
                 }
             }
             Action::Follow { generation } => workers.link.order(Some(generation)),
-            Action::Link(_) => {}
+            Action::Link(action) => workers.cluster_links.execute(action),
             Action::Unfollow => workers.link.order(None),
             Action::Exit { code } => return Some(code),
         }

@@ -4,6 +4,7 @@
 mod actions;
 pub(crate) mod aof_start;
 pub mod aof_writer;
+mod cluster_links;
 pub(crate) mod config_applier;
 pub(crate) mod engine;
 pub(crate) mod file_locks;

@@ -3,6 +3,7 @@
 
 use super::ServerError;
 use super::actions::Workers;
+use super::cluster_links::LinkWorker;
 use super::engine::Engine;
 use super::tls::Credentials;
 use super::{aof_start, lazy_free, migration, snapshot_writer, state_writer};
@@ -105,6 +106,7 @@ pub(super) fn start_workers(
         snapshot: config.dbfilename.clone(),
         log_folder: config.aof.directory.clone(),
         link,
+        cluster_links: LinkWorker::new(engine.clone(), credentials.clone()),
         snapshot_jobs: orders,
         state,
         garbage,

@@ -1,8 +1,11 @@
 //! Outgoing connections to other servers of the cluster, as the core sees them. The shell dials and logs in as
 //! it does for replication, and then only carries bytes. It never reconnects by itself.
 
+use crate::config::Secret;
 use crate::model::Address;
+use crate::server::Server;
 use bytes::Bytes;
+use std::net::IpAddr;
 
 /// Identifies one connection attempt. Never reused, so late events of a closed link can be ignored.
 pub type LinkId = u64;
@@ -41,6 +44,24 @@ impl LinkEvent {
             LinkEvent::Written { link, .. }
             | LinkEvent::Received { link, .. }
             | LinkEvent::Closed { link, .. } => *link,
+        }
+    }
+}
+
+/// The settings for a new link. They are those of the replication link.
+pub(crate) struct LinkLogin {
+    /// `None` lets the OS choose.
+    pub(crate) source: Option<IpAddr>,
+    pub(crate) user: Option<String>,
+    pub(crate) password: Option<Secret>,
+}
+
+impl Server {
+    pub(crate) fn link_login(&self) -> LinkLogin {
+        LinkLogin {
+            source: self.config.stock.source_address,
+            user: self.config.masteruser.clone(),
+            password: self.config.masterauth.clone(),
         }
     }
 }

@@ -3,7 +3,9 @@
 pub mod link;
 pub(crate) mod topology;
 
-use link::LinkIds;
+use crate::server::Server;
+use crate::stdx::time::Now;
+use link::{LinkEvent, LinkIds};
 use topology::Topology;
 
 /// The state of cluster mode. A standalone server leaves it empty.
@@ -12,4 +14,9 @@ pub(crate) struct Cluster {
     /// `None` until the server has a slot map.
     pub(crate) topology: Option<Topology>,
     pub(crate) link_ids: LinkIds,
+}
+
+impl Server {
+    /// Passes the event to each user of links. A user ignores the links that it did not open.
+    pub(crate) fn on_link_event(&mut self, _now: Now, _event: &LinkEvent) {}
 }

@@ -240,7 +240,7 @@ impl Handshake {
 
 /// Describes an AUTH failure by its error code only. A server without AUTH echoes the arguments, including
 /// the password, and this text is logged.
-fn describe_auth_error(why: &str) -> String {
+pub(crate) fn describe_auth_error(why: &str) -> String {
     if why.starts_with("ERR AUTH <password> called without any password") {
         return "it has no password; remove masterauth here or set requirepass there".to_owned();
     }
