@@ -6,11 +6,13 @@
 //! status of its command.
 
 mod admin;
+mod cluster;
 mod config;
 mod connection;
 mod daemons;
 mod drill;
 mod inspect;
+mod interrupt;
 mod lock;
 mod output;
 mod small_heap;
@@ -81,7 +83,7 @@ struct SentinelOptions {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Start a local fleet (a master, replicas and sentinels as real processes) and show it live
+    /// Start a local fleet (a master, replicas and sentinels as real processes) or cluster, and show it live
     Up(up::UpOptions),
     /// Run a data server, configured by a redis.conf or by directives on the command line
     ///
@@ -124,6 +126,13 @@ enum Command {
     },
     /// Promote a replica of a group without losing writes, and print the outcome
     Failover(admin::failover::FailoverOptions),
+    /// Create, inspect and reshape clusters: shards, slot moves and rebalancing
+    Cluster {
+        #[command(flatten)]
+        to: SentinelOptions,
+        #[command(subcommand)]
+        action: cluster::ClusterAction,
+    },
     /// List recent failovers, newest first: time, old and new master, outage and data loss
     Incidents {
         /// List only the failovers of this group
@@ -266,6 +275,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Status { to, json, verbose } => inspect::status::run(&to, json, verbose),
         Command::Watch { to } => inspect::watch::run(&to),
         Command::Failover(options) => admin::failover::run(&options),
+        Command::Cluster { to, action } => cluster::run(&to, action),
         Command::Incidents { name, to, json } => inspect::incidents::list(&to, name.as_deref(), json),
         Command::Incident { id, to, json } => inspect::incidents::show(&to, &id, json),
         Command::Explain { name, to, json } => inspect::explain::run(&to, &name, json),
@@ -286,10 +296,24 @@ fn run(cli: Cli) -> Result<(), Failure> {
         }
         Command::Man => {
             let mut page = Vec::new();
-            clap_mangen::Man::new(Cli::command()).render(&mut page)?;
+            clap_mangen::Man::new(with_nested_commands(Cli::command())).render(&mut page)?;
             print(&page)
         }
     }
+}
+
+/// Lists nested commands such as `cluster move` in the footer, because a manual page shows only one level.
+fn with_nested_commands(cli: clap::Command) -> clap::Command {
+    let nested: Vec<String> = cli
+        .get_subcommands()
+        .flat_map(|parent| parent.get_subcommands().map(move |child| (parent.get_name(), child)))
+        .map(|(parent, child)| {
+            let about = child.get_about().map(ToString::to_string).unwrap_or_default();
+            format!("vedette {parent} {}: {about}", child.get_name())
+        })
+        .collect();
+    let footer = cli.get_after_help().map(ToString::to_string).unwrap_or_default();
+    cli.after_long_help(format!("{}\n\n{footer}", nested.join("\n\n")))
 }
 
 /// Asks the kernel to kill this process when its parent exits, even by SIGKILL. A parent that has already

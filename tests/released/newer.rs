@@ -228,9 +228,9 @@ fn sealed_passwords() {
 #[test]
 fn the_plan_of_a_local_fleet() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, text) = (dir.path().join("fleet.json"), r#"{"version":2,"data":{}}"#);
+    let (path, text) = (dir.path().join("fleet.json"), r#"{"version":3,"data":{}}"#);
     fs::write(&path, text).unwrap();
-    Run::start(&["up", "--dir", dir.path().to_str().unwrap()]).assert_refuses(2, "fleet.json has version 2");
+    Run::start(&["up", "--dir", dir.path().to_str().unwrap()]).assert_refuses(2, "fleet.json has version 3");
     assert_eq!(fs::read_to_string(path).unwrap(), text);
 }
 

@@ -74,17 +74,27 @@ impl Client {
         self.exchange(args, true)
     }
 
+    /// Like `call`, but returns an error reply as it is. A failure then means that no reply arrived.
+    pub(in crate::cli) fn call_raw(&mut self, args: &[&str]) -> Result<Reply, Failure> {
+        self.write(args)?;
+        self.read(false)
+    }
+
     fn exchange(&mut self, args: &[&str], slow: bool) -> Result<Reply, Failure> {
+        self.write(args)?;
+        match self.read(slow)? {
+            Reply::Error(text) => Err(self.error_reply(&text, args)),
+            reply => Ok(reply),
+        }
+    }
+
+    fn write(&mut self, args: &[&str]) -> Result<(), Failure> {
         let mut bytes = Vec::new();
         encode::command(&mut bytes, args);
         self.stream
             .write_all(&bytes)
             .and_then(|()| self.stream.flush())
-            .map_err(|error| self.io_failure(&error))?;
-        match self.read(slow)? {
-            Reply::Error(text) => Err(self.error_reply(&text, args)),
-            reply => Ok(reply),
-        }
+            .map_err(|error| self.io_failure(&error))
     }
 
     fn read(&mut self, slow: bool) -> Result<Reply, Failure> {
@@ -153,7 +163,8 @@ impl Client {
         ))
     }
 
-    fn error_reply(&self, error: &str, args: &[&str]) -> Failure {
+    /// Turns the error reply to `args` into a message for the user.
+    pub(in crate::cli) fn error_reply(&self, error: &str, args: &[&str]) -> Failure {
         let remedy = match error.split(' ').next().unwrap_or("") {
             "NOAUTH" => "; give its password with --password-file FILE",
             "WRONGPASS" => "; the password in --password-file is wrong",

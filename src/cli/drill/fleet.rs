@@ -87,6 +87,7 @@ async fn run_once(
         replicas: options.replicas.into(),
         sentinels: options.sentinels.into(),
         down_after_ms: options.down_after,
+        cluster: None,
     };
     let (plan, _) = Plan::choose(wanted, plan::is_free)?;
     plan.lay_out(&fleet_dir.dir)?;

@@ -1,15 +1,13 @@
 //! `vedette watch`: the fleet live on a terminal; without one, a line per event until it is stopped.
 
 use crate::cli::connection::client::Client;
+use crate::cli::interrupt::Interrupt;
 use crate::cli::output::events::{self, EventCursor};
 use crate::cli::output::screen::{self, Screen, View};
 use crate::cli::{Failure, SentinelOptions, print};
-use crate::daemon::process::shutdown::Shutdown;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use std::io::IsTerminal;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(500);
@@ -20,7 +18,7 @@ pub(in crate::cli) fn run(options: &SentinelOptions) -> Result<(), Failure> {
 }
 
 fn on_screen(options: &SentinelOptions, client: Client) -> Result<(), Failure> {
-    let should_exit = shutdown_flag()?;
+    let interrupt = Interrupt::listen()?;
     let mut screen = Screen::open()?;
     let mut client = Some(client);
     let mut view =
@@ -33,30 +31,10 @@ fn on_screen(options: &SentinelOptions, client: Client) -> Result<(), Failure> {
         }
         screen.draw(&view)?;
         // Exit from the loop rather than in the signal handler, so that the terminal is restored.
-        if screen::quit_requested(POLL)? || should_exit.load(Ordering::Relaxed) {
+        if screen::quit_requested(POLL)? || interrupt.is_set() {
             return Ok(());
         }
     }
-}
-
-/// Returns a flag that is set on SIGTERM, SIGINT or SIGHUP.
-fn shutdown_flag() -> Result<Arc<AtomicBool>, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let mut shutdown = {
-        let _inside = runtime.enter();
-        Shutdown::on_signals_and_hangup()?
-    };
-    let should_exit = Arc::new(AtomicBool::new(false));
-    let flag = should_exit.clone();
-    std::thread::spawn(move || {
-        runtime.block_on(async {
-            shutdown.requested().await;
-            flag.store(true, Ordering::Relaxed);
-            // Keep the runtime alive so that a second signal exits immediately.
-            std::future::pending::<()>().await;
-        });
-    });
-    Ok(should_exit)
 }
 
 fn as_lines(options: &SentinelOptions, client: Client) -> Result<(), Failure> {

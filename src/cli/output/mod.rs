@@ -1,5 +1,7 @@
 //! Text and terminal output that several commands share.
 
+pub(super) mod cluster;
+mod cluster_screen;
 pub(super) mod events;
 pub(super) mod render;
 pub(super) mod screen;

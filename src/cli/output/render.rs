@@ -1,7 +1,7 @@
 //! Renders a status snapshot as text. The labels and columns are shared by `status`, `watch` and `up`.
 
-use super::events;
 use super::summary::{self, Naming};
+use super::{cluster, events};
 use crate::model::incident::Outcome;
 use crate::model::recovery::REMEDY;
 use crate::model::status::{GroupStatus, InstanceStatus, Status, Vouched};
@@ -48,6 +48,9 @@ pub(in crate::cli) fn status(status: &Status, verbose: bool) -> String {
     // A sentinel without quorum contact, or one that has not joined yet, does not know the fleet's groups.
     if status.groups.is_empty() && status.fresh {
         text.push_str("No group is monitored yet; add one with SENTINEL MONITOR name host port quorum.\n\n");
+    }
+    for entry in &status.clusters {
+        text.push_str(&format!("{}  (details: vedette cluster status)\n", cluster::headline(entry)));
     }
     text.push_str(&format!("sentinels  {}\n", sentinels(status)));
     for webhook in

@@ -3,7 +3,7 @@
 //! [`draw`] depends only on a [`View`], so tests need no terminal. [`Screen`] owns the terminal and restores
 //! it, even after a panic.
 
-use super::{events, render, wrap};
+use super::{cluster, cluster_screen, events, render, wrap};
 use crate::model::status::{REPLICA_AWAY, Status};
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyModifiers};
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -24,6 +24,8 @@ pub(in crate::cli) struct View {
     pub(in crate::cli) error: Option<String>,
     /// Processes of a local fleet; empty for a fleet that is only watched.
     pub(in crate::cli) processes: Vec<ProcessLine>,
+    /// Show shards in place of the tables of groups and processes.
+    pub(in crate::cli) as_cluster: bool,
     /// Process events and summary lines, oldest first, each with its Unix time in ms.
     pub(in crate::cli) notes: Vec<(u64, String)>,
     /// Whether the raw events of `status` are shown between the notes.
@@ -92,12 +94,19 @@ pub(in crate::cli) fn quit_requested(wait: Duration) -> io::Result<bool> {
 }
 
 pub(in crate::cli) fn draw(frame: &mut Frame, view: &View) {
-    let groups = view.status.as_ref().map_or(&[][..], |status| &status.groups);
+    let cluster_lines = match &view.status {
+        None => Vec::new(),
+        Some(status) if view.as_cluster => cluster_screen::lines(status, &view.processes),
+        Some(status) => status.clusters.iter().map(|entry| Line::raw(cluster::headline(entry))).collect(),
+    };
+    let groups = view.status.as_ref().filter(|_| !view.as_cluster).map_or(&[][..], |status| &status.groups);
     let group_rows: usize = groups.iter().map(|group| 3 + 1 + group.replicas.len()).sum();
-    let process_rows = if view.processes.is_empty() { 0 } else { view.processes.len() + 2 };
+    let process_rows =
+        if view.processes.is_empty() || view.as_cluster { 0 } else { view.processes.len() + 2 };
     let hint = if view.hint.is_empty() { "q quits" } else { &view.hint };
-    let [title, body, processes, history, footer] = Layout::vertical([
+    let [title, clusters, body, processes, history, footer] = Layout::vertical([
         Constraint::Length(2),
+        Constraint::Length(u16::try_from(cluster_lines.len()).unwrap_or(u16::MAX)),
         Constraint::Length(u16::try_from(group_rows).unwrap_or(u16::MAX)),
         Constraint::Length(u16::try_from(process_rows).unwrap_or(u16::MAX)),
         Constraint::Fill(1),
@@ -106,8 +115,11 @@ pub(in crate::cli) fn draw(frame: &mut Frame, view: &View) {
     .areas(frame.area());
 
     draw_title(frame, title, view);
-    draw_groups(frame, body, view);
-    draw_processes(frame, processes, &view.processes);
+    frame.render_widget(Paragraph::new(cluster_lines), clusters);
+    if !view.as_cluster {
+        draw_groups(frame, body, view);
+        draw_processes(frame, processes, &view.processes);
+    }
     draw_events(frame, history, view);
     frame.render_widget(Paragraph::new(hint).style(dim()), footer);
 }
@@ -245,6 +257,7 @@ mod tests {
                 state: "restarts in 1 s".into(),
             }],
             notes: vec![(1_700_000_000_042, "server-1 was killed (SIGKILL)".into())],
+            as_cluster: false,
             raw_events: false,
             hint: "q stops".into(),
         }

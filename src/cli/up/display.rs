@@ -1,23 +1,44 @@
 //! Output of `vedette up`: the list of processes, then one line per change. On a terminal, the lines are part
 //! of the live view.
 
+use super::cluster;
 use super::plan::{GROUP, Node, Plan};
 use super::supervisor::{ProcessEvent, ProcessEventKind};
 use crate::cli::output::events::{self, EventCursor};
 use crate::cli::output::render;
 use crate::cli::output::screen::{self, ProcessLine, Screen, View};
 use crate::cli::output::summary::{self, Naming};
-use crate::cli::print;
+use crate::cli::{Failure, print};
 use crate::model::incident::Outcome;
 use crate::model::status::Status;
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use std::time::Duration;
 
 const NOTES_KEPT: usize = 50;
 const NO_SENTINEL: &str = "no sentinel answers";
 
+/// Where `vedette up` writes its messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Messages {
+    Stdout,
+    /// With `--json`, stdout holds only the JSON line.
+    Stderr,
+}
+
+impl Messages {
+    pub(super) fn print(self, text: &str) -> Result<(), Failure> {
+        if self == Messages::Stdout {
+            return print(text);
+        }
+        // A script that reads only the JSON line may close stderr, which must not stop the fleet.
+        let _ = io::stderr().write_all(text.as_bytes());
+        Ok(())
+    }
+}
+
 pub(super) struct FleetDisplay {
+    messages: Messages,
     view: View,
     screen: Option<Screen>,
     /// Created from the first status, to skip the events that a restarted fleet retains from earlier runs.
@@ -38,7 +59,7 @@ fn now_ms() -> u64 {
 }
 
 impl FleetDisplay {
-    pub(super) fn new(nodes: &[Node], verbose: bool) -> Self {
+    pub(super) fn new(plan: &Plan, nodes: &[Node], messages: Messages, verbose: bool) -> Self {
         let processes = nodes.iter().map(|node| ProcessLine {
             name: node.name.clone(),
             address: format!("127.0.0.1:{}", node.port),
@@ -46,8 +67,14 @@ impl FleetDisplay {
             restarts: 0,
             state: "starting".to_owned(),
         });
-        let view = View { processes: processes.collect(), raw_events: verbose, ..View::default() };
+        let view = View {
+            processes: processes.collect(),
+            as_cluster: plan.cluster.is_some(),
+            raw_events: verbose,
+            ..View::default()
+        };
         FleetDisplay {
+            messages,
             view,
             screen: None,
             cursor: None,
@@ -59,12 +86,12 @@ impl FleetDisplay {
     }
 
     fn print_line(&mut self, line: &str) {
-        self.stdout_closed |= print(format!("{line}\n")).is_err();
+        self.stdout_closed |= self.messages.print(&format!("{line}\n")).is_err();
     }
 
     /// Switches to the live view if stdin and stdout are terminals.
     pub(super) fn open(&mut self) -> io::Result<()> {
-        if io::stdout().is_terminal() && io::stdin().is_terminal() {
+        if self.messages == Messages::Stdout && io::stdout().is_terminal() && io::stdin().is_terminal() {
             self.screen = Some(Screen::open()?);
         }
         Ok(())
@@ -201,6 +228,9 @@ impl FleetDisplay {
         match (&self.view.status, down.as_slice()) {
             (_, [_, ..]) => format!("not running: {}", down.join(", ")),
             (None, _) => NO_SENTINEL.to_owned(),
+            (Some(status), _) if self.view.as_cluster && status.fresh && cluster::find(status).is_none() => {
+                format!("the cluster was removed or cannot be created:\n{}", render::status(status, true))
+            }
             (Some(status), _) => format!("the sentinels report:\n{}", render::status(status, true)),
         }
     }
@@ -211,6 +241,15 @@ impl FleetDisplay {
         let page =
             plan.sentinels.first().map_or(String::new(), |ports| format!("http://127.0.0.1:{}/", ports.http));
         self.view.title = format!("fleet in {}  {page}", dir.display());
+        if let Some(status) = self.view.status.as_ref().filter(|_| self.view.as_cluster) {
+            return format!(
+                "\nThe cluster is up:\n\n{}\n  status page  {page}\n  directory    {}\n\nTry this in another \
+                 terminal:\n\n  {}\n\nCtrl-C stops everything.\n\n",
+                cluster::tables(status, &self.view.processes),
+                dir.display(),
+                cluster::examples(status, &self.view.processes).join("\n  "),
+            );
+        }
         let mut text = String::from("\nThe fleet is up:\n\n");
         let mut master_pid = 0;
         for process in &self.view.processes {
@@ -245,8 +284,12 @@ fn master_of(status: &Status) -> Option<String> {
     status.groups.iter().find(|group| group.name == GROUP).map(|group| group.master.address.to_string())
 }
 
-/// The footer of the live view: two lines that fit 80 columns.
+/// The footer of the live view. Its lines fit 80 columns.
 fn hint(view: &View, master: Option<&str>) -> String {
+    if let Some(status) = view.status.as_ref().filter(|_| view.as_cluster) {
+        let examples = cluster::examples(status, &view.processes).join("\n     ");
+        return format!("try  {examples}\nq or Ctrl-C quits");
+    }
     let known = view.processes.iter().find(|process| Some(process.address.as_str()) == master);
     let try_first = match (master.map(port_of), known.and_then(|process| process.pid)) {
         (Some(port), Some(pid)) => {
@@ -266,11 +309,11 @@ fn port_of(address: &str) -> &str {
 }
 
 /// The `-s` flag for example commands. Empty for the default port.
-fn sentinel_flag(port: u16) -> String {
+pub(super) fn sentinel_flag(port: u16) -> String {
     if port == 26379 { String::new() } else { format!(" -s 127.0.0.1:{port}") }
 }
 
 /// The program name as the user typed it, since it may not be installed in `PATH`.
-fn program() -> String {
+pub(super) fn program() -> String {
     std::env::args().next().unwrap_or_else(|| "vedette".to_owned())
 }

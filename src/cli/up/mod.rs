@@ -3,6 +3,7 @@
 //! No process outlives this one, and no file is written outside the directory. A process that dies is
 //! restarted, and a port in use is replaced by a free one. Both are reported.
 
+mod cluster;
 mod display;
 mod fleet_dir;
 pub(super) mod plan;
@@ -16,9 +17,9 @@ use crate::daemon::process::shutdown::Shutdown;
 use crate::model::Address;
 use crate::model::drill::Scenario;
 use crate::model::status::Status;
-use display::FleetDisplay;
+use display::{FleetDisplay, Messages};
 use fleet_dir::FleetDir;
-use plan::{FleetSpec, Node, Plan};
+use plan::{ClusterSpec, FleetSpec, Node, Plan};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +44,13 @@ pub(super) struct UpOptions {
     /// Port of the first server; sentinel ports start 20000 higher
     #[arg(long, default_value_t = 6379, value_name = "PORT", value_parser = drill::port_base())]
     port_base: u16,
-    /// Number of replicas
+    /// Start a cluster with this many shards instead of a single group
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=32), conflicts_with = "drill")]
+    shards: Option<u8>,
+    /// With --shards: also start this many empty groups, for `vedette cluster add-shard`
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=32), requires = "shards")]
+    spare_shards: Option<u8>,
+    /// Number of replicas of each master
     #[arg(long, default_value_t = 2, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=16))]
     replicas: u8,
     /// Number of sentinels; must be odd
@@ -58,6 +65,9 @@ pub(super) struct UpOptions {
     /// With --drill: the longest acceptable time without an acknowledged write
     #[arg(long, value_name = "MILLISECONDS", requires = "drill")]
     slo_gap_ms: Option<u64>,
+    /// For a cluster: print one line of JSON with its addresses when it is ready, and all else to stderr
+    #[arg(long, conflicts_with = "drill")]
+    json: bool,
     /// Also show the raw events, such as +sdown and +switch-master
     #[arg(long, short)]
     verbose: bool,
@@ -68,10 +78,29 @@ impl UpOptions {
     /// given.
     fn conflicts_with(&self, plan: &Plan) -> bool {
         let differs = |given: u64, default: u64, stored: u64| given != default && given != stored;
-        differs(self.replicas.into(), 2, plan.data.len().saturating_sub(1) as u64)
+        differs(self.replicas.into(), 2, plan.group_size() as u64 - 1)
             || differs(self.sentinels.into(), 3, plan.sentinels.len() as u64)
             || differs(self.down_after, 2000, plan.down_after_ms)
             || differs(self.port_base.into(), 6379, plan.data.first().copied().unwrap_or(0).into())
+    }
+
+    /// Refuses to start an existing fleet with other shards than it has, since scripts rely on them.
+    fn check_shards(&self, plan: &Plan, dir: &Path) -> Result<(), Failure> {
+        let Some(shards) = self.shards else { return Ok(()) };
+        let existing = match plan.cluster {
+            None => "a fleet that is not a cluster".to_owned(),
+            Some(stored) if stored.shards != shards => {
+                format!("a cluster that was started with --shards {}", stored.shards)
+            }
+            Some(stored) if self.spare_shards.is_some_and(|spare| spare != stored.spare_shards) => {
+                format!("a cluster that was started with --spare-shards {}", stored.spare_shards)
+            }
+            Some(_) => return Ok(()),
+        };
+        Err(Failure::usage(format!(
+            "{} holds {existing}; omit the shard options to restart it, or give another --dir",
+            dir.display()
+        )))
     }
 }
 
@@ -101,10 +130,14 @@ async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Fail
     let shutdown = Shutdown::on_signals_and_hangup()?;
     let dir = &fleet_dir.dir.clone();
     let (plan, moved) = plan(options, dir).await?;
+    if options.json && plan.cluster.is_none() {
+        return Err(Failure::usage("--json describes a cluster; start one with --shards N"));
+    }
+    let messages = if options.json { Messages::Stderr } else { Messages::Stdout };
     plan.lay_out(dir)
         .map_err(|error| Failure::usage(format!("cannot write into {}: {error}", dir.display())))?;
     for notice in moved {
-        print(notice + "\n")?;
+        messages.print(&(notice + "\n"))?;
     }
 
     // A temporary directory needs no AOF.
@@ -124,12 +157,16 @@ async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Fail
             stop: stop.clone(),
             restart_now: Arc::default(),
         };
-        supervisors.spawn(supervisor.run());
+        match plan.cluster {
+            None => supervisors.spawn(supervisor.run()),
+            Some(_) => supervisors.spawn(supervisor.run_without_backoff_after_kill()),
+        };
     }
     let running = Running {
         plan: &plan,
         fleet_dir,
-        display: FleetDisplay::new(&nodes, options.verbose),
+        display: FleetDisplay::new(&plan, &nodes, messages, options.verbose),
+        messages,
         nodes,
         events,
         shutdown,
@@ -139,7 +176,7 @@ async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Fail
     let _ = stop_sender.send(true);
     while supervisors.join_next().await.is_some() {}
     if result.is_ok() {
-        print("stopped; no process is left\n")?;
+        messages.print("stopped; no process is left\n")?;
     }
     result
 }
@@ -152,9 +189,13 @@ async fn plan(options: &UpOptions, dir: &Path) -> Result<(Plan, Vec<String>), Fa
             replicas: options.replicas.into(),
             sentinels: options.sentinels.into(),
             down_after_ms: options.down_after,
+            cluster: options
+                .shards
+                .map(|shards| ClusterSpec { shards, spare_shards: options.spare_shards.unwrap_or(0) }),
         };
         return Plan::choose(spec, plan::is_free);
     };
+    options.check_shards(&plan, dir)?;
     let deadline = Instant::now() + LEFTOVERS_END_WITHIN;
     let busy_port = loop {
         let busy_port = plan.ports().find(|port| !plan::is_free(*port));
@@ -191,6 +232,7 @@ struct Running<'a> {
     fleet_dir: &'a mut FleetDir,
     nodes: Vec<Node>,
     display: FleetDisplay,
+    messages: Messages,
     events: mpsc::UnboundedReceiver<ProcessEvent>,
     shutdown: Shutdown,
 }
@@ -198,12 +240,16 @@ struct Running<'a> {
 impl Running<'_> {
     /// Runs until the user stops the fleet.
     async fn run(mut self) -> Result<(), Failure> {
-        print(format!("starting {} processes in {}\n", self.nodes.len(), self.fleet_dir.dir.display()))?;
-        if !self.wait_until_ready().await? {
-            return Ok(());
-        }
+        let dir = self.fleet_dir.dir.display();
+        self.messages.print(&format!("starting {} processes in {dir}\n", self.nodes.len()))?;
+        let Some(status) = self.wait_until_ready().await? else { return Ok(()) };
         self.display.start_reporting();
-        print(self.display.overview(self.plan, &self.fleet_dir.dir))?;
+        print(match self.messages {
+            Messages::Stdout => self.display.overview(self.plan, &self.fleet_dir.dir),
+            Messages::Stderr => {
+                cluster::ready_line(self.plan, &status).map_err(std::io::Error::other)? + "\n"
+            }
+        })?;
         self.display.open()?;
         let mut tick = tokio::time::interval(REFRESH);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -224,24 +270,26 @@ impl Running<'_> {
         Ok(())
     }
 
-    /// Returns true once every process runs and the sentinels report a healthy fleet, or false if the user
-    /// stops it. On timeout, the error includes the last lines of each log.
-    async fn wait_until_ready(&mut self) -> Result<bool, Failure> {
+    /// Returns the status once every process runs and the sentinels report a healthy fleet, or `None` if the
+    /// user stops it. On timeout, the error includes the last lines of each log.
+    async fn wait_until_ready(&mut self) -> Result<Option<Status>, Failure> {
         let deadline = Instant::now() + READY_WITHIN;
         let mut tick = tokio::time::interval(REFRESH);
         loop {
             tokio::select! {
-                _ = self.shutdown.requested() => return Ok(false),
+                _ = self.shutdown.requested() => return Ok(None),
                 Some(event) = self.events.recv() => self.display.on_process_event(event),
                 _ = tick.tick() => {
                     let status = self.fetch_status().await;
-                    let ready = status.as_ref().is_some_and(|status| self.is_ready(status));
+                    let healthy = status.clone().filter(|status| self.is_healthy(status));
                     self.display.on_status(status);
-                    if ready {
-                        return Ok(true);
+                    if let Some(status) = healthy
+                        && self.is_cluster_ready(&status).await
+                    {
+                        return Ok(Some(status));
                     }
                     if self.display.refresh()? {
-                        return Ok(false);
+                        return Ok(None);
                     }
                 }
             }
@@ -251,10 +299,19 @@ impl Running<'_> {
         }
     }
 
-    fn is_ready(&self, status: &Status) -> bool {
-        let group = status.groups.iter().find(|group| group.name == plan::GROUP);
-        let all_data = group.is_some_and(|group| {
-            group.replicas.len() + 1 == self.plan.data.len()
+    /// True for a fleet without a cluster.
+    async fn is_cluster_ready(&self, status: &Status) -> bool {
+        if self.plan.cluster.is_none() {
+            return true;
+        }
+        let (plan, status) = (self.plan.clone(), status.clone());
+        tokio::task::spawn_blocking(move || cluster::is_ready(&plan, &status)).await.unwrap_or(false)
+    }
+
+    fn is_healthy(&self, status: &Status) -> bool {
+        let all_data = self.plan.groups().all(|(name, ports)| {
+            let Some(group) = status.groups.iter().find(|group| group.name == name) else { return false };
+            group.replicas.len() + 1 == ports.len()
                 && render::instances(group).all(|instance| instance.reachable && !instance.sdown)
                 && group.replicas.iter().all(|replica| replica.link_up == Some(true))
         });

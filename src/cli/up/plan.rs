@@ -10,14 +10,17 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 pub(in crate::cli) const GROUP: &str = "mymaster";
-const HOST: &str = "127.0.0.1";
+pub(in crate::cli) const CLUSTER: &str = "mycluster";
+pub(super) const HOST: &str = "127.0.0.1";
 /// Offset from the first data port to the first sentinel port, as from 6379 to 26379.
 const SENTINEL_OFFSET: u16 = 20_000;
 /// Distance between sentinel ports. Each status page uses its sentinel's port plus 1.
 const SENTINEL_STEP: u16 = 100;
 const FILE: &str = "fleet.json";
-/// Format version of `fleet.json`. A file without `version` has version 1.
-const VERSION: u64 = 1;
+/// Format version of `fleet.json` for a single group. A file without `version` has this version.
+const GROUP_VERSION: u64 = 1;
+/// Format version of `fleet.json` for a cluster, and the newest one.
+const VERSION: u64 = 2;
 
 #[derive(Clone, Copy, Debug)]
 pub(in crate::cli) struct FleetSpec {
@@ -25,14 +28,32 @@ pub(in crate::cli) struct FleetSpec {
     pub(in crate::cli) replicas: usize,
     pub(in crate::cli) sentinels: usize,
     pub(in crate::cli) down_after_ms: u64,
+    pub(in crate::cli) cluster: Option<ClusterSpec>,
+}
+
+/// The groups of a cluster when it first starts. Later changes are stored by the sentinels.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::cli) struct ClusterSpec {
+    pub(in crate::cli) shards: u8,
+    /// Groups in cluster mode that are monitored but not in the cluster.
+    pub(in crate::cli) spare_shards: u8,
+}
+
+impl ClusterSpec {
+    fn groups(self) -> usize {
+        usize::from(self.shards) + usize::from(self.spare_shards)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::cli) struct Plan {
-    /// Data server ports. The first server is the master when the fleet starts for the first time.
+    /// Data server ports, group after group. The first server of a group is its master when the fleet starts
+    /// for the first time.
     pub(in crate::cli) data: Vec<u16>,
     pub(in crate::cli) sentinels: Vec<SentinelPorts>,
     pub(in crate::cli) down_after_ms: u64,
+    #[serde(skip)]
+    pub(in crate::cli) cluster: Option<ClusterSpec>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -42,10 +63,31 @@ pub(in crate::cli) struct SentinelPorts {
 }
 
 #[derive(Serialize)]
-struct PlanFile<'a> {
+struct PlanFile<T> {
     version: u64,
     #[serde(flatten)]
-    plan: &'a Plan,
+    plan: T,
+}
+
+/// The stored plan of a cluster. It has no `data` key, because the first release ignores `version` and would
+/// otherwise start all servers as replicas of one master.
+#[derive(Serialize, Deserialize)]
+struct ClusterPlan {
+    cluster: ClusterSpec,
+    servers: Vec<u16>,
+    sentinels: Vec<SentinelPorts>,
+    down_after_ms: u64,
+}
+
+impl ClusterPlan {
+    fn parse(text: &str) -> Result<Plan, String> {
+        let ClusterPlan { cluster, servers, sentinels, down_after_ms } =
+            serde_json::from_str(text).map_err(|error| error.to_string())?;
+        if cluster.shards == 0 || servers.is_empty() || !servers.len().is_multiple_of(cluster.groups()) {
+            return Err("the servers cannot be divided among the shards".to_owned());
+        }
+        Ok(Plan { data: servers, sentinels, down_after_ms, cluster: Some(cluster) })
+    }
 }
 
 /// One process of the fleet.
@@ -83,7 +125,7 @@ impl Plan {
         };
         let base = u32::from(spec.port_base);
         let mut data = Vec::new();
-        for index in 0..=spec.replicas {
+        for index in 0..(spec.replicas + 1) * spec.cluster.map_or(1, ClusterSpec::groups) {
             data.push(pick(format!("server {}", index + 1), base + index as u32)?);
         }
         let mut sentinels = Vec::new();
@@ -93,7 +135,7 @@ impl Plan {
             let http = pick(format!("the status page of sentinel {}", index + 1), u32::from(port) + 1)?;
             sentinels.push(SentinelPorts { port, http });
         }
-        Ok((Plan { data, sentinels, down_after_ms: spec.down_after_ms }, moved))
+        Ok((Plan { data, sentinels, down_after_ms: spec.down_after_ms, cluster: spec.cluster }, moved))
     }
 
     /// The plan that an earlier run left in `dir`, if any.
@@ -104,13 +146,18 @@ impl Plan {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(Failure::usage(format!("cannot read {}: {error}", path.display()))),
         };
-        if let Some(found) = version::of_json(text.as_bytes()).filter(|found| *found > VERSION) {
+        let found = version::of_json(text.as_bytes()).unwrap_or(GROUP_VERSION);
+        if found > VERSION {
             return Err(Failure::usage(format!(
                 "{} has version {found}, which is newer than this version reads ({VERSION}): upgrade Vedette",
                 path.display()
             )));
         }
-        serde_json::from_str(&text).map(Some).map_err(|error| {
+        let plan = match found {
+            VERSION => ClusterPlan::parse(&text),
+            _ => serde_json::from_str(&text).map_err(|error| error.to_string()),
+        };
+        plan.map(Some).map_err(|error| {
             Failure::usage(format!(
                 "{} does not describe a fleet ({error}); start in an empty directory",
                 path.display()
@@ -128,9 +175,28 @@ impl Plan {
             std::fs::create_dir_all(node_dir(dir, "sentinel", index))?;
             std::fs::write(self.config_path(dir, index), self.sentinel_yaml(dir, index))?;
         }
-        let file = PlanFile { version: VERSION, plan: self };
-        let text = serde_json::to_string_pretty(&file).map_err(std::io::Error::other)?;
-        std::fs::write(dir.join(FILE), text + "\n")
+        let text = match self.cluster {
+            None => serde_json::to_string_pretty(&PlanFile { version: GROUP_VERSION, plan: self }),
+            Some(cluster) => {
+                let (servers, sentinels) = (self.data.clone(), self.sentinels.clone());
+                let plan = ClusterPlan { cluster, servers, sentinels, down_after_ms: self.down_after_ms };
+                serde_json::to_string_pretty(&PlanFile { version: VERSION, plan })
+            }
+        };
+        std::fs::write(dir.join(FILE), text.map_err(std::io::Error::other)? + "\n")
+    }
+
+    /// Servers per group.
+    pub(in crate::cli) fn group_size(&self) -> usize {
+        (self.data.len() / self.cluster.map_or(1, ClusterSpec::groups)).max(1)
+    }
+
+    /// The name and the server ports of each group. Spare shards come last.
+    pub(in crate::cli) fn groups(&self) -> impl Iterator<Item = (String, &[u16])> {
+        self.data.chunks(self.group_size()).enumerate().map(|(index, ports)| match self.cluster {
+            None => (GROUP.to_owned(), ports),
+            Some(_) => (format!("shard-{}", index + 1), ports),
+        })
     }
 
     /// `keeps_data` enables the AOF, so that data survives a restart or crash of the fleet.
@@ -144,8 +210,12 @@ impl Plan {
                 "--dir",
                 &node_dir(dir, "server", index).to_string_lossy(),
             ]));
-            if index > 0 {
-                argv.extend(to_args(&["--replicaof", &format!("{HOST} {}", self.data[0])]));
+            if self.cluster.is_some() {
+                argv.extend(to_args(&["--cluster-enabled", "yes"]));
+            }
+            let master = index - index % self.group_size();
+            if index != master {
+                argv.extend(to_args(&["--replicaof", &format!("{HOST} {}", self.data[master])]));
             }
             Node { name: format!("server-{}", index + 1), port, argv }
         });
@@ -183,13 +253,21 @@ impl Plan {
         for (other, ports) in self.sentinels.iter().enumerate() {
             yaml.push_str(&format!("  - {{ id: {}, address: \"{HOST}:{}\" }}\n", other + 1, ports.port));
         }
-        // Disable the flapping limit, because users kill masters here repeatedly for practice.
-        yaml.push_str(&format!(
-            "masters:\n  - name: {GROUP}\n    address: {HOST}:{}\n    quorum: {}\n    down-after-milliseconds: {}\n    failovers-max: 0\n",
-            self.data[0],
+        yaml.push_str("masters:\n");
+        for (name, ports) in self.groups() {
+            // Disable the flapping limit, because users kill masters here repeatedly for practice.
+            yaml.push_str(&format!(
+            "  - name: {name}\n    address: {HOST}:{}\n    quorum: {}\n    down-after-milliseconds: {}\n    failovers-max: 0\n",
+            ports[0],
             self.quorum(),
             self.down_after_ms
         ));
+        }
+        if let Some(cluster) = self.cluster {
+            let shards: Vec<String> =
+                self.groups().take(cluster.shards.into()).map(|(name, _)| name).collect();
+            yaml.push_str(&format!("clusters:\n  - name: {CLUSTER}\n    shards: [{}]\n", shards.join(", ")));
+        }
         yaml
     }
 }
@@ -218,7 +296,8 @@ mod tests {
     use super::*;
     use crate::config::sentinel;
 
-    const SPEC: FleetSpec = FleetSpec { port_base: 6379, replicas: 2, sentinels: 3, down_after_ms: 1000 };
+    const SPEC: FleetSpec =
+        FleetSpec { port_base: 6379, replicas: 2, sentinels: 3, down_after_ms: 1000, cluster: None };
 
     #[test]
     fn the_file_of_commit_0395119_is_read_and_gains_only_a_version() {
@@ -227,7 +306,7 @@ mod tests {
         std::fs::write(dir.path().join(FILE), released).unwrap();
         let plan = Plan::load(dir.path()).unwrap().unwrap();
         let sentinels = vec![SentinelPorts { port: 29100, http: 29101 }];
-        assert_eq!(plan, Plan { data: vec![9100, 9101], sentinels, down_after_ms: 2345 });
+        assert_eq!(plan, Plan { data: vec![9100, 9101], sentinels, down_after_ms: 2345, cluster: None });
         plan.lay_out(dir.path()).unwrap();
         let written = std::fs::read_to_string(dir.path().join(FILE)).unwrap();
         assert_eq!(written, released.replacen('{', "{\n  \"version\": 1,", 1));

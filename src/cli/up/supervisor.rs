@@ -49,7 +49,17 @@ pub(in crate::cli) struct Supervisor {
 
 impl Supervisor {
     /// Returns only when asked to stop.
-    pub(in crate::cli) async fn run(mut self) {
+    pub(in crate::cli) async fn run(self) {
+        self.supervise(false).await;
+    }
+
+    /// Like `run`, but a process that was killed with SIGKILL restarts after the shortest pause. A cluster has
+    /// several masters to kill in quick succession, and that is not a crash loop.
+    pub(in crate::cli) async fn run_without_backoff_after_kill(self) {
+        self.supervise(true).await;
+    }
+
+    async fn supervise(mut self, kill_resets_backoff: bool) {
         let mut pause = RESTART_MIN;
         loop {
             let started = Instant::now();
@@ -59,7 +69,8 @@ impl Supervisor {
                     self.report(ProcessEventKind::Started { pid: child.id().unwrap_or(0) });
                     tokio::select! {
                         status = child.wait() => {
-                            if started.elapsed() >= BACKOFF_RESET_AFTER {
+                            let was_killed = status.as_ref().is_ok_and(|status| status.signal() == Some(9));
+                            if started.elapsed() >= BACKOFF_RESET_AFTER || (was_killed && kill_resets_backoff) {
                                 pause = RESTART_MIN;
                             }
                             let how = status.map_or_else(|error| error.to_string(), describe);

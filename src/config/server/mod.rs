@@ -17,7 +17,7 @@ pub mod sync;
 mod tests;
 pub mod tls;
 pub mod unix;
-mod values;
+pub(crate) mod values;
 
 use crate::config::Secret;
 #[doc(hidden)]

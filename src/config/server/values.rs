@@ -73,7 +73,7 @@ pub(super) fn number(args: &[String], min: i64, max: i64) -> Result<i64, String>
 }
 
 /// `100`, `1k` (1000), `1kb` (1024), `2mb`, `3g`, `3gb`.
-pub(super) fn bytes(args: &[String]) -> Result<u64, String> {
+pub(crate) fn bytes(args: &[String]) -> Result<u64, String> {
     let text = single_arg(args)?.to_ascii_lowercase();
     let split = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (digits, unit) = text.split_at(split);

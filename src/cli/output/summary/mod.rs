@@ -34,9 +34,13 @@ impl Naming {
     }
 }
 
-/// True if this sentinel has quorum contact, no sentinel is down, and every group is `ok`.
+/// True if this sentinel has quorum contact, no sentinel is down, every group is `ok`, and every cluster
+/// serves.
 pub(in crate::cli) fn is_healthy(status: &Status) -> bool {
-    status.fresh && status.peers.iter().all(|peer| !peer.down) && status.groups.iter().all(is_ok)
+    status.fresh
+        && status.peers.iter().all(|peer| !peer.down)
+        && status.groups.iter().all(is_ok)
+        && status.clusters.iter().all(|cluster| cluster.serving)
 }
 
 fn is_ok(group: &GroupStatus) -> bool {
@@ -53,7 +57,10 @@ pub(in crate::cli) fn fleet(status: &Status) -> String {
     }
     let verdict = if is_healthy(status) { "Healthy" } else { "Unhealthy" };
     let held = if status.held.is_some() { "; all automatic failovers are on hold" } else { "" };
-    format!("{verdict}: {}; {}{held}.", groups(&status.groups), sentinels(status))
+    let stopped = status.clusters.iter().filter(|cluster| !cluster.serving).take(GROUPS_NAMED_MAX);
+    let stopped: String =
+        stopped.map(|cluster| format!("; cluster {} is not serving", cluster.name)).collect();
+    format!("{verdict}: {}{stopped}; {}{held}.", groups(&status.groups), sentinels(status))
 }
 
 fn groups(groups: &[GroupStatus]) -> String {
@@ -90,6 +97,6 @@ fn sentinels(status: &Status) -> String {
 }
 
 /// `1 replica`, `2 replicas`.
-fn counted(count: usize, noun: &str) -> String {
+pub(in crate::cli) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

@@ -1,0 +1,210 @@
+//! `vedette cluster`: the command line for creating, inspecting and changing clusters.
+//!
+//! Other commands change a cluster through [`session::Session`]: `status` and `cluster` read it, `dry_run` and
+//! `submit` take a [`change::Change`], and `wait_until_serving` and `wait_for_moves` wait for the effects.
+
+pub(super) mod change;
+mod progress;
+mod run;
+pub(super) mod session;
+mod status;
+mod submit;
+mod wait;
+
+use super::{Failure, SentinelOptions};
+use crate::model::cluster::status::RebalanceMode;
+use crate::model::cluster::{BadSlots, SlotSet};
+use change::Change;
+
+#[derive(clap::Subcommand, Clone, Debug)]
+pub(super) enum ClusterAction {
+    /// Create a cluster from monitored groups, each of which becomes a shard
+    Create {
+        /// Name of the new cluster
+        cluster: String,
+        /// The groups; the slots are split evenly unless every group has them, as in shard-1=0-8191
+        #[arg(required = true, value_name = "GROUP[=SLOTS]", value_parser = shard_and_slots)]
+        shards: Vec<(String, Option<SlotSet>)>,
+        /// auto moves slots to an added shard without a further command [default: manual]
+        #[arg(long, value_name = "auto|manual", value_parser = rebalance_mode)]
+        rebalance: Option<RebalanceMode>,
+        #[command(flatten)]
+        options: WaitOptions,
+    },
+    /// Show shards, slots, moves and warnings; exit status 1 if a shard is unhealthy
+    Status {
+        /// Show only this cluster
+        cluster: Option<String>,
+        /// Print JSON: one object for a named cluster, otherwise an array
+        #[arg(long)]
+        json: bool,
+    },
+    /// Add a monitored, empty group as a shard
+    AddShard {
+        /// Cluster name, for example `mycluster`
+        cluster: String,
+        /// The group to add
+        shard: String,
+        /// Its share of the slots, relative to the other shards [default: 100]
+        #[arg(long, value_name = "N")]
+        weight: Option<u32>,
+        #[command(flatten)]
+        options: WaitOptions,
+    },
+    /// Move all slots of a shard to the other shards, and set its weight to 0
+    DrainShard {
+        /// Cluster name, for example `mycluster`
+        cluster: String,
+        /// The shard to drain
+        shard: String,
+        #[command(flatten)]
+        options: WaitOptions,
+    },
+    /// Remove a shard that has no slots; its group stays monitored
+    RemoveShard {
+        /// Cluster name, for example `mycluster`
+        cluster: String,
+        /// The shard to remove
+        shard: String,
+        /// Remove the only shard, and with it the cluster
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        options: WaitOptions,
+    },
+    /// Move slots to a shard; exit status 0 once the shard owns all of them
+    Move {
+        /// Cluster name, for example `mycluster`
+        cluster: String,
+        /// The slots, for example 0-999 or 0-99,200
+        #[arg(long, value_name = "RANGES", value_parser = slots)]
+        slots: SlotSet,
+        /// The shard that gets the slots
+        #[arg(long = "to", value_name = "SHARD")]
+        target: String,
+        #[command(flatten)]
+        options: WaitOptions,
+    },
+    /// Move as few slots as possible so that each shard's share matches its weight
+    Rebalance {
+        /// Cluster name, for example `mycluster`
+        cluster: String,
+        /// New weights; the other shards keep theirs
+        #[arg(value_name = "SHARD=WEIGHT", value_parser = shard_and_weight)]
+        weights: Vec<(String, u32)>,
+        #[command(flatten)]
+        options: WaitOptions,
+    },
+    /// Cancel moves that are not committed yet; their slots stay with the source
+    Cancel {
+        /// Cluster name, for example `mycluster`
+        cluster: String,
+        /// A move ID from `vedette cluster status` [default: all open moves]
+        #[arg(value_name = "MOVE")]
+        id: Option<u64>,
+        #[command(flatten)]
+        options: WaitOptions,
+    },
+    /// Change a setting: `rebalance auto|manual`, or `move-rate` in bytes per second (64mb; 0 for no limit)
+    Set {
+        /// Cluster name, for example `mycluster`
+        cluster: String,
+        /// The setting to change
+        setting: Setting,
+        /// Its new value
+        value: String,
+        #[command(flatten)]
+        options: WaitOptions,
+    },
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug)]
+pub(super) enum Setting {
+    Rebalance,
+    MoveRate,
+}
+
+/// Options of every subcommand that changes a cluster.
+#[derive(clap::Args, Clone, Debug)]
+pub(super) struct WaitOptions {
+    /// Check the change and show what it would do, without making it
+    #[arg(long)]
+    dry_run: bool,
+    /// Print the outcome, or the plan of a dry run, as JSON
+    #[arg(long)]
+    json: bool,
+    /// Return once the change is committed, without waiting for its moves
+    #[arg(long)]
+    no_wait: bool,
+    /// Stop waiting after this long; the moves continue [default: wait until they end]
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
+    timeout: Option<u64>,
+}
+
+pub(super) fn run(to: &SentinelOptions, action: ClusterAction) -> Result<(), Failure> {
+    let (cluster, change, options) = match action {
+        ClusterAction::Status { cluster, json } => return status::run(to, cluster.as_deref(), json),
+        ClusterAction::Create { cluster, shards, rebalance, options } => {
+            (cluster, Change::Create { shards, rebalance }, options)
+        }
+        ClusterAction::AddShard { cluster, shard, weight, options } => {
+            (cluster, Change::AddShard { shard, weight }, options)
+        }
+        ClusterAction::DrainShard { cluster, shard, options } => {
+            (cluster, Change::DrainShard { shard }, options)
+        }
+        ClusterAction::RemoveShard { cluster, shard, force, options } => {
+            (cluster, Change::RemoveShard { shard, force }, options)
+        }
+        ClusterAction::Move { cluster, slots, target, options } => {
+            (cluster, Change::Move { slots, target }, options)
+        }
+        ClusterAction::Rebalance { cluster, weights, options } => {
+            (cluster, Change::Rebalance { weights }, options)
+        }
+        ClusterAction::Cancel { cluster, id, options } => (cluster, Change::Cancel { id }, options),
+        ClusterAction::Set { cluster, setting, value, options } => {
+            let change = match setting {
+                Setting::Rebalance => rebalance_mode(&value).map(Change::SetRebalance),
+                Setting::MoveRate => move_rate(&value).map(Change::SetMoveRate),
+            };
+            let change =
+                change.map_err(|error| Failure::usage(format!("invalid value '{value}': {error}")))?;
+            (cluster, change, options)
+        }
+    };
+    run::run(to, &cluster, &change, &options)
+}
+
+fn slots(text: &str) -> Result<SlotSet, String> {
+    if text.is_empty() {
+        return Err("expected at least one slot, as in 0-999".to_owned());
+    }
+    text.parse().map_err(|error: BadSlots| error.to_string())
+}
+
+fn shard_and_slots(text: &str) -> Result<(String, Option<SlotSet>), String> {
+    match text.rsplit_once('=') {
+        Some((shard, ranges)) => Ok((shard.to_owned(), Some(slots(ranges)?))),
+        None => Ok((text.to_owned(), None)),
+    }
+}
+
+fn shard_and_weight(text: &str) -> Result<(String, u32), String> {
+    text.rsplit_once('=')
+        .and_then(|(shard, weight)| Some((shard.to_owned(), weight.parse().ok()?)))
+        .ok_or_else(|| "expected a shard and a whole number, as in shard-1=200".to_owned())
+}
+
+fn rebalance_mode(text: &str) -> Result<RebalanceMode, String> {
+    match text {
+        "auto" => Ok(RebalanceMode::Auto),
+        "manual" => Ok(RebalanceMode::Manual),
+        _ => Err("expected auto or manual".to_owned()),
+    }
+}
+
+fn move_rate(text: &str) -> Result<u64, String> {
+    crate::config::server::values::bytes(&[text.to_owned()])
+        .map_err(|_| "expected bytes per second, as in 500000 or 64mb, or 0 for no limit".to_owned())
+}

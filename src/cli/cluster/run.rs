@@ -1,0 +1,178 @@
+//! Runs one changing subcommand: submits the change, waits for its effects and prints the outcome.
+
+use super::WaitOptions;
+use super::change::{Change, find_shard, mode_name, open_moves, slots_of};
+use super::progress::note;
+use super::session::Session;
+use super::submit::Submitted;
+use crate::cli::interrupt::Interrupt;
+use crate::cli::output::cluster::{self as render, move_state, move_title};
+use crate::cli::output::summary::counted;
+use crate::cli::output::wrap;
+use crate::cli::{Failure, SentinelOptions, print, print_json};
+use crate::model::cluster::status::{ClusterStatus, MoveState, MoveStatus, Plan};
+use serde::Serialize;
+use std::time::Duration;
+
+/// The output with `--json`.
+#[derive(Serialize)]
+struct Outcome {
+    /// `None` if the cluster was removed.
+    cluster: Option<ClusterStatus>,
+    /// The moves that the change queued, waited for or cancelled.
+    moves: Vec<MoveStatus>,
+}
+
+pub(super) fn run(
+    to: &SentinelOptions,
+    name: &str,
+    change: &Change,
+    options: &WaitOptions,
+) -> Result<(), Failure> {
+    let mut session = Session::open(to, options.timeout.map(Duration::from_secs), Interrupt::listen()?)?;
+    if options.dry_run {
+        let plan = session.dry_run(name, change)?;
+        if options.json {
+            return print_json(&plan);
+        }
+        return print(wrap::to_terminal(render::plan(&plan, matches!(change, Change::Cancel { .. }))));
+    }
+    let (submitted, moves) = submit(&mut session, name, change)?;
+    for warning in &submitted.plan.warnings {
+        note(&format!("warning: {warning}"));
+    }
+    let mut outcome = Outcome { cluster: submitted.after, moves };
+    let mut result = Ok(());
+    if !options.no_wait {
+        outcome.cluster = wait(&mut session, name, change, outcome.cluster, &mut outcome.moves)?;
+        result = check_goal(change, &outcome);
+        outcome.cluster = outcome.cluster.map(|cluster| session.wait_until_converged(cluster));
+    }
+    let printed = match result {
+        _ if options.json => print_json(&outcome),
+        Ok(()) => print(wrap::to_terminal(describe(name, change, &outcome))),
+        Err(_) => Ok(()),
+    };
+    result.and(printed)
+}
+
+/// Commits the change. Also returns the moves that belong to it.
+fn submit(
+    session: &mut Session,
+    name: &str,
+    change: &Change,
+) -> Result<(Submitted, Vec<MoveStatus>), Failure> {
+    let mut change = change.clone();
+    let mut joined = Vec::new();
+    // Sentinels refuse slots that are already moving. Joining those moves lets an interrupted command be
+    // repeated.
+    if let Change::Move { slots, target } = &mut change {
+        let cluster = session.cluster(name)?;
+        let overlaps = |entry: &&MoveStatus| !entry.slots.intersection(slots).is_empty();
+        joined.extend(open_moves(&cluster).filter(|entry| entry.target == *target).filter(overlaps).cloned());
+        *slots = slots.difference(&slots_of(&joined));
+        if slots.is_empty() {
+            return Ok((Submitted { before: None, after: Some(cluster), plan: Plan::default() }, joined));
+        }
+    }
+    let submitted = session.submit(name, &change)?;
+    if let (Some(before), Some(after)) = (&submitted.before, &submitted.after) {
+        let was_open = |entry: &MoveStatus| open_moves(before).any(|open| open.id == entry.id);
+        let is_new = |entry: &MoveStatus| entry.id >= before.next_move_id;
+        let belongs = |entry: &&MoveStatus| match &change {
+            Change::Move { slots, target } => {
+                is_new(entry) && entry.target == *target && !entry.slots.intersection(slots).is_empty()
+            }
+            Change::DrainShard { shard } => is_new(entry) || (was_open(entry) && entry.source == *shard),
+            Change::Rebalance { .. } => is_new(entry) || was_open(entry),
+            Change::AddShard { .. } => is_new(entry),
+            Change::Cancel { .. } => was_open(entry) && entry.state == MoveState::Cancelled,
+            _ => false,
+        };
+        joined.extend(after.moves.iter().filter(belongs).cloned());
+    }
+    Ok((submitted, joined))
+}
+
+fn wait(
+    session: &mut Session,
+    name: &str,
+    change: &Change,
+    mut cluster: Option<ClusterStatus>,
+    moves: &mut [MoveStatus],
+) -> Result<Option<ClusterStatus>, Failure> {
+    if !moves.is_empty() && !matches!(change, Change::Cancel { .. }) {
+        cluster = Some(session.wait_for_moves(name, moves)?);
+    }
+    if matches!(change, Change::Create { .. } | Change::AddShard { .. }) {
+        cluster = Some(session.wait_until_serving(name)?);
+    }
+    Ok(cluster)
+}
+
+/// Fails unless the slots are where the change was meant to put them.
+fn check_goal(change: &Change, outcome: &Outcome) -> Result<(), Failure> {
+    let owned_by = |shard: &str| {
+        let shard = outcome.cluster.as_ref().and_then(|cluster| find_shard(cluster, shard));
+        shard.map(|shard| shard.slots.clone()).unwrap_or_default()
+    };
+    let is_committed = |entry: &&MoveStatus| entry.state == MoveState::Committed;
+    let unfinished: Vec<&MoveStatus> = outcome.moves.iter().filter(|entry| !is_committed(entry)).collect();
+    let problem = match change {
+        Change::Cancel { .. } => None,
+        Change::Move { slots, target } => {
+            let moved = slots_of(outcome.moves.iter().filter(is_committed));
+            let left = slots.difference(&owned_by(target)).difference(&moved);
+            (!left.is_empty()).then(|| format!("{target} does not own slots {}", render::ranges(&left)))
+        }
+        Change::DrainShard { shard } => {
+            let left = owned_by(shard);
+            (!left.is_empty()).then(|| format!("{shard} still owns slots {}", render::ranges(&left)))
+        }
+        _ if unfinished.is_empty() => None,
+        _ => Some(format!("{} of {} did not commit", unfinished.len(), counted(outcome.moves.len(), "move"))),
+    };
+    match (problem, unfinished.first()) {
+        (None, _) => Ok(()),
+        (Some(problem), None) => Err(Failure::new(format!("{problem}; run the command again"))),
+        (Some(problem), Some(entry)) => {
+            Err(Failure::new(format!("{problem}; move {} {}", entry.id, move_state(entry))))
+        }
+    }
+}
+
+fn describe(name: &str, change: &Change, outcome: &Outcome) -> String {
+    let Some(cluster) = &outcome.cluster else {
+        return format!("{name}: removed with its last shard; the group keeps its data\n");
+    };
+    let moves = &outcome.moves;
+    let is_running = moves.iter().any(|entry| entry.state.is_open());
+    let slots = counted(moves.iter().map(|entry| entry.slots.len()).sum(), "slot");
+    let moved = format!("{slots} {}", if is_running { "will move" } else { "moved" });
+    let line = match change {
+        Change::Create { .. } => format!("created with {}", counted(cluster.shards.len(), "shard")),
+        Change::AddShard { shard, .. } if moves.is_empty() => {
+            format!("added {shard} without slots; give it its share with: vedette cluster rebalance {name}")
+        }
+        Change::AddShard { shard, .. } => format!("added {shard}; {moved}"),
+        Change::DrainShard { shard } if is_running => format!("draining {shard}; {moved}"),
+        Change::DrainShard { shard } => {
+            format!("{shard} has no slots; remove it with: vedette cluster remove-shard {name} {shard}")
+        }
+        Change::RemoveShard { shard, .. } => format!("removed {shard}; its group is still monitored"),
+        Change::Move { target, .. } if is_running => format!("{moved} to {target}"),
+        Change::Move { slots, target } => format!("{target} owns slots {}", render::ranges(slots)),
+        Change::Rebalance { .. } if moves.is_empty() => "already balanced".to_owned(),
+        Change::Rebalance { .. } => moved,
+        Change::Cancel { .. } => format!("cancelled {}", counted(moves.len(), "move")),
+        Change::SetRebalance(mode) => format!("rebalance is {}", mode_name(*mode)),
+        Change::SetMoveRate(rate) => format!("move-rate is {}", render::rate(*rate)),
+    };
+    let mut text = format!("{name}: {line}\n");
+    if is_running || matches!(change, Change::Cancel { .. }) {
+        text.extend(moves.iter().map(|entry| format!("  {}: {}\n", move_title(entry), move_state(entry))));
+    } else if matches!(change, Change::Create { .. }) || !moves.is_empty() {
+        text.push_str(&render::slot_table(cluster));
+    }
+    text
+}

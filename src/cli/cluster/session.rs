@@ -1,0 +1,216 @@
+//! A connection to the sentinels that outlasts the failure of any one of them.
+//!
+//! The other sentinels are learned from the first status. A status is returned only if its sentinel has quorum
+//! contact and is not behind one that was returned earlier.
+
+use crate::cli::connection::client::Client;
+use crate::cli::interrupt::Interrupt;
+use crate::cli::{Failure, SentinelOptions};
+use crate::model::Address;
+use crate::model::cluster::status::ClusterStatus;
+use crate::model::status::Status;
+use crate::resp::Reply;
+use std::time::{Duration, Instant};
+
+const POLL_MIN: Duration = Duration::from_millis(20);
+const POLL_MAX: Duration = Duration::from_millis(250);
+/// How long to go on when no sentinel has quorum contact. This covers several elections and a restart.
+const UNAVAILABLE_MAX: Duration = Duration::from_secs(30);
+/// The conventional exit status after SIGINT.
+const INTERRUPTED: u8 = 130;
+
+pub(in crate::cli) struct Session {
+    /// `options.sentinel` is the sentinel in use.
+    options: SentinelOptions,
+    addresses: Vec<Address>,
+    client: Option<Client>,
+    /// The highest log index that a returned status has applied.
+    applied: u64,
+    started: Instant,
+    timeout: Option<Duration>,
+    interrupt: Interrupt,
+}
+
+/// The result of sending one command.
+pub(super) enum Sent {
+    Accepted(Reply),
+    /// Nothing was changed, and the same command may succeed later.
+    Retry(Failure),
+    /// The command may or may not take effect.
+    Unknown(Failure),
+    Refused(Failure),
+}
+
+impl Session {
+    /// Fails at once if the given sentinel does not answer, since no other is known yet. All waits of the
+    /// session end after `timeout`, or when `interrupt` is set.
+    pub(in crate::cli) fn open(
+        options: &SentinelOptions,
+        timeout: Option<Duration>,
+        interrupt: Interrupt,
+    ) -> Result<Self, Failure> {
+        let started = Instant::now();
+        let mut client = Client::connect(options)?;
+        let status = client.status()?;
+        let mut session = Session {
+            options: options.clone(),
+            addresses: vec![options.sentinel.clone()],
+            client: Some(client),
+            applied: 0,
+            started,
+            timeout,
+            interrupt,
+        };
+        session.learn_peers(&status);
+        Ok(session)
+    }
+
+    /// The sentinel in use.
+    pub(in crate::cli) fn address(&self) -> &Address {
+        &self.options.sentinel
+    }
+
+    /// The current status of the fleet, from any sentinel.
+    pub(in crate::cli) fn status(&mut self) -> Result<Status, Failure> {
+        let since = Instant::now();
+        loop {
+            let problem = match self.client().and_then(Client::status) {
+                Ok(status) if status.fresh && status.raft_applied >= self.applied => {
+                    self.applied = status.raft_applied;
+                    self.learn_peers(&status);
+                    return Ok(status);
+                }
+                Ok(_) => format!("the sentinel at {} has no contact with a majority", self.address()),
+                Err(failure) => failure.message,
+            };
+            if since.elapsed() > UNAVAILABLE_MAX {
+                let seconds = UNAVAILABLE_MAX.as_secs();
+                return Err(Failure::new(format!("no majority of the sentinels for {seconds} s: {problem}")));
+            }
+            self.use_next_sentinel();
+            self.pause(since).map_err(|failure| with_note(failure, &problem))?;
+        }
+    }
+
+    /// The current status of one cluster.
+    pub(in crate::cli) fn cluster(&mut self, name: &str) -> Result<ClusterStatus, Failure> {
+        find_cluster(&self.status()?, name).cloned()
+    }
+
+    /// Polls until `is_done` accepts a status or `limit` has passed. Returns the last status, and whether it
+    /// was accepted.
+    pub(in crate::cli) fn poll(
+        &mut self,
+        limit: Duration,
+        mut is_done: impl FnMut(&Status) -> bool,
+    ) -> Result<(Status, bool), Failure> {
+        let since = Instant::now();
+        loop {
+            let status = self.status()?;
+            let done = is_done(&status);
+            if done || since.elapsed() >= limit {
+                return Ok((status, done));
+            }
+            self.pause(since)?;
+        }
+    }
+
+    /// Sleeps between two polls of a wait that began at `since`. Short waits are polled often, so that fast
+    /// changes return quickly. Fails if the session has timed out or was interrupted.
+    pub(in crate::cli) fn pause(&self, since: Instant) -> Result<(), Failure> {
+        std::thread::sleep((since.elapsed() / 20).clamp(POLL_MIN, POLL_MAX));
+        if self.interrupt.is_set() {
+            return Err(Failure { status: INTERRUPTED, message: "interrupted".to_owned() });
+        }
+        match self.timeout {
+            Some(timeout) if self.started.elapsed() >= timeout => {
+                Err(Failure::new(format!("not finished after {} s", timeout.as_secs())))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// `default`, unless the user has set a timeout, which then is the only limit.
+    pub(super) fn limit_or(&self, default: Duration) -> Duration {
+        if self.timeout.is_some() { Duration::MAX } else { default }
+    }
+
+    /// Sends one command once.
+    pub(super) fn send(&mut self, args: &[String]) -> Sent {
+        let args: Vec<&str> = args.iter().map(String::as_str).collect();
+        let sent = match self.client() {
+            Err(failure) => Sent::Retry(failure),
+            Ok(client) => match client.call_raw(&args) {
+                Err(failure) => Sent::Unknown(failure),
+                Ok(Reply::Error(error)) => {
+                    if let Some(reason) = error.strip_prefix("TRYAGAIN ") {
+                        return Sent::Retry(Failure::new(reason));
+                    }
+                    classify(&error, client.error_reply(&error, &args))
+                }
+                Ok(reply) => Sent::Accepted(reply),
+            },
+        };
+        if matches!(sent, Sent::Retry(_) | Sent::Unknown(_)) {
+            self.use_next_sentinel();
+        }
+        sent
+    }
+
+    fn client(&mut self) -> Result<&mut Client, Failure> {
+        let client = match self.client.take() {
+            Some(client) => client,
+            None => Client::connect(&self.options)?,
+        };
+        Ok(self.client.insert(client))
+    }
+
+    fn use_next_sentinel(&mut self) {
+        self.client = None;
+        let current = self.addresses.iter().position(|address| address == self.address()).unwrap_or(0);
+        self.options.sentinel = self.addresses[(current + 1) % self.addresses.len()].clone();
+    }
+
+    fn learn_peers(&mut self, status: &Status) {
+        for peer in &status.peers {
+            if peer.id != status.node && !self.addresses.contains(&peer.address) {
+                self.addresses.push(peer.address.clone());
+            }
+        }
+    }
+}
+
+/// Sentinels report the state of the Raft log with the generic `ERR` code, so the text decides.
+fn classify(error: &str, failure: Failure) -> Sent {
+    const RETRY: [&str; 4] =
+        ["NOQUORUM ", "LOADING ", "ERR no sentinel leads", "ERR this sentinel was removed"];
+    if RETRY.iter().any(|start| error.starts_with(start)) {
+        Sent::Retry(failure)
+    } else if error.starts_with("ERR leadership changed") {
+        Sent::Unknown(failure)
+    } else {
+        Sent::Refused(failure)
+    }
+}
+
+pub(super) fn with_note(failure: Failure, note: &str) -> Failure {
+    Failure { status: failure.status, message: format!("{}; {note}", failure.message) }
+}
+
+pub(in crate::cli) fn find_cluster<'a>(status: &'a Status, name: &str) -> Result<&'a ClusterStatus, Failure> {
+    status.clusters.iter().find(|cluster| cluster.name == name).ok_or_else(|| {
+        let known = list(status.clusters.iter().map(|cluster| cluster.name.as_str()));
+        Failure::usage(format!("no cluster is named '{name}' (clusters: {known})"))
+    })
+}
+
+/// Names for an error message, shortened if there are many.
+pub(super) fn list<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    const NAMES_MAX: usize = 12;
+    let names: Vec<&str> = names.collect();
+    match names.len() {
+        0 => "none".to_owned(),
+        1..=NAMES_MAX => names.join(", "),
+        count => format!("{} and {} more", names[..NAMES_MAX].join(", "), count - NAMES_MAX),
+    }
+}
