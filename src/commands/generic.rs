@@ -69,7 +69,7 @@ fn randomkey(ctx: &mut CommandContext<'_>, _argv: &[&[u8]], reply: &mut Writer<'
     // Almost all keys have expired, so take any live one. The scan is bounded to keep large databases
     // responsive.
     let now_ms = ctx.now_ms();
-    let live = ctx.keyspace.iter(ctx.db).take(SEARCHED_MAX).find(|entry| !entry.is_expired(now_ms));
+    let live = ctx.keyspace.iter_visible(ctx.db).take(SEARCHED_MAX).find(|entry| !entry.is_expired(now_ms));
     // As in Redis, a replica returns an expired key that its master has not deleted yet rather than nil.
     match live.map(|entry| entry.key()).or(expired.as_deref()) {
         Some(key) => reply.bulk(key),
@@ -176,7 +176,7 @@ fn move_key(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>
 }
 
 fn dbsize(ctx: &mut CommandContext<'_>, _argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    reply.integer(ctx.keyspace.len(ctx.db) as i64);
+    reply.integer(ctx.keyspace.visible_len(ctx.db) as i64);
     Ok(())
 }
 

@@ -21,6 +21,7 @@ pub mod lists;
 mod long_double;
 pub(crate) mod notify;
 mod object;
+pub mod rebuild;
 mod scan;
 mod serialize;
 mod set_algebra;

@@ -10,7 +10,7 @@ use crate::store::SmallBytes;
 
 fn keys(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let now_ms = ctx.now_ms();
-    let live = ctx.keyspace.iter(ctx.db).filter(|entry| !entry.is_expired(now_ms));
+    let live = ctx.keyspace.iter_visible(ctx.db).filter(|entry| !entry.is_expired(now_ms));
     let found: Vec<&[u8]> = live.map(|entry| entry.key()).filter(|key| glob::matches(argv[1], key)).collect();
     reply.array(found.len());
     found.iter().for_each(|key| reply.bulk(key));

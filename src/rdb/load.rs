@@ -31,7 +31,7 @@ pub struct LoadOptions {
     pub limits: Limits,
     /// LRU or LFU tracking mode and the current time.
     pub ages: AccessClock,
-    /// Number of databases on the server.
+    /// Number of databases on the server, or [`CLUSTER_LAYOUT`](crate::store::CLUSTER_LAYOUT).
     pub databases: usize,
 }
 
@@ -61,7 +61,7 @@ pub fn load_front(
 ) -> Result<(Loaded, u64), RdbError> {
     let mut reader = Reader::new(from)?;
     let LoadOptions { seed, limits, ages, databases } = options.into();
-    let mut keyspace = Keyspace::with_databases(seed, databases);
+    let mut keyspace = Keyspace::with_layout(seed, databases);
     keyspace.set_limits(limits);
     let mut expired = 0;
     let mut functions = Vec::new();

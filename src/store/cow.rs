@@ -47,6 +47,12 @@ struct Shared<T> {
 impl<T: Clone + Default> CowCell<T> {
     /// Shares the piece. Costs one small allocation regardless of its size.
     pub fn lend(&mut self, retained: &Retained, heap_bytes: fn(&T) -> usize) -> CowView<T> {
+        // A snapshot and a slot copy may need the same piece. Taking it from the first would copy it.
+        if let State::Shared(OwnerRef(shared)) = &self.0
+            && Arc::strong_count(shared) > 1
+        {
+            return CowView(shared.clone());
+        }
         let shared = Arc::new(Shared {
             piece: std::mem::take(&mut **self),
             copy: T::clone,

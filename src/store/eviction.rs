@@ -130,7 +130,7 @@ impl Keyspace {
                 return None;
             }
             while let Some(best) = pool.candidates.pop() {
-                let there = self.entry(best.db, &best.key);
+                let there = self.entry(best.db, &best.key).filter(|_| !self.hidden.has_key(&best.key));
                 if there.is_some_and(|entry| !volatile || entry.expire_at_ms().is_some()) {
                     return Some((best.db, best.key));
                 }
@@ -144,14 +144,14 @@ impl Keyspace {
         if !volatile {
             return self.random(db, rng);
         }
-        let (with_time, all) = (self.expires_len(db), self.len(db));
+        let (with_time, all) = (self.visible_expires_len(db), self.visible_len(db));
         if with_time == 0 {
             return None;
         }
         // If more than 1% of keys have an expiry, random sampling is faster than a scan.
         if with_time > all / 100 {
             for _ in 0..TRIES {
-                let found = self.table(db).random_spot(rng)?;
+                let found = self.random_visible_spot(db, rng)?;
                 if self.table(db).at(found).is_some_and(|entry| entry.expire_at_ms().is_some()) {
                     return self.table(db).at(found);
                 }

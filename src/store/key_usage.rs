@@ -54,18 +54,21 @@ impl Keyspace {
         &self.dbs[db].table
     }
 
-    /// Returns the next key with an expiry in table order, resuming from the previous call.
+    /// Returns the next visible key with an expiry in table order, resuming from the previous call.
     pub(super) fn next_volatile(&mut self, db: usize, rng: &mut Rng) -> Option<&Entry> {
         let Db { table, volatile_walk, .. } = &mut self.dbs[db];
         let segments = table.segment_count();
         for step in 0..=segments {
             let number = (*volatile_walk + step) % segments;
-            let segment = table.segment_mut(number);
-            if segment.mark.earliest_expire_ms == NEVER {
+            if table.segment(number).mark.earliest_expire_ms == NEVER
+                || self.hidden.has_segment(table, number)
+            {
                 continue;
             }
+            let segment = table.segment_mut(number);
             let start = rng.usize(..segment.len().max(1));
             let entries = segment.iter().enumerate().filter(|(_, entry)| entry.has_expire());
+            let entries = entries.filter(|(_, entry)| !self.hidden.has_key(entry.key()));
             // Start at a random position, so that adjacent keys are not all evicted together.
             let found = entries.map(|(at, _)| at).min_by_key(|&at| (at < start, at));
             match found {

@@ -28,6 +28,22 @@ impl LentNode {
     pub fn write(&self, out: &mut Vec<u8>) {
         listpack::write_whole(&self.bytes[self.head as usize..], self.count as usize, out);
     }
+
+    pub(crate) fn items(&self) -> impl Iterator<Item = Element<'_>> {
+        decode_items(&self.bytes[self.head as usize..])
+    }
+}
+
+#[inline]
+fn decode_items(mut rest: &[u8]) -> impl Iterator<Item = Element<'_>> {
+    std::iter::from_fn(
+        #[inline(always)]
+        move || {
+            let (element, length) = listpack::decode(rest)?;
+            rest = rest.get(length + listpack::back_length_bytes(length)..)?;
+            Some(element)
+        },
+    )
 }
 
 /// An encoded item ready for insertion.
@@ -157,15 +173,7 @@ impl Node {
     /// The items from the one at `at` on.
     #[inline]
     pub fn items(&self, at: usize) -> impl Iterator<Item = Element<'_>> {
-        let mut rest = self.bytes.get(at..).unwrap_or_default();
-        std::iter::from_fn(
-            #[inline(always)]
-            move || {
-                let (element, length) = listpack::decode(rest)?;
-                rest = rest.get(length + listpack::back_length_bytes(length)..)?;
-                Some(element)
-            },
-        )
+        decode_items(self.bytes.get(at..).unwrap_or_default())
     }
 
     /// Offset of the item that ends at `end`, or `None` at the front.

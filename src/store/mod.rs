@@ -51,7 +51,7 @@ pub use compat::*;
 pub use entry::Entry;
 pub use garbage::Lazy;
 pub use hash::Hash;
-pub use keyspace::{DATABASES, Keyspace, NoDatabase, Place};
+pub use keyspace::{CLUSTER_LAYOUT, DATABASES, Keyspace, NoDatabase, Place};
 pub use limits::Limits;
 pub use list::List;
 pub use packed::ElementBytes;

@@ -34,6 +34,11 @@ impl Value {
         if self.parts() < parts_min {
             return None;
         }
+        self.lend_any_size(retained)
+    }
+
+    /// Like [`Value::lend`], but returns `None` only for strings and compact encodings.
+    pub(crate) fn lend_any_size(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
         Some(match self {
             Value::Str(_) => return None,
             Value::List(list) => list.lend(retained).map(Piece::List).collect(),

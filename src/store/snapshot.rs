@@ -67,7 +67,20 @@ pub(super) struct Slice {
 }
 
 impl Slice {
-    fn is_over(&self, sink: &dyn SnapshotSink) -> bool {
+    /// Starts a slice. Its budget goes to the sink's deferred output first.
+    pub(super) fn begin(sink: &mut dyn SnapshotSink, size: SliceSize) -> Slice {
+        let held_bytes = sink.held_bytes().saturating_add(size.bytes);
+        while sink.is_behind() && sink.held_bytes() < held_bytes {
+            sink.catch_up();
+        }
+        Slice { entries: size.entries.max(1), held_bytes }
+    }
+
+    pub(super) fn count_entry(&mut self) {
+        self.entries = self.entries.saturating_sub(1);
+    }
+
+    pub(super) fn is_over(&self, sink: &dyn SnapshotSink) -> bool {
         self.entries == 0 || sink.held_bytes() >= self.held_bytes || sink.is_behind()
     }
 }
@@ -121,15 +134,6 @@ impl SegmentMark for Mark {
 }
 
 impl Snapshot {
-    /// Starts the next slice. Its budget goes to the sink's deferred output first.
-    pub(super) fn begin_slice(&mut self, size: SliceSize) -> Slice {
-        let held_bytes = self.sink.held_bytes() + size.bytes;
-        while self.sink.is_behind() && self.sink.held_bytes() < held_bytes {
-            self.sink.catch_up();
-        }
-        Slice { entries: size.entries.max(1), held_bytes }
-    }
-
     /// Returns whether the segment still needs writing, and if so initializes its flags for this snapshot.
     fn open(&self, mark: &mut Mark) -> bool {
         let generation = self.generation;
@@ -158,7 +162,7 @@ impl Snapshot {
                 soon.value().prefetch_string(AHEAD_BYTES);
             }
             self.write_entry(db, segment, place);
-            slice.entries -= 1;
+            slice.count_entry();
         }
         (segment.mark.generation, segment.mark.skip_flags) = (self.generation, None);
         true

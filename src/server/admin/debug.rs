@@ -188,7 +188,7 @@ fn reload(s: &mut Server, now: Now) -> Done {
     if s.admin.snapshot.is_walking() || s.keyspace.is_snapshot_running() {
         return Err("ERR a snapshot is being written, try again when it is done".into());
     }
-    let mut fresh = Keyspace::with_databases(s.hash_seed().seed, s.keyspace.databases());
+    let mut fresh = Keyspace::with_layout(s.hash_seed().seed, s.keyspace.layout());
     fresh.set_limits(s.keyspace.limits());
     for db in s.keyspace.occupied() {
         for entry in s.keyspace.iter(db) {
@@ -200,6 +200,7 @@ fn reload(s: &mut Server, now: Now) -> Done {
             fresh.insert_loaded(db, entry.key(), value, entry.expire_at_ms(), Some(entry.access()));
         }
     }
+    fresh.inherit_slot_copy(&mut s.keyspace);
     let old = std::mem::replace(&mut s.keyspace, fresh);
     s.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
     Ok(())

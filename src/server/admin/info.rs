@@ -252,15 +252,15 @@ fn errorstats(server: &Server, _: Now, out: &mut InfoWriter) {
 /// visits.
 fn mean_ttl_ms(server: &Server, db: usize, now: Now) -> u64 {
     let now_ms = now.wall.as_millis();
-    let times = server.keyspace.iter(db).take(TTL_SAMPLES).filter_map(|entry| entry.expire_at_ms());
+    let times = server.keyspace.iter_visible(db).take(TTL_SAMPLES).filter_map(|entry| entry.expire_at_ms());
     let (count, sum) = times.fold((0, 0u64), |(count, sum), at| (count + 1, sum + at.saturating_sub(now_ms)));
     sum.checked_div(count).unwrap_or(0)
 }
 
 fn keyspace(server: &Server, now: Now, out: &mut InfoWriter) {
     out.section("Keyspace");
-    for db in server.keyspace.occupied() {
-        let (keys, expires) = (server.keyspace.len(db), server.keyspace.expires_len(db));
+    for db in server.keyspace.occupied().filter(|&db| server.keyspace.visible_len(db) > 0) {
+        let (keys, expires) = (server.keyspace.visible_len(db), server.keyspace.visible_expires_len(db));
         let ttl_ms = if expires == 0 { 0 } else { mean_ttl_ms(server, db, now) };
         out.field(&format!("db{db}"), format_args!("keys={keys},expires={expires},avg_ttl={ttl_ms}"));
     }

@@ -2,6 +2,7 @@
 
 pub mod link;
 pub(crate) mod topology;
+pub(crate) mod trim;
 
 use crate::server::Server;
 use crate::stdx::time::Now;

@@ -33,6 +33,7 @@ static SERVER_ROWS: &[&[ServerRow]] = &[
     replication::commands::ROWS,
     replication::failover::ROWS,
     supervised::commands::ROWS,
+    crate::server::cluster::trim::ROWS,
 ];
 
 fn rows() -> impl Iterator<Item = (&'static Command, Run, Notify)> {

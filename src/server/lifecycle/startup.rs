@@ -90,13 +90,13 @@ impl Server {
         self.admin.loaded_expired = loaded.expired;
     }
 
-    /// Options for building a keyspace outside the server: hash seed, limits and database count.
+    /// Options for building a keyspace outside the server: hash seed, limits and layout.
     pub fn hash_seed(&mut self) -> crate::rdb::LoadOptions {
         crate::rdb::LoadOptions {
             seed: self.rng.u64(..),
             limits: self.keyspace.limits(),
             ages: self.keyspace.ages_now(),
-            databases: self.keyspace.databases(),
+            databases: self.keyspace.layout(),
         }
     }
 

@@ -90,6 +90,14 @@ impl Transactions {
         }
     }
 
+    /// Marks the watchers of all keys that `matches` selects by database and name as dirty.
+    pub(crate) fn touch_matching(&mut self, matches: impl Fn(usize, &[u8]) -> bool) {
+        for transaction in self.by_session.values_mut() {
+            transaction.dirty |=
+                transaction.watched.iter().any(|Watched { key: (db, key), .. }| matches(*db, key));
+        }
+    }
+
     fn watch(&mut self, id: SessionId, key: Key, existed: bool) -> usize {
         let transaction = self.by_session.entry(id).or_default();
         if self.watchers.entry(key.clone()).or_default().insert(id) {

@@ -229,7 +229,7 @@ impl Server {
 
 /// Whether this server-level command may appear in a replication stream or an AOF.
 pub(crate) fn is_replayed(name: &str) -> bool {
-    matches!(name, "function" | "eval" | "evalsha" | "fcall" | "script")
+    matches!(name, "function" | "eval" | "evalsha" | "fcall" | "script" | "trimslots")
 }
 
 /// Checks that the databases named by a replicated or AOF command exist. A Redis replica ignores a failed

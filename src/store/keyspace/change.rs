@@ -1,8 +1,8 @@
 //! All changes to keys, values and expiry times.
 //!
-//! Values can only be modified through this module, so a running snapshot always writes an entry before it
-//! changes and skips new entries. The count of keys with an expiry stays exact, and each segment's earliest
-//! expiry stays a lower bound.
+//! Values can only be modified through this module, so a running snapshot or slot copy always writes an entry
+//! before it changes and skips new entries. The counts of keys and expiry times stay exact, and each segment's
+//! earliest expiry stays a lower bound.
 
 use super::{Keyspace, Place};
 use crate::store::access::{self, Tracking};
@@ -11,12 +11,15 @@ use crate::store::seed::HashSeed;
 use crate::store::value::Value;
 
 impl Keyspace {
-    /// Lets a running snapshot write an entry before it is changed or removed.
+    /// Lets a running snapshot or slot copy write an entry before it is changed or removed.
     #[inline]
     fn before_change(&mut self, place: Place) {
         if let (Some(snapshot), Some(bucket)) = (&mut self.snapshot, place.spot.bucket) {
             let db = &mut self.dbs[place.db];
             snapshot.write_early(db.snapshot_db, db.table.segment_mut(place.spot.segment), bucket);
+        }
+        if let Some(copy) = &mut self.slot_copy {
+            copy.write_early(&mut self.dbs[place.db].table, place);
         }
     }
 
@@ -57,6 +60,12 @@ impl Keyspace {
         let spot = db.table.insert_at(place.spot, entry);
         if let (Some(snapshot), Some(bucket)) = (&self.snapshot, spot.bucket) {
             snapshot.skip_new_entry(db.table.segment_mut(spot.segment), bucket);
+        }
+        if let Some(counts) = &mut self.slot_counts {
+            counts.add(&mut self.hidden, key, 1, i8::from(expire_at_ms != NEVER));
+            if let Some(copy) = &mut self.slot_copy {
+                copy.skip_new_key(&db.table, key);
+            }
         }
         if expire_at_ms != NEVER {
             db.expires += 1;
@@ -120,6 +129,9 @@ impl Keyspace {
         let Some(entry) = db.table.at_mut(place.spot) else { return false };
         let had = entry.has_expire();
         entry.set_expire(at_ms);
+        if let Some(counts) = self.slot_counts.as_mut().filter(|_| had != (at_ms != NEVER)) {
+            counts.add(&mut self.hidden, entry.key(), 0, if had { -1 } else { 1 });
+        }
         match (had, at_ms != NEVER) {
             (false, true) => db.expires += 1,
             (true, false) => db.expires -= 1,
@@ -139,6 +151,9 @@ impl Keyspace {
         let db = &mut self.dbs[place.db];
         let entry = db.table.remove_at(place.spot)?;
         db.expires -= usize::from(entry.has_expire());
+        if let Some(counts) = &mut self.slot_counts {
+            counts.add(&mut self.hidden, entry.key(), -1, -i8::from(entry.has_expire()));
+        }
         let expire_at_ms = entry.expire_at_ms();
         Some((entry.into_value(), expire_at_ms))
     }

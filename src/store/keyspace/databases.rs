@@ -3,25 +3,56 @@
 //! A running snapshot keeps the tables that it still needs, so it stays consistent. Other tables are queued
 //! for lazy freeing.
 
-use super::{DbTable, Keyspace};
+use super::{DbTable, Keyspace, SlotCounts};
 use crate::store::garbage::{Content, Garbage};
-use crate::store::table::Table;
+use std::fmt;
+
+/// Stands for cluster mode where a number of databases is expected. It means one database, ordered by slot.
+pub const CLUSTER_LAYOUT: usize = 0;
 
 /// A database index is out of range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "there is no database {wanted} here, only 0 to {last}; give this server `databases {enough}` or more in its \
-     configuration and start it again",
-    last = .databases - 1,
-    enough = .wanted.saturating_add(1)
-)]
 pub struct NoDatabase {
     pub wanted: u64,
-    /// The number of databases.
+    /// The number of databases, or [`CLUSTER_LAYOUT`].
     pub databases: usize,
 }
 
+impl fmt::Display for NoDatabase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let wanted = self.wanted;
+        match self.databases {
+            CLUSTER_LAYOUT => write!(
+                f,
+                "there is no database {wanted} in cluster mode, only database 0; on a server with \
+                 `cluster-enabled no`, move the keys of database {wanted} to database 0 or delete them, run SAVE \
+                 (BGREWRITEAOF if the AOF is on), and try again"
+            ),
+            databases => write!(
+                f,
+                "there is no database {wanted} here, only 0 to {}; give this server `databases {}` or more in its \
+                 configuration and start it again",
+                databases - 1,
+                wanted.saturating_add(1)
+            ),
+        }
+    }
+}
+
 impl Keyspace {
+    /// Creates an empty keyspace from the result of [`Keyspace::layout`].
+    pub(crate) fn with_layout(seed: u64, layout: usize) -> Self {
+        match layout {
+            CLUSTER_LAYOUT => Keyspace::with_slots(seed),
+            databases => Keyspace::with_databases(seed, databases),
+        }
+    }
+
+    /// The number of databases, or [`CLUSTER_LAYOUT`].
+    pub(crate) fn layout(&self) -> usize {
+        if self.has_slots() { CLUSTER_LAYOUT } else { self.databases() }
+    }
+
     /// The number of databases, which never changes.
     pub fn databases(&self) -> usize {
         self.dbs.len()
@@ -31,7 +62,7 @@ impl Keyspace {
     pub fn database(&self, number: u64) -> Result<usize, NoDatabase> {
         let databases = self.databases();
         let found = usize::try_from(number).ok().filter(|&db| db < databases);
-        found.ok_or(NoDatabase { wanted: number, databases })
+        found.ok_or(NoDatabase { wanted: number, databases: self.layout() })
     }
 
     /// The non-empty databases in ascending order.
@@ -59,7 +90,9 @@ impl Keyspace {
         if !self.opened.remove(&db) {
             return 0;
         }
-        let old = std::mem::replace(&mut self.dbs[db].table, Table::new(self.seed.clone()));
+        let empty = DbTable::for_keys(self.seed.clone(), self.has_slots());
+        let old = std::mem::replace(&mut self.dbs[db].table, empty);
+        self.replace_slot_counts(self.has_slots().then(SlotCounts::default));
         let removed = old.len();
         let snapshot_db = self.dbs[db].snapshot_db;
         self.dbs[db].expires = 0;
@@ -76,7 +109,14 @@ impl Keyspace {
         removed
     }
 
-    fn discard(&mut self, snapshot_db: usize, table: DbTable) {
+    /// Installs the counts of a data set that replaces the current one.
+    fn replace_slot_counts(&mut self, counts: Option<SlotCounts>) {
+        self.slot_counts = counts;
+        self.count_hidden();
+        self.interrupt_slot_copy(|_| true);
+    }
+
+    pub(super) fn discard(&mut self, snapshot_db: usize, table: DbTable) {
         match &mut self.snapshot {
             _ if table.is_empty() => {}
             Some(snapshot) => snapshot.detached.push((snapshot_db, table)),
@@ -103,11 +143,12 @@ impl Keyspace {
         }
     }
 
-    /// Replaces all data with that of `other`, which must have the same number of databases. Used for a
-    /// replica's full sync. A running snapshot continues with the old data.
+    /// Replaces all data with that of `other`, which must have the same layout. Used for a replica's full
+    /// sync. A running snapshot continues with the old data, and hidden slots stay hidden.
     pub fn replace_data(&mut self, other: Keyspace) {
-        debug_assert_eq!(self.databases(), other.databases());
-        let Keyspace { dbs, opened, seed, mut garbage, .. } = other;
+        debug_assert_eq!(self.layout(), other.layout());
+        let Keyspace { dbs, opened, seed, slot_counts, mut garbage, .. } = other;
+        self.replace_slot_counts(slot_counts);
         let old = std::mem::replace(&mut self.dbs, dbs);
         self.opened = opened;
         seed.limits().set(self.limits());

@@ -1,7 +1,7 @@
 //! Active expiry: an incremental scan that removes expired keys.
 //!
-//! It skips unused databases and segments in which nothing can have expired. The server schedules the scan
-//! and propagates the deletions.
+//! It skips unused databases, hidden keys and segments in which nothing can have expired. The server
+//! schedules the scan and propagates the deletions.
 
 use super::Keyspace;
 use crate::store::entry::{Entry, NEVER};
@@ -22,18 +22,19 @@ impl Keyspace {
                 break;
             }
             let table = &self.dbs[db].table;
-            if segment >= table.segment_count() || self.dbs[db].expires == 0 {
+            if segment >= table.segment_count() || self.visible_expires_len(db) == 0 {
                 // Wrap around to the first database.
                 let next = self.next_opened(db + 1).or_else(|| self.next_opened(0));
                 (db, segment) = (next.unwrap_or(0), 0);
                 continue;
             }
             let slice = table.segment(segment);
-            if slice.mark.earliest_expire_ms < now_ms {
+            if slice.mark.earliest_expire_ms < now_ms && !self.hidden.has_segment(table, segment) {
                 left = left.saturating_sub(slice.len());
-                let expired = slice.iter().filter(|entry| entry.is_expired(now_ms));
+                let visible = || slice.iter().filter(|entry| !self.hidden.has_key(entry.key()));
+                let expired = visible().filter(|entry| entry.is_expired(now_ms));
                 let expired: Vec<Box<[u8]>> = expired.map(|entry| entry.key().into()).collect();
-                let staying = slice.iter().filter(|entry| !entry.is_expired(now_ms));
+                let staying = visible().filter(|entry| !entry.is_expired(now_ms));
                 let earliest = staying.map(Entry::expire_or_never_ms).min().unwrap_or(NEVER);
                 self.dbs[db].table.segment_mut(segment).mark.earliest_expire_ms = earliest;
                 for key in expired {

@@ -1,5 +1,6 @@
 //! The keyspace: a fixed number of databases that map keys to values with optional expiry. This module
-//! defines the data and lookups. Submodules handle changes, whole databases, active expiry and snapshots.
+//! defines the data and lookups. Submodules handle changes, whole databases, active expiry, snapshots
+//! and hash slots.
 //!
 //! A lookup hashes its key once ([`Keyspace::locate`]). No operation takes time proportional to the size of
 //! the data set or to the number of unused databases. Times are passed in as numbers. Does not depend on
@@ -8,6 +9,8 @@
 mod change;
 mod databases;
 mod expiry;
+mod slot_copy;
+mod slots;
 mod snapshot;
 
 use super::access::{self, Tracking};
@@ -16,10 +19,12 @@ use super::garbage::{Counters, Garbage, Lazy};
 use super::limits::Limits;
 use super::seed::HashSeed;
 use super::snapshot::{SkipFlags, Snapshot};
-use super::table::{Spot, Table};
+use super::table::{KeyDirectory, Spot, Table};
 use super::value::Value;
 use crate::stdx::Rng;
-pub use databases::NoDatabase;
+pub use databases::{CLUSTER_LAYOUT, NoDatabase};
+use slot_copy::SlotCopy;
+use slots::{Hidden, SlotCounts};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -31,7 +36,7 @@ pub const DATABASES: usize = 16;
 pub(super) struct Mark {
     /// Generation of the last snapshot that has written this segment.
     pub(super) generation: u32,
-    /// A lower bound on the expiry times in this segment.
+    /// A lower bound on the expiry times in this segment, except those of hidden keys.
     pub(super) earliest_expire_ms: u64,
     /// Progress of the running snapshot, if it has not finished this segment.
     pub(super) skip_flags: Option<Box<SkipFlags>>,
@@ -43,7 +48,7 @@ impl Default for Mark {
     }
 }
 
-pub(super) type DbTable = Table<Entry, Mark>;
+pub(super) type DbTable = Table<Entry, Mark, KeyDirectory>;
 
 pub(super) struct Db {
     pub(super) table: DbTable,
@@ -79,6 +84,10 @@ pub struct Keyspace {
     /// be thousands.
     opened: BTreeSet<usize>,
     seed: HashSeed,
+    /// Set in cluster mode.
+    slot_counts: Option<SlotCounts>,
+    pub(super) hidden: Hidden,
+    slot_copy: Option<Box<SlotCopy>>,
     snapshot: Option<Snapshot>,
     generation: u32,
     /// Cursor of the active expiry scan: database and segment.
@@ -110,12 +119,20 @@ impl Keyspace {
         let chance = Rng::with_seed(seed);
         let seed = HashSeed::new(seed);
         let dbs = (0..databases.max(1))
-            .map(|db| Db { table: Table::new(seed.clone()), expires: 0, snapshot_db: db, volatile_walk: 0 })
+            .map(|db| Db {
+                table: Table::for_keys(seed.clone(), false),
+                expires: 0,
+                snapshot_db: db,
+                volatile_walk: 0,
+            })
             .collect();
         Keyspace {
             dbs,
             opened: BTreeSet::new(),
             seed,
+            slot_counts: None,
+            hidden: Hidden::default(),
+            slot_copy: None,
             snapshot: None,
             generation: 0,
             expire_walk: (0, 0),
@@ -137,6 +154,7 @@ impl Keyspace {
         self.counters = old.counters.clone();
         self.set_limits(old.limits());
         (self.clock_s, self.loaded_s) = (now_s, now_s);
+        self.set_hidden_slots(&old.hidden.slots());
     }
 
     /// Sets the compact encoding limits. They apply to each collection on its next write.
@@ -183,16 +201,6 @@ impl Keyspace {
 
     pub fn iter(&self, db: usize) -> impl Iterator<Item = &Entry> {
         self.dbs[db].table.iter()
-    }
-
-    /// Visits about `count` entries from `cursor` and returns the next cursor, or 0 at the end. Every key
-    /// that exists for the whole scan is visited.
-    pub fn scan(&self, db: usize, cursor: u64, count: usize, visit: impl FnMut(&Entry)) -> u64 {
-        self.dbs[db].table.scan(cursor, count, visit)
-    }
-
-    pub fn random(&self, db: usize, rng: &mut Rng) -> Option<&Entry> {
-        self.dbs[db].table.random(rng)
     }
 
     /// Records an access for idle times and eviction. Snapshots do not treat this as a change.

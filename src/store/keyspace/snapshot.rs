@@ -3,7 +3,7 @@
 
 use super::Keyspace;
 use crate::store::garbage::{Content, Garbage};
-use crate::store::snapshot::{SliceSize, Snapshot, SnapshotSink};
+use crate::store::snapshot::{Slice, SliceSize, Snapshot, SnapshotSink};
 
 impl Keyspace {
     /// Starts a point-in-time snapshot. Returns false if one is already running.
@@ -34,7 +34,7 @@ impl Keyspace {
     /// Writes the next slice. Returns true if the snapshot is complete or none is running.
     pub fn step_snapshot(&mut self, size: SliceSize) -> bool {
         let Some(snapshot) = &mut self.snapshot else { return true };
-        let mut slice = snapshot.begin_slice(size);
+        let mut slice = Slice::begin(&mut *snapshot.sink, size);
         while let Some(&number) = self.opened.range(snapshot.db..).next() {
             if number != snapshot.db {
                 (snapshot.db, snapshot.segment) = (number, 0);

@@ -6,20 +6,24 @@
 //! not depend on values, expiry or snapshots; callers keep per-segment state in the mark `M`.
 
 mod cow;
+mod directory;
 mod prefetch;
 mod scan;
+mod slots;
 
 use super::cow::CowCell;
 use super::index::{Index, PLACES_MAX};
 use super::rows::Rows;
 use super::seed::HashSeed;
 use crate::stdx::Rng;
+use directory::{Directory, HashDirectory};
 use smallvec::SmallVec;
 
 #[doc(hidden)]
 pub use crate::store::compat::in_table::*;
 pub use cow::CowEntry;
 pub use prefetch::AHEAD_MAX;
+pub(super) use slots::{KeyDirectory, positions_of, slot_at};
 
 /// Maximum entries per segment, set by the capacity of its index.
 pub const SEGMENT_ENTRIES_MAX: usize = PLACES_MAX;
@@ -184,22 +188,46 @@ impl<T: Keyed, M: SegmentMark> Segment<T, M> {
         self.mark.set_flag(at, self.mark.is_flagged(last));
         self.entries.swap_remove(at)
     }
+
+    /// Moves the entries that `is_moved` selects by hash and key to a new segment of the same depth.
+    fn split_off(&mut self, seed: &HashSeed, is_moved: impl Fn(u64, &[u8]) -> bool) -> Self {
+        let mut moved = Segment::new(self.depth, self.mark.clone());
+        let kept = Segment::new(self.depth, self.mark.clone());
+        let mut old = std::mem::replace(self, kept);
+        let (mut from, mut kept_hashes, mut moved_hashes) = (0, Hashes::new(), Hashes::new());
+        std::mem::take(&mut *old.entries).take_apart(|entry| {
+            let hash = seed.hash(entry.key());
+            let (side, hashes) = match is_moved(hash, entry.key()) {
+                false => (&mut *self, &mut kept_hashes),
+                true => (&mut moved, &mut moved_hashes),
+            };
+            hashes.push(hash);
+            let to = side.entries.push(entry);
+            side.mark.set_flag(to, old.mark.is_flagged(from));
+            from += 1;
+        });
+        (self.index, moved.index) = (Index::of(&kept_hashes), Index::of(&moved_hashes));
+        moved
+    }
 }
 
 #[derive(Clone)]
-pub struct Table<T, M = ()> {
+pub struct Table<T, M = (), D = HashDirectory> {
     seed: HashSeed,
-    /// Maps the first `depth` prefix bits of a hash to a segment.
-    directory: Vec<u32>,
-    depth: u32,
+    directory: D,
     segments: Vec<Segment<T, M>>,
     len: usize,
 }
 
 impl<T: Keyed, M: SegmentMark> Table<T, M> {
     pub fn new(seed: HashSeed) -> Self {
-        let first = Segment::new(0, M::default());
-        Table { seed, directory: vec![0], depth: 0, segments: vec![first], len: 0 }
+        Table::with_directory(seed, HashDirectory::new(0))
+    }
+}
+
+impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
+    fn with_directory(seed: HashSeed, directory: D) -> Self {
+        Table { seed, directory, segments: vec![Segment::new(0, M::default())], len: 0 }
     }
 
     pub fn seed(&self) -> &HashSeed {
@@ -214,15 +242,16 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
         self.len == 0
     }
 
-    #[inline]
-    fn slot_of(&self, hash: u64) -> usize {
-        ((hash & PREFIX_MASK) >> (PREFIX_BITS - self.depth)) as usize
+    /// The segment that covers a position, and the first position after that segment.
+    pub(super) fn segment_and_end(&self, position: u64) -> (usize, u64) {
+        let segment = self.directory.segment_at(position);
+        (segment, (position | PREFIX_MASK >> self.segments[segment].depth) + 1)
     }
 
     #[inline(always)]
     pub fn locate(&self, key: &[u8]) -> Spot {
         let hash = self.seed.hash(key);
-        let segment = self.directory[self.slot_of(hash)] as usize;
+        let segment = self.directory.segment_of(hash, key);
         let bucket = self.segments[segment].find(hash, key);
         Spot { hash, segment, bucket }
     }
@@ -252,8 +281,10 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
     pub fn insert_at(&mut self, spot: Spot, entry: T) -> Spot {
         debug_assert!(spot.bucket.is_none());
         let mut segment = spot.segment;
-        while self.segments[segment].len() >= SEGMENT_ENTRIES_MAX && self.split(spot.hash, segment) {
-            segment = self.directory[self.slot_of(spot.hash)] as usize;
+        while self.segments[segment].len() >= SEGMENT_ENTRIES_MAX
+            && self.split(spot.hash, entry.key(), segment)
+        {
+            segment = self.directory.segment_of(spot.hash, entry.key());
         }
         let bucket = Some(self.segments[segment].push(spot.hash, entry, &self.seed));
         self.len += 1;
@@ -281,47 +312,22 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
         self.remove_at(self.locate(key))
     }
 
-    /// Splits a segment by its next prefix bit. Returns false if it must not be split further.
-    fn split(&mut self, hash: u64, segment: usize) -> bool {
-        let depth = self.segments[segment].depth;
-        if depth == self.depth {
-            // A directory much larger than the segment count indicates colliding hashes.
-            if depth >= DEPTH_MAX || self.directory.len() > 64 * self.segments.len() {
-                return false;
-            }
-            self.directory = self.directory.iter().flat_map(|&slot| [slot, slot]).collect();
-            self.depth += 1;
+    /// Splits the segment of this key by its next position bit. Returns false if it must not be split further.
+    fn split(&mut self, hash: u64, key: &[u8], segment: usize) -> bool {
+        let (position, depth) = (self.directory.position(hash, key), self.segments[segment].depth);
+        if !self.directory.prepare_split(position, depth, self.segments.len()) {
+            return false;
         }
         let bit = PREFIX_BITS - depth - 1;
-        let mark = self.segments[segment].mark.clone();
-        let mut upper = Segment::new(depth + 1, mark.clone());
-        let lower = Segment::new(depth + 1, mark);
-        let mut old = std::mem::replace(&mut self.segments[segment], lower);
         let lower = &mut self.segments[segment];
-        let (mut from, mut lower_hashes, mut upper_hashes) = (0, Hashes::new(), Hashes::new());
-        std::mem::take(&mut *old.entries).take_apart(|entry| {
-            let hash = self.seed.hash(entry.key());
-            let (side, hashes) = match hash >> bit & 1 {
-                0 => (&mut *lower, &mut lower_hashes),
-                _ => (&mut upper, &mut upper_hashes),
-            };
-            hashes.push(hash);
-            let to = side.entries.push(entry);
-            side.mark.set_flag(to, old.mark.is_flagged(from));
-            from += 1;
-        });
-        (lower.index, upper.index) = (Index::of(&lower_hashes), Index::of(&upper_hashes));
-        let new = self.segments.len() as u32;
+        lower.depth += 1;
+        let upper =
+            lower.split_off(&self.seed, |hash, key| self.directory.position(hash, key) >> bit & 1 == 1);
+        self.directory.assign((position >> bit | 1) << bit, depth + 1, self.segments.len());
         if self.segments.len() == self.segments.capacity() {
             self.segments.reserve_exact(self.segments.len() / 8 + 1);
         }
         self.segments.push(upper);
-        // Point the upper half of the old segment's directory slots at the new one.
-        let width = 1usize << (self.depth - depth);
-        let start = self.slot_of(hash) & !(width - 1);
-        for slot in &mut self.directory[start + width / 2..start + width] {
-            *slot = new;
-        }
         true
     }
 
@@ -335,7 +341,7 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
 
     /// Allocated heap memory in bytes, excluding memory that entries point to.
     pub fn heap_bytes(&self) -> usize {
-        self.directory.capacity() * size_of::<u32>()
+        self.directory.heap_bytes()
             + self.segments.capacity() * size_of::<Segment<T, M>>()
             + self.segments.iter().map(Segment::heap_bytes).sum::<usize>()
     }

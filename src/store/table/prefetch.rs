@@ -5,7 +5,7 @@
 //! Results are only hints: an entry may belong to another key with the same hash bits, so callers must verify
 //! it.
 
-use super::{Keyed, SegmentMark, Spot, Table};
+use super::{Directory, Keyed, SegmentMark, Spot, Table};
 use crate::stdx::prefetch::prefetch;
 
 /// Number of concurrent lookups, about as many cache misses as a CPU can have outstanding.
@@ -16,7 +16,7 @@ const CANDIDATES_MAX: usize = 2 * AHEAD_MAX;
 /// Smaller tables stay in the CPU cache.
 const ENTRIES_MIN: usize = 4096;
 
-impl<T: Keyed, M: SegmentMark> Table<T, M> {
+impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
     /// Whether the table is large enough to benefit from prefetching.
     #[inline]
     pub fn is_far(&self) -> bool {
@@ -35,7 +35,7 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
         let (mut lookups, mut count) = ([(0, 0, 0, any); AHEAD_MAX], 0);
         for (lookup, (number, key)) in lookups.iter_mut().zip(keys) {
             let hash = self.seed.hash(key);
-            let which = self.directory[self.slot_of(hash)] as usize;
+            let which = self.directory.segment_of(hash, key);
             let segment = &self.segments[which];
             prefetch(segment);
             *lookup = (number, hash, which, segment);

@@ -5,7 +5,7 @@
 //! stay about as large as the table's length, so clients that store them as a double (node-redis, Lua) or an
 //! `int` lose no precision.
 
-use super::{Keyed, PREFIX_BITS, PREFIX_MASK, SegmentMark, Table};
+use super::{Directory, Keyed, PREFIX_BITS, PREFIX_MASK, SegmentMark, Table};
 
 /// Maximum cursor width, because Lua formats numbers with 14 digits. Entries whose positions differ only in
 /// later bits are returned in one page, which a secret seed rules out in practice.
@@ -13,6 +13,9 @@ const CURSOR_BITS: u32 = 46;
 
 /// Extra entries allowed per page, so that it can end at a position with few leading bits.
 const PAGE_EXCESS_MAX: usize = 3;
+
+/// Skipped entries that a page may examine in addition to its `count`.
+const PAGE_SKIPPED_MAX: usize = 4096;
 
 /// Converts between a position and a cursor by reversing the bits. The end of the table maps to 0.
 fn reversed(place: u64) -> u64 {
@@ -27,21 +30,36 @@ fn boundary(last: u64, next: u64) -> u64 {
     if coarsest >= finest { next >> coarsest << coarsest } else { ((last >> finest) + 1) << finest }
 }
 
-impl<T: Keyed, M: SegmentMark> Table<T, M> {
+impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
     /// Visits `count` entries or a few more in hash order and returns the next cursor. A scan starts and ends
     /// with cursor 0.
-    pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&T)) -> u64 {
+    pub fn scan(&self, cursor: u64, count: usize, visit: impl FnMut(&T)) -> u64 {
+        self.scan_skipping(cursor, count, |position| position, visit)
+    }
+
+    /// Like [`Table::scan`], but leaves out ranges of positions. `skip` returns the first included position at or
+    /// after its argument. A page ends early if it meets many entries that are left out.
+    pub(in crate::store) fn scan_skipping(
+        &self,
+        cursor: u64,
+        count: usize,
+        skip: impl Fn(u64) -> u64,
+        mut visit: impl FnMut(&T),
+    ) -> u64 {
         let mut from = reversed(cursor);
-        let mut left = count.max(1);
+        let (mut left, mut skipped) = (count.max(1), 0);
         let mut found: Vec<(u64, &T)> = Vec::new();
         loop {
-            let slot = (from >> (PREFIX_BITS - self.depth)) as usize;
-            let segment = &self.segments[self.directory[slot] as usize];
-            let width = 1u64 << (PREFIX_BITS - segment.depth);
-            let end = (from & !(width - 1)) + width;
+            from = skip(from);
+            if from > PREFIX_MASK {
+                return 0;
+            }
+            let (segment, end) = self.segment_and_end(from);
+            let segment = &self.segments[segment];
             found.clear();
-            let places = segment.iter().map(|entry| (self.seed.hash(entry.key()) & PREFIX_MASK, entry));
-            found.extend(places.filter(|&(place, _)| place >= from));
+            let place_of = |key: &[u8]| self.directory.position(self.seed.hash(key), key);
+            let places = segment.iter().map(|entry| (place_of(entry.key()), entry));
+            found.extend(places.filter(|&(place, _)| place >= from && skip(place) == place));
             if found.len() > left {
                 found.sort_unstable_by_key(|&(place, _)| place);
                 let next = found.get(left + PAGE_EXCESS_MAX).map_or(end, |&(place, _)| place);
@@ -51,8 +69,9 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
             }
             found.iter().for_each(|&(_, entry)| visit(entry));
             left -= found.len();
+            skipped += segment.len() - found.len();
             from = end;
-            if left == 0 || from > PREFIX_MASK {
+            if left == 0 || from > PREFIX_MASK || skipped > count.saturating_add(PAGE_SKIPPED_MAX) {
                 return reversed(from);
             }
         }

@@ -1,0 +1,1 @@
+//! Tests of slot copies that are replayed into a second keyspace.
