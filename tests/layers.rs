@@ -36,7 +36,10 @@ const LAYERS: &[(&str, &str)] = &[
 /// The modules inside the three largest folders, lowest first. A module may import those before it, and the
 /// types that the folder's `mod.rs` defines.
 const INNER_LAYERS: &[(&str, &str)] = &[
-    ("sentinel", "injected_bugs ledger monitor fleet rule replicas failover group hooks drill api node"),
+    (
+        "sentinel",
+        "injected_bugs ledger monitor fleet rule replicas failover cluster group hooks drill api node",
+    ),
     (
         "server",
         "shared memory metrics supervised replication persistence cluster pipeline blocking migrate script function admin lifecycle",

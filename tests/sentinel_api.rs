@@ -264,6 +264,7 @@ fn no_request_causes_a_panic() {
                     | Outcome::Incident { .. }
                     | Outcome::Explain { .. }
                     | Outcome::Drill(_)
+                    | Outcome::Cluster(_)
                     | Outcome::Shutdown => true,
                 };
                 assert_eq!(out.is_empty(), silent, "{argv:?}: {outcome:?}");

@@ -15,6 +15,9 @@ pub(super) const ERRORS_MAX: usize = 50;
 /// Bounded by the size of a Raft snapshot; see `sentinel::ledger::limits`.
 pub(crate) const GROUPS_MAX: usize = 2048;
 pub(crate) const REPLICAS_MAX: usize = 128;
+pub(crate) const CLUSTERS_MAX: usize = 64;
+/// The list of shards must fit one log entry.
+pub(crate) const SHARDS_MAX: usize = 1024;
 pub(crate) const SENTINELS_MAX: usize = 32;
 pub(crate) const WEBHOOKS_MAX: usize = 256;
 pub(crate) const USERS_MAX: usize = 10_000;
@@ -40,6 +43,10 @@ pub(super) const GROUPS: Limit =
     Limit { max: GROUPS_MAX, unit: "groups", remedy: "give some of them to another fleet of sentinels" };
 pub(super) const REPLICAS: Limit =
     Limit { max: REPLICAS_MAX, unit: "replicas in a group", remedy: "leave out those that are gone" };
+pub(super) const CLUSTERS: Limit =
+    Limit { max: CLUSTERS_MAX, unit: "clusters", remedy: "give some of them to another fleet of sentinels" };
+pub(super) const SHARDS: Limit =
+    Limit { max: SHARDS_MAX, unit: "shards in a cluster", remedy: "use larger shards or a second cluster" };
 pub(super) const SENTINELS: Limit =
     Limit { max: SENTINELS_MAX, unit: "sentinels in a fleet", remedy: "three or five are usual" };
 pub(super) const GROUP_NAME: Limit =

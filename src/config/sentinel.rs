@@ -6,6 +6,7 @@ use super::ConfigError;
 use super::acl_users::UserLine;
 use super::addresses::NatRule;
 use super::bind::Bind;
+use super::clusters::ClusterConfig;
 use super::drills::DrillConfig;
 use super::hooks::HooksConfig;
 use super::http_users::{HttpUser, HttpView};
@@ -109,6 +110,9 @@ pub struct SentinelConfig {
     pub bootstrap_expect: Option<usize>,
     #[serde(default)]
     pub masters: Vec<MasterConfig>,
+    /// Groups that form clusters.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clusters: Vec<ClusterConfig>,
     #[serde(default)]
     pub webhooks: Vec<WebhookConfig>,
     /// Failover drills on a schedule.

@@ -30,6 +30,7 @@ pub fn validate(config: &SentinelConfig) -> Vec<ConfigError> {
     }
     super::hooks::validate("hooks", &config.hooks, &mut errors);
     let groups: Vec<&str> = config.masters.iter().map(|master| master.name.as_str()).collect();
+    super::clusters::check(&config.clusters, &groups, &mut errors);
     super::drills::check(&config.drills, &groups, &mut errors);
     timing(config, &mut errors);
     super::tls::validate(config, &mut errors);

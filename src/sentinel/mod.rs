@@ -15,6 +15,7 @@
 //! | `rule` | `GroupView`, `Output` | what a rule reads and writes in the check of one group |
 //! | `replicas` | `SyncSetTracker`, `LeaseTracker`, `Reconciler` | upkeep of a healthy group: sync set, leases, discovery, reconfiguration |
 //! | `failover` | `FailoverAttempt` | one failover or switchover, from trigger to switch |
+//! | `cluster` | `Clusters` | cluster mode: sends slot maps, runs slot moves, plans rebalances |
 //! | `group` | `GroupRuntime` | the check of one group, which runs the rules of `replicas` and `failover` in order |
 //! | `hooks` | `Hooks` | scripts, hooks and webhooks, and their committed progress |
 //! | `drill` | `DrillCoordinator` | failover drills on a live fleet |
@@ -22,6 +23,7 @@
 //! | `node` | [`Sentinel`] | owns the components and routes inputs and decisions between them |
 
 pub mod api;
+mod cluster;
 mod compat;
 pub mod drill;
 mod failover;

@@ -3,8 +3,8 @@
 
 use super::facts::ApiSnapshot;
 use super::{
-    Outcome, change, debug, drill, failover, groups, incidents, peers, policy, quoted, scripts, settings,
-    vouch, webhooks,
+    Outcome, change, cluster, debug, drill, failover, groups, incidents, peers, policy, quoted, scripts,
+    settings, vouch, webhooks,
 };
 use crate::resp::Writer;
 use crate::resp::command::acl;
@@ -151,6 +151,7 @@ const TABLE: &[Row] = &[
             "    Report whether enough sentinels are reachable for the quorum and for a majority.",
         ],
     ),
+    row(&["CLUSTER"], AtLeast(3), AdminExcept(&["STATUS"]), cluster::cluster, cluster::HELP),
     row(
         &["CONFIG"],
         AtLeast(4),

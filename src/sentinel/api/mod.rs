@@ -9,6 +9,7 @@
 //! only validated here; the leader executes them.
 
 pub mod change;
+mod cluster;
 mod commands;
 pub mod debug;
 mod drill;
@@ -32,6 +33,7 @@ pub(crate) mod status;
 mod vouch;
 pub mod webhooks;
 
+pub use cluster::ClusterQuery;
 pub use facts::{ApiSnapshot, GroupFacts, InstanceFacts, PeerFacts, ProcessFacts, ReplicaFacts, ScriptFacts};
 pub use groups::write_address;
 
@@ -83,6 +85,8 @@ pub enum Outcome {
     LogLevel(String),
     /// The reply is written, and the connection must be closed.
     Close,
+    /// One bulk string of JSON about clusters, or an error.
+    Cluster(ClusterQuery),
 }
 
 /// Executes one command of the sentinel port. The session layer has already handled its own commands (HELLO,

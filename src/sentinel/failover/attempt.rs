@@ -338,6 +338,11 @@ impl FailoverAttempt {
 /// Commits an external role change. No server is frozen, because the new master is serving clients.
 fn adopt_new_master(view: &GroupView, out: &mut Output, failover: &Failover) -> bool {
     let Some(Change::Done(new)) = external::change(view.group, view.registry) else { return false };
+    if view.group.requires_cluster_mode()
+        && view.info(&new.address).is_none_or(|info| info.cluster().is_none())
+    {
+        return false;
+    }
     let (group, epoch) = (view.group.name.clone(), failover.epoch);
     out.propose(Decision::Promote {
         group: group.clone(),

@@ -166,6 +166,7 @@ mod tests {
             may_branch: false,
             apply_failed: false,
             began_empty: false,
+            cluster_mode: false,
             run_id: RunId::parse("a").unwrap(),
             history: None,
             offset: 1,

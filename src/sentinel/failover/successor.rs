@@ -36,7 +36,8 @@ pub fn choose(
             .iter()
             .filter(|(a, f, offset)| {
                 *offset >= least
-                    && (wanted == Some(*a) && f.priority != 0 || ineligible_reason(group, a, f).is_none())
+                    && (wanted == Some(*a) && f.priority != 0 && !lacks_cluster_mode(group, f)
+                        || ineligible_reason(group, a, f).is_none())
             })
             .min_by_key(|(a, f, offset)| {
                 (
@@ -101,6 +102,9 @@ pub fn tail_transfer(
 /// Whether a restarted master may keep its role, which requires that it holds at least as much as every
 /// relevant replica. An empty master cannot keep it while a replica has data or is missing.
 pub fn may_stay(group: &Group, master: &FrozenReplica, frozen: &BTreeMap<Address, FrozenReplica>) -> bool {
+    if lacks_cluster_mode(group, master) {
+        return false;
+    }
     let had = if master.synced { master.holds(group) } else { None };
     let may_miss_some = !group.settings.safe() && had.is_some_and(|offset| offset > 0);
     if !may_miss_some && !UnreadReplicas::of(group, Some(master), frozen).awaited.is_empty() {
@@ -121,10 +125,17 @@ pub fn may_stay(group: &Group, master: &FrozenReplica, frozen: &BTreeMap<Address
     })
 }
 
+fn lacks_cluster_mode(group: &Group, server: &FrozenReplica) -> bool {
+    group.requires_cluster_mode() && !server.cluster_mode
+}
+
 /// Why this replica is never chosen automatically, regardless of its offset.
 pub fn ineligible_reason(group: &Group, address: &Address, frozen: &FrozenReplica) -> Option<String> {
     if frozen.priority == 0 {
         return Some("replica-priority 0".to_owned());
+    }
+    if lacks_cluster_mode(group, frozen) {
+        return Some("not in cluster mode".to_owned());
     }
     let pause = group.policy.instances.get(address)?;
     Some(format!("in maintenance{}", pause.describe()))

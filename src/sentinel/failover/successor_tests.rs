@@ -35,6 +35,7 @@ fn frozen(port: u16, history: &str, offset: Offset) -> (Address, FrozenReplica) 
         may_branch: false,
         apply_failed: false,
         began_empty: false,
+        cluster_mode: false,
         run_id: run(port),
         history: ReplId::parse(history),
         offset,

@@ -42,6 +42,7 @@ mod runtime;
 pub(crate) use replies::Sender;
 pub(crate) use runtime::GroupRuntime;
 
+use super::cluster::commit_announcements;
 use super::failover::attempt::Dependencies;
 use super::failover::hold_replicas;
 use super::failover::switchover::scheduled;
@@ -134,6 +135,7 @@ impl GroupRuntime {
         // 6. Maintain the replicas.
         if !view.group.failing_over() {
             identity::update_server_records(view, out);
+            commit_announcements(view, out);
             discovery::discover_replicas(view, out, &leader.lease, configured);
             leader.sync_set.tick(view, out, &leader.lease, &self.master_sample);
             leader.min_replicas.tick(view, out);

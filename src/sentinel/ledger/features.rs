@@ -9,7 +9,7 @@ use super::Ledger;
 /// The level of a ledger that never committed one: the log version of the first release.
 pub const BASE_LEVEL: u16 = 5;
 /// Adds group IDs, server records, a sync quorum based on live replicas, failovers that do not count towards
-/// the failover limit, and passwords sealed with AES-SIV.
+/// the failover limit, passwords sealed with AES-SIV, and clusters.
 pub const IDENTITY_LEVEL: u16 = 6;
 
 impl Ledger {

@@ -1,8 +1,10 @@
 //! The replicated state of one group, and the sync set calculations.
 
+use super::cluster::ClusterMembership;
 use super::decision::{Cause, Stage};
 use super::settings::group::Settings;
 use super::{IDENTITY_LEVEL, Policy, ServerRecord};
+use crate::model::cluster::Announcement;
 use crate::model::status::PUBLISHED;
 use crate::model::{Address, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
 use crate::sentinel::ledger::MinReplicas;
@@ -89,6 +91,12 @@ pub struct Group {
     /// Set by `vedette recover`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) recovered: Option<super::recovered::GroupRecovery>,
+    /// The cluster that the group is, or last was, a shard of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<ClusterMembership>,
+    /// How its servers in cluster mode present themselves to clients.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub announced: BTreeMap<Address, Announcement>,
 }
 
 /// The `min-replicas` settings of one stock server process: the operator's (`own`) and the fleet's (`value`).
@@ -341,6 +349,8 @@ impl Group {
             id: None,
             servers: BTreeMap::new(),
             recovered: None,
+            cluster: None,
+            announced: BTreeMap::new(),
         }
     }
 

@@ -6,6 +6,7 @@
 mod abort;
 mod admissions;
 mod apply;
+pub mod cluster;
 pub mod decision;
 mod drills;
 mod events;
@@ -39,6 +40,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 #[doc(hidden)]
 pub use crate::sentinel::compat::in_ledger::*;
 pub use apply::policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
+pub use cluster::{Cluster, ClusterDecision};
 pub use drills::{CARDS_MAX, Considered, Drill, DrillDecision, Drills, Plan};
 pub use features::{BASE_LEVEL, IDENTITY_LEVEL};
 pub(crate) use group::quorum_for;
@@ -112,6 +114,11 @@ pub struct Ledger {
     /// Set by `vedette recover`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     recovery: Option<recovered::FleetRecovery>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub clusters: BTreeMap<String, Cluster>,
+    /// Cluster names already imported from a configuration file.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) configured_clusters: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

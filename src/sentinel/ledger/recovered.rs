@@ -97,6 +97,9 @@ impl Ledger {
         for group in self.groups.values_mut() {
             group.recover(epoch_floor, &mut writer);
         }
+        for cluster in self.clusters.values_mut() {
+            cluster.recover(&mut writer);
+        }
         // Emitted last, so that the events of many groups cannot evict it from the event history.
         let text = format!("{id} is the only sentinel now; decisions that it had not received are lost");
         detail(writer.fleet(EventKind::FleetRecovered, text), "sentinel", id);

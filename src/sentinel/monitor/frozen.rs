@@ -33,6 +33,7 @@ pub struct FrozenReplica {
     pub apply_failed: bool,
     /// It loaded nothing at startup and never synced, so its keys were all written since.
     pub began_empty: bool,
+    pub(crate) cluster_mode: bool,
 }
 
 impl FrozenReplica {
@@ -58,6 +59,7 @@ impl FrozenReplica {
             may_branch: !facts.untouched,
             apply_failed: facts.apply_error().is_some(),
             began_empty: facts.began_empty.is_some(),
+            cluster_mode: facts.cluster().is_some(),
             synced: synced.as_integer() == Some(1),
             priority: facts.priority,
             keys: facts.keys,
@@ -80,6 +82,7 @@ impl FrozenReplica {
             keys: facts.keys,
             cannot_persist: facts.cannot_persist,
             at: facts.asked_at,
+            cluster_mode: facts.cluster().is_some(),
             heard_at: None,
             node: facts.node().map(str::to_owned),
             may_branch: !facts.untouched,

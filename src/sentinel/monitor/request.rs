@@ -3,7 +3,9 @@
 //! Bundled servers understand the `VEDETTE` commands. Stock Redis and Valkey are reconfigured with SLAVEOF,
 //! the name that the documented Redis Sentinel ACL allows, and the result is verified through INFO.
 
-use crate::model::{Address, Epoch, NodeId, Offset, ReplId};
+use crate::model::cluster::MapVersion;
+use crate::model::{Address, Epoch, GroupId, NodeId, Offset, ReplId};
+use std::sync::Arc;
 
 /// A request number, unique within one sentinel process.
 pub type RequestId = u64;
@@ -106,6 +108,17 @@ pub enum Request {
         group: String,
         epoch: Epoch,
     },
+    /// Sends the slot map that has this cluster ID and version.
+    Map {
+        group: String,
+        id: GroupId,
+        version: MapVersion,
+        encoded: Arc<[u8]>,
+    },
+    /// Reads the server's slot map.
+    GetMap {
+        group: String,
+    },
 }
 
 impl Request {
@@ -131,6 +144,8 @@ impl Request {
             Request::Info => "info",
             Request::Hello { .. } => "publish",
             Request::CheckRight { right, .. } => right,
+            // Their errors concern the map, and the cluster status reports them.
+            Request::Map { .. } | Request::GetMap { .. } => return None,
             order if order.is_vedette_command() => "vedette",
             _ => return None,
         })
@@ -153,6 +168,8 @@ impl Request {
                 | Request::Supply { .. }
                 | Request::Release { .. }
                 | Request::NoSwitchover { .. }
+                | Request::Map { .. }
+                | Request::GetMap { .. }
         )
     }
 
@@ -160,6 +177,15 @@ impl Request {
     pub fn words(&self) -> Vec<Vec<u8>> {
         let args: Vec<String> = match self {
             Request::RelayedLease { argv, .. } => return argv.clone(),
+            Request::Map { group, encoded, .. } => {
+                return vec![
+                    b"VEDETTE".to_vec(),
+                    b"MAP".to_vec(),
+                    group.as_bytes().to_vec(),
+                    encoded.to_vec(),
+                ];
+            }
+            Request::GetMap { group } => vec!["VEDETTE".into(), "GETMAP".into(), group.clone()],
             Request::Ping => vec!["PING".into()],
             Request::Info => vec!["INFO".into()],
             Request::Hello { payload } => {

@@ -108,6 +108,11 @@ impl Sentinel {
             self.ledger.last_event_id = self.ledger.last_event_id.saturating_sub(1);
         }
         self.proposals.applied(index, now.mono);
+        let conflict = self
+            .proposals
+            .is_pending(index)
+            .then(|| self.ledger.cluster_conflict(&entry.decisions))
+            .flatten();
         self.release_servers(now.mono, index, &entry.decisions, actions);
         for event in self.ledger.apply(index, &entry) {
             self.applying.last_emitted_event = event.id;
@@ -153,9 +158,12 @@ impl Sentinel {
         if !replayed && self.is_active_leader() {
             webhooks::update(&self.config, &self.ledger, &entry.decisions, actions);
         }
+        self.clusters.on_ledger_changed(now.mono, &self.ledger, &self.config.clusters);
         if let Some((proposed_in, reply_to)) = self.proposals.take_pending(index) {
             if proposed_in != term {
                 reply_to.answer(Some(OUTCOME_UNKNOWN), actions);
+            } else if conflict.is_some() {
+                reply_to.answer(conflict.as_deref(), actions);
             } else if !self.releases.defer_answer(index, reply_to) {
                 self.reply_to_applied_command(now.mono, reply_to, &entry.decisions, actions);
             }
@@ -179,6 +187,7 @@ impl Sentinel {
         for group in known {
             self.sync_group(now, &group, actions);
         }
+        self.clusters.on_ledger_changed(now.mono, &self.ledger, &self.config.clusters);
         self.sync_peers();
         self.check_binding(actions);
     }

@@ -5,7 +5,7 @@ use crate::model::NodeId;
 use crate::sentinel::fleet::membership::{PeerCommand, majority_loss_error};
 use crate::sentinel::fleet::proposals::{QueuedCommand, REMOVED, ReplyTo};
 use crate::sentinel::fleet::secrets::seal_command;
-use crate::sentinel::ledger::decision::WebhookRequest;
+use crate::sentinel::ledger::decision::{Decision, WebhookRequest};
 use crate::sentinel::{Action, Command, SessionId};
 use crate::stdx::time::Now;
 
@@ -98,6 +98,9 @@ impl Sentinel {
         if let Command::Webhook { name, wish: WebhookRequest::Enable } = command {
             self.hooks.webhook_enabled(name);
         }
+        if let Command::Cluster(command) = command {
+            return self.submit_cluster_command(now.mono, reply_to, command.clone(), actions);
+        }
         if self.accept_data_loss(command) {
             return reply_to.answer(None, actions);
         }
@@ -128,6 +131,17 @@ impl Sentinel {
             }
             Err(error) => return reply_to.answer(Some(&error), actions),
         };
+        self.propose_for_client(now, reply_to, decisions, actions);
+    }
+
+    /// Proposes one entry. The client is answered when it is applied or refused.
+    pub(super) fn propose_for_client(
+        &mut self,
+        now: Now,
+        reply_to: ReplyTo,
+        decisions: Vec<Decision>,
+        actions: &mut Vec<Action>,
+    ) {
         // A single-node fleet commits at once, so the recipient must be registered first.
         let index = self.consensus.last_index() + 1;
         self.proposals.await_commit(index, self.consensus.term(), reply_to);

@@ -28,6 +28,7 @@ impl Sentinel {
             self.hooks.assign(&view!(self), false, actions);
         }
         self.proposals.role_changed(actions);
+        self.clusters.on_role_changed(actions);
     }
 
     /// Runs the leader's fleet-wide duties, and expires or forwards waiting client commands.

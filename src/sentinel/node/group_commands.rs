@@ -121,7 +121,9 @@ impl Sentinel {
         decisions: &[Decision],
         actions: &mut Vec<Action>,
     ) {
-        for group in decisions.iter().filter_map(removed_group).filter_map(|name| self.ledger.group(name)) {
+        let named = decisions.iter().filter_map(removed_group).filter_map(|name| self.ledger.group(name));
+        // The ledger ignores the removal of a group that has become a shard since it was proposed.
+        for group in named.filter(|group| group.shard_of().is_none()) {
             for (address, request) in release::release_requests(group, self.monitor.registry()) {
                 if let Some(id) = self.monitor.send(now, group, address, request, actions) {
                     self.releases.note_sent(now, address.clone(), id, index);

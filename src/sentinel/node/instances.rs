@@ -52,7 +52,12 @@ impl Sentinel {
             Request::Info => {
                 let info_changed = self.monitor.on_probe_reply(now, &self.ledger, address, &asked, reply);
                 let verdict_changed = self.monitor.identify_servers(now, &self.ledger, &group, actions);
+                self.on_cluster_reply(now, address, &asked.request, reply, actions);
                 info_changed || verdict_changed
+            }
+            Request::Map { .. } | Request::GetMap { .. } => {
+                self.on_cluster_reply(now, address, &asked.request, reply, actions);
+                false
             }
             Request::ListClients => {
                 let run_id = &self.local.identity().run_id;

@@ -21,6 +21,7 @@ macro_rules! view {
 }
 
 mod apply;
+mod clusters;
 mod commands;
 mod drills;
 mod duties;
@@ -36,6 +37,7 @@ mod queries;
 pub mod recovery;
 mod start;
 
+use super::cluster::Clusters;
 use super::drill::DrillCoordinator;
 use super::failover::limits::FleetGuard;
 use super::failover::switchover::replies::FailoverReplies;
@@ -82,6 +84,7 @@ pub struct Sentinel {
     failover_replies: FailoverReplies,
     hooks: Hooks,
     drills: DrillCoordinator,
+    clusters: Clusters,
     /// The crash points set by SIMULATE-FAILURE.
     simulated_failures: u8,
     /// Injected bugs for the simulator. No configuration or command can set them.
@@ -133,7 +136,10 @@ impl Sentinel {
                 // now, and runs together with that of the other replies already received.
                 return self.on_reply(now.mono, &instance, request, &reply, actions);
             }
-            Input::Called { instance, message } => self.on_push_message(now.mono, &instance, &message),
+            Input::Called { instance, message } => {
+                self.on_cluster_push(now.mono, &instance, &message, actions);
+                self.on_push_message(now.mono, &instance, &message);
+            }
             Input::ErrandsProgress(done) => self.hooks.on_job_progress(now.mono, done),
             Input::ErrandTold { kind, payload } => self.hooks.queue_event(now.mono, kind, payload),
             Input::HookAnswered { group, epoch, verdict } => {
@@ -158,6 +164,7 @@ impl Sentinel {
             match self.monitor.pop_due(now.mono) {
                 Some(Timer::Instance(address)) => self.probe_instance(now.mono, &address, actions),
                 Some(Timer::Group(name)) => self.check_group(now, &name, actions),
+                None if self.run_clusters(now, actions) => {}
                 None if self.propose_batch(now, actions) => {}
                 None => break,
             }
@@ -175,6 +182,7 @@ impl Sentinel {
             self.leadership.next_deadline(&self.consensus),
             self.proposals.next_deadline(),
             self.releases.next_deadline(),
+            self.clusters.next_deadline(),
             self.hooks.next_deadline().filter(|_| self.is_active_leader()),
         ];
         deadlines.into_iter().flatten().min()

@@ -157,7 +157,10 @@ impl Sentinel {
 
     /// The status of the fleet, using group statuses that the caller has already collected.
     pub(crate) fn status_with(&self, now: Now, groups: Vec<GroupStatus>) -> Status {
-        status::status_with(&self.state_view(), now, groups)
+        Status {
+            clusters: self.cluster_statuses(now.mono),
+            ..status::status_with(&self.state_view(), now, groups)
+        }
     }
 
     /// The snapshot for SENTINEL commands. The caller supplies the process statistics.

@@ -7,6 +7,7 @@ use super::apply::ApplyState;
 use crate::config::sentinel::SentinelConfig;
 use crate::consensus::{self, Consensus};
 use crate::model::{Address, NodeId};
+use crate::sentinel::cluster::Clusters;
 use crate::sentinel::drill::DrillCoordinator;
 use crate::sentinel::failover::limits::FleetGuard;
 use crate::sentinel::failover::switchover::replies::FailoverReplies;
@@ -93,6 +94,7 @@ impl Sentinel {
             failover_replies: FailoverReplies::default(),
             hooks: Hooks::default(),
             drills: DrillCoordinator::new(now.mono),
+            clusters: Clusters::default(),
             simulated_failures: 0,
             bugs: InjectedBugs::default(),
         };

@@ -16,6 +16,7 @@ use crate::config::acl_users::UserLine;
 use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::resp::{Limits, Parser, Protocol, Writer};
+use crate::sentinel::api::ClusterQuery;
 use crate::sentinel::api::{self, ApiSnapshot, DrillQuery, ProcessFacts};
 use crate::sentinel::fleet::command::Command;
 use crate::sentinel::ledger::Ledger;
@@ -55,6 +56,8 @@ pub(super) trait Source {
     fn explain_json(&mut self, group: &str) -> Option<Vec<u8>>;
     /// Drill information as JSON; `None` if there is no such drill.
     fn drill_json(&mut self, query: DrillQuery) -> Option<Vec<u8>>;
+    /// Cluster statuses or a plan as JSON, or the error reply.
+    fn cluster_json(&mut self, query: &ClusterQuery) -> Result<Vec<u8>, String>;
 }
 
 /// Time within which a client must authenticate, if authentication is required.

@@ -14,8 +14,10 @@ use crate::model::status::{Status, WebhookStatus};
 use crate::net::names::Names;
 use crate::resp::{Protocol, Writer};
 use crate::sentinel::Sentinel;
+use crate::sentinel::api::ClusterQuery;
 use crate::sentinel::api::{self, ApiSnapshot, DrillQuery};
 use crate::sentinel::ledger::Ledger;
+use crate::sentinel::ledger::cluster::no_such_cluster;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -141,6 +143,25 @@ impl Source for ReplySource<'_> {
             DrillQuery::List => serde_json::to_vec(&drills).ok(),
             DrillQuery::Report { id } => serde_json::to_vec(self.core.drill_card(id)?).ok(),
         }
+    }
+
+    fn cluster_json(&mut self, query: &ClusterQuery) -> Result<Vec<u8>, String> {
+        let json = match query {
+            ClusterQuery::Plan(command) => {
+                serde_json::to_vec(&self.core.cluster_plan(self.now.mono, command)?)
+            }
+            ClusterQuery::Status(name) => {
+                let mut statuses = self.core.cluster_statuses(self.now.mono);
+                if let Some(name) = name {
+                    statuses.retain(|status| status.name == *name);
+                    if statuses.is_empty() {
+                        return Err(no_such_cluster(name));
+                    }
+                }
+                serde_json::to_vec(&statuses)
+            }
+        };
+        json.map_err(|error| format!("ERR {error}"))
     }
 
     fn status_json(&mut self) -> Vec<u8> {

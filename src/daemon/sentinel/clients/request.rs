@@ -139,6 +139,13 @@ impl Request<'_> {
                 }
                 None
             }
+            Outcome::Cluster(query) => {
+                match source.cluster_json(&query) {
+                    Ok(json) => reply.bulk(&json),
+                    Err(error) => reply.error(&error),
+                }
+                None
+            }
             Outcome::Shutdown => {
                 self.requests.push(ClientRequest::Shutdown { session: self.session.id });
                 self.session.close = true;

@@ -100,6 +100,8 @@ pub(super) fn check_eligibility(
     let is_synced = info.bundled.as_ref().is_none_or(|b| b.synced && b.epoch >= view.group.epoch);
     if info.priority == 0 {
         Err("has priority 0 and cannot be promoted".into())
+    } else if view.group.requires_cluster_mode() && info.cluster().is_none() {
+        Err("is not in cluster mode".into())
     } else if info.bundled.as_ref().is_some_and(|b| b.stopping) {
         Err("is shutting down".into())
     } else if let Some(pause) = view.group.policy.instances.get(address) {

@@ -5,8 +5,8 @@
 //! can be executed is checked elsewhere.
 
 use super::Command;
-use super::DrillCommand;
 use super::failover_args::FailoverRequest;
+use super::{ClusterCommand, DrillCommand};
 use crate::model::Address;
 use crate::sentinel::fleet::membership::PeerCommand;
 use crate::sentinel::ledger::decision::WebhookRequest;
@@ -48,6 +48,10 @@ impl Command {
                 args.push("DRILL".into());
                 args.extend(command.words());
             }
+            Command::Cluster(command) => {
+                args.push("CLUSTER".into());
+                args.extend(command.words());
+            }
             Command::Peer(command) => {
                 args.push("PEER".into());
                 args.extend(command.words());
@@ -84,6 +88,7 @@ impl Command {
                 address: if *address == "-" { None } else { Some(address.parse().ok()?) },
             },
             ["DRILL", args @ ..] => Command::Drill(DrillCommand::parse(args)?),
+            ["CLUSTER", args @ ..] => Command::Cluster(ClusterCommand::parse(args)?),
             ["PEER", args @ ..] => Command::Peer(PeerCommand::parse(args)?),
             ["RESET", pattern] => Command::Reset { pattern: (*pattern).to_owned() },
             ["WEBHOOKS", args @ ..] => webhook(args)?,
@@ -110,6 +115,7 @@ impl Command {
                 options: options.chunks(2).map(|pair| (pair[0].to_owned(), pair[1].to_owned())).collect(),
             },
             ("DRILL", args) => Command::Drill(DrillCommand::from_client(args).ok()?),
+            ("CLUSTER", args) => Command::Cluster(ClusterCommand::without_dry_run(args)?),
             ("REMOVE", [name]) => Command::Remove { name: (*name).to_owned() },
             ("PEER", args) => Command::Peer(PeerCommand::parse(args)?),
             ("RESET", [pattern]) => Command::Reset { pattern: (*pattern).to_owned() },

@@ -79,6 +79,9 @@ impl Command {
                     return Ok(Vec::new());
                 }
                 let group = ledger.group(name).ok_or_else(unknown)?;
+                if let Some(error) = group.removal_error() {
+                    return Err(error);
+                }
                 if group.failing_over() {
                     return Err("INPROG Failover in progress; remove the group when it has ended".to_owned());
                 }
@@ -128,6 +131,7 @@ impl Command {
             }
             // The safety checks need more than the ledger: see `Sentinel::drill_decisions`.
             Command::Drill(_) => Err("ERR drills are decided by the leader".to_owned()),
+            Command::Cluster(_) => Err("ERR cluster commands are decided by the leader".to_owned()),
             Command::Peer(command) => command.decisions(ledger),
             Command::Reset { pattern } => Ok(ledger
                 .groups

@@ -2,6 +2,7 @@
 //! leader. The reply is sent after the commit.
 
 mod args;
+mod cluster;
 mod decisions;
 mod drill;
 pub mod failover_args;
@@ -11,6 +12,7 @@ use crate::model::{Address, NodeId};
 use crate::sentinel::ledger::decision::WebhookRequest;
 use crate::sentinel::ledger::policy::PolicyCommand;
 pub(crate) use args::webhook;
+pub use cluster::{ClusterCommand, ClusterOperation};
 pub use drill::DrillCommand;
 use failover_args::FailoverRequest;
 
@@ -55,4 +57,5 @@ pub enum Command {
     Drill(DrillCommand),
     /// Adds, replaces or removes a sentinel.
     Peer(PeerCommand),
+    Cluster(ClusterCommand),
 }

@@ -136,6 +136,11 @@ impl Proposals {
         self.pending.insert(index, (term, reply_to));
     }
 
+    /// Whether a client waits for the entry at `index`.
+    pub(crate) fn is_pending(&self, index: u64) -> bool {
+        self.pending.contains_key(&index)
+    }
+
     /// Removes the recipient that waits for `index`, and returns it with the term of its proposal.
     pub(crate) fn take_pending(&mut self, index: u64) -> Option<(u64, ReplyTo)> {
         self.pending.remove(&index)

@@ -270,6 +270,7 @@ impl Group {
             | Decision::Policy(_)
             | Decision::Webhooks { .. }
             | Decision::Webhook { .. }
+            | Decision::Cluster(_)
             | Decision::Drill(_) => {}
         }
     }

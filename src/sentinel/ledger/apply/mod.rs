@@ -24,6 +24,9 @@ impl Ledger {
             EventWriter { at_ms: entry.at_ms, level, leader, last_id: &mut last_id, out: Vec::new() };
         for decision in &entry.decisions {
             self.apply_decision(index, decision, &mut writer);
+            if let Some(group) = decision.group() {
+                self.refresh_shard(group, &mut writer);
+            }
         }
         let events = writer.out;
         self.incidents.record(entry, &events, &self.events, &self.groups);
@@ -104,6 +107,8 @@ impl Ledger {
             }
             // Removing the group during a failover would leave its replicas frozen and without a master.
             Decision::Remove { group } if self.groups.get(group).is_some_and(Group::failing_over) => {}
+            // Its slots would have no owner.
+            Decision::Remove { group } if self.groups.get(group).and_then(Group::shard_of).is_some() => {}
             Decision::Remove { group } => {
                 if let Some(gone) = self.groups.remove(group) {
                     writer.master(EventKind::MonitorEnd, &gone, &gone.master, "");
@@ -174,6 +179,7 @@ impl Ledger {
                 }
             },
             Decision::Drill(decision) => self.apply_drill(decision, writer),
+            Decision::Cluster(decision) => self.apply_cluster(decision, writer),
             Decision::AddReplica { group, address } => {
                 if self.group_of(address).is_some() {
                     return;

@@ -19,7 +19,7 @@ use crate::model::{Address, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
 use crate::sentinel::ledger::Ancestor;
 use crate::sentinel::ledger::Managed;
 use crate::sentinel::ledger::MemberDecision;
-use crate::sentinel::ledger::{DrillDecision, Purpose};
+use crate::sentinel::ledger::{ClusterDecision, DrillDecision, Purpose};
 use crate::sentinel::ledger::{IDENTITY_LEVEL, ServerRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -337,6 +337,8 @@ pub enum Decision {
     Uncounted {
         group: String,
     },
+    /// Slot maps and slot moves.
+    Cluster(ClusterDecision),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,7 +11,8 @@ impl Decision {
             Decision::GroupId { .. }
             | Decision::Server { .. }
             | Decision::Branch { .. }
-            | Decision::Uncounted { .. } => IDENTITY_LEVEL,
+            | Decision::Uncounted { .. }
+            | Decision::Cluster(_) => IDENTITY_LEVEL,
             Decision::Member(MemberDecision::Admit { .. } | MemberDecision::Expire { .. }) => IDENTITY_LEVEL,
             Decision::Set { options, .. } | Decision::Own { options, .. } => {
                 options.iter().map(|(name, value)| required_level(name, value)).fold(BASE_LEVEL, u16::max)
@@ -34,6 +35,7 @@ impl Decision {
     pub fn group(&self) -> Option<&str> {
         match self {
             Decision::Policy(decision) => decision.group(),
+            Decision::Cluster(decision) => decision.group(),
             Decision::Lead { .. }
             | Decision::Sentinel { .. }
             | Decision::Silence { .. }

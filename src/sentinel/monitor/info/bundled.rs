@@ -2,6 +2,7 @@
 //! writes that it saved.
 
 use super::LISTED_MAX;
+use crate::model::cluster::ServerReport;
 use crate::model::info::Info;
 use crate::model::{Address, Epoch, GroupId, Offset, ReplId};
 use crate::stdx::time::Duration;
@@ -47,6 +48,8 @@ pub struct Bundled {
     pub(crate) can_release: bool,
     /// It is shutting down.
     pub(crate) stopping: bool,
+    /// Set in cluster mode.
+    pub(crate) cluster: Option<Box<ServerReport>>,
 }
 
 /// Divergent writes that a returning master saved before it resynced.
@@ -108,6 +111,7 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         }),
         last_history: info.get("vedette_last_history").and_then(ReplId::parse),
         diverged: info.get("vedette_diverged").and_then(diverged),
+        cluster: info.get("vedette_cluster").and_then(ServerReport::decode).map(Box::new),
         wrote: info.offset("vedette_wrote"),
     })
 }

@@ -6,6 +6,7 @@ mod parse;
 #[cfg(test)]
 mod tests;
 
+use crate::model::cluster::ServerReport;
 use crate::model::{Address, Offset, ReplId, RunId};
 use crate::sentinel::ledger::Group;
 use crate::stdx::time::{Duration, Instant};
@@ -52,6 +53,7 @@ pub struct InstanceInfo {
     pub replicas: Vec<ListedReplica>,
     /// Key count over all databases.
     pub keys: u64,
+    pub(crate) keys_outside_db0: u64,
     /// The server loses its replication ID when it restarts with its data: it uses an AOF or is older than
     /// Redis 7.
     pub forgets_history: bool,
@@ -85,6 +87,11 @@ impl InstanceInfo {
     /// The `# Vedette` section, if this is a bundled server that has accepted a command from any fleet.
     pub fn supervised(&self) -> Option<&Bundled> {
         self.bundled.as_ref().filter(|bundled| bundled.epoch > 0)
+    }
+
+    /// The report of a server in cluster mode.
+    pub(crate) fn cluster(&self) -> Option<&ServerReport> {
+        self.bundled.as_ref()?.cluster.as_deref()
     }
 
     pub fn node(&self) -> Option<&str> {

@@ -79,6 +79,7 @@ impl InstanceInfo {
             replicas: listed.into_iter().map(|(replica, _)| replica).collect(),
             replica_lags,
             keys,
+            keys_outside_db0: keys.saturating_sub(info.get("db0").and_then(key_count).unwrap_or(0)),
             forgets_history: info.get("aof_enabled") == Some("1")
                 || info.get("redis_version").is_some_and(is_before_redis_7),
             untouched: info.number("rdb_changes_since_last_save") == Some(0)
@@ -134,10 +135,13 @@ fn keys(info: &Info<'_>) -> u64 {
     let line = |(name, value): (&str, &str)| {
         let number =
             name.strip_prefix("db").filter(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()));
-        let keys = value.strip_prefix("keys=").filter(|_| number.is_some())?;
-        keys.split(',').next()?.parse::<u64>().ok()
+        number.and_then(|_| key_count(value))
     };
     info.fields().filter_map(line).fold(0, u64::saturating_add)
+}
+
+fn key_count(database: &str) -> Option<u64> {
+    database.strip_prefix("keys=")?.split(',').next()?.parse().ok()
 }
 
 /// Redis 7 reports the number of keys loaded from the RDB and the AOF size at startup. An AOF without an RDB

@@ -3,7 +3,8 @@
 //! Routine replies do not wake the group. It is checked only when a reply shows a change, or on every reply
 //! during a failover.
 
-use crate::model::Address;
+use crate::model::cluster::MapVersion;
+use crate::model::{Address, GroupId};
 use crate::resp::Reply;
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::hello::{on_hello_reply, on_numsub_reply};
@@ -32,6 +33,15 @@ impl Monitor {
         instance.answered_at = Some(now);
         instance.latency.record(now, now.since(asked.at));
         Some((instance.group.clone(), asked))
+    }
+
+    /// Updates a server's report after it has accepted a slot map, which saves an INFO. Replies arrive in order, so
+    /// an older report cannot overwrite this.
+    pub(crate) fn note_map_accepted(&mut self, address: &Address, id: &GroupId, version: MapVersion) {
+        let info = self.registry.get_mut(address).and_then(|instance| instance.facts.as_mut());
+        if let Some(report) = info.and_then(|info| info.bundled.as_mut()?.cluster.as_mut()) {
+            (report.cluster_id, report.version, report.confirmed) = (Some(id.clone()), version, true);
+        }
     }
 
     /// Records the reply to PING, INFO, a hello or PUBSUB NUMSUB. Returns whether the group must be checked at
@@ -161,6 +171,8 @@ fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply,
             || old.replicas != facts.replicas
             || old.history != facts.history
             || old.apply_error() != facts.apply_error()
+            || old.cluster().map(|report| &report.announced)
+                != facts.cluster().map(|report| &report.announced)
             || old.bundled.as_ref().map(|b| (b.epoch, b.role, b.set_version))
                 != facts.bundled.as_ref().map(|b| (b.epoch, b.role, b.set_version))
     });

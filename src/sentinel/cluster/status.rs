@@ -1,0 +1,171 @@
+//! Builds the status of clusters from the ledger and this sentinel's observations. It makes no decisions.
+
+use super::view::{ClusterView, has_map, is_foreign, projected};
+use super::warnings::{self, sentence, servers_where};
+use super::{Clusters, planner};
+use crate::config::clusters::ClusterConfig;
+use crate::model::cluster::status::{ClusterStatus, MoveState, MoveStatus, ShardStatus};
+use crate::model::cluster::{ExportPhase, ServerReport};
+use crate::sentinel::ledger::Group;
+use crate::sentinel::ledger::cluster::{Cluster, Move};
+
+impl Clusters {
+    /// Every cluster, and every configured cluster that could not be created yet. The latter has no shards, and a
+    /// warning gives the reason.
+    pub(crate) fn statuses(&self, view: ClusterView<'_>, configured: &[ClusterConfig]) -> Vec<ClusterStatus> {
+        let existing = view.ledger.clusters.values().map(|cluster| self.status(view, cluster, configured));
+        let waiting = super::awaiting_import(view.ledger, configured).map(|config| {
+            let error = self.commands(view, configured).create_configured(config).err();
+            let reason = error.as_deref().map_or("the leader has yet to commit it", without_code);
+            ClusterStatus {
+                name: config.name.clone(),
+                rebalance: config.rebalance,
+                move_rate: config.move_rate,
+                warnings: vec![format!(
+                    "The cluster in the configuration file is not created yet: {reason}."
+                )],
+                ..ClusterStatus::default()
+            }
+        });
+        existing.chain(waiting).collect()
+    }
+
+    fn status(
+        &self,
+        view: ClusterView<'_>,
+        cluster: &Cluster,
+        configured: &[ClusterConfig],
+    ) -> ClusterStatus {
+        let groups: Vec<&Group> = view.groups(cluster).collect();
+        let shards = shard_statuses(view, cluster, &groups);
+        let mut moves: Vec<MoveStatus> = cluster
+            .ended_moves
+            .iter()
+            .chain(&cluster.open_moves)
+            .map(|of| move_status(view, cluster, of))
+            .collect();
+        moves.sort_by_key(|status| status.id);
+        let mut reports =
+            groups.iter().flat_map(|group| group.instances()).filter_map(|address| view.report(address));
+        ClusterStatus {
+            name: cluster.name().to_owned(),
+            id: cluster.map.id.to_string(),
+            revision: cluster.map.version.revision,
+            serving: shards.iter().all(|shard| shard.serving || shard.slots.is_empty()),
+            converged: reports
+                .all(|report| has_map(report, cluster) && report.version == cluster.map.version),
+            rebalance: cluster.rebalance,
+            move_rate: cluster.move_rate,
+            unbalanced_slots: planner::unbalanced_slots(&projected(cluster, |_| true)),
+            shards,
+            moves,
+            next_move_id: cluster.next_move_id,
+            moves_committed: cluster.moves_committed,
+            moves_failed: cluster.moves_failed,
+            attempts_aborted: cluster.attempts_aborted,
+            warnings: self.warnings(view, cluster, &groups, configured),
+        }
+    }
+
+    fn warnings(
+        &self,
+        view: ClusterView<'_>,
+        cluster: &Cluster,
+        groups: &[&Group],
+        configured: &[ClusterConfig],
+    ) -> Vec<String> {
+        let mut all = warnings::about_shards(view, groups);
+        all.extend(sentence(
+            "Servers belong to another cluster and get no slot map",
+            servers_where(view, groups, |info| {
+                info.cluster().is_some_and(|report| is_foreign(report, cluster))
+            }),
+            "restart them with an empty directory",
+        ));
+        let refusals = (groups.iter().flat_map(|group| group.instances()))
+            .filter_map(|address| Some(format!("{address} ({})", self.distributor.refusal(address)?)));
+        all.extend(sentence("Servers refuse the slot map", refusals, "see their logs"));
+        if let Some(Err(error)) = self.server_maps.adoption(view.ledger, cluster) {
+            all.push(format!(
+                "The servers have a newer slot map that cannot be adopted: {}.",
+                without_code(&error)
+            ));
+        } else if cluster.unverified {
+            all.push(
+                "After the recovery, no slot map is sent until every server has answered or is down."
+                    .to_owned(),
+            );
+        }
+        let in_file = configured
+            .iter()
+            .filter(|config| config.name == cluster.name())
+            .flat_map(|config| &config.shards);
+        let is_shard = |name: &str| view.ledger.group(name).and_then(Group::shard_of) == Some(cluster.name());
+        all.extend(sentence(
+            "Shards in the configuration file are not in the cluster, because the file is imported only once",
+            in_file.filter(|name| !is_shard(name)),
+            "use SENTINEL CLUSTER ADD-SHARD, or delete them from the file",
+        ));
+        all
+    }
+}
+
+fn without_code(error: &str) -> &str {
+    error.split_once(' ').map_or(error, |(_, text)| text)
+}
+
+fn shard_statuses(view: ClusterView<'_>, cluster: &Cluster, groups: &[&Group]) -> Vec<ShardStatus> {
+    let shards = cluster.map.shards.iter().zip(&cluster.shards).zip(groups);
+    let statuses = shards.map(|((shard, state), group)| {
+        let names_master = |report: &ServerReport| {
+            has_map(report, cluster) && report.version.revision >= state.master_revision
+        };
+        let master = view.working_master(group).filter(|_| !group.lease_lost);
+        let info = view.info(&group.master);
+        ShardStatus {
+            name: shard.name.clone(),
+            slots: shard.slots.clone(),
+            weight: state.weight,
+            master: group.master.clone(),
+            replicas: group.replicas.iter().cloned().collect(),
+            serving: master
+                .is_some_and(|info| info.cluster().map_or(!group.requires_cluster_mode(), names_master)),
+            keys: info.map(|info| info.cluster().map_or(info.keys, |report| report.keys)),
+            data_bytes: view.report(&group.master).map(|report| report.data_bytes),
+            colocated: warnings::is_colocated(group),
+        }
+    });
+    statuses.collect()
+}
+
+fn move_status(view: ClusterView<'_>, cluster: &Cluster, of: &Move) -> MoveStatus {
+    let mut status = MoveStatus {
+        id: of.id,
+        slots: of.slots.clone(),
+        source: of.source.clone(),
+        target: of.target.clone(),
+        state: of.state,
+        attempts: of.attempts,
+        keys_sent: of.keys,
+        keys_total: of.keys,
+        bytes_sent: of.bytes,
+        reason: of.reason.clone(),
+        queued_ms: of.queued_ms,
+        ended_ms: of.ended_ms,
+    };
+    if let Some(attempt) = of.attempt.and_then(|number| cluster.attempt(number)) {
+        status.state = MoveState::Copying;
+        if let Some(export) = view.export(attempt) {
+            (status.keys_sent, status.keys_total) = (export.keys_sent, export.keys_total);
+            status.bytes_sent = export.bytes_sent;
+            if matches!(export.phase, ExportPhase::Streaming | ExportPhase::Frozen | ExportPhase::Sealed) {
+                status.state = MoveState::Handover;
+            }
+        }
+    } else if of.state.is_open() {
+        let busy = [&of.source, &of.target].into_iter().find(|shard| cluster.map.move_of(shard).is_some());
+        let waiting = busy.map(|shard| format!("waiting for another move of '{shard}'"));
+        status.reason = waiting.or_else(|| view.obstacle(cluster, of)).or(status.reason);
+    }
+    status
+}
