@@ -132,3 +132,102 @@ tests:
             exp_annotations:
               summary: "the receiver of the webhook old answered 410 Gone"
               description: "`vedette webhooks enable old` resumes delivery."
+
+  # A shard without slots may be down, and a sentinel without quorum is ignored.
+  - interval: 1m
+    input_series:
+      - series: 'vedette_fresh{instance="s1",job="vedette"}'
+        values: "1x20"
+      - series: 'vedette_fresh{instance="s2",job="vedette"}'
+        values: "0x20"
+      - series: 'vedette_shard_serving{cluster="shop",group="a",instance="s1",job="vedette"}'
+        values: "1 0 0 1"
+      - series: 'vedette_shard_serving{cluster="shop",group="a",instance="s2",job="vedette"}'
+        values: "1x3"
+      - series: 'vedette_shard_slots{cluster="shop",group="a",instance="s1",job="vedette"}'
+        values: "16384x3"
+      - series: 'vedette_shard_serving{cluster="shop",group="empty",instance="s1",job="vedette"}'
+        values: "0x3"
+      - series: 'vedette_shard_slots{cluster="shop",group="empty",instance="s1",job="vedette"}'
+        values: "0x3"
+      - series: 'vedette_shard_colocated{cluster="shop",group="a",instance="s1",job="vedette"}'
+        values: "1x20"
+      - series: 'vedette_cluster_converged{cluster="shop",instance="s1",job="vedette"}'
+        values: "1 0 1 0x10"
+    alert_rule_test:
+      - { alertname: VedetteShardNotServing, eval_time: 1m, exp_alerts: [] }
+      - alertname: VedetteShardNotServing
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { cluster: shop, group: a, severity: critical }
+            exp_annotations:
+              summary: "cluster shop: the slots of a are not served"
+              description: "Run `vedette cluster status` and `vedette status`."
+      - { alertname: VedetteShardNotServing, eval_time: 3m, exp_alerts: [] }
+      - { alertname: VedetteSlotMapNotConverged, eval_time: 7m, exp_alerts: [] }
+      - alertname: VedetteSlotMapNotConverged
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { cluster: shop, severity: warning }
+            exp_annotations:
+              summary: "cluster shop: some servers have had an outdated slot map for 5 minutes"
+      - alertname: VedetteShardColocated
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { cluster: shop, group: a, severity: warning }
+            exp_annotations:
+              summary: "cluster shop: all servers of a share one host or zone"
+
+  # A long copy and a series of short moves both count as progress. A running rebalance is not reported as unbalanced.
+  - interval: 1m
+    input_series:
+      - series: 'vedette_fresh{instance="s1",job="vedette"}'
+        values: "1x70"
+      - series: 'vedette_cluster_open_moves{cluster="copying",instance="s1",job="vedette"}'
+        values: "1x70"
+      - series: 'vedette_cluster_open_moves{cluster="committing",instance="s1",job="vedette"}'
+        values: "1x70"
+      - series: 'vedette_cluster_open_moves{cluster="stalled",instance="s1",job="vedette"}'
+        values: "1x70"
+      - series: 'vedette_move_sent_keys{cluster="copying",source="a",target="b",instance="s1",job="vedette"}'
+        values: "0+1000x70"
+      - series: 'vedette_move_sent_keys{cluster="stalled",source="a",target="b",instance="s1",job="vedette"}'
+        values: "500x70"
+      - series: 'vedette_cluster_moves_committed_total{cluster="committing",instance="s1",job="vedette"}'
+        values: "0+1x70"
+      - series: 'vedette_cluster_moves_failed_total{cluster="shop",instance="s1",job="vedette"}'
+        values: "0 0 1x70"
+      - series: 'vedette_cluster_attempts_aborted_total{cluster="shop",instance="s1",job="vedette"}'
+        values: "0+1x10 10x60"
+      - series: 'vedette_cluster_unbalanced_slots{cluster="shop",instance="s1",job="vedette"}'
+        values: "4096x70"
+      - series: 'vedette_cluster_unbalanced_slots{cluster="copying",instance="s1",job="vedette"}'
+        values: "4096x70"
+    alert_rule_test:
+      - alertname: VedetteSlotMovesStalled
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { cluster: stalled, severity: warning }
+            exp_annotations:
+              summary: "cluster stalled: slot moves are open but make no progress"
+      - alertname: VedetteSlotMoveFailed
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { cluster: shop, severity: warning }
+            exp_annotations:
+              summary: "cluster shop: a slot move failed and is not retried"
+              description: "The source still serves the slots. `vedette cluster status` shows the reason."
+      - { alertname: VedetteSlotMoveFailed, eval_time: 40m, exp_alerts: [] }
+      - { alertname: VedetteSlotMoveRetrying, eval_time: 2m, exp_alerts: [] }
+      - alertname: VedetteSlotMoveRetrying
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { cluster: shop, severity: warning }
+            exp_annotations:
+              summary: "cluster shop: five or more attempts to move slots were aborted within 15 minutes"
+      - alertname: VedetteClusterUnbalanced
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: { cluster: shop, severity: info }
+            exp_annotations:
+              summary: "cluster shop: a rebalance would move 4096 slots"

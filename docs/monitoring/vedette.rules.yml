@@ -132,3 +132,56 @@ groups:
         annotations:
           summary: "the receiver of the webhook {{ $labels.webhook }} answered 410 Gone"
           description: "`vedette webhooks enable {{ $labels.webhook }}` resumes delivery."
+
+  - name: vedette.clusters
+    rules:
+      - alert: VedetteShardNotServing
+        expr: >-
+          max by (cluster, group) (vedette_shard_serving and on (instance, job) vedette_fresh == 1) == 0
+          and max by (cluster, group) (vedette_shard_slots) > 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "cluster {{ $labels.cluster }}: the slots of {{ $labels.group }} are not served"
+          description: "Run `vedette cluster status` and `vedette status`."
+      - alert: VedetteSlotMapNotConverged
+        expr: max by (cluster) (vedette_cluster_converged and on (instance, job) vedette_fresh == 1) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "cluster {{ $labels.cluster }}: some servers have had an outdated slot map for 5 minutes"
+      - alert: VedetteSlotMoveFailed
+        expr: max by (cluster) (increase(vedette_cluster_moves_failed_total[30m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "cluster {{ $labels.cluster }}: a slot move failed and is not retried"
+          description: "The source still serves the slots. `vedette cluster status` shows the reason."
+      - alert: VedetteSlotMovesStalled
+        expr: >-
+          max by (cluster) (vedette_cluster_open_moves and on (instance, job) vedette_fresh == 1) > 0
+          unless on (cluster) increase(vedette_cluster_moves_committed_total[5m]) > 0
+          unless on (cluster) changes(vedette_move_sent_keys[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "cluster {{ $labels.cluster }}: slot moves are open but make no progress"
+      - alert: VedetteSlotMoveRetrying
+        expr: max by (cluster) (increase(vedette_cluster_attempts_aborted_total[15m])) > 4.5
+        labels: { severity: warning }
+        annotations:
+          summary: "cluster {{ $labels.cluster }}: five or more attempts to move slots were aborted within 15 minutes"
+      # 5% of the slots, so that a small manual move does not raise the alert.
+      - alert: VedetteClusterUnbalanced
+        expr: >-
+          max by (cluster) (vedette_cluster_unbalanced_slots and on (instance, job) vedette_fresh == 1) > 819
+          unless on (cluster) vedette_cluster_open_moves > 0
+        for: 1h
+        labels: { severity: info }
+        annotations:
+          summary: "cluster {{ $labels.cluster }}: a rebalance would move {{ $value }} slots"
+      - alert: VedetteShardColocated
+        expr: max by (cluster, group) (vedette_shard_colocated and on (instance, job) vedette_fresh == 1) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "cluster {{ $labels.cluster }}: all servers of {{ $labels.group }} share one host or zone"

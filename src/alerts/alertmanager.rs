@@ -90,15 +90,14 @@ fn alert(id: &ProblemId, state: State, event: &Event, cluster: &str, now: Wall) 
             (since_ms.map(|since| since.min(ends)), ends)
         }
     };
-    let mut alert =
-        json!({ "labels": labels(id, cluster), "annotations": annotations, "endsAt": rfc3339(Wall(ends)) });
+    let mut alert = json!({ "labels": labels(id, event, cluster), "annotations": annotations, "endsAt": rfc3339(Wall(ends)) });
     if let Some(starts) = starts {
         alert["startsAt"] = rfc3339(Wall(starts)).into();
     }
     alert
 }
 
-fn labels(id: &ProblemId, cluster: &str) -> Map<String, Value> {
+fn labels(id: &ProblemId, event: &Event, cluster: &str) -> Map<String, Value> {
     let mut labels = Map::new();
     let mut label = |name: &str, value: &str| {
         // Alertmanager treats an empty label as absent.
@@ -110,7 +109,11 @@ fn labels(id: &ProblemId, cluster: &str) -> Map<String, Value> {
     label("cluster", cluster);
     label("source", "vedette");
     let severity = if render::is_bad(id.kind) { "critical" } else { "info" };
-    label("severity", if id.is_optional_command() { "warning" } else { severity });
+    let is_minor = id.is_optional_command() || id.kind == EventKind::MoveFailed;
+    label("severity", if is_minor { "warning" } else { severity });
+    // Without these, Alertmanager would merge events of different clusters or moves. `cluster` is the fleet's ID.
+    label("cluster_name", event.detail("cluster").unwrap_or_default());
+    label("move", event.detail("move").unwrap_or_default());
     label("group", if matches!(id.scope, Scope::Sentinel(_)) { "" } else { &id.group });
     label("instance", &id.server().map(ToString::to_string).unwrap_or_default());
     match &id.scope {

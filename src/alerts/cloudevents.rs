@@ -27,6 +27,8 @@ pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
             None => event.group.clone(),
         }
         .into();
+    } else if let Some(cluster) = event.detail("cluster") {
+        envelope["subject"] = cluster.into();
     }
     Ok(envelope.to_string().into_bytes())
 }

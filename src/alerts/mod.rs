@@ -140,4 +140,6 @@ fn unsigned_request(target: &Target, body: Vec<u8>) -> HttpRequest {
 }
 
 #[cfg(test)]
+mod cluster_tests;
+#[cfg(test)]
 mod tests;

@@ -12,6 +12,8 @@ use serde_json::{Map, Value, json};
 const SEE_PAYLOAD_MARKER: &str = "; the text says";
 /// Details shown by a chat message; the generic body has all.
 const DETAILS_SHOWN: usize = 12;
+/// A long list of slot ranges must not push the reason out of a headline.
+const HEADLINE_SLOTS_MAX: usize = 24;
 
 /// Selects a message's colour and severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +47,9 @@ pub(super) fn headline(event: &Event) -> String {
         return format!("sentinel {id}{place} {what}");
     }
     let mut text = String::new();
-    if !event.group.is_empty() {
+    if let Some(cluster) = event.detail("cluster") {
+        text.push_str(&format!("cluster {cluster}: "));
+    } else if !event.group.is_empty() {
         text.push_str(&event.group);
         text.push_str(": ");
     }
@@ -68,8 +72,9 @@ pub(super) fn headline(event: &Event) -> String {
             text.push_str(&format!(" ({name})"));
         }
         _ => {
-            if let Some(instance) = &event.instance {
-                text.push_str(&format!(" ({instance})"));
+            let subject = cluster_subject(event).or_else(|| event.instance.as_ref().map(ToString::to_string));
+            if let Some(subject) = subject {
+                text.push_str(&format!(" ({subject})"));
             }
         }
     }
@@ -77,6 +82,17 @@ pub(super) fn headline(event: &Event) -> String {
         text.push_str(&format!(": {reason}"));
     }
     text
+}
+
+/// The move or the shard that a cluster event concerns.
+fn cluster_subject(event: &Event) -> Option<String> {
+    event.detail("cluster")?;
+    match (event.detail("slots"), event.detail("source"), event.detail("target")) {
+        (Some(slots), Some(source), Some(target)) => {
+            Some(format!("{}, {source} -> {target}", fit(slots, HEADLINE_SLOTS_MAX, plain)))
+        }
+        _ => (!event.group.is_empty()).then(|| event.group.clone()),
+    }
 }
 
 /// The event's fields as name and value pairs.
@@ -120,6 +136,8 @@ pub(super) fn vendor_severity(event: &Event) -> &'static str {
     match (tone(event), event.kind.row().severity) {
         (Tone::Bad, Severity::Warning) => match event.kind {
             EventKind::SDown | EventKind::WebhookDropped | EventKind::WebhookDisabled => "warning",
+            // The source keeps serving the slots.
+            EventKind::MoveFailed => "warning",
             kind if ProblemId::new(kind, event).is_optional_command() => "warning",
             _ => "critical",
         },

@@ -21,4 +21,6 @@ pub fn aged(status: &Status, age_ms: u64) -> Option<Status> {
 #[cfg(test)]
 pub(crate) mod sample;
 #[cfg(test)]
+pub(crate) mod sample_clusters;
+#[cfg(test)]
 mod sample_incidents;

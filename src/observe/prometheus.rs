@@ -8,6 +8,8 @@ use prometheus::proto::MetricFamily;
 use prometheus::{CounterVec, GaugeVec, Opts, Registry, TextEncoder};
 use std::collections::BTreeMap;
 
+#[path = "prometheus_clusters.rs"]
+mod cluster;
 #[path = "prometheus_more.rs"]
 mod more;
 
@@ -50,6 +52,9 @@ pub fn text(
     more::probes(&metrics, status)?;
     more::failovers(&metrics, status)?;
     more::webhooks(&metrics, status)?;
+    cluster::clusters(&metrics, status)?;
+    cluster::shards(&metrics, status)?;
+    cluster::running_moves(&metrics, status)?;
     let mut families = metrics.registry.gather();
     families.extend_from_slice(process);
     TextEncoder::new().encode_to_string(&families)

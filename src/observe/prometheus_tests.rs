@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::model::policy::PauseStatus;
-use crate::observe::sample;
+use crate::observe::{sample, sample_clusters};
 use std::collections::{BTreeMap, BTreeSet};
 
 fn scrape(status: &Status) -> String {
@@ -111,4 +111,39 @@ fn label_values_are_escaped() {
 #[test]
 fn empty_snapshot_still_renders_metrics() {
     assert!(samples(&scrape(&Status::default())).contains_key("vedette_fresh"));
+}
+
+#[test]
+fn cluster_metrics_match_the_snapshot() {
+    let samples = samples(&scrape(&sample_clusters::rebalancing()));
+    let running = r#"{cluster="shop",source="shop-2",target="shop-4"}"#;
+    for (series, value) in [
+        (r#"vedette_cluster_serving{cluster="shop"}"#.to_owned(), 1.0),
+        (r#"vedette_cluster_open_moves{cluster="shop"}"#.to_owned(), 2.0),
+        (r#"vedette_cluster_moving_slots{cluster="shop"}"#.to_owned(), 2731.0),
+        (r#"vedette_cluster_moves_failed_total{cluster="shop"}"#.to_owned(), 1.0),
+        (r#"vedette_shard_slots{cluster="shop",group="shop-1"}"#.to_owned(), 4096.0),
+        (r#"vedette_shard_keys{cluster="shop",group="shop-1"}"#.to_owned(), 286_720.0),
+        (r#"vedette_shard_colocated{cluster="shop",group="shop-4"}"#.to_owned(), 1.0),
+        (format!("vedette_move_sent_keys{running}"), 59_300.0),
+        (format!("vedette_move_keys{running}"), 95_620.0),
+    ] {
+        assert_eq!(samples.get(&series), Some(&value), "{series}");
+    }
+    let moves = samples.keys().filter(|series| series.starts_with("vedette_move_slots"));
+    assert_eq!(moves.count(), 1, "queued and ended moves have no series");
+}
+
+#[test]
+fn cluster_metrics_in_the_alert_rules_exist_only_with_a_cluster() {
+    let rules = include_str!("../../docs/monitoring/vedette.rules.yml");
+    let prefixes = ["vedette_cluster_", "vedette_shard_", "vedette_move_"];
+    let words = rules.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    let names: Vec<_> = words.filter(|word| prefixes.iter().any(|prefix| word.starts_with(prefix))).collect();
+    assert!(!names.is_empty());
+    let (with, without) = (scrape(&sample_clusters::rebalancing()), scrape(&sample::healthy()));
+    for name in names {
+        assert!(with.contains(&format!("\n{name}{{")), "{name}");
+    }
+    assert!(!prefixes.iter().any(|prefix| without.contains(prefix)));
 }

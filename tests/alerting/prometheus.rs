@@ -96,7 +96,10 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
     let rules = std::fs::read_to_string(rules).unwrap();
     let rules = rules.lines().filter(|line| !line.trim_start().starts_with('#'));
     let rules: String = rules.collect::<Vec<_>>().join("\n");
-    let names: BTreeSet<&str> = used.iter().flat_map(|expr| metrics(expr)).chain(metrics(&rules)).collect();
+    let mut names: BTreeSet<&str> =
+        used.iter().flat_map(|expr| metrics(expr)).chain(metrics(&rules)).collect();
+    // This fleet has no cluster. A unit test checks the names of the cluster metrics.
+    names.retain(|name| !matches!(name.split('_').nth(1), Some("cluster" | "shard" | "move")));
     // Some metrics come only from the leader, and there may briefly be no leader.
     let missing = || -> Vec<&str> {
         let all: String =

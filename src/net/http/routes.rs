@@ -65,6 +65,8 @@ pub(super) fn router(
         .route("/", with_method_fallbacks(get(page)))
         .route("/status.json", with_method_fallbacks(get(status)))
         .route("/api/v1/status", with_method_fallbacks(get(status)))
+        .route("/api/v1/clusters", with_method_fallbacks(get(clusters)))
+        .route("/api/v1/clusters/{name}", with_method_fallbacks(get(cluster)))
         .route("/api/incidents", with_method_fallbacks(get(incidents)))
         .route("/api/incidents/{id}", with_method_fallbacks(get(incident)))
         .route("/metrics", with_method_fallbacks(get(metrics)))
@@ -104,6 +106,18 @@ fn rendered(what: &str, result: Result<impl IntoResponse, String>) -> Response {
         Ok(document) => document.into_response(),
         Err(error) => answer(Answer::new(500, format!("The {what} cannot be rendered: {error}."))),
     }
+}
+
+async fn clusters(State(shared): State<Shared>) -> Response {
+    rendered("clusters", shared.snapshots.render_with(|status| Json(&status.clusters).into_response()).await)
+}
+
+async fn cluster(State(shared): State<Shared>, Path(name): Path<String>) -> Response {
+    let find = move |status: &Status| match status.clusters.iter().find(|cluster| cluster.name == name) {
+        Some(cluster) => Json(cluster).into_response(),
+        None => answer(Answer::new(404, "No cluster has this name; /api/v1/clusters lists them.")),
+    };
+    rendered("cluster", shared.snapshots.render_with(find).await)
 }
 
 /// Lists all incidents, newest first, or those of one group.
@@ -179,7 +193,7 @@ async fn wrong_method(method: Method) -> Response {
 async fn not_found() -> Response {
     answer(Answer::new(
         404,
-        "There is nothing here. There are /, /status.json, /metrics, /healthz, /readyz, /api/incidents, /api/v1/groups/NAME/ACTION, /master/NAME, /replica/NAME and /events.",
+        "There is nothing here. There are /, /status.json, /metrics, /healthz, /readyz, /api/incidents, /api/v1/clusters, /api/v1/groups/NAME/ACTION, /master/NAME, /replica/NAME and /events.",
     ))
 }
 

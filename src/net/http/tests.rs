@@ -1,7 +1,7 @@
 //! Tests of the real HTTP server over loopback, and a sample fleet for manual inspection.
 
 use super::*;
-use crate::observe::sample;
+use crate::observe::{sample, sample_clusters};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "manual check: serves the sample fleet until stopped and prints the URL"]
@@ -14,8 +14,13 @@ async fn serve_the_sample() {
         loop {
             tokio::time::sleep(Duration::from_millis(250)).await;
             round += 1;
-            let mut status =
-                if (round / 40).is_multiple_of(2) { sample::healthy() } else { sample::failing_over() };
+            let mut status = match round / 40 % 5 {
+                0 => sample::healthy(),
+                1 => sample::failing_over(),
+                2 => sample_clusters::rebalancing(),
+                3 => sample_clusters::hundred_shards(164),
+                _ => sample_clusters::hundred_shards(1),
+            };
             status.groups[0].master.offset = Some(48_213_377 + round * 1031);
             sender.send_replace(Arc::new(status));
         }
@@ -79,12 +84,24 @@ impl Served {
 }
 
 #[tokio::test]
+async fn clusters_are_served_as_json() {
+    let served = served().await;
+    let status = Arc::new(sample_clusters::rebalancing());
+    served.status.send_replace(status.clone());
+    let cluster = serde_json::to_string(&status.clusters[0]).unwrap();
+    assert!(served.ask("GET /api/v1/clusters").await.1.ends_with(&format!("[{cluster}]")));
+    assert!(served.ask("GET /api/v1/clusters/shop").await.1.ends_with(&cluster));
+}
+
+#[tokio::test]
 async fn every_route_responds_with_security_headers() {
     let served = served().await;
     for (request, code, text) in [
         ("GET /", 200, "<h1>The fleet is healthy</h1>"),
         ("GET /status.json", 200, "\"cluster_id\":\"c-5b1d42e7\""),
         ("GET /api/v1/status", 200, "\"raft_term\":12"),
+        ("GET /api/v1/clusters", 200, "[]"),
+        ("GET /api/v1/clusters/shop", 404, "No cluster has this name"),
         ("GET /api/incidents", 200, "\"id\":\"mymaster-1917\""),
         ("GET /api/incidents?group=nobody", 404, "No group with this name"),
         ("GET /api/incidents?group=sessions", 200, "[]"),

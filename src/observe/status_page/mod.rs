@@ -3,12 +3,14 @@
 //! patched.
 
 mod actions;
+mod cluster;
 mod drills;
 mod fleet;
 mod group;
 mod incidents;
 mod instance;
 mod policy;
+mod slot_bar;
 mod topology;
 
 pub use actions::Viewer;
@@ -76,7 +78,7 @@ pub fn tree(status: &Status) -> Element {
     });
     let drawn = drawn.into_iter().map(|(_, (key, group))| group::card(group, status, key));
     let mut page = el("div", "page").attr("id", "page").child(header(status)).child(verdict(status));
-    page = page.children(policy::fleet(status));
+    page = page.children(policy::fleet(status)).children(cluster::cards(status));
     if status.groups.is_empty() {
         let hint =
             "No group is monitored yet. Add one under masters: in sentinel.yaml, or send SENTINEL MONITOR.";
@@ -122,6 +124,8 @@ fn verdict(status: &Status) -> Element {
         status.groups.iter().filter(|group| !group::is_healthy(group) && !group::lacks_a_replica(group));
     let unhealthy: Vec<&str> = unhealthy.map(|group| group.name.as_str()).collect();
     let total = status.groups.len();
+    let failing_clusters = status.clusters.iter().filter(|cluster| !cluster.serving);
+    let failing_clusters: Vec<&str> = failing_clusters.map(|cluster| cluster.name.as_str()).collect();
     let (class, title, text) = if status.removed {
         let text = "This page shows the last state it received. Stop it and use another sentinel.".to_owned();
         ("bad", "This sentinel was removed from the fleet".to_owned(), text)
@@ -138,6 +142,11 @@ fn verdict(status: &Status) -> Element {
             "No groups to monitor".to_owned(),
             "The sentinels have a quorum; no group is configured.".to_owned(),
         )
+    } else if unhealthy.is_empty() && !failing_clusters.is_empty() {
+        let (failing, all) = (failing_clusters.len(), status.clusters.len());
+        let verb = if failing == 1 { "is" } else { "are" };
+        let title = format!("{failing} of {all} cluster{} {verb} not serving all slots", plural(all));
+        ("bad", title, failing_clusters.join(", "))
     } else if unhealthy.is_empty() {
         let replicas: usize = status.groups.iter().map(|group| group.replicas.len()).sum();
         let monitored = || {
@@ -186,7 +195,7 @@ fn footer(status: &Status) -> Element {
     let up = ago(status.uptime_ms);
     el("footer", "dim")
         .child(el("span", "").text(format!("Vedette {}", status.version)))
-        .child(el("span", "").text(format!("cluster {}", status.cluster_id)))
+        .child(el("span", "").text(format!("fleet {}", status.cluster_id)))
         .child(el("span", "").text(format!("term {}, index {}", status.raft_term, status.raft_applied)))
         .child(el("span", "").text(format!("up for {up}")))
         .child(el("span", "").text("times are UTC"))
@@ -241,5 +250,7 @@ fn bytes(count: u64) -> String {
     }
 }
 
+#[cfg(test)]
+mod cluster_tests;
 #[cfg(test)]
 mod tests;

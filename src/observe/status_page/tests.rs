@@ -30,6 +30,17 @@ fn untrusted_names_never_become_markup() {
         event.group = HOSTILE.into();
         event.payload = HOSTILE.into();
     }
+    status.clusters = crate::observe::sample_clusters::rebalancing().clusters;
+    let cluster = &mut status.clusters[0];
+    cluster.name = HOSTILE.into();
+    cluster.warnings[0] = HOSTILE.into();
+    cluster.shards[0].name = HOSTILE.into();
+    cluster.shards[0].master.host = HOSTILE.into();
+    for slot_move in &mut cluster.moves {
+        slot_move.source = HOSTILE.into();
+        slot_move.target = HOSTILE.into();
+        slot_move.reason = Some(HOSTILE.into());
+    }
     status.webhooks[0].name = HOSTILE.into();
     status.webhooks[0].last_error = Some(HOSTILE.into());
     let page = html(&status, &Viewer::default());
