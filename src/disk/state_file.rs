@@ -6,6 +6,7 @@
 
 use super::atomic_file;
 use super::claim::Claim;
+use super::map_file::MapFile;
 use super::role_file::RoleFile;
 use crate::model::{Address, GroupId};
 use crate::server::supervised::{Record, record};
@@ -47,12 +48,18 @@ impl StateFile {
         if !file.path.exists()
             && let Some(moved) = file.find_under_another_port(dir)
         {
+            // The map moves first, so that the next start completes an interrupted move.
+            file.map_file().take_over(&MapFile::beside(&moved))?;
             std::fs::rename(&moved, &file.path)
                 .map_err(|error| format!("{} cannot be renamed: {error}", moved.display()))?;
         }
         let Some(stored) = read(&file.path)? else { return Ok((file, None)) };
         file.group_id = stored.group_id;
         Ok((file, Some(stored.record)))
+    }
+
+    pub(crate) fn map_file(&self) -> MapFile {
+        MapFile::beside(&self.path)
     }
 
     pub(crate) fn group_id(&self) -> Option<&GroupId> {

@@ -10,6 +10,7 @@ use super::shared::table::Run;
 use super::{Action, Server, ServerRow};
 use crate::commands::CommandError;
 use crate::model::Address;
+use crate::model::cluster::key_slot;
 use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer, encode};
 #[doc(hidden)]
@@ -241,6 +242,13 @@ impl Server {
         for (Sent { key, checksum: sum }, answer) in keys.iter().zip(outcome.answers) {
             match answer {
                 None if *copy => {}
+                // A deletion would not reach the slot's next owner.
+                None if self.config.cluster.enabled && !self.is_local_slot(key_slot(key)) => {
+                    error.get_or_insert(
+                        "ERR the slot is moving to another shard: the keys now exist on both servers"
+                            .to_owned(),
+                    );
+                }
                 // The pause may have ended early (CLIENT UNPAUSE, or a slow target). Keep a key that was
                 // modified since, because its new value exists only here.
                 None if is_master && !self.is_unchanged_since_dump(now, *db, key, sum) => {

@@ -176,6 +176,8 @@ pub enum Action {
     RoleConfigured(Option<Address>),
     /// Open, write to or close a connection to another server of the cluster.
     Link(cluster::link::LinkAction),
+    /// Write the encoded slot map to the map file in the background, or remove the file.
+    StoreMap(Option<Bytes>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -299,6 +301,9 @@ impl Server {
     pub(crate) fn end_of_turn(&mut self, now: Now) {
         if self.hub.takes_leave() {
             self.disconnect_clients(now);
+        }
+        if self.config.cluster.enabled {
+            self.end_cluster_turn(now);
         }
         self.hub.broadcast_changes();
         self.flush_log(now);

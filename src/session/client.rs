@@ -195,6 +195,9 @@ fn format_client_line(session: &Session, now: Instant, tracking: &str, redirect:
         flags.push('b');
     }
     flags.push_str(tracking);
+    if session.is_readonly {
+        flags.push('r');
+    }
     if session.unix.is_some() {
         flags.push('U');
     }

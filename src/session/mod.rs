@@ -126,6 +126,8 @@ pub struct Session {
     pub leaves: bool,
     /// The client read data while this server was a replica, and has written nothing since.
     pub reads_replica: bool,
+    /// READONLY is on: a cluster replica may serve this client's reads.
+    pub is_readonly: bool,
     /// A pseudo-session that runs a script's commands.
     pub in_script: bool,
     /// EXEC is rechecking the queued commands.
@@ -181,6 +183,7 @@ impl Session {
             close: false,
             leaves: false,
             reads_replica: false,
+            is_readonly: false,
             in_script: false,
             in_exec: false,
         }

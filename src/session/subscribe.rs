@@ -97,6 +97,27 @@ fn spublish(hub: &mut Hub, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Wr
     Ok(())
 }
 
+impl Hub {
+    /// Ends all subscriptions to the matching shard channels and sends `sunsubscribe` to their subscribers.
+    pub(crate) fn unsubscribe_shard_channels(&mut self, matches: impl Fn(&[u8]) -> bool) {
+        if !self.pubsub.shard_channels(None).any(&matches) {
+            return;
+        }
+        let bytes_max = self.settings.output_bytes_max(Class::PubSub);
+        for session in self.sessions.values_mut().filter_map(|session| session.as_deref_mut()) {
+            let channels: Vec<_> =
+                session.shard_channels.iter().filter(|name| matches(name)).cloned().collect();
+            for channel in channels {
+                self.pubsub.unsubscribe_shard(session, &channel);
+                let mut bytes = Vec::new();
+                let mut out = Writer::new(&mut bytes, session.protocol);
+                confirm(session, "sunsubscribe", Some(&channel), &mut out);
+                session.outbox.push(bytes.into(), bytes_max);
+            }
+        }
+    }
+}
+
 fn named_or_all(argv: &[&[u8]], all: &std::collections::BTreeSet<Box<[u8]>>) -> Vec<Box<[u8]>> {
     if argv.len() > 1 {
         argv[1..].iter().map(|&name| name.into()).collect()

@@ -3,7 +3,7 @@
 use super::ServerConfig;
 use super::aof::{Fsync, plain_name};
 use super::values::*;
-use super::{memory, notify, oom, shutdown, stock, tls, unix};
+use super::{cluster, memory, notify, oom, shutdown, stock, tls, unix};
 use crate::config::Secret;
 use crate::model::Address;
 use std::path::PathBuf;
@@ -73,18 +73,27 @@ const DATABASES_MAX: i64 = 65_536;
 /// Lengths inside collections are 32-bit.
 const STRING_BYTES_MAX: u64 = (4 << 30) - (1 << 20);
 
-pub const DIRECTIVES: &[Directive] =
-    &concat_tables::<
-        {
-            GENERAL.len()
-                + tls::ROWS.len()
-                + memory::ROWS.len()
-                + unix::ROWS.len()
-                + shutdown::ROWS.len()
-                + oom::ROWS.len()
-                + stock::ROWS.len()
-        },
-    >(&[GENERAL, tls::ROWS, memory::ROWS, unix::ROWS, shutdown::ROWS, oom::ROWS, stock::ROWS]);
+pub const DIRECTIVES: &[Directive] = &concat_tables::<
+    {
+        GENERAL.len()
+            + tls::ROWS.len()
+            + memory::ROWS.len()
+            + unix::ROWS.len()
+            + shutdown::ROWS.len()
+            + oom::ROWS.len()
+            + cluster::ROWS.len()
+            + stock::ROWS.len()
+    },
+>(&[
+    GENERAL,
+    tls::ROWS,
+    memory::ROWS,
+    unix::ROWS,
+    shutdown::ROWS,
+    oom::ROWS,
+    cluster::ROWS,
+    stock::ROWS,
+]);
 
 /// Concatenates directive tables at compile time.
 const fn concat_tables<const COUNT: usize>(lists: &[&[Directive]]) -> [Directive; COUNT] {

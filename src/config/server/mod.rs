@@ -2,6 +2,7 @@
 //! is one row of [`directives::DIRECTIVES`], the only table that file parsing, CONFIG GET and CONFIG SET use.
 
 pub mod aof;
+pub mod cluster;
 pub mod directives;
 pub mod latency;
 pub mod memory;
@@ -71,6 +72,7 @@ pub struct ServerConfig {
     pub rdb_checksum: bool,
     pub aof: AofConfig,
     pub sync: SyncConfig,
+    pub cluster: cluster::ClusterConfig,
     pub requirepass: Option<Secret>,
     /// File that supplies `requirepass`. It is read at startup and whenever it changes.
     pub requirepass_file: Option<PathBuf>,
@@ -156,6 +158,7 @@ impl Default for ServerConfig {
             rdb_checksum: true,
             aof: AofConfig::default(),
             sync: SyncConfig::default(),
+            cluster: cluster::ClusterConfig::default(),
             requirepass: None,
             requirepass_file: None,
             aclfile: None,

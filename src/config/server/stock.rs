@@ -113,14 +113,6 @@ fn port(args: &[String]) -> Result<String, String> {
     number(args, 0, 65_535).map(|value| value.to_string())
 }
 
-fn host_name(args: &[String]) -> Result<String, String> {
-    let name = args.join(" ");
-    match name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.')) {
-        true => Ok(name),
-        false => Err("Hostnames may only contain alphanumeric characters, hyphens or dots".into()),
-    }
-}
-
 macro_rules! pinned {
     ($name:literal) => {
         fixed!(start, $name, "", "CPU pinning is not supported; use systemd's CPUAffinity or taskset")
@@ -244,25 +236,15 @@ pub(super) const ROWS: &[Directive] = &[
     pinned!("bio_cpulist"),
     pinned!("aof_rewrite_cpulist"),
     pinned!("bgsave_cpulist"),
-    fixed!(start, "cluster-enabled", "no", "cluster mode is not supported"),
-    // Redis also ignores these without cluster mode.
+    // The sentinels detect failures and decide failovers, so there is no gossip to tune.
     kept!(start, "cluster-config-file", "nodes.conf", text),
     kept!(start, "cluster-port", "0", port),
     kept!(live, "cluster-node-timeout", "15000", |w| number(w, 0, i64::MAX).map(|v| v.to_string())),
-    kept!(live, "cluster-announce-bus-port", "0", port),
-    kept!(live, "cluster-announce-hostname", "", host_name),
-    kept!(live, "cluster-announce-ip", "", text),
-    kept!(live, "cluster-announce-port", "0", port),
-    kept!(live, "cluster-announce-tls-port", "0", port),
     kept!(live, "cluster-allow-pubsubshard-when-down", "yes", switch),
     kept!(live, "cluster-allow-reads-when-down", "no", switch),
     kept!(live, "cluster-allow-replica-migration", "yes", switch),
     kept!(live, "cluster-link-sendbuf-limit", "0", |w| size(w, 0, u64::MAX).map(|v| v.to_string())),
     kept!(live, "cluster-migration-barrier", "1", count),
-    kept!(live, "cluster-preferred-endpoint-type", "ip", |w| choice(
-        w,
-        &["ip", "hostname", "unknown-endpoint"]
-    )),
     renamed(kept!(live, "cluster-replica-no-failover", "no", switch), "cluster-slave-no-failover"),
     renamed(kept!(live, "cluster-replica-validity-factor", "10", count), "cluster-slave-validity-factor"),
     kept!(live, "cluster-require-full-coverage", "yes", switch),

@@ -2,6 +2,7 @@
 
 use super::cluster_links::LinkWorker;
 use super::engine::Engine;
+use super::map_writer::MapWriter;
 use super::snapshot_writer::SnapshotJob;
 use super::state_writer;
 use crate::daemon::process::clock;
@@ -31,6 +32,8 @@ pub(super) struct Workers {
     pub(super) cluster_links: LinkWorker,
     pub(super) snapshot_jobs: Sender<SnapshotJob>,
     pub(super) state: state_writer::StateWriter,
+    /// `None` outside cluster mode.
+    pub(super) map: Option<MapWriter>,
     pub(super) garbage: Sender<Vec<Garbage>>,
     /// Runs a function on every I/O thread.
     pub(super) on_io_threads: Box<dyn Fn(fn()) + Send>,
@@ -89,6 +92,11 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
                     workers.state.send_with_group_id(state_writer::StateWrite { ticket, record }, group_id);
             }
             Action::Release { ticket, master } => workers.state.release(ticket, master),
+            Action::StoreMap(map) => {
+                if let Some(writer) = &workers.map {
+                    writer.store(map);
+                }
+            }
             Action::RoleConfigured(replicaof) => workers.state.set_configured_role(replicaof),
             Action::ForgetReleasedRole => workers.state.forget_released_role(),
             Action::KeepDivergent { report, content } => {

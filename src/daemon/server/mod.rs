@@ -10,6 +10,7 @@ pub(crate) mod engine;
 pub(crate) mod file_locks;
 pub(crate) mod lazy_free;
 pub(crate) mod loading;
+mod map_writer;
 pub(crate) mod migration;
 pub mod passwords;
 pub(crate) mod ports;
@@ -42,7 +43,7 @@ use loading::{Loader, Loading};
 use parking_lot::MutexGuard;
 use ports::{Kind, Ports};
 use slog::{Logger, error, info, warn};
-use start::{build_server, open_state, start_workers};
+use start::{build_server, open_state, restore_map, start_workers};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tls::Credentials;
@@ -106,12 +107,15 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
     };
     let (mut state, saved_record) = open_state(&config)?;
     state.load_released_role(&mut config.replicaof).map_err(ServerError)?;
-    let (server, progress) = build_server(
+    let (mut server, progress) = build_server(
         &config,
         saved_record,
         state.group_id().cloned(),
         [port_of(&listeners), port_of(&tls_listeners)],
     )?;
+    if config.cluster.enabled {
+        restore_map(&mut server, &state.map_file(), &logger)?;
+    }
     let queue = server.log_queue();
     let engine = Arc::new(Engine::new(server, logger.clone()));
     engine.set_limits(&config);

@@ -5,12 +5,14 @@ use super::ServerError;
 use super::actions::Workers;
 use super::cluster_links::LinkWorker;
 use super::engine::Engine;
+use super::map_writer::MapWriter;
 use super::tls::Credentials;
 use super::{aof_start, lazy_free, migration, snapshot_writer, state_writer};
 use crate::config::server::ServerConfig;
 use crate::daemon::process::machine::{machine_bytes, place_of};
 use crate::daemon::process::{clock, memory_meter};
 use crate::daemon::secrets::acl_file;
+use crate::disk::map_file::{MapFile, MapFileError};
 use crate::disk::state_file::StateFile;
 use crate::model::GroupId;
 use crate::net::io_threads::IoThreads;
@@ -19,6 +21,7 @@ use crate::server::Server;
 use crate::server::memory::evict::Meter;
 use crate::server::persistence::loading::Progress;
 use crate::server::supervised::Record;
+use slog::{Logger, warn};
 use std::sync::Arc;
 
 /// Creates the server with its clocks, memory meter, users and the role persisted by an earlier run.
@@ -69,6 +72,21 @@ pub(super) fn open_state(config: &ServerConfig) -> Result<(StateFile, Option<Rec
     StateFile::open(&config.dir, port, data).map_err(ServerError)
 }
 
+/// Gives the server the slot map of its last run.
+pub(super) fn restore_map(server: &mut Server, file: &MapFile, logger: &Logger) -> Result<(), ServerError> {
+    match file.read() {
+        Ok(None) => {}
+        Ok(Some(map)) if server.is_supervised() => server.restore_map(clock::now(), map),
+        // The state file was removed, so the server has left its group and with it the cluster.
+        Ok(Some(_)) => file.store(None).unwrap_or_else(|why| warn!(logger, "{why}")),
+        Err(MapFileError::Damaged(why)) => {
+            warn!(logger, "{why}; ignoring it, the sentinels send the map again")
+        }
+        Err(MapFileError::Newer(why)) => return Err(ServerError(why)),
+    }
+    Ok(())
+}
+
 /// Starts the worker threads that execute the engine's actions.
 pub(super) fn start_workers(
     config: &ServerConfig,
@@ -86,6 +104,8 @@ pub(super) fn start_workers(
         snapshot_writer::start(snapshot_path, base_path, move |input| engine.send_input(input))
             .map_err(cannot_start("snapshot"))?
     };
+    let map = config.cluster.enabled.then(|| MapWriter::start(state.map_file(), engine.logger.clone()));
+    let map = map.transpose().map_err(cannot_start("slot map"))?;
     let state = {
         let engine = engine.clone();
         state_writer::StateWriter::start(state, move |input| engine.send_input(input))
@@ -109,6 +129,7 @@ pub(super) fn start_workers(
         cluster_links: LinkWorker::new(engine.clone(), credentials.clone()),
         snapshot_jobs: orders,
         state,
+        map,
         garbage,
         on_io_threads: Box::new(threads.everywhere()),
         aclfile: config.aclfile.as_ref().map(|path| config.dir.join(path)),

@@ -73,7 +73,7 @@ fn server(server: &Server, now: Now, out: &mut InfoWriter) {
         .field("redis_git_dirty", 0)
         .field("redis_build_id", "0")
         .field("vedette_version", env!("CARGO_PKG_VERSION"))
-        .field("redis_mode", "standalone")
+        .field("redis_mode", server.hub.settings.mode)
         .field("os", &server.admin.place.os)
         .field("arch_bits", usize::BITS)
         .field("monotonic_clock", server.admin.place.monotonic_clock)
@@ -116,11 +116,12 @@ fn clients(server: &Server, _: Now, out: &mut InfoWriter) {
     let count = |class| server.hub.others().filter(|session| session.class == class).count();
     // Clients blocked on keys, in WAIT, or in WAITAOF.
     let blocked = server.blocking.len() + server.replication.waits.len() + server.aof.waits.count();
+    let held = server.hub.paused() + server.replication.write_hold.count() + server.cluster.holds.count();
     out.section("Clients")
         .field("connected_clients", server.hub.len() - count(Class::Replica))
         .field("cluster_connections", 0)
         .field("maxclients", server.config.clients_max)
-        .field("blocked_clients", blocked + server.hub.paused() + server.replication.write_hold.count())
+        .field("blocked_clients", blocked + held)
         .field("pubsub_clients", count(Class::PubSub))
         .field("tracking_clients", server.hub.tracking.clients())
         .field("clients_in_timeout_table", server.blocking.with_timeout())
@@ -219,6 +220,9 @@ fn stats(server: &Server, now: Now, out: &mut InfoWriter) {
 
 fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
     server.replication.info(now, out);
+    if server.config.cluster.enabled {
+        out.field("vedette_cluster", server.cluster_report().encode());
+    }
 }
 
 fn cpu(server: &Server, _: Now, out: &mut InfoWriter) {
@@ -237,8 +241,8 @@ fn modules(_: &Server, _: Now, out: &mut InfoWriter) {
     out.section("Modules");
 }
 
-fn cluster(_: &Server, _: Now, out: &mut InfoWriter) {
-    out.section("Cluster").field("cluster_enabled", 0);
+fn cluster(server: &Server, _: Now, out: &mut InfoWriter) {
+    out.section("Cluster").field("cluster_enabled", u8::from(server.config.cluster.enabled));
 }
 
 fn errorstats(server: &Server, _: Now, out: &mut InfoWriter) {

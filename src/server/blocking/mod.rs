@@ -4,6 +4,7 @@
 //! modified, its blocked clients are retried in arrival order against that key alone, so a client is served
 //! from the key that was written first. Inside EXEC these commands never block.
 
+mod cluster;
 mod commands;
 mod reads;
 mod waits;
@@ -99,6 +100,9 @@ impl Server {
     /// skipped.
     fn serve_one(&mut self, now: Now, id: SessionId, key: &[u8]) -> bool {
         let Some(wait) = self.blocking.waits.get(&id) else { return true };
+        if self.config.cluster.enabled && !self.may_serve_blocked(now.mono, wait) {
+            return true;
+        }
         let (db, kind, protocol) = (wait.db, wait.kind, wait.protocol);
         // Check before building the command, so that a client blocked on many keys does not make every write
         // to them expensive.
@@ -129,7 +133,8 @@ impl Server {
             Err(_) => return true,
         }
         self.blocking.forget(id);
-        let gated = Some(self.hold());
+        // A supervised replica never has a lease, so a gated reply to XREAD would never be sent.
+        let gated = (self.replication.is_master() || !self.is_supervised()).then(|| self.hold());
         self.unblock(id, Bytes::from(reply), gated);
         true
     }

@@ -1,12 +1,24 @@
 //! Cluster mode on a data server: the slot map, routing, slot moves and pub/sub between servers.
 
+pub(crate) mod commands;
+pub(crate) mod holds;
 pub mod link;
+mod map_commands;
+mod ownership;
+mod replies;
+mod report;
+pub(crate) mod routing;
 pub(crate) mod topology;
 pub(crate) mod trim;
 
+use crate::model::Epoch;
+use crate::model::cluster::{Slot, SlotSet};
 use crate::server::Server;
-use crate::stdx::time::Now;
+use crate::stdx::time::{Instant, Now};
+use holds::Holds;
 use link::{LinkEvent, LinkIds};
+pub(crate) use map_commands::MAP_BYTES_MAX;
+use ownership::Ownership;
 use topology::Topology;
 
 /// The state of cluster mode. A standalone server leaves it empty.
@@ -15,9 +27,61 @@ pub(crate) struct Cluster {
     /// `None` until the server has a slot map.
     pub(crate) topology: Option<Topology>,
     pub(crate) link_ids: LinkIds,
+    /// Slots whose commands wait for the end of a move: frozen on the source, sealed on the target.
+    pub(crate) waiting_slots: SlotSet,
+    pub(crate) holds: Holds,
+    /// The slot of the declared keys of the script that is about to start.
+    pub(crate) script_slot: Option<Slot>,
+    /// When this server last stopped being a master.
+    pub(crate) demoted_at: Option<Instant>,
+    ownership: Ownership,
+    /// The role at the last call of `on_topology_changed`.
+    known_role: RoleVersion,
+}
+
+/// Differs after every change of role or epoch, and after loading has replaced the keyspace.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct RoleVersion {
+    epoch: Epoch,
+    /// Rises with every role transition.
+    link_generation: u64,
+    is_loading: bool,
 }
 
 impl Server {
+    /// Applies a new map, role or epoch to everything that depends on them.
+    pub(crate) fn on_topology_changed(&mut self, now: Now) {
+        self.cluster.known_role = self.role_version();
+        self.update_owned_slots();
+        self.retry_waiting_clients(now);
+        self.propagate_ownership(now);
+    }
+
     /// Passes the event to each user of links. A user ignores the links that it did not open.
     pub(crate) fn on_link_event(&mut self, _now: Now, _event: &LinkEvent) {}
+
+    /// Runs at the end of every turn in cluster mode. Comparing roles here covers every path that changes one.
+    pub(crate) fn end_cluster_turn(&mut self, now: Now) {
+        if self.cluster.known_role == self.role_version() {
+            self.propagate_ownership(now);
+        } else {
+            self.on_topology_changed(now);
+        }
+    }
+
+    fn role_version(&self) -> RoleVersion {
+        RoleVersion {
+            epoch: self.replication.supervision.epoch,
+            link_generation: self.replication.generation,
+            is_loading: self.loading,
+        }
+    }
+
+    /// Replaces the slots whose commands wait, and retries the commands that waited for the previous ones.
+    pub(crate) fn set_waiting_slots(&mut self, now: Now, slots: SlotSet) {
+        if self.cluster.waiting_slots != slots {
+            self.cluster.waiting_slots = slots;
+            self.retry_waiting_clients(now);
+        }
+    }
 }

@@ -53,11 +53,17 @@ impl Topology {
 }
 
 impl Server {
+    /// The topology, if a sentinel has sent it to this process.
+    #[inline]
+    pub(crate) fn confirmed_topology(&self) -> Option<&Topology> {
+        self.cluster.topology.as_ref().filter(|topology| topology.is_confirmed)
+    }
+
     /// The topology, if this server is a master and the map names its epoch. Such a map includes every move
     /// that was committed before the promotion, so only then may the server serve, send or delete slots.
     #[inline]
     pub(crate) fn master_topology(&self) -> Option<&Topology> {
-        let topology = self.cluster.topology.as_ref().filter(|topology| topology.is_confirmed)?;
+        let topology = self.confirmed_topology()?;
         let is_named = topology.own_shard()?.epoch == self.replication.supervision.epoch;
         (is_named && !self.replication.is_replica()).then_some(topology)
     }

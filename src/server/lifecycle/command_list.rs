@@ -4,8 +4,8 @@ use crate::commands::{self, notify::Notify};
 use crate::resp::command::Command;
 use crate::server::shared::table::{Run, Table};
 use crate::server::{
-    ServerRow, admin, blocking, function, metrics, migrate, persistence, pipeline, replication, script,
-    supervised,
+    ServerRow, admin, blocking, cluster, function, metrics, migrate, persistence, pipeline, replication,
+    script, supervised,
 };
 use crate::session;
 
@@ -24,6 +24,7 @@ static SERVER_ROWS: &[&[ServerRow]] = &[
     admin::time::ROWS,
     admin::debug::ROWS,
     admin::memory::ROWS,
+    cluster::commands::ROWS,
     admin::unsupported::ROWS,
     metrics::slowlog::ROWS,
     metrics::latency_command::ROWS,

@@ -63,6 +63,7 @@ impl Server {
         self.monitors.forget(id);
         self.blocking.forget(id);
         self.aof.waits.forget(id);
+        self.cluster.holds.forget(id);
         self.replication.session_closed(id);
         self.hub.close(id);
     }

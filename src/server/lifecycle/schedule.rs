@@ -35,6 +35,9 @@ impl Server {
     }
 
     pub(crate) fn tick(&mut self, now: Now) {
+        if self.config.cluster.enabled {
+            self.tick_holds(now);
+        }
         if self.loading {
             self.tick_loading(now);
             return;
@@ -98,6 +101,7 @@ impl Server {
                 session.class == crate::session::Class::Normal
                     && !(session.blocked || session.monitors || self.hub.waits_for_end_of_pause(session.id))
                     && !self.replication.write_hold.contains(session.id)
+                    && !self.cluster.holds.contains(session.id)
                     && now.mono.since(session.last_interaction) > timeout
             });
         }

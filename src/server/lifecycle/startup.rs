@@ -20,10 +20,13 @@ use std::sync::Arc;
 
 impl Server {
     /// `seed` seeds all randomness. `now` is the process start time.
-    pub fn new(config: ServerConfig, seed: u64, now: Now) -> Self {
+    pub fn new(mut config: ServerConfig, seed: u64, now: Now) -> Self {
+        if config.cluster.enabled {
+            config.databases = 1;
+        }
         let mut rng = Rng::with_seed(seed);
         let settings = HubSettings {
-            mode: "standalone",
+            mode: if config.cluster.enabled { "cluster" } else { "standalone" },
             version: REDIS_VERSION.to_owned(),
             protected_mode: config.protected_mode,
             clients_max: config.clients_max,
@@ -41,7 +44,10 @@ impl Server {
         hub.auth.acl.channels_open = config.stock.channels_open;
         let mut server = Server {
             hub,
-            keyspace: Keyspace::with_databases(rng.u64(..), config.databases),
+            keyspace: match config.cluster.enabled {
+                true => Keyspace::with_slots(rng.u64(..)),
+                false => Keyspace::with_databases(rng.u64(..), config.databases),
+            },
             replication: replication::Replication::new(&config, &mut rng, gate.clone()),
             gate,
             aof: aof::Aof::default(),

@@ -8,8 +8,10 @@ use crate::resp::spec::{
     ALLOW_BUSY, DENYOOM, Flags, KEY_PATTERNS, LOADING, MAY_REPLICATE, NO_AUTH, NO_SCRIPT, STALE, WRITE,
 };
 use crate::server::Server;
+use crate::server::cluster::routing::CLUSTER_DOWN;
 use crate::server::replication::READ_ONLY;
 use crate::server::shared::table::{CommandId, LookupError};
+use crate::server::supervised::commands::is_map_command;
 use crate::session::acl::Denied;
 use crate::session::client::unknown_subcommand;
 use crate::session::{Session, subscribe};
@@ -54,6 +56,16 @@ impl Candidate<'_> {
     }
 }
 
+/// Why a command does not run.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Rejection {
+    #[error(transparent)]
+    Error(#[from] CommandError),
+    /// Cluster mode holds the request and admits it again later. Only a client's request can be held.
+    #[error("{CLUSTER_DOWN}")]
+    Held,
+}
+
 type Verdict = Result<(), CommandError>;
 
 fn refuse_if(condition: bool, error: &'static str) -> Verdict {
@@ -71,13 +83,16 @@ impl Server {
         now: Now,
         session: &mut Session,
         argv: &[&[u8]],
-    ) -> Result<CommandId, CommandError> {
+    ) -> Result<CommandId, Rejection> {
         let id = self.table.find(argv[0]).ok_or_else(|| unknown(argv))?;
         self.table.takes(id, argv).map_err(|error| self.lookup_error(error, id, argv))?;
         // Set even if the command is rejected, because ACL LOG reports it.
         session.last_command = self.table.name_of(self.table.slot(id, argv));
         if let Err(refusal) = self.check_admission(Origin::Client, now, session, id, argv) {
-            self.stats.calls[self.table.slot(id, argv)].rejected += 1;
+            if !matches!(refusal, Rejection::Held) {
+                self.stats.calls[self.table.slot(id, argv)].rejected += 1;
+                self.cluster.holds.forget(session.id);
+            }
             return Err(refusal);
         }
         Ok(id)
@@ -93,7 +108,7 @@ impl Server {
         session: &mut Session,
         id: CommandId,
         argv: &[&[u8]],
-    ) -> Verdict {
+    ) -> Result<(), Rejection> {
         let entry = self.table.entry(id);
         let mut candidate = Candidate {
             origin,
@@ -122,6 +137,9 @@ impl Server {
                 self.evict(now);
             }
             refuse_if(!session.authenticated && !candidate.has(NO_AUTH), "NOAUTH Authentication required.")?;
+            if self.config.cluster.enabled {
+                self.route(now, session, id, argv)?;
+            }
             self.check_not_busy(session, candidate)?;
         }
         if let Origin::Script(script) = origin {
@@ -145,6 +163,9 @@ impl Server {
         }
         if matches!(origin, Origin::Script(_)) {
             check_does_not_block(candidate)?;
+        }
+        if matches!(origin, Origin::Exec) && self.config.cluster.enabled {
+            self.check_cluster_rules(id, argv)?;
         }
         Ok(())
     }
@@ -173,7 +194,8 @@ impl Server {
     fn check_not_busy(&self, session: &Session, candidate: &Candidate<'_>) -> Verdict {
         let Candidate { command, name, argv, flags, .. } = *candidate;
         if !self.scripting.is_busy() {
-            let is_refused = self.loading && !candidate.has(LOADING);
+            let is_refused =
+                self.loading && !candidate.has(LOADING) && !(name == "vedette" && is_map_command(argv));
             return refuse_if(is_refused, "LOADING Redis is loading the dataset in memory");
         }
         let is_allowed =

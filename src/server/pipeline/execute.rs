@@ -1,6 +1,7 @@
 //! The hot path: a batch of requests of one session, run in one call under the engine's lock.
 
-use super::admit::unknown;
+use super::admit::{Rejection, unknown};
+use super::route::is_routing_error;
 use crate::commands::{CommandContext, CommandError};
 use crate::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, WRITE};
 use crate::resp::{Batch, Writer};
@@ -146,7 +147,8 @@ impl Server {
         }
         let id = match self.admit(now, session, argv) {
             Ok(id) => id,
-            Err(refusal) => {
+            Err(Rejection::Held) => return RequestOutcome::Held,
+            Err(Rejection::Error(refusal)) => {
                 self.refuse(session, argv, &refusal, out);
                 return RequestOutcome::Refused;
             }
@@ -297,7 +299,7 @@ impl Server {
                 self.transactions.fail(session.id);
             }
         }
-        if is_exec {
+        if is_exec && !is_routing_error(&text) {
             let reason = text.strip_prefix("ERR ").unwrap_or(&text);
             out.error(&format!("EXECABORT Transaction discarded because of: {reason}"));
         } else {
@@ -362,7 +364,7 @@ enum RequestOutcome {
     /// Queued in MULTI; EXEC will run it.
     Queued,
     Paused,
-    /// A write that waits for the write lease.
+    /// The request waits for the write lease, or until cluster mode can route it.
     Held,
 }
 

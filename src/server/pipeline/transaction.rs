@@ -98,6 +98,18 @@ impl Transactions {
         }
     }
 
+    pub(super) fn watched_keys(&self, id: SessionId) -> impl Iterator<Item = &[u8]> {
+        let watched = self.by_session.get(&id).into_iter().flat_map(|transaction| &transaction.watched);
+        watched.map(|watched| &*watched.key.1)
+    }
+
+    /// The commands that EXEC would run.
+    pub(super) fn queued(&self, id: SessionId) -> impl Iterator<Item = (CommandId, &[Box<[u8]>])> {
+        let transaction = self.by_session.get(&id).filter(|transaction| !transaction.failed);
+        let queue = transaction.into_iter().flat_map(|transaction| &transaction.queue);
+        queue.map(|queued| (queued.command, &queued.argv[..]))
+    }
+
     fn watch(&mut self, id: SessionId, key: Key, existed: bool) -> usize {
         let transaction = self.by_session.entry(id).or_default();
         if self.watchers.entry(key.clone()).or_default().insert(id) {

@@ -191,6 +191,7 @@ impl Server {
                 self.end_exec(session.db);
             } else if name.eq_ignore_ascii_case(b"replconf") {
                 progress.acknowledge |= argv.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"getack"));
+                self.apply_slots_record(argv);
             }
             let id = self.table.find(name);
             if let Some(id) = id.filter(|_| !self.monitors.is_empty()) {

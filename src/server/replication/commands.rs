@@ -217,6 +217,10 @@ fn replicaof(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out
 
 /// WAIT numreplicas timeout.
 fn wait(server: &mut Server, session: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+    if server.predates_demotion(session) {
+        out.integer(0);
+        return Ok(());
+    }
     if server.replication.is_replica() {
         return Err("ERR WAIT cannot be used with replica instances. Please also note that since Redis 4.0 if a replica is configured to be writable (which is not the default) writes to replicas are just local and are not propagated.".into());
     }
@@ -331,6 +335,7 @@ impl Server {
                 replica.go_online(&limit);
                 replica.send(Bytes::from(bytes), &limit);
                 self.stats.sync_partial_ok += 1;
+                self.repeat_slots_record();
                 self.log(
                     Level::Info,
                     format!("replica {address}: partial resynchronization accepted, sending {count} bytes"),

@@ -117,6 +117,7 @@ impl Server {
                 let announce = format!("+FULLRESYNC {} {}\r\n", stream.replid(), stream.offset());
                 self.replication.image = Some(SyncSnapshot::new(stream.offset(), mark, transit));
                 self.replication.pacer.sync_started();
+                self.repeat_slots_record();
                 self.replication.replicas.join_image(&Bytes::from(announce), &limit);
                 self.log(
                     Level::Info,

@@ -113,8 +113,17 @@ impl Server {
         self.end_exec_for_replicas();
         // Executed writes must reach the stream before it ends.
         self.replication.flush(now);
-        self.unblock_all(should_disconnect);
-        self.resume_held_writes(should_disconnect);
+        if self.config.cluster.enabled {
+            // Routing holds and redirects the clients from here on, so the pause of a switchover can end.
+            self.cluster.demoted_at = Some(now.mono);
+            self.end_acknowledgement_waits();
+            if should_disconnect && !self.stream_is_held() {
+                self.hub.end_pause(None);
+            }
+        } else {
+            self.unblock_all(should_disconnect);
+            self.resume_held_writes(should_disconnect);
+        }
         self.abort_full_sync();
         // A planned switchover waits until the standby has reached the offset that this master reported.
         self.replication.replicas.finish();
@@ -137,7 +146,7 @@ impl Server {
             return;
         }
         self.replication.supervision.promoted_at = None;
-        if is_master {
+        if is_master && !self.config.cluster.enabled {
             let supervisors = &self.replication.supervision.supervisors;
             self.hub.close_where(|session| {
                 session.reads_replica && session.class == Class::Normal && !supervisors.contains(&session.id)
@@ -146,8 +155,11 @@ impl Server {
     }
 
     /// Disconnects ordinary clients. In a planned switchover, where writes are paused, they stay until the
-    /// new master is known.
+    /// new master is known. Cluster clients stay connected, because MOVED tells them more than a disconnect.
     pub(crate) fn disconnect_clients(&mut self, now: Now) {
+        if self.config.cluster.enabled {
+            return;
+        }
         let supervisors = &self.replication.supervision.supervisors;
         let until = now.mono + DISCONNECT_DELAY_MAX;
         // A client that sent SHUTDOWN stays connected, because it would interpret a disconnect as the process
@@ -169,10 +181,15 @@ impl Server {
         (flags | self.transactions.flags(session.id)) & (READONLY | WRITE | MAY_REPLICATE) != 0
     }
 
+    /// Whether a cluster client may have written here before this server was demoted. Its WAIT gets no error.
+    pub(crate) fn predates_demotion(&self, session: &Session) -> bool {
+        self.replication.is_replica() && self.cluster.demoted_at.is_some_and(|at| session.created <= at)
+    }
+
     /// Whether the client was probably sent here by a sentinel that did not yet know the new master. It would
     /// get READONLY errors forever.
     pub(crate) fn is_misdirected(&self, session: &Session) -> bool {
-        let demoted_at = self.replication.supervision.demoted_at;
+        let demoted_at = self.replication.supervision.demoted_at.filter(|_| !self.config.cluster.enabled);
         demoted_at.is_some_and(|at| session.created <= at + MISDIRECTED_CLIENT_WINDOW)
     }
 }

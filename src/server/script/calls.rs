@@ -26,6 +26,9 @@ impl Server {
         if is_replayed {
             return None;
         }
+        if flags.no_cluster && self.config.cluster.enabled {
+            return Some("ERR Can not run script on cluster, 'no-cluster' flag is set.".into());
+        }
         if let Some(refusal) = self.replication.refuse_read() {
             if flags.compatible {
                 return Some(refusal);
@@ -85,6 +88,14 @@ impl Server {
         };
         self.check_admission(Origin::Script(script), run.now, &mut run.speaker, id, &argv)
             .map_err(|refusal| refusal.to_string())?;
+        if self.config.cluster.enabled && !run.obeys {
+            let slot = self
+                .route_script_call(run.now, &run.speaker, id, &argv, run.wrote)
+                .map_err(|refusal| refusal.to_string())?;
+            if run.is_single_slot && slot.is_some_and(|slot| *run.slot.get_or_insert(slot) != slot) {
+                return Err("ERR Script attempted to access keys that do not hash to the same slot".into());
+            }
+        }
         run.wrote |= spec.has(WRITE);
         self.scripting.has_read |= spec.has(READONLY);
         let effects = std::mem::take(&mut run.effects);

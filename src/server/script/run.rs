@@ -4,6 +4,7 @@ use super::channel::{ScriptRequest, ScriptResponse};
 use super::machine::{Failure, Machine, Outcome, Step, is_counted};
 use super::{Flags, convert};
 use crate::commands::CommandError;
+use crate::model::cluster::Slot;
 use crate::resp::{Protocol, Writer};
 use crate::server::pipeline::capture::{Captured, TO_AOF, TO_REPLICAS};
 use crate::server::pipeline::transaction::PendingExec;
@@ -47,6 +48,10 @@ pub struct Run {
     pub breaths: u32,
     pub read_only: bool,
     pub allow_oom: bool,
+    /// In cluster mode, all keys must be in one slot.
+    pub is_single_slot: bool,
+    /// That slot, once a declared or accessed key has determined it.
+    pub slot: Option<Slot>,
     /// The call comes from the AOF or the master, so admission checks are skipped.
     pub obeys: bool,
     /// The script has called a write command.
@@ -92,6 +97,7 @@ impl Server {
         script_session.user.clone_from(&session.user);
         script_session.unlimited_at = session.unlimited_at;
         script_session.db = session.db;
+        script_session.is_readonly = session.is_readonly;
         script_session.protocol = Protocol::Resp2;
         let Call { kind, name, function, args, flags, read_only } = call;
         let first = machine.start(function, args);
@@ -105,6 +111,8 @@ impl Server {
             breaths: 0,
             read_only: read_only || flags.no_writes,
             allow_oom: flags.allow_oom,
+            is_single_slot: !flags.compatible && !flags.allow_cross_slot_keys,
+            slot: self.cluster.script_slot.take(),
             obeys: is_replayed,
             wrote: false,
             doomed: false,

@@ -56,6 +56,11 @@ fn parse_down_after(arg: &str) -> Result<Duration, CommandError> {
     Ok(Duration::from_millis(ms))
 }
 
+/// Whether this VEDETTE request is MAP or GETMAP, which take no epoch.
+pub(crate) fn is_map_command(argv: &[&[u8]]) -> bool {
+    argv[1].eq_ignore_ascii_case(b"MAP") || argv[1].eq_ignore_ascii_case(b"GETMAP")
+}
+
 fn vedette(
     server: &mut Server,
     session: &mut Session,
@@ -73,6 +78,9 @@ fn vedette(
             return Err(CommandError::Text(own.wrong_group_error()));
         }
         return server.release(session, now, None, out);
+    }
+    if is_map_command(argv) {
+        return server.map_command(session, now, argv, out);
     }
     server.replication.supervision.supervisors.insert(session.id);
     let arg = |index: usize| std::str::from_utf8(argv[index]).map_err(|_| CommandError::Syntax);
@@ -169,7 +177,7 @@ fn vedette(
         _ => {
             return Err(
                 "ERR unknown subcommand of VEDETTE; expected LEASE, FENCE, PROMOTE, FOLLOW, SUPPLY, DRILL, \
-                 NOSWITCHOVER or RELEASE"
+                 NOSWITCHOVER, MAP, GETMAP or RELEASE"
                     .into(),
             );
         }
@@ -190,7 +198,7 @@ fn vedette(
 impl Server {
     /// Checks the group against this server's own group and against orders that are still being persisted.
     /// Otherwise two groups could both pass, and the state file could name the one that is then refused.
-    fn check_identity(&self, group: &str, group_id: Option<&GroupId>) -> Done {
+    pub(crate) fn check_identity(&self, group: &str, group_id: Option<&GroupId>) -> Done {
         let supervision = &self.replication.supervision;
         let current = (!supervision.group.is_empty()).then_some((&supervision.group, &supervision.group_id));
         let pending = self.replication.orders.pending.values().map(|order| (&order.group, &order.group_id));
@@ -536,7 +544,9 @@ const SUBCOMMANDS: &[Command] = &[
     Command::new("vedette|fence", AtLeast(4), ADMIN,
         "Stops the server from accepting writes and from replicating."),
     Command::new("vedette|follow", AtLeast(4), ADMIN, "Makes the server a replica."),
+    Command::new("vedette|getmap", AtLeast(3), ADMIN, "Returns the server's slot map."),
     Command::new("vedette|lease", AtLeast(4), ADMIN, "Grants or renews the write lease."),
+    Command::new("vedette|map", AtLeast(4), ADMIN, "Gives the server the slot map of its cluster."),
     Command::new("vedette|noswitchover", AtLeast(4), ADMIN,
         "Declines the switchover that a stopping master asked for."),
     Command::new("vedette|promote", AtLeast(4), ADMIN, "Makes the server the master."),

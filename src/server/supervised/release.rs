@@ -103,6 +103,7 @@ impl Server {
                 None => self.promote(now),
             }
         }
+        self.forget_map(now);
         self.log(
             Level::Warning,
             format!("released from group '{name}': this server is no longer supervised"),

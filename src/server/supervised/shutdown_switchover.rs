@@ -63,6 +63,12 @@ impl Server {
     /// Repeats the request when it is due. Returns whether the shutdown must keep waiting.
     pub(crate) fn await_switchover(&mut self, now: Instant, wait: &mut SwitchoverWait) -> bool {
         if self.replication.upstream().is_some() {
+            // Held cluster clients get MOVED only once the map names the successor.
+            let is_leader_active =
+                now.since(self.replication.supervision.last_order_at) <= LEADER_SILENCE_MAX;
+            if self.cluster.holds.has_waiting_clients() && is_leader_active && now < wait.deadline {
+                return true;
+            }
             self.log(Level::Info, "another server is master now; shutting down");
             return false;
         }

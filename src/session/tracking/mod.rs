@@ -255,7 +255,19 @@ impl Hub {
         self.tracking.table = BTreeMap::new();
         self.tracking.changed = BTreeMap::new();
         self.tracking.items = 0;
-        let ids: Vec<_> = self.tracking.trackers.iter().map(|(&id, one)| (id, one.protocol)).collect();
+        self.invalidate_all_for(|_| true);
+    }
+
+    /// Invalidates the matching keys. The keys that BCAST clients cache are unknown, so they must drop all.
+    pub(crate) fn invalidate_where(&mut self, matches: impl Fn(&[u8]) -> bool) {
+        let keys: Vec<Key> = self.tracking.table.keys().filter(|key| matches(key)).cloned().collect();
+        keys.iter().for_each(|key| self.invalidate_key(key, None));
+        self.invalidate_all_for(|tracker| tracker.mode.broadcast);
+    }
+
+    fn invalidate_all_for(&mut self, which: impl Fn(&Tracker) -> bool) {
+        let trackers = self.tracking.trackers.iter().filter(|(_, tracker)| which(tracker));
+        let ids: Vec<_> = trackers.map(|(&id, tracker)| (id, tracker.protocol)).collect();
         for (id, protocol) in ids {
             let null: &[u8] = if protocol == Protocol::Resp3 { b"_\r\n" } else { b"$-1\r\n" };
             self.push_invalidation(id, null);

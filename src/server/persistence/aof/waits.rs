@@ -107,6 +107,10 @@ fn waitaof(
     let replicas = usize::try_from(number(argv[2])?).map_err(|_| CommandError::NotPositive)?;
     let timeout = parse_i64(argv[3]).ok_or("ERR timeout is not an integer or out of range")?;
     let timeout = u64::try_from(timeout).map_err(|_| "ERR timeout is negative")?;
+    if server.predates_demotion(session) {
+        out.raw(b"*2\r\n:0\r\n:0\r\n");
+        return Ok(());
+    }
     if server.replication.is_replica() {
         return Err("ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just local and are not propagated.".into());
     }

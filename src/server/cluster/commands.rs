@@ -1,0 +1,259 @@
+//! CLUSTER, ASKING, READONLY and READWRITE. Subcommands that would change the slot map are refused, because only
+//! the sentinels' log may change it.
+
+use super::replies::ClusterView;
+use super::topology::Topology;
+use crate::commands::CommandError;
+use crate::model::cluster::{SLOT_COUNT, Slot, key_slot};
+use crate::resp::Writer;
+use crate::resp::command::prelude::*;
+use crate::server::{Server, ServerRow};
+use crate::session::Session;
+use crate::stdx::number::parse_i64;
+use crate::stdx::text::one_line;
+use crate::stdx::time::Now;
+
+type Done = Result<(), CommandError>;
+
+fn require_cluster_mode(server: &Server) -> Done {
+    if server.config.cluster.enabled {
+        Ok(())
+    } else {
+        Err("ERR This instance has cluster support disabled".into())
+    }
+}
+
+/// Whether this CLUSTER request reports the slot map.
+pub(crate) fn reads_map(argv: &[&[u8]]) -> bool {
+    let names = ["slots", "shards", "nodes", "info", "replicas", "slaves"];
+    argv.get(1).is_some_and(|arg| names.iter().any(|name| arg.eq_ignore_ascii_case(name.as_bytes())))
+}
+
+fn cluster(
+    server: &mut Server,
+    session: &mut Session,
+    now: Now,
+    argv: &[&[u8]],
+    out: &mut Writer<'_>,
+) -> Done {
+    require_cluster_mode(server)?;
+    let name = String::from_utf8_lossy(argv[1]).to_ascii_lowercase();
+    let view = || ClusterView::new(server, session, now);
+    match (name.as_str(), &argv[2..]) {
+        ("slots", []) => view().write_slots(out),
+        ("shards", []) => view().write_shards(out),
+        ("nodes", []) => out.verbatim("txt", view().nodes()),
+        ("info", []) => out.verbatim("txt", view().info()),
+        ("myid", []) => out.bulk(view().own_id().as_bytes()),
+        ("myshardid", []) => out.bulk(view().own_shard_id().as_bytes()),
+        ("replicas" | "slaves", [id]) => replicas(&view(), id, out)?,
+        ("count-failure-reports", [id]) => {
+            view().shard_of(id).ok_or_else(|| unknown_node(id))?;
+            out.integer(0);
+        }
+        ("keyslot", [key]) => out.integer(i64::from(key_slot(key))),
+        ("countkeysinslot", [slot]) => {
+            let slot = to_slot(parse_i64(slot).ok_or(CommandError::NotInteger)?).ok_or("ERR Invalid slot")?;
+            out.integer(if is_hidden(server, slot) { 0 } else { server.keyspace.slot_len(slot) as i64 });
+        }
+        ("getkeysinslot", [slot, count]) => keys_in_slot(server, slot, count, out)?,
+        ("links", []) => out.array(0),
+        ("saveconfig", []) => {
+            server.store_map();
+            out.ok();
+        }
+        ("help", []) => help::write(out, "cluster", SUBCOMMANDS),
+        _ => return Err(refusal(server, &name)),
+    }
+    Ok(())
+}
+
+fn to_slot(number: i64) -> Option<Slot> {
+    Slot::try_from(number).ok().filter(|&slot| usize::from(slot) < SLOT_COUNT)
+}
+
+/// Keys in another shard's slot are being imported or are about to be deleted.
+fn is_hidden(server: &Server, slot: Slot) -> bool {
+    let own = server.cluster.topology.as_ref().and_then(Topology::own_shard);
+    own.is_some_and(|shard| !shard.slots.contains(slot))
+}
+
+fn keys_in_slot(server: &Server, slot: &[u8], count: &[u8], out: &mut Writer<'_>) -> Done {
+    let (slot, count) = parse_i64(slot).zip(parse_i64(count)).ok_or(CommandError::NotInteger)?;
+    let (slot, count) =
+        to_slot(slot).zip(usize::try_from(count).ok()).ok_or("ERR Invalid slot or number of keys")?;
+    let count = if is_hidden(server, slot) { 0 } else { count.min(server.keyspace.slot_len(slot)) };
+    let keys = server.keyspace.slot_keys(slot, count);
+    out.array(keys.len());
+    keys.iter().for_each(|key| out.bulk(key));
+    Ok(())
+}
+
+fn unknown_node(id: &[u8]) -> CommandError {
+    let id = String::from_utf8_lossy(&id[..id.len().min(128)]);
+    CommandError::Text(format!("ERR Unknown node {}", one_line(&id)))
+}
+
+fn replicas(view: &ClusterView<'_>, id: &[u8], out: &mut Writer<'_>) -> Done {
+    let shard = view.shard_of(id).ok_or_else(|| unknown_node(id))?;
+    if shard.master.announced.id.as_bytes() != id {
+        return Err("ERR The specified node is not a master".into());
+    }
+    out.array(shard.replicas.len());
+    shard.replicas.iter().for_each(|replica| out.bulk(view.node_line(shard, replica).as_bytes()));
+    Ok(())
+}
+
+fn refusal(server: &Server, subcommand: &str) -> CommandError {
+    let group = &server.replication.supervision.group;
+    let group = if group.is_empty() { "GROUP" } else { group };
+    let remedy = match subcommand {
+        "failover" => format!("use `vedette failover {group}`"),
+        "meet" => "use `vedette cluster create` or `vedette cluster add-shard`".to_owned(),
+        "forget" | "reset" => "use `vedette cluster remove-shard`".to_owned(),
+        "replicate" => "start the server with `replicaof` and check `vedette cluster status`".to_owned(),
+        "addslots" | "addslotsrange" => "use `vedette cluster create` or `vedette cluster move`".to_owned(),
+        "delslots" | "delslotsrange" | "setslot" => "use `vedette cluster move`".to_owned(),
+        "flushslots" => "use `vedette cluster drain-shard`".to_owned(),
+        _ => "epochs rise with `vedette failover` and `vedette cluster move`".to_owned(),
+    };
+    let name = subcommand.to_ascii_uppercase();
+    CommandError::Text(format!(
+        "ERR CLUSTER {name} is not supported, because the sentinels manage the cluster; {remedy}"
+    ))
+}
+
+/// Has no effect, because slots move atomically and no server answers ASK.
+fn asking(server: &mut Server, _: &mut Session, _: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
+    require_cluster_mode(server)?;
+    out.ok();
+    Ok(())
+}
+
+/// READONLY and READWRITE.
+fn set_read_mode(
+    server: &mut Server,
+    session: &mut Session,
+    _: Now,
+    argv: &[&[u8]],
+    out: &mut Writer<'_>,
+) -> Done {
+    require_cluster_mode(server)?;
+    session.is_readonly = argv[0].eq_ignore_ascii_case(b"readonly");
+    out.ok();
+    Ok(())
+}
+
+#[rustfmt::skip]
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("cluster|addslots", AtLeast(3), ADMIN | STALE | NO_ASYNC_LOADING,
+        "Assigns hash slots to this node.")
+        .unsupported()
+        .docs(DocGroup::Cluster, "3.0.0", "O(N)").args("slot:int..."),
+    Command::new("cluster|addslotsrange", AtLeast(4), ADMIN | STALE | NO_ASYNC_LOADING,
+        "Assigns ranges of hash slots to this node.")
+        .unsupported()
+        .docs(DocGroup::Cluster, "7.0.0", "O(N)")
+        .args("start-slot_end-slot(start-slot:int end-slot:int)..."),
+    Command::new("cluster|bumpepoch", Exactly(2), ADMIN | STALE | NO_ASYNC_LOADING,
+        "Increments the configuration epoch.")
+        .unsupported()
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)").tips("nondeterministic_output"),
+    Command::new("cluster|count-failure-reports", Exactly(3), ADMIN | STALE,
+        "Counts the failure reports about a node.")
+        .docs(DocGroup::Cluster, "3.0.0", "O(N)").args("node-id").tips("nondeterministic_output"),
+    Command::new("cluster|countkeysinslot", Exactly(3), STALE, "Counts the keys in a hash slot.")
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)").args("slot:int"),
+    Command::new("cluster|delslots", AtLeast(3), ADMIN | STALE | NO_ASYNC_LOADING, "Unassigns hash slots.")
+        .unsupported()
+        .docs(DocGroup::Cluster, "3.0.0", "O(N)").args("slot:int..."),
+    Command::new("cluster|delslotsrange", AtLeast(4), ADMIN | STALE | NO_ASYNC_LOADING,
+        "Unassigns ranges of hash slots.")
+        .unsupported()
+        .docs(DocGroup::Cluster, "7.0.0", "O(N)")
+        .args("start-slot_end-slot(start-slot:int end-slot:int)..."),
+    Command::new("cluster|failover", AtLeast(2), ADMIN | STALE | NO_ASYNC_LOADING, "Promotes this replica.")
+        .unsupported()
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)").args("[options(FORCE|TAKEOVER)]"),
+    Command::new("cluster|flushslots", Exactly(2), ADMIN | STALE | NO_ASYNC_LOADING,
+        "Unassigns all hash slots of this node.")
+        .unsupported()
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)"),
+    Command::new("cluster|forget", Exactly(3), ADMIN | STALE | NO_ASYNC_LOADING, "Removes a node.")
+        .unsupported()
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)").args("node-id"),
+    Command::new("cluster|getkeysinslot", Exactly(4), STALE, "Lists keys in a hash slot.")
+        .docs(DocGroup::Cluster, "3.0.0", "O(log(N))").args("slot:int count:int")
+        .tips("nondeterministic_output"),
+    Command::new("cluster|help", Exactly(2), LOADING | STALE, "Lists the subcommands.")
+        .docs(DocGroup::Cluster, "5.0.0", "O(1)"),
+    Command::new("cluster|info", Exactly(2), STALE, "Describes the cluster.")
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)").tips("nondeterministic_output"),
+    Command::new("cluster|keyslot", Exactly(3), STALE, "Returns the hash slot of a key.")
+        .docs(DocGroup::Cluster, "3.0.0", "O(N)").args("key"),
+    Command::new("cluster|links", Exactly(2), STALE, "Lists the connections to other nodes.")
+        .docs(DocGroup::Cluster, "7.0.0", "O(N)").tips("nondeterministic_output"),
+    Command::new("cluster|meet", AtLeast(4), ADMIN | STALE | NO_ASYNC_LOADING, "Adds a node.")
+        .unsupported()
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)").args("ip port:int [cluster_bus_port:int@4.0.0]")
+        .history(&[("4.0.0", "`cluster_bus_port`.")]),
+    Command::new("cluster|myid", Exactly(2), STALE, "Returns the ID of this node.")
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)"),
+    Command::new("cluster|myshardid", Exactly(2), STALE, "Returns the ID of this node's shard.")
+        .docs(DocGroup::Cluster, "7.2.0", "O(1)"),
+    Command::new("cluster|nodes", Exactly(2), STALE, "Lists the nodes.")
+        .docs(DocGroup::Cluster, "3.0.0", "O(N)").tips("nondeterministic_output"),
+    Command::new("cluster|replicas", Exactly(3), ADMIN | STALE, "Lists the replicas of a node.")
+        .docs(DocGroup::Cluster, "5.0.0", "O(1)").args("node-id").tips("nondeterministic_output"),
+    Command::new("cluster|replicate", Exactly(3), ADMIN | STALE | NO_ASYNC_LOADING,
+        "Makes this node a replica.")
+        .unsupported()
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)").args("node-id"),
+    Command::new("cluster|reset", AtLeast(2), ADMIN | NO_SCRIPT | STALE,
+        "Discards this node's cluster state.")
+        .unsupported()
+        .docs(DocGroup::Cluster, "3.0.0", "O(N)").args("[hard_soft(HARD|SOFT)]"),
+    Command::new("cluster|saveconfig", Exactly(2), ADMIN | STALE | NO_ASYNC_LOADING,
+        "Writes the cluster state to disk.")
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)"),
+    Command::new("cluster|set-config-epoch", Exactly(3), ADMIN | STALE | NO_ASYNC_LOADING,
+        "Sets the configuration epoch of a new node.")
+        .unsupported()
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)").args("config-epoch:int"),
+    Command::new("cluster|setslot", AtLeast(4), ADMIN | STALE | NO_ASYNC_LOADING,
+        "Changes the owner or migration state of a hash slot.")
+        .unsupported()
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)")
+        .args("slot:int subcommand(IMPORTING=node-id|MIGRATING=node-id|NODE=node-id|STABLE)"),
+    Command::new("cluster|shards", Exactly(2), STALE, "Lists the shards with their slots and nodes.")
+        .docs(DocGroup::Cluster, "7.0.0", "O(N)").tips("nondeterministic_output"),
+    Command::new("cluster|slaves", Exactly(3), ADMIN | STALE, "The older name of CLUSTER REPLICAS.")
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)").args("node-id").tips("nondeterministic_output")
+        .deprecated("5.0.0", "`CLUSTER REPLICAS`"),
+    Command::new("cluster|slots", Exactly(2), STALE, "Lists the slot ranges with their nodes.")
+        .docs(DocGroup::Cluster, "3.0.0", "O(N)").tips("nondeterministic_output")
+        .history(&[("4.0.0", "Ids of nodes."), ("7.0.0", "Facts of the network.")])
+        .deprecated("7.0.0", "`CLUSTER SHARDS`"),
+];
+
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("cluster", AtLeast(2), LOADING | STALE, "Inspects the cluster.")
+        .docs(DocGroup::Cluster, "3.0.0", "Depends on the subcommand.")
+        .subcommands(SUBCOMMANDS).run(cluster),
+    Command::new("asking", Exactly(1), LOADING | STALE | FAST,
+        "Accepted for cluster clients. Has no effect.")
+        .report_without(LOADING | STALE).acl(acl::CONNECTION)
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)")
+        .run(asking),
+    Command::new("readonly", Exactly(1), LOADING | STALE | FAST,
+        "Lets a cluster replica serve reads.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)")
+        .run(set_read_mode),
+    Command::new("readwrite", Exactly(1), LOADING | STALE | FAST,
+        "Ends READONLY.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)")
+        .run(set_read_mode),
+];

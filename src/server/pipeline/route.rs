@@ -1,0 +1,224 @@
+//! The admission checks of cluster mode: finds the slot of a request, a transaction or a script's call, and
+//! rejects commands that need several databases or unrelated keys.
+
+use super::admit::Rejection;
+use super::transaction::bypasses_queue;
+use crate::commands::CommandError;
+use crate::model::cluster::{Slot, key_slot};
+use crate::resp::Argv;
+use crate::resp::command::keys::flags::NOT_KEY;
+use crate::resp::spec::{KEY_1, MAY_REPLICATE, RUNS_SCRIPT, WRITE};
+use crate::server::Server;
+use crate::server::cluster::commands::reads_map;
+use crate::server::cluster::routing::{Access, CLUSTER_DOWN};
+use crate::server::shared::table::{CommandId, Entry};
+use crate::session::Session;
+use crate::stdx::number::parse_i64;
+use crate::stdx::time::Now;
+
+const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
+const NON_LOCAL_KEY: &str = "ERR Script attempted to access a non local key in a cluster node";
+
+/// What a request, or all commands of a transaction, need from this server.
+#[derive(Default)]
+struct Demand {
+    slot: Option<Slot>,
+    /// Some of the arguments in `slot` are keys and not shard channels.
+    has_keys: bool,
+    writes: bool,
+    /// Deletes or rebuilds the keys of all slots.
+    replaces_all_keys: bool,
+}
+
+impl Demand {
+    fn add(&mut self, entry: &Entry, argv: &[&[u8]]) -> Result<(), &'static str> {
+        let channels = entry.command.key_specs.first().filter(|spec| spec.has(NOT_KEY));
+        let positions = channels.and_then(|spec| spec.positions(argv));
+        for at in positions.unwrap_or_else(|| entry.command.key_positions(argv)) {
+            let Some(key) = argv.get(at) else { break };
+            let slot = key_slot(key);
+            if *self.slot.get_or_insert(slot) != slot {
+                return Err(CROSS_SLOT);
+            }
+            self.has_keys |= channels.is_none();
+        }
+        self.writes |= entry.spec.has(WRITE);
+        self.replaces_all_keys |= match entry.spec.name {
+            "flushall" | "flushdb" => true,
+            "debug" => argv[1].eq_ignore_ascii_case(b"reload"),
+            _ => false,
+        };
+        Ok(())
+    }
+
+    fn access(&self, session: &Session) -> Access {
+        if self.has_keys { Access::of(session, self.writes) } else { Access::Channel }
+    }
+}
+
+/// Whether the error comes from routing. EXEC reports such an error unchanged, so that clients can follow it.
+pub(super) fn is_routing_error(text: &str) -> bool {
+    ["MOVED ", "CROSSSLOT ", "CLUSTERDOWN "].iter().any(|code| text.starts_with(code))
+}
+
+impl Server {
+    /// Checks that this server may run a client's request now.
+    pub(super) fn route(
+        &mut self,
+        now: Now,
+        session: &mut Session,
+        id: CommandId,
+        argv: &[&[u8]],
+    ) -> Result<(), Rejection> {
+        let entry = self.table.entry(id);
+        let has_one_key =
+            entry.spec.keys == KEY_1 && entry.command.key_specs.len() == 1 && entry.spec.name != "move";
+        if !(has_one_key && self.serves_slot_fully(key_slot(argv[1]))) {
+            if !self.may_run_now(now, session, id, argv)? {
+                if self.hold_request(now.mono, session.id) {
+                    return Err(Rejection::Held);
+                }
+                // A closed connection makes clients fetch the map from another server.
+                session.close = true;
+                return Err(CommandError::from(CLUSTER_DOWN).into());
+            }
+            if session.multi.is_none() {
+                self.check_cluster_rules(id, argv)?;
+            }
+        }
+        self.cluster.holds.forget(session.id);
+        Ok(())
+    }
+
+    /// `Ok(false)` if the request must wait.
+    fn may_run_now(
+        &self,
+        now: Now,
+        session: &Session,
+        id: CommandId,
+        argv: &[&[u8]],
+    ) -> Result<bool, CommandError> {
+        let entry = self.table.entry(id);
+        let name = entry.spec.name;
+        let mut demand = Demand::default();
+        let is_exec = session.multi.is_some() && name == "exec";
+        if is_exec {
+            for (command, args) in self.transactions.queued(session.id) {
+                let argv: Argv<'_> = args.iter().map(|arg| &**arg).collect();
+                demand.add(self.table.entry(command), &argv)?;
+            }
+        } else {
+            demand.add(entry, argv)?;
+        }
+        if let Some(slot) = demand.slot.filter(|&slot| !self.serves_slot_fully(slot)) {
+            // Any script that does not declare `no-writes` goes to the master, where it cannot get READONLY.
+            let flags = match is_exec {
+                true => self.transactions.flags(session.id),
+                false => self.flags_of_request(&entry.spec, argv),
+            };
+            demand.writes |= flags & RUNS_SCRIPT != 0 && flags & MAY_REPLICATE != 0;
+            if !self.serves_slot(now.mono, slot, demand.access(session)) {
+                return self
+                    .redirection(session, slot)
+                    .map_or(Ok(false), |text| Err(CommandError::Text(text)));
+            }
+        }
+        if session.multi.is_some() && !bypasses_queue(name) {
+            return Ok(true);
+        }
+        let waiting = &self.cluster.waiting_slots;
+        // The new owner may already have changed a watched key.
+        let watches_waiting_slot = is_exec
+            && !waiting.is_empty()
+            && self.transactions.watched_keys(session.id).any(|key| waiting.contains(key_slot(key)));
+        let must_wait = watches_waiting_slot
+            || (demand.replaces_all_keys && self.may_have_frozen_slots())
+            || (name == "cluster" && reads_map(argv) && self.has_unconfirmed_map());
+        Ok(!must_wait)
+    }
+
+    fn has_unconfirmed_map(&self) -> bool {
+        self.cluster.topology.as_ref().is_some_and(|topology| !topology.is_confirmed())
+    }
+
+    /// A restarted master does not know whether it was frozen until it has a sentinel's map.
+    fn may_have_frozen_slots(&self) -> bool {
+        !self.cluster.waiting_slots.is_empty() || (self.has_unconfirmed_map() && self.replication.is_master())
+    }
+
+    /// Checks a command that a script calls, and returns its slot. A script cannot wait or be redirected.
+    pub(crate) fn route_script_call(
+        &mut self,
+        now: Now,
+        session: &Session,
+        id: CommandId,
+        argv: &[&[u8]],
+        has_written: bool,
+    ) -> Result<Option<Slot>, CommandError> {
+        let mut demand = Demand::default();
+        demand.add(self.table.entry(id), argv).map_err(|_| NON_LOCAL_KEY)?;
+        // A script that has written must finish even if the role has changed meanwhile.
+        let is_served = |slot| match has_written {
+            true => self.is_local_slot(slot),
+            false => self.serves_slot(now.mono, slot, demand.access(session)),
+        };
+        if !demand.slot.is_none_or(is_served) {
+            return Err(NON_LOCAL_KEY.into());
+        }
+        if demand.replaces_all_keys && self.may_have_frozen_slots() {
+            return Err(
+                "ERR Script attempted to delete all keys while slots change their owner; try again".into()
+            );
+        }
+        self.check_cluster_rules(id, argv)?;
+        Ok(demand.slot)
+    }
+
+    /// Runs just before a command executes. As in Redis, MULTI queues a command that fails these checks.
+    pub(super) fn check_cluster_rules(&mut self, id: CommandId, argv: &[&[u8]]) -> Result<(), CommandError> {
+        let entry = self.table.entry(id);
+        if entry.spec.has(RUNS_SCRIPT) {
+            self.cluster.script_slot = entry.command.key_positions(argv).next().map(|at| key_slot(argv[at]));
+            return Ok(());
+        }
+        let error = match entry.spec.name {
+            "select" if is_other_database(argv[1]) => Some("ERR SELECT is not allowed in cluster mode"),
+            "move" => Some("ERR MOVE is not allowed in cluster mode"),
+            "swapdb" => Some("ERR SWAPDB is not allowed in cluster mode"),
+            "copy" => argv[3..]
+                .windows(2)
+                .any(|pair| pair[0].eq_ignore_ascii_case(b"db") && is_other_database(pair[1]))
+                .then_some("ERR Copying to another database is not allowed in cluster mode"),
+            "sort" | "sort_ro" => sort_error(&argv[2..]),
+            // Before it has a group, a server may replicate: that is how groups form and clusters are imported.
+            "replicaof" | "slaveof" if self.is_supervised() => {
+                Some("ERR REPLICAOF not allowed in cluster mode.")
+            }
+            "failover" => {
+                Some("ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead.")
+            }
+            _ => None,
+        };
+        error.map_or(Ok(()), |text| Err(text.into()))
+    }
+}
+
+fn is_other_database(arg: &[u8]) -> bool {
+    parse_i64(arg).is_some_and(|db| db != 0)
+}
+
+/// The patterns of BY and GET may name keys in any slot. SORT itself reports syntax errors.
+fn sort_error(mut options: &[&[u8]]) -> Option<&'static str> {
+    while let [option, value, ..] = options {
+        let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
+        if is("by") && value.contains(&b'*') {
+            return Some("ERR BY option of SORT denied in Cluster mode.");
+        }
+        if is("get") {
+            return Some("ERR GET option of SORT denied in Cluster mode.");
+        }
+        // The values of LIMIT are numbers, so they cannot be mistaken for an option.
+        options = &options[if is("by") || is("store") { 2 } else { 1 }..];
+    }
+    None
+}
