@@ -272,6 +272,20 @@ webhooks: []
 #    format: template
 #    template-file: /etc/vedette/hook.jinja
 
+# ---- Clusters -----------------------------------------------------------------------------------
+
+# Groups under `masters` that share the 16,384 hash slots. Their servers need cluster-enabled yes.
+# Each entry is imported once; afterwards use `vedette cluster`. See docs/cluster.md.
+clusters: []
+#clusters:
+#  - name: mycluster
+#    # The slots are split evenly among these groups.
+#    shards: [mymaster]
+#    # With auto, a shard that is added later gets its share of the slots without a further command.
+#    rebalance: manual
+#    # Bytes per second for each slot move; 0 means no limit.
+#    move-rate: 64mb
+
 # ---- Drills -------------------------------------------------------------------------------------
 
 # Scheduled practice failovers (cron, UTC). The leader runs one only if all safety checks pass.

@@ -59,7 +59,7 @@ fn the_annotated_file_names_every_key() {
     };
     let types = serde_yaml::to_value(&config).unwrap();
     let file: serde_yaml::Value = serde_yaml::from_str(&all_on).unwrap();
-    for path in ["", "raft", "masters", "webhooks", "peers", "drills", "http-users", "nat-map"] {
+    for path in ["", "raft", "masters", "webhooks", "peers", "drills", "clusters", "http-users", "nat-map"] {
         let at = |root: &serde_yaml::Value| match root.get(path) {
             None => root.clone(),
             Some(value) => value.as_sequence().map_or(value.clone(), |items| items[0].clone()),
@@ -73,6 +73,28 @@ fn the_annotated_file_names_every_key() {
         root["hooks"].as_mapping().unwrap().values().flat_map(keys).collect()
     };
     assert_eq!(of_hooks(&types), of_hooks(&file), "hooks");
+}
+
+#[test]
+fn cluster_errors_name_the_place_and_the_remedy() {
+    let with = |clusters: &str| parse(&format!("{MINIMAL}clusters: [{clusters}]\n"));
+    let config = with("{ name: c, shards: [mymaster], move-rate: 8mb }").unwrap();
+    assert_eq!(config.clusters[0].move_rate, 8 << 20);
+    for (clusters, key, part) in [
+        ("{ name: c, shards: [] }", "clusters[0].shards", "list at least one group"),
+        ("{ name: c/d, shards: [mymaster] }", "clusters[0].name", "not a valid name"),
+        ("{ name: c, shards: [mymaster, other] }", "clusters[0].shards[1]", "add it there"),
+        (
+            "{ name: c, shards: [mymaster] }, { name: d, shards: [mymaster] }",
+            "clusters[1].shards[0]",
+            "already a shard of 'c'",
+        ),
+        ("{ name: c, shards: [mymaster], move-rate: -1 }", "clusters[0].move-rate", "bytes per second"),
+        ("{ name: c, shards: [mymaster], rebalance: often }", "clusters[0].rebalance", "`auto` or `manual`"),
+    ] {
+        let error = with(clusters).unwrap_err().remove(0);
+        assert!(error.key == key && error.message.contains(part) && error.at.is_some(), "{error}");
+    }
 }
 
 #[test]

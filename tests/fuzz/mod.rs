@@ -6,6 +6,7 @@
 
 pub mod bench;
 mod certificates;
+mod cluster_commands;
 mod mutate;
 pub mod peak;
 mod supervision;

@@ -2,6 +2,7 @@
 
 use super::bench::{Bench, now};
 use super::certificates::certificate;
+use super::cluster_commands::cluster_command;
 use super::{Target, Verdict, corpus};
 use crc_fast::CrcAlgorithm;
 use vedette::config::sentinel_conf::{self, Fleet};
@@ -447,6 +448,7 @@ targets! {
     hostile_replicas: replica, 60, 32;
     script_sources: scripts, 20, 32;
     acl_rules: acl, 500, 4;
+    cluster_commands: cluster_command, 500, 4;
     globs: pattern, 2000, 4;
     sentinel_confs: sentinel_conf, 300, 8;
     sentinel_yamls: sentinel_yaml, 150, 8;

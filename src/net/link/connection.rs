@@ -26,6 +26,7 @@ pub(super) struct LinkConnection {
     /// A partially received reply.
     incoming: Vec<u8>,
     pub(super) outgoing: Vec<u8>,
+    pub(super) reply_bytes_max: usize,
     /// TLS may still buffer written bytes.
     unflushed: bool,
 }
@@ -38,6 +39,7 @@ impl LinkConnection {
             pending: VecDeque::new(),
             incoming: Vec::new(),
             outgoing: Vec::new(),
+            reply_bytes_max: REPLY_BYTES_MAX,
             unflushed: false,
         }
     }
@@ -59,11 +61,12 @@ impl LinkConnection {
                 Poll::Ready(Ok(())) => {}
             }
             if self.incoming.is_empty() {
-                let used = parse_replies(buffer.filled(), &mut self.pending, &mut emit)?;
+                let used =
+                    parse_replies(buffer.filled(), self.reply_bytes_max, &mut self.pending, &mut emit)?;
                 self.incoming.extend_from_slice(&buffer.filled()[used..]);
             } else {
                 self.incoming.extend_from_slice(buffer.filled());
-                let used = parse_replies(&self.incoming, &mut self.pending, &mut emit)?;
+                let used = parse_replies(&self.incoming, self.reply_bytes_max, &mut self.pending, &mut emit)?;
                 self.incoming.drain(..used);
             }
             if self.incoming.is_empty() {
@@ -105,12 +108,13 @@ impl LinkConnection {
 /// Emits the complete replies at the start of `bytes`. Returns the number of bytes consumed.
 fn parse_replies(
     bytes: &[u8],
+    reply_bytes_max: usize,
     pending: &mut VecDeque<RequestId>,
     emit: &mut impl FnMut(Incoming),
 ) -> Result<usize, LinkError> {
     let mut used = 0;
     while let Some((reply, count)) =
-        reply::parse(&bytes[used..], REPLY_BYTES_MAX).map_err(|_| LinkError::Malformed)?
+        reply::parse(&bytes[used..], reply_bytes_max).map_err(|_| LinkError::Malformed)?
     {
         used += count;
         if let Reply::Push(message) = reply {

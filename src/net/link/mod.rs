@@ -34,6 +34,8 @@ use tokio::time::timeout;
 
 /// No reply from a healthy server to our requests is larger.
 pub const REPLY_BYTES_MAX: usize = 1 << 20;
+/// The limit on a connection that has asked for a slot map, which is as large as its cluster.
+const MAP_REPLY_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of requests awaiting replies. Further requests are dropped, as on a link that is down.
 const PENDING_MAX: usize = 256;
 /// Size of the read buffer that all links share.
@@ -226,6 +228,9 @@ impl<K: Ord + Clone> Links<K> {
         let State::Up(carrier) = &mut link.state else { return };
         if carrier.pending.len() < PENDING_MAX {
             carrier.pending.push_back(request);
+            if argv.get(1).is_some_and(|subcommand| subcommand == b"GETMAP") {
+                carrier.reply_bytes_max = MAP_REPLY_BYTES_MAX;
+            }
             let idle = carrier.outgoing.is_empty();
             encode::command(&mut carrier.outgoing, argv);
             if idle {

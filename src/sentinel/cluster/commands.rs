@@ -10,11 +10,11 @@ use crate::model::GroupId;
 use crate::model::cluster::status::{Plan, PlannedMove, PlannedShard, RebalanceMode};
 use crate::model::cluster::{MapVersion, Shard, SlotSet};
 use crate::sentinel::fleet::command::{ClusterCommand, ClusterOperation};
-use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::cluster::{
     Assignment, Change, Cluster, ClusterDecision, DEFAULT_WEIGHT, MoveOrigin, NewMove, no_such_cluster,
     no_such_shard,
 };
+use crate::sentinel::ledger::{Group, IDENTITY_LEVEL};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -98,6 +98,11 @@ impl Commands<'_> {
         rebalance: RebalanceMode,
     ) -> Result<Prepared, String> {
         let (view, ledger) = (self.view, self.view.ledger);
+        if ledger.feature_level() < IDENTITY_LEVEL {
+            return Err(format!(
+                "TRYAGAIN clusters need feature level {IDENTITY_LEVEL}; start or upgrade every sentinel of the fleet"
+            ));
+        }
         ledger.check_new_cluster(name)?;
         shards.iter().try_for_each(|(shard, _)| ledger.check_new_shard(shard))?;
         let groups: Vec<&Group> = shards.iter().filter_map(|(shard, _)| ledger.group(shard)).collect();

@@ -30,7 +30,7 @@ use super::Action;
 use super::fleet::command::{ClusterCommand, ClusterOperation};
 use super::fleet::proposals::ReplyTo;
 use super::ledger::cluster::{Cluster, ClusterDecision};
-use super::ledger::{Group, IDENTITY_LEVEL, Ledger};
+use super::ledger::{Group, Ledger};
 use super::monitor::Monitor;
 use super::monitor::request::Request;
 use crate::config::clusters::ClusterConfig;
@@ -262,7 +262,7 @@ impl Clusters {
                 self.wake(now + POLL_INTERVAL);
             }
         }
-        if context.is_leader && is_idle && ledger.feature_level() >= IDENTITY_LEVEL {
+        if context.is_leader && is_idle {
             let commands = self.commands(context.view(), context.configured);
             let mut waiting = awaiting_import(ledger, context.configured);
             proposal.decisions.extend(waiting.find_map(|config| commands.create_configured(config).ok()?));

@@ -175,3 +175,7 @@ fn split(slots: &SlotSet) -> Vec<SlotSet> {
     }
     pieces
 }
+
+#[cfg(test)]
+#[path = "planner_tests.rs"]
+mod tests;

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::model::{ReplId, RunId};
+use crate::sentinel::ledger::cluster::ClusterMembership;
 use crate::sentinel::ledger::decision::{Decision, Entry};
 use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::ledger::{Ancestor, Ledger, Rule, SyncSet};
@@ -223,4 +224,17 @@ fn replica_in_maintenance_is_not_chosen_but_its_offset_counts() {
     let lost = loss_to_ineligible_replica(&group, &ahead, 19).unwrap();
     assert_eq!(lost, "h:5 holds 1 byte more but is ineligible for promotion (in maintenance by ops)");
     assert_eq!(loss_to_ineligible_replica(&group, &equal, 20), None);
+}
+
+#[test]
+fn only_servers_in_cluster_mode_serve_a_cluster_of_several_shards() {
+    let mut group = group();
+    let mut replicas = BTreeMap::from([frozen(2, "now", 10), frozen(3, "now", 10)]);
+    replicas.get_mut(&address(3)).unwrap().cluster_mode = true;
+    for (has_other_shards, chosen) in [(false, 2), (true, 3)] {
+        group.cluster = Some(ClusterMembership { name: "c".into(), index: Some(0), has_other_shards });
+        assert_eq!(choose(&group, &replicas, None, true), Choice::Promote(address(chosen), 10));
+        assert_eq!(may_stay(&group, &frozen(1, "now", 10).1, &replicas), !has_other_shards);
+    }
+    assert!(matches!(choose(&group, &replicas, Some(&address(2)), true), Choice::Nobody(_)));
 }

@@ -204,3 +204,20 @@ fn mode(text: &str) -> Result<RebalanceMode, String> {
         _ => Err(format!("ERR '{}' is not a rebalance mode; use auto or manual", shown(text))),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sentinel::fleet::command::Command;
+    use crate::sentinel::fleet::peer::codec;
+
+    #[test]
+    fn the_largest_cluster_can_be_forwarded() {
+        let shards =
+            (0..1024).map(|index| (format!("{index:0128}"), Some(SlotSet::range(index, index)))).collect();
+        let operation = ClusterOperation::Create { shards, rebalance: RebalanceMode::Auto };
+        let command = Command::Cluster(ClusterCommand { cluster: "c".into(), operation });
+        assert!(codec::fits(&command.words()));
+        assert_eq!(Command::parse(&command.words()), Some(command));
+    }
+}

@@ -16,6 +16,8 @@ mod check;
 mod decision;
 mod moves;
 mod shard;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use check::{MOVE_RANGES_MAX, no_such_cluster, no_such_shard};
 pub use decision::{Assignment, Change, ClusterDecision, NewMove};
