@@ -67,6 +67,12 @@ pub struct Migrations {
     transport: Option<MigrateTransport>,
 }
 
+impl Migrations {
+    pub(crate) fn is_running(&self) -> bool {
+        !self.by_session.is_empty()
+    }
+}
+
 #[derive(Debug)]
 struct Migration {
     db: usize,

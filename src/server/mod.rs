@@ -288,7 +288,11 @@ impl Server {
     /// after every batch.
     pub fn is_stirred(&mut self) -> bool {
         let earlier = std::mem::take(&mut self.blocking.stirred) || self.scripting.is_busy();
-        earlier || !self.actions.is_empty() || self.is_evicting() || self.may_end_write_hold()
+        earlier
+            || !self.actions.is_empty()
+            || self.is_evicting()
+            || self.may_end_write_hold()
+            || self.cluster.moves.needs_tick()
     }
 
     /// Inputs for the OOM score adjustment: its configuration, and whether this server is a replica.

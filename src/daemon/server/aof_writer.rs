@@ -195,7 +195,7 @@ impl Shared {
             }
             let is_period_elapsed = state.last_sync.elapsed() >= SYNC_PERIOD;
             match policy.fsync {
-                _ if closing => {}
+                _ if closing || state.synced < self.queue.requested_sync() => {}
                 // No position is reported as durable during the pause. The queue wakes this thread when it
                 // ends.
                 _ if policy.paused => return,

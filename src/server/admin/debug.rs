@@ -44,6 +44,10 @@ fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Wr
             }
         }
         (b"object", [key, ..]) => out.simple(&object(s, now, c.db, key)?),
+        (b"cluster-hold-move", [point]) => {
+            s.cluster.moves.set_hold_point(point)?;
+            out.ok();
+        }
         (b"digest", []) => out.simple(&digest::of_keyspace(&s.keyspace).hex()),
         (b"digest-value", keys) => {
             out.array(keys.len());
@@ -200,6 +204,7 @@ fn reload(s: &mut Server, now: Now) -> Done {
             fresh.insert_loaded(db, entry.key(), value, entry.expire_at_ms(), Some(entry.access()));
         }
     }
+    s.fail_moves("ran DEBUG RELOAD");
     fresh.inherit_slot_copy(&mut s.keyspace);
     let old = std::mem::replace(&mut s.keyspace, fresh);
     s.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
@@ -208,6 +213,8 @@ fn reload(s: &mut Server, now: Now) -> Done {
 
 /// Only for HELP. As in Redis, COMMAND and ACL rules treat DEBUG as a command without subcommands.
 const SUBCOMMANDS: &[Command] = &[
+    Command::new("debug|cluster-hold-move", Exactly(3), 0, "Stops slot exports at a point, until it is OFF.")
+        .args("point(CONNECTING|COPYING|STREAMING|FROZEN|SEALED|OFF)"),
     Command::new("debug|digest", Exactly(2), 0, "Returns a checksum of the whole data set."),
     Command::new("debug|digest-value", AtLeast(2), 0, "Returns a checksum of each key's value.")
         .args("[key...]"),

@@ -243,6 +243,9 @@ fn modules(_: &Server, _: Now, out: &mut InfoWriter) {
 
 fn cluster(server: &Server, _: Now, out: &mut InfoWriter) {
     out.section("Cluster").field("cluster_enabled", u8::from(server.config.cluster.enabled));
+    if server.config.cluster.enabled {
+        server.cluster.moves.write_info(out);
+    }
 }
 
 fn errorstats(server: &Server, _: Now, out: &mut InfoWriter) {

@@ -4,6 +4,7 @@ pub(crate) mod commands;
 pub(crate) mod holds;
 pub mod link;
 mod map_commands;
+pub(crate) mod moves;
 mod ownership;
 mod replies;
 mod report;
@@ -18,6 +19,7 @@ use crate::stdx::time::{Instant, Now};
 use holds::Holds;
 use link::{LinkEvent, LinkIds};
 pub(crate) use map_commands::MAP_BYTES_MAX;
+use moves::Moves;
 use ownership::Ownership;
 use topology::Topology;
 
@@ -30,6 +32,7 @@ pub(crate) struct Cluster {
     /// Slots whose commands wait for the end of a move: frozen on the source, sealed on the target.
     pub(crate) waiting_slots: SlotSet,
     pub(crate) holds: Holds,
+    pub(crate) moves: Moves,
     /// The slot of the declared keys of the script that is about to start.
     pub(crate) script_slot: Option<Slot>,
     /// When this server last stopped being a master.
@@ -53,12 +56,15 @@ impl Server {
     pub(crate) fn on_topology_changed(&mut self, now: Now) {
         self.cluster.known_role = self.role_version();
         self.update_owned_slots();
+        self.update_moves(now);
         self.retry_waiting_clients(now);
         self.propagate_ownership(now);
     }
 
     /// Passes the event to each user of links. A user ignores the links that it did not open.
-    pub(crate) fn on_link_event(&mut self, _now: Now, _event: &LinkEvent) {}
+    pub(crate) fn on_link_event(&mut self, now: Now, event: &LinkEvent) {
+        self.cluster.moves.on_link_event(now.mono, event);
+    }
 
     /// Runs at the end of every turn in cluster mode. Comparing roles here covers every path that changes one.
     pub(crate) fn end_cluster_turn(&mut self, now: Now) {

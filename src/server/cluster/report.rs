@@ -17,7 +17,7 @@ impl Server {
             key_slots: if topology.is_none() { self.keyspace.occupied_slots() } else { SlotSet::default() },
             data_bytes: used_bytes.saturating_sub(self.eviction.startup_bytes),
             free_bytes: (max_bytes > 0).then(|| max_bytes.saturating_sub(used_bytes)),
-            export: None,
+            export: self.export_report(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Persistence and replication of libraries, which are stored as source text.
 
-use super::Functions;
 use super::load::LoadBudget;
+use super::{Functions, metadata};
 use crate::rdb::RdbWriter;
 use crate::server::{Level, Server};
 
@@ -10,9 +10,26 @@ impl Functions {
     pub fn texts(&self) -> impl Iterator<Item = &[u8]> {
         self.libraries.values().map(|library| library.text.as_slice())
     }
+
+    /// The name and source of the loaded library that has the name declared in `text`.
+    pub(crate) fn library_named_in(&self, text: &[u8]) -> Option<(&str, &[u8])> {
+        let library = self.libraries.get(&metadata::parse(text).ok()?.0)?;
+        Some((&library.name, &library.text))
+    }
 }
 
 impl Server {
+    /// Loads a library that another shard has accepted, and propagates it.
+    pub(crate) fn replace_library(&mut self, text: &[u8]) -> Result<(), String> {
+        let mut log_lines = Vec::new();
+        let result = self.functions.load(text, true, LoadBudget::unlimited(), &mut log_lines);
+        self.emit_library_logs(log_lines);
+        result?;
+        self.stats.dirty += 1;
+        self.feed(0, &[b"FUNCTION", b"LOAD", b"REPLACE", text]);
+        Ok(())
+    }
+
     /// Writes the libraries ahead of the keys in an RDB snapshot.
     pub(crate) fn rdb_with_functions(&self, image: RdbWriter) -> RdbWriter {
         image.with_functions(self.functions.texts())

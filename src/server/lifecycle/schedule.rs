@@ -23,6 +23,7 @@ impl Server {
             self.admin.snapshot.next_wakeup(now.mono),
             self.aof.waits.next_deadline(),
             self.eviction_wakeup(now.mono),
+            self.cluster.moves.next_wakeup(now.mono),
         ]
         .into_iter()
         .flatten()
@@ -53,6 +54,7 @@ impl Server {
         self.tick_replication(now);
         self.tick_write_hold(now.mono);
         self.tick_snapshot(now);
+        self.tick_moves(now);
         self.end_log_waits(now);
         if self.is_evicting() {
             self.evict(now);

@@ -135,7 +135,7 @@ impl Server {
         let snapshots = self.keyspace.snapshot_bytes()
             + self.admin.snapshot.ahead_bytes()
             + replication.image_transit.bytes();
-        self.aof.waiting_bytes() + (stream + snapshots) as u64
+        self.aof.waiting_bytes() + (stream + snapshots + self.cluster.moves.buffer_bytes()) as u64
     }
 
     /// Whether usage exceeds `maxmemory`.
@@ -201,7 +201,7 @@ impl Server {
         self.eviction.is_out_of_memory = false;
     }
 
-    fn is_freeing(&self) -> bool {
+    pub(crate) fn is_freeing(&self) -> bool {
         self.keyspace.has_garbage() || self.keyspace.garbage_counters().pending() > 0
     }
 
@@ -213,7 +213,7 @@ impl Server {
         }
         match self.replication.is_replica() {
             true => !self.config.memory.replica_ignores_max,
-            false => self.gate.is_vouched(now.mono),
+            false => self.gate.is_vouched(now.mono) && !self.import_suspends_eviction(now.mono),
         }
     }
 

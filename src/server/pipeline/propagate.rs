@@ -98,6 +98,9 @@ impl Server {
 
     /// Propagates one command to replicas and the AOF.
     pub(crate) fn feed(&mut self, db: usize, argv: &[&[u8]]) {
+        if self.cluster.moves.is_active() {
+            self.observe_effect(argv);
+        }
         if let Some(capture) = &mut self.propagation.capture {
             return capture.effects.push(Captured::new(db, argv, capture.targets));
         }

@@ -64,6 +64,9 @@ fn replconf(
     argv: &[&[u8]],
     out: &mut Writer<'_>,
 ) -> Done {
+    if let Some(done) = server.import_request(session, now, argv, out) {
+        return done;
+    }
     if argv.len().is_multiple_of(2) {
         return Err(CommandError::Syntax);
     }

@@ -13,6 +13,7 @@ use crate::stdx::number::parse_i64;
 use crate::stdx::sha1;
 use crate::stdx::time::Now;
 use mlua::{Function, MultiValue, RegistryKey};
+use std::ops::Bound;
 
 type Done = Result<(), CommandError>;
 
@@ -22,6 +23,8 @@ pub struct Program {
     function: RegistryKey,
     pub flags: shebang::Flags,
     pub text_bytes: usize,
+    /// Kept only in cluster mode, where a slot move copies the cache.
+    source: Option<Box<[u8]>>,
 }
 
 const NO_SCRIPT_TEXT: &str = "NOSCRIPT No matching script. Please use EVAL.";
@@ -44,12 +47,38 @@ impl Machine {
             CommandError::Text(format!("ERR Error compiling script (new function): {reason}"))
         })?;
         let key = self.world().lua.create_registry_value(&function).map_err(failed)?;
-        self.programs.insert(digest.into(), Program { function: key, flags, text_bytes: text.len() });
+        self.programs
+            .insert(digest.into(), Program { function: key, flags, text_bytes: text.len(), source: None });
         Ok((function, flags))
     }
 }
 
 impl Server {
+    /// Compiles and caches a script, and returns its digest.
+    pub(crate) fn load_script(&mut self, text: &[u8]) -> Result<String, CommandError> {
+        let digest = sha1::hex(text);
+        self.cached_program(&digest, Some(text))?;
+        Ok(digest)
+    }
+
+    fn cached_program(
+        &mut self,
+        digest: &str,
+        text: Option<&[u8]>,
+    ) -> Result<(Function, shebang::Flags), CommandError> {
+        let machine = self.scripting.machine()?;
+        let count = machine.programs.len();
+        let found = machine.program(digest, text)?;
+        if self.config.cluster.enabled
+            && machine.programs.len() > count
+            && let Some((program, text)) = machine.programs.get_mut(digest).zip(text)
+        {
+            program.source = Some(text.into());
+            self.cluster.moves.on_script_cached(text);
+        }
+        Ok(found)
+    }
+
     fn eval_program(
         &mut self,
         session: &mut Session,
@@ -60,9 +89,8 @@ impl Server {
         out: &mut Writer<'_>,
     ) -> Done {
         let (keys, args) = split_keys(argv)?;
-        let machine = self.scripting.machine()?;
-        let (function, flags) = machine.program(&digest, text)?;
-        let sandbox = machine.world();
+        let (function, flags) = self.cached_program(&digest, text)?;
+        let sandbox = self.scripting.machine()?.world();
         lua::set_lists(&sandbox.lua, &sandbox.globals, [(c"KEYS", keys), (c"ARGV", args)])
             .map_err(|error| CommandError::Text(format!("ERR {}", lua::text_of(&error))))?;
         let call =
@@ -153,11 +181,7 @@ fn script(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Wri
     let arity = |name: &str| Err(CommandError::Arity(format!("script|{name}")));
     match argv[1].to_ascii_lowercase().as_slice() {
         b"load" if argv.len() != 3 => return arity("load"),
-        b"load" => {
-            let digest = sha1::hex(argv[2]);
-            s.scripting.machine()?.program(&digest, Some(argv[2]))?;
-            out.bulk(digest.as_bytes());
-        }
+        b"load" => out.bulk(s.load_script(argv[2])?.as_bytes()),
         b"exists" if argv.len() < 3 => return arity("exists"),
         b"exists" => {
             out.array(argv.len() - 2);
@@ -194,6 +218,13 @@ fn script(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Wri
 impl Scripting {
     fn has(&self, digest: &str) -> bool {
         self.machine.as_ref().is_some_and(|machine| machine.programs.contains_key(digest))
+    }
+
+    /// The digests and sources of the cached scripts whose digest sorts after `digest`.
+    pub(crate) fn sources_after<'a>(&'a self, digest: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+        let range = (Bound::Excluded(digest), Bound::Unbounded);
+        let programs = self.machine.iter().flat_map(move |machine| machine.programs.range::<str, _>(range));
+        programs.filter_map(|(digest, program)| Some((&**digest, program.source.as_deref()?)))
     }
 
     /// Number of cached scripts, bytes of their source, and bytes used by Lua.

@@ -27,7 +27,7 @@ impl Server {
         self.push_to_supervisors(STOPPING);
     }
 
-    pub(super) fn push_to_supervisors(&mut self, message: &'static [u8]) {
+    pub(crate) fn push_to_supervisors(&mut self, message: &'static [u8]) {
         let bytes_max = self.hub.settings.output_bytes_max(Class::Normal);
         for &id in &self.replication.supervision.supervisors {
             if let Some(session) = self.hub.session_mut(id) {

@@ -60,6 +60,8 @@ pub struct Queue {
     files: AtomicU64,
     /// A client in WAITAOF needs fsync notifications.
     watched: AtomicBool,
+    /// The position up to which an fsync is wanted now, whatever the policy.
+    sync_requested: AtomicU64,
 }
 
 impl Default for Queue {
@@ -76,6 +78,7 @@ impl Default for Queue {
             waiting: AtomicU64::new(0),
             files: AtomicU64::new(0),
             watched: AtomicBool::new(false),
+            sync_requested: AtomicU64::new(0),
         }
     }
 }
@@ -177,6 +180,16 @@ impl Queue {
             // Wake the writer now, because held replies may depend on the new policy.
             self.change(|inner| inner.eager = policy.fsync == Fsync::Always);
         }
+    }
+
+    /// Makes the writer fsync up to `position`, which must be queued already.
+    pub(crate) fn request_sync(&self, position: u64) {
+        self.sync_requested.fetch_max(position, Ordering::AcqRel);
+        self.call();
+    }
+
+    pub(crate) fn requested_sync(&self) -> u64 {
+        self.sync_requested.load(Ordering::Acquire)
     }
 
     pub fn watch(&self, watched: bool) {

@@ -1,0 +1,465 @@
+//! The source of a move attempt. It copies the slots, forwards writes to the slots that it has copied, freezes
+//! the slots when the target is nearly caught up, and reports the target's confirmation.
+
+use super::copy::{self, SlotCopy, SlotState};
+use super::protocol::{self, BARRIER, CHUNK_BYTES, Failure, RESPONSE_BYTES_MAX, Response, SEAL};
+use super::send_queue::SendQueue;
+use crate::model::cluster::{ExportPhase, ExportReport, MoveAttempt, Slot};
+use crate::model::{Address, GroupId};
+use crate::resp::reply;
+use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId};
+use crate::server::{Action, Server};
+use crate::stdx::time::{Duration, Instant};
+
+const HANDSHAKE_RETRY_PERIOD: Duration = Duration::from_millis(10);
+const HEARTBEAT_PERIOD: Duration = Duration::from_millis(200);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Shorter, because clients are waiting. A few round trips are added.
+const FROZEN_TIMEOUT: Duration = Duration::from_secs(1);
+const FROZEN_ROUND_TRIPS: u32 = 4;
+/// A longer gap between steps is a stall of this server, which must not count against the target.
+const STEP_GAP_MAX: Duration = Duration::from_millis(500);
+/// The slots are frozen if at most this much was written while a barrier was confirmed. The limit doubles
+/// every second round, because a long round trip or a high write rate may never meet it.
+const CATCH_UP_BYTES: u64 = 64 * 1024;
+/// The throttle keeps the backlog far lower, unless a single slot takes gigabytes.
+const BUFFERED_BYTES_MAX: usize = 1 << 30;
+
+/// Where `DEBUG CLUSTER-HOLD-MOVE` stops an export.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum HoldPoint {
+    Connecting,
+    /// After half of the keys.
+    Copying,
+    Streaming,
+    /// Frozen, before the key counts are sent.
+    Frozen,
+    /// Confirmed by the target, but still reported as frozen.
+    Sealed,
+}
+
+enum State {
+    Connecting {
+        /// When to send the handshake. `None` while its reply is awaited.
+        send_at: Option<Instant>,
+    },
+    /// Sending the script cache, in the order of the digests.
+    Scripts {
+        after: String,
+    },
+    Copying,
+    Streaming {
+        rounds: u32,
+    },
+    /// The target is nearly caught up, so the next step freezes the slots.
+    CaughtUp,
+    /// The key counts have been sent if a barrier is pending.
+    Frozen,
+    Confirmed,
+    Sealed,
+    Failed(Failure),
+}
+
+pub(super) struct Export {
+    pub(super) attempt: MoveAttempt,
+    pub(super) cluster_id: GroupId,
+    target: Address,
+    state: State,
+    /// Never reset, not even by a failure: the target may have confirmed, and the leader may still commit.
+    is_frozen: bool,
+    is_throttled: bool,
+    link: Option<LinkId>,
+    /// An incomplete response.
+    input: Vec<u8>,
+    queue: SendQueue,
+    copy: SlotCopy,
+    keys_total: u64,
+    estimated_bytes: u64,
+    must_send_libraries: bool,
+    /// The stream position after the `BARRIER` or `SEAL` that awaits its response.
+    barrier: Option<u64>,
+    /// What the target last said that it is waiting for.
+    target_waits_for: String,
+    /// The duration of the last handshake, an upper bound of the round-trip time.
+    round_trip: Duration,
+    last_sent_at: Instant,
+    last_progress_at: Instant,
+    last_step_at: Instant,
+}
+
+impl Export {
+    pub(super) fn new(
+        now: Instant,
+        cluster_id: GroupId,
+        attempt: MoveAttempt,
+        target: Address,
+        keys: u64,
+    ) -> Self {
+        Export {
+            copy: SlotCopy::new(&attempt.slots),
+            attempt,
+            cluster_id,
+            target,
+            state: State::Connecting { send_at: Some(now) },
+            is_frozen: false,
+            is_throttled: false,
+            link: None,
+            input: Vec::new(),
+            queue: SendQueue::default(),
+            keys_total: keys,
+            estimated_bytes: 0,
+            must_send_libraries: true,
+            barrier: None,
+            target_waits_for: String::new(),
+            round_trip: Duration::ZERO,
+            last_sent_at: now,
+            last_progress_at: now,
+            last_step_at: now,
+        }
+    }
+
+    /// For an attempt that another process, or this one in another role, may have sealed.
+    pub(super) fn freeze_and_fail(&mut self, reason: &str) {
+        self.is_frozen = true;
+        self.fail(Failure::transient(reason));
+    }
+
+    /// Does nothing once the attempt has failed or the target has confirmed it.
+    pub(super) fn fail(&mut self, failure: Failure) {
+        if self.is_transferring() {
+            self.state = State::Failed(failure);
+            self.queue.discard();
+        }
+    }
+
+    fn is_transferring(&self) -> bool {
+        !matches!(self.state, State::Confirmed | State::Sealed | State::Failed(_))
+    }
+
+    pub(super) fn phase(&self) -> ExportPhase {
+        match &self.state {
+            State::Connecting { .. } => ExportPhase::Connecting,
+            State::Scripts { .. } | State::Copying => ExportPhase::Copying,
+            State::Streaming { .. } | State::CaughtUp => ExportPhase::Streaming,
+            State::Frozen | State::Confirmed => ExportPhase::Frozen,
+            State::Sealed => ExportPhase::Sealed,
+            State::Failed(failure) if failure.is_permanent => ExportPhase::Refused,
+            State::Failed(_) => ExportPhase::Failed,
+        }
+    }
+
+    pub(super) fn report(&self) -> ExportReport {
+        ExportReport {
+            attempt: self.attempt.attempt,
+            phase: self.phase(),
+            keys_sent: self.copy.keys_copied(),
+            keys_total: self.keys_total,
+            bytes_sent: self.queue.sent(),
+            error: if let State::Failed(failure) = &self.state { Some(failure.reason.clone()) } else { None },
+        }
+    }
+
+    /// Whether commands for the slots must wait.
+    pub(super) fn holds_commands(&self) -> bool {
+        self.is_frozen || self.is_throttled
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.queue.memory_bytes() + self.copy.memory_bytes()
+    }
+
+    pub(super) fn owns_link(&self, link: LinkId) -> bool {
+        self.link == Some(link)
+    }
+
+    /// Forwards the effect of a write to `slots`, the slots of its keys.
+    pub(super) fn forward(&mut self, argv: &[&[u8]], mut slots: impl Iterator<Item = Slot>) {
+        let Some(slot) = slots.next().filter(|_| self.is_transferring()) else { return };
+        let state_of = |slot| match self.attempt.slots.contains(slot) {
+            true => self.copy.state_of(slot),
+            false => SlotState::Pending,
+        };
+        let state = state_of(slot);
+        if slots.any(|other| {
+            other != slot && (state, state_of(other)) != (SlotState::Pending, SlotState::Pending)
+        }) {
+            return self.fail(Failure::transient("a command on the source wrote to keys of several slots"));
+        }
+        if state == SlotState::Pending {
+            return;
+        }
+        if self.barrier.is_some() && self.is_frozen {
+            // The stream has ended. Expiry and eviction need not reach the target, which does its own.
+            if !matches!(argv[0], b"DEL" | b"UNLINK") {
+                self.fail(Failure::transient("a frozen slot was written on the source"));
+            }
+            return;
+        }
+        self.queue.push_write(argv, state == SlotState::Copying);
+        if self.queue.buffered_bytes() > BUFFERED_BYTES_MAX {
+            self.fail(Failure::transient(
+                "more than 1 GiB of writes to the moving slots is waiting to be sent",
+            ));
+        }
+    }
+
+    pub(super) fn forward_script(&mut self, text: &[u8]) {
+        let has_begun = !matches!(self.state, State::Connecting { .. });
+        if has_begun && self.is_transferring() && !self.is_frozen {
+            self.queue.push_command(&[&b"SCRIPT"[..], b"LOAD", text]);
+        }
+    }
+
+    pub(super) fn libraries_changed(&mut self) {
+        self.must_send_libraries = true;
+    }
+
+    /// Only records the event, because a script may be suspended. `step` acts on it.
+    pub(super) fn on_link_event(&mut self, now: Instant, event: &LinkEvent) {
+        match event {
+            // The target's progress reports bound the bytes in flight.
+            LinkEvent::Written { .. } => {}
+            LinkEvent::Received { bytes, .. } => {
+                self.input.extend_from_slice(bytes);
+                if let Err(failure) = self.read_responses(now) {
+                    self.fail(failure);
+                }
+            }
+            LinkEvent::Closed { reason, .. } => {
+                self.link = None;
+                self.fail(Failure::transient(format!(
+                    "no connection to the target {}: {reason}",
+                    self.target
+                )));
+            }
+        }
+    }
+
+    fn read_responses(&mut self, now: Instant) -> Result<(), Failure> {
+        let input = std::mem::take(&mut self.input);
+        let mut rest = &input[..];
+        while self.is_transferring() {
+            let parsed = reply::parse(rest, RESPONSE_BYTES_MAX).map_err(|_| invalid_response())?;
+            let Some((reply, used)) = parsed else {
+                self.input = rest.to_vec();
+                break;
+            };
+            rest = &rest[used..];
+            self.on_response(now, Response::decode(&reply).ok_or_else(invalid_response)?)?;
+        }
+        Ok(())
+    }
+
+    fn on_response(&mut self, now: Instant, response: Response) -> Result<(), Failure> {
+        match (response, &self.state, self.barrier) {
+            (Response::Failed(failure), ..) => return Err(failure),
+            (Response::TryAgain(reason), State::Connecting { send_at: None }, _) => {
+                self.target_waits_for = reason;
+                self.state = State::Connecting { send_at: Some(now + HANDSHAKE_RETRY_PERIOD) };
+                return Ok(());
+            }
+            (Response::Accepted, State::Connecting { send_at: None }, _) => {
+                self.round_trip = now.since(self.last_sent_at);
+                self.target_waits_for.clear();
+                self.state = State::Scripts { after: String::new() };
+            }
+            (_, State::Connecting { .. }, _) => return Err(invalid_response()),
+            (Response::Progress { consumed, waiting_for }, _, barrier) => {
+                let before = self.queue.consumed();
+                if !self.queue.acknowledge(consumed) {
+                    return Err(invalid_response());
+                }
+                self.target_waits_for = waiting_for;
+                // Later writes keep flowing past a barrier that the target's replicas never confirm.
+                let is_at_barrier = barrier.is_some_and(|barrier| before >= barrier);
+                if is_at_barrier || (consumed == before && consumed < self.queue.sent()) {
+                    return Ok(());
+                }
+            }
+            (Response::Synced, &State::Streaming { rounds }, Some(barrier)) => {
+                self.barrier = None;
+                let is_close = self.queue.end() - barrier <= CATCH_UP_BYTES << (rounds / 2).min(20);
+                self.state = if is_close { State::CaughtUp } else { State::Streaming { rounds: rounds + 1 } };
+            }
+            (Response::Sealed, State::Frozen, Some(_)) => self.state = State::Confirmed,
+            _ => return Err(invalid_response()),
+        }
+        self.last_progress_at = now;
+        Ok(())
+    }
+
+    /// Does the work that is due. Call it only between commands, and not while a script is suspended.
+    pub(super) fn step(&mut self, server: &mut Server, now: Instant, hold: Option<HoldPoint>) {
+        self.check_timeout(now);
+        match self.state {
+            State::Connecting { send_at: Some(at) } if at <= now => self.send_handshake(server, now, hold),
+            State::Scripts { .. } if self.queue.has_room_for_copy() => self.queue_scripts(server),
+            State::Copying if self.next_slice_at(hold).is_some_and(|at| at <= now) => {
+                self.copy.step(now, self.attempt.rate, &mut server.keyspace, &mut self.queue);
+            }
+            // MIGRATE deletes its keys when it ends, and that must still reach the target.
+            State::CaughtUp if server.migrations.is_running() => self.state = State::Streaming { rounds: 0 },
+            State::CaughtUp if hold == Some(HoldPoint::Streaming) => {
+                self.state = State::Streaming { rounds: 0 }
+            }
+            State::CaughtUp => {
+                (self.state, self.is_frozen) = (State::Frozen, true);
+                self.last_progress_at = now;
+            }
+            State::Confirmed if hold != Some(HoldPoint::Sealed) => self.state = State::Sealed,
+            _ => {}
+        }
+        if matches!(self.state, State::Copying) && self.copy.is_complete() && hold != Some(HoldPoint::Copying)
+        {
+            self.state = State::Streaming { rounds: 0 };
+        }
+        self.queue_barrier(server, hold);
+        if !self.is_transferring() {
+            self.close(server);
+        } else if !matches!(self.state, State::Connecting { .. }) {
+            self.send_chunks(server, now);
+        }
+        self.is_throttled = self.queue.must_throttle();
+    }
+
+    fn check_timeout(&mut self, now: Instant) {
+        let gap = now.since(std::mem::replace(&mut self.last_step_at, now));
+        if gap > STEP_GAP_MAX {
+            self.last_progress_at = (self.last_progress_at + gap).min(now);
+        }
+        let timeout = match self.is_frozen {
+            true => (FROZEN_TIMEOUT + self.round_trip * FROZEN_ROUND_TRIPS).min(PROGRESS_TIMEOUT),
+            false => PROGRESS_TIMEOUT,
+        };
+        if self.is_transferring() && now.since(self.last_progress_at) > timeout {
+            let mut reason =
+                format!("the target {} made no progress for {} ms", self.target, timeout.as_millis());
+            if !self.target_waits_for.is_empty() {
+                reason += &format!(": it is waiting for {}", self.target_waits_for);
+            }
+            self.fail(Failure::transient(reason));
+        }
+    }
+
+    fn send_handshake(&mut self, server: &mut Server, now: Instant, hold: Option<HoldPoint>) {
+        if hold == Some(HoldPoint::Connecting) {
+            self.state = State::Connecting { send_at: Some(now + HEARTBEAT_PERIOD) };
+            self.last_progress_at = now;
+            return;
+        }
+        let link = *self.link.get_or_insert_with(|| {
+            let link = server.cluster.link_ids.next();
+            server.actions.push(Action::Link(LinkAction::Open { link, address: self.target.clone() }));
+            self.estimated_bytes = copy::estimate_bytes(&server.keyspace, &self.attempt.slots);
+            link
+        });
+        let bytes = protocol::import_request(
+            &self.cluster_id,
+            self.attempt.attempt,
+            self.keys_total,
+            self.estimated_bytes,
+        );
+        server.actions.push(Action::Link(LinkAction::Send { link, bytes }));
+        self.state = State::Connecting { send_at: None };
+        self.last_sent_at = now;
+    }
+
+    /// Libraries go first, so that a conflict ends the attempt before any key is copied.
+    fn queue_scripts(&mut self, server: &Server) {
+        self.queue_libraries(server);
+        let State::Scripts { after } = &self.state else { return };
+        let (mut bytes, mut next) = (0, State::Copying);
+        for (digest, text) in server.scripting.sources_after(after) {
+            bytes += self.queue.push_command(&[&b"SCRIPT"[..], b"LOAD", text]);
+            if bytes >= CHUNK_BYTES {
+                next = State::Scripts { after: digest.to_owned() };
+                break;
+            }
+        }
+        self.state = next;
+    }
+
+    fn queue_libraries(&mut self, server: &Server) {
+        if std::mem::take(&mut self.must_send_libraries) {
+            for text in server.functions.texts() {
+                self.queue.push_command(&[&b"FUNCTION"[..], b"LOAD", text]);
+            }
+        }
+    }
+
+    fn queue_barrier(&mut self, server: &Server, hold: Option<HoldPoint>) {
+        match self.state {
+            _ if self.barrier.is_some() => return,
+            State::Streaming { .. }
+                if hold != Some(HoldPoint::Streaming) && !server.migrations.is_running() =>
+            {
+                self.queue_libraries(server);
+                self.queue.push_command(&[BARRIER]);
+            }
+            State::Frozen if hold != Some(HoldPoint::Frozen) => {
+                self.queue_libraries(server);
+                let counts = self.attempt.slots.iter().map(|slot| server.keyspace.slot_len(slot).to_string());
+                self.queue.push_command(&std::iter::once(SEAL.to_owned()).chain(counts).collect::<Vec<_>>());
+            }
+            _ => return,
+        }
+        self.barrier = Some(self.queue.end());
+    }
+
+    fn send_chunks(&mut self, server: &mut Server, now: Instant) {
+        let Some(link) = self.link else { return };
+        let mut send = |chunk: &[u8]| {
+            server
+                .actions
+                .push(Action::Link(LinkAction::Send { link, bytes: protocol::data_request(chunk) }));
+        };
+        while let Some(chunk) = self.queue.pop_chunk() {
+            send(&chunk);
+            self.last_sent_at = now;
+        }
+        if now >= self.last_sent_at + HEARTBEAT_PERIOD {
+            send(&[]);
+            self.last_sent_at = now;
+        }
+    }
+
+    /// Releases the link and the keyspace's slot copy.
+    pub(super) fn close(&mut self, server: &mut Server) {
+        self.copy.close(&mut server.keyspace);
+        self.queue.discard();
+        if let Some(link) = self.link.take() {
+            server.actions.push(Action::Link(LinkAction::Close { link }));
+        }
+    }
+
+    fn next_slice_at(&self, hold: Option<HoldPoint>) -> Option<Instant> {
+        let is_held = hold == Some(HoldPoint::Copying)
+            && (self.copy.keys_copied() * 2 >= self.keys_total || self.copy.is_complete());
+        (!is_held && self.queue.has_room_for_copy()).then(|| self.copy.next_slice_at())
+    }
+
+    /// Whether forwarded writes or a failure need a step now. Smaller writes wait for the next one, because a
+    /// wakeup after every batch would slow the clients.
+    pub(super) fn needs_step(&self) -> bool {
+        let is_ending = !self.is_transferring() && self.link.is_some();
+        is_ending || self.queue.has_full_chunk_to_send() || self.queue.must_throttle() != self.is_throttled
+    }
+
+    pub(super) fn next_wakeup(&self, now: Instant, hold: Option<HoldPoint>) -> Option<Instant> {
+        let work_at = match self.state {
+            State::Confirmed if hold != Some(HoldPoint::Sealed) => return Some(now),
+            State::Confirmed | State::Sealed | State::Failed(_) => return None,
+            State::Connecting { send_at } => send_at,
+            State::Scripts { .. } => self.queue.has_room_for_copy().then_some(now),
+            State::Copying => self.next_slice_at(hold),
+            State::CaughtUp => Some(now),
+            State::Streaming { .. } | State::Frozen => None,
+        };
+        let timers_at = self.last_step_at + HEARTBEAT_PERIOD / 2;
+        Some(work_at.map_or(timers_at, |at| at.min(timers_at)))
+    }
+}
+
+fn invalid_response() -> Failure {
+    Failure::transient("the target sent an invalid response")
+}

@@ -1,0 +1,349 @@
+//! Atomic slot moves. The slot map starts and ends every attempt; a server never changes a slot's owner itself.
+//!
+//! `export` is the source: `copy` reads the slots and `send_queue` holds the stream. `import` is the
+//! target: `handshake` accepts the attempt and `apply` runs its commands. `protocol` defines the messages.
+//! This file connects them to the rest of the server.
+//!
+//! Commands, link events and maps only record what happened. The work is done in `Server::tick_moves`, which
+//! never runs inside a transaction or a script, so a slot copy or a freeze cannot split either.
+
+mod apply;
+mod copy;
+mod export;
+mod handshake;
+mod import;
+mod protocol;
+mod send_queue;
+
+use super::link::LinkEvent;
+use crate::commands::CommandError;
+use crate::model::GroupId;
+use crate::model::cluster::{ExportPhase, ExportReport, MoveAttempt, SlotSet, key_slot};
+use crate::model::info::InfoWriter;
+use crate::server::{Level, Server};
+use crate::stdx::time::{Instant, Now};
+use export::{Export, HoldPoint};
+use import::Import;
+use protocol::Failure;
+
+const MOVE_CHANGED: &[u8] = b">1\r\n$20\r\nvedette-move-changed\r\n";
+
+#[derive(Default)]
+pub(crate) struct Moves {
+    /// Both are kept for as long as the map lists their attempt, even after a failure, so that an attempt runs
+    /// only once.
+    export: Option<Box<Export>>,
+    import: Option<Box<Import>>,
+    /// Whether this process had a confirmed map before the current one.
+    had_confirmed_map: bool,
+    /// Whether the sentinels have been told the outcome of the export.
+    is_outcome_pushed: bool,
+    /// Whether the slots of the attempt are the server's waiting slots.
+    holds_commands: bool,
+    is_step_due: bool,
+    /// Until then, the keys of an earlier import may still be waiting to be freed.
+    freeing_until: Instant,
+    hold_point: Option<HoldPoint>,
+    stats: Stats,
+}
+
+#[derive(Default)]
+struct Stats {
+    exports: Outcomes,
+    imports: Outcomes,
+    /// Without the running export.
+    bytes_sent: u64,
+    bytes_received: u64,
+}
+
+#[derive(Default)]
+struct Outcomes {
+    committed: u64,
+    aborted: u64,
+}
+
+impl Moves {
+    #[inline]
+    pub(crate) fn is_active(&self) -> bool {
+        self.export.is_some() || self.import.is_some()
+    }
+
+    /// Whether the last batch left work for `Server::tick_moves`.
+    #[inline]
+    pub(crate) fn needs_tick(&self) -> bool {
+        self.is_step_due
+            || self.export.as_ref().is_some_and(|export| export.needs_step())
+            || self.import.as_ref().is_some_and(|import| import.has_barrier())
+    }
+
+    pub(crate) fn next_wakeup(&self, now: Instant) -> Option<Instant> {
+        match (&self.export, &self.import) {
+            _ if self.is_step_due => Some(now),
+            (Some(export), _) if export.needs_step() => Some(now),
+            (Some(export), _) => export.next_wakeup(now, self.hold_point),
+            (None, Some(import)) => import.next_wakeup(now),
+            (None, None) => None,
+        }
+    }
+
+    /// Memory used by buffers. It does not count against `maxmemory`, because evicting keys would add to it.
+    pub(crate) fn buffer_bytes(&self) -> usize {
+        self.export.as_ref().map_or(0, |export| export.memory_bytes())
+            + self.import.as_ref().map_or(0, |import| import.memory_bytes())
+    }
+
+    pub(super) fn on_link_event(&mut self, now: Instant, event: &LinkEvent) {
+        if let Some(export) = self.export.as_mut().filter(|export| export.owns_link(event.link())) {
+            self.is_step_due |= !matches!(event, LinkEvent::Written { .. });
+            export.on_link_event(now, event);
+        }
+    }
+
+    /// Call it when a script enters the cache.
+    pub(crate) fn on_script_cached(&mut self, text: &[u8]) {
+        if let Some(export) = &mut self.export {
+            export.forward_script(text);
+        }
+    }
+
+    /// `DEBUG CLUSTER-HOLD-MOVE`.
+    pub(crate) fn set_hold_point(&mut self, name: &[u8]) -> Result<(), CommandError> {
+        self.hold_point = match name.to_ascii_lowercase().as_slice() {
+            b"connecting" => Some(HoldPoint::Connecting),
+            b"copying" => Some(HoldPoint::Copying),
+            b"streaming" => Some(HoldPoint::Streaming),
+            b"frozen" => Some(HoldPoint::Frozen),
+            b"sealed" => Some(HoldPoint::Sealed),
+            b"off" => None,
+            _ => return Err("ERR expected connecting, copying, streaming, frozen, sealed or off".into()),
+        };
+        self.is_step_due = true;
+        Ok(())
+    }
+
+    pub(crate) fn write_info(&self, out: &mut InfoWriter) {
+        let Stats { exports, imports, bytes_sent, bytes_received } = &self.stats;
+        let running_bytes = self.export.as_ref().map_or(0, |export| export.report().bytes_sent);
+        out.field("cluster_exports_committed", exports.committed)
+            .field("cluster_exports_aborted", exports.aborted)
+            .field("cluster_imports_committed", imports.committed)
+            .field("cluster_imports_aborted", imports.aborted)
+            .field("cluster_move_bytes_sent", bytes_sent + running_bytes)
+            .field("cluster_move_bytes_received", bytes_received)
+            .field("cluster_move_buffer_bytes", self.buffer_bytes());
+    }
+}
+
+impl Server {
+    /// The progress of the attempt of which this master is the source.
+    pub(crate) fn export_report(&self) -> Option<ExportReport> {
+        self.master_topology()?;
+        self.cluster.moves.export.as_ref().map(|export| export.report())
+    }
+
+    /// Starts and ends attempts after a change of the map, the role or the epoch.
+    pub(super) fn update_moves(&mut self, now: Now) {
+        let topology = self.cluster.topology.as_ref().filter(|topology| topology.is_confirmed());
+        let had_map = std::mem::replace(&mut self.cluster.moves.had_confirmed_map, topology.is_some());
+        let listed = topology.and_then(|topology| Some((&topology.map().id, topology.own_move()?)));
+        // Takes over a new rate or quorum, and returns whether the attempt has ended.
+        let refresh = |cluster_id: &GroupId, own: &mut MoveAttempt| {
+            let same = listed.filter(|(id, listed)| {
+                (*id, listed.attempt, &listed.slots, &listed.target)
+                    == (cluster_id, own.attempt, &own.slots, &own.target)
+            });
+            same.map(|(_, listed)| (own.rate, own.acks) = (listed.rate, listed.acks)).is_none()
+        };
+        let moves = &mut self.cluster.moves;
+        let ended_export = moves.export.take_if(|export| refresh(&export.cluster_id, &mut export.attempt));
+        let ended_import = moves.import.take_if(|import| refresh(&import.cluster_id, &mut import.attempt));
+        let has_ended = ended_export.is_some() || ended_import.is_some();
+        if let Some(export) = ended_export {
+            self.end_export(*export);
+        }
+        if let Some(import) = ended_import {
+            self.end_import(now, *import);
+        }
+        if self.master_topology().is_none() {
+            self.fail_moves("lost the master role");
+        }
+        if self.cluster.moves.export.is_none() {
+            self.begin_export(now, had_map);
+        }
+        if let Some(mut export) = self.cluster.moves.export.take() {
+            if matches!(export.phase(), ExportPhase::Failed) {
+                export.close(self);
+            }
+            self.cluster.moves.export = Some(export);
+        }
+        self.cluster.moves.is_step_due |= self.cluster.moves.is_active();
+        self.update_waiting_slots(now, has_ended);
+    }
+
+    fn begin_export(&mut self, now: Now, had_map: bool) {
+        let Some(topology) = self.confirmed_topology() else {
+            return;
+        };
+        let own_name = topology.own_shard().map(|shard| &shard.name);
+        let Some(attempt) = topology.own_move().filter(|attempt| Some(&attempt.source) == own_name) else {
+            return;
+        };
+        let Some(target) = topology.map().shard(&attempt.target) else { return };
+        let keys = copy::count_keys(&self.keyspace, &attempt.slots);
+        let MoveAttempt { attempt: number, slots, .. } = attempt;
+        let line = format!(
+            "slot move attempt {number}: exporting slots {slots} ({keys} keys) to shard {}",
+            target.name
+        );
+        let mut export = Export::new(
+            now.mono,
+            topology.map().id.clone(),
+            attempt.clone(),
+            target.master.address.clone(),
+            keys,
+        );
+        if self.master_topology().is_none() {
+            export.freeze_and_fail("the source was not master when the attempt began");
+        } else if !had_map {
+            export.freeze_and_fail(
+                "the source got its first slot map after the attempt began, as after a restart",
+            );
+        } else {
+            self.log(Level::Info, line);
+        }
+        self.cluster.moves.export = Some(Box::new(export));
+        self.cluster.moves.is_outcome_pushed = false;
+    }
+
+    fn end_export(&mut self, mut export: Export) {
+        export.close(self);
+        let report = export.report();
+        self.cluster.moves.stats.bytes_sent += report.bytes_sent;
+        // A replica tracks the attempt only in case it is promoted.
+        if self.replication.is_replica() && report.bytes_sent == 0 {
+            return;
+        }
+        let is_committed = self.is_committed(&export.attempt);
+        let outcome = self.cluster.moves.stats.exports.count(is_committed);
+        let ExportReport { attempt, keys_sent, bytes_sent, .. } = report;
+        let line = format!(
+            "slot move attempt {attempt}: export {outcome} after {keys_sent} keys, {bytes_sent} bytes"
+        );
+        self.log(Level::Info, line);
+    }
+
+    /// The general rule for slots that a shard does not own deletes the keys of an aborted import.
+    fn end_import(&mut self, now: Now, mut import: Import) {
+        import.fail(Failure::transient("the target's slot map no longer lists this attempt"));
+        let is_committed = self.is_committed(&import.attempt);
+        if !is_committed {
+            self.cluster.moves.freeing_until = now.mono + apply::FREEING_TIME_MAX;
+        }
+        let outcome = self.cluster.moves.stats.imports.count(is_committed);
+        self.log(Level::Info, format!("slot move attempt {}: import {outcome}", import.attempt.attempt));
+    }
+
+    fn is_committed(&self, attempt: &MoveAttempt) -> bool {
+        let target =
+            self.cluster.topology.as_ref().and_then(|topology| topology.map().shard(&attempt.target));
+        target.is_some_and(|target| attempt.slots.is_subset(&target.slots))
+    }
+
+    /// `is_new_attempt`: the slots may differ from those that are waiting now.
+    fn update_waiting_slots(&mut self, now: Now, is_new_attempt: bool) {
+        let moves = &mut self.cluster.moves;
+        let exported =
+            moves.export.as_ref().filter(|export| export.holds_commands()).map(|export| &export.attempt);
+        let imported =
+            moves.import.as_ref().filter(|import| import.is_confirmed()).map(|import| &import.attempt);
+        let attempt = exported.or(imported).filter(|_| !self.replication.is_replica());
+        if std::mem::replace(&mut moves.holds_commands, attempt.is_some()) != attempt.is_some()
+            || is_new_attempt
+        {
+            let slots = attempt.map_or_else(SlotSet::default, |attempt| attempt.slots.clone());
+            self.set_waiting_slots(now, slots);
+        }
+    }
+
+    pub(crate) fn tick_moves(&mut self, now: Now) {
+        self.cluster.moves.is_step_due = false;
+        if let Some(mut export) = self.cluster.moves.export.take() {
+            let hold_point = self.cluster.moves.hold_point;
+            export.step(self, now.mono, hold_point);
+            let has_outcome =
+                matches!(export.phase(), ExportPhase::Sealed | ExportPhase::Failed | ExportPhase::Refused);
+            self.cluster.moves.export = Some(export);
+            self.update_waiting_slots(now, false);
+            if has_outcome && !self.cluster.moves.is_outcome_pushed {
+                self.push_export_outcome();
+            }
+        }
+        if let Some(mut import) = self.cluster.moves.import.take() {
+            let is_confirmed = import.step(self, now);
+            self.cluster.moves.import = Some(import);
+            if is_confirmed {
+                // From the confirmation on, clients may be sent here before this server has the new map.
+                self.update_waiting_slots(now, false);
+                self.cluster.moves.import.iter().for_each(|import| import.send_confirmation());
+            }
+        }
+    }
+
+    fn push_export_outcome(&mut self) {
+        let Some(ExportReport { attempt, error, .. }) = self.export_report() else { return };
+        self.cluster.moves.is_outcome_pushed = true;
+        self.push_to_supervisors(MOVE_CHANGED);
+        if let Some(error) = error {
+            self.log(Level::Warning, format!("slot move attempt {attempt}: export failed: {error}"));
+        }
+    }
+
+    /// Fails a running attempt on either side, unless the target has confirmed it. `event` continues the
+    /// sentence "the source ...".
+    pub(crate) fn fail_moves(&mut self, event: &str) {
+        if let Some(export) = &mut self.cluster.moves.export {
+            export.fail(Failure::transient(format!("the source {event}")));
+        }
+        self.fail_import(Failure::transient(format!("the target {event}")));
+        self.cluster.moves.is_step_due |= self.cluster.moves.is_active();
+    }
+
+    fn fail_import(&mut self, failure: Failure) {
+        if let Some(line) = self.cluster.moves.import.as_mut().and_then(|import| import.fail(failure)) {
+            self.log(Level::Warning, line);
+        }
+    }
+
+    /// Call it for every effect as it happens, before a script buffers it. The target must equal this master,
+    /// so it also gets the effects that `redis.set_repl` keeps from replicas.
+    pub(crate) fn observe_effect(&mut self, argv: &[&[u8]]) {
+        let Some(command) = argv.first().and_then(|name| self.table.command(name)) else { return };
+        match (command.spec.name, &mut self.cluster.moves.export) {
+            ("flushall" | "flushdb", _) => self.fail_moves("was flushed"),
+            (_, None) => {}
+            ("function", Some(export)) => export.libraries_changed(),
+            (_, Some(export)) => {
+                let keys = command.key_positions(argv).filter_map(|at| argv.get(at));
+                export.forward(argv, keys.map(|key| key_slot(key)));
+            }
+        }
+    }
+
+    /// Whether eviction must wait. An import that runs out of memory is refused instead, so that it never
+    /// displaces the target's own keys.
+    pub(crate) fn import_suspends_eviction(&self, now: Instant) -> bool {
+        let moves = &self.cluster.moves;
+        moves.import.as_ref().is_some_and(|import| import.needs_memory())
+            || (now < moves.freeing_until && self.is_freeing())
+    }
+}
+
+impl Outcomes {
+    /// Returns the outcome's name.
+    fn count(&mut self, is_committed: bool) -> &'static str {
+        let (count, name) =
+            if is_committed { (&mut self.committed, "committed") } else { (&mut self.aborted, "aborted") };
+        *count += 1;
+        name
+    }
+}
