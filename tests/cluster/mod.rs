@@ -1,1 +1,5 @@
 //! Cluster mode on real processes.
+
+mod commands;
+pub mod mock_sentinel;
+mod routing;

@@ -9,6 +9,7 @@ mod certificates;
 mod cluster_commands;
 mod mutate;
 pub mod peak;
+mod slot_map;
 mod supervision;
 mod targets;
 

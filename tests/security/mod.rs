@@ -4,7 +4,7 @@
 mod acl;
 mod addresses;
 mod categories;
-mod certificates;
+pub mod certificates;
 mod metadata;
 mod one;
 mod own_settings;

@@ -83,7 +83,7 @@ fn unsupported_directive_is_rejected_with_location_and_reason() {
     let conf = home.path().join("redis.conf");
     let path = conf.display().to_string();
     for (text, what) in [
-        ("hz 10\ncluster-enabled yes", "line 2: 'cluster-enabled': cluster mode is not supported"),
+        ("hz 10\nsyslog-enabled yes", "line 2: 'syslog-enabled': syslog is not supported"),
         ("rename-command NOSUCH x", "unknown command 'NOSUCH'"),
         ("loadmodule /lib/x.so", "/lib/x.so"),
         ("activedefrag yes", "'activedefrag'"),

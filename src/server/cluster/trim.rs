@@ -20,7 +20,7 @@ impl Server {
         self.propagation.writes += 1;
         self.transactions.touch_matching(|db, key| db == 0 && slots.contains(key_slot(key)));
         if dropped > 0 && self.hub.tracking.is_on() {
-            self.hub.all_keys_changed();
+            self.hub.invalidate_where(|key| slots.contains(key_slot(key)));
         }
         let mut words = vec!["TRIMSLOTS".to_owned(), "RANGES".to_owned(), slots.ranges().len().to_string()];
         words.extend(slots.ranges().flat_map(|range| [range.start().to_string(), range.end().to_string()]));

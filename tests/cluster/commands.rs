@@ -1,0 +1,185 @@
+//! The replies of a server in cluster mode: compared with a one-node Redis cluster, and for several shards.
+
+use super::mock_sentinel::{MockCluster, node};
+use crate::security::certificates::Authority;
+use crate::security::redis_cli;
+use crate::support::{Process, eventually, free_port};
+use vedette::model::cluster::{SlotSet, key_slot};
+use vedette::resp::Reply;
+
+/// Arguments are separated by spaces, or by `|` if the line has one.
+#[rustfmt::skip]
+const COMPARED: &[&str] = &[
+    "SET {a}1 x", "MSET {a}2 y {a}3 z", "MGET {a}1 {a}2", "MGET a b", "DEL a b", "RENAME a b", "RPUSH l 2 1",
+    "ZUNIONSTORE a 1 b", "XREAD STREAMS a b 0 0", "BLPOP a b 1", "SORT l STORE b", "SSUBSCRIBE a b", "WATCH a b",
+    "SPUBLISH a m", "PUBLISH a m", "SELECT 0", "SELECT 1", "SELECT x", "MOVE a 0", "SWAPDB 0 0",
+    "COPY {a}1 {a}4 DB 0", "COPY {a}1 {a}5 DB 1", "SORT l", "SORT l BY nosort", "SORT l BY w*", "SORT_RO l GET #",
+    "SORT l LIMIT 0 1 GET k*", "REPLICAOF NO ONE", "FAILOVER", "ASKING", "READONLY", "READWRITE",
+    "CONFIG GET cluster-enabled", "CONFIG SET cluster-enabled no", "CONFIG SET cluster-preferred-endpoint-type x",
+    "INFO cluster", "DBSIZE",
+    "MULTI", "SET a 1", "SET b 1", "EXEC", "EXEC", "MULTI", "MGET a b", "EXEC",
+    "MULTI", "SELECT 1", "INCR a", "EXEC", "WATCH b", "MULTI", "INCR a", "EXEC",
+    "EVAL|return 1|2|a|b",
+    "EVAL|redis.call('GET', 'a') return redis.call('GET', 'b')|0",
+    "EVAL|return redis.call('MGET', 'a', 'b')|0",
+    "EVAL|return redis.call('SELECT', 1)|0",
+    "EVAL|#!lua\nreturn redis.call('GET', 'b')|1|a",
+    "EVAL|#!lua\nredis.call('GET', 'a') return redis.call('GET', 'b')|0",
+    "EVAL|#!lua flags=allow-cross-slot-keys\nreturn redis.call('GET', 'b')|1|a",
+    "EVAL|#!lua flags=no-cluster\nreturn 1|0",
+    "FUNCTION|LOAD|REPLACE|#!lua name=l\nredis.register_function('f', function() return redis.call('GET', 'b') end)",
+    "FCALL f 1 a", "FCALL f 1 b",
+    "CLUSTER KEYSLOT x{a}y", "CLUSTER COUNTKEYSINSLOT 15495", "CLUSTER COUNTKEYSINSLOT 16384",
+    "CLUSTER COUNTKEYSINSLOT x", "CLUSTER GETKEYSINSLOT 11562 9", "CLUSTER GETKEYSINSLOT 1 -1",
+    "CLUSTER GETKEYSINSLOT -1 1", "CLUSTER REPLICAS x", "CLUSTER REPLICAS ID", "CLUSTER COUNT-FAILURE-REPORTS ID",
+    "CLUSTER COUNT-FAILURE-REPORTS x", "CLUSTER LINKS", "CLUSTER SAVECONFIG", "CLUSTER MYID", "CLUSTER NOTHING",
+    "CLUSTER INFO", "CLUSTER NODES", "CLUSTER SLOTS", "CLUSTER SHARDS",
+];
+
+/// The reply as text, with the server's ID and port replaced, and without its replication offset.
+fn normalize(reply: &Reply, id: &str, port: u16) -> String {
+    let list = |items: Vec<&Reply>| {
+        let mut texts: Vec<String> = items.iter().map(|item| normalize(item, id, port)).collect();
+        if let Some(at) = texts.iter().position(|text| text.ends_with("replication-offset")) {
+            texts.remove(at + 1);
+        }
+        texts.join(", ")
+    };
+    let text = match reply {
+        Reply::Array(items) => format!("[{}]", list(items.iter().collect())),
+        Reply::Map(pairs) => format!("{{{}}}", list(pairs.iter().flat_map(|(k, v)| [k, v]).collect())),
+        Reply::Bulk(bytes) => format!("${}", String::from_utf8_lossy(bytes)),
+        other => format!("{other:?}"),
+    };
+    text.replace(id, "ID").replace(&port.to_string(), "PORT")
+}
+
+#[test]
+fn replies_match_a_redis_cluster_of_one_node() {
+    let announce = ["--cluster-announce-ip", "127.0.0.1", "--cluster-announce-bus-port", "777"];
+    let bus_port = free_port().to_string();
+    let redis =
+        Process::redis(&[&announce[..], &["--cluster-enabled", "yes", "--cluster-port", &bus_port]].concat());
+    let mut setup = redis.connect();
+    let unassigned = Process::vedette(&["--cluster-enabled", "yes"]);
+    for line in ["GET a", "CLUSTER SLOTS"] {
+        assert_eq!(unassigned.connect().line(line), setup.line(line), "{line}");
+    }
+    assert!(setup.line("CLUSTER ADDSLOTSRANGE 0 16383").is_ok());
+    assert!(setup.line("CLUSTER SET-CONFIG-EPOCH 1").is_ok());
+    let cluster = MockCluster::start_with(1, 0, &announce);
+    eventually("Redis serves", || setup.line("GET a") == Reply::Null);
+
+    let mut differences = Vec::new();
+    for hello in ["HELLO 2", "HELLO 3"] {
+        let [ours, theirs] = [cluster.master(0), &redis].map(|server| {
+            let mut wire = server.connect();
+            let id = wire.line("CLUSTER MYID").as_str().unwrap().to_owned();
+            assert!(normalize(&wire.line(hello), &id, server.port).contains("$mode, $cluster"));
+            assert!(wire.line("INFO server").as_str().unwrap().contains("redis_mode:cluster"));
+            let ask = |line: &&str| {
+                let args = line.split(if line.contains('|') { '|' } else { ' ' });
+                let args: Vec<&str> = args.map(|arg| if arg == "ID" { &id } else { arg }).collect();
+                normalize(&wire.ask(&args), &id, server.port)
+            };
+            COMPARED.iter().map(ask).collect::<Vec<_>>()
+        });
+        for (line, (ours, theirs)) in COMPARED.iter().zip(ours.iter().zip(&theirs)) {
+            if ours != theirs {
+                differences.push(format!("{hello}, {line}:\n  ours:  {ours}\n  Redis: {theirs}"));
+            }
+        }
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+#[test]
+fn all_servers_describe_the_same_cluster() {
+    let mut cluster = MockCluster::start(2, 1);
+    cluster.assign_slots(&SlotSet::range(16_383, 16_383), 0);
+    cluster.publish();
+    let slots = cluster.master(0).connect().line("CLUSTER SLOTS");
+    let bounds = |range: &Reply| [0, 1].map(|at| range.as_array().unwrap()[at].as_integer().unwrap());
+    let ranges: Vec<_> = slots.as_array().unwrap().iter().map(bounds).collect();
+    assert_eq!(ranges, [[0, 8191], [8192, 16_382], [16_383, 16_383]]);
+    for server in cluster.shards.iter().flatten() {
+        assert_eq!(server.connect().line("CLUSTER SLOTS"), slots);
+    }
+    let check =
+        redis_cli(cluster.master(0).port, &[], &["--cluster", "check", &cluster.replica(1, 0).address()]);
+    assert!(check.contains("All nodes agree") && check.contains("All 16384 slots covered"), "{check}");
+    let shard_id = |server: &Process| server.connect().line("CLUSTER MYSHARDID");
+    assert_eq!(shard_id(cluster.master(0)), shard_id(cluster.replica(0, 0)));
+    assert_ne!(shard_id(cluster.master(0)), shard_id(cluster.master(1)));
+
+    cluster.map.shards[1].master.failed = true;
+    cluster.map.shards[1].replicas[0].failed = true;
+    cluster.publish();
+    let mut wire = cluster.replica(0, 0).connect();
+    let slots = wire.line("CLUSTER SLOTS");
+    let sizes: Vec<_> =
+        slots.as_array().unwrap().iter().map(|range| range.as_array().unwrap().len()).collect();
+    assert_eq!(sizes, [4, 3, 4], "a failed master stays and a failed replica does not");
+    let info = wire.line("CLUSTER INFO");
+    for field in
+        ["cluster_state:ok", "cluster_slots_fail:8191", "cluster_known_nodes:4", "cluster_my_epoch:3"]
+    {
+        assert!(info.as_str().unwrap().contains(field), "{field}: {info:?}");
+    }
+    let [master, replica] = [0, 1].map(|at| node(&cluster.shards[0][at]).announced.id);
+    let lines = wire.line(&format!("CLUSTER REPLICAS {master}"));
+    let line = lines.as_array().unwrap()[0].as_str().unwrap();
+    assert!(
+        line.starts_with(&replica) && line.contains(&format!("myself,slave {master} 0 0 3 connected")),
+        "{line}"
+    );
+    assert_eq!(
+        wire.line(&format!("CLUSTER SLAVES {replica}")).error(),
+        Some("ERR The specified node is not a master")
+    );
+    for change in ["MEET 127.0.0.1 1", "FORGET x", "REPLICATE x", "RESET", "ADDSLOTS 1", "DELSLOTSRANGE 1 2"]
+        .into_iter()
+        .chain(["FLUSHSLOTS", "SETSLOT 1 STABLE", "BUMPEPOCH", "SET-CONFIG-EPOCH 1", "FAILOVER FORCE"])
+    {
+        let reply = wire.line(&format!("CLUSTER {change}"));
+        assert!(reply.error().is_some_and(|text| text.contains("`vedette ")), "{change}: {reply:?}");
+    }
+}
+
+#[test]
+fn redirects_use_the_announced_endpoint_and_the_port_of_the_clients_transport() {
+    let dir = tempfile::tempdir().unwrap();
+    let authority = Authority::new(dir.path(), "ca");
+    let (pair, tls_port) = (authority.issue("server"), free_port());
+    let mut cluster = MockCluster::start(2, 0);
+    let key = cluster.key(1, 0);
+    let slot = key_slot(key.as_bytes());
+    let announce = "CONFIG SET cluster-announce-ip ::1 cluster-announce-hostname db.example \
+                    cluster-announce-port 7000 cluster-announce-tls-port 7001";
+    assert!(cluster.master(1).connect().line(announce).is_ok());
+    cluster.map.shards[1].master = node(cluster.master(1));
+    cluster.publish();
+
+    let mut wire = cluster.master(0).connect();
+    assert!(wire.ask(&["CONFIG", "SET", "cluster-announce-ip", "a,b"]).error().is_some());
+    for (kind, endpoint, listed) in [
+        ("hostname", "db.example", "[$db.example, Integer(7000), $ID, [$ip, $::1]]"),
+        ("unknown-endpoint", "", "[Null, Integer(7000), $ID, [$ip, $::1, $hostname, $db.example]]"),
+        ("ip", "::1", "[$::1, Integer(7000), $ID, [$hostname, $db.example]]"),
+    ] {
+        assert!(wire.line(&format!("CONFIG SET cluster-preferred-endpoint-type {kind}")).is_ok());
+        assert_eq!(wire.line(&format!("GET {key}")), Reply::Error(format!("MOVED {slot} {endpoint}:7000")));
+        let id = &cluster.map.shards[1].master.announced.id;
+        let slots = normalize(&wire.line("CLUSTER SLOTS"), id, tls_port);
+        assert!(slots.contains(listed), "{slots}");
+    }
+
+    let directives = authority.directives(&pair, tls_port);
+    let tls = directives.chunks(2).filter(|pair| pair[0].starts_with("--tls"));
+    let tls = tls.flat_map(|pair| [&pair[0][2..], &pair[1][..]]);
+    let reply = wire.ask(&["CONFIG", "SET"].into_iter().chain(tls).collect::<Vec<_>>());
+    assert!(reply.is_ok(), "{reply:?}");
+    let redirect = redis_cli(tls_port, &authority.cli(Some(&pair)), &["GET", &key]);
+    assert!(redirect.contains(&format!("MOVED {slot} ::1:7001")), "{redirect}");
+    assert_eq!(node(cluster.master(0)).announced.tls_port, Some(tls_port));
+}
