@@ -163,6 +163,15 @@ mod tests {
     }
 
     #[test]
+    fn second_view_shares_the_piece_with_the_first() {
+        let (mut piece, retained) = (CowCell::from(vec![1_u8; 100]), Retained::default());
+        let views = [piece.lend(&retained, Vec::len), piece.lend(&retained, Vec::len)];
+        assert_eq!(views[0].as_ptr(), views[1].as_ptr());
+        piece[0] = 9;
+        assert_eq!((views[0][0], views[1][0], retained.bytes()), (1, 1, 100));
+    }
+
+    #[test]
     fn no_copy_after_view_is_dropped() {
         let mut piece = CowCell::from(vec![1_u8; 100]);
         let place = piece.as_ptr();

@@ -194,6 +194,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ("shutdown", "ends the server; tests/server"),
     ("slowlog", "its subcommands are asked"),
     ("sync", "makes the connection a replica's; tests/programs asks it with redis-cli --rdb"),
+    ("trimslots", "newer than Redis 7.0; tests/cluster"),
     ("vedette", "Vedette's own"),
     ("waitaof", "newer than Redis 7.0; tests/aof"),
     ("client|no-touch", "newer than Redis 7.0; tests/server/memory"),

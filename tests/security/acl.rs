@@ -138,6 +138,7 @@ fn acl_replies_match_redis() {
         // Commands added in Redis 7.2 or later.
         let newer = [
             "waitaof",
+            "trimslots",
             "client|no-touch",
             "client|setinfo",
             "client|maint_notifications",

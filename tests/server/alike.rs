@@ -133,7 +133,10 @@ fn all_redis_commands_exist_and_reject_bad_args_alike() {
     assert!(other.len() > 350 && other.is_subset(&own), "{:?}", other.difference(&own));
     let more: Vec<&str> = own.difference(&other).map(String::as_str).collect();
     // Vedette's own command and those newer than Redis 7.0.
-    assert_eq!(more, ["client|no-touch", "client|setinfo", "cluster|myshardid", "vedette", "waitaof"]);
+    assert_eq!(
+        more,
+        ["client|no-touch", "client|setinfo", "cluster|myshardid", "trimslots", "vedette", "waitaof"]
+    );
     let (mut own, mut other) = (ours.connect(), theirs.connect());
     for line in [
         "ACL CAT a b",

@@ -67,3 +67,24 @@ pub(crate) const ROWS: &[ServerRow] = &[
         .extension("@dangerous")
         .run(trimslots),
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_well_formed_ranges_are_accepted() {
+        let parse = |line: &str| parse_ranges(&Vec::from_iter(line.split(' ').map(str::as_bytes)));
+        assert_eq!(parse("ranges 2 16383 16383 0 5"), "0-5,16383".parse().ok());
+        for line in [
+            "SLOTS 1 0 5",
+            "RANGES 2 0 5",
+            "RANGES 1 0 5 6",
+            "RANGES 1 5 0",
+            "RANGES 1 0 16384",
+            "RANGES 1 -1 5",
+        ] {
+            assert_eq!(parse(line), None, "{line}");
+        }
+    }
+}

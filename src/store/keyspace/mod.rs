@@ -12,6 +12,8 @@ mod expiry;
 mod slot_copy;
 mod slots;
 mod snapshot;
+#[cfg(test)]
+mod tests;
 
 use super::access::{self, Tracking};
 use super::entry::{Entry, NEVER};
