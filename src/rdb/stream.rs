@@ -90,7 +90,7 @@ pub(super) fn read<R: Read>(source: &mut Source<R>, kind: u8) -> Result<Stream, 
     if source.length()? != stream.len() {
         return Err(source.malformed("stream length does not match its entries"));
     }
-    let newest = stream.last_id();
+    let newest = stream.newest().map_or(StreamId::ZERO, |entry| entry.id);
     let last_id = id(source)?;
     if last_id < newest {
         return Err(source.malformed("stream has entries after its last ID"));

@@ -216,6 +216,27 @@ impl Stream {
         self.last_id = marks.last_id;
         self.max_deleted_id = marks.max_deleted_id;
         self.entries_added = marks.entries_added;
+        // XSETID may go below deleted entries. The next entry would then be out of order with them.
+        if self.nodes.last().is_some_and(|node| node.last_id() > marks.last_id) {
+            self.compact_last_node();
+        }
+    }
+
+    /// Rebuilds the last node without its deleted entries.
+    fn compact_last_node(&mut self) {
+        let Some((place, node)) = self.nodes.find_mut(StreamId::MAX) else { return };
+        let mut compact: Option<Node> = None;
+        for entry in node.entries().filter(|entry| !entry.deleted) {
+            let elements = entry.pairs().flat_map(|(field, value)| [field, value]);
+            let items: Vec<_> = elements.map(|item| item.bytes(&mut itoa::Buffer::new()).to_vec()).collect();
+            let items: Vec<&[u8]> = items.iter().map(Vec::as_slice).collect();
+            match &mut compact {
+                Some(compact) => compact.push(entry.id, &items),
+                None => compact = Some(Node::new(entry.id, &items)),
+            }
+        }
+        self.nodes.remove(place);
+        compact.into_iter().for_each(|node| self.nodes.push(node));
     }
 
     /// Appends a node read from an RDB.

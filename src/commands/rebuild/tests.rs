@@ -182,6 +182,7 @@ fn streams_keep_pending_entries_that_no_longer_exist() {
             &["XTRIM {t} MAXLEN 2"],
             &["XDEL {t} 0-1 0-3 0-LAST"],
             &["XDEL {t} 0-LAST", "XSETID {t} 0-PREVIOUS"],
+            &["XDEL {t} 0-LAST", "XSETID {t} 0-PREVIOUS", "XADD {t} 0-LAST again 1"],
             &["XTRIM {t} MAXLEN 0", "XGROUP DESTROY {t} a", "XGROUP DESTROY {t} b"],
         ] {
             let mut source = Keyspace::with_slots(1);
