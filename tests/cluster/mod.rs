@@ -3,3 +3,4 @@
 mod commands;
 pub mod mock_sentinel;
 mod routing;
+mod storage;

@@ -25,6 +25,23 @@ fn field(process: &Process, name: &str) -> Option<String> {
 }
 
 #[test]
+fn trimslots_from_the_master_deletes_keys_and_fails_watches() {
+    for cluster in ["yes", "no"] {
+        let replica = Process::vedette(&["--cluster-enabled", cluster]);
+        let (_master, mut link) = attach(&replica, &snapshot(&["SET a 1", "SET b 2"]));
+        let mut wire = replica.connect();
+        // Without a slot map, a server in cluster mode refuses commands with keys.
+        let is_watching = wire.line("WATCH b").is_ok();
+        assert_eq!(is_watching, cluster == "no");
+        // The slots of `a` and `b` are 15495 and 3300.
+        link.propagate(&["TRIMSLOTS RANGES 2 0 5460 16000 16383"]);
+        crate::support::eventually("the slots are deleted", || wire.line("DBSIZE") == Reply::Integer(1));
+        assert!(wire.line("MULTI").is_ok());
+        assert_eq!(wire.line("EXEC").as_array().is_none(), is_watching);
+    }
+}
+
+#[test]
 fn no_kind_of_failed_command_is_acknowledged() {
     let data = snapshot(&["SET text old"]);
     let library = "FUNCTION|LOAD|#!lua name=secret\nserver.register_function('f', function() end)";
