@@ -4,6 +4,7 @@
 //! A data set is a list of writes, and replication offsets count its entries. Keep-alives (entry 0) also take
 //! an offset, as GETACK does in the real stream.
 
+pub mod cluster;
 mod commands;
 mod failover;
 mod presence;
@@ -53,6 +54,7 @@ pub struct Bugs {
     pub skips_failed_commands: bool,
 }
 
+use super::cluster::{Answer, Key, Observation};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use vedette::model::Address;
@@ -125,6 +127,7 @@ pub enum ReplMessage {
     Stream { link: u64, start: u64, entries: Vec<Entry> },
     Ack { link: u64, offset: u64, epoch: u64 },
     Closed { link: u64 },
+    Move { attempt: u64, message: cluster::MoveMessage },
 }
 
 /// An effect that the caller must execute, in order.
@@ -155,6 +158,15 @@ pub enum Output {
     Called {
         message: Vec<Reply>,
     },
+    /// In cluster mode, the reply to any request but an executed write.
+    Answered {
+        id: u64,
+        key: Key,
+        answer: Answer,
+    },
+    Observed(Observation),
+    /// Tells the sentinels that an export has ended.
+    MoveChanged,
 }
 
 struct Attached {
@@ -262,6 +274,8 @@ pub struct DataNode {
     keys_loaded: usize,
     /// A write was applied since the start.
     dirty: bool,
+    /// Set in cluster mode.
+    pub cluster: Option<Box<cluster::ClusterState>>,
 }
 
 impl DataNode {
@@ -321,6 +335,7 @@ impl DataNode {
             started_us: None,
             keys_loaded: 0,
             dirty: false,
+            cluster: None,
         }
     }
 
@@ -334,6 +349,7 @@ impl DataNode {
         (self.group, self.epoch, self.stale_state_file) = (GroupName::default(), 0, None);
         self.peers.clear();
         self.presence = presence::Presence::default();
+        self.with_cluster(|cluster, _| cluster.forget_stored_map());
     }
 
     /// Sets `replicaof` in the configuration. A supervised server only announces itself there.
@@ -417,6 +433,7 @@ impl DataNode {
             (self.group, self.epoch) = (GroupName::default(), 0);
         }
         self.keys_loaded = self.writes().count();
+        self.with_cluster(|cluster, node| cluster.restart(node));
         let awaits = self.bundled && self.epoch > 0 && !self.bugs.boots_as_master;
         self.role = if awaits { Role::Awaiting } else { Role::Master };
         if self.role == Role::Master {
@@ -527,6 +544,7 @@ impl DataNode {
 
     pub fn tick(&mut self, now_us: u64, out: &mut Vec<Output>) {
         self.started_us.get_or_insert(now_us);
+        self.store_map();
         self.advance_failover(now_us, out);
         self.announce(now_us, out);
         if self.paused_until_us > 0 && now_us >= self.paused_until_us {

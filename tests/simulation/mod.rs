@@ -9,6 +9,7 @@ mod adapter;
 mod checkers;
 mod client;
 mod clock;
+mod cluster;
 mod data_node;
 mod dense;
 mod grid;
@@ -18,6 +19,7 @@ mod network;
 mod newest_copy;
 mod operations;
 mod planted;
+mod process;
 mod recorded;
 mod regressions;
 mod schedule;
@@ -49,6 +51,7 @@ pub struct Outcome {
     pub left_to_operator: bool,
     /// A hash of the run, used to check determinism.
     pub digest: u64,
+    pub cluster: cluster::Counts,
 }
 
 pub fn run(plan: Plan, faults: Vec<Fault>) -> Outcome {
@@ -58,6 +61,17 @@ pub fn run(plan: Plan, faults: Vec<Fault>) -> Outcome {
 }
 
 fn play(world: &mut World) {
+    if world.cluster.is_some() {
+        world.start_cluster();
+        world.run_until(world.now_us + world.plan.chaos_ms * MS);
+    } else {
+        inject_group_faults(world);
+    }
+    heal(world);
+    converge(world);
+}
+
+fn inject_group_faults(world: &mut World) {
     for index in 0..world.faults.len() {
         if world.faults[index].when == When::At {
             let at = QUIET_US + world.faults[index].at_ms * MS;
@@ -67,8 +81,6 @@ fn play(world: &mut World) {
     world.run_until(QUIET_US);
     world.begin_chained_faults();
     world.run_until(QUIET_US + world.plan.chaos_ms * MS);
-    heal(world);
-    converge(world);
 }
 
 fn outcome(world: World) -> Outcome {
@@ -81,6 +93,7 @@ fn outcome(world: World) -> Outcome {
         virtual_us: world.now_us,
         left_to_operator: world.left_to_operator,
         digest: world.digest,
+        cluster: world.cluster.as_ref().map(|cluster| cluster.checker.counts).unwrap_or_default(),
         trace: world.trace,
     }
 }
@@ -155,9 +168,12 @@ fn abandon(world: &mut World) {
 fn converge(world: &mut World) {
     let deadline = world.now_us + CONVERGE_US;
     let mut calm_us = 0;
+    let is_cluster = world.cluster.is_some();
+    let needs_operator =
+        |world: &mut World| if is_cluster { world.cluster_needs_operator() } else { world.needs_operator() };
     while !world.checkers.failed() && calm_us < SECOND {
-        let reason = convergence_blocker(world);
-        if reason.is_some() && world.now_us + CONVERGE_US / 2 > deadline && world.needs_operator() {
+        let reason = if is_cluster { world.cluster_blocker() } else { convergence_blocker(world) };
+        if reason.is_some() && world.now_us + CONVERGE_US / 2 > deadline && needs_operator(world) {
             world.note("the group needs an operator".into());
             world.left_to_operator = true;
             return;
@@ -176,7 +192,9 @@ fn converge(world: &mut World) {
         let next = world.now_us + 100 * MS;
         world.run_until(next);
     }
-    if !world.checkers.failed()
+    if is_cluster {
+        world.check_final_keys();
+    } else if !world.checkers.failed()
         && let Some(first) = world.voters().ok().and_then(|voters| voters.first().copied())
         && let Some(master) = world.committed_master(first).and_then(|(address, _)| world.node_at(&address))
     {

@@ -9,7 +9,6 @@ use vedette::stdx::Rng;
 
 /// A host: sentinels, data nodes and the client each have their own.
 pub type Host = usize;
-const HOSTS_MAX: usize = 24;
 /// Initial delay before a lost segment is retransmitted.
 const RETRANSMIT_US: u64 = 200_000;
 /// Maximum wait for one segment. A real connection would be replaced by then; the model continues the old one
@@ -29,6 +28,7 @@ pub enum NetworkFault {
 
 pub struct Network {
     rng: Rng,
+    hosts: usize,
     delay_us: (u64, u64),
     holds: Vec<u16>,
     loses: Vec<u16>,
@@ -51,12 +51,8 @@ pub enum Delivery {
     Lost,
 }
 
-fn link_index(from: Host, to: Host) -> usize {
-    from * HOSTS_MAX + to
-}
-
 impl Network {
-    pub fn new(seed: u64) -> Self {
+    pub fn new(seed: u64, hosts: usize) -> Self {
         let mut rng = Rng::with_seed(seed);
         let delay_us = match rng.u32(0..4) {
             0 => (50, 200),
@@ -66,11 +62,12 @@ impl Network {
         };
         Network {
             rng,
+            hosts,
             delay_us,
-            holds: vec![0; HOSTS_MAX * HOSTS_MAX],
-            loses: vec![0; HOSTS_MAX * HOSTS_MAX],
-            slow_us: vec![0; HOSTS_MAX * HOSTS_MAX],
-            distance_us: vec![0; HOSTS_MAX * HOSTS_MAX],
+            holds: vec![0; hosts * hosts],
+            loses: vec![0; hosts * hosts],
+            slow_us: vec![0; hosts * hosts],
+            distance_us: vec![0; hosts * hosts],
             extra_us: 0,
             loss: 0,
             duplicate: 0,
@@ -79,17 +76,22 @@ impl Network {
         }
     }
 
+    fn link_index(&self, from: Host, to: Host) -> usize {
+        from * self.hosts + to
+    }
+
     pub fn set_round_trip(&mut self, a: Host, b: Host, round_trip_us: u64) {
-        self.distance_us[link_index(a, b)] = round_trip_us / 2;
-        self.distance_us[link_index(b, a)] = round_trip_us / 2;
+        for link in [self.link_index(a, b), self.link_index(b, a)] {
+            self.distance_us[link] = round_trip_us / 2;
+        }
     }
 
     pub fn distance_us(&self, from: Host, to: Host) -> u64 {
-        self.distance_us[link_index(from, to)]
+        self.distance_us[self.link_index(from, to)]
     }
 
     pub fn is_blocked(&self, from: Host, to: Host) -> bool {
-        self.holds[link_index(from, to)] + self.loses[link_index(from, to)] > 0
+        self.holds[self.link_index(from, to)] + self.loses[self.link_index(from, to)] > 0
     }
 
     pub fn reachable(&self, a: Host, b: Host) -> bool {
@@ -99,7 +101,7 @@ impl Network {
     /// Whether the path between `a` and `b` is free of faults.
     pub fn is_fault_free(&self, a: Host, b: Host) -> bool {
         self.reachable(a, b)
-            && self.slow_us[link_index(a, b)] + self.slow_us[link_index(b, a)] + self.extra_us == 0
+            && self.slow_us[self.link_index(a, b)] + self.slow_us[self.link_index(b, a)] + self.extra_us == 0
             && self.loss + self.duplicate + self.reorder == 0
     }
 
@@ -115,16 +117,17 @@ impl Network {
         let step = |value: &mut u32, by: u32| *value = if begins { *value + by } else { *value - by };
         match fault {
             NetworkFault::Blocks { pairs, lose } => {
-                let table = if *lose { &mut self.loses } else { &mut self.holds };
                 for &(from, to) in pairs {
-                    let count = &mut table[link_index(from, to)];
+                    let link = self.link_index(from, to);
+                    let count = if *lose { &mut self.loses[link] } else { &mut self.holds[link] };
                     *count = if begins { *count + 1 } else { *count - 1 };
                 }
             }
             // If two overlap on one link, ending the later one ends both.
             NetworkFault::Slow { pairs, most_us } => {
                 for &(from, to) in pairs {
-                    self.slow_us[link_index(from, to)] = if begins { *most_us } else { 0 };
+                    let link = self.link_index(from, to);
+                    self.slow_us[link] = if begins { *most_us } else { 0 };
                 }
             }
             NetworkFault::Delay { most_us } => self.extra_us = if begins { *most_us } else { 0 },
@@ -137,7 +140,7 @@ impl Network {
     pub fn delay(&mut self, from: Host, to: Host) -> u64 {
         let (low, high) = self.delay_us;
         let mut delay = self.rng.u64(low..=high) + self.distance_us(from, to);
-        let most = self.slow_us[link_index(from, to)] + self.extra_us;
+        let most = self.slow_us[self.link_index(from, to)] + self.extra_us;
         if most > 0 {
             delay += self.rng.u64(most / 8..=most);
         }
@@ -147,10 +150,10 @@ impl Network {
     /// Decides the delivery of a message. Streams stay ordered, so a lost segment delays all later ones. Peer
     /// frames may also be lost, duplicated or reordered.
     pub fn send(&mut self, now_us: u64, channel: u64, from: Host, to: Host, stream: bool) -> Delivery {
-        if self.loses[link_index(from, to)] > 0 {
+        if self.loses[self.link_index(from, to)] > 0 {
             return Delivery::Lost;
         }
-        if self.holds[link_index(from, to)] > 0 {
+        if self.holds[self.link_index(from, to)] > 0 {
             return Delivery::Held;
         }
         let mut at = now_us + self.delay(from, to);

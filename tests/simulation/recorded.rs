@@ -77,7 +77,10 @@ impl Model {
                 Output::BecameMaster { .. }
                 | Output::TookOver { .. }
                 | Output::Resynced { .. }
-                | Output::Called { .. } => {}
+                | Output::Called { .. }
+                | Output::Answered { .. }
+                | Output::Observed(_)
+                | Output::MoveChanged => {}
             }
         }
     }

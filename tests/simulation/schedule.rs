@@ -1,6 +1,7 @@
 //! A simulation plan and its faults as data: generated from a seed, minimized on failure and saved as a file.
 //! Each line is one fault: time, duration, kind, target, second target and size.
 
+use super::cluster::{ClusterPlan, STEPS, Step};
 use super::operations::Deployment;
 use std::fmt;
 use std::str::FromStr;
@@ -15,6 +16,11 @@ pub enum Who {
     Leader,
     Node(usize),
     Sentinel(usize),
+    /// In cluster worlds: the masters of the move that reached a step last, and one replica of each.
+    Source,
+    Target,
+    SourceReplica,
+    TargetReplica,
 }
 
 /// The reference point for a fault's `at_ms`.
@@ -26,9 +32,15 @@ pub enum When {
     Whole,
     /// Relative to the previous fault.
     Then,
+    /// In cluster worlds: the first time after `at_ms` that a slot move reaches this step.
+    Step(Step),
 }
 
 const WHENS: [(When, &str); 3] = [(When::At, "at"), (When::Whole, "whole"), (When::Then, "then")];
+
+fn when_names() -> impl Iterator<Item = (When, &'static str)> {
+    WHENS.into_iter().chain(STEPS.map(|(step, name)| (When::Step(step), name)))
+}
 
 /// The kind of fault. Each variant documents the meaning of the fault's size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -101,6 +113,15 @@ pub enum Kind {
     Join,
     /// All sentinels stop, and start at new addresses with their directories and new peer lists.
     Relocate,
+    /// Moves slots to the group of this server. The size is 100 times the first key, plus the number of keys.
+    MoveSlots,
+    /// Rebalances the cluster. The size is the new weight of this server's group.
+    Rebalance,
+    AddShard,
+    DrainShard,
+    CancelMoves,
+    /// The server answers `VEDETTE MAP` with an error, so its map becomes stale while all else works.
+    RefuseMaps,
 }
 
 pub const KINDS: [(Kind, &str); 26] = [
@@ -146,8 +167,18 @@ const OPERATION_KINDS: [(Kind, &str); 6] = [
 const MEMBERSHIP_KINDS: [(Kind, &str); 3] =
     [(Kind::Wipe, "wipe"), (Kind::Join, "join"), (Kind::Relocate, "relocate")];
 
+/// Drawn only in cluster worlds.
+const CLUSTER_KINDS: [(Kind, &str); 6] = [
+    (Kind::MoveSlots, "move-slots"),
+    (Kind::Rebalance, "rebalance"),
+    (Kind::AddShard, "add-shard"),
+    (Kind::DrainShard, "drain-shard"),
+    (Kind::CancelMoves, "cancel-moves"),
+    (Kind::RefuseMaps, "refuse-maps"),
+];
+
 fn kind_names() -> impl Iterator<Item = &'static (Kind, &'static str)> {
-    KINDS.iter().chain(&OPERATION_KINDS).chain(&MEMBERSHIP_KINDS)
+    KINDS.iter().chain(&OPERATION_KINDS).chain(&MEMBERSHIP_KINDS).chain(&CLUSTER_KINDS)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -180,6 +211,8 @@ pub struct Plan {
     pub dense: bool,
     /// Set only in operations worlds.
     pub deployment: Option<Deployment>,
+    /// Set only in cluster worlds, where `nodes` counts the servers of all groups.
+    pub cluster: Option<ClusterPlan>,
     pub bugs: InjectedBugs,
     pub node_bugs: super::data_node::Bugs,
     pub shell_bugs: super::adapter::Bugs,
@@ -218,6 +251,7 @@ impl Plan {
             core: false,
             dense: false,
             deployment: None,
+            cluster: None,
             bugs: InjectedBugs::default(),
             node_bugs: Default::default(),
             shell_bugs: Default::default(),
@@ -226,12 +260,15 @@ impl Plan {
 
     /// The WAIT replica count at which a write is guaranteed to survive.
     pub fn sync_quorum(&self) -> usize {
-        (self.nodes / 2).max(1)
+        (self.cluster.as_ref().map_or(self.nodes, |cluster| cluster.group_size) / 2).max(1)
     }
 }
 
 /// Draws the faults of one world. Each seed enables a random subset of the kinds, each with its own rate.
 pub fn draw(plan: &Plan) -> Vec<Fault> {
+    if let Some(cluster) = &plan.cluster {
+        return super::cluster::draw::draw(plan, cluster);
+    }
     if plan.dense {
         return super::dense::draw(plan);
     }
@@ -329,6 +366,14 @@ fn draw_one(plan: &Plan, rng: &mut Rng, at_ms: u64, kind: Kind, persistent: bool
         Kind::Move | Kind::Rollout | Kind::MoveAll | Kind::Reuse | Kind::FailoverTo | Kind::ApplyError => {
             unreachable!("{kind:?} is drawn in operations.rs")
         }
+        Kind::MoveSlots
+        | Kind::Rebalance
+        | Kind::AddShard
+        | Kind::DrainShard
+        | Kind::CancelMoves
+        | Kind::RefuseMaps => {
+            unreachable!("{kind:?} is drawn in cluster/draw.rs")
+        }
     };
     let for_ms = if kind == Kind::Bounce { for_ms % 400 + 1 } else { for_ms };
     Fault { when: When::At, at_ms, for_ms, kind, who, with, size }
@@ -340,6 +385,10 @@ impl fmt::Display for Who {
             Who::Nobody => f.write_str("-"),
             Who::Master => f.write_str("master"),
             Who::Leader => f.write_str("leader"),
+            Who::Source => f.write_str("source"),
+            Who::Target => f.write_str("target"),
+            Who::SourceReplica => f.write_str("source-replica"),
+            Who::TargetReplica => f.write_str("target-replica"),
             Who::Node(index) => write!(f, "n{}", index + 1),
             Who::Sentinel(index) => write!(f, "s{}", index + 1),
         }
@@ -355,20 +404,26 @@ impl FromStr for Who {
             "-" => Some(Who::Nobody),
             "master" => Some(Who::Master),
             "leader" => Some(Who::Leader),
+            "source" => Some(Who::Source),
+            "target" => Some(Who::Target),
+            "source-replica" => Some(Who::SourceReplica),
+            "target-replica" => Some(Who::TargetReplica),
             other => match other.split_at_checked(1) {
                 Some(("n", index)) => number(index).map(Who::Node),
                 Some(("s", index)) => number(index).map(Who::Sentinel),
                 _ => None,
             },
         };
-        found.ok_or_else(|| format!("`{text}` is not a valid target: use -, master, leader, n1 or s1"))
+        found.ok_or_else(|| {
+            format!("`{text}` is not a valid target: use -, master, leader, n1, s1 or a side of a move")
+        })
     }
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = kind_names().find(|(kind, _)| *kind == self.kind).map_or("?", |(_, name)| name);
-        let when = WHENS.iter().find(|(when, _)| *when == self.when).map_or("?", |(_, name)| name);
+        let when = when_names().find(|(when, _)| *when == self.when).map_or("?", |(_, name)| name);
         write!(f, "{when} {} for {} {name} {} {} {}", self.at_ms, self.for_ms, self.who, self.with, self.size)
     }
 }
@@ -381,12 +436,13 @@ impl FromStr for Fault {
         let [when, at, "for", long, name, who, with, size] = words.as_slice() else {
             return Err(format!("`{line}` is not a valid fault: expected at MS for MS KIND WHO WITH SIZE"));
         };
-        let when = WHENS.iter().find(|(_, known)| known == when).map(|(when, _)| *when);
+        let when = when_names().find(|(_, known)| known == when).map(|(when, _)| when);
         let number =
             |text: &str| text.parse::<i64>().map_err(|_| format!("`{text}` is not a number in `{line}`"));
         let kind = kind_names().find(|(_, known)| known == name).map(|(kind, _)| *kind);
         Ok(Fault {
-            when: when.ok_or_else(|| format!("`{line}` begins with none of at, whole, then"))?,
+            when: when
+                .ok_or_else(|| format!("`{line}` begins with none of at, whole, then or a move step"))?,
             at_ms: number(at)? as u64,
             for_ms: number(long)? as u64,
             kind: kind.ok_or_else(|| format!("no fault is called `{name}`"))?,
@@ -415,6 +471,9 @@ pub fn write(plan: &Plan, faults: &[Fault]) -> String {
     );
     if let Some(deployment) = &plan.deployment {
         text.push_str(&format!(" {deployment}"));
+    }
+    if let Some(cluster) = &plan.cluster {
+        text.push_str(&format!(" {cluster}"));
     }
     text.push('\n');
     for fault in faults {
@@ -447,6 +506,9 @@ pub fn read(text: &str) -> Result<(Plan, Vec<Fault>), String> {
                 "lease" => plan.lease_ms = number()?,
                 "core" => plan.core = truth()?,
                 "dense" => plan.dense = truth()?,
+                _ if ClusterPlan::OPTIONS.contains(&name) => {
+                    plan.cluster.get_or_insert_default().set(name, value)?
+                }
                 _ => plan.deployment.get_or_insert_default().set(name, value)?,
             }
         }

@@ -111,7 +111,9 @@ impl Shrink {
                 nodes: self.plan.nodes.min(smaller.nodes),
                 ..self.plan.clone()
             };
-            if merged != self.plan && self.fails(&merged, &self.faults.clone()) {
+            // The number of servers in a cluster world follows from its groups.
+            let is_valid = self.plan.cluster.is_none() || merged.nodes == self.plan.nodes;
+            if is_valid && merged != self.plan && self.fails(&merged, &self.faults.clone()) {
                 self.plan = merged;
             }
         }

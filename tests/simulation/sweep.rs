@@ -17,6 +17,7 @@ pub struct Totals {
     pub stock: u64,
     pub virtual_us: u64,
     pub left_to_operator: u64,
+    pub cluster: super::cluster::Counts,
 }
 
 /// Runs a schedule and reports a panic as an ordinary failure.
@@ -51,6 +52,7 @@ pub fn sweep(
                     totals.switchovers += outcome.switchovers;
                     totals.unchecked += outcome.unchecked;
                     totals.left_to_operator += u64::from(outcome.left_to_operator);
+                    totals.cluster.add(&outcome.cluster);
                     totals.stock += outcome.stock;
                     totals.virtual_us += outcome.virtual_us;
                     if enough(&totals) {
@@ -77,7 +79,12 @@ pub fn fail_with_schedule(plan: &Plan, outcome: &Outcome) -> ! {
     println!("seed {} fails: {:?}", plan.seed, outcome.failure);
     let faults = draw(plan);
     let (smaller, fewer) = shrink(plan, &faults).unwrap_or((plan.clone(), faults));
-    let shape = if plan.deployment.is_some() { "VEDETTE_SHAPE=operations " } else { "" };
+    let shape = match (&plan.cluster, &plan.deployment) {
+        (Some(cluster), _) if cluster.real_servers => "VEDETTE_SHAPE=real-cluster ",
+        (Some(_), _) => "VEDETTE_SHAPE=cluster ",
+        (None, Some(_)) => "VEDETTE_SHAPE=operations ",
+        (None, None) => "",
+    };
     panic!(
         "{}\ncut down, for a file in tests/simulation/regressions:\n{}\nreplay: {shape}VEDETTE_SEED={} \
          cargo test --release simulation::replay -- --ignored --nocapture",
@@ -96,9 +103,11 @@ pub fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|text| text.parse().ok())
 }
 
-/// `VEDETTE_SHAPE`: ordinary, dense, mixed or operations worlds.
+/// `VEDETTE_SHAPE`: ordinary, dense, mixed, operations, cluster or real-cluster worlds.
 pub fn shape_from_env(usual: fn(u64) -> Plan) -> fn(u64) -> Plan {
     match std::env::var("VEDETTE_SHAPE").as_deref() {
+        Ok("cluster") => Plan::cluster,
+        Ok("real-cluster") => Plan::real_cluster,
         Ok("dense") => Plan::dense,
         Ok("mixed") => Plan::mixed,
         Ok("operations") => Plan::operations,

@@ -2,6 +2,7 @@
 //! cores are the daemon's own; only their environment is simulated.
 
 mod addresses;
+mod cluster;
 mod copies;
 mod disk;
 mod event;
@@ -33,6 +34,7 @@ pub const GROUP: &str = "mymaster";
 pub const MS: u64 = 1000;
 const NODE_TICK_US: u64 = 20 * MS;
 const PROBE_US: u64 = 50 * MS;
+const FIRST_PORT: u16 = 7001;
 
 /// Fixed channel IDs for peer, replication and client traffic. Each command connection gets its own ID, above
 /// `FIRST_LINK`.
@@ -130,11 +132,16 @@ pub struct World {
     addresses: addresses::Addresses,
     other: other_installation::OtherInstallation,
     newest_copy: NewestCopy,
+    pub cluster: Option<Box<cluster::Cluster>>,
 }
 
 impl World {
     pub fn new(plan: Plan, faults: Vec<super::schedule::Fault>) -> Self {
         let mut rng = Rng::with_seed(plan.seed);
+        // Cluster worlds do not track the paths between servers, because they can have thousands of servers.
+        let tracked_paths = if plan.cluster.is_some() { 0 } else { plan.nodes };
+        // The other installation and the client are hosts too.
+        let hosts = plan.sentinels + plan.spares + plan.nodes + 3;
         let nodes = (0..plan.nodes)
             .map(|index| {
                 let mut node =
@@ -142,7 +149,7 @@ impl World {
                 if let Some(deployment) = &plan.deployment {
                     deployment.configure(&mut node, index, plan.nodes);
                 }
-                NodeHost::new(node, Clock::new(rng.u64(1..1_000_000_000)), plan.nodes)
+                NodeHost::new(node, Clock::new(rng.u64(1..1_000_000_000)), tracked_paths)
             })
             .collect();
         let sentinels = (0..plan.sentinels + plan.spares)
@@ -163,7 +170,7 @@ impl World {
             })
             .collect();
         let mut world = World {
-            network: Network::new(rng.u64(..)),
+            network: Network::new(rng.u64(..), hosts),
             client: super::client::Client::new(rng.u64(..), plan.sync_quorum()),
             checkers: Checkers::new(&plan),
             joining: joining::Joining::new(&faults),
@@ -186,9 +193,13 @@ impl World {
             addresses: Default::default(),
             other: Default::default(),
             newest_copy: NewestCopy::new(&plan),
+            cluster: None,
             plan,
         };
-        world.boot();
+        match world.plan.cluster.clone() {
+            Some(cluster) => world.boot_cluster(cluster),
+            None => world.boot(),
+        }
         world
     }
 
@@ -233,6 +244,14 @@ impl World {
         &self.nodes[..self.plan.nodes]
     }
 
+    /// The servers of the group that `node` belongs to.
+    fn group_servers(&self, node: usize) -> std::ops::Range<usize> {
+        self.plan
+            .cluster
+            .as_ref()
+            .map_or(0..self.plan.nodes, |cluster| cluster.nodes_of(cluster.group_of(node)))
+    }
+
     /// The group's server at this address.
     pub fn node_at(&self, address: &Address) -> Option<usize> {
         self.server_at(address).filter(|node| !self.is_foreign(*node))
@@ -240,7 +259,10 @@ impl World {
 
     /// The server of either installation at this address.
     fn server_at(&self, address: &Address) -> Option<usize> {
-        self.nodes.iter().position(|host| host.node.address == *address)
+        let is_there = |node: &usize| self.nodes.get(*node).is_some_and(|host| host.node.address == *address);
+        // A group's server keeps its port, which avoids a search in large clusters.
+        let by_port = usize::from(address.port.wrapping_sub(FIRST_PORT));
+        Some(by_port).filter(is_there).or_else(|| (0..self.nodes.len()).find(is_there))
     }
 
     pub fn host_name(&self, host: Host) -> String {
@@ -292,6 +314,7 @@ impl World {
                 self.schedule(second, event);
             }
             Delivery::Held if self.held.len() < 20_000 => self.held.push((from, to, channel, event)),
+            Delivery::Held if self.has_real_servers() => self.lost(event),
             Delivery::Held => {}
             Delivery::Lost => self.lost(event),
         }
@@ -305,6 +328,7 @@ impl World {
             }
             Event::Replied { sentinel, channel, instance, .. }
             | Event::Called { sentinel, channel, instance, .. } => (sentinel, channel, instance),
+            Event::Cluster(cluster::ClusterEvent::Segment(segment)) => return self.segment_lost(segment),
             _ => return,
         };
         let life = self.sentinels[sentinel].life;
@@ -390,6 +414,7 @@ impl World {
             | Event::ClientWrite { node, .. }
             | Event::ClientRead { node, .. } => self.node_host(*node),
             Event::Repl { to, .. } => self.node_host(*to),
+            Event::Cluster(event) => self.node_host(event.server()?),
             _ => return None,
         })
     }
@@ -504,6 +529,7 @@ impl World {
             Event::Synced { sentinel, life } => self.synced(sentinel, life),
             Event::Stutter { node, until_us } => self.stutter(node, until_us),
             Event::ApplyFaultEnd { node } => self.nodes[node].node.apply_fault = None,
+            Event::Cluster(event) => self.on_cluster_event(event),
             Event::Probe => {
                 self.schedule(self.now_us + PROBE_US, Event::Probe);
                 self.probe();
@@ -539,7 +565,7 @@ impl World {
 }
 
 pub fn node_address(index: usize) -> Address {
-    Address::new("10.0.1.1", 7001 + index as u16)
+    Address::new("10.0.1.1", FIRST_PORT + index as u16)
 }
 
 pub fn sentinel_address(index: usize) -> Address {

@@ -33,7 +33,7 @@ impl Server {
     /// The link timeout while streaming. A supervised bundled master sends something every 100 ms, so
     /// down-after is enough. An idle stock master only pings, and is assumed to use this server's
     /// `repl-ping-replica-period`.
-    pub(crate) fn link_stream_silence_max(&self) -> Duration {
+    pub fn link_stream_silence_max(&self) -> Duration {
         let replication = &self.replication;
         let Some(upstream) = replication.upstream().filter(|_| self.is_supervised()) else {
             return replication.settings.timeout;
@@ -198,7 +198,7 @@ impl Server {
     }
 
     /// Installs the keys and function libraries of a full sync, or nothing if any part of it cannot be used.
-    pub(crate) fn link_install_snapshot(
+    pub fn link_install_snapshot(
         &mut self,
         now: Now,
         generation: u64,

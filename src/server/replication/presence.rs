@@ -49,7 +49,7 @@ impl Server {
     }
 
     /// The peers to announce this server to. Empty unless `generation` is that of the current presence link.
-    pub(crate) fn presence_peers(&self, generation: u64) -> Vec<Address> {
+    pub fn presence_peers(&self, generation: u64) -> Vec<Address> {
         let presence =
             self.replication.presence.as_ref().filter(|_| self.replication.generation == generation);
         presence.map_or_else(Vec::new, |presence| presence.peers.clone())

@@ -528,7 +528,7 @@ impl Server {
     }
 
     /// Restores the group id from the state file at startup.
-    pub(crate) fn restore_group_id(&mut self, group_id: Option<GroupId>) {
+    pub fn restore_group_id(&mut self, group_id: Option<GroupId>) {
         self.replication.supervision.group_id = group_id;
     }
 

@@ -8,6 +8,9 @@ use vedette::resp::Reply;
 
 impl DataNode {
     pub fn command(&mut self, now_us: u64, argv: &[Vec<u8>], out: &mut Vec<Output>) -> Reply {
+        if let Some(reply) = self.map_command(now_us, argv, out) {
+            return reply;
+        }
         let args: Vec<&str> = argv.iter().map(|word| std::str::from_utf8(word).unwrap_or("")).collect();
         match args.iter().map(|word| word.to_ascii_uppercase()).collect::<Vec<_>>().as_slice() {
             [name, ..] if name == "PING" && self.disk_full => {
@@ -259,7 +262,7 @@ impl DataNode {
         format!("{:0>40x}", self.run * 100_000 + 7000 + self.seed)
     }
 
-    fn info(&self, now_us: u64) -> String {
+    pub fn info(&self, now_us: u64) -> String {
         let mut info = InfoWriter::default();
         info.section("Server").field("redis_version", "7.0.15").field("redis_mode", "standalone");
         info.field("run_id", self.run_id());
@@ -336,6 +339,9 @@ impl DataNode {
             info.field("vedette_set_version", self.set_version);
             let silence = self.stream_heard_us.map_or(-1, |heard| ((now_us - heard) / 1000) as i64);
             info.field("vedette_link_silence_ms", silence).field("vedette_synced", u8::from(self.synced));
+            if let Some(cluster) = &self.cluster {
+                info.field("vedette_cluster", cluster.report(self).encode());
+            }
             if self.apply_error {
                 info.field("vedette_apply_error", "SET: syntax error");
             }
@@ -352,7 +358,8 @@ impl DataNode {
 
     /// The fields from which a sentinel infers where a stock server's data came from.
     fn write_data_set_info(&self, info: &mut InfoWriter) {
-        let keys = self.writes().count();
+        let keys =
+            self.cluster.as_ref().map_or_else(|| self.writes().count(), |cluster| cluster.visible_keys());
         info.field("rdb_changes_since_last_save", u8::from(self.dirty)).field("rdb_saves", 0);
         info.field("rdb_last_load_keys_loaded", self.keys_loaded).field("aof_enabled", 0);
         info.section("Stats").field("total_commands_processed", keys.saturating_sub(self.keys_loaded));

@@ -7,6 +7,9 @@ impl DataNode {
         match message {
             ReplMessage::Sync(request) => self.on_sync(now_us, from, request, out),
             ReplMessage::Awaits(group) => self.on_awaits(now_us, from, &group),
+            ReplMessage::Move { attempt, message } => {
+                self.on_move_message(now_us, from, attempt, message, out)
+            }
             ReplMessage::Ack { link, offset, epoch } => {
                 let leased = self.has_lease(now_us);
                 if let Some(replica) = self.attached.get_mut(&link) {
@@ -165,6 +168,9 @@ impl DataNode {
                 following.heard_us = now_us;
                 out.push(Output::Resynced { before: self.writes().collect(), after: data.clone() });
                 self.data = data;
+                if let Some(cluster) = &mut self.cluster {
+                    cluster.forget_keys();
+                }
                 if self.bugs.resync_is_short
                     && let Some(last) = Rc::make_mut(&mut self.data).last_mut()
                 {

@@ -84,10 +84,15 @@ impl World {
         self.node_at(address).or_else(|| Some(left()?.node))
     }
 
+    /// The master of the group that `node` belongs to.
+    fn master_for(&self, node: usize) -> usize {
+        if self.cluster.is_some() { self.committed_master_for(node) } else { self.newest_copy.master() }
+    }
+
     pub(super) fn move_server(&mut self, node: usize, options: i64, down_us: u64) {
         let keep_data = options & WITHOUT_DIRECTORY == 0;
         self.stop_server(node, options, keep_data, down_us);
-        let was_master = node == self.newest_copy.master();
+        let was_master = node == self.master_for(node);
         let new = Address::new(format!("10.0.1.{}", self.addresses.vacated.len() + 2), 7001 + node as u16);
         let server = &mut self.nodes[node].node;
         let (address, uuid) = (std::mem::replace(&mut server.address, new.clone()), server.uuid());
@@ -113,12 +118,12 @@ impl World {
 
     pub(super) fn move_all_but(&mut self, stays: usize, options: i64, down_us: u64) {
         // A stock master does not announce itself, so sentinels cannot find its new address.
-        let master = self.newest_copy.master();
+        let master = self.master_for(stays);
         let findable = self.plan.bundled && options & WITHOUT_DIRECTORY == 0;
         self.addresses.overlapped |= stays != master && !findable;
         self.stop_server(stays, options, true, down_us);
-        for node in (0..self.plan.nodes).filter(|node| *node != stays) {
-            self.move_server(node, options, down_us + node as u64 * down_us / 4);
+        for (rank, node) in (0..).zip(self.group_servers(stays)).filter(|(_, node)| *node != stays) {
+            self.move_server(node, options, down_us + rank * down_us / 4);
         }
     }
 
@@ -151,10 +156,14 @@ impl World {
 
     /// Servers start with `replicaof` and a name that resolves to the master, as in a start script or a
     /// compose file. The master itself starts without it.
-    fn resolve_master_for(&mut self, node: usize) {
-        let master = self.newest_copy.master();
+    pub(super) fn resolve_master_for(&mut self, node: usize) {
+        let master = self.master_for(node);
         let address = (master != node).then(|| self.nodes[master].node.address.clone());
-        self.at_node(node, |server, now, out| server.configure_master(now, address, out));
+        if !self.has_real_servers() {
+            self.at_node(node, |server, now, out| server.configure_master(now, address, out));
+        } else if let Some(address) = address {
+            self.point_process_at(node, &address);
+        }
     }
 
     fn advance_rollout(&mut self) {

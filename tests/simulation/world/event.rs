@@ -127,6 +127,7 @@ pub enum Event {
         node: usize,
     },
     Probe,
+    Cluster(super::cluster::ClusterEvent),
 }
 
 /// Pending events, ordered by time and then insertion. Only the keys move; the events stay in place.

@@ -13,7 +13,10 @@ impl World {
             Who::Nobody => None,
             Who::Node(index) => (index < self.plan.nodes).then(|| self.node_host(index)),
             Who::Sentinel(index) => Some(index).filter(|index| *index < self.sentinels.len()),
-            Who::Master => self.newest_master().map(|index| self.node_host(index)),
+            Who::Master if self.cluster.is_none() => self.newest_master().map(|index| self.node_host(index)),
+            Who::Master | Who::Source | Who::Target | Who::SourceReplica | Who::TargetReplica => {
+                self.resolve_cluster_target(who)
+            }
             Who::Leader => (0..self.sentinels.len())
                 .find(|&at| crate::simulation::adapter::is_leader(&self.sentinels[at])),
         }
@@ -35,6 +38,9 @@ impl World {
     }
 
     pub fn inject_fault(&mut self, fault: &Fault) {
+        if self.cluster.is_some() && self.inject_cluster_fault(fault) {
+            return;
+        }
         let for_us = fault.for_ms * MS;
         let (who, with) = (self.resolve_target(fault.who), self.resolve_target(fault.with));
         let lose = fault.size & 1 == 1;
@@ -201,7 +207,9 @@ impl World {
         };
         let (keep_data, keep_dir) = (size == 0 || size >= 3, size != 2);
         self.kill_node(node, keep_data);
-        if size >= 3 && self.plan.bundled {
+        if size >= 3 && self.has_real_servers() {
+            self.tear_directory(node, size == 4);
+        } else if size >= 3 && self.plan.bundled {
             let most = self.nodes[node].node.offset().min(40);
             let lost = self.rng.u64(0..=most);
             self.note(format!("{} loses the last {lost} entries", self.nodes[node].node.address));

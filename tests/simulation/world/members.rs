@@ -3,6 +3,7 @@
 
 use super::{Event, GROUP, MS, PEERS, World, sentinel_address};
 use crate::simulation::adapter;
+use crate::simulation::cluster::group_name;
 use crate::simulation::network::Host;
 use crate::simulation::schedule::{Fault, Kind};
 use vedette::sentinel::fleet::membership::PeerCommand;
@@ -28,8 +29,14 @@ impl World {
 
     /// Sends the operator command for this fault.
     pub(super) fn send_operator_command(&mut self, fault: &Fault, who: Option<Host>) {
-        let name = GROUP.to_owned();
-        let node = who.and_then(|host| host.checked_sub(self.sentinels.len()));
+        let mut node = who.and_then(|host| host.checked_sub(self.sentinels.len()));
+        let mut name = GROUP.to_owned();
+        if self.cluster.is_some() {
+            name = group_name(self.group_for_fault(node));
+            // In a cluster, a master selects only the group of a switchover.
+            node = node
+                .filter(|node| fault.kind != Kind::Switchover || *node != self.committed_master_for(*node));
+        }
         let instance = node.map(|node| self.nodes[node].node.address.clone());
         let spare = self.sentinels.iter().position(|host| !host.enrolled);
         let id = |at: usize| at as u64 + 1;

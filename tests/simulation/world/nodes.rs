@@ -13,12 +13,21 @@ impl World {
         let now = self.node_clock(index);
         let mut out = Vec::new();
         act(&mut self.nodes[index].node, now, &mut out);
+        if self.nodes[index].node.alive {
+            self.nodes[index].node.advance_cluster(now, &mut out);
+        }
         self.execute_outputs(index, out);
     }
 
     pub(super) fn execute_outputs(&mut self, node: usize, outputs: Vec<Output>) {
         for output in outputs {
+            let output =
+                if self.cluster.is_some() { self.cluster_output(node, output) } else { Some(output) };
+            let Some(output) = output else { continue };
             match output {
+                Output::Answered { .. } | Output::Observed(_) | Output::MoveChanged => {
+                    unreachable!("only servers of cluster worlds produce {output:?}")
+                }
                 Output::Repl { to, message } => {
                     let Some(target) = self.server_at(&to) else { continue };
                     let (from_host, to_host) = (self.node_host(node), self.node_host(target));
@@ -126,6 +135,9 @@ impl World {
         self.nodes[index].deferred.clear();
         self.nodes[index].supervisors.clear();
         self.newest_copy.stopped(index);
+        if self.has_real_servers() {
+            self.kill_process(index, keep_data);
+        }
         let closed = self.nodes[index].node.kill(keep_data);
         let from = self.nodes[index].node.address.clone();
         for (to, link) in closed {
@@ -166,18 +178,25 @@ impl World {
                 "{} restarts (data {keep_data}, dir {keep_dir})",
                 self.nodes[index].node.address
             ));
+            if self.has_real_servers() {
+                self.start_process(index, keep_data);
+            }
         }
     }
 
     /// A supervised master that shuts down cleanly notifies its sentinels first.
     pub(super) fn announce_shutdown(&mut self, index: usize) {
-        let NodeHost { node, paused, supervisors, .. } = &self.nodes[index];
+        let NodeHost { node, paused, .. } = &self.nodes[index];
         if !node.alive || *paused || node.epoch == 0 || node.role != Role::Master {
             return;
         }
-        let instance = node.address.clone();
-        for (sentinel, channel) in supervisors.clone() {
-            let message = vec![Reply::Bulk("vedette-stopping".into())];
+        self.push_to_supervisors(index, "vedette-stopping");
+    }
+
+    pub(super) fn push_to_supervisors(&mut self, index: usize, text: &str) {
+        let instance = self.nodes[index].node.address.clone();
+        for (sentinel, channel) in self.nodes[index].supervisors.clone() {
+            let message = vec![Reply::Bulk(text.into())];
             let event = Event::Called { sentinel, channel, instance: instance.clone(), message };
             self.send(channel, self.node_host(index), self.sentinel_host(sentinel), event);
         }

@@ -37,9 +37,13 @@ impl World {
                 self.checkers.role_changed(index, core.role(), core.term());
             }
         }
-        self.record_health();
-        self.note_readable();
-        self.check_ledgers_for_foreign_servers();
+        if self.cluster.is_some() {
+            self.probe_cluster();
+        } else {
+            self.record_health();
+            self.note_readable();
+            self.check_ledgers_for_foreign_servers();
+        }
         let every_us = if self.plan.dense { COMPARE_DENSE_US } else { COMPARE_US };
         if self.now_us / every_us != (self.now_us - super::PROBE_US) / every_us {
             self.compare();
@@ -56,7 +60,7 @@ impl World {
             }
         }
         for a in 0..self.plan.nodes {
-            for b in a + 1..self.plan.nodes {
+            for b in a + 1..self.group_servers(a).end {
                 let (one, other) = (&self.nodes[a].node, &self.nodes[b].node);
                 if one.bundled && one.replid == other.replid {
                     let (one, other) = (one.data.clone(), other.data.clone());

@@ -13,11 +13,22 @@ use vedette::sentinel::{Action, Identity, Input, LinkError, Sentinel};
 impl World {
     fn config(&self, index: usize) -> SentinelConfig {
         // Parse a minimal file so that other settings get their real defaults.
-        let text = format!(
-            "{{ id: 1, dir: /nowhere, peers: [{{ id: 1, address: 127.0.0.1:1 }}], masters: [{{ name: {GROUP}, address: 127.0.0.1:2, quorum: 1 }}] }}"
-        );
+        let groups = match self.cluster {
+            Some(_) => self.cluster_config(),
+            None => format!("masters: [{{ name: {GROUP}, address: \"{}\", quorum: 1 }}]", node_address(0)),
+        };
+        let text =
+            format!("{{ id: 1, dir: /nowhere, peers: [{{ id: 1, address: 127.0.0.1:1 }}], {groups} }}");
         let defaults = vedette::config::sentinel::parse(&text).unwrap();
-        let master = defaults.masters[0].clone();
+        let master = |master: &MasterConfig| MasterConfig {
+            quorum: self.plan.sentinels / 2 + 1,
+            down_after_milliseconds: self.plan.down_after_ms,
+            failover_timeout: 10_000,
+            // Faults here exceed the failover rate limit, which has its own tests.
+            failovers_max: 0,
+            mode: if self.plan.safe { Mode::Safe } else { Mode::Available },
+            ..master.clone()
+        };
         SentinelConfig {
             id: index as u64 + 1,
             bind: "10.0.0.1".into(),
@@ -33,16 +44,7 @@ impl World {
                 .filter(|_| index >= self.plan.sentinels)
                 .map(|peer| self.joining.address(peer))
                 .collect(),
-            masters: vec![MasterConfig {
-                address: node_address(0),
-                quorum: self.plan.sentinels / 2 + 1,
-                down_after_milliseconds: self.plan.down_after_ms,
-                failover_timeout: 10_000,
-                // Faults here exceed the failover rate limit, which has its own tests.
-                failovers_max: 0,
-                mode: if self.plan.safe { Mode::Safe } else { Mode::Available },
-                ..master
-            }],
+            masters: defaults.masters.iter().map(master).collect(),
             ..defaults
         }
     }
@@ -161,6 +163,7 @@ impl World {
 
     pub(super) fn execute_all(&mut self, index: usize, actions: Vec<Action>) {
         let life = self.sentinels[index].life;
+        self.observe_ledger(index);
         for action in actions {
             // The sentinel crashed partway through the batch.
             if self.sentinels[index].life != life {
@@ -214,6 +217,13 @@ impl World {
                 }
                 // The simulation runs no drills.
                 Action::Rehearse { .. } | Action::Drill(_) | Action::DrillAbort { .. } => {}
+                Action::Respond { bytes, .. } if self.cluster.is_some() => {
+                    self.note(format!(
+                        "s{} answers {}",
+                        index + 1,
+                        String::from_utf8_lossy(&bytes).trim_end()
+                    ));
+                }
                 Action::Respond { .. }
                 | Action::Webhook { .. }
                 | Action::Exit { .. }
@@ -272,8 +282,14 @@ impl World {
         let Some(node) = self.server_at(instance) else { return };
         self.check_command_target(index, instance, &argv);
         let begins = |words: &[&str]| argv.iter().zip(words).all(|(had, word)| had == word.as_bytes());
-        let usual: [&[&str]; 5] =
-            [&["PING"], &["INFO"], &["PUBLISH"], &["VEDETTE", "LEASE"], &["CLIENT", "LIST"]];
+        let usual: [&[&str]; 6] = [
+            &["PING"],
+            &["INFO"],
+            &["PUBLISH"],
+            &["VEDETTE", "LEASE"],
+            &["VEDETTE", "MAP"],
+            &["CLIENT", "LIST"],
+        ];
         if !usual.iter().any(|words| begins(words)) {
             let words: Vec<_> = argv.iter().map(|word| String::from_utf8_lossy(word)).collect();
             self.note(format!("s{} -> {instance} {}", index + 1, words.join(" ")));
@@ -290,6 +306,9 @@ impl World {
         request: u64,
         argv: &[Vec<u8>],
     ) {
+        if self.has_real_servers() {
+            return self.send_command_to_process(sentinel, channel, node, request, argv);
+        }
         let now = self.node_clock(node);
         let mut out = Vec::new();
         if argv.get(1).is_some_and(|word| word == b"LEASE") {
@@ -301,8 +320,10 @@ impl World {
         let role = self.nodes[node].node.role.clone();
         let reply = match argv {
             [client, list, ..] if client == b"CLIENT" && list == b"LIST" => self.client_list(node),
+            _ if self.refuses_map(node, argv) => Reply::Error("ERR injected fault".into()),
             _ => self.nodes[node].node.command(now, argv, &mut out),
         };
+        self.nodes[node].node.advance_cluster(now, &mut out);
         if self.is_foreign(node) {
             self.check_foreign_command(sentinel, node, argv, &reply);
         } else if self.nodes[node].node.role != role {
@@ -358,6 +379,9 @@ impl World {
 
     /// Called when any sentinel first emits this event.
     fn on_new_event(&mut self, emitter: usize, event: &ModelEvent) {
+        if self.cluster.is_some() {
+            return self.on_new_cluster_event(event);
+        }
         let detail =
             |name: &str| event.details.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
         if event.kind == EventKind::TryFailover

@@ -1,0 +1,51 @@
+//! The seed sweep of cluster worlds.
+
+use crate::simulation::schedule::{Plan, draw, read, write};
+use crate::simulation::sweep::{fail_with_schedule, number, sweep};
+use crate::simulation::{run, sweep::Totals};
+
+/// `VEDETTE_CLUSTER_SEEDS` sets the number of seeds, and `VEDETTE_FIRST` the first one.
+fn run_sweep(shape: fn(u64) -> Plan, usual: u64) {
+    let usual = if cfg!(debug_assertions) { usual / 8 } else { usual };
+    let seeds = number("VEDETTE_CLUSTER_SEEDS").unwrap_or(usual);
+    let (failure, totals) =
+        sweep(number("VEDETTE_FIRST").unwrap_or(1), shape, |totals| totals.seeds >= seeds);
+    let Totals { seeds, failovers, left_to_operator, cluster: counts, .. } = totals;
+    let summary =
+        format!("{seeds} seeds, {failovers} failovers, {left_to_operator} left to an operator, {counts:?}");
+    println!("{summary}");
+    if let Some((plan, outcome)) = failure {
+        fail_with_schedule(&plan, &outcome);
+    }
+    assert!(counts.moves_committed > 2 * seeds, "too few moves: {summary}");
+    assert!(counts.attempts_aborted > 0 && counts.shards_added > 0 && failovers > 0, "too calm: {summary}");
+    assert!(counts.step_faults_injected > seeds, "too few faults hit a move: {summary}");
+    assert!(counts.verified_writes * 2 > counts.confirmed_writes, "too many writes are exempt: {summary}");
+    assert!(left_to_operator * 8 <= seeds, "convergence was waived too often: {summary}");
+}
+
+#[test]
+fn guarantees_hold_while_slots_move() {
+    run_sweep(Plan::cluster, 80);
+}
+
+#[test]
+fn guarantees_hold_while_real_servers_move_slots() {
+    run_sweep(Plan::real_cluster, 32);
+}
+
+#[test]
+fn same_seed_gives_same_digest() {
+    for plan in [Plan::cluster(7), Plan::real_cluster(14)] {
+        let (first, second) = (run(plan.clone(), draw(&plan)), run(plan.clone(), draw(&plan)));
+        assert_eq!(first.digest, second.digest, "seed {} is not deterministic", plan.seed);
+    }
+}
+
+#[test]
+fn schedule_round_trips() {
+    for plan in (1..50).flat_map(|seed| [Plan::cluster(seed), Plan::real_cluster(seed)]) {
+        let (seed, faults) = (plan.seed, draw(&plan));
+        assert_eq!(read(&write(&plan, &faults)), Ok((plan, faults)), "seed {seed}");
+    }
+}

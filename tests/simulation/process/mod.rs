@@ -1,0 +1,359 @@
+//! Runs the production server core in virtual time. This is the simulator's counterpart of `daemon/server`: it
+//! executes the core's actions on a directory in memory, and turns connections into [`Effect`]s.
+//!
+//! There is no append-only file. A process that keeps its data writes a snapshot at the moment it is killed.
+
+mod connection;
+mod replica_link;
+
+use connection::Connection;
+use replica_link::ReplicaLink;
+use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
+use vedette::config::server::ServerConfig;
+use vedette::model::cluster::ClusterMap;
+use vedette::model::{Address, GroupId};
+use vedette::rdb::{self, PartEncoder};
+use vedette::resp::{Reply, encode, reply};
+use vedette::server::cluster::link::{LinkAction, LinkEvent, LinkId};
+use vedette::server::supervised::Record;
+use vedette::server::{Action, Input, Level, Server};
+use vedette::stdx::time::{Duration, Instant, Now};
+
+const DISK_FULL: &str = "No space left on device";
+/// Bounds the wait for a snapshot, which the core writes in paced slices.
+const SAVE_TICKS_MAX: u32 = 200;
+
+/// Unique in the world, and the same at both ends.
+pub type ConnectionId = u64;
+
+/// What the world must do for a process, in order.
+#[derive(Debug)]
+pub enum Effect {
+    Dial {
+        connection: ConnectionId,
+        address: Address,
+    },
+    Send {
+        connection: ConnectionId,
+        bytes: Vec<u8>,
+    },
+    Close {
+        connection: ConnectionId,
+    },
+    /// A request of an observed connection has run. The gate may still hold back or discard its reply.
+    Executed {
+        connection: ConnectionId,
+        command: Vec<u8>,
+        reply: Vec<u8>,
+    },
+    Log(String),
+    /// The core asked for something that no simulated input should cause.
+    Unexpected(String),
+}
+
+/// The files that survive a restart.
+#[derive(Default)]
+pub struct Directory {
+    state: Option<(Record, Option<GroupId>)>,
+    map: Option<Vec<u8>>,
+    snapshot: Option<Vec<u8>>,
+    previous_snapshot: Option<Vec<u8>>,
+}
+
+impl Directory {
+    pub fn discard_data(&mut self) {
+        (self.snapshot, self.previous_snapshot) = (None, None);
+    }
+
+    /// Loses the writes since the snapshot before the last. With `epoch_too`, the newest epoch is lost as well.
+    pub fn tear(&mut self, epoch_too: bool) {
+        self.snapshot = self.previous_snapshot.take();
+        if let Some((record, _)) = self.state.as_mut().filter(|(record, _)| epoch_too && record.epoch > 1) {
+            record.epoch -= 1;
+        }
+    }
+}
+
+/// The effects of one input, and the IDs for outgoing connections.
+struct Outgoing {
+    effects: Vec<Effect>,
+    last_connection: ConnectionId,
+}
+
+impl Outgoing {
+    fn dial(&mut self, address: Address) -> ConnectionId {
+        self.last_connection += 1;
+        self.effects.push(Effect::Dial { connection: self.last_connection, address });
+        self.last_connection
+    }
+}
+
+pub struct Process {
+    server: Server,
+    local: SocketAddr,
+    pub directory: Directory,
+    pub is_disk_full: bool,
+    inbound: BTreeMap<ConnectionId, Connection>,
+    /// The link to the master, or one link to each peer while the server awaits a role.
+    replica_links: Vec<ReplicaLink>,
+    cluster_links: BTreeMap<ConnectionId, LinkId>,
+    snapshot_in_progress: Option<(PartEncoder, Vec<u8>)>,
+    out: Outgoing,
+}
+
+pub fn socket_address(address: &Address) -> SocketAddr {
+    SocketAddr::new(address.host.parse().expect("simulated hosts are IP addresses"), address.port)
+}
+
+impl Process {
+    /// Starts in the same order as the daemon. Outgoing connections get IDs above `first_connection`.
+    pub fn start(
+        now: Now,
+        seed: u64,
+        address: &Address,
+        master: Option<&Address>,
+        directory: Directory,
+        first_connection: ConnectionId,
+    ) -> Self {
+        let mut text = format!(
+            "port {}\ncluster-enabled yes\nprotected-mode no\nsave \"\"\nenable-debug-command yes\n\
+             repl-diskless-sync-delay 0\nrepl-backlog-size 64kb\n",
+            address.port
+        );
+        if let Some(Address { host, port }) = master {
+            text.push_str(&format!("replicaof {host} {port}\n"));
+        }
+        let mut config = ServerConfig::default();
+        config.apply_text(&text, "simulator").expect("the configuration is valid");
+        let mut server = Server::new(config, seed, now);
+        let (record, group_id) = directory.state.clone().unzip();
+        server.restore(now, record);
+        server.restore_group_id(group_id.flatten());
+        server.loading_begins(now);
+        server.introduce(address.port, 0, 1);
+        if let Some(map) = &directory.map {
+            server.restore_map(now, ClusterMap::decode(map).expect("the server stored a valid map"));
+        }
+        let mut position = None;
+        if let Some(snapshot) = &directory.snapshot {
+            let loaded = rdb::load(&snapshot[..], server.hash_seed(), None).expect("the snapshot is valid");
+            position.clone_from(&loaded.position);
+            server.load(now, loaded);
+        }
+        server.take_up_role(now, position);
+        server.loading_ends(now);
+        Process {
+            server,
+            local: socket_address(address),
+            directory,
+            is_disk_full: false,
+            inbound: BTreeMap::new(),
+            replica_links: Vec::new(),
+            cluster_links: BTreeMap::new(),
+            snapshot_in_progress: None,
+            out: Outgoing { effects: Vec::new(), last_connection: first_connection },
+        }
+    }
+
+    pub fn take_effects(&mut self) -> Vec<Effect> {
+        std::mem::take(&mut self.out.effects)
+    }
+
+    pub fn next_wakeup(&self, now: Now) -> Option<Instant> {
+        self.replica_links.iter().map(ReplicaLink::deadline).chain(self.server.next_wakeup(now)).min()
+    }
+
+    pub fn tick(&mut self, now: Now) {
+        self.replica_links.retain_mut(|link| link.tick(now, &mut self.server, &mut self.out));
+        self.input(now, Input::Tick);
+        self.run_until_idle(now);
+    }
+
+    /// With `is_observed`, every executed request is reported as an [`Effect::Executed`].
+    pub fn accept(&mut self, now: Now, id: ConnectionId, peer: SocketAddr, is_observed: bool) {
+        match Connection::open(now, &mut self.server, peer, self.local, is_observed) {
+            Some(connection) => drop(self.inbound.insert(id, connection)),
+            None => self.out.effects.push(Effect::Close { connection: id }),
+        }
+    }
+
+    pub fn receive(&mut self, now: Now, id: ConnectionId, bytes: Vec<u8>) {
+        if let Some(connection) = self.inbound.get_mut(&id) {
+            connection.receive(&bytes);
+        } else if let Some(&link) = self.cluster_links.get(&id) {
+            self.input(now, Input::Link(LinkEvent::Received { link, bytes: bytes.into() }));
+        } else {
+            self.replica_links.retain_mut(|link| {
+                !link.owns(id) || link.receive(now, &bytes, &mut self.server, &mut self.out)
+            });
+        }
+        self.run_until_idle(now);
+    }
+
+    /// The other end has closed the connection, or it could not be opened.
+    pub fn closed(&mut self, now: Now, id: ConnectionId) {
+        let reason = "the connection was closed";
+        if let Some(connection) = self.inbound.remove(&id) {
+            self.server.close(connection.session);
+        } else if let Some(link) = self.cluster_links.remove(&id) {
+            self.input(now, Input::Link(LinkEvent::Closed { link, reason: reason.to_owned() }));
+        } else {
+            self.replica_links
+                .retain_mut(|link| !link.owns(id) || link.fail(now, reason, &mut self.server, &mut self.out));
+        }
+        self.run_until_idle(now);
+    }
+
+    /// Runs one command on a connection of its own, without the network. `None` if the command blocks.
+    pub fn query(&mut self, now: Now, argv: &[&str]) -> Option<Reply> {
+        let mut connection = Connection::open(now, &mut self.server, self.local, self.local, false)?;
+        let mut request = Vec::new();
+        encode::command(&mut request, argv);
+        connection.receive(&request);
+        let mut effects = Vec::new();
+        connection.run(now, 0, &mut self.server, &mut effects);
+        self.server.close(connection.session);
+        effects.into_iter().find_map(|effect| match effect {
+            Effect::Send { bytes, .. } => Some(reply::parse(&bytes, usize::MAX).ok()??.0),
+            _ => None,
+        })
+    }
+
+    /// Writes a snapshot, and returns it unless the server cannot begin one. This advances the server's clock
+    /// and closes its connections, so the process must not run afterwards.
+    pub fn save_and_stop(&mut self, mut now: Now) -> Option<&[u8]> {
+        self.is_disk_full = false;
+        for connection in std::mem::take(&mut self.inbound).into_values() {
+            self.server.close(connection.session);
+        }
+        let earlier = self.directory.snapshot.take();
+        for _ in 0..SAVE_TICKS_MAX {
+            // Fails while a full sync is still being serialized.
+            self.query(now, &["BGSAVE"]);
+            now.mono = now.mono + Duration::from_millis(1);
+            self.input(now, Input::Tick);
+            if self.directory.snapshot.is_some() {
+                self.directory.previous_snapshot = earlier;
+                return self.directory.snapshot.as_deref();
+            }
+        }
+        self.directory.snapshot = earlier;
+        None
+    }
+
+    /// As in the daemon, the core gets a tick when a batch or a link has left work for it.
+    fn run_until_idle(&mut self, now: Now) {
+        let mut has_run = true;
+        while has_run {
+            self.run_connections(now);
+            if self.server.is_stirred() {
+                self.input(now, Input::Tick);
+            }
+            has_run = self.run_connections(now);
+        }
+    }
+
+    /// Returns whether any request has run.
+    fn run_connections(&mut self, now: Now) -> bool {
+        let mut has_run = false;
+        self.inbound.retain(|id, connection| {
+            has_run |= connection.run(now, *id, &mut self.server, &mut self.out.effects);
+            if connection.has_ended() {
+                self.server.close(connection.session);
+                self.out.effects.push(Effect::Close { connection: *id });
+            }
+            !connection.has_ended()
+        });
+        has_run
+    }
+
+    fn input(&mut self, now: Now, input: Input) {
+        let mut inputs = VecDeque::from([input]);
+        while let Some(input) = inputs.pop_front() {
+            let mut actions = Vec::new();
+            self.server.handle(now, input, &mut actions);
+            inputs.extend(actions.into_iter().filter_map(|action| self.execute(now, action)));
+        }
+    }
+
+    /// Returns the input that completes the action, if it has one.
+    fn execute(&mut self, now: Now, action: Action) -> Option<Input> {
+        let disk = if self.is_disk_full { Err(DISK_FULL.to_owned()) } else { Ok(()) };
+        match action {
+            Action::Log { level: Level::Debug, .. } | Action::Free(_) => {}
+            Action::Log { message, .. } => self.out.effects.push(Effect::Log(message)),
+            Action::Respond { session, reply } => self.server.respond(session, reply),
+            Action::Keep { ticket, record } => return Some(self.store_state(ticket, (record, None), disk)),
+            Action::KeepWithGroupId { ticket, record, group_id } => {
+                return Some(self.store_state(ticket, (record, Some(group_id)), disk));
+            }
+            Action::KeepDivergent { report, .. } => {
+                return Some(Input::DivergentKept { report, result: disk });
+            }
+            Action::StoreMap(_) if self.is_disk_full => {}
+            Action::StoreMap(map) => self.directory.map = map.map(Vec::from),
+            Action::ForgetReleasedRole => {}
+            Action::SnapshotBegin => self.snapshot_in_progress = Some(Default::default()),
+            Action::SnapshotPart { part, .. } => {
+                let (encoder, bytes) = self.snapshot_in_progress.as_mut()?;
+                bytes.extend(encoder.pack(part, &mut || {}));
+                return Some(Input::SnapshotPartWritten);
+            }
+            Action::SnapshotEnd => {
+                let (_, bytes) = self.snapshot_in_progress.take()?;
+                if disk.is_ok() {
+                    self.directory.snapshot = Some(bytes);
+                }
+                return Some(Input::SnapshotEnded { result: disk });
+            }
+            Action::Follow { generation } => {
+                self.close_replica_links();
+                self.replica_links = ReplicaLink::for_order(now, generation, &self.server);
+            }
+            Action::Unfollow => self.close_replica_links(),
+            Action::Link(action) => return self.execute_link_action(action),
+            other => self.out.effects.push(Effect::Unexpected(format!("{other:?}"))),
+        }
+        None
+    }
+
+    fn store_state(
+        &mut self,
+        ticket: u64,
+        state: (Record, Option<GroupId>),
+        result: Result<(), String>,
+    ) -> Input {
+        if result.is_ok() {
+            self.directory.state = Some(state);
+        }
+        Input::Kept { ticket, result }
+    }
+
+    fn close_replica_links(&mut self) {
+        for mut link in std::mem::take(&mut self.replica_links) {
+            link.close(&mut self.out);
+        }
+    }
+
+    fn execute_link_action(&mut self, action: LinkAction) -> Option<Input> {
+        let connection_of =
+            |link: LinkId| self.cluster_links.iter().find(|(_, known)| **known == link).map(|(id, _)| *id);
+        match action {
+            LinkAction::Open { link, address } => {
+                self.cluster_links.insert(self.out.dial(address), link);
+            }
+            LinkAction::Send { link, bytes } => {
+                let connection = connection_of(link)?;
+                self.out.effects.push(Effect::Send { connection, bytes: bytes.to_vec() });
+                return Some(Input::Link(LinkEvent::Written { link, bytes: bytes.len() }));
+            }
+            LinkAction::Close { link } => {
+                let connection = connection_of(link)?;
+                self.cluster_links.remove(&connection);
+                self.out.effects.push(Effect::Close { connection });
+            }
+        }
+        None
+    }
+}

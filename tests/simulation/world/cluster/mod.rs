@@ -1,0 +1,350 @@
+//! Runs a cluster world: sets up the groups, reports to the cluster checker, and injects faults at the steps
+//! of a move.
+
+mod clients;
+mod convergence;
+mod faults;
+mod processes;
+
+use super::{Event, MS, NODE_TICK_US, PROBE_US, World, node_address};
+use crate::simulation::cluster::checker::ClusterChecker;
+use crate::simulation::cluster::{
+    Answer, CLUSTER, ClusterPlan, Key, Keys, Observation, Request, Step, group_name, group_named,
+};
+use crate::simulation::data_node::Output;
+use crate::simulation::data_node::cluster::{ClusterState, MapCache, split_entry};
+use crate::simulation::schedule::When;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use vedette::model::Address;
+use vedette::model::event::{Event as ModelEvent, EventKind};
+use vedette::sentinel::ledger::Ledger;
+
+const START_MAX_US: u64 = 20_000 * MS;
+/// Long enough for every client to find its shard and write to its key.
+const WARM_UP_US: u64 = 700 * MS;
+/// How often the deployment points servers that the sentinels do not know at their master.
+const RESOLVE_US: u64 = 500 * MS;
+
+#[derive(Clone, Debug)]
+pub enum ClusterEvent {
+    ClientTurn {
+        key: Key,
+    },
+    Request {
+        node: usize,
+        run: u64,
+        request: Request,
+    },
+    Answer {
+        node: usize,
+        id: u64,
+        key: Key,
+        answer: Answer,
+    },
+    Timeout {
+        node: usize,
+        id: u64,
+        key: Key,
+    },
+    /// One step of a rollout.
+    MoveServer {
+        node: usize,
+        options: i64,
+        down_us: u64,
+    },
+    /// Traffic between two real servers.
+    Segment(processes::Segment),
+    Wake {
+        node: usize,
+        at_us: u64,
+    },
+}
+
+impl ClusterEvent {
+    /// The server that must be running to handle this event.
+    pub(super) fn server(&self) -> Option<usize> {
+        match self {
+            ClusterEvent::Request { node, .. } | ClusterEvent::Wake { node, .. } => Some(*node),
+            ClusterEvent::Segment(segment) => Some(segment.to.0),
+            _ => None,
+        }
+    }
+}
+
+pub struct Cluster {
+    pub plan: ClusterPlan,
+    pub checker: ClusterChecker,
+    clients: clients::Clients,
+    /// By server. Unused if the servers are modelled.
+    processes: Vec<processes::ProcessHost>,
+    /// Faults that wait for a step of a move: the earliest time, the step and the index in the schedule.
+    step_faults: Vec<(u64, Step, usize)>,
+    /// The source group of the move that reached a step last.
+    source: Option<usize>,
+    /// The target of each source's latest move.
+    targets: BTreeMap<usize, usize>,
+    /// Servers that answer `VEDETTE MAP` with an error, and until when.
+    refuses_maps_until: BTreeMap<usize, u64>,
+}
+
+impl World {
+    pub fn cluster(&self) -> &Cluster {
+        self.cluster.as_ref().expect("this is a cluster world")
+    }
+
+    fn cluster_mut(&mut self) -> &mut Cluster {
+        self.cluster.as_mut().expect("this is a cluster world")
+    }
+
+    fn group_of(&self, node: usize) -> usize {
+        self.cluster().plan.group_of(node)
+    }
+
+    fn group_count(&self) -> usize {
+        self.plan.nodes / self.cluster().plan.group_size
+    }
+
+    fn check(&mut self, verdict: Result<(), String>) {
+        if let Err(text) = verdict {
+            self.checkers.fail(text);
+        }
+    }
+
+    /// The ledger of the running sentinel with the highest applied index.
+    fn newest_ledger(&self) -> Option<&Ledger> {
+        let ledgers = self.sentinels.iter().filter_map(|host| Some(host.core.as_ref()?.ledger()));
+        ledgers.max_by_key(|ledger| ledger.applied)
+    }
+
+    /// The `masters` and `clusters` entries of the sentinels' configuration.
+    pub(super) fn cluster_config(&self) -> String {
+        let plan = &self.cluster().plan;
+        let master = |group: usize| {
+            let address = node_address(plan.nodes_of(group).start);
+            format!("{{ name: {}, address: \"{address}\", quorum: 1 }}", group_name(group))
+        };
+        let masters = (0..self.group_count()).map(master).collect::<Vec<_>>().join(", ");
+        let shards = (0..plan.shards).map(group_name).collect::<Vec<_>>().join(", ");
+        let mode = if plan.auto_rebalance { "auto" } else { "manual" };
+        format!(
+            "masters: [{masters}], clusters: [{{ name: {CLUSTER}, shards: [{shards}], rebalance: {mode} }}]"
+        )
+    }
+
+    pub(super) fn boot_cluster(&mut self, plan: ClusterPlan) {
+        self.cluster = Some(Box::new(Cluster {
+            checker: ClusterChecker::new(&plan),
+            clients: clients::Clients::new(self.rng.u64(..), plan.keys),
+            processes: self.nodes.iter().map(|_| Default::default()).collect(),
+            step_faults: Vec::new(),
+            source: None,
+            targets: BTreeMap::new(),
+            refuses_maps_until: BTreeMap::new(),
+            plan: plan.clone(),
+        }));
+        let cache = Rc::new(MapCache::default());
+        for index in 0..self.nodes.len() {
+            if plan.real_servers {
+                self.start_process(index, false);
+                continue;
+            }
+            let first = plan.nodes_of(plan.group_of(index)).start;
+            let node = &mut self.nodes[index].node;
+            node.detailed = true;
+            node.cluster = Some(Box::new(ClusterState::new(plan.clone(), cache.clone())));
+            node.configure_master(0, (index != first).then(|| node_address(first)), &mut Vec::new());
+            self.schedule(NODE_TICK_US + index as u64, Event::NodeTick { node: index });
+        }
+        for index in 0..self.plan.sentinels {
+            self.start_sentinel(index);
+        }
+        self.boot_members();
+        self.schedule(100 * MS, Event::Probe);
+    }
+
+    /// Runs until the cluster serves with full sync sets and every key has data, then arms the schedule.
+    pub fn start_cluster(&mut self) {
+        while let Some(reason) = self.start_blocker().filter(|_| !self.checkers.failed()) {
+            if self.now_us > START_MAX_US {
+                self.checkers.fail(format!("P6: the cluster does not start: {reason}"));
+            }
+            self.run_until(self.now_us + 200 * MS);
+        }
+        self.start_clients();
+        self.run_until(self.now_us + WARM_UP_US);
+        self.note("--- faults begin ---".into());
+        for index in 0..self.faults.len() {
+            let at_us = self.now_us + self.faults[index].at_ms * MS;
+            match self.faults[index].when {
+                When::Step(step) => self.cluster_mut().step_faults.push((at_us, step, index)),
+                _ => self.schedule(at_us, Event::InjectFault { index }),
+            }
+        }
+    }
+
+    pub(super) fn on_cluster_event(&mut self, event: ClusterEvent) {
+        match event {
+            ClusterEvent::ClientTurn { key } => self.cluster_client_turn(key),
+            ClusterEvent::Request { node, run, request } => self.on_request(node, run, request),
+            ClusterEvent::Answer { node, id, key, answer } => self.on_answer(node, id, key, answer),
+            ClusterEvent::Timeout { node, id, key } => self.on_timeout(node, id, key),
+            ClusterEvent::Segment(segment) => self.on_segment(segment),
+            ClusterEvent::Wake { node, at_us } => self.wake_process(node, at_us),
+            ClusterEvent::MoveServer { .. } if self.chained_faults.over => {}
+            ClusterEvent::MoveServer { node, options, down_us } => self.move_server(node, options, down_us),
+        }
+    }
+
+    fn on_request(&mut self, node: usize, run: u64, request: Request) {
+        let server = &self.nodes[node].node;
+        if !server.alive || server.run != run {
+            return self.send_answer(node, request.id, request.key, Answer::Error("connection reset".into()));
+        }
+        if self.has_real_servers() {
+            self.send_request_to_process(node, request);
+        } else {
+            self.at_node(node, |node, now, _| node.request(now, request));
+        }
+    }
+
+    /// Handles the outputs that a cluster world treats differently, and returns the others.
+    pub(super) fn cluster_output(&mut self, node: usize, output: Output) -> Option<Output> {
+        match output {
+            // A fault at a step of a move has killed the server in the middle of its outputs.
+            _ if !self.nodes[node].node.alive => {}
+            Output::Written { value, result } => {
+                let (key, id) = split_entry(value);
+                let answer =
+                    result.map_or_else(|text| Answer::Error(text.into()), |acks| Answer::Written { acks });
+                self.send_answer(node, id, key, answer);
+            }
+            Output::Answered { id, key, answer } => self.send_answer(node, id, key, answer),
+            Output::Observed(observation) => self.observe(node, observation),
+            Output::MoveChanged => self.push_to_supervisors(node, "vedette-move-changed"),
+            Output::BecameMaster { epoch } => {
+                self.note(format!("{} became master at epoch {epoch}", self.nodes[node].node.address));
+            }
+            Output::Resynced { .. } => self.note(format!("{} resynced", self.nodes[node].node.address)),
+            other => return Some(other),
+        }
+        None
+    }
+
+    fn observe(&mut self, node: usize, observation: Observation) {
+        let (group, address) = (self.group_of(node), &self.nodes[node].node.address);
+        let checker = &self.cluster().checker;
+        let verdict = match observation {
+            Observation::Wrote(key) => checker.wrote(group, address, key),
+            Observation::Read(key, values) => checker.read(group, address, key, &values),
+            Observation::Reached(step) => {
+                self.note(format!("{address} reaches {step:?}"));
+                return self.reach_step(step, group);
+            }
+        };
+        self.check(verdict);
+    }
+
+    /// Must run before a sentinel's actions, so that the checker knows a map before any server does.
+    pub(super) fn observe_ledger(&mut self, sentinel: usize) {
+        let (Some(cluster), Some(core)) = (&mut self.cluster, &self.sentinels[sentinel].core) else { return };
+        let ledger = core.ledger();
+        if ledger.applied <= cluster.checker.applied() {
+            return;
+        }
+        let committed = ledger.clusters.get(CLUSTER);
+        let verdict = cluster.checker.map_applied(ledger.applied, committed.map(|committed| &committed.map));
+        let mut queued = None;
+        for open in committed.iter().flat_map(|committed| &committed.open_moves) {
+            let sides = group_named(&open.source).zip(group_named(&open.target));
+            match open.attempt {
+                Some(_) => cluster.targets.extend(sides),
+                None => queued = queued.or(sides),
+            }
+        }
+        self.check(verdict);
+        if let Some((source, target)) = queued {
+            // The source may also have a running attempt, whose target later steps must still find.
+            let running = self.cluster_mut().targets.insert(source, target);
+            self.reach_step(Step::Queued, source);
+            self.cluster_mut().targets.extend(running.map(|target| (source, target)));
+        }
+    }
+
+    /// Called when any sentinel first emits this event.
+    pub(super) fn on_new_cluster_event(&mut self, event: &ModelEvent) {
+        let verdict = self.cluster_mut().checker.event(event);
+        self.check(verdict);
+        let Some(group) = group_named(&event.group) else { return };
+        // The exceptions of P2: a reported risk, a forced failover, and a replica that an operator removed.
+        let is_forgotten = |node: usize| self.checkers.forgotten.contains(&self.nodes[node].node.address);
+        let may_lose_writes = match event.kind {
+            EventKind::DataLossRisk => true,
+            EventKind::TryFailover if event.detail("cause") == Some("forced") => true,
+            EventKind::SwitchMaster | EventKind::Reconfirmed => {
+                self.cluster().plan.nodes_of(group).any(is_forgotten)
+            }
+            _ => false,
+        };
+        if may_lose_writes {
+            self.extend_risk(group);
+        }
+        if event.kind == EventKind::MoveCommitted {
+            self.reach_step(Step::Committed, group);
+        }
+    }
+
+    fn extend_risk(&mut self, group: usize) {
+        let cluster = self.cluster_mut();
+        cluster.checker.extend_risk(group, cluster.clients.newest_id());
+    }
+
+    pub(super) fn probe_cluster(&mut self) {
+        for group in self.cluster().checker.groups_at_risk() {
+            self.extend_risk(group);
+            if self.has_single_master(group) {
+                self.cluster_mut().checker.end_risk(group);
+            }
+        }
+        if self.now_us % RESOLVE_US < PROBE_US {
+            for node in 0..self.nodes.len() {
+                let address = &self.nodes[node].node.address;
+                let has_moved = *address != node_address(node);
+                let group = || self.newest_ledger()?.group(&group_name(self.group_of(node)));
+                if has_moved && !self.nodes[node].paused && group().is_some_and(|group| !group.knows(address))
+                {
+                    self.resolve_master_for(node);
+                }
+            }
+        }
+    }
+
+    /// The server that the newest ledger names as the master of `node`'s group, even if it has left its address.
+    pub(super) fn committed_master_for(&self, node: usize) -> usize {
+        let group = self.group_of(node);
+        let committed = self.newest_ledger().and_then(|ledger| ledger.group(&group_name(group)));
+        let master = committed.and_then(|committed| self.last_node_at(&committed.master));
+        master.unwrap_or(self.cluster().plan.nodes_of(group).start)
+    }
+
+    /// Points a real server at its master, as its start script would. A supervised server refuses that.
+    pub(super) fn point_process_at(&mut self, node: usize, master: &Address) {
+        self.query_process(node, &["REPLICAOF", &master.host, &master.port.to_string()]);
+    }
+
+    /// The server's INFO, read without the network. `None` if it is not running.
+    fn server_info(&mut self, node: usize) -> Option<String> {
+        if self.has_real_servers() {
+            return Some(self.query_process(node, &["INFO", "replication", "vedette"])?.as_str()?.to_owned());
+        }
+        let server = &self.nodes[node].node;
+        server.alive.then(|| server.info(self.node_clock(node)))
+    }
+
+    fn server_keys(&mut self, node: usize) -> Keys {
+        if self.has_real_servers() {
+            return self.final_process_keys(node);
+        }
+        self.nodes[node].node.cluster.as_ref().map(|cluster| cluster.keys().clone()).unwrap_or_default()
+    }
+}
