@@ -7,6 +7,7 @@
 pub mod bench;
 mod certificates;
 mod cluster_commands;
+mod cluster_nodes;
 mod mutate;
 pub mod peak;
 mod slot_map;

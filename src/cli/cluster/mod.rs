@@ -4,6 +4,7 @@
 //! `submit` take a [`change::Change`], and `wait_until_serving` and `wait_for_moves` wait for the effects.
 
 pub(super) mod change;
+mod import;
 mod progress;
 mod run;
 pub(super) mod session;
@@ -31,6 +32,12 @@ pub(super) enum ClusterAction {
         #[command(flatten)]
         options: WaitOptions,
     },
+    /// Take over a live Redis or Valkey cluster, with a short write pause and without data loss
+    ///
+    /// The new servers replicate from the old masters. Then writes are paused on all old nodes, and the new
+    /// cluster is created with the same slots. The old cluster stays paused. A failure or Ctrl-C before that
+    /// undoes everything.
+    Import(Box<import::ImportOptions>),
     /// Show shards, slots, moves and warnings; exit status 1 if a shard is unhealthy
     Status {
         /// Show only this cluster
@@ -144,6 +151,7 @@ pub(super) struct WaitOptions {
 pub(super) fn run(to: &SentinelOptions, action: ClusterAction) -> Result<(), Failure> {
     let (cluster, change, options) = match action {
         ClusterAction::Status { cluster, json } => return status::run(to, cluster.as_deref(), json),
+        ClusterAction::Import(options) => return import::run(to, &options),
         ClusterAction::Create { cluster, shards, rebalance, options } => {
             (cluster, Change::Create { shards, rebalance }, options)
         }

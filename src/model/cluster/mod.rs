@@ -2,6 +2,7 @@
 //! reports that servers and sentinels give about them.
 
 mod map;
+pub mod nodes;
 mod report;
 mod slot;
 pub mod status;

@@ -1,0 +1,156 @@
+//! Blocking connections to the old nodes and the new servers.
+//!
+//! A call is never cancelled halfway, so the import always knows which commands it has sent.
+
+use crate::model::Address;
+use crate::model::info::Info;
+use crate::net::client::Client;
+use crate::net::dial::Dialer;
+use crate::net::link::Route;
+use crate::net::tls::Connector;
+use crate::resp::Reply;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Handle;
+
+const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
+const REPLY_DEADLINE: Duration = Duration::from_secs(10);
+
+/// How to reach and log in to one kind of process.
+pub(super) struct Access {
+    pub(super) user: Option<String>,
+    pub(super) password: Option<String>,
+    pub(super) tls: Option<Arc<Connector>>,
+    /// The start of the flags that set these values, such as `--source-`.
+    pub(super) flag_prefix: &'static str,
+    pub(super) runtime: Handle,
+}
+
+/// Connects on first use, and again after a failure.
+pub(super) struct Connection {
+    pub(super) address: Address,
+    access: Arc<Access>,
+    client: Option<Client>,
+}
+
+/// The fields of one reply to INFO.
+#[derive(Clone, Debug, Default)]
+pub(super) struct NodeInfo(BTreeMap<String, String>);
+
+impl Connection {
+    pub(super) fn new(address: &Address, access: &Arc<Access>) -> Self {
+        Connection { address: address.clone(), access: access.clone(), client: None }
+    }
+
+    /// Sends a command. An error reply is an error.
+    pub(super) fn call(&mut self, args: &[&str]) -> Result<Reply, String> {
+        match self.exchange(args)? {
+            Reply::Error(text) => Err(self.describe_refusal(args, &text)),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Sends a command. An error reply is returned as a reply.
+    pub(super) fn exchange(&mut self, args: &[&str]) -> Result<Reply, String> {
+        let mut client = match self.client.take() {
+            Some(client) => client,
+            None => self.connect()?,
+        };
+        let reply = self.access.runtime.block_on(client.call(args, REPLY_DEADLINE));
+        let reply = reply.map_err(|error| self.describe_outage(&error))?;
+        self.client = Some(client);
+        Ok(reply)
+    }
+
+    pub(super) fn info(&mut self) -> Result<NodeInfo, String> {
+        Ok(NodeInfo::parse(self.call(&["INFO"])?.as_str().unwrap_or_default()))
+    }
+
+    /// Whether the port accepts connections. A process that is saving or loading data still does.
+    pub(super) fn is_listening(&self) -> bool {
+        let route = Route { ways: Dialer::plain(), tls: None };
+        self.access.runtime.block_on(Client::connect(&self.address, None, &route, CONNECT_DEADLINE)).is_ok()
+    }
+
+    fn connect(&self) -> Result<Client, String> {
+        let Access { user, password, tls, flag_prefix, runtime } = &*self.access;
+        let route = Route { ways: Dialer::plain(), tls: tls.clone() };
+        let connected = runtime.block_on(Client::connect(&self.address, None, &route, CONNECT_DEADLINE));
+        let mut client = connected.map_err(|error| self.describe_outage(&error))?;
+        let Some(password) = password else { return Ok(client) };
+        let login: Vec<&str> =
+            ["AUTH"].into_iter().chain(user.as_deref()).chain([password.as_str()]).collect();
+        match runtime.block_on(client.call(&login, REPLY_DEADLINE)) {
+            // The text is not shown, because it may repeat the password.
+            Ok(Reply::Error(_)) => Err(format!(
+                "{} refused the login; check {flag_prefix}user and {flag_prefix}password-file",
+                self.address
+            )),
+            Ok(_) => Ok(client),
+            Err(error) => Err(self.describe_outage(&error)),
+        }
+    }
+
+    fn describe_outage(&self, error: &dyn std::fmt::Display) -> String {
+        let prefix = self.access.flag_prefix;
+        format!("{} does not answer ({error}); check the address, the process and {prefix}tls", self.address)
+    }
+
+    /// Names only the command and its subcommand, because later arguments may be passwords.
+    pub(super) fn describe_refusal(&self, args: &[&str], error: &str) -> String {
+        let is_keyword = |word: &&str| word.bytes().all(|byte| byte.is_ascii_uppercase());
+        let command: Vec<&str> = args.iter().copied().take(3).take_while(is_keyword).collect();
+        let error = error.split(", with args beginning").next().unwrap_or_default();
+        let error: String = error.chars().filter(|c| !c.is_control()).take(400).collect();
+        let remedy = match error.starts_with("NOAUTH") {
+            true => format!("; give its password with {}password-file FILE", self.access.flag_prefix),
+            false => String::new(),
+        };
+        format!("{} refused {}: {}{remedy}", self.address, command.join(" "), error.trim_end_matches('.'))
+    }
+}
+
+impl NodeInfo {
+    pub(super) fn parse(text: &str) -> Self {
+        NodeInfo(
+            Info::parse(text).fields().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        )
+    }
+
+    /// Empty if the field is missing.
+    pub(super) fn text(&self, field: &str) -> &str {
+        self.0.get(field).map_or("", String::as_str)
+    }
+
+    /// 0 if the field is missing.
+    pub(super) fn number(&self, field: &str) -> u64 {
+        self.text(field).parse().unwrap_or(0)
+    }
+
+    /// The values of numbered fields, such as `db0` or `slave1`, with their numbers.
+    pub(super) fn numbered<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (u32, &'a str)> {
+        self.0
+            .iter()
+            .filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?.parse().ok()?, value.as_str())))
+    }
+
+    /// The number of keys in all databases.
+    pub(super) fn keys(&self) -> u64 {
+        let count = |value: &str| value.strip_prefix("keys=")?.split(',').next()?.parse::<u64>().ok();
+        self.numbered("db").filter_map(|(_, value)| count(value)).fold(0, u64::saturating_add)
+    }
+}
+
+/// Runs `work` on all items at once, so that the write pause does not grow with the size of the cluster.
+pub(super) fn in_parallel<T: Send, R: Send>(
+    items: impl IntoIterator<Item = T>,
+    work: impl Fn(T) -> R + Sync,
+) -> Vec<R> {
+    std::thread::scope(|scope| {
+        let work = &work;
+        let threads: Vec<_> = items.into_iter().map(|item| scope.spawn(move || work(item))).collect();
+        let results = threads.into_iter().map(|thread| thread.join());
+        results.map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+    })
+}
