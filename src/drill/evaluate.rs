@@ -19,10 +19,18 @@ const ERRORS_MAX: usize = 12;
 const TEXT_MAX: usize = 160;
 
 pub fn evaluate(record: &Record) -> Scorecard {
+    evaluate_with(record, Vec::new())
+}
+
+/// Like `evaluate`, with further checks that count toward the verdict.
+pub(crate) fn evaluate_with(record: &Record, further_checks: Vec<Check>) -> Scorecard {
     let gap = Gap::measure(record);
     let steps = steps(record, &gap);
     let (writes, lost) = count(record);
-    let checks = if record.trouble.is_some() { Vec::new() } else { checks(record, &gap, &writes, &lost) };
+    let checks = match record.trouble {
+        Some(_) => Vec::new(),
+        None => [checks(record, &gap, &writes, &lost), further_checks].concat(),
+    };
     let (verdict, summary) = verdict(record, &gap, &writes, &checks);
     Scorecard {
         id: record.id,
@@ -93,14 +101,14 @@ impl Gap {
 
 /// Length and end of the longest interval between consecutive times that ends after `fault`. `None` if there
 /// is no time after the fault.
-fn longest(moments: impl Iterator<Item = u64>, fault: u64) -> Option<(u64, u64)> {
+pub(super) fn longest(moments: impl Iterator<Item = u64>, fault: u64) -> Option<(u64, u64)> {
     let mut moments: Vec<u64> = moments.collect();
     moments.sort_unstable();
     let pairs = moments.windows(2).filter(|pair| pair[1] > fault);
     pairs.map(|pair| (pair[1] - pair[0], pair[1])).max_by_key(|(length, _)| *length)
 }
 
-fn promised_us(attempt: &Attempt, quorum: usize) -> Option<u64> {
+pub(super) fn promised_us(attempt: &Attempt, quorum: usize) -> Option<u64> {
     attempt.acknowledged_us?;
     attempt.replicas.filter(|(count, _)| *count >= quorum.max(1)).map(|(_, at)| at)
 }
@@ -341,7 +349,7 @@ fn server(record: &Record, index: usize) -> &Address {
 }
 
 /// Lists the first 5 items and counts the rest.
-fn abbreviated_list(items: impl ExactSizeIterator<Item = impl ToString>) -> String {
+pub(super) fn abbreviated_list(items: impl ExactSizeIterator<Item = impl ToString>) -> String {
     let count = items.len();
     let mut text = items.take(5).map(|item| item.to_string()).collect::<Vec<_>>().join(", ");
     if count > 5 {

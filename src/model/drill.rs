@@ -15,6 +15,8 @@ pub enum Scenario {
     LeaderAndMaster,
     RestartEmpty,
     Flap,
+    KillShard,
+    InterruptMove,
 }
 
 /// An entry in the scenario table.
@@ -66,6 +68,20 @@ pub const SCENARIOS: &[ScenarioRow] = &[
         false,
         "the master repeatedly stops responding for less than down-after: no replica may be promoted",
     ),
+    row(
+        Scenario::KillShard,
+        "kill-shard",
+        false,
+        true,
+        "the master of one shard of a cluster is killed (kill -9): other shards must keep serving",
+    ),
+    row(
+        Scenario::InterruptMove,
+        "interrupt-move",
+        false,
+        true,
+        "a master is killed (kill -9) during a slot move: the move must finish by itself",
+    ),
 ];
 
 impl Scenario {
@@ -75,6 +91,11 @@ impl Scenario {
 
     pub fn name(self) -> &'static str {
         self.row().name
+    }
+
+    /// Whether the scenario runs only on a cluster.
+    pub(crate) fn needs_cluster(self) -> bool {
+        matches!(self, Scenario::KillShard | Scenario::InterruptMove)
     }
 
     pub fn parse(name: &str) -> Option<Self> {

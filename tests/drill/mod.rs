@@ -57,17 +57,27 @@ fn every_scenario_passes_and_leaves_nothing_behind() {
         .unwrap();
     let cards = scorecards(&output);
     let names: Vec<&str> = cards.iter().map(|card| card["scenario"].as_str().unwrap()).collect();
-    assert_eq!(names, ["kill", "hang", "isolate", "planned", "leader-and-master", "restart-empty", "flap"]);
+    let on_a_group = ["kill", "hang", "isolate", "planned", "leader-and-master", "restart-empty", "flap"];
+    assert_eq!(names, [on_a_group.as_slice(), &["kill-shard", "interrupt-move"]].concat());
     for card in &cards {
         assert_eq!(card["verdict"], "passed", "{}: {}", card["scenario"], card["summary"]);
         assert_eq!(card["writes"]["lost"], 0);
         assert!(card["gap_us"].as_u64().is_some() && card["writes"]["promised"].as_u64() > Some(20));
     }
+    let has_check = |card: &Value, name: &str| {
+        card["checks"].as_array().unwrap().iter().any(|check| check["name"] == name)
+    };
+    for name in ["other-shards-serve", "other-shards-data", "cluster-recovered"] {
+        assert!(has_check(&cards[7], name) && has_check(&cards[8], name), "{name}");
+    }
+    for name in ["move-finished", "moved-keys", "moved-writes", "no-ask-or-tryagain"] {
+        assert!(has_check(&cards[8], name), "{name}");
+    }
     assert_eq!(output.status.code(), Some(0));
     let page = std::fs::read_to_string(&html).unwrap();
-    assert!(page.contains("All 7 drills passed") && page.matches("<svg").count() == 7);
+    assert!(page.contains("All 9 drills passed") && page.matches("<svg").count() == 9);
     let xml = std::fs::read_to_string(&junit).unwrap();
-    assert_eq!((xml.matches("<testsuite ").count(), xml.matches("<failure").count()), (7, 0));
+    assert_eq!((xml.matches("<testsuite ").count(), xml.matches("<failure").count()), (9, 0));
     let left: Vec<_> = std::fs::read_dir(&scratch).unwrap().flatten().map(|entry| entry.path()).collect();
     assert!(left.is_empty(), "{left:?}");
     eventually("no process of a fleet is left", || !any_process_mentions(&scratch));

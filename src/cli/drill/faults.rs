@@ -114,7 +114,7 @@ impl FaultInjector for LocalFaultInjector {
     async fn fault(&mut self, master: &Address) -> Result<String, String> {
         let port = master.port;
         match self.scenario {
-            Scenario::Kill => {
+            Scenario::Kill | Scenario::KillShard | Scenario::InterruptMove => {
                 let (name, pid) = self.pid(port)?;
                 Self::signal(pid, Signal::KILL)?;
                 Ok(format!("{name} (pid {}) was killed", pid.as_raw_nonzero()))

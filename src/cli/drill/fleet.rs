@@ -5,9 +5,9 @@ use super::faults::LocalFaultInjector;
 use super::proxy::Proxy;
 use super::{FleetOptions, progress};
 use crate::cli::Failure;
-use crate::cli::up::plan::{self, FleetSpec, GROUP, Node, Plan};
+use crate::cli::up::plan::{self, ClusterSpec, FleetSpec, GROUP, Node, Plan};
 use crate::cli::up::supervisor::{ProcessEvent, ProcessEventKind, Supervisor};
-use crate::daemon::drill::{DrillPlan, DrillTarget, health_problems, run_drill};
+use crate::daemon::drill::{DrillPlan, DrillTarget, health_problems, is_cluster_serving, run_drill_with};
 use crate::daemon::process::shutdown::Shutdown;
 use crate::model::Address;
 use crate::model::drill::{Scenario, Scorecard, Verdict};
@@ -87,7 +87,10 @@ async fn run_once(
         replicas: options.replicas.into(),
         sentinels: options.sentinels.into(),
         down_after_ms: options.down_after,
-        cluster: None,
+        cluster: drill
+            .scenario
+            .needs_cluster()
+            .then_some(ClusterSpec { shards: options.shards, spare_shards: 0 }),
     };
     let (plan, _) = Plan::choose(wanted, plan::is_free)?;
     plan.lay_out(&fleet_dir.dir)?;
@@ -99,9 +102,10 @@ async fn run_once(
     let fleet = Fleet::start(nodes, &fleet_dir.dir)?;
     let sentinels: Vec<Address> =
         plan.sentinels.iter().map(|ports| Address::new("127.0.0.1", ports.port)).collect();
-    let servers: Vec<Address> = plan.data.iter().map(|port| Address::new("127.0.0.1", *port)).collect();
-    let target = DrillTarget::open(GROUP, &sentinels);
-    let result = match ready(&target, &servers, &fleet.processes, abort_reason).await {
+    // In a cluster, the fault is injected into the first shard.
+    let group = plan.groups().next().map_or(GROUP.to_owned(), |(name, _)| name);
+    let target = DrillTarget::open(&group, &sentinels);
+    let result = match ready(&plan, &sentinels, &fleet.processes, abort_reason).await {
         Err(failure) => Err(failure),
         Ok(()) => {
             let mut injector = LocalFaultInjector::new(
@@ -110,11 +114,19 @@ async fn run_once(
                 Duration::from_millis(options.down_after),
                 proxies,
                 target.sentinels.clone(),
-                GROUP,
+                &group,
             );
             let (progress_sender, lines) = mpsc::unbounded_channel();
             let printer = tokio::spawn(progress::print_progress(drill.scenario.name().to_owned(), lines));
-            let card = run_drill(&target, drill, &mut injector, &progress_sender, abort_reason.clone()).await;
+            let card = run_drill_with(
+                &target,
+                drill,
+                options.kill,
+                &mut injector,
+                &progress_sender,
+                abort_reason.clone(),
+            )
+            .await;
             drop(progress_sender);
             // The task ends when its sender is dropped.
             let _ = printer.await;
@@ -153,8 +165,8 @@ async fn add_proxies(nodes: &mut [Node], plan: &Plan) -> Result<Vec<(u16, u16, P
 
 /// Waits until every process runs and the sentinels report a healthy fleet.
 async fn ready(
-    target: &DrillTarget,
-    servers: &[Address],
+    plan: &Plan,
+    sentinels: &[Address],
     processes: &Processes,
     abort_reason: &watch::Receiver<Option<String>>,
 ) -> Result<(), Failure> {
@@ -162,7 +174,7 @@ async fn ready(
     loop {
         let problems = match processes.ended() {
             Some(text) => return Err(Failure::new(format!("the fleet failed to start: {text}"))),
-            None => health_problems(target, servers).await,
+            None => fleet_problems(plan, sentinels).await,
         };
         if problems.is_empty() {
             return Ok(());
@@ -179,6 +191,18 @@ async fn ready(
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
+}
+
+async fn fleet_problems(plan: &Plan, sentinels: &[Address]) -> Vec<String> {
+    let mut problems = Vec::new();
+    for (group, ports) in plan.groups() {
+        let servers: Vec<Address> = ports.iter().map(|port| Address::new("127.0.0.1", *port)).collect();
+        problems.extend(health_problems(&DrillTarget::open(&group, sentinels), &servers).await);
+    }
+    if plan.cluster.is_some() && !is_cluster_serving(sentinels).await {
+        problems.push("the cluster is not serving".to_owned());
+    }
+    problems
 }
 
 /// The fleet's directory. It is removed at the end unless the user chose it with `--dir`.

@@ -13,10 +13,14 @@ mod report;
 mod sentinels;
 
 use super::{Failure, SentinelOptions};
+use crate::daemon::drill::MoveSide;
 use crate::drill::exit_status;
 use crate::model::drill::{SCENARIOS, Scenario, Scorecard};
 pub(super) use report::ReportOptions;
 use std::path::PathBuf;
+
+/// The default size of a temporary cluster: the two sides of a move, and a shard that takes no part.
+pub(super) const SHARDS: u8 = 3;
 
 /// Options of `vedette drill`.
 #[derive(clap::Args, Clone, Debug)]
@@ -57,9 +61,15 @@ pub(super) struct DrillOptions {
 /// Options of the temporary fleet.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct FleetOptions {
-    /// Number of replicas in the temporary fleet
+    /// Number of replicas of each master in the temporary fleet
     #[arg(long, default_value_t = 2, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=16))]
     pub(super) replicas: u8,
+    /// For kill-shard and interrupt-move: number of shards in the temporary fleet
+    #[arg(long, default_value_t = SHARDS, value_name = "N", value_parser = clap::value_parser!(u8).range(2..=32))]
+    pub(super) shards: u8,
+    /// For interrupt-move: the side of the move whose master is killed
+    #[arg(long, value_enum, default_value_t, value_name = "SIDE")]
+    pub(super) kill: MoveSide,
     /// Number of sentinels in the temporary fleet; must be odd
     #[arg(long, default_value_t = 3, value_name = "N", value_parser = sentinels)]
     pub(super) sentinels: u8,

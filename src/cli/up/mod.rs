@@ -108,6 +108,8 @@ pub(super) fn run(options: &UpOptions) -> Result<(), Failure> {
     if let Some(scenario) = options.drill {
         let fleet = drill::FleetOptions {
             replicas: options.replicas,
+            shards: drill::SHARDS,
+            kill: Default::default(),
             sentinels: options.sentinels,
             down_after: options.down_after,
             dir: options.dir.clone(),

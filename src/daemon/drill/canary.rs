@@ -16,10 +16,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// The canary stops after this many attempts: about 10 minutes at the usual rate.
-const ATTEMPTS_MAX: usize = 200_000;
-const RETRY_DELAY: Duration = Duration::from_millis(5);
+pub(super) const ATTEMPTS_MAX: usize = 200_000;
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(5);
 /// The WAIT timeout.
-const WAIT_MS: &str = "200";
+pub(super) const WAIT_MS: &str = "200";
 
 /// The canary's write attempts so far.
 #[derive(Debug, Default)]
@@ -99,11 +99,15 @@ impl Canary {
             if attempt.acknowledged_us.is_some() {
                 attempt.error = None;
             }
+            let is_redirected = attempt.error.as_deref().is_some_and(is_redirection);
             self.record(attempt);
             if went_well {
                 tokio::time::sleep(self.pause).await;
             } else {
                 let here = connection.take().map(|(address, _)| address);
+                if is_redirected && master_updates.borrow().master == here {
+                    discovery.ask().await;
+                }
                 // Reconnect at once if the master changed; otherwise back off.
                 if master_updates.borrow().master == here {
                     tokio::time::sleep(RETRY_DELAY).await;
@@ -184,8 +188,13 @@ impl Canary {
     }
 }
 
+/// Whether a server in cluster mode has answered that it does not serve the key.
+fn is_redirection(error: &str) -> bool {
+    error.starts_with("MOVED ") || error.starts_with("CLUSTERDOWN ")
+}
+
 /// Describes a failed write. Equal failures get equal text so that they are counted together.
-fn describe_failure(outcome: Result<Reply, ClientError>) -> String {
+pub(super) fn describe_failure(outcome: Result<Reply, ClientError>) -> String {
     match outcome {
         Ok(Reply::Error(text)) => text.chars().take(80).collect(),
         Ok(_) => "unexpected reply type".to_owned(),

@@ -1,5 +1,6 @@
 //! The check before a drill starts: returns the group's status, or the reason why the drill cannot start.
 
+use super::keys::Keys;
 use super::runner::DrillPlan;
 use super::{DrillTarget, POLL, observer};
 use crate::daemon::process::clock;
@@ -10,11 +11,13 @@ use std::time::Duration;
 
 const READY_WITHIN: Duration = Duration::from_secs(10);
 
-/// Waits until a sentinel with quorum contact reports the group as healthy, and returns that status.
+/// Waits until a sentinel with quorum contact reports the group as healthy. Returns that status, and keys
+/// that the group serves.
 pub(super) async fn wait_for_healthy_group(
     target: &DrillTarget,
+    id: u64,
     began: Instant,
-) -> Result<GroupStatus, String> {
+) -> Result<(GroupStatus, Keys), String> {
     let mut why = "no sentinel with quorum contact answers".to_owned();
     while clock::mono().since(began) < READY_WITHIN {
         if let Some(status) = observer::fresh_status(target).await {
@@ -23,7 +26,7 @@ pub(super) async fn wait_for_healthy_group(
                 Some(group) if group.situation != "ok" => {
                     why = format!("the group is not healthy: {}", group.summary);
                 }
-                Some(group) => return Ok(group.clone()),
+                Some(group) => return Ok((group.clone(), Keys::choose(id, &status, &target.group)?)),
             }
         }
         tokio::time::sleep(POLL).await;

@@ -2,19 +2,25 @@
 //! results are recorded for evaluation.
 //!
 //! The submodules cover master discovery, the canary, status queries, the checks before a drill, the sequence
-//! of steps, and fault injection for live deployments.
+//! of steps, the additional steps on a cluster, and fault injection for live deployments.
 
 mod canary;
+mod cluster;
+mod cluster_writer;
 mod discovery;
 mod initial_state;
+mod keys;
 mod live;
 mod observer;
 mod preflight;
 mod runner;
+mod slot_move;
 
 pub use live::run as run_live;
 pub use preflight::preflight_check;
+pub(crate) use runner::run_drill_with;
 pub use runner::{DrillPlan, FaultInjector, Progress, run_drill};
+pub(crate) use slot_move::MoveSide;
 
 #[doc(hidden)]
 pub use crate::daemon::compat::in_drill::*;
@@ -48,6 +54,18 @@ const POLL: Duration = Duration::from_millis(100);
 /// Lists the health problems of the sentinels and the given data servers. Empty if all are healthy.
 pub async fn health_problems(target: &DrillTarget, servers: &[Address]) -> Vec<String> {
     observer::health_problems(target, servers).await
+}
+
+/// Whether every sentinel reports a cluster that serves all slots and whose servers have the current map.
+pub(crate) async fn is_cluster_serving(sentinels: &[Address]) -> bool {
+    let target = DrillTarget::open("", sentinels);
+    for sentinel in sentinels {
+        let clusters = observer::status(&target, sentinel).await.map(|status| status.clusters);
+        if !clusters.iter().flatten().any(|cluster| cluster.serving && cluster.converged) {
+            return false;
+        }
+    }
+    true
 }
 
 /// The Raft leader according to this sentinel.
@@ -88,28 +106,5 @@ impl DrillTarget {
     /// Opens an authenticated connection to a data server.
     async fn to_server(&self, at: &Address, deadline: Duration) -> Result<Client, ClientError> {
         Client::connect(at, self.data_auth.as_ref(), &self.data_route, deadline).await
-    }
-}
-
-/// The keys of one drill.
-#[derive(Clone, Debug)]
-pub(crate) struct Keys {
-    /// A set of the canary's numbers.
-    pub(crate) canary: String,
-    /// Written before the fault. A server that lacks it has lost its data.
-    pub(crate) baseline: String,
-    /// Written by the client that stays connected to the old master.
-    pub(crate) late: String,
-}
-
-impl Keys {
-    pub(crate) fn of(id: u64) -> Self {
-        // The keys share a hash tag, so they would map to one slot in Redis Cluster.
-        let key = |what: &str| format!("{PREFIX}{{{id}}}:{what}");
-        Keys { canary: key("canary"), baseline: key("baseline"), late: key("late") }
-    }
-
-    pub(crate) fn all(&self) -> [&str; 3] {
-        [&self.canary, &self.baseline, &self.late]
     }
 }

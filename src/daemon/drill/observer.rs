@@ -1,7 +1,8 @@
 //! Queries the sentinels and data servers for the state before a drill, and for health and data after it.
 
 use super::discovery::ask_one;
-use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget, Keys};
+use super::keys::{Keys, shard_of};
+use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget};
 use crate::drill::Holding;
 use crate::model::Address;
 use crate::model::status::{GroupStatus, Status};
@@ -54,6 +55,8 @@ pub(super) async fn health_problems(target: &DrillTarget, servers: &[Address]) -
         masters.insert(group.master.address.clone());
         if let Some(problem) = group_problem(group, servers) {
             problems.push(format!("sentinel {sentinel}: {problem}"));
+        } else if shard_of(&status, &target.group).is_some_and(|(_, shard)| !shard.serving) {
+            problems.push(format!("sentinel {sentinel}: the shard does not serve its slots"));
         }
     }
     if masters.len() > 1 {
@@ -109,6 +112,10 @@ async fn read_keys_once(target: &DrillTarget, keys: &Keys, server: &Address, ind
     if let Ok(reply) = client.call(&["ROLE"], CALL_DEADLINE).await {
         let role = reply.as_array().and_then(|items| items.first()?.as_str());
         holding.is_master = role == Some("master");
+    }
+    // A replica in cluster mode redirects reads until the client sends READONLY.
+    if keys.slot.is_some() && client.call(&["READONLY"], CALL_DEADLINE).await.is_err() {
+        return holding;
     }
     let numbers = |reply: &Reply| -> Option<BTreeSet<u64>> {
         reply.as_array()?.iter().map(|item| item.as_str()?.parse().ok()).collect()

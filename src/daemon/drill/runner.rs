@@ -5,14 +5,18 @@
 //! a master is reachable.
 
 use super::canary::{Canary, StaleWrites, WriteLog, lock_write_log, write_to_old_master};
+use super::cluster::ClusterDrill;
 use super::discovery::Discovery;
 use super::initial_state::{not_started_scorecard, wait_for_healthy_group};
-use super::{DrillTarget, Keys, POLL, observer};
+use super::keys::Keys;
+use super::slot_move::MoveSide;
+use super::{DrillTarget, POLL, observer};
 use crate::daemon::process::clock;
-use crate::drill::{Record, evaluate, figure};
+use crate::drill::evaluate::evaluate_with;
+use crate::drill::{Record, figure};
 use crate::model::Address;
 use crate::model::drill::{Scenario, Scorecard};
-use crate::model::event::Event;
+use crate::model::event::{Event, EventKind};
 use crate::model::status::{GroupStatus, Status};
 use crate::stdx::time::{Instant, Now};
 use std::collections::BTreeMap;
@@ -75,15 +79,27 @@ pub async fn run_drill(
     plan: &DrillPlan,
     injector: &mut impl FaultInjector,
     progress: &mpsc::UnboundedSender<Progress>,
+    abort: watch::Receiver<Option<String>>,
+) -> Scorecard {
+    run_drill_with(target, plan, MoveSide::default(), injector, progress, abort).await
+}
+
+/// Like `run_drill`. `side` is the part that the target's group has in the move of `interrupt-move`.
+pub(crate) async fn run_drill_with(
+    target: &DrillTarget,
+    plan: &DrillPlan,
+    side: MoveSide,
+    injector: &mut impl FaultInjector,
+    progress: &mpsc::UnboundedSender<Progress>,
     mut abort: watch::Receiver<Option<String>>,
 ) -> Scorecard {
     let began = clock::now();
     let seen = tokio::select! {
-        seen = wait_for_healthy_group(target, began.mono) => seen,
+        seen = wait_for_healthy_group(target, plan.id, began.mono) => seen,
         why = wait_for_abort(&mut abort) => Err(why),
     };
-    let group = match seen {
-        Ok(group) => group,
+    let (group, keys) = match seen {
+        Ok(seen) => seen,
         Err(why) => {
             // The progress receiver is optional.
             let _ = progress.send(Progress {
@@ -93,9 +109,9 @@ pub async fn run_drill(
             return not_started_scorecard(target, plan, began, &why);
         }
     };
-    let mut drill = Drill::new(target, plan, progress, began, &group);
+    let mut drill = Drill::new(target, plan, progress, began, &group, keys);
     let result = tokio::select! {
-        result = drill.run(injector) => result,
+        result = drill.run(injector, side) => result,
         why = wait_for_abort(&mut abort) => Err(why),
     };
     if let Err(why) = &result {
@@ -129,6 +145,7 @@ struct Drill<'a> {
     servers: Vec<Address>,
     bundled: bool,
     baseline_written: bool,
+    cluster: Option<ClusterDrill>,
 }
 
 impl<'a> Drill<'a> {
@@ -138,6 +155,7 @@ impl<'a> Drill<'a> {
         progress: &'a mpsc::UnboundedSender<Progress>,
         began: Now,
         group: &GroupStatus,
+        keys: Keys,
     ) -> Self {
         let master = &group.master.address;
         let replicas = group.replicas.iter().map(|replica| &replica.address);
@@ -174,7 +192,7 @@ impl<'a> Drill<'a> {
             target,
             plan,
             progress,
-            keys: Keys::of(plan.id),
+            keys,
             start_time: began.mono,
             record,
             write_log: Arc::new(Mutex::new(WriteLog { servers: servers.clone(), ..WriteLog::default() })),
@@ -185,6 +203,7 @@ impl<'a> Drill<'a> {
             servers,
             bundled: group.master.bundled,
             baseline_written: false,
+            cluster: None,
         }
     }
 
@@ -201,11 +220,15 @@ impl<'a> Drill<'a> {
         let _ = self.progress.send(Progress { at: self.elapsed(), text: text.into() });
     }
 
-    async fn run(&mut self, injector: &mut impl FaultInjector) -> Result<(), String> {
+    async fn run(&mut self, injector: &mut impl FaultInjector, side: MoveSide) -> Result<(), String> {
         let master = self.record.old_master.clone();
         observer::write_baseline(self.target, &self.keys, &master, BASELINE_MEMBERS, self.record.replicas)
             .await?;
         self.baseline_written = true;
+        if self.plan.scenario.needs_cluster() {
+            let started = ClusterDrill::start(self.target, self.plan, side, &self.keys, self.start_time);
+            self.cluster = Some(started.await?);
+        }
         let discovery = Arc::new(Discovery::start(self.target));
         let canary = Canary {
             key: self.keys.canary.clone(),
@@ -227,6 +250,10 @@ impl<'a> Drill<'a> {
             ));
             self.record.late_acknowledged = Some(0);
         }
+        if let Some(cluster) = &mut self.cluster {
+            let state = cluster.prepare_fault().await?;
+            self.report(state);
+        }
         self.report(format!("{}: {}", self.plan.scenario.name(), self.plan.scenario.row().summary));
         self.record.fault_us = Some(self.now_us());
         let done = injector.fault(&master).await?;
@@ -238,13 +265,20 @@ impl<'a> Drill<'a> {
         self.stale_writes.lock().unwrap_or_else(PoisonError::into_inner).reverted_at = Some(clock::mono());
         injector.heal().await?;
         self.await_recovery().await;
+        if let Some(cluster) = &mut self.cluster {
+            let state = cluster.await_recovery().await;
+            self.report(state);
+        }
         tokio::time::sleep(Duration::from_millis(300)).await;
         self.stop.send_replace(true);
-        self.read_server_data().await;
+        if let Some(cluster) = &mut self.cluster {
+            cluster.read_data().await;
+        }
+        let outcome = self.read_server_data().await;
         if self.plan.go_back {
             self.switch_back().await;
         }
-        Ok(())
+        outcome
     }
 
     async fn warm_up(&mut self) -> Result<(), String> {
@@ -333,15 +367,23 @@ impl<'a> Drill<'a> {
 
     fn collect_events(&mut self, status: &Status) {
         let since = self.record.started_ms.saturating_sub(1000);
-        let ours =
-            status.events.iter().filter(|event| event.group == self.target.group && event.at_ms >= since);
-        self.events.extend(ours.map(|event| (event.id, event.clone())));
+        // Events of a move name its source, which need not be this group.
+        let is_of_move = |event: &Event| {
+            use EventKind::{MoveAborted, MoveCommitted, MoveFailed, MoveStarted};
+            self.cluster.is_some()
+                && matches!(event.kind, MoveStarted | MoveAborted | MoveCommitted | MoveFailed)
+        };
+        let ours: Vec<&Event> = (status.events.iter())
+            .filter(|event| (event.group == self.target.group || is_of_move(event)) && event.at_ms >= since)
+            .collect();
+        self.events.extend(ours.into_iter().map(|event| (event.id, event.clone())));
     }
 
     /// Reads each server's data, retrying while replicas catch up with the last write.
-    async fn read_server_data(&mut self) {
+    async fn read_server_data(&mut self) -> Result<(), String> {
         if let Some(status) = observer::fresh_status(self.target).await {
             self.collect_events(&status);
+            self.keys.check_owner(&status, &self.target.group)?;
         }
         self.record.named = observer::reported_masters(self.target).await;
         let limit = self.elapsed() + CONVERGENCE_TIMEOUT;
@@ -359,6 +401,7 @@ impl<'a> Drill<'a> {
             tokio::time::sleep(POLL).await;
         }
         self.report("every server's data was read and compared");
+        Ok(())
     }
 
     /// Restores the old master with a planned switchover.
@@ -424,6 +467,7 @@ impl<'a> Drill<'a> {
         self.record.servers = write_log.servers;
         self.record.attempts = write_log.attempts;
         self.record.events = self.events.into_values().collect();
-        evaluate(&self.record)
+        let fault_us = self.record.fault_us.unwrap_or(0);
+        evaluate_with(&self.record, self.cluster.map_or_else(Vec::new, |cluster| cluster.checks(fault_us)))
     }
 }
