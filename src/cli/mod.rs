@@ -128,7 +128,7 @@ enum Command {
     Failover(admin::failover::FailoverOptions),
     /// Create, inspect and reshape clusters: shards, slot moves and rebalancing
     Cluster {
-        #[command(flatten)]
+        #[command(flatten, next_help_heading = "Connection options")]
         to: SentinelOptions,
         #[command(subcommand)]
         action: cluster::ClusterAction,

@@ -220,6 +220,12 @@ impl Process {
     pub fn restart(&mut self) {
         assert!(self.spawn(), "the server did not restart on port {}", self.port);
     }
+
+    /// Like `restart`, with more directives from now on.
+    pub fn restart_with(&mut self, directives: &[&str]) {
+        self.arguments.extend(directives.iter().map(|&word| word.to_owned()));
+        self.restart();
+    }
 }
 
 impl Drop for Process {

@@ -1,7 +1,7 @@
 //! The parts of `vedette up` that are specific to `--shards`: the readiness check, the JSON line and the
 //! startup overview.
 
-use super::display::{program, sentinel_flag};
+use super::display::{first_sentinel_flag, program};
 use super::plan::{CLUSTER, HOST, Plan};
 use crate::cli::connection::client::Client;
 use crate::cli::output::cluster as render;
@@ -113,25 +113,24 @@ pub(super) fn ready_line<'a>(plan: &Plan, status: &'a Status) -> serde_json::Res
 /// The slot map, and the address and pid of every process.
 pub(super) fn tables(status: &Status, processes: &[ProcessLine]) -> String {
     let mut text = find(status).map_or(String::new(), render::slot_table) + "\n";
-    let mut row = |group: &str, role: &str, address: &Address| {
-        let (address, pid) = (address.to_string(), pid(address, processes).unwrap_or(0));
+    let mut row = |group: &str, role: &str, address: &str| {
+        let pid = pid(address, processes).unwrap_or(0);
         text.push_str(&format!("  {group:<16} {role:<8} {address:<18} pid {pid}\n"));
     };
     let names = shards(status).map(|group| (group.name.clone(), group));
     for (name, group) in names.chain(spares(status).map(|group| (format!("{} (spare)", group.name), group))) {
-        row(&name, "master", &group.master.address);
+        row(&name, "master", &group.master.address.to_string());
         for replica in &group.replicas {
-            row("", "replica", &replica.address);
+            row("", "replica", &replica.address.to_string());
         }
     }
-    for peer in &status.peers {
-        row(&format!("sentinel-{}", peer.id), "", &peer.address);
+    for process in processes.iter().filter(|process| process.name.starts_with("sentinel")) {
+        row(&process.name, "", &process.address);
     }
     text
 }
 
-fn pid(address: &Address, processes: &[ProcessLine]) -> Option<u32> {
-    let address = address.to_string();
+fn pid(address: &str, processes: &[ProcessLine]) -> Option<u32> {
     processes.iter().find(|process| process.address == address)?.pid
 }
 
@@ -140,9 +139,9 @@ pub(super) fn examples(status: &Status, processes: &[ProcessLine]) -> Vec<String
     let Some(cluster) = find(status) else { return Vec::new() };
     let Some(first) = cluster.shards.iter().find(|shard| shard.slots.contains(0)) else { return Vec::new() };
     let vedette = format!("{} cluster", program());
-    let to = status.peers.first().map_or(String::new(), |peer| sentinel_flag(peer.address.port));
+    let to = first_sentinel_flag(processes);
     let mut lines = vec![format!("redis-cli -c -p {} set greeting hello", first.master.port)];
-    if let Some(pid) = pid(&first.master, processes) {
+    if let Some(pid) = pid(&first.master.to_string(), processes) {
         lines.push(format!("kill -9 {pid}   # the master of {}; a replica takes over", first.name));
     }
     lines.push(format!("{vedette} status{to}"));

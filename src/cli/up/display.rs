@@ -297,10 +297,7 @@ fn hint(view: &View, master: Option<&str>) -> String {
         }
         _ => String::new(),
     };
-    let sentinel = view.processes.iter().find(|process| process.name == "sentinel-1");
-    let to = sentinel
-        .and_then(|process| port_of(&process.address).parse().ok())
-        .map_or(String::new(), sentinel_flag);
+    let to = first_sentinel_flag(&view.processes);
     format!("{try_first}     {} failover {GROUP}{to}   q or Ctrl-C quits", program())
 }
 
@@ -309,8 +306,13 @@ fn port_of(address: &str) -> &str {
 }
 
 /// The `-s` flag for example commands. Empty for the default port.
-pub(super) fn sentinel_flag(port: u16) -> String {
+fn sentinel_flag(port: u16) -> String {
     if port == 26379 { String::new() } else { format!(" -s 127.0.0.1:{port}") }
+}
+
+pub(super) fn first_sentinel_flag(processes: &[ProcessLine]) -> String {
+    let sentinel = processes.iter().find(|process| process.name == "sentinel-1");
+    sentinel.and_then(|process| port_of(&process.address).parse().ok()).map_or(String::new(), sentinel_flag)
 }
 
 /// The program name as the user typed it, since it may not be installed in `PATH`.
