@@ -123,21 +123,21 @@ fn bad_input_is_refused_and_changes_nothing() {
         }
     };
     refuse(&[
-        ("create other shard-3=0-9000 shard-4=9000-16383", 1, "9000"),
-        ("create other shard-3=0-8000 shard-4=8002-16383", 1, "8001"),
+        ("create other shard-3=0-9000 shard-4=9000-16383", 2, "slots 9000 of 'shard-4' overlap"),
+        ("create other shard-3=0-8000 shard-4=8002-16383", 2, "slots 8001 are not covered"),
         ("create other shard-3=0-16384", 2, "not a slot range"),
         ("create other shard-3 nowhere", 2, "no group is named 'nowhere'"),
-        ("create other shard-3 shard-3", 1, "shard-3"),
-        ("create other stock", 1, "bundled"),
-        ("create other database-1", 1, "database"),
+        ("create other shard-3 shard-3", 2, "listed twice"),
+        ("create other stock", 1, "stock Redis"),
+        ("create other database-1", 1, "outside database 0"),
         ("create other shard-3 standalone", 1, "cluster-enabled"),
         ("create other shard-1", 1, "mycluster"),
         ("create mycluster shard-3", 1, "mycluster"),
-        ("add-shard mycluster stock", 1, "bundled"),
+        ("add-shard mycluster stock", 1, "stock Redis"),
         ("add-shard nowhere shard-3", 2, "no cluster is named 'nowhere'"),
         ("move mycluster --slots 9-1 --to shard-2", 2, "not a slot range"),
         ("move mycluster --slots 0-9 --to shard-3", 2, "no shard named 'shard-3'"),
-        ("remove-shard mycluster shard-1", 1, "drain"),
+        ("remove-shard mycluster shard-1", 1, "vedette cluster drain-shard mycluster shard-1"),
         ("remove-shard mycluster shard-1 --force", 1, "drain"),
         ("rebalance mycluster shard-1=0 shard-2=0", 1, "weight"),
         ("cancel mycluster 99", 1, "99"),
@@ -147,7 +147,13 @@ fn bad_input_is_refused_and_changes_nothing() {
 
     fleet.ok("create other shard-3=0-99 shard-4=100-16383");
     assert!(Wire::connect(fleet.master("shard-4")).line("SET a 1").is_ok());
-    refuse(&[("add-shard mycluster shard-4", 1, "other")]);
+    refuse(&[("add-shard mycluster shard-4", 1, "already a shard of the cluster 'other'")]);
+    // A removed shard's servers still have the map of their former cluster.
+    fleet.ok("drain-shard other shard-3");
+    fleet.ok("remove-shard other shard-3");
+    refuse(&[("add-shard mycluster shard-3", 1, "belongs to another cluster"), ("remove-shard other shard-4", 1, "--force")]);
+    assert!(fleet.ok("remove-shard other shard-4 --force --json").json()["cluster"].is_null());
+    assert_eq!(state().len(), 1);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 /// Without a terminal, a running copy is reported this often.
 const REPORT_EVERY: Duration = Duration::from_secs(5);
+const REPORT_WAIT_AFTER: Duration = Duration::from_secs(1);
 /// Steps of the bar per slot, so that it also advances within a single slot.
 const STEPS_PER_SLOT: u64 = 100;
 
@@ -31,21 +32,24 @@ impl Progress {
 
     pub(super) fn update(&mut self, moves: &[MoveStatus]) {
         let is_due = self.bar.is_none() && self.last_line.elapsed() >= REPORT_EVERY;
+        let is_running = |entry: &MoveStatus| matches!(entry.state, MoveState::Copying | MoveState::Handover);
+        let is_stalled = self.last_line.elapsed() >= REPORT_WAIT_AFTER && !moves.iter().any(is_running);
         for entry in moves {
             let step = (entry.state, entry.attempts, entry.reason.clone());
-            let is_new = self.reported.insert(entry.id, step.clone()) != Some(step);
             let is_notable = match entry.state {
-                MoveState::Queued => entry.reason.is_some(),
+                // A short wait before the first attempt is normal, and so is waiting for another move.
+                MoveState::Queued => entry.reason.is_some() && (entry.attempts > 0 || is_stalled),
                 MoveState::Copying | MoveState::Handover => self.bar.is_none(),
                 MoveState::Committed | MoveState::Failed | MoveState::Cancelled => true,
             };
-            if (is_new && is_notable) || (is_due && entry.state == MoveState::Copying) {
+            let is_new = is_notable && self.reported.insert(entry.id, step.clone()) != Some(step);
+            if is_new || (is_due && entry.state == MoveState::Copying) {
                 self.print(&format!("{}: {}", move_title(entry), move_state(entry)));
             }
         }
         if let Some(bar) = &self.bar {
             let open = || moves.iter().filter(|entry| entry.state.is_open());
-            let current = open().find(|entry| entry.state != MoveState::Queued).or_else(|| open().next());
+            let current = open().find(|entry| is_running(entry)).or_else(|| open().next());
             if let Some(entry) = current {
                 bar.set_message(format!("move {}: {}", entry.id, move_state(entry)));
             }

@@ -10,7 +10,7 @@ use crate::cli::output::cluster::{self as render, move_state, move_title};
 use crate::cli::output::summary::counted;
 use crate::cli::output::wrap;
 use crate::cli::{Failure, SentinelOptions, print, print_json};
-use crate::model::cluster::status::{ClusterStatus, MoveState, MoveStatus, Plan};
+use crate::model::cluster::status::{ClusterStatus, MoveState, MoveStatus, Plan, RebalanceMode};
 use serde::Serialize;
 use std::time::Duration;
 
@@ -38,9 +38,7 @@ pub(super) fn run(
         return print(wrap::to_terminal(render::plan(&plan, matches!(change, Change::Cancel { .. }))));
     }
     let (submitted, moves) = submit(&mut session, name, change)?;
-    for warning in &submitted.plan.warnings {
-        note(&format!("warning: {warning}"));
-    }
+    render::warnings(&submitted.plan.warnings).lines().for_each(note);
     let mut outcome = Outcome { cluster: submitted.after, moves };
     let mut result = Ok(());
     if !options.no_wait {
@@ -151,6 +149,10 @@ fn describe(name: &str, change: &Change, outcome: &Outcome) -> String {
     let moved = format!("{slots} {}", if is_running { "will move" } else { "moved" });
     let line = match change {
         Change::Create { .. } => format!("created with {}", counted(cluster.shards.len(), "shard")),
+        Change::AddShard { shard, weight: Some(0) } => format!("added {shard} without slots"),
+        Change::AddShard { shard, .. } if moves.is_empty() && cluster.rebalance == RebalanceMode::Auto => {
+            format!("added {shard}; it gets its slots when the open moves have ended")
+        }
         Change::AddShard { shard, .. } if moves.is_empty() => {
             format!("added {shard} without slots; give it its share with: vedette cluster rebalance {name}")
         }

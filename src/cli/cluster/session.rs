@@ -5,6 +5,7 @@
 
 use crate::cli::connection::client::Client;
 use crate::cli::interrupt::Interrupt;
+use crate::cli::output::cluster::with_shell_commands;
 use crate::cli::{Failure, SentinelOptions};
 use crate::model::Address;
 use crate::model::cluster::status::ClusterStatus;
@@ -146,7 +147,7 @@ impl Session {
                     if let Some(reason) = error.strip_prefix("TRYAGAIN ") {
                         return Sent::Retry(Failure::new(reason));
                     }
-                    classify(&error, client.error_reply(&error, &args))
+                    classify(&error, client.error_reply(&with_shell_commands(&error), &args))
                 }
                 Ok(reply) => Sent::Accepted(reply),
             },

@@ -31,9 +31,14 @@ pub(in crate::cli) struct Submitted {
 impl Session {
     /// What `change` would do. Changes nothing.
     pub(in crate::cli) fn dry_run(&mut self, name: &str, change: &Change) -> Result<Plan, Failure> {
+        self.plan_or_refusal(name, change)?
+    }
+
+    /// The inner error is the sentinel's refusal of the change.
+    fn plan_or_refusal(&mut self, name: &str, change: &Change) -> Result<Result<Plan, Failure>, Failure> {
         change.check_names(name, &self.status()?)?;
         if !change.has_dry_run() {
-            return Ok(Plan { cluster: name.to_owned(), ..Plan::default() });
+            return Ok(Ok(Plan { cluster: name.to_owned(), ..Plan::default() }));
         }
         let mut command = change.command(name);
         command.push("DRYRUN".to_owned());
@@ -41,7 +46,7 @@ impl Session {
         loop {
             match self.send(&command) {
                 Sent::Accepted(reply) => {
-                    return serde_json::from_slice(reply.as_bytes().unwrap_or_default()).map_err(|error| {
+                    return serde_json::from_slice(reply.as_bytes().unwrap_or_default()).map(Ok).map_err(|error| {
                         Failure::new(format!(
                             "{} sent a plan that this version cannot read ({error}); use the same vedette \
                              version as that sentinel",
@@ -49,7 +54,7 @@ impl Session {
                         ))
                     });
                 }
-                Sent::Refused(failure) => return Err(failure),
+                Sent::Refused(failure) => return Ok(Err(failure)),
                 Sent::Retry(failure) | Sent::Unknown(failure) => self.pause_before_retry(since, failure)?,
             }
         }
@@ -57,7 +62,8 @@ impl Session {
 
     /// Returns once the change is committed and visible in the status. Does not wait for its moves.
     pub(in crate::cli) fn submit(&mut self, name: &str, change: &Change) -> Result<Submitted, Failure> {
-        let plan = self.dry_run(name, change)?;
+        // A dry run is refused by what one sentinel last saw. The leader reads the servers again, so it decides.
+        let plan = self.plan_or_refusal(name, change)?.unwrap_or_default();
         let cluster = |status: &Status| status.clusters.iter().find(|cluster| cluster.name == name).cloned();
         let before = cluster(&self.status()?);
         let is_applied =

@@ -193,11 +193,18 @@ impl Client {
     }
 }
 
-/// Whether the error names something unknown to the fleet, or a time in the past, so that a retry cannot
-/// succeed.
+/// Whether the error names something unknown to the fleet, a time in the past or an invalid division of the
+/// slots, so that a retry cannot succeed.
 fn is_usage_error(reason: &str) -> bool {
     const STARTS: &[&str] = &["No such master", "No such incident", "No webhook ", "there is no sentinel "];
-    const PARTS: &[&str] = &[" is not a known replica of ", " is the master; pause ", " is over, it is "];
+    const PARTS: &[&str] = &[
+        " is not a known replica of ",
+        " is the master; pause ",
+        " is over, it is ",
+        " overlap those of another shard",
+        " are not covered; ",
+        " is listed twice",
+    ];
     STARTS.iter().any(|start| reason.starts_with(start)) || PARTS.iter().any(|part| reason.contains(part))
 }
 

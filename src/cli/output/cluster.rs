@@ -19,6 +19,9 @@ pub(in crate::cli) fn is_healthy(cluster: &ClusterStatus, fleet: &Status) -> boo
 
 /// The output of `vedette cluster status` for one cluster.
 pub(in crate::cli) fn status(cluster: &ClusterStatus, fleet: &Status) -> String {
+    if cluster.shards.is_empty() {
+        return format!("{}\n{}", verdict(cluster, fleet), warnings(&cluster.warnings));
+    }
     let mut text = format!("{}\n\n{}\n", verdict(cluster, fleet), slot_table(cluster));
     let mut shards = table(&["shard", "state", "master", "replicas", "weight", "keys", "data"]);
     for shard in &cluster.shards {
@@ -59,6 +62,8 @@ fn verdict(cluster: &ClusterStatus, fleet: &Status) -> String {
     let unserved: usize = cluster.shards.iter().filter(|shard| !shard.serving).map(|s| s.slots.len()).sum();
     if is_healthy(cluster, fleet) {
         format!("Healthy: {name} serves all {SLOT_COUNT} slots on {shards}.")
+    } else if cluster.shards.is_empty() {
+        format!("Unhealthy: {name} is not created yet.")
     } else if cluster.serving {
         let verb = if failing == 1 { "needs" } else { "need" };
         format!("Unhealthy: {name} serves all slots, but {failing} of {shards} {verb} attention.")
@@ -190,6 +195,17 @@ pub(in crate::cli) fn plan(plan: &Plan, cancels: bool) -> String {
     text + &warnings(&plan.warnings)
 }
 
-fn warnings(warnings: &[String]) -> String {
-    warnings.iter().map(|warning| format!("warning: {warning}\n")).collect()
+pub(in crate::cli) fn warnings(warnings: &[String]) -> String {
+    warnings.iter().map(|warning| format!("warning: {}\n", with_shell_commands(warning))).collect()
+}
+
+/// Replaces the `SENTINEL CLUSTER` commands in a sentinel's advice with those of the command line.
+pub(in crate::cli) fn with_shell_commands(advice: &str) -> String {
+    let mut parts = advice.split("SENTINEL CLUSTER ");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (subcommand, rest) = part.split_at(part.find(' ').unwrap_or(part.len()));
+        text.push_str(&format!("vedette cluster {}{rest}", subcommand.to_ascii_lowercase()));
+    }
+    text.replace("; add FORCE ", "; add --force ")
 }

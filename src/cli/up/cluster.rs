@@ -51,9 +51,8 @@ fn spares(status: &Status) -> impl Iterator<Item = &GroupStatus> {
 /// Whether a client can use every server and sentinel of the cluster now. `status` alone does not show that,
 /// because servers learn of committed changes a moment later. Blocks on the network.
 pub(super) fn is_ready(plan: &Plan, status: &Status) -> bool {
-    let Some(cluster) = find(status).filter(|cluster| cluster.serving && cluster.converged) else {
-        return false;
-    };
+    // A configured cluster is listed even before it is created, so the user has removed this one.
+    let Some(cluster) = find(status) else { return true };
     let is_listed = |group: &GroupStatus| {
         cluster
             .shards
@@ -70,7 +69,9 @@ pub(super) fn is_ready(plan: &Plan, status: &Status) -> bool {
             own.fresh && find(&own).is_some_and(|own| own.revision >= cluster.revision && own.serving)
         })
     };
-    status.groups.iter().all(|group| group.replicas.iter().all(|replica| replica.in_sync_set))
+    cluster.serving
+        && cluster.converged
+        && status.groups.iter().all(|group| group.replicas.iter().all(|replica| replica.in_sync_set))
         && shards(status).all(|group| is_listed(group) && has_map(group))
         && status.groups.iter().all(|group| confirms_writes(group).unwrap_or(false))
         && sentinels(plan).all(is_current)

@@ -8,7 +8,7 @@ use crate::cli::output::events::{self, EventCursor};
 use crate::cli::output::render;
 use crate::cli::output::screen::{self, ProcessLine, Screen, View};
 use crate::cli::output::summary::{self, Naming};
-use crate::cli::{Failure, print};
+use crate::cli::{Failure, output, print};
 use crate::model::incident::Outcome;
 use crate::model::status::Status;
 use std::io::{self, IsTerminal, Write};
@@ -228,8 +228,13 @@ impl FleetDisplay {
         match (&self.view.status, down.as_slice()) {
             (_, [_, ..]) => format!("not running: {}", down.join(", ")),
             (None, _) => NO_SENTINEL.to_owned(),
-            (Some(status), _) if self.view.as_cluster && status.fresh && cluster::find(status).is_none() => {
-                format!("the cluster was removed or cannot be created:\n{}", render::status(status, true))
+            (Some(status), _) if self.view.as_cluster => {
+                let cluster = cluster::find(status).map(|cluster| output::cluster::status(cluster, status));
+                format!(
+                    "the sentinels report:\n{}{}",
+                    render::status(status, true),
+                    cluster.unwrap_or_default()
+                )
             }
             (Some(status), _) => format!("the sentinels report:\n{}", render::status(status, true)),
         }

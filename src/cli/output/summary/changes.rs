@@ -89,7 +89,16 @@ fn describe(event: &Event, now: &Status, naming: Naming) -> Option<String> {
         EventKind::DivergentSaved => {
             format!("{subject} saved its unreplicated writes as {}", event.detail("file")?)
         }
-        EventKind::ODown
+        EventKind::MoveCommitted
+        | EventKind::MoveAborted
+        | EventKind::MoveFailed
+        | EventKind::MoveCancelled => describe_move(event)?,
+        EventKind::ShardAdded => format!("{group} was added to {}", event.detail("cluster")?),
+        EventKind::ShardRemoved => format!("{group} was removed from {}", event.detail("cluster")?),
+        EventKind::RebalanceStarted => format!("{} is rebalancing", event.detail("cluster")?),
+        EventKind::RebalanceDone => format!("the rebalance of {} has ended", event.detail("cluster")?),
+        EventKind::MoveStarted
+        | EventKind::ODown
         | EventKind::SwitchMaster
         | EventKind::Reconfirmed
         | EventKind::DataLossRisk
@@ -103,6 +112,18 @@ fn describe(event: &Event, now: &Status, naming: Naming) -> Option<String> {
             format!("{prefix}{summary}{details}")
         }
     })
+}
+
+fn describe_move(event: &Event) -> Option<String> {
+    let (slots, source, target) = (event.detail("slots")?, event.detail("source")?, event.detail("target")?);
+    let outcome = match event.kind {
+        EventKind::MoveCommitted => return Some(format!("slots {slots} moved from {source} to {target}")),
+        EventKind::MoveAborted => "will be retried",
+        EventKind::MoveCancelled => "was cancelled",
+        _ => "failed",
+    };
+    let reason = event.detail("reason").map_or(String::new(), |reason| format!(": {reason}"));
+    Some(format!("the move of slots {slots} from {source} to {target} {outcome}{reason}"))
 }
 
 /// The event's reason, or else the free text of its payload.
