@@ -59,7 +59,9 @@ pub fn vedette<'a>(args: impl IntoIterator<Item = &'a str>) -> Child {
 fn port_base() -> u32 {
     const OFFSETS: [u32; 9] = [102, 122, 142, 162, 182, 204, 224, 244, 264];
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    5_000 + std::process::id() % 16 * 300 + OFFSETS[NEXT.fetch_add(1, Ordering::Relaxed) as usize % OFFSETS.len()]
+    5_000
+        + std::process::id() % 16 * 300
+        + OFFSETS[NEXT.fetch_add(1, Ordering::Relaxed) as usize % OFFSETS.len()]
 }
 
 fn start_up(dir: &Path, flags: &str) -> (Child, BufReader<ChildStdout>, String) {
@@ -88,7 +90,9 @@ impl Fleet {
         let json: Value = serde_json::from_str(&line).unwrap();
         let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
         let groups = [list(&json["shards"]), list(&json["spare_shards"])].concat();
-        let servers = groups.iter().flat_map(|group| [vec![group["master"].clone()], list(&group["replicas"])].concat());
+        let servers = groups
+            .iter()
+            .flat_map(|group| [vec![group["master"].clone()], list(&group["replicas"])].concat());
         let servers = servers.map(|address| port_of(&address)).collect();
         let sentinels = list(&json["sentinels"]).iter().map(port_of).collect();
         Fleet { up, stdout, dir, line, sentinels, servers }
@@ -192,7 +196,9 @@ impl Fleet {
         self.kill(&before.iter().map(|group| group.master.address.port).collect::<Vec<_>>());
         self.eventually("the failovers end", || {
             let now = self.status().groups;
-            before.iter().all(|old| now.iter().any(|new| new.name == old.name && new.epoch > old.epoch && new.failover.is_none()))
+            before.iter().all(|old| {
+                now.iter().any(|new| new.name == old.name && new.epoch > old.epoch && new.failover.is_none())
+            })
         });
     }
 
@@ -205,7 +211,10 @@ impl Fleet {
                 group.situation == "ok"
                     && group.failover.is_none()
                     && info_field(group.master.address.port, "vedette_vouched").as_deref() == Some("yes")
-                    && group.replicas.iter().all(|replica| replica.in_sync_set && follows(replica.address.port))
+                    && group
+                        .replicas
+                        .iter()
+                        .all(|replica| replica.in_sync_set && follows(replica.address.port))
             });
             groups_are_ok
                 && status.clusters.iter().all(|cluster| cluster.serving && cluster.converged)

@@ -34,7 +34,8 @@ fn kill_at_every_step(victim: Victim) {
     let (mut source, mut target) = ("shard-1", "shard-2");
     for (point, phase) in HOLD_POINTS {
         let (source_port, target_port, leader) = (fleet.master(source), fleet.master(target), fleet.leader());
-        let hold = |point| assert!(Wire::connect(source_port).ask(&["DEBUG", "CLUSTER-HOLD-MOVE", point]).is_ok());
+        let hold =
+            |point| assert!(Wire::connect(source_port).ask(&["DEBUG", "CLUSTER-HOLD-MOVE", point]).is_ok());
         hold(point);
         // The command talks to the leader, so killing the leader also breaks its connection.
         let args = format!("move mycluster --slots {slots} --to {target} --timeout {}", DEADLINE.as_secs());

@@ -64,7 +64,10 @@ fn a_move_outlasts_its_command_and_can_be_cancelled_or_joined() {
     wait_for_export();
     kill_process(Pid::from_child(&command), Signal::INT).unwrap();
     let ended = Ended::of(command);
-    assert!(ended.code == Some(130) && ended.stderr.contains("vedette cluster cancel mycluster"), "{ended:?}");
+    assert!(
+        ended.code == Some(130) && ended.stderr.contains("vedette cluster cancel mycluster"),
+        "{ended:?}"
+    );
     let ended = fleet.run(&format!("{args} --timeout 1"));
     assert!(ended.code == Some(1) && ended.stderr.contains("the moves continue"), "{ended:?}");
     assert!(matches!(states()[..], [state] if state.is_open()), "{:?}", states());
@@ -151,7 +154,10 @@ fn bad_input_is_refused_and_changes_nothing() {
     // A removed shard's servers still have the map of their former cluster.
     fleet.ok("drain-shard other shard-3");
     fleet.ok("remove-shard other shard-3");
-    refuse(&[("add-shard mycluster shard-3", 1, "belongs to another cluster"), ("remove-shard other shard-4", 1, "--force")]);
+    refuse(&[
+        ("add-shard mycluster shard-3", 1, "belongs to another cluster"),
+        ("remove-shard other shard-4", 1, "--force"),
+    ]);
     assert!(fleet.ok("remove-shard other shard-4 --force --json").json()["cluster"].is_null());
     assert_eq!(state().len(), 1);
 }
@@ -165,7 +171,9 @@ fn a_group_becomes_a_cluster_by_a_rolling_restart() {
     let replica = || Process::vedette(&["--replicaof", &master]);
     let mut servers = [replica(), replica(), first];
     let ports = servers.each_ref().map(|server| server.port);
-    fleet.eventually("the replicas attach", || info_field(ports[2], "connected_slaves").as_deref() == Some("2"));
+    fleet.eventually("the replicas attach", || {
+        info_field(ports[2], "connected_slaves").as_deref() == Some("2")
+    });
     monitor(&fleet, "old", &servers[2]);
     fleet.eventually("the replicas are in the sync set", || {
         fleet.status().groups.iter().any(|group| group.name == "old" && group.sync_set.len() == 2)
@@ -186,7 +194,8 @@ fn a_group_becomes_a_cluster_by_a_rolling_restart() {
         fleet.eventually("it gets the map", || report(server.port).is_some_and(|report| report.confirmed));
         fleet.wait_until_healthy();
     }
-    fleet.eventually("the warning ends", || !fleet.run("status converted").stdout.contains("cluster-enabled"));
+    fleet
+        .eventually("the warning ends", || !fleet.run("status converted").stdout.contains("cluster-enabled"));
     let slots = servers[2].connect().line("CLUSTER SLOTS");
     assert_eq!(slots.as_array().unwrap()[0].as_array().unwrap()[1].as_integer(), Some(16383));
     Client::new(&ports).assert_filled(&keys);

@@ -18,7 +18,10 @@ fn the_json_line_describes_a_usable_cluster_that_resumes_with_its_data() {
         format!(r#"{{"name":"shard-{number}","master":{master},"replicas":[{replicas}]}}"#)
     });
     let (sentinels, shards) = (addresses(&fleet.sentinels), shards.collect::<Vec<_>>().join(","));
-    assert_eq!(fleet.line, format!("{{\"cluster\":\"mycluster\",\"sentinels\":[{sentinels}],\"shards\":[{shards}]}}\n"));
+    assert_eq!(
+        fleet.line,
+        format!("{{\"cluster\":\"mycluster\",\"sentinels\":[{sentinels}],\"shards\":[{shards}]}}\n")
+    );
     assert_eq!((fleet.sentinels.len(), fleet.servers.len()), (3, 9));
 
     // No retries here: everything must work as soon as the line is printed.
@@ -42,7 +45,8 @@ fn the_json_line_describes_a_usable_cluster_that_resumes_with_its_data() {
     let layout = fleet.layout();
     assert_eq!(fleet.stop(), "");
 
-    for (flags, error) in [("--shards 2", "--shards 3"), ("--shards 3 --spare-shards 1", "--spare-shards 0")] {
+    for (flags, error) in [("--shards 2", "--shards 3"), ("--shards 3 --spare-shards 1", "--spare-shards 0")]
+    {
         let ended = Ended::of(vedette(["up", "--dir", fleet.dir()].into_iter().chain(flags.split(' '))));
         assert!(ended.code == Some(2) && ended.stderr.contains(error), "{ended:?}");
     }

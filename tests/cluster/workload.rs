@@ -2,8 +2,8 @@
 
 use crate::support::{Wire, eventually};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use vedette::model::cluster::{SlotSet, key_slot};
@@ -144,12 +144,14 @@ impl Writer {
         for (list, confirmed) in &history.confirmed {
             let reply = client.ask(&["LRANGE", list, "0", "-1"]);
             let items = reply.as_array().unwrap();
-            let stored: BTreeSet<u64> = items.iter().map(|item| item.as_str().unwrap().parse().unwrap()).collect();
+            let stored: BTreeSet<u64> =
+                items.iter().map(|item| item.as_str().unwrap().parse().unwrap()).collect();
             assert_eq!(stored.len(), items.len(), "{list} has a write twice");
             let lost: Vec<_> = confirmed.iter().filter(|number| !stored.contains(number)).collect();
             assert!(lost.is_empty(), "{list} lost confirmed writes {lost:?}");
         }
-        let is_forbidden = |error: &String| ["ASK", "TRYAGAIN", "READONLY"].iter().any(|code| error.starts_with(code));
+        let is_forbidden =
+            |error: &String| ["ASK", "TRYAGAIN", "READONLY"].iter().any(|code| error.starts_with(code));
         assert!(!history.errors.iter().any(is_forbidden), "{:?}", history.errors);
         history
     }
