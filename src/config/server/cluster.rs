@@ -2,7 +2,7 @@
 
 use super::ServerConfig;
 use super::directives::{Directive, live, start};
-use super::values::{choice, maybe, number, yes_no, yes_no_text};
+use super::values::{choice, maybe, number, size, yes_no, yes_no_text};
 use crate::model::Address;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,6 +18,8 @@ pub struct ClusterConfig {
     /// Only displayed. 0: the client port plus 10,000.
     pub announce_bus_port: u16,
     pub endpoint_type: EndpointType,
+    /// Limit on the pub/sub messages queued for one other server. 0: the default.
+    pub link_buffer_bytes_max: u64,
 }
 
 /// How `MOVED`, `CLUSTER SLOTS` and `CLUSTER SHARDS` name a server.
@@ -100,6 +102,11 @@ pub(super) const ROWS: &[Directive] = &[
         "cluster-announce-bus-port",
         |c| c.cluster.announce_bus_port.to_string(),
         |c, w| port(w).map(|v| c.cluster.announce_bus_port = v),
+    ),
+    live(
+        "cluster-link-sendbuf-limit",
+        |c| c.cluster.link_buffer_bytes_max.to_string(),
+        |c, w| size(w, 0, u64::MAX).map(|v| c.cluster.link_buffer_bytes_max = v),
     ),
     live("cluster-preferred-endpoint-type", |c| c.cluster.endpoint_type.name().to_owned(), set_endpoint_type),
 ];

@@ -243,7 +243,6 @@ pub(super) const ROWS: &[Directive] = &[
     kept!(live, "cluster-allow-pubsubshard-when-down", "yes", switch),
     kept!(live, "cluster-allow-reads-when-down", "no", switch),
     kept!(live, "cluster-allow-replica-migration", "yes", switch),
-    kept!(live, "cluster-link-sendbuf-limit", "0", |w| size(w, 0, u64::MAX).map(|v| v.to_string())),
     kept!(live, "cluster-migration-barrier", "1", count),
     renamed(kept!(live, "cluster-replica-no-failover", "no", switch), "cluster-slave-no-failover"),
     renamed(kept!(live, "cluster-replica-validity-factor", "10", count), "cluster-slave-validity-factor"),

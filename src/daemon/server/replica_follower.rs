@@ -94,6 +94,10 @@ impl Follower for Engine {
         self.with(|server, _| server.link_membership())
     }
 
+    fn cluster_node_id(&self) -> Option<String> {
+        self.with(|server, _| server.bus_node_id())
+    }
+
     fn presence_peers(&self, generation: u64) -> Vec<Address> {
         self.with(|server, _| server.presence_peers(generation))
     }

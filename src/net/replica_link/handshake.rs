@@ -32,7 +32,9 @@ impl<F: Follower> Link<'_, F> {
         let mut wire = Wire { stream, buffer: Vec::new(), silence_max };
         self.follower.phase(self.generation, LinkPhase::Handshake)?;
         let listed_until = terms.is_brief.then(|| Instant::now() + LISTED_FOR);
-        let mut handshake = Handshake::new(terms).with_membership(self.follower.membership());
+        let mut handshake = Handshake::new(terms)
+            .with_membership(self.follower.membership())
+            .with_cluster_node_id(self.follower.cluster_node_id());
         let mut outcome = handshake.start();
         loop {
             match outcome {

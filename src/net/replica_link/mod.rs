@@ -60,6 +60,10 @@ pub trait Follower: Send + Sync + 'static {
     fn membership(&self) -> Option<Membership> {
         None
     }
+    /// This server's node ID, if it is in cluster mode.
+    fn cluster_node_id(&self) -> Option<String> {
+        None
+    }
     /// The peers that should list this server while it waits for a role. Empty if the order is to follow a
     /// master.
     fn presence_peers(&self, _generation: u64) -> Vec<Address> {

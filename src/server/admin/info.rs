@@ -119,7 +119,7 @@ fn clients(server: &Server, _: Now, out: &mut InfoWriter) {
     let held = server.hub.paused() + server.replication.write_hold.count() + server.cluster.holds.count();
     out.section("Clients")
         .field("connected_clients", server.hub.len() - count(Class::Replica))
-        .field("cluster_connections", 0)
+        .field("cluster_connections", server.cluster.bus.stats().connections)
         .field("maxclients", server.config.clients_max)
         .field("blocked_clients", blocked + held)
         .field("pubsub_clients", count(Class::PubSub))

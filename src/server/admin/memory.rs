@@ -154,7 +154,7 @@ pub(super) fn info(server: &Server, _: Now, out: &mut InfoWriter) {
         .field("mem_total_replication_buffers", account.backlog + account.replicas)
         .field("mem_clients_slaves", account.replicas)
         .field("mem_clients_normal", account.clients)
-        .field("mem_cluster_links", 0)
+        .field("mem_cluster_links", server.cluster.bus.stats().buffered_bytes)
         .field("mem_aof_buffer", account.log)
         .field("mem_allocator", "mimalloc")
         .field("active_defrag_running", 0)
@@ -219,7 +219,7 @@ fn stats(s: &Server, out: &mut Writer<'_>) {
         ("replication.backlog", account.backlog),
         ("clients.slaves", account.replicas),
         ("clients.normal", account.clients),
-        ("cluster.links", 0),
+        ("cluster.links", s.cluster.bus.stats().buffered_bytes as u64),
         ("aof.buffer", account.log),
         ("lua.caches", (lua + texts) as u64),
         ("functions.caches", functions_lua as u64),

@@ -1,5 +1,6 @@
 //! Cluster mode on a data server: the slot map, routing, slot moves and pub/sub between servers.
 
+pub(crate) mod bus;
 pub(crate) mod commands;
 pub(crate) mod holds;
 pub mod link;
@@ -29,6 +30,7 @@ pub(crate) struct Cluster {
     /// `None` until the server has a slot map.
     pub(crate) topology: Option<Topology>,
     pub(crate) link_ids: LinkIds,
+    pub(crate) bus: bus::Bus,
     /// Slots whose commands wait for the end of a move: frozen on the source, sealed on the target.
     pub(crate) waiting_slots: SlotSet,
     pub(crate) holds: Holds,
@@ -55,6 +57,7 @@ impl Server {
     /// Applies a new map, role or epoch to everything that depends on them.
     pub(crate) fn on_topology_changed(&mut self, now: Now) {
         self.cluster.known_role = self.role_version();
+        self.update_bus_peers(now);
         self.update_owned_slots();
         self.update_moves(now);
         self.retry_waiting_clients(now);
@@ -64,10 +67,12 @@ impl Server {
     /// Passes the event to each user of links. A user ignores the links that it did not open.
     pub(crate) fn on_link_event(&mut self, now: Now, event: &LinkEvent) {
         self.cluster.moves.on_link_event(now.mono, event);
+        self.on_bus_link_event(now, event);
     }
 
     /// Runs at the end of every turn in cluster mode. Comparing roles here covers every path that changes one.
     pub(crate) fn end_cluster_turn(&mut self, now: Now) {
+        self.flush_bus(now);
         if self.cluster.known_role == self.role_version() {
             self.propagate_ownership(now);
         } else {

@@ -202,6 +202,7 @@ impl<'a> ClusterView<'a> {
             shards.map(|shard| shard.slots.len()).sum()
         };
         let own_shard = self.server.confirmed_topology().and_then(|topology| topology.own_shard());
+        let bus = self.server.cluster.bus.stats();
         let fields = [
             ("cluster_slots_assigned", (slots(false) + slots(true)) as u64),
             ("cluster_slots_ok", slots(false) as u64),
@@ -211,9 +212,10 @@ impl<'a> ClusterView<'a> {
             ("cluster_size", self.mapped.iter().filter(|shard| !shard.slots.is_empty()).count() as u64),
             ("cluster_current_epoch", self.mapped.iter().map(|shard| shard.config_epoch).max().unwrap_or(0)),
             ("cluster_my_epoch", own_shard.map_or(0, |shard| shard.config_epoch)),
-            ("cluster_stats_messages_sent", 0),
-            ("cluster_stats_messages_received", 0),
-            ("total_cluster_links_buffer_limit_exceeded", 0),
+            ("cluster_stats_messages_sent", bus.sent),
+            ("cluster_stats_messages_received", bus.received),
+            ("cluster_stats_messages_dropped", bus.dropped),
+            ("total_cluster_links_buffer_limit_exceeded", bus.limit_exceeded),
         ];
         let mut text = format!("cluster_state:{}\r\n", if self.mapped.is_empty() { "fail" } else { "ok" });
         for (name, value) in fields {

@@ -61,6 +61,7 @@ impl Server {
     pub fn close(&mut self, id: SessionId) {
         self.forget_transaction(id);
         self.monitors.forget(id);
+        self.cluster.bus.forget(id);
         self.blocking.forget(id);
         self.aof.waits.forget(id);
         self.cluster.holds.forget(id);

@@ -86,6 +86,7 @@ impl Server {
         self.retry_shutdown(now);
         self.consider_save_points(now);
         self.log_cron(now);
+        self.tick_bus(now);
         for peer in self.hub.close_over_limit(now.mono) {
             self.log(
                 Level::Warning,
@@ -104,6 +105,7 @@ impl Server {
                     && !(session.blocked || session.monitors || self.hub.waits_for_end_of_pause(session.id))
                     && !self.replication.write_hold.contains(session.id)
                     && !self.cluster.holds.contains(session.id)
+                    && !self.cluster.bus.is_link(session.id)
                     && now.mono.since(session.last_interaction) > timeout
             });
         }

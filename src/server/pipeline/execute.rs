@@ -163,6 +163,7 @@ impl Server {
             let flags = self.transactions.flags(session.id) | self.flags_of_request(&spec, argv);
             let exempt = session.class == Class::Replica
                 || spec.name == "client"
+                || self.is_bus_request(session, spec.name, argv)
                 || self.is_exempt_from_pause(session, spec.name, argv);
             if !exempt && self.hub.is_paused(now.mono, flags & (WRITE | MAY_REPLICATE) != 0) {
                 return RequestOutcome::Paused;
@@ -312,7 +313,9 @@ impl Server {
             self.block(session);
             self.actions.push(Action::AclFile { session: session.id, order });
         } else if argv[0].eq_ignore_ascii_case(b"publish") || argv[0].eq_ignore_ascii_case(b"spublish") {
-            self.feed_replicas(session.db, argv);
+            if self.publish_to_cluster(now, session, argv) {
+                self.feed_replicas(session.db, argv);
+            }
         } else if let [client, pause, ms, ..] = argv
             && client.eq_ignore_ascii_case(b"client")
             && pause.eq_ignore_ascii_case(b"pause")

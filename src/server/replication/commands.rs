@@ -1,5 +1,6 @@
 //! REPLCONF, PSYNC, SYNC, REPLICAOF, ROLE, WAIT.
 
+use super::handshake::CLUSTER_NODE_CAPABILITY;
 use super::replica::{Phase, WithoutKeys};
 use super::stream::Resume;
 use super::{Role, Settings};
@@ -67,6 +68,9 @@ fn replconf(
     if let Some(done) = server.import_request(session, now, argv, out) {
         return done;
     }
+    if let Some(result) = server.bus_command(session, argv, out) {
+        return result;
+    }
     if argv.len().is_multiple_of(2) {
         return Err(CommandError::Syntax);
     }
@@ -123,6 +127,9 @@ fn replconf(
             b"capa" => {
                 replica.takes_eof_mark |= value.eq_ignore_ascii_case(b"eof");
                 replica.takes_new_id |= value.eq_ignore_ascii_case(b"psync2");
+                if let Some(id) = value.strip_prefix(CLUSTER_NODE_CAPABILITY.as_bytes()) {
+                    replica.cluster_node_id = Some(text(id));
+                }
             }
             b"version" => replica.version = text(value),
             b"vedette-epoch" => {

@@ -8,6 +8,9 @@ pub use crate::server::compat::in_replication_handshake::*;
 use crate::server::supervised::GroupIdentity;
 use std::net::IpAddr;
 
+/// Followed by the node ID. A master that does not know a capability ignores it.
+pub(super) const CLUSTER_NODE_CAPABILITY: &str = "vedette-node:";
+
 /// Inputs of the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandshakeParams {
@@ -95,18 +98,25 @@ enum Step {
 pub struct Handshake {
     terms: HandshakeParams,
     membership: Option<Membership>,
+    cluster_node_id: Option<String>,
     step: Step,
 }
 
 impl Handshake {
     pub fn new(terms: HandshakeParams) -> Self {
-        Handshake { terms, membership: None, step: Step::Start }
+        Handshake { terms, membership: None, cluster_node_id: None, step: Step::Start }
     }
 
     /// Makes the handshake compare groups with the other side.
     #[must_use]
     pub fn with_membership(self, membership: Option<Membership>) -> Self {
         Handshake { membership, ..self }
+    }
+
+    /// Tells the master that this server is in cluster mode, and so can get pub/sub messages over the bus.
+    #[must_use]
+    pub(crate) fn with_cluster_node_id(self, cluster_node_id: Option<String>) -> Self {
+        Handshake { cluster_node_id, ..self }
     }
 
     pub fn start(&mut self) -> Outcome {
@@ -192,7 +202,10 @@ impl Handshake {
 
     fn capabilities(&mut self) -> Outcome {
         self.step = Step::Capabilities;
-        send_command(&["REPLCONF", "capa", "eof", "capa", "psync2"])
+        let node = self.cluster_node_id.as_ref().map(|id| format!("{CLUSTER_NODE_CAPABILITY}{id}"));
+        let mut command = vec!["REPLCONF", "capa", "eof", "capa", "psync2"];
+        command.extend(node.iter().flat_map(|node| ["capa", node]));
+        send_command(&command)
     }
 
     fn group(&mut self) -> Outcome {

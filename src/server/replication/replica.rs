@@ -89,6 +89,8 @@ pub struct Replica {
     pub(crate) group: Option<GroupIdentity>,
     /// The connection comes from this very process.
     pub(crate) is_self: bool,
+    /// Its node ID, if it is in cluster mode.
+    pub(crate) cluster_node_id: Option<String>,
     /// `acked` and `synced` as of its last acknowledgement that arrived while this master held the write lease.
     pub(super) under_lease: Progress,
     pub phase: Phase,
@@ -128,6 +130,7 @@ impl Replica {
             epoch: None,
             group: None,
             is_self: false,
+            cluster_node_id: None,
             under_lease: Progress::default(),
             phase: Phase::Handshake,
             asked_at: now,

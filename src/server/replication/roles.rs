@@ -169,6 +169,7 @@ impl Server {
             session.class != Class::Replica
                 && !supervisors.contains(&session.id)
                 && !ending.was_requested_by(session.id)
+                && !self.cluster.bus.is_link(session.id)
         });
     }
 

@@ -1,0 +1,181 @@
+//! Pub/sub between the servers of a cluster. The server that runs PUBLISH or SPUBLISH sends the message
+//! directly to each other server that needs it. Receivers deliver it locally and never forward it, so no
+//! subscriber gets it twice. Messages are not retransmitted after a link fails.
+
+mod inbound;
+mod outbound;
+#[cfg(test)]
+mod outbound_tests;
+
+use crate::model::GroupId;
+use crate::model::cluster::Shard;
+use crate::resp::encode;
+use crate::server::Server;
+use crate::server::cluster::link::LinkEvent;
+use crate::session::{Session, SessionId};
+use crate::stdx::time::Now;
+use outbound::{Audience, Context, Outbound};
+use std::collections::BTreeMap;
+
+/// The `REPLCONF` options of the bus.
+const HANDSHAKE: &str = "vedette-bus";
+const PUBLISH: &str = "vedette-publish";
+const SHARD_PUBLISH: &str = "vedette-spublish";
+
+/// Sentinels find each other through this channel, so its messages must stay within one group.
+const SENTINEL_HELLO_CHANNEL: &[u8] = b"__sentinel__:hello";
+/// A batch of this size is sent before its turn ends, so that the link limits also bound a long script.
+const BATCH_BYTES_MAX: usize = 64 * 1024;
+/// Applies if `cluster-link-sendbuf-limit` is 0.
+const LINK_BYTES_DEFAULT: usize = 64 << 20;
+
+#[derive(Default)]
+pub(crate) struct Bus {
+    outbound: Outbound,
+    /// The encoded messages of this turn, which all go to `audience`.
+    batch: Vec<u8>,
+    batch_messages: u64,
+    audience: Audience,
+    /// Sessions that are links from other servers, with the cluster ID that each named.
+    inbound: BTreeMap<SessionId, GroupId>,
+    received: u64,
+}
+
+/// Figures for `CLUSTER INFO` and `INFO`. A message counts once for each server that it is sent to.
+pub(crate) struct BusStats {
+    pub(crate) sent: u64,
+    pub(crate) received: u64,
+    pub(crate) dropped: u64,
+    pub(crate) limit_exceeded: u64,
+    pub(crate) connections: usize,
+    pub(crate) buffered_bytes: usize,
+}
+
+impl Bus {
+    pub(crate) fn stats(&self) -> BusStats {
+        let counters = self.outbound.counters();
+        BusStats {
+            sent: counters.sent,
+            received: self.received,
+            dropped: counters.dropped,
+            limit_exceeded: counters.limit_exceeded,
+            connections: self.inbound.len() + self.outbound.connections(),
+            buffered_bytes: self.outbound.buffered_bytes(),
+        }
+    }
+
+    pub(crate) fn is_link(&self, session: SessionId) -> bool {
+        self.inbound.contains_key(&session)
+    }
+
+    pub(crate) fn forget(&mut self, session: SessionId) {
+        self.inbound.remove(&session);
+    }
+}
+
+impl Server {
+    /// Passes a PUBLISH or SPUBLISH that was delivered locally on to other servers. Returns whether it must
+    /// also be put into the replication stream.
+    pub(crate) fn publish_to_cluster(&mut self, now: Now, session: &Session, argv: &[&[u8]]) -> bool {
+        let Some(shard) = self.cluster.topology.as_ref().and_then(|topology| topology.own_shard()) else {
+            return true;
+        };
+        let &[command, channel, message] = argv else { return true };
+        // Session 0 replays the master's stream, and the master has already served the other servers.
+        if session.id == 0 || channel == SENTINEL_HELLO_CHANNEL {
+            return true;
+        }
+        let is_sharded = command.eq_ignore_ascii_case(b"spublish");
+        let uses_stream = self.has_replica_without_bus(shard);
+        let audience = match (is_sharded, uses_stream) {
+            (true, true) => return true,
+            (true, false) => Audience::OwnShard,
+            (false, true) => Audience::OtherShards,
+            (false, false) => Audience::All,
+        };
+        if audience != self.cluster.bus.audience {
+            self.flush_bus(now);
+        }
+        let option = if is_sharded { SHARD_PUBLISH } else { PUBLISH };
+        let bus = &mut self.cluster.bus;
+        bus.audience = audience;
+        bus.batch_messages += 1;
+        encode::command(&mut bus.batch, &[b"REPLCONF".as_slice(), option.as_bytes(), channel, message]);
+        if bus.batch.len() >= BATCH_BYTES_MAX {
+            self.flush_bus(now);
+        }
+        uses_stream
+    }
+
+    /// Whether this master has a replica that is not in cluster mode or not in the map yet. Only the
+    /// replication stream reaches it, and the stream reaches all other replicas too.
+    fn has_replica_without_bus(&self, shard: &Shard) -> bool {
+        let is_listed = |id: &String| shard.replicas.iter().any(|node| node.announced.id == *id);
+        let mut replicas = self.replication.replicas.attached();
+        !self.replication.is_replica()
+            && replicas.any(|replica| !replica.cluster_node_id.as_ref().is_some_and(is_listed))
+    }
+
+    /// The ID under which the slot map lists this server. `None` outside cluster mode.
+    pub(crate) fn bus_node_id(&self) -> Option<String> {
+        self.config.cluster.enabled.then(|| self.node_id())
+    }
+
+    /// Sends the messages of this turn.
+    #[inline]
+    pub(super) fn flush_bus(&mut self, now: Now) {
+        if !self.cluster.bus.batch.is_empty() {
+            self.send_bus_batch(now);
+        }
+    }
+
+    fn send_bus_batch(&mut self, now: Now) {
+        let bus = &mut self.cluster.bus;
+        let (bytes, messages) = (bytes::Bytes::copy_from_slice(&bus.batch), bus.batch_messages);
+        bus.batch.clear();
+        bus.batch.shrink_to(2 * BATCH_BYTES_MAX);
+        bus.batch_messages = 0;
+        let audience = bus.audience;
+        let (outbound, mut context) = self.outbound_bus(now);
+        outbound.send(&mut context, audience, bytes, messages);
+    }
+
+    /// Makes the links match the slot map.
+    pub(super) fn update_bus_peers(&mut self, now: Now) {
+        self.flush_bus(now);
+        let (mut handshake, mut peers) = (Vec::new(), BTreeMap::new());
+        if let Some(topology) = &self.cluster.topology
+            && let Some(own_shard) = topology.own_shard()
+        {
+            let (map, own_id) = (topology.map(), self.bus_node_id());
+            let args = ["REPLCONF", HANDSHAKE, map.id.as_str(), "vedette-run-id", self.run_id.as_str()];
+            encode::command(&mut handshake, &args);
+            for shard in &map.shards {
+                let others = shard.nodes().filter(|node| Some(&node.announced.id) != own_id.as_ref());
+                peers.extend(others.map(|node| (node.address.clone(), shard.name == own_shard.name)));
+            }
+        }
+        let (outbound, mut context) = self.outbound_bus(now);
+        outbound.set_peers(&mut context, handshake.into(), peers);
+    }
+
+    /// Opens the links that have messages waiting and whose backoff has ended.
+    pub(crate) fn tick_bus(&mut self, now: Now) {
+        let (outbound, mut context) = self.outbound_bus(now);
+        outbound.retry(&mut context);
+    }
+
+    pub(super) fn on_bus_link_event(&mut self, now: Now, event: &LinkEvent) {
+        let (outbound, mut context) = self.outbound_bus(now);
+        outbound.on_event(&mut context, event);
+    }
+
+    fn outbound_bus(&mut self, now: Now) -> (&mut Outbound, Context<'_>) {
+        let link_bytes_max = match self.config.cluster.link_buffer_bytes_max {
+            0 => LINK_BYTES_DEFAULT,
+            bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
+        };
+        let (link_ids, actions) = (&mut self.cluster.link_ids, &mut self.actions);
+        (&mut self.cluster.bus.outbound, Context { now: now.mono, link_bytes_max, link_ids, actions })
+    }
+}
