@@ -114,21 +114,18 @@ fn shard_row(index: usize, shard: &ShardStatus) -> Element {
             (shard.weight == 0)
                 .then(|| tag("busy", if shard.slots.is_empty() { "drained" } else { "draining" }.to_owned())),
         );
-    let data = match (shard.keys, shard.data_bytes) {
-        (Some(keys), Some(size)) => format!("{}, {}", counted(keys, "key"), bytes(size)),
-        (Some(keys), None) => counted(keys, "key"),
-        (None, _) => "keys unknown".to_owned(),
-    };
+    let keys = shard.keys.map_or("keys unknown".to_owned(), |keys| counted(keys, "key"));
+    let size = shard.data_bytes.map(bytes).unwrap_or_default();
     let replicas = counted(shard.replicas.len() as u64, "replica");
     let cell = |first: Element, second: Element| el("div", "").child(first).child(second);
-    el("li", "shard")
+    el("li", if shard.serving { "shard" } else { "shard down" })
         .child(cell(name, el("div", "dim").text(format!("weight {}", shard.weight))))
         .child(cell(
             el("div", "").text(counted(shard.slots.len() as u64, "slot")),
             el("div", "mono dim").text(ranges(&shard.slots)),
         ))
         .child(cell(el("div", "mono").text(shard.master.to_string()), el("div", "dim").text(replicas)))
-        .child(el("div", "").text(data))
+        .child(cell(el("div", "").text(keys), el("div", "dim").text(size)))
 }
 
 /// The first few ranges, and the number of the others.
