@@ -5,6 +5,7 @@ mod fleet;
 mod interrupted_moves;
 pub mod mock_sentinel;
 mod operations;
+mod pubsub;
 mod routing;
 mod storage;
 mod up;
