@@ -18,22 +18,27 @@ pub(super) struct Progress {
     /// The last reported step of each move.
     reported: BTreeMap<u64, (MoveState, u32, Option<String>)>,
     last_line: Instant,
+    /// When a move was last seen with a running attempt.
+    last_running: Instant,
 }
 
 impl Progress {
     pub(super) fn new(moves: &[MoveStatus]) -> Self {
         let bar = std::io::stderr().is_terminal().then(|| {
-            let style = ProgressStyle::with_template("{bar:30} {percent:>3}%  {elapsed}  {wide_msg}");
+            let style = ProgressStyle::with_template("{bar:20} {percent:>3}%  {elapsed}  {wide_msg}");
             ProgressBar::new(moves.iter().map(steps).sum())
                 .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
         });
-        Progress { bar, reported: BTreeMap::new(), last_line: Instant::now() }
+        Progress { bar, reported: BTreeMap::new(), last_line: Instant::now(), last_running: Instant::now() }
     }
 
     pub(super) fn update(&mut self, moves: &[MoveStatus]) {
         let is_due = self.bar.is_none() && self.last_line.elapsed() >= REPORT_EVERY;
         let is_running = |entry: &MoveStatus| matches!(entry.state, MoveState::Copying | MoveState::Handover);
-        let is_stalled = self.last_line.elapsed() >= REPORT_WAIT_AFTER && !moves.iter().any(is_running);
+        if moves.iter().any(is_running) {
+            self.last_running = Instant::now();
+        }
+        let is_stalled = self.last_running.max(self.last_line).elapsed() >= REPORT_WAIT_AFTER;
         for entry in moves {
             let step = (entry.state, entry.attempts, entry.reason.clone());
             let is_notable = match entry.state {
