@@ -1,7 +1,9 @@
 //! Cluster mode on real processes.
 
 mod commands;
+mod drill;
 mod fleet;
+mod import;
 mod interrupted_moves;
 pub mod mock_sentinel;
 mod operations;
