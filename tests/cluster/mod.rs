@@ -6,6 +6,7 @@ mod fleet;
 mod import;
 mod interrupted_moves;
 pub mod mock_sentinel;
+mod moves;
 mod operations;
 mod pubsub;
 mod routing;
