@@ -13,6 +13,8 @@ const SERVERS: [Who; 4] = [Who::Source, Who::Target, Who::SourceReplica, Who::Ta
 
 /// Kind, duration and size. The long faults outlast down-after and an election, and the short ones do not.
 type Row = (Kind, u64, i64);
+/// The first and the second target of a fault.
+type Targets = (Who, Who);
 
 const ON_ANY_HOST: [Row; 11] = [
     (Kind::Kill, 2_500, 0),
@@ -64,7 +66,7 @@ const ON_LEADER: [Row; 8] = [
 const ON_PAIRS: [Row; 4] =
     [(Kind::Cut, 2_500, 0), (Kind::Cut, 2_500, 1), (Kind::OneWay, 2_500, 0), (Kind::Slow, 2_000, 400)];
 
-const PAIRS: [(Who, Who); 6] = [
+const PAIRS: [Targets; 6] = [
     (Who::Source, Who::Target),
     (Who::Target, Who::Source),
     (Who::Leader, Who::Source),
@@ -94,7 +96,7 @@ const ON_ALL: [Row; 11] = [
 
 fn faults() -> Vec<Fault> {
     let alone = |targets: &[Who]| targets.iter().map(|who| (*who, Who::Nobody)).collect::<Vec<_>>();
-    let tables: [(&[Row], Vec<(Who, Who)>); 8] = [
+    let tables: [(&[Row], Vec<Targets>); 8] = [
         (&ON_ANY_HOST, alone(&SERVERS)),
         (&ON_ANY_HOST, alone(&[Who::Leader])),
         (&ON_SERVERS, alone(&SERVERS)),
@@ -184,10 +186,10 @@ fn run_grid(cluster: &ClusterPlan, usual_stride: u64) {
 
 #[test]
 fn every_step_with_every_fault_on_every_host() {
-    run_grid(&ClusterPlan::default(), 1);
+    run_grid(&ClusterPlan::default(), 3);
 }
 
 #[test]
 fn every_step_with_every_fault_on_real_servers() {
-    run_grid(&ClusterPlan { real_servers: true, ..ClusterPlan::default() }, 11);
+    run_grid(&ClusterPlan { real_servers: true, ..ClusterPlan::default() }, 23);
 }

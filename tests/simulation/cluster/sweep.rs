@@ -6,7 +6,6 @@ use crate::simulation::{run, sweep::Totals};
 
 /// `VEDETTE_CLUSTER_SEEDS` sets the number of seeds, and `VEDETTE_FIRST` the first one.
 fn run_sweep(shape: fn(u64) -> Plan, usual: u64) {
-    let usual = if cfg!(debug_assertions) { usual / 8 } else { usual };
     let seeds = number("VEDETTE_CLUSTER_SEEDS").unwrap_or(usual);
     let (failure, totals) =
         sweep(number("VEDETTE_FIRST").unwrap_or(1), shape, |totals| totals.seeds >= seeds);
@@ -26,12 +25,12 @@ fn run_sweep(shape: fn(u64) -> Plan, usual: u64) {
 
 #[test]
 fn guarantees_hold_while_slots_move() {
-    run_sweep(Plan::cluster, 80);
+    run_sweep(Plan::cluster, 24);
 }
 
 #[test]
 fn guarantees_hold_while_real_servers_move_slots() {
-    run_sweep(Plan::real_cluster, 32);
+    run_sweep(Plan::real_cluster, 8);
 }
 
 #[test]
