@@ -218,6 +218,10 @@ impl MapDistributor {
                 self.retries.sooner(&group.name, retry_at);
             } else if context.is_leader || info.asked_at >= lag.since + delay {
                 self.send_map(context, cluster, group, address);
+                // The status and later plans need the key counts for the new slots.
+                if *address == group.master && version.layout != cluster.map.version.layout {
+                    context.send(group, address, Request::Info);
+                }
             } else if info.asked_at + delay / 20 > now {
                 self.retries.sooner(&group.name, info.asked_at + delay / 20);
             } else {

@@ -30,7 +30,8 @@ pub(super) fn shares(shards: &[PlanShard]) -> Vec<usize> {
     }
     let scaled = |index: usize| u64::from(shards[index].weight) * SLOT_COUNT as u64;
     let mut shares: Vec<usize> = (0..shards.len()).map(|index| (scaled(index) / total) as usize).collect();
-    let mut fractional: Vec<usize> = (0..shards.len()).filter(|index| scaled(*index) % total > 0).collect();
+    let mut fractional: Vec<usize> =
+        (0..shards.len()).filter(|index| !scaled(*index).is_multiple_of(total)).collect();
     fractional.sort_by_cached_key(|&index| {
         (shards[index].slots.len() <= shares[index], Reverse(scaled(index) % total))
     });
