@@ -3,7 +3,7 @@
 use super::mock_sentinel::{MockCluster, await_blocked, moved, report};
 use crate::support::{Process, WAIT_FOR_CLIENTS_SCRIPT, Wire, eventually};
 use vedette::model::GroupId;
-use vedette::model::cluster::{ClusterMap, SlotSet, key_slot};
+use vedette::model::cluster::{ClusterMap, ExportPhase, SlotSet, key_slot};
 use vedette::resp::Reply;
 
 fn slot_of(key: &str) -> SlotSet {
@@ -310,4 +310,64 @@ fn a_map_that_arrives_during_a_script_deletes_keys_after_it() {
     let _clients: Vec<Wire> = (0..30).map(|_| cluster.master(0).connect()).collect();
     assert_eq!(script.next().unwrap().as_str(), Some("over"));
     assert_error(&probe.line(&format!("DEBUG OBJECT {lost}")), "ERR no such key");
+}
+
+#[test]
+fn a_stopping_master_waits_for_the_map_that_redirects_its_held_clients() {
+    let mut cluster = MockCluster::start(1, 1);
+    let key = cluster.key(0, 0);
+    let mut sentinel = cluster.master(0).connect();
+    assert!(cluster.master(0).connect().line(&format!("SET {key} 1")).is_ok());
+    assert_eq!(sentinel.line("WAIT 1 0"), Reply::Integer(1));
+    // This makes the connection a sentinel's, which is asked for the switchover.
+    assert_eq!(sentinel.line("VEDETTE LEASE shard-0 1 60000 0 0 0 127.0.0.1:1 DOWNAFTER 1000").error(), None);
+    let _shutdown = send(cluster.master(0), "SHUTDOWN NOSAVE");
+    while !words(sentinel.next()).contains(&"vedette-switchover-wanted".to_owned()) {}
+    cluster.choose_master(0, 0);
+    cluster.order(0, cluster.replica(0, 0), "FENCE", "");
+    let mut writer = send(cluster.replica(0, 0), &format!("INCR {key}"));
+    await_blocked(cluster.replica(0, 0), 1);
+    cluster.assign_roles(0);
+    assert!(writer.is_silent_for(std::time::Duration::from_millis(300)));
+    cluster.map.version.revision += 1;
+    assert!(cluster.send_map(0, cluster.replica(0, 0)).is_ok());
+    assert_eq!(writer.next(), Some(moved(&key, cluster.master(0))));
+    assert_eq!(cluster.shards[0][1].wait(), Some(0));
+}
+
+#[test]
+fn transactions_and_scripts_cannot_bypass_a_frozen_slot() {
+    let mut cluster = MockCluster::start(2, 0);
+    let (frozen, other) = (cluster.key(0, 0), cluster.key(0, 1));
+    let [mut watcher, mut flusher, mut wire] = [(); 3].map(|()| cluster.master(0).connect());
+    for line in [format!("WATCH {frozen}"), "MULTI".into(), format!("INCR {other}")] {
+        assert_eq!(watcher.line(&line).error(), None);
+    }
+    let mut popping = send(cluster.master(0), &format!("BLPOP {frozen} 0"));
+    await_blocked(cluster.master(0), 1);
+    cluster.add_attempt(slot_of(&frozen), 0, 1, 0);
+    cluster.publish();
+    eventually("the move is sealed", || {
+        report(cluster.master(0)).export.is_some_and(|export| export.phase == ExportPhase::Sealed)
+    });
+    assert!(wire.line(&format!("SET {other} 1")).is_ok());
+    let script = wire.ask(&["EVAL", "redis.call('RPUSH', ARGV[1], 1)", "0", &frozen]);
+    assert_error(&script, "ERR Script attempted to access a non local key");
+    assert_error(
+        &wire.ask(&["EVAL", "redis.call('FLUSHALL')", "0"]),
+        "ERR Script attempted to delete all keys",
+    );
+    flusher.line("MULTI");
+    flusher.line("FLUSHALL");
+    flusher.send(&["EXEC"]);
+    watcher.send(&["EXEC"]);
+    wire.send(&["RPUSH", &frozen, "job"]);
+    await_blocked(cluster.master(0), 4);
+
+    cluster.map.moves.clear();
+    cluster.publish();
+    assert_eq!(words(popping.next()), [&frozen, "job"]);
+    assert_eq!(wire.next(), Some(Reply::Integer(1)));
+    assert_eq!(words(flusher.next()), ["OK"]);
+    assert_eq!(watcher.next().unwrap().error(), None);
 }
