@@ -61,6 +61,30 @@ fn host(args: &[String]) -> Result<Option<String>, String> {
     }
 }
 
+/// A standalone server never uses the address, and has always accepted any text for it.
+fn check_announce_ip(is_enabled: bool, ip: Option<&str>) -> Result<(), String> {
+    match ip {
+        Some(ip) if is_enabled && !Address::is_valid_host(ip) => {
+            Err("cluster-announce-ip must be a host name or an IP address, without port or brackets".into())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn set_enabled(config: &mut ServerConfig, args: &[String]) -> Result<(), String> {
+    let is_enabled = yes_no(args)?;
+    check_announce_ip(is_enabled, config.cluster.announce_ip.as_deref())?;
+    config.cluster.enabled = is_enabled;
+    Ok(())
+}
+
+fn set_announce_ip(config: &mut ServerConfig, args: &[String]) -> Result<(), String> {
+    let ip = maybe(args)?;
+    check_announce_ip(config.cluster.enabled, ip.as_deref())?;
+    config.cluster.announce_ip = ip;
+    Ok(())
+}
+
 fn hostname(args: &[String]) -> Result<Option<String>, String> {
     match args.join(" ").bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.')) {
         true => host(args),
@@ -73,16 +97,8 @@ fn port(args: &[String]) -> Result<u16, String> {
 }
 
 pub(super) const ROWS: &[Directive] = &[
-    start(
-        "cluster-enabled",
-        |c| yes_no_text(c.cluster.enabled),
-        |c, w| yes_no(w).map(|v| c.cluster.enabled = v),
-    ),
-    live(
-        "cluster-announce-ip",
-        |c| c.cluster.announce_ip.clone().unwrap_or_default(),
-        |c, w| host(w).map(|v| c.cluster.announce_ip = v),
-    ),
+    start("cluster-enabled", |c| yes_no_text(c.cluster.enabled), set_enabled),
+    live("cluster-announce-ip", |c| c.cluster.announce_ip.clone().unwrap_or_default(), set_announce_ip),
     live(
         "cluster-announce-hostname",
         |c| c.cluster.announce_hostname.clone().unwrap_or_default(),
@@ -110,3 +126,19 @@ pub(super) const ROWS: &[Directive] = &[
     ),
     live("cluster-preferred-endpoint-type", |c| c.cluster.endpoint_type.name().to_owned(), set_endpoint_type),
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn announce_ip_is_checked_only_in_cluster_mode_in_either_order() {
+        let (yes, with_port) = (["yes".to_owned()], ["10.0.0.1:6379".to_owned()]);
+        let mut standalone = ServerConfig::default();
+        assert_eq!(set_announce_ip(&mut standalone, &with_port), Ok(()));
+        assert!(set_enabled(&mut standalone, &yes).is_err());
+        let mut cluster = ServerConfig::default();
+        assert_eq!(set_enabled(&mut cluster, &yes), Ok(()));
+        assert!(set_announce_ip(&mut cluster, &with_port).is_err());
+    }
+}
