@@ -71,7 +71,8 @@ fn redis_rs(port: u16) -> Client {
                 Err(error) => errors.push(error.to_string()),
             }
             if written.len() >= goal {
-                let mut read = |number| connection.get::<_, Option<u64>>(format!("redis-rs:{number}")).unwrap();
+                let mut read =
+                    |number| connection.get::<_, Option<u64>>(format!("redis-rs:{number}")).unwrap();
                 let missing = written.iter().filter(|&&number| read(number) != Some(number)).count();
                 let _ = report.send(Report { written: written.len(), missing, errors });
                 (written, errors, goal) = (Vec::new(), Vec::new(), usize::MAX);
@@ -93,7 +94,10 @@ fn reports(fleet: &Fleet, clients: &[Client]) -> Vec<(&'static str, Report)> {
 #[track_caller]
 fn assert_undisturbed(fleet: &Fleet, clients: &[Client]) {
     for (name, report) in reports(fleet, clients) {
-        assert!(report.written >= 50 && report.missing == 0 && report.errors.is_empty(), "{name}: {report:?}");
+        assert!(
+            report.written >= 50 && report.missing == 0 && report.errors.is_empty(),
+            "{name}: {report:?}"
+        );
     }
 }
 
@@ -127,10 +131,16 @@ fn clients_follow_a_failover_and_a_rebalance() {
     let fleet = Fleet::start("--shards 3 --replicas 1 --spare-shards 1");
     let seed = fleet.master("shard-3");
     let mut python = Command::new(path("target/venv/bin/python"));
-    let mut clients =
-        vec![program("redis-py", python.arg(path("tests/clients/cluster/redis_py.py")), seed), redis_rs(seed)];
+    let mut clients = vec![
+        program("redis-py", python.arg(path("tests/clients/cluster/redis_py.py")), seed),
+        redis_rs(seed),
+    ];
     for name in ["ioredis", "node-redis", "bullmq"] {
-        clients.push(program(name, Command::new("node").arg(path("tests/clients/cluster/node.js")).arg(name), seed));
+        clients.push(program(
+            name,
+            Command::new("node").arg(path("tests/clients/cluster/node.js")).arg(name),
+            seed,
+        ));
     }
     assert_undisturbed(&fleet, &clients);
     check_with_redis_cli(&fleet, "before");
@@ -141,7 +151,8 @@ fn clients_follow_a_failover_and_a_rebalance() {
     check_with_redis_cli(&fleet, "failed-over");
     // These clients do not use WAIT, so the crash may have cost a write or a connection error.
     for (name, report) in reports(&fleet, &clients) {
-        let is_refusal = |error: &String| ["READONLY", "ASK", "TRYAGAIN"].iter().any(|word| error.contains(word));
+        let is_refusal =
+            |error: &String| ["READONLY", "ASK", "TRYAGAIN"].iter().any(|word| error.contains(word));
         assert!(report.written >= 50 && !report.errors.iter().any(is_refusal), "{name}: {report:?}");
     }
 

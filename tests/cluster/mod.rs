@@ -1,5 +1,6 @@
 //! Cluster mode on real processes.
 
+mod clients;
 mod commands;
 mod drill;
 mod fleet;
