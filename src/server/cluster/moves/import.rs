@@ -1,12 +1,13 @@
 //! The target of a move attempt. It buffers the source's stream, applies it in slices whenever this server may
-//! write, and confirms a barrier once its replicas or its disk have everything before it.
+//! write, and confirms a barrier once its replicas and its disk have everything before it.
 
 use super::protocol::{BARRIER, CHUNK_BYTES, Failure, Response, SEAL, WINDOW_BYTES};
 use crate::model::cluster::MoveAttempt;
 use crate::model::{GroupId, Offset};
 use crate::resp::{Batch, Limits, Parser};
 use crate::server::{Level, Server};
-use crate::session::{Outbox, Session, SessionId};
+use crate::session::outbox::Hold;
+use crate::session::{GateDecision, Outbox, Session, SessionId};
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Duration, Instant, Now};
 use bytes::{Buf, BytesMut};
@@ -32,7 +33,11 @@ enum State {
 /// The positions that must be reached before a `BARRIER` or `SEAL` is answered.
 struct Barrier {
     offset: Offset,
-    aof_position: u64,
+    /// Has the AOF position.
+    hold: Hold,
+    needs_fsync: bool,
+    /// The condition that was unmet at the last check.
+    waiting_for: Option<&'static str>,
 }
 
 pub(super) struct Import {
@@ -125,10 +130,7 @@ impl Import {
     }
 
     fn send_progress(&self) {
-        let barrier = self.barrier.as_ref().map(|_| match self.attempt.acks {
-            0 => "the fsync of its append-only file",
-            _ => "acknowledgements from its replicas",
-        });
+        let barrier = self.barrier.as_ref().and_then(|barrier| barrier.waiting_for);
         let waiting_for = self.waiting_for.or(barrier).unwrap_or_default().to_owned();
         self.send(&Response::Progress { consumed: self.consumed, waiting_for });
     }
@@ -162,7 +164,7 @@ impl Import {
             server.delete_imported_keys(now, &self.attempt.slots);
         }
         let acks = self.attempt.acks;
-        if self.barrier.take_if(|barrier| barrier.is_reached(server, acks)).is_none() {
+        if self.barrier.take_if(|barrier| barrier.check(server, now.mono, acks)).is_none() {
             return false;
         }
         if matches!(self.state, State::Sealing) {
@@ -255,14 +257,10 @@ impl Import {
     }
 
     fn begin_barrier(&mut self, server: &mut Server, now: Now) {
-        let offset = server.replication.stream.offset();
-        server.replication.want_acknowledgements();
-        server.flush_log(now);
-        let aof_position = server.aof.position();
-        if self.attempt.acks == 0 && server.aof.is_on() {
-            server.aof.queue.request_sync(aof_position);
-        }
-        self.barrier = Some(Barrier { offset, aof_position });
+        // The source deletes keys that may have been on its disk for a long time, so the copy is always fsynced.
+        // Clients wait during the seal, so with replicas its few recent writes only follow `appendfsync`.
+        let needs_fsync = self.attempt.acks == 0 || !matches!(self.state, State::Sealing);
+        self.barrier = Some(Barrier::begin(server, now, needs_fsync));
     }
 
     pub(super) fn next_wakeup(&self, now: Instant) -> Option<Instant> {
@@ -274,10 +272,58 @@ impl Import {
 }
 
 impl Barrier {
-    fn is_reached(&self, server: &Server, acks: usize) -> bool {
-        match acks {
-            0 => !server.aof.is_on() || server.gate.durable() >= self.aof_position,
-            acks => server.replication.count_acknowledged(self.offset) >= acks,
+    fn begin(server: &mut Server, now: Now, needs_fsync: bool) -> Self {
+        let offset = server.replication.stream.offset();
+        server.replication.want_acknowledgements();
+        server.flush_log(now);
+        if needs_fsync && server.aof.is_on() {
+            server.aof.queue.request_sync(server.aof.position());
+        }
+        Barrier { offset, hold: server.hold(), needs_fsync, waiting_for: None }
+    }
+
+    /// Returns whether the barrier is reached, and otherwise records what it waits for.
+    fn check(&mut self, server: &Server, now: Instant, acks: usize) -> bool {
+        self.waiting_for = if server.replication.count_acknowledged(self.offset) < acks {
+            Some("acknowledgements from its replicas")
+        } else {
+            self.pending_disk_write(server, now)
+        };
+        self.waiting_for.is_none()
+    }
+
+    fn pending_disk_write(&self, server: &Server, now: Instant) -> Option<&'static str> {
+        if !server.aof.is_on() {
+            None
+        } else if self.needs_fsync {
+            (server.gate.durable() < self.hold.logged).then_some("the fsync of its append-only file")
+        } else {
+            // The same condition as for the reply to a client's write.
+            let is_open = server.gate.passage(self.hold, || now) == GateDecision::Open;
+            (!is_open).then_some("its append-only file or its write lease")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::server::ServerConfig;
+    use crate::stdx::time::Wall;
+
+    #[test]
+    fn barriers_wait_for_the_append_only_file() {
+        let now = Now { mono: Instant::from_millis(1), wall: Wall(1_700_000_000_000) };
+        for needs_fsync in [true, false] {
+            let mut config = ServerConfig::default();
+            config.aof.enabled = true;
+            let mut server = Server::new(config, 7, now);
+            server.log_opened(100);
+            // No AOF writer runs, so this record never reaches the file.
+            server.feed(0, &[b"DEL", b"a"]);
+            let barrier = Barrier::begin(&mut server, now, needs_fsync);
+            assert!(barrier.pending_disk_write(&server, now.mono).is_some());
+            assert_eq!(server.aof.queue.requested_sync() > 0, needs_fsync);
         }
     }
 }
