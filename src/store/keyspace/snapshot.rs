@@ -57,6 +57,11 @@ impl Keyspace {
         self.snapshot.as_ref().map_or(0, |snapshot| snapshot.sink.allocated_bytes())
     }
 
+    /// Whether the running snapshot keeps flushed or dropped keys in memory.
+    pub fn snapshot_holds_removed_keys(&self) -> bool {
+        self.snapshot.as_ref().is_some_and(|snapshot| !snapshot.detached.is_empty())
+    }
+
     /// The sink of the running snapshot, to be drained between steps.
     pub fn snapshot_sink(&mut self) -> Option<&mut dyn SnapshotSink> {
         self.snapshot.as_mut().map(|snapshot| &mut *snapshot.sink)

@@ -77,6 +77,11 @@ impl Server {
         Ok(())
     }
 
+    /// Whether deleted keys still use memory, so that a lack of memory may be temporary.
+    pub(super) fn holds_deleted_keys(&self) -> bool {
+        self.is_freeing() || self.keyspace.snapshot_holds_removed_keys()
+    }
+
     pub(super) fn delete_imported_keys(&mut self, now: Now, slots: &SlotSet) {
         if count_keys(&self.keyspace, slots) > 0 {
             self.cluster.moves.freeing_until = now.mono + FREEING_TIME_MAX;
@@ -167,5 +172,27 @@ impl Server {
         })?;
         imported.insert(text.to_vec());
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::rebuild::CommandSink;
+    use crate::config::server::ServerConfig;
+    use crate::stdx::time::{Instant, Wall};
+    use crate::store::{Str, Value};
+
+    #[test]
+    fn keys_that_a_snapshot_still_needs_count_as_deleted_keys() {
+        let now = Now { mono: Instant::from_millis(1), wall: Wall(1_700_000_000_000) };
+        let mut config = ServerConfig::default();
+        config.cluster.enabled = true;
+        let mut server = Server::new(config, 7, now);
+        server.keyspace.insert_loaded(0, b"key", Value::Str(Str::text(b"value")), None, None);
+        assert!(server.keyspace.begin_snapshot(Box::new(CommandSink::new())));
+        assert!(!server.holds_deleted_keys());
+        server.delete_imported_keys(now, &SlotSet::all());
+        assert!(server.holds_deleted_keys());
     }
 }

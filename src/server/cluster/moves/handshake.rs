@@ -74,7 +74,7 @@ impl Server {
         if keys > 0
             && let Err(failure) = self.check_import_memory(bytes, 0)
         {
-            if self.is_freeing() {
+            if self.holds_deleted_keys() {
                 return Response::TryAgain("deleted keys to be freed".to_owned());
             }
             self.log(

@@ -191,7 +191,7 @@ impl Import {
             && let Err(failure) =
                 server.check_import_memory((self.partial.len() + bytes) as u64, self.memory_bytes())
         {
-            if !server.is_freeing() || server.exceeds_maxmemory_without(self.memory_bytes()) {
+            if !server.holds_deleted_keys() || server.exceeds_maxmemory_without(self.memory_bytes()) {
                 return Err(failure);
             }
             obstacle = obstacle.or(Some("deleted keys to be freed"));
