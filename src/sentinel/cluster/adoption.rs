@@ -4,7 +4,7 @@
 use super::Context;
 use super::view::ClusterView;
 use crate::config::limits::CLUSTERS_MAX;
-use crate::model::cluster::{ClusterMap, MapVersion};
+use crate::model::cluster::{ClusterMap, MapVersion, SlotSet};
 use crate::model::{Address, GroupId};
 use crate::resp::Reply;
 use crate::sentinel::ledger::cluster::{Assignment, Cluster, ClusterDecision};
@@ -77,10 +77,20 @@ impl ServerMaps {
     /// If the servers have a newer map: the decision that adopts it, or why it cannot be adopted.
     pub(super) fn adoption(
         &self,
-        ledger: &Ledger,
+        view: ClusterView<'_>,
         cluster: &Cluster,
     ) -> Option<Result<ClusterDecision, String>> {
-        let mut assignment = assignment_of(self.newer_than(cluster)?);
+        let (ledger, newer) = (view.ledger, self.newer_than(cluster)?);
+        // Only a map that was sent after a recovery has an older layout than `newer` and a higher revision.
+        let has_later_revision = |shard: &str| {
+            ledger.group(shard).and_then(|group| view.report(&group.master)).is_some_and(|report| {
+                report.cluster_id.as_ref() == Some(&newer.id)
+                    && report.version.layout < newer.version.layout
+                    && report.version.revision > newer.version.revision
+            })
+        };
+        let mut assignment = assignment_of(newer);
+        keep_current_owners(&mut assignment, &assignment_of(&cluster.map).shards, has_later_revision);
         assignment.shards.retain(|(name, slots)| !slots.is_empty() || ledger.check_new_shard(name).is_ok());
         let decision = ClusterDecision::Adopt { cluster: cluster.name().to_owned(), assignment };
         Some(ledger.check_cluster_decision(&decision).map(|()| decision))
@@ -96,6 +106,35 @@ pub(super) fn assignment_of(map: &ClusterMap) -> Assignment {
     }
 }
 
+/// Leaves slots with their `current` owner if their owner in `assignment` has already accepted a map without them.
+/// That shard has deleted their keys, so the current owner has the only copy, and would delete it too.
+fn keep_current_owners(
+    assignment: &mut Assignment,
+    current: &[(String, SlotSet)],
+    has_later_revision: impl Fn(&str) -> bool,
+) {
+    let mut kept = SlotSet::default();
+    for (name, slots) in assignment.shards.iter().filter(|(name, _)| has_later_revision(name)) {
+        if let Some((_, owned)) = current.iter().find(|(shard, _)| shard == name) {
+            kept = kept.union(&slots.difference(owned));
+        }
+    }
+    if kept.is_empty() {
+        return;
+    }
+    for (_, slots) in &mut assignment.shards {
+        *slots = slots.difference(&kept);
+    }
+    for (name, owned) in current {
+        let owned = owned.intersection(&kept);
+        match assignment.shards.iter().position(|(shard, _)| shard == name) {
+            Some(index) => assignment.shards[index].1 = assignment.shards[index].1.union(&owned),
+            None => assignment.shards.push((name.clone(), owned)),
+        }
+    }
+    assignment.version.layout = assignment.version.layout.saturating_add(1);
+}
+
 /// Whether every server of the cluster is down or has reported that it has no newer map than the ledger.
 pub(super) fn is_verified(view: ClusterView<'_>, cluster: &Cluster) -> bool {
     let is_checked = |group: &Group, address: &Address| {
@@ -105,4 +144,33 @@ pub(super) fn is_verified(view: ClusterView<'_>, cluster: &Cluster) -> bool {
         ours.is_none_or(|report| report.version <= cluster.map.version)
     };
     view.groups(cluster).all(|group| group.instances().all(|address| is_checked(group, address)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn assignment(layout: u64, shards: &[(&str, &str)]) -> Assignment {
+        Assignment {
+            id: GroupId::from_bytes([7; 16]),
+            version: MapVersion { layout, revision: 9 },
+            config_epoch: 0,
+            shards: shards.iter().map(|(name, slots)| (name.to_string(), slots.parse().unwrap())).collect(),
+        }
+    }
+
+    #[test]
+    fn slots_are_not_given_to_a_shard_that_has_deleted_their_keys() {
+        let current = assignment(1, &[("a", "0-99"), ("b", "100-16383")]).shards;
+        let adopt = |newer: &Assignment, updated: &str| {
+            let mut adopted = newer.clone();
+            keep_current_owners(&mut adopted, &current, |shard| shard == updated);
+            adopted
+        };
+        let moved = assignment(2, &[("a", "0-49"), ("b", "50-16383")]);
+        assert_eq!(adopt(&moved, "a"), moved);
+        assert_eq!(adopt(&moved, "b"), assignment(3, &[("a", "0-99"), ("b", "100-16383")]));
+        let drained = assignment(2, &[("b", "0-16383")]);
+        assert_eq!(adopt(&drained, "b"), assignment(3, &[("b", "100-16383"), ("a", "0-99")]));
+    }
 }

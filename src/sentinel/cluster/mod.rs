@@ -278,7 +278,7 @@ impl Clusters {
     /// The leader's decisions for one cluster. The end of an attempt does not wait for other proposals, because
     /// clients wait for it.
     fn lead(&mut self, view: ClusterView<'_>, cluster: &Cluster, is_idle: bool) -> Vec<ClusterDecision> {
-        if let Some(adoption) = self.server_maps.adoption(view.ledger, cluster) {
+        if let Some(adoption) = self.server_maps.adoption(view, cluster) {
             return adoption.into_iter().filter(|_| is_idle).collect();
         }
         if cluster.unverified {

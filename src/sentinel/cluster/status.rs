@@ -85,7 +85,7 @@ impl Clusters {
         let refusals = (groups.iter().flat_map(|group| group.instances()))
             .filter_map(|address| Some(format!("{address} ({})", self.distributor.refusal(address)?)));
         all.extend(sentence("Servers refuse the slot map", refusals, "see their logs"));
-        if let Some(Err(error)) = self.server_maps.adoption(view.ledger, cluster) {
+        if let Some(Err(error)) = self.server_maps.adoption(view, cluster) {
             all.push(format!(
                 "The servers have a newer slot map that cannot be adopted: {}.",
                 without_code(&error)
