@@ -2,7 +2,7 @@
 
 use super::view::ClusterView;
 use crate::model::GroupId;
-use crate::model::cluster::{MapVersion, SlotSet};
+use crate::model::cluster::{MapVersion, ServerReport, SlotSet};
 use crate::sentinel::ledger::Group;
 
 /// Checks that the group's master is known, and that all its reachable servers are fit for a cluster.
@@ -72,6 +72,18 @@ pub(super) fn check_keys(view: ClusterView<'_>, group: &Group, slots: &SlotSet) 
     ))
 }
 
+/// Checks that the master of a group that joins without slots has no keys. `check_keys` does not cover the master
+/// of a removed shard, because a server that has a map reports no `key_slots`.
+pub(super) fn check_no_keys(shard: &str, master: Option<&ServerReport>) -> Result<(), String> {
+    match master.map_or(0, |report| report.keys) {
+        0 => Ok(()),
+        keys => Err(format!(
+            "ERR the master of '{shard}' has {keys} keys, which it would delete as a shard without slots; use \
+             another group, or send it FLUSHALL if they are not needed"
+        )),
+    }
+}
+
 /// The newest map that a server of these groups reports.
 pub(super) fn newest_reported<'a>(
     view: ClusterView<'a>,
@@ -80,4 +92,28 @@ pub(super) fn newest_reported<'a>(
     let reports =
         groups.iter().flat_map(|group| group.instances()).filter_map(|address| view.report(address));
     reports.filter_map(|report| Some((report.version, report.cluster_id.as_ref()?))).max()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::Address;
+    use crate::model::cluster::Announcement;
+
+    #[test]
+    fn a_removed_shard_with_keys_cannot_join_again() {
+        let report = |keys| ServerReport {
+            announced: Announcement::assumed(&Address::new("host", 7000)),
+            cluster_id: Some(GroupId::from_bytes([7; 16])),
+            version: MapVersion { layout: 2, revision: 9 },
+            confirmed: true,
+            keys,
+            key_slots: SlotSet::default(),
+            data_bytes: 0,
+            free_bytes: None,
+            export: None,
+        };
+        assert_eq!(check_no_keys("s", Some(&report(0))), Ok(()));
+        assert!(check_no_keys("s", Some(&report(3))).unwrap_err().contains("has 3 keys"));
+    }
 }

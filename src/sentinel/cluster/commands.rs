@@ -137,6 +137,9 @@ impl Commands<'_> {
         for (group, (_, slots)) in groups.iter().zip(&assignment.shards) {
             admission::check_cluster_id(view, group, &assignment.id)?;
             admission::check_keys(view, group, slots)?;
+            if self.server_maps.get(&assignment.id).is_some_and(|map| map.shard(&group.name).is_none()) {
+                admission::check_no_keys(&group.name, view.report(&group.master))?;
+            }
         }
         self.check_ledger_size()?;
         warnings.extend(super::warnings::about_shards(view, &groups));
@@ -196,6 +199,7 @@ impl Commands<'_> {
         admission::check_servers(view, group, true)?;
         admission::check_cluster_id(view, group, &cluster.map.id)?;
         admission::check_keys(view, group, &SlotSet::default())?;
+        admission::check_no_keys(name, view.report(&group.master))?;
         self.check_ledger_size()?;
 
         let mut shards = projected(cluster, |_| true);
