@@ -8,7 +8,7 @@ use super::view::{ClusterView, apply_moves, projected};
 use crate::config::clusters::{ClusterConfig, DEFAULT_MOVE_RATE};
 use crate::model::GroupId;
 use crate::model::cluster::status::{Plan, PlannedMove, PlannedShard, RebalanceMode};
-use crate::model::cluster::{MapVersion, Shard, SlotSet};
+use crate::model::cluster::{MapVersion, MoveAttempt, Shard, SlotSet};
 use crate::sentinel::fleet::command::{ClusterCommand, ClusterOperation};
 use crate::sentinel::ledger::cluster::{
     Assignment, Change, Cluster, ClusterDecision, DEFAULT_WEIGHT, MoveOrigin, NewMove, no_such_cluster,
@@ -172,9 +172,9 @@ impl Commands<'_> {
         for group in groups {
             assignment.shards.push((group.name.clone(), owned.remove(&group.name).unwrap_or_default()));
         }
-        match owned.iter().find(|(_, slots)| !slots.is_empty()) {
-            Some((missing, _)) => Err(format!(
-                "ERR the servers' slot map of '{name}' gives slots to '{missing}'; monitor that group and list it as a shard"
+        match missing_shard(&owned, &map.moves) {
+            Some(missing) => Err(format!(
+                "ERR the servers' slot map of '{name}' gives or moves slots to '{missing}'; monitor that group and list it as a shard"
             )),
             None => Ok(Some(assignment)),
         }
@@ -350,6 +350,13 @@ impl Commands<'_> {
     }
 }
 
+/// A shard among the `unlisted` ones that may own slots. The target of an attempt may be the only shard that has
+/// received the commit.
+fn missing_shard<'a>(unlisted: &'a BTreeMap<String, SlotSet>, attempts: &[MoveAttempt]) -> Option<&'a str> {
+    let is_target = |name: &str| attempts.iter().any(|attempt| attempt.target == name);
+    unlisted.iter().find(|(name, slots)| !slots.is_empty() || is_target(name)).map(|(name, _)| name.as_str())
+}
+
 fn planned_shards(shards: Vec<PlanShard>) -> Vec<PlannedShard> {
     shards
         .into_iter()
@@ -365,4 +372,19 @@ fn check_range_count<'s>(shards: impl Iterator<Item = &'s SlotSet>) -> Result<()
     Err(format!(
         "ERR the cluster would have {count} slot ranges, and the limit is {RANGES_MAX}; use contiguous ranges"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn adoption_needs_the_target_of_a_running_attempt() {
+        let unlisted = BTreeMap::from([("new".to_owned(), SlotSet::default())]);
+        let (source, target) = ("old".to_owned(), "new".to_owned());
+        let attempt =
+            MoveAttempt { attempt: 5, slots: SlotSet::range(0, 9), source, target, acks: 0, rate: 0 };
+        assert_eq!(missing_shard(&unlisted, &[]), None);
+        assert_eq!(missing_shard(&unlisted, &[attempt]), Some("new"));
+    }
 }
