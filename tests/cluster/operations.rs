@@ -93,6 +93,18 @@ fn a_move_outlasts_its_command_and_can_be_cancelled_or_joined() {
     Client::new(&fleet.servers).assert_filled(&keys);
 }
 
+#[test]
+fn a_drain_finishes_when_one_of_its_targets_is_drained_too() {
+    let fleet = Fleet::start("--shards 3 --replicas 1");
+    let source = fleet.master("shard-1");
+    let hold = |point| assert!(Wire::connect(source).ask(&["DEBUG", "CLUSTER-HOLD-MOVE", point]).is_ok());
+    hold("connecting");
+    fleet.ok("drain-shard mycluster shard-1 --no-wait");
+    fleet.ok("drain-shard mycluster shard-2 --no-wait");
+    hold("off");
+    fleet.eventually("both shards are empty", || slot_counts(&fleet) == [0, 0, 16384]);
+}
+
 fn monitor(fleet: &Fleet, name: &str, master: &Process) {
     let mut leader = Wire::connect(fleet.leader());
     assert!(leader.line(&format!("SENTINEL MONITOR {name} 127.0.0.1 {} 2", master.port)).is_ok());

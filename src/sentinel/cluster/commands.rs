@@ -222,7 +222,8 @@ impl Commands<'_> {
         Ok(prepared)
     }
 
-    /// Sets weights and queues the moves that follow. With `only_source`, no other shard loses slots.
+    /// Sets weights and queues the moves that follow. With `only_source`, other shards lose slots only if they are
+    /// being drained and one of their moves is cancelled.
     fn rebalance(
         &self,
         cluster: &Cluster,
@@ -243,7 +244,12 @@ impl Commands<'_> {
         for shard in &mut shards {
             shard.weight = change.weights.get(&shard.name).copied().unwrap_or(shard.weight);
         }
-        let gives = |shard: &PlanShard| only_source.is_none_or(|only| shard.name == *only);
+        let cancelled_moves = change.cancel.iter().filter_map(|id| cluster.open_move(*id));
+        let interrupted: BTreeSet<&String> = cancelled_moves.map(|open| &open.source).collect();
+        let gives = |shard: &PlanShard| {
+            only_source.is_none_or(|only| shard.name == *only)
+                || (shard.weight == 0 && interrupted.contains(&shard.name))
+        };
         change.moves = planner::plan(&shards, gives, |_| true);
         let planned: usize = change.moves.iter().map(|new| new.slots.len()).sum();
         let left = planner::unbalanced_slots(&shards).saturating_sub(planned);
