@@ -64,6 +64,9 @@ impl Import<'_> {
         self.wait_for_last_write(&paused, &limit)?;
         self.promote(&limit)?;
         self.monitor(&limit)?;
+        in_parallel(&mut self.shards, NewShard::check_master_process)
+            .into_iter()
+            .collect::<Result<(), String>>()?;
         self.make_pause_permanent(&paused, &limit)?;
         self.create()?;
         Ok(Cutover::Created { state: paused, paused_at: limit.began })

@@ -221,6 +221,17 @@ impl NewShard {
         Ok(online.count() >= self.replicas.len())
     }
 
+    /// Fails if the master has restarted. Sentinels that first saw it afterwards would not notice lost keys.
+    pub(super) fn check_master_process(&mut self) -> Result<(), String> {
+        let server = &mut self.master;
+        // The second call uses a new connection if the first one was broken.
+        let info = server.connection.info().or_else(|_| server.connection.info())?;
+        if info.text("run_id") != server.run_id {
+            return Err(format!("the server {} was restarted", server.address()));
+        }
+        Ok(())
+    }
+
     /// Removes the imported data. Returns one message for each server that could not be reset.
     pub(super) fn reset(&mut self) -> Vec<String> {
         let used = self.replicas.iter_mut().chain([&mut self.master]).filter(|server| server.is_used);
@@ -237,4 +248,39 @@ fn has_syncing_replica(master: &NodeInfo) -> bool {
     master
         .numbered("slave")
         .any(|(_, replica)| replica.contains("state=wait_bgsave") || replica.contains("state=send_bulk"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{Read, Write};
+    use std::sync::Arc;
+
+    #[test]
+    fn a_master_that_restarted_after_its_promotion_is_refused() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = Address::new("127.0.0.1", listener.local_addr().unwrap().port());
+        std::thread::spawn(move || {
+            for reply in ["$10\r\nrun_id:a\r\n\r\n", "$10\r\nrun_id:b\r\n\r\n"] {
+                let (mut stream, _) = listener.accept().unwrap();
+                assert!(stream.read(&mut [0; 256]).unwrap() > 0);
+                stream.write_all(reply.as_bytes()).unwrap();
+            }
+        });
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let access = Access {
+            user: None,
+            password: None,
+            tls: None,
+            flag_prefix: "--",
+            runtime: runtime.handle().clone(),
+        };
+        let connection = Connection::new(&address, &Arc::new(access));
+        let master =
+            NewServer { connection, run_id: "a".to_owned(), is_used: true, saved_directives: Vec::new() };
+        let mut shard = NewShard::new("s".to_owned(), SlotSet::all(), master, Vec::new());
+        assert_eq!(shard.check_master_process(), Ok(()));
+        assert!(shard.check_master_process().unwrap_err().contains("was restarted"));
+    }
 }
