@@ -135,7 +135,21 @@ fn keep_current_owners(
     assignment.version.layout = assignment.version.layout.saturating_add(1);
 }
 
-/// Whether every server of the cluster is down or has reported that it has no newer map than the ledger.
+/// The shards of which no server has answered this sentinel.
+pub(super) fn silent_shards<'a>(
+    view: ClusterView<'a>,
+    cluster: &'a Cluster,
+) -> impl Iterator<Item = &'a str> {
+    let has_answered = move |address: &Address| {
+        view.registry.get(address).is_some_and(|instance| instance.latest_info().is_some())
+    };
+    view.groups(cluster)
+        .filter(move |group| !group.instances().any(has_answered))
+        .map(|group| group.name.as_str())
+}
+
+/// Whether every server of the cluster is down or has reported that it has no newer map than the ledger. One
+/// server of each shard must answer, because a source or target may be the only shard that knows of a commit.
 pub(super) fn is_verified(view: ClusterView<'_>, cluster: &Cluster) -> bool {
     let is_checked = |group: &Group, address: &Address| {
         let Some(instance) = view.registry.get(address) else { return false };
@@ -143,7 +157,8 @@ pub(super) fn is_verified(view: ClusterView<'_>, cluster: &Cluster) -> bool {
         let ours = info.cluster().filter(|report| report.cluster_id.as_ref() == Some(&cluster.map.id));
         ours.is_none_or(|report| report.version <= cluster.map.version)
     };
-    view.groups(cluster).all(|group| group.instances().all(|address| is_checked(group, address)))
+    silent_shards(view, cluster).next().is_none()
+        && view.groups(cluster).all(|group| group.instances().all(|address| is_checked(group, address)))
 }
 
 #[cfg(test)]

@@ -95,6 +95,11 @@ impl Clusters {
                 "After the recovery, no slot map is sent until every server has answered or is down."
                     .to_owned(),
             );
+            all.extend(sentence(
+                "No server of these shards has answered, and they may know of a slot move",
+                super::adoption::silent_shards(view, cluster),
+                "start one server of each, with an empty directory if its data is lost",
+            ));
         }
         let in_file = configured
             .iter()
