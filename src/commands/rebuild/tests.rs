@@ -37,8 +37,11 @@ fn run_line(keyspace: &mut Keyspace, line: &str) -> bool {
     run(keyspace, &line.split(' ').map(str::as_bytes).collect::<Vec<_>>())
 }
 
+/// A key's type and elements, and its expiry time.
+type Description = (Vec<Vec<u8>>, Option<u64>);
+
 /// Everything that a copy must preserve, independent of encodings.
-fn describe(keyspace: &Keyspace) -> BTreeMap<Vec<u8>, (Vec<Vec<u8>>, Option<u64>)> {
+fn describe(keyspace: &Keyspace) -> BTreeMap<Vec<u8>, Description> {
     let elements = |value: &Value| {
         let mut all = vec![value.type_name().as_bytes().to_vec()];
         match value {

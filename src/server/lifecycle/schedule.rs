@@ -101,11 +101,14 @@ impl Server {
         let timeout = Duration::from_secs(self.config.timeout_s);
         if !timeout.is_zero() {
             self.hub.close_where(|session| {
+                let is_exempt = session.blocked
+                    || session.monitors
+                    || self.hub.waits_for_end_of_pause(session.id)
+                    || self.replication.write_hold.contains(session.id)
+                    || self.cluster.holds.contains(session.id)
+                    || self.cluster.bus.is_link(session.id);
                 session.class == crate::session::Class::Normal
-                    && !(session.blocked || session.monitors || self.hub.waits_for_end_of_pause(session.id))
-                    && !self.replication.write_hold.contains(session.id)
-                    && !self.cluster.holds.contains(session.id)
-                    && !self.cluster.bus.is_link(session.id)
+                    && !is_exempt
                     && now.mono.since(session.last_interaction) > timeout
             });
         }
