@@ -54,6 +54,25 @@ fn normalize(reply: &Reply, id: &str, port: u16) -> String {
     text.replace(id, "ID").replace(&port.to_string(), "PORT")
 }
 
+/// Removes the fields of `INFO cluster` and `CLUSTER INFO` that only Vedette has.
+fn without_added_fields(reply: Reply) -> Reply {
+    const ADDED: [&str; 4] =
+        ["cluster_exports_", "cluster_imports_", "cluster_move_", "cluster_stats_messages_dropped:"];
+    let strip = |bytes: &[u8]| -> Vec<u8> {
+        let lines = bytes.split_inclusive(|&byte| byte == b'\n');
+        lines
+            .filter(|line| !ADDED.iter().any(|prefix| line.starts_with(prefix.as_bytes())))
+            .flatten()
+            .copied()
+            .collect()
+    };
+    match reply {
+        Reply::Bulk(bytes) => Reply::Bulk(strip(&bytes)),
+        Reply::Text(text) => Reply::Text(String::from_utf8(strip(text.as_bytes())).unwrap()),
+        other => other,
+    }
+}
+
 #[test]
 fn replies_match_a_redis_cluster_of_one_node() {
     let announce = ["--cluster-announce-ip", "127.0.0.1", "--cluster-announce-bus-port", "777"];
@@ -80,7 +99,7 @@ fn replies_match_a_redis_cluster_of_one_node() {
             let ask = |line: &&str| {
                 let args = line.split(if line.contains('|') { '|' } else { ' ' });
                 let args: Vec<&str> = args.map(|arg| if arg == "ID" { &id } else { arg }).collect();
-                normalize(&wire.ask(&args), &id, server.port)
+                normalize(&without_added_fields(wire.ask(&args)), &id, server.port)
             };
             COMPARED.iter().map(ask).collect::<Vec<_>>()
         });

@@ -114,7 +114,8 @@ fn help_lists_the_supported_subcommands() {
         assert!(own.contains("HELP"), "{name}");
         assert_eq!(difference.join(" "), expected, "{name}");
     }
-    let debug = subcommands_in_help(&mut own, "DEBUG");
+    let mut debug = subcommands_in_help(&mut own, "DEBUG");
+    assert!(debug.remove("CLUSTER-HOLD-MOVE"), "{debug:?}");
     assert!(
         debug.contains("RELOAD") && debug.is_subset(&subcommands_in_help(&mut other, "DEBUG")),
         "{debug:?}"
