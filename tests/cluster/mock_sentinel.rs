@@ -1,9 +1,6 @@
 //! A cluster of real servers in which the test plays the sentinel: it assigns roles, grants leases and sends
 //! slot maps. Shard `n` is the group `shard-n`.
 
-// Each test file uses only some of these helpers.
-#![allow(dead_code)]
-
 use crate::replication::{follows, info};
 use crate::support::{Process, Wire, eventually};
 use vedette::model::cluster::{

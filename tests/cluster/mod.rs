@@ -6,7 +6,7 @@ mod drill;
 mod fleet;
 mod import;
 mod interrupted_moves;
-pub mod mock_sentinel;
+mod mock_sentinel;
 mod moves;
 mod operations;
 mod pubsub;

@@ -61,7 +61,7 @@ fn host(args: &[String]) -> Result<Option<String>, String> {
     }
 }
 
-/// A standalone server never uses the address, and has always accepted any text for it.
+/// A standalone server never uses the address, so any text is accepted and existing configurations load.
 fn check_announce_ip(is_enabled: bool, ip: Option<&str>) -> Result<(), String> {
     match ip {
         Some(ip) if is_enabled && !Address::is_valid_host(ip) => {

@@ -249,6 +249,25 @@ mod tests {
         assert!(error(&["0-100", "100-16383"]).ends_with("overlap"));
     }
 
+    /// Servers store this text, so a change to it needs a new format version.
+    #[test]
+    fn format_1_is_read_and_written_unchanged() {
+        let stored = concat!(
+            "vedette-slot-map 1\n",
+            r#"{"name":"c","id":"01010101010101010101010101010101","version":{"layout":2,"revision":9},"#,
+            r#""shards":[{"name":"a","slots":"0-99,16383","epoch":4,"config_epoch":3,"#,
+            r#""master":{"address":"10.0.0.1:1","announced":{"id":"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa","#,
+            r#""ip":"::1","hostname":"a.example","port":1,"tls_port":2,"bus_port":3}},"#,
+            r#""replicas":[{"address":"10.0.0.2:1","#,
+            r#""announced":{"id":"bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb"},"failed":true}]},"#,
+            r#"{"name":"b","slots":"100-16382","epoch":5,"config_epoch":2,"#,
+            r#""master":{"address":"10.0.0.3:1","announced":{"id":"cccccccccccccccccccccccccccccccccccccccc"}}}],"#,
+            r#""moves":[{"attempt":9,"slots":"0-9","source":"a","target":"b","acks":1,"rate":1024}]}"#,
+        );
+        let map = ClusterMap::decode(stored.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(map.encode()).unwrap(), stored);
+    }
+
     #[test]
     fn a_newer_format_is_not_reported_as_damage() {
         assert_eq!(ClusterMap::decode(b"vedette-slot-map 2\n?"), Err(BadMap::Newer(2)));
