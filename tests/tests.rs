@@ -21,6 +21,7 @@ mod layers;
 mod limits;
 mod local_fleet;
 mod locks;
+mod modern;
 mod page;
 mod processes;
 mod programs;

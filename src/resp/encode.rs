@@ -22,24 +22,34 @@ pub struct Writer<'a> {
     /// Once the buffer exceeds this length, further strings are dropped.
     bytes_max: usize,
     is_full: bool,
+    has_latest_forms: bool,
 }
 
 impl<'a> Writer<'a> {
     pub fn new(out: &'a mut Vec<u8>, protocol: Protocol) -> Self {
-        Writer { out, protocol, bytes_max: usize::MAX, is_full: false }
+        Writer { out, protocol, bytes_max: usize::MAX, is_full: false, has_latest_forms: false }
     }
 
     /// Limits the reply to `room_bytes` plus one more string, or plus 2 KiB of short strings. Further strings
     /// are dropped, which makes the reply invalid.
     pub fn with_room(out: &'a mut Vec<u8>, protocol: Protocol, room_bytes: usize) -> Self {
         let bytes_max = out.len().saturating_add(room_bytes);
-        Writer { out, protocol, bytes_max, is_full: false }
+        Writer { out, protocol, bytes_max, is_full: false, has_latest_forms: false }
     }
 
     /// Whether output was dropped. Handlers whose reply size is set by the client rather than by the data
     /// must check this.
     pub fn is_full(&self) -> bool {
         self.is_full
+    }
+
+    /// Whether replies take the forms of current Redis and Valkey where those differ from Redis 7.0.
+    pub fn has_latest_forms(&self) -> bool {
+        self.has_latest_forms
+    }
+
+    pub fn set_latest_forms(&mut self, has_latest_forms: bool) {
+        self.has_latest_forms = has_latest_forms;
     }
 
     pub fn protocol(&self) -> Protocol {

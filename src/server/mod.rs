@@ -29,6 +29,7 @@ pub mod supervised;
 use crate::commands::{CommandError, Effects};
 use crate::config::Secret;
 use crate::config::server::ServerConfig;
+use crate::config::server::compatibility::Compatibility;
 use crate::config::server::oom::OomConfig;
 use crate::model::{Address, GroupId, RunId};
 use crate::resp::Writer;
@@ -48,8 +49,8 @@ use replication::divergent::{Content, Diverged};
 pub use shared::gate::Gate;
 use std::sync::Arc;
 
-/// The Redis version whose behavior clients can expect.
-pub const REDIS_VERSION: &str = "7.0.15";
+/// The Redis version that the server reports unless `redis-compatibility` selects another.
+pub const REDIS_VERSION: &str = Compatibility::Default.redis_version();
 
 /// Events other than client requests.
 #[derive(Debug)]

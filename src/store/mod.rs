@@ -12,6 +12,7 @@ pub mod cow;
 mod entry;
 pub mod eviction;
 pub mod footprint;
+mod format_needs;
 pub mod garbage;
 pub mod hash;
 pub mod hyperloglog;
@@ -49,6 +50,7 @@ pub use bytes::SmallBytes;
 #[allow(deprecated)]
 pub use compat::*;
 pub use entry::Entry;
+pub use format_needs::FormatNeeds;
 pub use garbage::Lazy;
 pub use hash::Hash;
 pub use keyspace::{CLUSTER_LAYOUT, DATABASES, Keyspace, NoDatabase, Place};

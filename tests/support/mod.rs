@@ -6,8 +6,10 @@
 // Each test file uses only some of these helpers.
 #![allow(dead_code)]
 
+mod peer;
 pub mod wire;
 
+pub use peer::Peer;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -89,10 +91,10 @@ pub struct Process {
     kind: Kind,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 enum Kind {
     Vedette,
-    Redis,
+    Stock(PathBuf),
 }
 
 impl Process {
@@ -114,7 +116,14 @@ impl Process {
             present.is_ok_and(|status| status.success()),
             "redis-server must be installed for this test: apt-get install redis-server"
         );
-        Process::start(Kind::Redis, directives, &[])
+        Process::start(Kind::Stock("redis-server".into()), directives, &[])
+    }
+
+    /// Like `vedette`, but starts current Redis or Valkey. If that is not installed, reports the test as
+    /// skipped and returns `None`.
+    #[track_caller]
+    pub fn peer(peer: Peer, directives: &[&str]) -> Option<Process> {
+        Some(Process::start(Kind::Stock(peer.server_program()?), directives, &[("LC_ALL", "C")]))
     }
 
     #[track_caller]
@@ -126,7 +135,7 @@ impl Process {
                 dir: tempfile::tempdir().expect("a temporary directory"),
                 arguments: directives.iter().map(|&word| word.to_owned()).collect(),
                 environment: environment.iter().map(|&(name, value)| (name.into(), value.into())).collect(),
-                kind,
+                kind: kind.clone(),
             };
             let _ = process.child.wait();
             if process.spawn() {
@@ -138,13 +147,13 @@ impl Process {
 
     /// Returns whether the server answers, which fails if another process took its port.
     fn spawn(&mut self) -> bool {
-        let mut command = match self.kind {
+        let mut command = match &self.kind {
             Kind::Vedette => {
                 let mut command = Command::new(env!("CARGO_BIN_EXE_vedette"));
                 command.arg("server");
                 command
             }
-            Kind::Redis => Command::new("redis-server"),
+            Kind::Stock(program) => Command::new(program),
         };
         command.args(["--port", &self.port.to_string(), "--bind", "127.0.0.1", "--dir"]).arg(self.dir.path());
         if !self.arguments.iter().any(|word| word == "--save") {

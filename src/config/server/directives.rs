@@ -3,7 +3,7 @@
 use super::ServerConfig;
 use super::aof::{Fsync, plain_name};
 use super::values::*;
-use super::{cluster, memory, notify, oom, shutdown, stock, tls, unix};
+use super::{cluster, compatibility, memory, notify, oom, shutdown, stock, tls, unix};
 use crate::config::Secret;
 use crate::model::Address;
 use std::path::PathBuf;
@@ -82,6 +82,7 @@ pub const DIRECTIVES: &[Directive] = &concat_tables::<
             + shutdown::ROWS.len()
             + oom::ROWS.len()
             + cluster::ROWS.len()
+            + compatibility::ROWS.len()
             + stock::ROWS.len()
     },
 >(&[
@@ -92,6 +93,7 @@ pub const DIRECTIVES: &[Directive] = &concat_tables::<
     shutdown::ROWS,
     oom::ROWS,
     cluster::ROWS,
+    compatibility::ROWS,
     stock::ROWS,
 ]);
 

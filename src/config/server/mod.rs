@@ -3,6 +3,7 @@
 
 pub mod aof;
 pub mod cluster;
+pub mod compatibility;
 pub mod directives;
 pub mod latency;
 pub mod memory;
@@ -73,6 +74,7 @@ pub struct ServerConfig {
     pub aof: AofConfig,
     pub sync: SyncConfig,
     pub cluster: cluster::ClusterConfig,
+    pub compatibility: compatibility::Compatibility,
     pub requirepass: Option<Secret>,
     /// File that supplies `requirepass`. It is read at startup and whenever it changes.
     pub requirepass_file: Option<PathBuf>,
@@ -159,6 +161,7 @@ impl Default for ServerConfig {
             aof: AofConfig::default(),
             sync: SyncConfig::default(),
             cluster: cluster::ClusterConfig::default(),
+            compatibility: compatibility::Compatibility::default(),
             requirepass: None,
             requirepass_file: None,
             aclfile: None,

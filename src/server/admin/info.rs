@@ -1,6 +1,6 @@
 //! INFO: builds the requested sections with `InfoWriter`, whose output the sentinels parse.
 
-use super::super::{REDIS_VERSION, Server};
+use super::super::Server;
 use crate::commands::CommandError;
 use crate::model::info::InfoWriter;
 use crate::resp::Writer;
@@ -68,7 +68,7 @@ impl Server {
 fn server(server: &Server, now: Now, out: &mut InfoWriter) {
     let uptime_s = now.mono.since(server.started.mono).as_secs();
     out.section("Server")
-        .field("redis_version", REDIS_VERSION)
+        .field("redis_version", server.config.compatibility.redis_version())
         .field("redis_git_sha1", "00000000")
         .field("redis_git_dirty", 0)
         .field("redis_build_id", "0")

@@ -1,7 +1,7 @@
 //! MODULE, which replies as Redis does with no modules loaded, and LOLWUT. The subcommands of MODULE have rows so
 //! that existing ACL rules parse.
 
-use super::super::{REDIS_VERSION, Server};
+use super::super::Server;
 use crate::commands::CommandError;
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
@@ -20,10 +20,11 @@ fn module(_: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Wri
     Ok(())
 }
 
-fn lolwut(_: &mut Server, _: &mut Session, _: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
+fn lolwut(server: &mut Server, _: &mut Session, _: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
     // A watchtower. Clients look for the version line below it.
     let tower = "    |>\n    |\n   _|_\n  |o o|\n  |___|\n  |   |\n__|___|__\n";
-    out.verbatim("txt", format!("{tower}Redis ver. {REDIS_VERSION}\n"));
+    let version = server.config.compatibility.redis_version();
+    out.verbatim("txt", format!("{tower}Redis ver. {version}\n"));
     Ok(())
 }
 

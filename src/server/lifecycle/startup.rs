@@ -11,7 +11,7 @@ use crate::server::pipeline::{permissions, propagate, renames, transaction};
 use crate::server::replication::{self, Role};
 use crate::server::shared::table;
 use crate::server::supervised::Record;
-use crate::server::{Gate, Level, REDIS_VERSION, Server, admin, blocking, function, migrate, script};
+use crate::server::{Gate, Level, Server, admin, blocking, function, migrate, script};
 use crate::session::{Hub, HubSettings};
 use crate::stdx::Rng;
 use crate::stdx::time::Now;
@@ -27,7 +27,7 @@ impl Server {
         let mut rng = Rng::with_seed(seed);
         let settings = HubSettings {
             mode: if config.cluster.enabled { "cluster" } else { "standalone" },
-            version: REDIS_VERSION.to_owned(),
+            version: config.compatibility.redis_version().to_owned(),
             protected_mode: config.protected_mode,
             clients_max: config.clients_max,
             output_bytes_max: config.output_bytes_max(),

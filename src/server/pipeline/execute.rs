@@ -263,6 +263,7 @@ impl Server {
             false => usize::try_from(self.config.proto_max_bulk_bytes).unwrap_or(usize::MAX),
         };
         self.effects.noting = self.tracks_key_changes();
+        out.set_latest_forms(self.config.compatibility.has_latest_forms());
         let mut context = CommandContext {
             now,
             keyspace: &mut self.keyspace,

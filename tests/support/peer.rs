@@ -1,0 +1,39 @@
+//! Current Redis and Valkey, which are optional. `tests/run` installs them where conda-forge is available.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Peer {
+    Redis8,
+    Valkey9,
+}
+
+impl Peer {
+    pub const ALL: [Peer; 2] = [Peer::Redis8, Peer::Valkey9];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Peer::Redis8 => "redis8",
+            Peer::Valkey9 => "valkey9",
+        }
+    }
+
+    /// The server program. If it is not installed, reports the calling test as skipped.
+    pub fn server_program(self) -> Option<PathBuf> {
+        let (variable, program) = match self {
+            Peer::Redis8 => ("REDIS8_BIN", "redis-server"),
+            Peer::Valkey9 => ("VALKEY9_BIN", "valkey-server"),
+        };
+        let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/peers").join(self.name());
+        let folder = std::env::var_os(variable).map_or_else(|| installed.join("bin"), PathBuf::from);
+        let program = folder.join(program);
+        if program.exists() {
+            return Some(program);
+        }
+        // Written directly, because the test harness hides `eprintln!` of a test that passes.
+        let test = std::thread::current().name().unwrap_or("a test").to_owned();
+        let _ = writeln!(std::io::stderr(), "SKIPPED: {test} with {}: set {variable}", self.name());
+        None
+    }
+}
