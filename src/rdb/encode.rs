@@ -82,7 +82,7 @@ pub(super) fn put_value(out: &mut Output, value: &Value) {
             // Written in descending order as in Redis, whose loader then inserts without searching.
             zset.visit_back(0..zset.len(), &mut |scored| put_scored(out, scored));
         }
-        Value::Stream(stream) => stream::put(out, stream),
+        Value::Stream(stream) => stream::put(out, stream, kind::STREAM_2),
     }
 }
 

@@ -77,4 +77,8 @@ mod kind {
     pub(super) const STREAM_2: u8 = 19;
     pub(super) const SET_LISTPACK: u8 = 20;
     pub(super) const STREAM_3: u8 = 21;
+    /// Adds idempotence records and settings (Redis 8.6).
+    pub(super) const STREAM_4: u8 = 26;
+    /// Adds released pending entries (Redis 8.8).
+    pub(super) const STREAM_5: u8 = 27;
 }

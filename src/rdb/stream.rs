@@ -1,5 +1,6 @@
 //! RDB encoding of streams: the nodes in the store's layout, then the metadata, then the consumer groups.
-//! Writes the Redis 7.0 layout and reads all three layouts.
+//! Each type number extends the previous layout: 19 adds counters to 15, 21 the consumers' active times, 26
+//! idempotence and 27 released entries. The caller picks a type that holds what the stream needs.
 
 use super::error::{BlobError, RdbError};
 use super::kind;
@@ -8,9 +9,10 @@ use super::primitive::put_length;
 use super::source::Source;
 use crate::store::stream::StreamMarks;
 use crate::store::stream_group::{Group, Pending};
+use crate::store::stream_idempotence::{Idempotence, IdempotenceCounters, IdempotenceSettings};
 use crate::store::stream_node::Node;
 use crate::store::{Stream, StreamId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::Read;
 
 /// Redis writes -1 for an unknown counter.
@@ -21,10 +23,10 @@ fn put_id(out: &mut Vec<u8>, id: StreamId) {
     put_length(out, id.seq);
 }
 
-pub(super) fn put(out: &mut Output, stream: &Stream) {
+pub(super) fn put(out: &mut Output, stream: &Stream, kind: u8) {
     put_length(out, stream.nodes().len() as u64);
     put_nodes(out, stream.nodes().iter());
-    put_marks_and_groups(out, stream);
+    put_marks_and_groups(out, stream, kind);
 }
 
 pub(super) fn put_nodes<'a>(out: &mut Output, nodes: impl Iterator<Item = &'a Node>) {
@@ -37,7 +39,7 @@ pub(super) fn put_nodes<'a>(out: &mut Output, nodes: impl Iterator<Item = &'a No
     }
 }
 
-pub(super) fn put_marks_and_groups(out: &mut Output, stream: &Stream) {
+pub(super) fn put_marks_and_groups(out: &mut Output, stream: &Stream, kind: u8) {
     let marks = stream.marks();
     put_length(out, stream.len());
     put_id(out, marks.last_id);
@@ -47,11 +49,31 @@ pub(super) fn put_marks_and_groups(out: &mut Output, stream: &Stream) {
     put_length(out, stream.groups().len() as u64);
     for (name, group) in stream.groups() {
         out.put_string(name);
-        put_group(out, group);
+        put_group(out, group, kind);
+    }
+    if kind >= kind::STREAM_4 {
+        put_idempotence(out, stream.idempotence());
     }
 }
 
-fn put_group(out: &mut Output, group: &Group) {
+fn put_idempotence(out: &mut Output, idempotence: &Idempotence) {
+    let settings = idempotence.settings().unwrap_or(IdempotenceSettings::DEFAULT);
+    put_length(out, u64::from(settings.duration_s));
+    put_length(out, u64::from(settings.max_size));
+    put_length(out, idempotence.producer_count() as u64);
+    for (name, producer) in idempotence.producers() {
+        out.put_string(name);
+        put_length(out, producer.len() as u64);
+        for (iid, id) in producer.records() {
+            out.put_string(iid);
+            put_id(out, id);
+        }
+    }
+    put_length(out, idempotence.counters().added);
+    put_length(out, idempotence.counters().duplicates);
+}
+
+fn put_group(out: &mut Output, group: &Group, kind: u8) {
     put_id(out, group.last_id);
     put_length(out, group.entries_read.unwrap_or(UNKNOWN));
     put_length(out, group.pending().len() as u64);
@@ -64,8 +86,15 @@ fn put_group(out: &mut Output, group: &Group) {
     for consumer in group.consumers() {
         out.put_string(&consumer.name);
         out.extend_from_slice(&consumer.seen_at_ms.to_le_bytes());
+        if kind >= kind::STREAM_3 {
+            out.extend_from_slice(&consumer.active_at_ms.to_le_bytes());
+        }
         put_length(out, consumer.pending.len() as u64);
         consumer.pending.iter().for_each(|id| out.extend_from_slice(&id.to_bytes()));
+    }
+    if kind >= kind::STREAM_5 {
+        put_length(out, group.released_count() as u64);
+        group.released().for_each(|(id, _)| out.extend_from_slice(&id.to_bytes()));
     }
 }
 
@@ -87,9 +116,9 @@ pub(super) fn read<R: Read>(source: &mut Source<R>, kind: u8) -> Result<Stream, 
         let loaded = stream.load_node(StreamId::from_bytes(key), &bytes);
         loaded.map_err(|what| BlobError(what).at(source.offset()))?;
     }
-    if source.length()? != stream.len() {
-        return Err(source.malformed("stream length does not match its entries"));
-    }
+    // Redis 7.0 and Valkey load a wrong length and write it back. The nodes were validated and counted above,
+    // so the stored length is not needed.
+    source.length()?;
     let newest = stream.newest().map_or(StreamId::ZERO, |entry| entry.id);
     let last_id = id(source)?;
     if last_id < newest {
@@ -110,7 +139,35 @@ pub(super) fn read<R: Read>(source: &mut Source<R>, kind: u8) -> Result<Stream, 
             return Err(source.malformed("duplicate consumer group name"));
         }
     }
+    if kind >= kind::STREAM_4 {
+        read_idempotence(source, stream.idempotence_mut())?;
+    }
     Ok(stream)
+}
+
+fn read_idempotence<R: Read>(source: &mut Source<R>, idempotence: &mut Idempotence) -> Result<(), RdbError> {
+    let Some(settings) = IdempotenceSettings::new(source.length()?, source.length()?) else {
+        return Err(source.malformed("stream idempotence duration or size limit is out of range"));
+    };
+    // Every stream of this type has settings. The default ones are also written for a stream that has none.
+    if settings != IdempotenceSettings::DEFAULT {
+        idempotence.configure(settings, IdempotenceSettings::DEFAULT);
+    }
+    for _ in 0..source.length()? {
+        let producer = source.string()?;
+        for _ in 0..source.length()? {
+            let iid = source.string()?;
+            if producer.is_empty() || iid.is_empty() {
+                return Err(source.malformed("empty producer ID or idempotent ID in a stream"));
+            }
+            if idempotence.find(&producer, &iid).is_some() {
+                return Err(source.malformed("duplicate idempotent ID in a stream"));
+            }
+            idempotence.record(&producer, &iid, id(source)?);
+        }
+    }
+    idempotence.set_counters(IdempotenceCounters { added: source.length()?, duplicates: source.length()? });
+    Ok(())
 }
 
 fn read_group<R: Read>(source: &mut Source<R>, kind: u8, stream: &Stream) -> Result<Group, RdbError> {
@@ -129,30 +186,41 @@ fn read_group<R: Read>(source: &mut Source<R>, kind: u8, stream: &Stream) -> Res
             return Err(source.malformed("duplicate pending entry"));
         }
     }
-    let mut owned = BTreeSet::new();
     for _ in 0..source.length()? {
         let name = source.string()?;
         let seen_at_ms = u64::from_le_bytes(source.array()?);
-        if kind == kind::STREAM_3 {
-            // Skip the consumer's active time, which Redis 7.2 stores and 7.0 does not.
-            let _: [u8; 8] = source.array()?;
-        }
+        // As in Redis, the seen time stands in for an active time that was not stored.
+        let active_at_ms =
+            if kind >= kind::STREAM_3 { i64::from_le_bytes(source.array()?) } else { seen_at_ms as i64 };
         let (consumer, is_new) = group.meet(&name, seen_at_ms);
         if !is_new {
             return Err(source.malformed("duplicate consumer name"));
         }
+        group.set_active_time(consumer, active_at_ms);
         for _ in 0..source.length()? {
             let id = raw_id(source)?;
-            let Some(&(delivered_at_ms, deliveries)) = delivered.get(&id) else {
-                return Err(source.malformed("a consumer's pending entry is missing from its group"));
+            let Some((delivered_at_ms, deliveries)) = delivered.remove(&id) else {
+                return Err(source.malformed(if group.pending().contains_key(&id) {
+                    "a pending entry has two consumers"
+                } else {
+                    "a consumer's pending entry is missing from its group"
+                }));
             };
-            if !owned.insert(id) {
-                return Err(source.malformed("a pending entry has two consumers"));
-            }
             group.assign(id, Pending { consumer, delivered_at_ms, deliveries });
         }
     }
-    if owned.len() != delivered.len() {
+    if kind >= kind::STREAM_5 {
+        for _ in 0..source.length()? {
+            let id = raw_id(source)?;
+            let Some((_, deliveries)) = delivered.remove(&id) else {
+                return Err(
+                    source.malformed("a released entry is not pending, is repeated or has a consumer")
+                );
+            };
+            group.assign(id, Pending::released(deliveries));
+        }
+    }
+    if !delivered.is_empty() {
         return Err(source.malformed("a pending entry without a consumer"));
     }
     Ok(group)

@@ -93,7 +93,7 @@ pub(super) fn read<R: Read>(source: &mut Source<R>, kind: u8, key: &[u8]) -> Res
         kind::SORTED_SET_LISTPACK => {
             blob(source, |bytes| scored(packed::listpack(bytes)?)).map(Decoded::PackedSortedSet)
         }
-        kind::STREAM | kind::STREAM_2 | kind::STREAM_3 => {
+        kind::STREAM | kind::STREAM_2 | kind::STREAM_3 | kind::STREAM_4 | kind::STREAM_5 => {
             super::stream::read(source, kind).map(|stream| Decoded::Stream(Box::new(stream)))
         }
         kind::MODULE | kind::MODULE_2 => Err(unsupported("module type")),

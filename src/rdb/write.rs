@@ -226,7 +226,7 @@ impl SnapshotSink for RdbWriter {
         put_length(out, value.parts() as u64);
         self.queue.push_pieces(pieces);
         if let Value::Stream(stream) = value {
-            stream::put_marks_and_groups(self.queue.end(), stream);
+            stream::put_marks_and_groups(self.queue.end(), stream, super::kind::STREAM_2);
         }
     }
 }

@@ -1,9 +1,11 @@
 //! A stream: entries ordered by ID in nodes of up to 100 by default, and its consumer groups. IDs only
 //! increase. A range query costs its result plus one node at each end. Does not depend on clocks or commands.
 
+use super::FormatNeeds;
 use super::cow::{CowView, Retained};
 use super::stream_group::Group;
 use super::stream_id::StreamId;
+use super::stream_idempotence::Idempotence;
 use super::stream_node::{EntryView, Node, NodeLimits};
 use super::stream_nodes::Nodes;
 use std::collections::BTreeMap;
@@ -17,8 +19,17 @@ pub struct Stream {
     first_id: StreamId,
     max_deleted_id: StreamId,
     entries_added: u64,
-    groups: BTreeMap<Box<[u8]>, Group>,
+    /// Boxed, because many streams have no groups.
+    groups: Option<Box<Groups>>,
+    idempotence: Idempotence,
 }
+
+#[derive(Clone, Default, PartialEq)]
+struct Groups(BTreeMap<Box<[u8]>, Group>);
+
+static NO_GROUPS: Groups = Groups(BTreeMap::new());
+
+const _: () = assert!(size_of::<Stream>() <= 128);
 
 /// The entries that XADD and XTRIM keep when trimming.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,8 +90,25 @@ impl Stream {
 
     /// Heap memory in bytes.
     pub fn heap_bytes(&self) -> usize {
-        let groups = self.groups.iter().map(|(name, group)| name.len() + group.heap_bytes());
-        self.nodes.heap_bytes() + groups.sum::<usize>()
+        let groups = self.groups().iter().map(|(name, group)| name.len() + group.heap_bytes());
+        self.nodes.heap_bytes() + groups.sum::<usize>() + self.idempotence.heap_bytes()
+    }
+
+    /// What the stream holds that RDB version 10 cannot.
+    pub fn format_needs(&self) -> FormatNeeds {
+        FormatNeeds {
+            stream_idempotence: self.idempotence.is_used(),
+            released_entries: self.groups().values().any(|group| group.released_count() > 0),
+            ..FormatNeeds::default()
+        }
+    }
+
+    pub(crate) fn idempotence(&self) -> &Idempotence {
+        &self.idempotence
+    }
+
+    pub(crate) fn idempotence_mut(&mut self) -> &mut Idempotence {
+        &mut self.idempotence
     }
 
     /// The stream's nodes, for RDB encoding and XINFO.
@@ -257,28 +285,30 @@ impl Stream {
     }
 
     pub fn groups(&self) -> &BTreeMap<Box<[u8]>, Group> {
-        &self.groups
+        &self.groups.as_deref().unwrap_or(&NO_GROUPS).0
     }
 
     pub fn group(&self, name: &[u8]) -> Option<&Group> {
-        self.groups.get(name)
+        self.groups().get(name)
     }
 
     pub fn group_mut(&mut self, name: &[u8]) -> Option<&mut Group> {
-        self.groups.get_mut(name)
+        self.groups.as_mut()?.0.get_mut(name)
     }
 
     /// Adds a group. Returns false if the name is taken.
     pub fn add_group(&mut self, name: &[u8], group: Group) -> bool {
-        if self.groups.contains_key(name) {
+        if self.groups().contains_key(name) {
             return false;
         }
-        self.groups.insert(name.into(), group);
+        self.groups.get_or_insert_default().0.insert(name.into(), group);
         true
     }
 
     pub fn remove_group(&mut self, name: &[u8]) -> bool {
-        self.groups.remove(name).is_some()
+        let removed = self.groups.as_mut().is_some_and(|groups| groups.0.remove(name).is_some());
+        self.groups.take_if(|groups| groups.0.is_empty());
+        removed
     }
 
     // Consumer group progress.
@@ -336,8 +366,13 @@ impl fmt::Debug for Stream {
             )
             .field(
                 "groups",
-                &self.groups.iter().map(|(name, g)| (name.escape_ascii().to_string(), g)).collect::<Vec<_>>(),
+                &self
+                    .groups()
+                    .iter()
+                    .map(|(name, g)| (name.escape_ascii().to_string(), g))
+                    .collect::<Vec<_>>(),
             )
+            .field("records", &self.idempotence.producers().collect::<Vec<_>>())
             .finish()
     }
 }

@@ -1,6 +1,7 @@
 //! Consumer groups: the read position, the consumers and the pending entries. Works only with IDs and times
 //! that are passed in, not with entry contents.
 
+use super::stream_claim_order::ClaimOrder;
 use super::stream_id::StreamId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,11 +17,27 @@ pub struct Pending {
     pub deliveries: u64,
 }
 
+/// The consumer of a released entry.
+const NO_CONSUMER: ConsumerId = ConsumerId::MAX;
+
+impl Pending {
+    /// An entry that XNACK released: it has no consumer, and any consumer may claim it at once.
+    pub(crate) fn released(deliveries: u64) -> Self {
+        Pending { consumer: NO_CONSUMER, delivered_at_ms: 0, deliveries }
+    }
+
+    pub(crate) fn is_released(&self) -> bool {
+        self.consumer == NO_CONSUMER
+    }
+}
+
 #[derive(Clone, PartialEq)]
 pub struct Consumer {
     pub name: Box<[u8]>,
     /// Time of the consumer's last request.
     pub seen_at_ms: u64,
+    /// Time at which the consumer last read or claimed an entry, or -1 if it never did.
+    pub active_at_ms: i64,
     pub pending: BTreeSet<StreamId>,
 }
 
@@ -33,6 +50,7 @@ pub struct Group {
     consumers: BTreeMap<ConsumerId, Consumer>,
     by_name: BTreeMap<Box<[u8]>, ConsumerId>,
     next_consumer: ConsumerId,
+    claim_order: ClaimOrder,
 }
 
 impl Group {
@@ -44,7 +62,10 @@ impl Group {
         // Each pending entry is stored in two trees.
         let entry = 2 * size_of::<StreamId>() + size_of::<Pending>();
         let consumers = self.consumers.values().map(|one| size_of::<Consumer>() + 2 * one.name.len());
-        size_of::<Group>() + self.pending.len() * entry * 3 / 2 + consumers.sum::<usize>()
+        size_of::<Group>()
+            + self.claim_order.heap_bytes()
+            + self.pending.len() * entry * 3 / 2
+            + consumers.sum::<usize>()
     }
 
     pub fn consumer_id(&self, name: &[u8]) -> Option<ConsumerId> {
@@ -79,9 +100,16 @@ impl Group {
         let id = self.next_consumer;
         self.next_consumer += 1;
         self.by_name.insert(name.into(), id);
+        let pending = BTreeSet::new();
         self.consumers
-            .insert(id, Consumer { name: name.into(), seen_at_ms: now_ms, pending: BTreeSet::new() });
+            .insert(id, Consumer { name: name.into(), seen_at_ms: now_ms, active_at_ms: -1, pending });
         (id, true)
+    }
+
+    pub(crate) fn set_active_time(&mut self, id: ConsumerId, active_at_ms: i64) {
+        if let Some(consumer) = self.consumers.get_mut(&id) {
+            consumer.active_at_ms = active_at_ms;
+        }
     }
 
     /// Removes a consumer and its pending entries. Returns the number of those entries.
@@ -89,6 +117,7 @@ impl Group {
         let consumer = self.by_name.remove(name).and_then(|id| self.consumers.remove(&id))?;
         for id in &consumer.pending {
             self.pending.remove(id);
+            self.claim_order.remove(*id);
         }
         Some(consumer.pending.len())
     }
@@ -97,8 +126,36 @@ impl Group {
         &self.pending
     }
 
-    /// Assigns a pending entry to `pending.consumer`, removing it from its previous owner.
+    pub(crate) fn released_count(&self) -> usize {
+        self.claim_order.released_count()
+    }
+
+    /// The pending entries without a consumer, in the order of their release.
+    pub(crate) fn released(&self) -> impl Iterator<Item = (StreamId, Pending)> + '_ {
+        self.claim_order.released().filter_map(|id| Some((id, *self.pending.get(&id)?)))
+    }
+
+    /// Makes [`Self::in_claim_order`] complete. Only the first call visits the pending entries.
+    pub(crate) fn index_deliveries(&mut self) {
+        if !self.claim_order.has_delivery_index() {
+            let owned = self.pending.iter().filter(|(_, pending)| !pending.is_released());
+            self.claim_order.index_deliveries(owned.map(|(&id, pending)| (id, pending.delivered_at_ms)));
+        }
+    }
+
+    /// The released entries, then the others from the oldest delivery on. Needs [`Self::index_deliveries`].
+    pub(crate) fn in_claim_order(&self) -> impl Iterator<Item = (StreamId, Pending)> + '_ {
+        let ids = self.claim_order.released().chain(self.claim_order.delivered());
+        ids.filter_map(|id| Some((id, *self.pending.get(&id)?)))
+    }
+
+    /// Assigns a pending entry to `pending.consumer` or releases it, removing it from its previous owner.
     pub fn assign(&mut self, id: StreamId, pending: Pending) {
+        if pending.is_released() {
+            self.claim_order.release(id);
+        } else {
+            self.claim_order.deliver(id, pending.delivered_at_ms);
+        }
         if let Some(old) = self.pending.insert(id, pending)
             && old.consumer != pending.consumer
             && let Some(consumer) = self.consumers.get_mut(&old.consumer)
@@ -113,6 +170,7 @@ impl Group {
     /// Removes a pending entry and returns whether it was pending.
     pub fn acknowledge(&mut self, id: StreamId) -> bool {
         let Some(pending) = self.pending.remove(&id) else { return false };
+        self.claim_order.remove(id);
         if let Some(consumer) = self.consumers.get_mut(&pending.consumer) {
             consumer.pending.remove(&id);
         }
@@ -130,6 +188,7 @@ impl fmt::Debug for Group {
             .field("last_id", &self.last_id)
             .field("entries_read", &self.entries_read)
             .field("pending", &pending.collect::<Vec<_>>())
+            .field("released", &self.claim_order.released().collect::<Vec<_>>())
             .field(
                 "consumers",
                 &self
