@@ -118,7 +118,8 @@ fn client(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &
 /// The Redis error for an unknown subcommand.
 pub fn unknown_subcommand(command: &str, argv: &[&[u8]]) -> SessionError {
     let name = String::from_utf8_lossy(&argv[1][..argv[1].len().min(128)]);
-    SessionError::Text(format!("ERR unknown subcommand '{name}'. Try {} HELP.", command.to_uppercase()))
+    let unknown = || format!("ERR unknown subcommand '{name}'. Try {} HELP.", command.to_uppercase());
+    SessionError::Text(super::unsupported::subcommand_error(command, &name).unwrap_or_else(unknown))
 }
 
 /// The Redis error for a known subcommand with the wrong number of arguments.

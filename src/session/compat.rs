@@ -63,7 +63,7 @@ pub(super) mod in_client {
 
 /// Variants of the ACL checks that take the key positions as a vector or a slice.
 mod methods {
-    use crate::session::acl::{Denied, User};
+    use crate::session::acl::{DbContext, Denied, User};
     use crate::session::{Hub, Session};
     use crate::stdx::time::Now;
 
@@ -93,7 +93,7 @@ mod methods {
     impl User {
         #[doc(hidden)]
         pub fn allows_with_all_keys(&self, index: Option<usize>, argv: &[&[u8]], keys: &[usize]) -> bool {
-            self.allows_key_patterns(index, argv, keys.iter().copied())
+            self.allows_key_patterns(index, argv, keys.iter().copied(), DbContext::FIRST)
         }
     }
 }

@@ -19,6 +19,7 @@ pub mod pubsub;
 pub mod subscribe;
 pub mod tracking;
 pub mod turn;
+pub(crate) mod unsupported;
 
 use crate::resp::command::Row;
 use crate::resp::spec::{ALLOW_BUSY, CommandSpec, MAY_REPLICATE, NO_SCRIPT};
@@ -112,6 +113,8 @@ pub struct Session {
     pub multi: Option<usize>,
     /// Memory used by the queued requests.
     pub multi_bytes: usize,
+    /// The database of the last SELECT queued since MULTI. ACL rules are checked against it.
+    pub(crate) queued_db: Option<usize>,
     /// Keys being WATCHed.
     pub watching: usize,
     pub blocked: bool,
@@ -175,6 +178,7 @@ impl Session {
             maintenance: false,
             multi: None,
             multi_bytes: 0,
+            queued_db: None,
             watching: 0,
             blocked: false,
             no_evict: false,

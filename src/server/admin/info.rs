@@ -216,6 +216,7 @@ fn stats(server: &Server, now: Now, out: &mut InfoWriter) {
         let short = if reason == "command" { "cmd" } else { reason };
         out.field(&format!("acl_access_denied_{short}"), count);
     }
+    out.field("acl_access_denied_db", server.hub.auth.acl.log.denied_databases);
 }
 
 fn replication(server: &Server, now: Now, out: &mut InfoWriter) {

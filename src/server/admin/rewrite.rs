@@ -13,6 +13,7 @@ use std::borrow::Cow;
 /// Returns the ACL text that `config` produces, with and without its `user` lines.
 fn acl_texts(config: &ServerConfig) -> Result<(String, String), String> {
     let mut acl = Acl::beginning_with_channels(config.stock.channels_open);
+    acl.has_latest_forms = config.compatibility.has_latest_forms();
     let password = config.requirepass.as_ref().map(|secret| secret.expose().as_bytes());
     if password.is_some() {
         acl.set_default_password(password);
@@ -41,6 +42,7 @@ impl Server {
         // Use the effective password, wherever it was set.
         let mut from_file = ServerConfig::said_by(text, read);
         from_file.requirepass.clone_from(&config.requirepass);
+        from_file.compatibility = config.compatibility;
         let acl = &self.hub.auth.acl;
         let effective_acl = acl.text();
         let users: Option<Vec<String>> = match acl_texts(&from_file) {

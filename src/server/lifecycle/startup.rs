@@ -42,6 +42,7 @@ impl Server {
         hub.tracking.keys_max = config.tracking_keys_max;
         hub.auth.acl.log.entries_max = config.stock.acl_log_max;
         hub.auth.acl.channels_open = config.stock.channels_open;
+        hub.auth.acl.has_latest_forms = config.compatibility.has_latest_forms();
         let mut server = Server {
             hub,
             keyspace: match config.cluster.enabled {

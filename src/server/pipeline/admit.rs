@@ -14,7 +14,7 @@ use crate::server::shared::table::{CommandId, LookupError};
 use crate::server::supervised::commands::is_map_command;
 use crate::session::acl::Denied;
 use crate::session::client::unknown_subcommand;
-use crate::session::{Session, subscribe};
+use crate::session::{Hub, Session, subscribe, unsupported};
 use crate::stdx::time::Now;
 
 /// Maximum argument bytes quoted in an unknown-command error.
@@ -178,7 +178,7 @@ impl Server {
         let denied = self.hub.check(session, now, candidate.argv, keys);
         session.in_exec = false;
         if let Some(denied) = denied {
-            return Err(permission_error(denied, candidate));
+            return Err(permission_error(&self.hub, session, denied, candidate));
         }
         // A queued command is checked for key patterns when EXEC runs it.
         if candidate.has(KEY_PATTERNS) && session.multi.is_none() {
@@ -289,6 +289,9 @@ impl Server {
 
 pub(crate) fn unknown(argv: &[&[u8]]) -> CommandError {
     let name = String::from_utf8_lossy(&argv[0][..argv[0].len().min(ECHO_BYTES_MAX)]);
+    if let Some(error) = unsupported::command_error(&name) {
+        return CommandError::Text(error);
+    }
     let mut args = String::new();
     for arg in &argv[1..] {
         if args.len() >= ECHO_BYTES_MAX {
@@ -333,15 +336,21 @@ fn check_does_not_block(candidate: &Candidate<'_>) -> Verdict {
 
 /// The Redis error for a denied request. `None` means that the user no longer exists.
 #[cold]
-fn permission_error(denied: Option<Denied>, candidate: &Candidate<'_>) -> CommandError {
+fn permission_error(
+    hub: &Hub,
+    session: &Session,
+    denied: Option<Denied>,
+    candidate: &Candidate<'_>,
+) -> CommandError {
     match candidate.origin {
-        Origin::Client => CommandError::Text(Denied::client_error(denied, candidate.argv)),
+        Origin::Client => CommandError::Text(hub.permission_error(session, denied, candidate.argv)),
         Origin::Exec => {
             let reason = match denied {
                 None => "the user of this connection does not exist any more",
                 Some(Denied::Command) => "no permission to execute the command or subcommand",
                 Some(Denied::Key(_)) => "no permission to touch the specified keys",
                 Some(Denied::Channel(_)) => "no permission to access one of the channels used as arguments",
+                Some(Denied::Database(_)) => "no permission",
             };
             CommandError::Text(format!(
                 "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC \
@@ -349,8 +358,14 @@ fn permission_error(denied: Option<Denied>, candidate: &Candidate<'_>) -> Comman
             ))
         }
         Origin::Script(_) => {
+            let latest_error = |denied: Denied| {
+                let explanation = denied.explanation(&session.user, candidate.argv, false);
+                CommandError::Text(format!("ERR ACL failure in script: {explanation}"))
+            };
             let reason = match denied {
                 None => "does not exist any more",
+                Some(denied @ Denied::Database(_)) => return latest_error(denied),
+                Some(denied) if hub.auth.acl.has_latest_forms => return latest_error(denied),
                 Some(Denied::Command) => "can't run this command or subcommand",
                 Some(Denied::Key(_)) => {
                     "can't access at least one of the keys mentioned in the command arguments"

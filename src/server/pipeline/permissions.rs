@@ -37,10 +37,12 @@ impl Server {
         }
         let refusal = |(id, argv): (SessionId, &[Box<[u8]>])| {
             let argv: Vec<&[u8]> = argv.iter().map(|word| &**word).collect();
-            let user = self.hub.auth.acl.user(&self.hub.session(id)?.user)?;
+            let session = self.hub.session(id)?;
+            let user = self.hub.auth.acl.user(&session.user)?;
             let keys = self.table.command(argv[0])?.key_positions(&argv);
-            let denied = user.check(catalogue::of_request(&argv), &argv, keys)?;
-            Some((id, denied.refusal(&argv)))
+            let denied =
+                user.check(catalogue::of_request(&argv), &argv, keys, self.hub.db_context(session))?;
+            Some((id, self.hub.permission_error(session, Some(denied), &argv)))
         };
         let refusals: Vec<(SessionId, String)> = self.blocking.asked().filter_map(refusal).collect();
         for (id, refusal) in refusals {

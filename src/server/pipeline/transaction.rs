@@ -174,6 +174,9 @@ impl Server {
         transaction.queue.push(Queued { command, argv: argv.iter().map(|&arg| arg.into()).collect() });
         session.multi = Some(transaction.queue.len());
         session.multi_bytes = transaction.bytes;
+        if spec.name == "select" {
+            session.queued_db = self.hub.db_context(session).parse(argv[1]).or(session.queued_db);
+        }
         out.simple("QUEUED");
     }
 
@@ -203,6 +206,7 @@ fn multi(server: &mut Server, session: &mut Session, _: Now, _: &[&[u8]], out: &
         return Err("ERR MULTI calls can not be nested".into());
     }
     session.multi = Some(0);
+    session.queued_db = None;
     server.transactions.by_session.entry(session.id).or_default();
     out.ok();
     Ok(())

@@ -136,12 +136,9 @@ impl Server {
         };
         let keys = self.table.entry(id).command.key_positions(&argv);
         let index = crate::session::acl::catalogue::of_request(&argv);
-        let allowed = self
-            .hub
-            .auth
-            .acl
-            .user(&run.speaker.user)
-            .is_some_and(|user| user.is_unlimited() || user.check(index, &argv, keys).is_none());
+        let allowed = self.hub.auth.acl.user(&run.speaker.user).is_some_and(|user| {
+            user.is_unlimited() || user.check(index, &argv, keys, self.hub.db_context(&run.speaker)).is_none()
+        });
         if allowed { ScriptResponse::Yes } else { ScriptResponse::No }
     }
 

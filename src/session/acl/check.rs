@@ -1,18 +1,34 @@
 //! The ACL check that runs before every command, with a fast path for unrestricted users.
 
-use super::catalogue;
 use super::log::{Entry, Reason};
 use super::selector::{Denied, names_keys_by_pattern};
+use super::{DbContext, catalogue};
 use crate::session::{Close, Hub, Session, SessionId};
 use crate::stdx::time::{Now, Wall};
 
 impl Denied {
-    /// The error for a result of [`Hub::check`]. `None` means that the user was deleted, and its connections are
-    /// being closed.
-    pub(crate) fn client_error(denied: Option<Denied>, argv: &[&[u8]]) -> String {
-        match denied {
-            Some(denied) => denied.refusal(argv),
-            None => "NOPERM the user of this connection does not exist any more".to_owned(),
+    /// The explanation that Redis 7.2 and later give. Only ACL DRYRUN names the key, channel or database.
+    pub(crate) fn explanation(self, user: &str, argv: &[&[u8]], names_object: bool) -> String {
+        let object = String::from_utf8_lossy(&self.object(argv)).into_owned();
+        let action = match (self, names_object) {
+            (Denied::Command, _) => format!("run the '{object}' command"),
+            (Denied::Key(_), true) => format!("access the '{object}' key"),
+            (Denied::Channel(_), true) => format!("access the '{object}' channel"),
+            (Denied::Database(_), true) => format!("access database {object}"),
+            (Denied::Key(_), false) => return "No permissions to access a key".to_owned(),
+            (Denied::Channel(_), false) => return "No permissions to access a channel".to_owned(),
+            (Denied::Database(_), false) => return "No permissions to access database".to_owned(),
+        };
+        format!("User {user} has no permissions to {action}")
+    }
+
+    /// The `object` field of ACL LOG.
+    fn object(self, argv: &[&[u8]]) -> Vec<u8> {
+        match self {
+            Denied::Command | Denied::Database(0) => name_of(argv).into_bytes(),
+            Denied::Key(at) | Denied::Channel(at) | Denied::Database(at) => {
+                argv.get(at).map_or_else(Vec::new, |word| word.to_vec())
+            }
         }
     }
 
@@ -29,11 +45,35 @@ impl Denied {
                 "NOPERM this user has no permissions to access one of the channels used as arguments"
                     .to_owned()
             }
+            Denied::Database(_) => format!("NOPERM {}", self.explanation("", argv, false)),
         }
     }
 }
 
 impl Hub {
+    /// The error for a result of [`Hub::check`]. `None` means that the user was deleted, and its connections are
+    /// being closed.
+    pub(crate) fn permission_error(
+        &self,
+        session: &Session,
+        denied: Option<Denied>,
+        argv: &[&[u8]],
+    ) -> String {
+        match denied {
+            Some(denied) if self.auth.acl.has_latest_forms => {
+                format!("NOPERM {}", denied.explanation(&session.user, argv, false))
+            }
+            Some(denied) => denied.refusal(argv),
+            None => "NOPERM the user of this connection does not exist any more".to_owned(),
+        }
+    }
+
+    /// The database in which the session's next command will run.
+    pub(crate) fn db_context(&self, session: &Session) -> DbContext {
+        let selected = session.multi.and(session.queued_db).unwrap_or(session.db);
+        DbContext { selected, count: self.settings.databases }
+    }
+
     /// Returns the Redis error if the session's user may not run this command, and records it in ACL LOG.
     /// `keys` gives the key positions in `argv` and is called only for restricted users.
     pub fn refuses(
@@ -43,7 +83,8 @@ impl Hub {
         argv: &[&[u8]],
         keys: impl FnOnce() -> Vec<usize>,
     ) -> Option<String> {
-        self.check(session, now, argv, || keys().into_iter()).map(|denied| Denied::client_error(denied, argv))
+        let denied = self.check(session, now, argv, || keys().into_iter())?;
+        Some(self.permission_error(session, denied, argv))
     }
 
     /// Like `refuses`, but returns the denied part of the request. `Some(None)` means the user no longer
@@ -64,12 +105,8 @@ impl Hub {
             session.unlimited_at = version;
             return None;
         }
-        let denied = user.check(catalogue::of_request(argv), argv, keys())?;
-        let object = match denied {
-            Denied::Command => name_of(argv).into_bytes(),
-            Denied::Key(at) | Denied::Channel(at) => argv.get(at).map_or_else(Vec::new, |word| word.to_vec()),
-        };
-        self.note_denial(session, now, Reason::Denied(denied), object);
+        let denied = user.check(catalogue::of_request(argv), argv, keys(), self.db_context(session))?;
+        self.note_denial(session, now, Reason::Denied(denied), denied.object(argv));
         Some(Some(denied))
     }
 
@@ -86,7 +123,8 @@ impl Hub {
         }
         let option = names_keys_by_pattern(argv)?;
         let user = self.auth.acl.user(&session.user)?;
-        let is_allowed = user.allows_key_patterns(catalogue::of_request(argv), argv, keys());
+        let is_allowed =
+            user.allows_key_patterns(catalogue::of_request(argv), argv, keys(), self.db_context(session));
         (!is_allowed)
             .then(|| format!("ERR {option} option of SORT denied due to insufficient ACL permissions."))
     }
@@ -119,7 +157,8 @@ impl Hub {
         client: String,
     ) {
         object.truncate(1024);
-        let entry = Entry { count: 1, reason: reason.name(), context, object, user, at, client };
+        let entry =
+            Entry { count: 1, reason: reason.name(), context, object, user, at, client, id: 0, created: at };
         self.auth.acl.log.note(entry);
     }
 

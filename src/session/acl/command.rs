@@ -39,7 +39,8 @@ fn acl(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &mut
         }
         b"list" => {
             arity(count == 2)?;
-            let lines: Vec<String> = hub.auth.acl.users().map(super::User::text).collect();
+            let acl = &hub.auth.acl;
+            let lines: Vec<String> = acl.users().map(|user| user.text_in(acl.has_latest_forms)).collect();
             out.array(lines.len());
             lines.iter().for_each(|line| out.bulk(line.as_bytes()));
         }
@@ -79,7 +80,7 @@ fn acl(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &mut
         }
         b"dryrun" => {
             arity(count >= 4)?;
-            dry_run(hub, &argv[2..], out)?;
+            dry_run(hub, session, &argv[2..], out)?;
         }
         b"log" => {
             arity(count == 2 || count == 3)?;
@@ -129,25 +130,27 @@ fn cat(hub: &Hub, name: Option<&[u8]>, out: &mut Writer<'_>) -> Done {
 
 fn get_user(hub: &Hub, name: &[u8], out: &mut Writer<'_>) {
     let Some(user) = hub.auth.acl.user(&text(name)) else { return out.null() };
-    out.map(6);
+    let has_latest_forms = hub.auth.acl.has_latest_forms;
+    let shows_databases = user.shows_databases(has_latest_forms);
+    out.map(6 + usize::from(shows_databases));
     out.bulk(b"flags");
-    let flags = user.flags();
+    let flags = user.flags_in(has_latest_forms);
     out.set(flags.len());
     flags.iter().for_each(|flag| out.bulk(flag.as_bytes()));
     out.bulk(b"passwords");
     let hashes: Vec<String> = user.hashes().collect();
     out.array(hashes.len());
     hashes.iter().for_each(|hash| out.bulk(hash.as_bytes()));
-    describe(user.root(), out);
+    describe(user.root(), shows_databases, out);
     out.bulk(b"selectors");
     out.array(user.selectors().len());
     for selector in user.selectors() {
-        out.map(3);
-        describe(selector, out);
+        out.map(3 + usize::from(shows_databases));
+        describe(selector, shows_databases, out);
     }
 }
 
-fn describe(selector: &Selector, out: &mut Writer<'_>) {
+fn describe(selector: &Selector, shows_databases: bool, out: &mut Writer<'_>) {
     for (name, value) in [
         ("commands", selector.commands_text()),
         ("keys", selector.keys_text()),
@@ -155,6 +158,10 @@ fn describe(selector: &Selector, out: &mut Writer<'_>) {
     ] {
         out.bulk(name.as_bytes());
         out.bulk(value.as_bytes());
+    }
+    if shows_databases {
+        out.bulk(b"databases");
+        out.bulk(selector.databases_text().trim_start_matches("resetdbs").as_bytes());
     }
 }
 
@@ -178,7 +185,7 @@ fn genpass(hub: &Hub, bits: Option<&[u8]>, out: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-fn dry_run(hub: &Hub, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+fn dry_run(hub: &Hub, session: &Session, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let user = hub.auth.acl.user(&text(argv[0]));
     let user = user.ok_or_else(|| error(format!("User '{}' not found", text(argv[0]))))?;
     let argv = &argv[1..];
@@ -200,11 +207,13 @@ fn dry_run(hub: &Hub, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
         Some(keys) => keys(argv).map_err(SessionError::Text)?,
         None => Vec::new(),
     };
-    match user.denies(Some(index), argv, &keys) {
+    match user.check(Some(index), argv, keys.iter().copied(), hub.db_context(session)) {
         None => out.ok(),
         Some(denied) => {
             let shown = |at: usize| argv.get(at).map(|arg| text(arg)).unwrap_or_default();
             let message = match denied {
+                _ if hub.auth.acl.has_latest_forms => denied.explanation(&user.name, argv, true),
+                Denied::Database(_) => denied.explanation(&user.name, argv, true),
                 Denied::Command => format!(
                     "This user has no permissions to run the '{}' command",
                     catalogue::entries()[index].name
@@ -221,6 +230,7 @@ fn dry_run(hub: &Hub, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
 }
 
 fn log(hub: &mut Hub, arg: Option<&[u8]>, now: Now, out: &mut Writer<'_>) -> Done {
+    let has_latest_forms = hub.auth.acl.has_latest_forms;
     let log = &mut hub.auth.acl.log;
     let count = match arg {
         None => 10,
@@ -237,7 +247,7 @@ fn log(hub: &mut Hub, arg: Option<&[u8]>, now: Now, out: &mut Writer<'_>) -> Don
     let shown = log.entries.len().min(count);
     out.array(shown);
     for entry in log.entries.iter().take(shown) {
-        out.map(7);
+        out.map(if has_latest_forms { 10 } else { 7 });
         out.bulk(b"count");
         out.integer(entry.count as i64);
         let age_ms = now.wall.as_millis().saturating_sub(entry.at.as_millis());
@@ -254,6 +264,16 @@ fn log(hub: &mut Hub, arg: Option<&[u8]>, now: Now, out: &mut Writer<'_>) -> Don
         out.double(age_ms as f64 / 1000.0);
         out.bulk(b"client-info");
         out.bulk(entry.client.as_bytes());
+        if has_latest_forms {
+            for (name, value) in [
+                ("entry-id", entry.id),
+                ("timestamp-created", entry.created.as_millis()),
+                ("timestamp-last-updated", entry.at.as_millis()),
+            ] {
+                out.bulk(name.as_bytes());
+                out.integer(value as i64);
+            }
+        }
     }
     Ok(())
 }

@@ -7,6 +7,8 @@ use std::collections::VecDeque;
 /// Identical denials within this interval share one entry.
 const GROUPING_WINDOW: Duration = Duration::from_secs(60);
 
+const DATABASE_REASON: &str = "database";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     Auth,
@@ -20,6 +22,7 @@ impl Reason {
             Reason::Denied(Denied::Command) => "command",
             Reason::Denied(Denied::Key(_)) => "key",
             Reason::Denied(Denied::Channel(_)) => "channel",
+            Reason::Denied(Denied::Database(_)) => DATABASE_REASON,
         }
     }
 }
@@ -33,6 +36,9 @@ pub struct Entry {
     pub user: String,
     pub at: Wall,
     pub client: String,
+    /// Assigned by the log.
+    pub(super) id: u64,
+    pub(super) created: Wall,
 }
 
 #[derive(Debug)]
@@ -41,6 +47,9 @@ pub struct Log {
     pub entries_max: usize,
     /// Total denials by reason (auth, command, key, channel), including those no longer in the log.
     pub denied: [(&'static str, u64); 4],
+    /// Total denials by database rules.
+    pub(crate) denied_databases: u64,
+    next_id: u64,
 }
 
 impl Default for Log {
@@ -49,6 +58,8 @@ impl Default for Log {
             entries: VecDeque::new(),
             entries_max: 128,
             denied: ["auth", "command", "key", "channel"].map(|reason| (reason, 0)),
+            denied_databases: 0,
+            next_id: 0,
         }
     }
 }
@@ -59,6 +70,7 @@ impl Log {
             .iter_mut()
             .filter(|(reason, _)| *reason == entry.reason)
             .for_each(|(_, count)| *count += 1);
+        self.denied_databases += u64::from(entry.reason == DATABASE_REASON);
         let same = |known: &Entry| {
             known.reason == entry.reason
                 && known.context == entry.context
@@ -76,7 +88,8 @@ impl Log {
             self.entries.push_front(known);
             return;
         }
-        self.entries.push_front(entry);
+        self.entries.push_front(Entry { id: self.next_id, ..entry });
+        self.next_id += 1;
         self.entries.truncate(self.entries_max);
     }
 }

@@ -8,11 +8,13 @@
 pub mod catalogue;
 mod check;
 pub mod command;
+mod databases;
 pub mod log;
 pub mod selector;
 pub mod user;
 
 use crate::config::limits::USERS_MAX;
+pub(crate) use databases::DbContext;
 pub use log::Log;
 pub use selector::{Denied, Selector};
 use std::collections::BTreeMap;
@@ -44,6 +46,8 @@ pub enum RuleError {
         "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters"
     )]
     BadHash,
+    #[error("The provided database ID is out of range")]
+    DatabaseRange,
 }
 
 /// An ACL file operation for the daemon to perform while the session waits.
@@ -61,6 +65,8 @@ pub struct Acl {
     pub has_file: bool,
     /// New users may use every channel (`acl-pubsub-default`).
     pub channels_open: bool,
+    /// Rules, errors and the log have the forms of current servers (`redis-compatibility latest`).
+    pub(crate) has_latest_forms: bool,
     /// The file operation requested by the current command.
     pub order: Option<Order>,
     /// Incremented on every change to any user.
@@ -75,6 +81,7 @@ impl Default for Acl {
             log: Log::default(),
             has_file: false,
             channels_open: false,
+            has_latest_forms: false,
             order: None,
             version: 1,
         }
@@ -193,7 +200,7 @@ impl Acl {
 
     /// The ACL file contents, as written by ACL SAVE.
     pub fn text(&self) -> String {
-        self.users.values().map(|user| user.text() + "\n").collect()
+        self.users.values().map(|user| user.text_in(self.has_latest_forms) + "\n").collect()
     }
 }
 

@@ -1,9 +1,11 @@
-//! An ACL selector: a set of allowed commands, keys and channels. A user has a root selector and may have
+//! An ACL selector: a set of allowed commands, keys, channels and databases. A user has a root selector and may have
 //! more. A request must be fully allowed by a single selector.
 
 use super::RuleError;
 use super::catalogue::{self, Access, R, W};
+use super::databases::{Databases, DbContext};
 use crate::resp::command::acl::Channels;
+use crate::session::unsupported;
 use crate::stdx::glob;
 use std::collections::BTreeMap;
 
@@ -22,9 +24,11 @@ pub struct Selector {
     all_keys: bool,
     channels: Vec<Vec<u8>>,
     all_channels: bool,
+    databases: Databases,
     /// The base is `+@all` rather than `-@all`.
     all_commands: bool,
-    /// Rules applied on top of the base, such as `+get` or `-@dangerous`. Rules without effect are omitted.
+    /// Rules applied on top of the base, such as `+get` or `-@dangerous`. Rules without effect are omitted,
+    /// except those for unsupported commands.
     rules: Vec<String>,
     /// Bitmap of allowed commands, computed from the two fields above.
     allowed: [u64; WORDS],
@@ -38,6 +42,8 @@ pub enum Denied {
     Command,
     Key(usize),
     Channel(usize),
+    /// The index of the argument that names the database, or 0 if no argument does.
+    Database(usize),
 }
 
 impl Selector {
@@ -54,7 +60,15 @@ impl Selector {
     }
 
     pub fn is_unlimited(&self) -> bool {
-        self.all_keys && self.all_channels && self.all_commands && self.rules.is_empty()
+        self.all_keys
+            && self.all_channels
+            && self.all_commands
+            && self.allowed == [u64::MAX; WORDS]
+            && self.allows_all_databases()
+    }
+
+    pub(super) fn allows_all_databases(&self) -> bool {
+        self.databases == Databases::All
     }
 
     fn set_all_commands(&mut self, all: bool) {
@@ -64,7 +78,7 @@ impl Selector {
         self.allowed = [if all { u64::MAX } else { 0 }; WORDS];
     }
 
-    /// Applies one rule that concerns commands, keys or channels.
+    /// Applies one rule that concerns commands, keys, channels or databases.
     pub fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         let is = |name: &str| rule.eq_ignore_ascii_case(name.as_bytes());
         if is("allkeys") || rule == b"~*" {
@@ -83,6 +97,8 @@ impl Selector {
             self.set_all_commands(true);
         } else if is("nocommands") || is("-@all") {
             self.set_all_commands(false);
+        } else if let Some(databases) = Databases::parse(rule)? {
+            self.databases = databases;
         } else {
             match rule {
                 [b'~', pattern @ ..] => self.add_key(pattern, R | W)?,
@@ -141,6 +157,13 @@ impl Selector {
         let text = std::str::from_utf8(rule).map_err(|_| RuleError::Unknown)?;
         let adds = text.starts_with('+');
         let name = text[1..].to_ascii_lowercase();
+        if unsupported::is_rule_name(&name) {
+            // The rule has no effect here. It is kept, so that a saved file still restricts the user on the
+            // server that the file came from.
+            self.rules.retain(|known| known[1..] != name);
+            self.rules.push(format!("{}{name}", &text[..1]));
+            return Ok(());
+        }
         if let Some(category) = name.strip_prefix('@') {
             catalogue::category(category).ok_or(RuleError::Unknown)?;
             self.add_command_rule(adds, &name);
@@ -181,7 +204,9 @@ impl Selector {
         let (before, arguments) = self.evaluate_rules();
         self.rules.push(format!("{}{name}", if adds { '+' } else { '-' }));
         let after = self.evaluate_rules();
-        if after == (before, arguments.clone()) {
+        // A category rule without effect here may still override a rule for an unsupported command.
+        let has_unsupported = || self.rules.iter().any(|rule| unsupported::is_rule_name(&rule[1..]));
+        if after == (before, arguments.clone()) && !has_unsupported() {
             self.rules.pop();
         }
         (self.allowed, self.first_arguments) = after;
@@ -207,6 +232,7 @@ impl Selector {
                 catalogue::subcommands(index).for_each(set);
                 arguments.remove(&index);
             } else if let Some((command, argument)) = name.split_once('|')
+                && !unsupported::is_rule_name(name)
                 && let Some(index) = catalogue::find(command)
             {
                 arguments.entry(index).or_default().push(argument.as_bytes().to_vec());
@@ -242,9 +268,9 @@ impl Selector {
         self.all_channels || self.channels.iter().any(fits)
     }
 
-    /// The first part of the request that this selector denies.
+    /// The first part of the request that this selector denies in database 0.
     pub fn denies(&self, index: Option<usize>, argv: &[&[u8]], keys: &[usize]) -> Option<Denied> {
-        self.check(index, argv, keys.iter().copied())
+        self.check(index, argv, keys.iter().copied(), DbContext::FIRST)
     }
 
     /// [`Selector::denies`] for key positions that are not in a slice.
@@ -253,7 +279,11 @@ impl Selector {
         index: Option<usize>,
         argv: &[&[u8]],
         keys: impl Iterator<Item = usize>,
+        context: DbContext,
     ) -> Option<Denied> {
+        if let Some(denied) = self.databases.check(index, argv, context) {
+            return Some(denied);
+        }
         if !self.allows_command(index, argv) {
             return Some(Denied::Command);
         }
@@ -305,13 +335,23 @@ impl Selector {
         self.channels.iter().map(one).collect::<Vec<_>>().join(" ")
     }
 
+    pub(super) fn databases_text(&self) -> String {
+        self.databases.text()
+    }
+
     /// The selector in the format of ACL LIST and ACL files.
     pub fn text(&self) -> String {
+        self.text_with(!self.allows_all_databases())
+    }
+
+    pub(super) fn text_with(&self, shows_databases: bool) -> String {
         let mut parts = vec![self.keys_text()];
         if !self.all_channels {
             parts.push("resetchannels".to_owned());
         }
-        parts.extend([self.channels_text(), self.commands_text()]);
+        parts.push(self.channels_text());
+        parts.extend(shows_databases.then(|| self.databases_text()));
+        parts.push(self.commands_text());
         parts.retain(|part| !part.is_empty());
         parts.join(" ")
     }

@@ -1,7 +1,7 @@
 //! An ACL user: its enabled flag, passwords and selectors. Passwords are stored only as SHA-256 hashes.
 
-use super::RuleError;
 use super::selector::{Denied, Selector};
+use super::{DbContext, RuleError};
 use sha2::{Digest, Sha256};
 use subtle::{Choice, ConstantTimeEq};
 
@@ -126,9 +126,9 @@ impl User {
         Ok(())
     }
 
-    /// `None` if any selector allows the request. Otherwise the denial of the selector that came closest.
+    /// `None` if any selector allows the request in database 0. Otherwise the denial of the selector that came closest.
     pub fn denies(&self, index: Option<usize>, argv: &[&[u8]], keys: &[usize]) -> Option<Denied> {
-        self.check(index, argv, keys.iter().copied())
+        self.check(index, argv, keys.iter().copied(), DbContext::FIRST)
     }
 
     /// [`User::denies`] for key positions that are not in a slice.
@@ -137,10 +137,14 @@ impl User {
         index: Option<usize>,
         argv: &[&[u8]],
         keys: impl Iterator<Item = usize> + Clone,
+        context: DbContext,
     ) -> Option<Denied> {
-        let mut nearest = self.root.check(index, argv, keys.clone())?;
+        // The database is checked first, so that denial is the furthest from success.
+        let progress = |denied: &Denied| (!matches!(denied, Denied::Database(_)), *denied);
+        let mut nearest = self.root.check(index, argv, keys.clone(), context)?;
         for selector in &self.selectors {
-            nearest = nearest.max(selector.check(index, argv, keys.clone())?);
+            nearest =
+                std::cmp::max_by_key(nearest, selector.check(index, argv, keys.clone(), context)?, progress);
         }
         Some(nearest)
     }
@@ -151,9 +155,10 @@ impl User {
         index: Option<usize>,
         argv: &[&[u8]],
         keys: impl Iterator<Item = usize> + Clone,
+        context: DbContext,
     ) -> bool {
         std::iter::once(&self.root).chain(&self.selectors).any(|selector| {
-            selector.may_read_all_keys() && selector.check(index, argv, keys.clone()).is_none()
+            selector.may_read_all_keys() && selector.check(index, argv, keys.clone(), context).is_none()
         })
     }
 
@@ -171,10 +176,21 @@ impl User {
         &self.selectors
     }
 
+    /// Database rules are omitted where possible, because only Valkey 9.1 and later can load them.
+    pub(super) fn shows_databases(&self, has_latest_forms: bool) -> bool {
+        has_latest_forms
+            || !std::iter::once(&self.root).chain(&self.selectors).all(Selector::allows_all_databases)
+    }
+
     pub fn flags(&self) -> Vec<&'static str> {
+        self.flags_in(false)
+    }
+
+    pub(super) fn flags_in(&self, has_latest_forms: bool) -> Vec<&'static str> {
+        let sanitize = self.sanitize.or(has_latest_forms.then_some(true));
         let mut flags = vec![if self.enabled { "on" } else { "off" }];
         flags.extend(self.no_password.then_some("nopass"));
-        flags.extend(self.sanitize.map(|on| if on { "sanitize-payload" } else { "skip-sanitize-payload" }));
+        flags.extend(sanitize.map(|on| if on { "sanitize-payload" } else { "skip-sanitize-payload" }));
         flags
     }
 
@@ -185,13 +201,18 @@ impl User {
 
     /// The user in the format of ACL LIST and ACL files.
     pub fn text(&self) -> String {
-        let mut text = format!("user {} {}", self.name, self.flags().join(" "));
+        self.text_in(false)
+    }
+
+    pub(super) fn text_in(&self, has_latest_forms: bool) -> String {
+        let shows_databases = self.shows_databases(has_latest_forms);
+        let mut text = format!("user {} {}", self.name, self.flags_in(has_latest_forms).join(" "));
         for hash in self.hashes() {
             text.push_str(&format!(" #{hash}"));
         }
-        text.push_str(&format!(" {}", self.root.text()));
+        text.push_str(&format!(" {}", self.root.text_with(shows_databases)));
         for selector in &self.selectors {
-            text.push_str(&format!(" ({})", selector.text()));
+            text.push_str(&format!(" ({})", selector.text_with(shows_databases)));
         }
         text
     }
