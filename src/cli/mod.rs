@@ -14,8 +14,10 @@ mod drill;
 mod inspect;
 mod interrupt;
 mod lock;
+mod migrate;
 mod output;
 mod small_heap;
+mod transfer;
 mod up;
 
 use crate::daemon::process::logging::{LogFormat, LogLevel};
@@ -126,6 +128,11 @@ enum Command {
     },
     /// Promote a replica of a group without losing writes, and print the outcome
     Failover(admin::failover::FailoverOptions),
+    /// Move a live group from Redis or Valkey onto Vedette's data servers, with a way back
+    ///
+    /// With --servers it checks compatibility, attaches the new servers as replicas, compares the data and switches over
+    /// without losing writes. The old servers then follow the new master until --confirm or --rollback.
+    Migrate(Box<migrate::MigrateOptions>),
     /// Create, inspect and reshape clusters: shards, slot moves and rebalancing
     Cluster {
         #[command(flatten, next_help_heading = "Connection options")]
@@ -275,6 +282,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Status { to, json, verbose } => inspect::status::run(&to, json, verbose),
         Command::Watch { to } => inspect::watch::run(&to),
         Command::Failover(options) => admin::failover::run(&options),
+        Command::Migrate(options) => migrate::run(&options),
         Command::Cluster { to, action } => cluster::run(&to, action),
         Command::Incidents { name, to, json } => inspect::incidents::list(&to, name.as_deref(), json),
         Command::Incident { id, to, json } => inspect::incidents::show(&to, &id, json),

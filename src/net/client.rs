@@ -106,6 +106,18 @@ impl Client {
         Ok(self.stream.flush().await?)
     }
 
+    /// Sends several commands in one write.
+    pub(crate) async fn send_all(
+        &mut self,
+        commands: &[Vec<Vec<u8>>],
+        deadline: Duration,
+    ) -> Result<(), ClientError> {
+        let mut bytes = Vec::new();
+        commands.iter().for_each(|args| encode::command(&mut bytes, args));
+        timeout(deadline, self.stream.write_all(&bytes)).await.map_err(|_| ClientError::Late)??;
+        Ok(self.stream.flush().await?)
+    }
+
     /// Reads the next reply. After a timeout in the middle of a reply, the next call resumes it.
     pub async fn read(&mut self, deadline: Duration) -> Result<Reply, ClientError> {
         timeout(deadline, self.next()).await.map_err(|_| ClientError::Late)?

@@ -9,7 +9,7 @@ use vedette::model::status::{GroupStatus, Status};
 use vedette::resp::Reply;
 
 use super::wire::Wire;
-use crate::support::{all_threads_stopped, eventually, free_port};
+use crate::support::{Peer, all_threads_stopped, eventually, free_port};
 
 pub const GROUP: &str = "mymaster";
 
@@ -26,6 +26,8 @@ pub enum Data {
     Stock,
     /// Stock Redis with its own redis.conf, which it may rewrite, and an AOF.
     StockWithFile,
+    /// Current Redis or Valkey, which must be installed.
+    Peer(Peer),
 }
 
 /// One process that can be killed, stopped and started again with the same arguments.
@@ -424,7 +426,11 @@ fn data_process(dir: &Path, plan: &Plan, index: usize, port: u16, master: Option
         fs::write(&file, text).unwrap();
         args = vec![file.display().to_string()];
     }
-    let program = if kind == Data::Bundled { vedette() } else { "redis-server".into() };
+    let program = match kind {
+        Data::Bundled => vedette(),
+        Data::Peer(peer) => peer.server_program().expect("the test has checked that it is installed"),
+        Data::Stock | Data::StockWithFile => "redis-server".into(),
+    };
     Process::new(name.clone(), port, program, args, dir.join(format!("{name}.log")))
 }
 

@@ -12,6 +12,7 @@ mod forgotten;
 mod languages;
 mod listening;
 mod members;
+mod migration;
 mod newest_copy;
 mod notifications_and_slow_scripts;
 mod rebuilt;

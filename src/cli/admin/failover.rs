@@ -18,6 +18,7 @@ const RETRY_GRACE: Duration = Duration::from_secs(2);
 /// With FORCE, an abort that was already in flight may be reported first, and reaching the servers takes
 /// time.
 const FORCE_GRACE: Duration = Duration::from_secs(5);
+const FOLLOW_SECONDS: u64 = 180;
 
 #[derive(clap::Args, Clone, Debug)]
 pub(in crate::cli) struct FailoverOptions {
@@ -44,7 +45,7 @@ pub(in crate::cli) struct FailoverOptions {
     #[arg(long)]
     force: bool,
     /// Stop waiting after this long (the failover itself continues)
-    #[arg(long, default_value_t = 180, value_name = "SECONDS")]
+    #[arg(long, default_value_t = FOLLOW_SECONDS, value_name = "SECONDS")]
     follow: u64,
     /// Also print the raw events while waiting
     #[arg(long, short)]
@@ -52,16 +53,40 @@ pub(in crate::cli) struct FailoverOptions {
 }
 
 pub(in crate::cli) fn run(options: &FailoverOptions) -> Result<(), Failure> {
+    print(execute(options)?)
+}
+
+/// Runs a planned switchover to `successor` and returns the line that describes its outcome.
+pub(in crate::cli) fn switch_over(
+    sentinel: &SentinelOptions,
+    name: &str,
+    successor: &Address,
+) -> Result<String, Failure> {
+    execute(&FailoverOptions {
+        name: name.to_owned(),
+        sentinel: sentinel.clone(),
+        successor: Some(successor.clone()),
+        timeout: None,
+        at: None,
+        cancel: false,
+        scheduled: false,
+        force: false,
+        follow: FOLLOW_SECONDS,
+        verbose: false,
+    })
+}
+
+fn execute(options: &FailoverOptions) -> Result<String, Failure> {
     let name = options.name.as_str();
     let mut client = Client::connect(&options.sentinel)?;
     let before = client.status()?;
     let group = find(&before, name)?;
     if options.scheduled {
-        return print(format!("{}\n", scheduled(group)));
+        return Ok(format!("{}\n", scheduled(group)));
     }
     if options.cancel {
         client.call(&["SENTINEL", "FAILOVER", name, "CANCEL"])?;
-        return print(format!("{name}: cancelled {}\n", scheduled(group)));
+        return Ok(format!("{name}: cancelled {}\n", scheduled(group)));
     }
     let old_master = group.master.address.clone();
     check_successor(options, group)?;
@@ -87,7 +112,7 @@ pub(in crate::cli) fn run(options: &FailoverOptions) -> Result<(), Failure> {
         return Err(failure);
     }
     if options.at.is_some() {
-        return print(format!("{name}: scheduled; cancel it with: vedette failover {name} --cancel\n"));
+        return Ok(format!("{name}: scheduled; cancel it with: vedette failover {name} --cancel\n"));
     }
     let timeout = Duration::from_secs(options.follow);
 
@@ -104,7 +129,7 @@ pub(in crate::cli) fn run(options: &FailoverOptions) -> Result<(), Failure> {
                 }
                 switched |= event.kind == EventKind::SwitchMaster;
                 if event.kind == EventKind::Reconfirmed {
-                    return print(outcome_line(&status, find(&status, name)?));
+                    return Ok(outcome_line(&status, find(&status, name)?));
                 }
                 if event.kind == EventKind::TryFailover {
                     aborted = None;
@@ -127,7 +152,7 @@ pub(in crate::cli) fn run(options: &FailoverOptions) -> Result<(), Failure> {
             // The status holds only the newest events, so a large group can displace `+switch-master`.
             switched |= group.master.address != old_master;
             if switched && group.failover.is_none() {
-                return print(outcome_line(&status, group));
+                return Ok(outcome_line(&status, group));
             }
         } else if let Ok(again) = Client::connect(&options.sentinel) {
             client = again;
@@ -184,7 +209,7 @@ fn scheduled(group: &GroupStatus) -> String {
     }
 }
 
-fn find<'a>(status: &'a Status, name: &str) -> Result<&'a GroupStatus, Failure> {
+pub(in crate::cli) fn find<'a>(status: &'a Status, name: &str) -> Result<&'a GroupStatus, Failure> {
     status.groups.iter().find(|group| group.name == name).ok_or_else(|| {
         let known: Vec<&str> = status.groups.iter().map(|group| group.name.as_str()).collect();
         let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };

@@ -33,7 +33,7 @@ pub(in crate::cli) struct Session {
 }
 
 /// The result of sending one command.
-pub(super) enum Sent {
+pub(in crate::cli) enum Sent {
     Accepted(Reply),
     /// Nothing was changed, and the same command may succeed later.
     Retry(Failure),
@@ -137,7 +137,7 @@ impl Session {
     }
 
     /// Sends one command once.
-    pub(super) fn send(&mut self, args: &[String]) -> Sent {
+    pub(in crate::cli) fn send(&mut self, args: &[String]) -> Sent {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let sent = match self.client() {
             Err(failure) => Sent::Retry(failure),

@@ -2,15 +2,17 @@
 //! until they lag little enough for a short pause.
 
 use super::Import;
-use super::connection::in_parallel;
 use super::shard::Replication;
 use super::source::{SourceError, SourceState};
+use crate::cli::transfer::connection::in_parallel;
 use crate::model::cluster::SlotSet;
 use std::time::{Duration, Instant};
 
 /// The most bytes that a server may lag when the pause begins.
 const LAG_MAX: u64 = 1 << 20;
 const POLL: Duration = Duration::from_millis(100);
+const QUESTION: &str = "The new servers have the data and keep replicating. After the cutover the old cluster \
+                        takes no more\nwrites, and clients need the new addresses. Type yes to cut over, or no to undo:";
 
 impl Import<'_> {
     /// Returns the old cluster's state when the cutover may begin.
@@ -35,7 +37,7 @@ impl Import<'_> {
                         time_down = Duration::ZERO;
                     }
                     let is_close = |shard: &Replication| matches!(shard, Replication::Streaming { lag, .. } if *lag <= LAG_MAX);
-                    if progress.iter().all(is_close) && self.operator.confirm_cutover()? {
+                    if progress.iter().all(is_close) && self.operator.confirm_cutover(QUESTION)? {
                         return Ok(state);
                     }
                     progress.iter().find_map(describe_outage)

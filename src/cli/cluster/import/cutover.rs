@@ -4,11 +4,11 @@
 //! permanent just before the cluster is created, and only if it cannot have expired.
 
 use super::Import;
-use super::connection::in_parallel;
 use super::sentinels::{create_command, retry_for};
 use super::shard::{NewShard, Replication};
 use super::source::{PERMANENT_PAUSE, SourceError, SourceState};
 use crate::cli::interrupt::Interrupt;
+use crate::cli::transfer::connection::in_parallel;
 use std::time::{Duration, Instant};
 
 /// Added to the first pause, because the old nodes time it by their own clocks.

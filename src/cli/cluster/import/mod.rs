@@ -5,9 +5,7 @@
 //! writes before that, so until then any failure can be undone by resuming the old cluster.
 
 mod catch_up;
-mod connection;
 mod cutover;
-mod operator;
 mod options;
 mod placement;
 mod report;
@@ -15,12 +13,12 @@ mod sentinels;
 mod shard;
 mod source;
 
+use crate::cli::transfer::connection::{Access, Connection, in_parallel};
+use crate::cli::transfer::operator::Operator;
 use crate::cli::{Failure, SentinelOptions};
 use crate::config::validate::is_group_name;
 use crate::model::Address;
-use connection::{Access, Connection, in_parallel};
 use cutover::Cutover;
-use operator::Operator;
 pub(in crate::cli) use options::ImportOptions;
 use report::Report;
 use sentinels::{Sentinels, retry_for};
@@ -93,7 +91,7 @@ impl<'a> Import<'a> {
         {
             return Err(Failure::usage("--name must be a short name of letters, digits, '.', '-' and '_'"));
         }
-        let server_access = options.server_access(runtime)?;
+        let server_access = options.server_access.load(runtime)?;
         let mut source = Source::new(&options.seed, options.source_access(runtime)?);
         let state = source.read_state().map_err(Failure::new)?;
         let shards = plan_shards(options, &server_access, &state)?;

@@ -1,14 +1,11 @@
 //! The flags of `vedette cluster import`, and the credentials that they name.
 
-use super::connection::Access;
 use crate::cli::Failure;
-use crate::cli::connection::read_password;
+use crate::cli::transfer::access::{AccessFlags, ServerAccessOptions};
+use crate::cli::transfer::connection::Access;
 use crate::config::tls::VerifyName;
-use crate::config::tls_rules::TlsRules;
-use crate::daemon::secrets::tls_files;
 use crate::model::Address;
-use crate::net::tls::{ClientPems, Connector};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::runtime::Handle;
 
@@ -70,42 +67,11 @@ pub(in crate::cli) struct ImportOptions {
     #[arg(long, value_name = "MODE", requires = "source_tls", value_parser = VerifyName::parse, help_heading = SOURCE)]
     source_tls_verify_name: Option<VerifyName>,
 
-    /// Log in to the new servers as this user; the sentinels get the same login
-    #[arg(long, value_name = "NAME", help_heading = SERVERS)]
-    server_user: Option<String>,
-    /// File with the new servers' password; without it, VEDETTE_SERVER_PASSWORD is used if set
-    #[arg(long, value_name = "FILE", help_heading = SERVERS)]
-    server_password_file: Option<PathBuf>,
-    /// Connect to the new servers with TLS
-    #[arg(long, requires = "server_cacert", help_heading = SERVERS)]
-    server_tls: bool,
-    /// CA certificate that signed the new servers' certificates (PEM)
-    #[arg(long, value_name = "FILE", requires = "server_tls", help_heading = SERVERS)]
-    server_cacert: Option<PathBuf>,
-    /// Client certificate, if the new servers require one (PEM)
-    #[arg(long, value_name = "FILE", requires_all = ["server_tls", "server_key"], help_heading = SERVERS)]
-    server_cert: Option<PathBuf>,
-    /// Private key for --server-cert (PEM)
-    #[arg(long, value_name = "FILE", requires = "server_cert", help_heading = SERVERS)]
-    server_key: Option<PathBuf>,
-    /// Whether to verify the name in the new servers' certificates: yes, optional or no [default: yes]
-    #[arg(long, value_name = "MODE", requires = "server_tls", value_parser = VerifyName::parse, help_heading = SERVERS)]
-    server_tls_verify_name: Option<VerifyName>,
+    #[command(flatten)]
+    pub(super) server_access: ServerAccessOptions,
 }
 
 const SOURCE: &str = "Access to the old cluster";
-const SERVERS: &str = "Access to the new servers";
-
-/// One group of access flags.
-struct AccessFlags<'a> {
-    prefix: &'static str,
-    user: &'a Option<String>,
-    password_file: &'a Option<PathBuf>,
-    password_variable: &'static str,
-    cacert: &'a Option<PathBuf>,
-    identity: Option<(&'a PathBuf, &'a PathBuf)>,
-    verify_name: Option<VerifyName>,
-}
 
 impl ImportOptions {
     pub(super) fn source_access(&self, runtime: &Handle) -> Result<Arc<Access>, Failure> {
@@ -119,55 +85,5 @@ impl ImportOptions {
             verify_name: self.source_tls_verify_name,
         };
         flags.load(runtime)
-    }
-
-    pub(super) fn server_access(&self, runtime: &Handle) -> Result<Arc<Access>, Failure> {
-        let flags = AccessFlags {
-            prefix: "--server-",
-            user: &self.server_user,
-            password_file: &self.server_password_file,
-            password_variable: "VEDETTE_SERVER_PASSWORD",
-            cacert: &self.server_cacert,
-            identity: self.server_cert.as_ref().zip(self.server_key.as_ref()),
-            verify_name: self.server_tls_verify_name,
-        };
-        flags.load(runtime)
-    }
-}
-
-impl AccessFlags<'_> {
-    fn load(&self, runtime: &Handle) -> Result<Arc<Access>, Failure> {
-        let prefix = self.prefix;
-        let password = match self.password_file {
-            Some(file) => Some(read_password(file)?),
-            None => std::env::var(self.password_variable).ok().filter(|password| !password.is_empty()),
-        };
-        if self.user.is_some() && password.is_none() {
-            return Err(Failure::usage(format!(
-                "{prefix}user needs a password: pass {prefix}password-file FILE or set {}",
-                self.password_variable
-            )));
-        }
-        let tls = self.cacert.as_deref().map(|ca| self.connector(ca)).transpose()?.map(Arc::new);
-        Ok(Arc::new(Access {
-            user: self.user.clone(),
-            password,
-            tls,
-            flag_prefix: prefix,
-            runtime: runtime.clone(),
-        }))
-    }
-
-    fn connector(&self, ca: &Path) -> Result<Connector, Failure> {
-        let read = |flag: &str, path: &Path| {
-            tls_files::read(&format!("{}{flag}", self.prefix), path).map_err(Failure::usage)
-        };
-        let identity = match self.identity {
-            Some((certificate, key)) => Some((read("cert", certificate)?, read("key", key)?)),
-            None => None,
-        };
-        let pems = ClientPems { ca: read("cacert", ca)?, identity, rules: TlsRules::default() };
-        Connector::verifying(&pems, None, self.verify_name.unwrap_or_default())
-            .map_err(|error| Failure::usage(format!("{}tls: {error}", self.prefix)))
     }
 }

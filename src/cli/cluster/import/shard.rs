@@ -1,8 +1,8 @@
 //! The servers of one new shard: checks that they are unused, makes them replicate from an old master, promotes
 //! the first, and resets them if the import is undone.
 
-use super::connection::{Access, Connection, NodeInfo};
 use super::source::OldMaster;
+use crate::cli::transfer::connection::{Access, Connection, NodeInfo};
 use crate::model::Address;
 use crate::model::cluster::{ServerReport, SlotSet};
 use std::time::{Duration, Instant};
@@ -189,7 +189,7 @@ impl NewShard {
                 info.number("aof_rewrite_in_progress") + info.number("aof_rewrite_scheduled") > 0;
             if !is_up {
                 let is_copying =
-                    info.number("master_sync_in_progress") > 0 || has_syncing_replica(&upstream_info);
+                    info.number("master_sync_in_progress") > 0 || upstream_info.has_syncing_replica();
                 pending = Some(match is_copying {
                     true => Replication::Copying { bytes: info.number("master_sync_read_bytes") },
                     false => Replication::Down(server.address().clone()),
@@ -241,13 +241,6 @@ impl NewShard {
         });
         failures.collect()
     }
-}
-
-/// A replica does not count the wait for its snapshot as a sync in progress, but its master does.
-fn has_syncing_replica(master: &NodeInfo) -> bool {
-    master
-        .numbered("slave")
-        .any(|(_, replica)| replica.contains("state=wait_bgsave") || replica.contains("state=send_bulk"))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The old cluster: reads and cross-checks its state, pauses and resumes its writes, and shuts it down.
 
-use super::connection::{Access, Connection, NodeInfo, in_parallel};
+use crate::cli::transfer::connection::{Access, Connection, NodeInfo, in_parallel};
 use crate::model::Address;
 use crate::model::cluster::SlotSet;
 use crate::model::cluster::nodes::{ListedNode, parse_nodes};

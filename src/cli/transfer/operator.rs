@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// Interval between status lines when stderr is not a terminal.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(super) struct Operator {
+pub(in crate::cli) struct Operator {
     is_terminal: bool,
     last_status: Option<Instant>,
     interrupt: Interrupt,
@@ -24,8 +24,8 @@ enum Confirmation {
 }
 
 impl Operator {
-    /// From here on, the first signal only sets a flag, so that the import can undo its changes.
-    pub(super) fn new(is_confirmed: bool) -> Result<Self, Failure> {
+    /// From here on, the first signal only sets a flag, so that the command can stop between two steps.
+    pub(in crate::cli) fn new(is_confirmed: bool) -> Result<Self, Failure> {
         let interrupt = Interrupt::listen()?;
         let is_terminal = std::io::stderr().is_terminal();
         let must_ask = !is_confirmed && is_terminal && std::io::stdin().is_terminal();
@@ -33,21 +33,21 @@ impl Operator {
         Ok(Operator { is_terminal, last_status: None, interrupt, confirmation })
     }
 
-    pub(super) fn check_interrupt(&self) -> Result<(), String> {
+    pub(in crate::cli) fn check_interrupt(&self) -> Result<(), String> {
         if self.interrupt.is_set() { Err("interrupted".to_owned()) } else { Ok(()) }
     }
 
-    pub(super) fn interrupt(&self) -> Interrupt {
+    pub(in crate::cli) fn interrupt(&self) -> Interrupt {
         self.interrupt.clone()
     }
 
     /// Prints a line that stays.
-    pub(super) fn note(&self, text: &str) {
+    pub(in crate::cli) fn note(&self, text: &str) {
         write_stderr(&format!("{}{text}\n", if self.is_terminal { "\r\x1b[K" } else { "" }));
     }
 
     /// Shows a line that the next one replaces.
-    pub(super) fn status(&mut self, text: &str) {
+    pub(in crate::cli) fn status(&mut self, text: &str) {
         if matches!(self.confirmation, Confirmation::Asked(_)) {
             // It would overwrite what the operator is typing.
             return;
@@ -60,16 +60,13 @@ impl Operator {
         }
     }
 
-    /// Asks on the first call and never blocks, so that the old cluster stays watched. Any answer but yes is an
+    /// Asks on the first call and never blocks, so that the servers stay watched. Any answer but yes is an
     /// error.
-    pub(super) fn confirm_cutover(&mut self) -> Result<bool, String> {
+    pub(in crate::cli) fn confirm_cutover(&mut self, question: &str) -> Result<bool, String> {
         match &self.confirmation {
             Confirmation::Given => return Ok(true),
             Confirmation::NotAsked => {
-                self.note(
-                    "The new servers have the data and keep replicating. After the cutover the old cluster takes \
-                     no more\nwrites, and clients need the new addresses. Type yes to cut over, or no to undo:",
-                );
+                self.note(question);
                 let (sender, receiver) = mpsc::channel();
                 std::thread::spawn(move || sender.send(read_answer()));
                 self.confirmation = Confirmation::Asked(receiver);

@@ -1,0 +1,106 @@
+//! The group that is being migrated: its status, its sentinels, and connections to its servers.
+
+use crate::cli::admin::failover;
+use crate::cli::cluster::session::{Sent, Session};
+use crate::cli::interrupt::Interrupt;
+use crate::cli::transfer::connection::{Access, Connection};
+use crate::cli::transfer::operator::Operator;
+use crate::cli::{Failure, SentinelOptions};
+use crate::model::Address;
+use crate::model::status::{GroupStatus, InstanceStatus, Status};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Covers several leader elections.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
+/// Replicas continue with a partial resync after a switchover, so this need not cover a full sync.
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(20);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Stock,
+    Bundled,
+}
+
+impl Kind {
+    pub(super) fn of(server: &InstanceStatus) -> Kind {
+        if server.bundled { Kind::Bundled } else { Kind::Stock }
+    }
+}
+
+pub(super) struct Group {
+    name: String,
+    sentinel: SentinelOptions,
+    session: Session,
+    access: Arc<Access>,
+}
+
+impl Group {
+    pub(super) fn open(
+        sentinel: &SentinelOptions,
+        name: &str,
+        access: Arc<Access>,
+        interrupt: Interrupt,
+    ) -> Result<Self, Failure> {
+        let session = Session::open(sentinel, None, interrupt)?;
+        Ok(Group { name: name.to_owned(), sentinel: sentinel.clone(), session, access })
+    }
+
+    pub(super) fn status(&mut self) -> Result<GroupStatus, Failure> {
+        failover::find(&self.session.status()?, &self.name).cloned()
+    }
+
+    pub(super) fn connect(&self, address: &Address) -> Connection {
+        Connection::new(address, &self.access)
+    }
+
+    /// Returns whether the condition came to hold within `limit`.
+    pub(super) fn wait(
+        &mut self,
+        limit: Duration,
+        condition: impl Fn(&GroupStatus) -> bool,
+    ) -> Result<bool, Failure> {
+        let holds = |status: &Status| failover::find(status, &self.name).is_ok_and(&condition);
+        Ok(self.session.poll(limit, holds)?.1)
+    }
+
+    /// Sends `SENTINEL subcommand NAME args...`, which must be safe to repeat.
+    pub(super) fn request(&mut self, subcommand: &str, args: &[&str]) -> Result<(), Failure> {
+        let command = ["SENTINEL", subcommand, &self.name].into_iter().chain(args.iter().copied());
+        let command: Vec<String> = command.map(str::to_owned).collect();
+        let began = Instant::now();
+        loop {
+            match self.session.send(&command) {
+                Sent::Accepted(_) => return Ok(()),
+                Sent::Retry(_) | Sent::Unknown(_) if began.elapsed() < RETRY_TIMEOUT => {
+                    self.session.pause(began)?;
+                }
+                Sent::Retry(failure) | Sent::Unknown(failure) | Sent::Refused(failure) => {
+                    return Err(failure);
+                }
+            }
+        }
+    }
+
+    /// Makes a planned switchover, and gives the other servers time to follow the new master.
+    pub(super) fn switch_to(&mut self, successor: &Address, operator: &Operator) -> Result<(), Failure> {
+        operator.check_interrupt().map_err(Failure::new)?;
+        let sentinel = SentinelOptions { sentinel: self.session.address().clone(), ..self.sentinel.clone() };
+        operator.note(failover::switch_over(&sentinel, &self.name, successor)?.trim_end());
+        let has_followed = |replica: &InstanceStatus| replica.sdown || is_following(replica, successor);
+        // The report shows any replica that has not.
+        self.wait(FOLLOW_TIMEOUT, |status| {
+            status.master.address == *successor && status.replicas.iter().all(has_followed)
+        })
+        .map(drop)
+    }
+}
+
+pub(super) fn is_following(replica: &InstanceStatus, master: &Address) -> bool {
+    replica.in_sync_set && replica.link_up == Some(true) && replica.follows.as_ref() == Some(master)
+}
+
+/// Finds a replica by its process, because the sentinels may know it by another host name than the operator.
+pub(super) fn replica_with_run_id<'a>(status: &'a GroupStatus, run_id: &str) -> Option<&'a InstanceStatus> {
+    status.replicas.iter().find(|replica| replica.run_id.as_deref() == Some(run_id))
+}

@@ -1,0 +1,5 @@
+//! Shared by the commands that move data from stock servers: `vedette migrate` and `vedette cluster import`.
+
+pub(super) mod access;
+pub(super) mod connection;
+pub(super) mod operator;

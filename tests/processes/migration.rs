@@ -1,0 +1,141 @@
+//! `vedette migrate` on a live group.
+
+use super::fleet::{Data, Fleet, GROUP, PATIENCE, PATIENT_RAFT, Plan, vedette};
+use super::writer::{Writer, lost};
+use crate::support::{Peer, Process, Wire};
+use std::process::Command;
+use vedette::resp::Reply;
+
+fn stock_fleet(data: Data) -> Fleet {
+    let plan = Plan { data, nodes: 2, extra: PATIENT_RAFT.to_owned(), ..Plan::default() };
+    let fleet = Fleet::launch(&plan);
+    for server in &fleet.data {
+        fleet.write(server.port, &["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
+    }
+    fleet.await_ready(1);
+    fleet
+}
+
+/// Returns the result as JSON, or the error output.
+fn migrate(fleet: &Fleet, args: &[&str]) -> Result<serde_json::Value, String> {
+    let sentinel = format!("127.0.0.1:{}", fleet.sentinels[0].port);
+    let mut command = Command::new(vedette());
+    let output =
+        command.args(["migrate", GROUP, "--json", "--sentinel", &sentinel]).args(args).output().unwrap();
+    match output.status.success() {
+        true => Ok(serde_json::from_slice(&output.stdout).unwrap()),
+        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+    }
+}
+
+fn run(wire: &mut Wire, lines: &[&str]) {
+    for line in lines {
+        assert_eq!(wire.line(line).error(), None, "{line}");
+    }
+}
+
+/// Writes 8 keys, most of them longer than one page of the comparison.
+fn fill(fleet: &Fleet) -> Wire {
+    fleet.write(fleet.data[0].port, &["SET", "text", &"x".repeat(150_000), "EX", "100000"]);
+    let mut wire = Wire::connect(fleet.data[0].port);
+    let script = "for n = 1, 600 do \
+        redis.call('RPUSH', 'list', n) redis.call('SADD', 'set', 'm' .. n) redis.call('HSET', 'hash', 'f' .. n, n) \
+        redis.call('ZADD', 'zset', n / 10, 'm' .. n) redis.call('XADD', 'stream', n .. '-1', 'f', n) end";
+    assert_eq!(wire.ask(&["EVAL", script, "0"]).error(), None);
+    let library = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";
+    assert_eq!(wire.ask(&["FUNCTION", "LOAD", library]).error(), None);
+    run(
+        &mut wire,
+        &["XGROUP CREATE stream g 0", "XREADGROUP GROUP g c COUNT 3 STREAMS stream >", "PFADD hll a b"],
+    );
+    run(&mut wire, &["SELECT 3", "SET elsewhere 1", "SELECT 0"]);
+    wire
+}
+
+fn migrate_there_and_back_and_there(data: Data) {
+    let mut fleet = stock_fleet(data);
+    let mut old = fill(&fleet);
+    if data != Data::Stock {
+        run(&mut old, &["HPEXPIREAT hash 4102444800000 FIELDS 2 f1 f500"]);
+    }
+    let new = [Process::vedette(&[]), Process::vedette(&[])];
+    let servers = format!("{},{}", new[0].address(), new[1].address());
+    let writer = Writer::start(fleet.sentinels.iter().map(|sentinel| sentinel.port).collect());
+    let await_writes_at =
+        |fleet: &Fleet, port| fleet.wait("a write", PATIENCE, || writer.last_port() == port);
+    await_writes_at(&fleet, fleet.master());
+
+    assert_eq!(migrate(&fleet, &["--servers", &servers, "--dry-run"]).unwrap()["phase"], "not-started");
+    let result = migrate(&fleet, &["--servers", &servers]).unwrap();
+    assert_eq!(
+        (&result["phase"], &result["comparison"]["keys"]),
+        (&"switched".into(), &9.into()),
+        "{result}"
+    );
+    assert!(result["servers"].as_array().unwrap().iter().all(|server| server["in_sync"] == true), "{result}");
+    await_writes_at(&fleet, Some(new[0].port));
+    assert!(migrate(&fleet, &["--cancel"]).unwrap_err().contains("switch back first"));
+
+    assert_eq!(migrate(&fleet, &["--rollback"]).unwrap()["phase"], "attached");
+    assert!(fleet.data.iter().any(|server| fleet.master() == Some(server.port)));
+    await_writes_at(&fleet, fleet.master());
+    assert!(migrate(&fleet, &["--confirm"]).unwrap_err().contains("switch over first"));
+
+    assert_eq!(migrate(&fleet, &["--servers", &servers]).unwrap()["phase"], "switched");
+    let result = migrate(&fleet, &["--confirm"]).unwrap();
+    assert_eq!((&result["phase"], result["stopped"].as_array().unwrap().len()), (&"complete".into(), 2));
+    await_writes_at(&fleet, Some(new[0].port));
+    for server in &mut fleet.data {
+        crate::support::eventually("the old server exits", || server.ended().is_some());
+    }
+    // A switchover also keeps the writes that WAIT did not confirm.
+    let mut acknowledged = writer.finish();
+    acknowledged.iter_mut().for_each(|write| write.replicas = 1);
+    assert_eq!(lost(new[0].port, &acknowledged), [0; 0]);
+    assert_eq!(new[0].connect().line("FCALL one 0"), Reply::Integer(1));
+}
+
+#[test]
+fn a_redis_7_group_migrates_and_rolls_back_without_loss() {
+    migrate_there_and_back_and_there(Data::Stock);
+}
+
+#[test]
+fn current_redis_and_valkey_groups_migrate_and_roll_back_without_loss() {
+    std::thread::scope(|scope| {
+        for peer in Peer::ALL.into_iter().filter(|peer| peer.server_program().is_some()) {
+            scope.spawn(move || migrate_there_and_back_and_there(Data::Peer(peer)));
+        }
+    });
+}
+
+#[test]
+fn incompatibilities_and_different_data_stop_a_migration() {
+    let fleet = stock_fleet(Data::Stock);
+    let mut old = fill(&fleet);
+    let (used, small) = (Process::vedette(&[]), Process::vedette(&["--databases", "2"]));
+    run(&mut used.connect(), &["SET mine 1"]);
+    run(&mut old, &["ACL SETUSER reports"]);
+    let servers = format!("{},{},127.0.0.1:{}", used.address(), small.address(), fleet.data[1].port);
+    let error = migrate(&fleet, &["--servers", &servers]).unwrap_err();
+    for part in ["is not empty", "`databases 16`", "lacks the users reports", "is not a Vedette server"] {
+        assert!(error.contains(part), "{part}: {error}");
+    }
+    assert_eq!(used.connect().line("GET mine").as_str(), Some("1"));
+
+    // A replica that evicts by itself loses keys without an error.
+    let new = Process::vedette(&["--replica-ignore-maxmemory", "no", "--maxmemory-policy", "volatile-ttl"]);
+    run(&mut old, &["ACL DELUSER reports"]);
+    let result = migrate(&fleet, &["--servers", &new.address(), "--no-switch"]).unwrap();
+    assert_eq!((&result["phase"], &result["comparison"]["unsettled"]), (&"attached".into(), &0.into()));
+    assert!(result["warnings"].to_string().contains("maxmemory-policy"), "{result}");
+    let mut wire = new.connect();
+    run(&mut wire, &["CONFIG SET maxmemory 1"]);
+    fleet.wait("the key with a TTL is evicted", PATIENCE, || wire.line("EXISTS text") == Reply::Integer(0));
+    run(&mut wire, &["CONFIG SET maxmemory 0"]);
+    let error = migrate(&fleet, &["--servers", &new.address()]).unwrap_err();
+    assert!(error.contains("differs from the master in the key 'text' in database 0"), "{error}");
+
+    assert_eq!(migrate(&fleet, &["--cancel"]).unwrap()["phase"], "not-started");
+    assert_eq!(fleet.master(), Some(fleet.data[0].port));
+}
