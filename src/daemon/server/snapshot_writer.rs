@@ -6,9 +6,10 @@ use crate::net::cooperative_yield::{Yielder, lower_priority};
 use crate::rdb::{Part, PartEncoder};
 use crate::server::Input;
 use crate::server::shared::pacer::Pacer;
+use rustix::time::{ClockId, clock_gettime};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 pub enum SnapshotJob {
     Begin,
@@ -51,7 +52,7 @@ pub fn start(
                     create_base(current).map(|new| file = Some(new))
                 }
                 SnapshotJob::Part { part, in_haste } => {
-                    let began = Instant::now();
+                    let (began, cpu_time_before) = (Instant::now(), thread_cpu_time());
                     let mut between = || {
                         if !in_haste {
                             yielder.step_aside()
@@ -61,7 +62,8 @@ pub fn start(
                     let result = file.as_mut().map_or(Ok(()), |file| file.append(&bytes));
                     notify(Input::SnapshotPartWritten);
                     if !in_haste {
-                        std::thread::sleep(Pacer::write_pause(began.elapsed(), bytes.len()));
+                        let cpu_time = thread_cpu_time().saturating_sub(cpu_time_before);
+                        std::thread::sleep(Pacer::write_pause(began.elapsed(), cpu_time, bytes.len()));
                     }
                     result
                 }
@@ -80,6 +82,10 @@ pub fn start(
         }
     })?;
     Ok(jobs)
+}
+
+fn thread_cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
 }
 
 /// The directory may not exist yet if the AOF was enabled at run time.

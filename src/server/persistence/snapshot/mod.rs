@@ -208,7 +208,7 @@ impl Server {
         }
         let running = self.admin.snapshot.running.as_mut().filter(|running| !running.is_serialized);
         let slice = running.and_then(|running| {
-            running.pacer.take_idle_slice(now.mono).filter(|_| running.is_ready_for_slice())
+            running.pacer.take_file_idle_slice(now.mono).filter(|_| running.is_ready_for_slice())
         });
         if let Some(slice) = slice {
             self.save_slice(slice, slice.bytes);

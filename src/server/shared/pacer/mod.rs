@@ -22,7 +22,10 @@ use crate::store::SliceSize;
 /// About 0.1 ms of work. One such slice costs clients less than two of half the size, because each slice
 /// wakes other threads.
 const IDLE_SLICE: SliceSize = SliceSize { entries: 1024, bytes: 104 * 1024 };
-/// Each idle slice postpones the next tick by this much, which sets the rate to about 110 MB/s.
+/// A file has no replica that competes for the same idle period, so its slices are larger.
+const FILE_IDLE_SLICE: SliceSize = SliceSize { entries: 2048, bytes: 240 * 1024 };
+/// Each idle slice postpones the next tick by this much, which sets the rate to about 110 MB/s for a full sync
+/// and 240 MB/s for a file.
 const TICK_DELAY_PER_SLICE: Duration = Duration::from_millis(1);
 /// Maximum total postponement of the next tick, so that ticks take over within this time when clients stop
 /// sending.
@@ -48,9 +51,9 @@ const LIMIT_PER_STREAM_MIN: u64 = 2;
 /// This many buffered bytes are too few to estimate the growth rate.
 const STREAM_BYTES_IGNORED: u64 = 256 * 1024;
 
-/// File write rate limit, close to that of a forked Redis child. A VM host charges disk I/O to the CPU quota,
+/// File write rate limit, a little above that of a forked Redis child. A VM host charges disk I/O to the CPU quota,
 /// and AOF fsyncs need the same disk.
-const WRITE_BYTES_PER_SECOND_MAX: u64 = 125_000_000;
+const WRITE_BYTES_PER_SECOND_MAX: u64 = 300_000_000;
 /// Caps the file writer's pause. Snapshot chunks grow when client writes outpace the snapshot, and the pause
 /// must not grow with them.
 const WRITE_PAUSE_MAX: Duration = Duration::from_millis(20);
@@ -92,17 +95,22 @@ impl Pacer {
         Some(IDLE_SLICE)
     }
 
+    /// Like `take_idle_slice`, for a file.
+    pub(crate) fn take_file_idle_slice(&mut self, now: Instant) -> Option<SliceSize> {
+        self.take_idle_slice(now).map(|_| FILE_IDLE_SLICE)
+    }
+
     /// The slice of a file that is due on this tick, if any. The writer's pauses limit the rate.
     pub(crate) fn file_tick_slice(&self, now: Instant) -> Option<SliceSize> {
         (self.next_tick <= now).then_some(FILE_TICK_SLICE)
     }
 
-    /// How long the file writer sleeps after it took `worked` to write `bytes`. It sleeps at least as long as
-    /// it worked: under a CPU quota, one more busy thread gets the whole process throttled for tens of
-    /// milliseconds.
-    pub(crate) fn write_pause(worked: Duration, bytes: usize) -> Duration {
+    /// How long the file writer sleeps after writing `bytes`, which took `elapsed` and used `cpu_time`. It uses
+    /// at most half a core: under a CPU quota, one more busy thread gets the whole process throttled for tens of
+    /// milliseconds. Time spent waiting for the disk counts as sleep.
+    pub(crate) fn write_pause(elapsed: Duration, cpu_time: Duration, bytes: usize) -> Duration {
         let at_rate_limit = Duration::from_micros(bytes as u64 * 1_000_000 / WRITE_BYTES_PER_SECOND_MAX);
-        at_rate_limit.saturating_sub(worked).max(worked).min(WRITE_PAUSE_MAX)
+        at_rate_limit.max(cpu_time * 2).saturating_sub(elapsed).min(WRITE_PAUSE_MAX)
     }
 
     /// Makes the first burst a single slice, so that idle periods can take over in the pause after it.
@@ -145,9 +153,10 @@ mod tests {
     #[test]
     fn write_pause_limits_cpu_and_disk_use_and_is_capped() {
         let ms = Duration::from_millis;
-        assert_eq!(Pacer::write_pause(ms(3), 1000), ms(3));
-        assert_eq!(Pacer::write_pause(ms(1), 1_000_000), ms(7));
-        assert_eq!(Pacer::write_pause(ms(1), 1 << 30), WRITE_PAUSE_MAX);
+        assert_eq!(Pacer::write_pause(ms(3), ms(3), 1000), ms(3));
+        assert_eq!(Pacer::write_pause(ms(9), ms(3), 1000), ms(0));
+        assert_eq!(Pacer::write_pause(ms(1), ms(1), 2_400_000), ms(7));
+        assert_eq!(Pacer::write_pause(ms(1), ms(1), 1 << 30), WRITE_PAUSE_MAX);
     }
 
     #[test]
