@@ -3,7 +3,7 @@
 use super::args::{int, is, owned};
 use super::notify::{Notify, class};
 use super::{CommandContext, CommandError, CommandResult, DataRow};
-use crate::rdb::{self, RdbError};
+use crate::rdb::{self, RdbError, VersionCheck};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 use crate::store::access::KeyUsage;
@@ -51,6 +51,21 @@ impl Options {
     }
 }
 
+/// Clients get the texts of Redis. A replica or the AOF loader gets the cause, which goes to the operator.
+fn payload_error(error: &RdbError, payload: &[u8], obeys: bool) -> CommandError {
+    const BAD_FOOTER: &str = "ERR DUMP payload version or checksum are wrong";
+    match error {
+        _ if error.is_newer_version() && obeys => CommandError::Text(format!("ERR {}", rdb::NEWER_PAYLOAD)),
+        _ if error.is_newer_version() || payload.len() < rdb::DUMP_FOOT_BYTES => BAD_FOOTER.into(),
+        RdbError::Checksum { .. } => BAD_FOOTER.into(),
+        // Redis 7.0 has no reply to match for a payload of a later version.
+        _ if error.is_unsupported_type() && (obeys || !rdb::has_portable_version(payload)) => {
+            CommandError::Text(format!("ERR Bad data format: {error}"))
+        }
+        _ => "ERR Bad data format".into(),
+    }
+}
+
 fn restore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let options = Options::parse(&argv[4..])?;
     let (key, now_ms) = (argv[1], ctx.now_ms());
@@ -59,15 +74,9 @@ fn restore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
     }
     let ttl_ms = u64::try_from(int(argv[2])?)
         .map_err(|_| CommandError::from("ERR Invalid TTL value, must be >= 0"))?;
-    let value = rdb::restore(argv[3], ctx.keyspace.seed()).map_err(|error| match error {
-        RdbError::Version(_) | RdbError::Checksum { .. } => {
-            CommandError::from("ERR DUMP payload version or checksum are wrong")
-        }
-        RdbError::Truncated(_) if argv[3].len() < rdb::DUMP_FOOT_BYTES => {
-            "ERR DUMP payload version or checksum are wrong".into()
-        }
-        _ => "ERR Bad data format".into(),
-    })?;
+    // A master that accepted a newer payload may be followed as long as its content is understood.
+    let value = rdb::restore_with(argv[3], key, ctx.keyspace.seed(), VersionCheck::relaxed_if(ctx.obeys))
+        .map_err(|error| payload_error(&error, argv[3], ctx.obeys))?;
     let at_ms = match (ttl_ms, options.is_absolute) {
         (0, _) => None,
         (at_ms, true) => Some(at_ms),

@@ -3,13 +3,12 @@
 
 use super::output::Output;
 use super::primitive::put_length;
-use super::{VERSION_WRITTEN, kind, stream};
+use super::{VERSION_WRITTEN, kind, payload, stream};
 use crate::store::Value;
 use crate::store::listpack::Elements;
 use crate::store::pieces::Piece;
 use crate::store::table::Keyed;
 use crate::store::tree::Scored;
-use crc_fast::CrcAlgorithm;
 
 /// Returns the RDB type. As in Redis, small collections are written as one listpack, which is compressed as a
 /// single string.
@@ -112,11 +111,7 @@ pub(super) fn put_piece(out: &mut Output, piece: &Piece) {
 
 /// Encodes one value as a DUMP payload: type, value, version and checksum.
 pub fn dump(value: &Value) -> Vec<u8> {
-    let mut out = plain(value, true);
-    out.extend_from_slice(&VERSION_WRITTEN.to_le_bytes());
-    let sum = crc_fast::checksum(CrcAlgorithm::Crc64Redis, &out);
-    out.extend_from_slice(&sum.to_le_bytes());
-    out
+    payload::add_footer(plain(value, true), VERSION_WRITTEN)
 }
 
 fn plain(value: &Value, compress: bool) -> Vec<u8> {

@@ -1,11 +1,10 @@
 //! The FUNCTION DUMP payload: each library in its RDB encoding, followed by the same version and checksum
 //! footer as DUMP.
 
-use super::load::DUMP_FOOT_BYTES;
 use super::output::Output;
+use super::payload::{self, NEWER_PAYLOAD, VersionCheck};
 use super::source::Source;
-use super::{VERSION_READ_MAX, VERSION_WRITTEN, opcode};
-use crc_fast::CrcAlgorithm;
+use super::{VERSION_WRITTEN, opcode};
 
 pub fn dump_functions<'a>(texts: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut out = Output::new(Vec::new(), true);
@@ -13,25 +12,21 @@ pub fn dump_functions<'a>(texts: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
         out.push(opcode::FUNCTION);
         out.put_string(text);
     }
-    let mut out = out.into_bytes();
-    out.extend_from_slice(&VERSION_WRITTEN.to_le_bytes());
-    let sum = crc_fast::checksum(CrcAlgorithm::Crc64Redis, &out);
-    out.extend_from_slice(&sum.to_le_bytes());
-    out
+    payload::add_footer(out.into_bytes(), VERSION_WRITTEN)
 }
 
 /// Returns the source code of each library in the payload, or Redis' error text.
 pub fn restore_functions(payload: &[u8]) -> Result<Vec<Vec<u8>>, &'static str> {
-    const DAMAGED: &str = "DUMP payload version or checksum are wrong";
-    let body = payload.len().checked_sub(DUMP_FOOT_BYTES).ok_or(DAMAGED)?;
-    let (body, foot) = payload.split_at_checked(body).ok_or(DAMAGED)?;
-    let (version, sum) = foot.split_at_checked(2).ok_or(DAMAGED)?;
-    let version = version.try_into().map(u16::from_le_bytes).map_err(|_| DAMAGED)?;
-    let sum = sum.try_into().map(u64::from_le_bytes).map_err(|_| DAMAGED)?;
-    let summed = payload.get(..body.len() + 2).ok_or(DAMAGED)?;
-    if version > VERSION_READ_MAX || sum != crc_fast::checksum(CrcAlgorithm::Crc64Redis, summed) {
-        return Err(DAMAGED);
-    }
+    read_functions(payload, VersionCheck::Strict)
+}
+
+pub(crate) fn read_functions(payload: &[u8], check: VersionCheck) -> Result<Vec<Vec<u8>>, &'static str> {
+    let (body, version) =
+        payload::open(payload, check).map_err(|_| "DUMP payload version or checksum are wrong")?;
+    read_libraries(body).map_err(|reason| if version.check().is_ok() { reason } else { NEWER_PAYLOAD })
+}
+
+fn read_libraries(body: &[u8]) -> Result<Vec<Vec<u8>>, &'static str> {
     let mut source = Source::new(body);
     let mut texts = Vec::new();
     while source.offset() < body.len() as u64 {

@@ -1,14 +1,15 @@
 //! Loads an RDB snapshot into a new keyspace, either completely or not at all.
 
-use super::VERSION_READ_MAX;
-use super::error::RdbError;
+use super::error::{RdbError, display_key};
+use super::payload::{self, VersionCheck};
 use super::read::{Item, Reader};
 use super::source::Source;
 use super::value::{self, Decoded};
+use super::version::Version;
 use super::write::Position;
+use super::{module, opcode};
 use crate::store::access::AccessClock;
 use crate::store::{DATABASES, Hash, HashSeed, Keyspace, Limits, List, Set, Str, Value, ZSet};
-use crc_fast::CrcAlgorithm;
 use std::io::Read;
 
 /// The contents of an RDB snapshot.
@@ -33,12 +34,20 @@ pub struct LoadOptions {
     pub ages: AccessClock,
     /// Number of databases on the server, or [`CLUSTER_LAYOUT`](crate::store::CLUSTER_LAYOUT).
     pub databases: usize,
+    /// `rdb-version-check relaxed`: read a newer version if it contains only known types.
+    pub accepts_newer_versions: bool,
 }
 
 /// Default settings with the given seed.
 impl From<u64> for LoadOptions {
     fn from(seed: u64) -> Self {
-        LoadOptions { seed, limits: Limits::default(), ages: AccessClock::default(), databases: DATABASES }
+        LoadOptions {
+            seed,
+            limits: Limits::default(),
+            ages: AccessClock::default(),
+            databases: DATABASES,
+            accepts_newer_versions: false,
+        }
     }
 }
 
@@ -59,8 +68,8 @@ pub fn load_front(
     options: impl Into<LoadOptions>,
     expire_before_ms: Option<u64>,
 ) -> Result<(Loaded, u64), RdbError> {
-    let mut reader = Reader::new(from)?;
-    let LoadOptions { seed, limits, ages, databases } = options.into();
+    let LoadOptions { seed, limits, ages, databases, accepts_newer_versions } = options.into();
+    let mut reader = Reader::with_check(from, VersionCheck::relaxed_if(accepts_newer_versions))?;
     let mut keyspace = Keyspace::with_layout(seed, databases);
     keyspace.set_limits(limits);
     let mut expired = 0;
@@ -101,31 +110,37 @@ pub fn load_front(
     Ok((Loaded { keyspace, position, expired, functions }, reader.offset()))
 }
 
-/// Length of the DUMP footer, which holds the version and checksum.
-pub const DUMP_FOOT_BYTES: usize = 10;
-
 /// The value in a DUMP payload, for RESTORE.
 pub fn restore(payload: &[u8], seed: &HashSeed) -> Result<Value, RdbError> {
-    let cut_off = || RdbError::Truncated(payload.len() as u64);
-    let body = payload.len().checked_sub(DUMP_FOOT_BYTES).ok_or_else(cut_off)?;
-    let (value, foot) = payload.split_at(body);
-    let version = u16::from_le_bytes([foot[0], foot[1]]);
-    if version > VERSION_READ_MAX {
-        return Err(RdbError::Version(version));
+    restore_with(payload, b"", seed, VersionCheck::Strict)
+}
+
+/// Like [`restore`]. `key` is only used in errors.
+pub(crate) fn restore_with(
+    payload: &[u8],
+    key: &[u8],
+    seed: &HashSeed,
+    check: VersionCheck,
+) -> Result<Value, RdbError> {
+    let (body, version) = payload::open(payload, check)?;
+    let decoded = read_payload_body(body, version, key).map_err(|error| version.explain(error))?;
+    Ok(to_store(decoded, seed))
+}
+
+fn read_payload_body(body: &[u8], version: Version, key: &[u8]) -> Result<Decoded, RdbError> {
+    let mut source = Source::new(body);
+    let mut kind = source.byte()?;
+    if kind == opcode::KEY_METADATA && !version.is_valkey() {
+        if let Some(name) = module::read_key_metadata(&mut source)? {
+            return Err(RdbError::ModuleMetadata { key: display_key(key), name });
+        }
+        kind = source.byte()?;
     }
-    let found = u64::from_le_bytes([foot[2], foot[3], foot[4], foot[5], foot[6], foot[7], foot[8], foot[9]]);
-    let computed = crc_fast::checksum(CrcAlgorithm::Crc64Redis, &payload[..body + 2]);
-    if found != computed {
-        return Err(RdbError::Checksum { found, computed });
-    }
-    // A payload with only a footer is invalid, but as in Redis the version and checksum are checked first.
-    let (kind, rest) = value.split_first().ok_or_else(cut_off)?;
-    let mut source = Source::new(rest);
-    let decoded = value::read(&mut source, *kind, b"")?;
-    if source.offset() != rest.len() as u64 || decoded.is_empty_aggregate() {
+    let decoded = value::read(&mut source, version, kind, key)?;
+    if source.offset() != body.len() as u64 || decoded.is_empty_aggregate() {
         return Err(source.malformed("payload is not exactly one value"));
     }
-    Ok(to_store(decoded, seed))
+    Ok(decoded)
 }
 
 fn to_store(decoded: Decoded, seed: &HashSeed) -> Value {

@@ -1,7 +1,6 @@
 //! RDB serialization of the keyspace, used for the file on disk, full syncs and DUMP.
 //!
-//! Redis 7.0 can load the output: version 10, plain encodings, compressed long strings, and streams in the
-//! store's layout. Input is untrusted. Declared lengths are only trusted as far as bytes have arrived, every
+//! The output is version 10, which Redis 7.0 can load, unless the data needs a newer one. Input is untrusted. Declared lengths are only trusted as far as bytes have arrived, every
 //! error is typed and gives its byte offset, and an unsupported type is rejected by name instead of dropped.
 //! This module does not depend on files, sockets or replication roles.
 
@@ -11,8 +10,10 @@ mod error;
 mod functions;
 mod load;
 mod lzf;
+mod module;
 mod output;
 mod packed;
+mod payload;
 mod primitive;
 mod queue;
 mod read;
@@ -21,6 +22,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 mod value;
+mod version;
 mod write;
 mod zipmap;
 
@@ -29,18 +31,29 @@ mod zipmap;
 pub use compat::*;
 pub use encode::dump;
 pub use error::RdbError;
+pub(crate) use error::display_key;
+pub(crate) use functions::read_functions;
 pub use functions::{dump_functions, restore_functions};
-pub use load::{DUMP_FOOT_BYTES, LoadOptions, Loaded, load, load_front, restore};
+pub(crate) use load::restore_with;
+pub use load::{LoadOptions, Loaded, load, load_front, restore};
+pub use payload::DUMP_FOOT_BYTES;
+pub(crate) use payload::{NEWER_PAYLOAD, VersionCheck, has_portable_version};
 pub use read::{Entry, Item, Reader};
 pub use value::Decoded;
 pub use write::{PART_BYTES, Part, PartEncoder, Position, RdbWriteOptions, RdbWriter};
 
-/// The RDB version that is written, that of Redis 7.0.
+/// The RDB version that is written while the data allows it, that of Redis 7.0.
 pub const VERSION_WRITTEN: u16 = 10;
-/// The newest RDB version that can be read, that of Redis 7.2.
-pub const VERSION_READ_MAX: u16 = 11;
+/// The newest RDB version of Redis that can be read, that of Redis 8.8.
+pub const VERSION_READ_MAX: u16 = 14;
+/// The newest RDB version of Valkey that can be read, that of Valkey 9.
+pub const VALKEY_VERSION_READ_MAX: u16 = 80;
 
 mod opcode {
+    /// Only in Redis' versions.
+    pub(super) const KEY_METADATA: u8 = 243;
+    /// Only in Valkey's versions.
+    pub(super) const SLOT_IMPORT: u8 = 243;
     pub(super) const SLOT_INFO: u8 = 244;
     pub(super) const FUNCTION: u8 = 245;
     pub(super) const FUNCTION_PRE_RELEASE: u8 = 246;
@@ -64,6 +77,8 @@ mod kind {
     pub(super) const SORTED_SET_2: u8 = 5;
     pub(super) const MODULE: u8 = 6;
     pub(super) const MODULE_2: u8 = 7;
+    /// Only in Redis' versions.
+    pub(super) const ARRAY: u8 = 28;
     pub(super) const HASH_ZIPMAP: u8 = 9;
     pub(super) const LIST_ZIPLIST: u8 = 10;
     pub(super) const SET_INTSET: u8 = 11;

@@ -1,9 +1,11 @@
 //! Reads an RDB item by item, from the magic string to the checksum.
 
-use super::error::RdbError;
+use super::error::{RdbError, display_key};
+use super::payload::VersionCheck;
 use super::source::Source;
 use super::value::{self, Decoded};
-use super::{VERSION_READ_MAX, opcode};
+use super::version::Version;
+use super::{module, opcode};
 use crate::store::access::KeyUsage;
 use std::io::Read;
 
@@ -34,26 +36,21 @@ pub enum Item {
 
 pub struct Reader<R> {
     source: Source<R>,
-    version: u16,
+    version: Version,
     db: u64,
 }
 
 impl<R: Read> Reader<R> {
     /// Reads the magic string. Rejects a version that is too new before parsing any data.
     pub fn new(from: R) -> Result<Self, RdbError> {
+        Reader::with_check(from, VersionCheck::Strict)
+    }
+
+    pub(super) fn with_check(from: R, check: VersionCheck) -> Result<Self, RdbError> {
         let mut source = Source::new(from);
-        let magic: [u8; 9] = source.array()?;
-        if magic.starts_with(b"VALKEY") {
-            return Err(RdbError::Valkey);
-        }
-        let version = magic
-            .strip_prefix(b"REDIS")
-            .and_then(|digits| std::str::from_utf8(digits).ok())
-            .filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))
-            .and_then(|digits| digits.parse().ok())
-            .ok_or(RdbError::NotRdb)?;
-        if version == 0 || version > VERSION_READ_MAX {
-            return Err(RdbError::Version(version));
+        let version = Version::of_magic(&source.array()?)?;
+        if check == VersionCheck::Strict {
+            version.check()?;
         }
         Ok(Reader { source, version, db: 0 })
     }
@@ -64,8 +61,12 @@ impl<R: Read> Reader<R> {
     }
 
     pub fn next_item(&mut self) -> Result<Item, RdbError> {
-        let source = &mut self.source;
-        let (mut expires_at_ms, mut used) = (None, None);
+        self.read_item().map_err(|error| self.version.explain(error))
+    }
+
+    fn read_item(&mut self) -> Result<Item, RdbError> {
+        let (source, version) = (&mut self.source, self.version);
+        let (mut expires_at_ms, mut used, mut required_metadata) = (None, None, None);
         loop {
             let code = source.byte()?;
             match code {
@@ -105,10 +106,17 @@ impl<R: Read> Reader<R> {
                         source.malformed("unsupported function format of a Redis 7 release candidate")
                     );
                 }
-                opcode::MODULE_AUX => skip_module_aux(source)?,
+                opcode::MODULE_AUX => module::read_aux(source, version)?,
+                opcode::SLOT_IMPORT if version.is_valkey() => skip_slot_import(source)?,
+                opcode::KEY_METADATA => {
+                    required_metadata = required_metadata.or(module::read_key_metadata(source)?)
+                }
                 kind => {
                     let key = source.string()?;
-                    let value = value::read(source, kind, &key)?;
+                    if let Some(name) = required_metadata {
+                        return Err(RdbError::ModuleMetadata { key: display_key(&key), name });
+                    }
+                    let value = value::read(source, version, kind, &key)?;
                     if !value.is_empty_aggregate() {
                         return Ok(Item::Entry(Entry { db: self.db, key, value, expires_at_ms, used }));
                     }
@@ -119,8 +127,7 @@ impl<R: Read> Reader<R> {
     }
 
     fn check_sum(&mut self) -> Result<(), RdbError> {
-        // RDB versions before 5 have no checksum.
-        if self.version < 5 {
+        if !self.version.has_checksum() {
             return Ok(());
         }
         let computed = self.source.sum();
@@ -133,27 +140,12 @@ impl<R: Read> Reader<R> {
     }
 }
 
-/// Skips a module's auxiliary data, which is self-describing.
-fn skip_module_aux<R: Read>(source: &mut Source<R>) -> Result<(), RdbError> {
-    for _ in 0..3 {
+/// Skips the name and slot ranges of a running slot import. The keys imported so far are ordinary entries.
+fn skip_slot_import<R: Read>(source: &mut Source<R>) -> Result<(), RdbError> {
+    source.string()?;
+    for _ in 0..source.length()? {
+        source.length()?;
         source.length()?;
     }
-    loop {
-        match source.length()? {
-            0 => return Ok(()),
-            1 | 2 => {
-                source.length()?;
-            }
-            3 => {
-                source.array::<4>()?;
-            }
-            4 => {
-                source.array::<8>()?;
-            }
-            5 => {
-                source.string()?;
-            }
-            _ => return Err(source.malformed("unknown module field")),
-        }
-    }
+    Ok(())
 }

@@ -1,10 +1,11 @@
-//! Decodes one RDB value in any encoding that Redis has used.
+//! Decodes one RDB value in any encoding that Redis or Valkey has used.
 
-use super::error::{BlobError, RdbError};
+use super::error::{BlobError, RdbError, display_key};
 use super::kind;
 use super::packed;
 use super::source::Source;
-use super::zipmap;
+use super::version::Version;
+use super::{module, zipmap};
 use std::io::Read;
 
 /// Fields with their values.
@@ -38,8 +39,12 @@ impl Decoded {
 }
 
 /// Reads a value of type `kind`. `key` is only used in errors.
-pub(super) fn read<R: Read>(source: &mut Source<R>, kind: u8, key: &[u8]) -> Result<Decoded, RdbError> {
-    let unsupported = |what| RdbError::Unsupported { key: String::from_utf8_lossy(key).into_owned(), what };
+pub(super) fn read<R: Read>(
+    source: &mut Source<R>,
+    version: Version,
+    kind: u8,
+    key: &[u8],
+) -> Result<Decoded, RdbError> {
     match kind {
         kind::STRING => Ok(Decoded::String(source.string()?)),
         kind::LIST => Ok(Decoded::List(strings(source)?)),
@@ -96,9 +101,12 @@ pub(super) fn read<R: Read>(source: &mut Source<R>, kind: u8, key: &[u8]) -> Res
         kind::STREAM | kind::STREAM_2 | kind::STREAM_3 | kind::STREAM_4 | kind::STREAM_5 => {
             super::stream::read(source, kind).map(|stream| Decoded::Stream(Box::new(stream)))
         }
-        kind::MODULE | kind::MODULE_2 => Err(unsupported("module type")),
+        kind::MODULE | kind::MODULE_2 => Err(module::refuse_value(source, display_key(key))),
+        kind::ARRAY if !version.is_valkey() => {
+            Err(RdbError::Unsupported { key: display_key(key), what: "Redis array" })
+        }
         kind::HASH_ZIPMAP => blob(source, |bytes| pairs(zipmap::read(bytes)?)).map(Decoded::Hash),
-        _ => Err(unsupported("value of unknown type")),
+        _ => Err(RdbError::UnknownType { key: display_key(key), kind }),
     }
 }
 

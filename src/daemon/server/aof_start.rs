@@ -238,7 +238,9 @@ fn read_part(
                 progress.advance(count as u64);
                 result.map_err(|error| match error {
                     // Nothing is wrong with the file.
-                    ReplayFault::NoDatabase { .. } => fault(&error),
+                    ReplayFault::NoDatabase { .. }
+                    | ReplayFault::UnsupportedType { .. }
+                    | ReplayFault::UnsupportedPayload { .. } => fault(&error),
                     _ => fault(&format_args!(
                         "{error}; restore a good copy, or run redis-check-aof to see what would be lost"
                     )),

@@ -121,8 +121,12 @@ pub(crate) fn load_error(path: &Path, error: &RdbError, away: &str) -> ServerErr
     ServerError(match error {
         // Nothing is wrong with the file.
         RdbError::NoDatabase(_) => format!("{path} holds more databases than this server: {error}"),
-        RdbError::Version(1..) => {
-            format!("{path}: {error}; upgrade Vedette, or load it with the server that wrote it")
+        _ if error.is_newer_version() => format!(
+            "{path}: {error}; upgrade Vedette, or load it with the server that wrote it. With \
+             `rdb-version-check relaxed` it loads if it contains only known types"
+        ),
+        _ if error.is_unsupported_type() => {
+            format!("{path} cannot be loaded: {error}, and save the file again")
         }
         _ => format!(
             "{path} is damaged or of an unknown kind: {error}; restore a good copy, or move it away {away}"

@@ -10,8 +10,8 @@ use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-/// The first bytes of an RDB file.
-const MAGIC: &[u8] = b"REDIS";
+/// The first bytes of an RDB file of Redis and of Valkey.
+const MAGICS: [&[u8]; 2] = [b"REDIS", b"VALKE"];
 
 /// Why the manifest could not be used. The two cases have different remedies.
 #[derive(Debug)]
@@ -41,8 +41,8 @@ impl BaseKind {
     /// Detects the format from the file's first bytes.
     pub(super) fn of(path: &Path) -> io::Result<BaseKind> {
         let mut magic = Vec::new();
-        File::open(path)?.take(MAGIC.len() as u64).read_to_end(&mut magic)?;
-        Ok(if magic == MAGIC { BaseKind::Snapshot } else { BaseKind::Commands })
+        File::open(path)?.take(MAGICS[0].len() as u64).read_to_end(&mut magic)?;
+        Ok(if MAGICS.contains(&magic.as_slice()) { BaseKind::Snapshot } else { BaseKind::Commands })
     }
 }
 

@@ -90,7 +90,8 @@ impl Server {
             }
         };
         let payload = argv.get(2).copied().unwrap_or_default();
-        let texts = rdb::restore_functions(payload).map_err(|reason| error(reason.to_owned()))?;
+        let check = rdb::VersionCheck::relaxed_if(self.propagation.obeys);
+        let texts = rdb::read_functions(payload, check).map_err(|reason| error(reason.to_owned()))?;
         let mut log_lines = Vec::new();
         let budget = || match self.loading || session.id == 0 {
             true => LoadBudget::unlimited(),
@@ -104,7 +105,13 @@ impl Server {
         };
         self.emit_library_logs(log_lines);
         result.map_err(error)?;
-        self.library_changed(session, argv);
+        if rdb::has_portable_version(payload) {
+            self.library_changed(session, argv);
+        } else {
+            // Replicas may not read the version that the client sent.
+            let portable = rdb::dump_functions(texts.iter().map(Vec::as_slice));
+            self.library_changed(session, &[argv[0], argv[1], &portable, policy]);
+        }
         out.ok();
         Ok(())
     }

@@ -104,6 +104,7 @@ impl Server {
             limits: self.keyspace.limits(),
             ages: self.keyspace.ages_now(),
             databases: self.keyspace.layout(),
+            accepts_newer_versions: self.config.rdb_version_check_relaxed,
         }
     }
 

@@ -6,6 +6,7 @@
 
 use super::Role;
 use super::apply_error::{command_name, describe_reply, is_conditional_write, is_raised_by_script};
+use super::foreign::{ClusterRecord, UnsupportedWrite, describe_unsupported_payload};
 use super::upstream::LinkFault;
 use crate::model::Offset;
 use crate::resp::{Argv, Batch, Limits, Writer};
@@ -140,7 +141,7 @@ impl Server {
     }
 
     /// Looks up the command and checks that it is allowed in a replication stream. Returns `None` for control
-    /// commands (PING, REPLCONF, MULTI, EXEC).
+    /// commands (PING, REPLCONF, MULTI, EXEC) and cluster records.
     fn resolve_replicated_command(&self, argv: &Argv<'_>) -> Result<Option<CommandId>, LinkFault> {
         let Some(&name) = argv.first() else { return Ok(None) };
         let is = |word: &[u8]| name.eq_ignore_ascii_case(word);
@@ -149,7 +150,10 @@ impl Server {
             return Ok(None);
         }
         let unknown = || LinkFault::UnknownCommand(command_name(name));
-        let id = self.table.find(name).ok_or_else(unknown)?;
+        let id = self.table.find(name).ok_or_else(|| {
+            UnsupportedWrite::parse(argv)
+                .map_or_else(unknown, |write| LinkFault::UnsupportedType(write.into()))
+        })?;
         let entry = self.table.entry(id);
         // Handlers rely on the arity check, and the master's commands bypass client dispatch.
         if !entry.spec.arity.accepts(argv.len()) {
@@ -161,6 +165,7 @@ impl Server {
         // Function libraries are server-level data. Masters before Redis 7 may replicate scripts verbatim;
         // these run to completion here with the same effect.
         match entry.run {
+            Run::Server(_) if ClusterRecord::parse(argv).is_some() => Ok(None),
             Run::Server(_) if !is_replayed(entry.spec.name) => Err(unknown()),
             Run::Session(_) if !matches!(entry.spec.name, "select" | "publish" | "spublish") => {
                 Err(unknown())
@@ -192,6 +197,8 @@ impl Server {
             } else if name.eq_ignore_ascii_case(b"replconf") {
                 progress.acknowledge |= argv.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"getack"));
                 self.apply_slots_record(argv);
+            } else if let Some(record) = ClusterRecord::parse(argv) {
+                self.apply_cluster_record(now, record);
             }
             let id = self.table.find(name);
             if let Some(id) = id.filter(|_| !self.monitors.is_empty()) {
@@ -220,7 +227,7 @@ impl Server {
             // This applies even if the script caught the error with `redis.pcall`.
             _ if self.propagation.script_call_failed => "a command in the script failed",
             Some(error) if is_script && wrote && is_raised_by_script(error) => return Ok(()),
-            Some(error) => describe_reply(error),
+            Some(error) => describe_unsupported_payload(error).unwrap_or_else(|| describe_reply(error)),
             None if is_conditional_write(command) => "it changed the master's data but not this server's",
             None => return Ok(()),
         };
@@ -264,7 +271,7 @@ mod tests {
         let stream = b"*1\r\n$5\r\nMULTI\r\n*2\r\n$4\r\nINCR\r\n$1\r\nc\r\n\
                        *2\r\n$6\r\nBF.ADD\r\n$1\r\nf\r\n*1\r\n$4\r\nEXEC\r\n";
         let fault = server.link_stream(now, generation, stream).unwrap_err();
-        assert_eq!(fault, LinkFault::UnknownCommand("BF.ADD".into()));
+        assert!(fault.to_string().contains("'BF.ADD', which writes a module value"), "{fault}");
         assert_eq!(server.keyspace.total_len(), 0);
     }
 

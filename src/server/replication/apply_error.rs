@@ -41,12 +41,25 @@ pub(super) fn describe_reply(error: &[u8]) -> &'static str {
 }
 
 pub(super) fn describe_snapshot(error: &RdbError) -> String {
+    let holds = |what: &str| {
+        format!(
+            "it holds {what}, which this server does not support; delete the key named in the log on the master"
+        )
+    };
     match error {
-        RdbError::Unsupported { what, .. } => {
-            format!("it holds a {what}, which this server does not support")
-        }
-        RdbError::Valkey => "it has Valkey's own RDB format, which this server does not read".to_owned(),
-        other => other.to_string(),
+        RdbError::Unsupported { what, .. } => holds(&format!("a {what}")),
+        RdbError::ModuleValue { name, .. } => holds(&format!("a value of the module type '{name}'")),
+        RdbError::ModuleMetadata { name, .. } => holds(&format!("metadata of the module class '{name}'")),
+        RdbError::UnknownType { kind, .. } => holds(&format!("a value of unknown type {kind}")),
+        other => describe_snapshot_with_key(other),
+    }
+}
+
+/// The description for the log, which may name a key.
+pub(super) fn describe_snapshot_with_key(error: &RdbError) -> String {
+    match error.is_newer_version() {
+        true => format!("{error}; upgrade Vedette, or try `rdb-version-check relaxed`"),
+        false => error.to_string(),
     }
 }
 
@@ -61,6 +74,8 @@ pub(super) fn is_conditional_write(name: &str) -> bool {
         "set"
             | "setnx"
             | "msetnx"
+            | "msetex"
+            | "hsetex"
             | "hsetnx"
             | "renamenx"
             | "copy"

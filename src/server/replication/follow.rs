@@ -4,7 +4,7 @@
 //! The link task and its socket belong to the daemon. Each call carries the link's generation, and a task of
 //! an older generation is told to stop.
 
-use super::apply_error::describe_snapshot;
+use super::apply_error::{describe_snapshot, describe_snapshot_with_key};
 use super::handshake::{HandshakeParams, Membership};
 use super::upstream::{LinkFault, LinkPhase};
 use crate::model::{Address, Offset, ReplId};
@@ -130,7 +130,7 @@ impl Server {
         recovery.link_down(now.mono);
         if was_syncing && !is_recorded {
             // Back off, because each attempt costs the master a snapshot. Valkey aborts every attempt while
-            // it holds data that this server's RDB version cannot represent.
+            // it holds data that the RDB version for this replica cannot represent.
             recovery.back_off(now.mono);
         }
         let upstream = self.replication.current(generation)?;
@@ -173,13 +173,18 @@ impl Server {
         }
         let reason = one_line(&fault.to_string()).into_owned();
         let is_new = replication.recovery.command_failed(now.mono, reason.clone(), is_partial);
-        self.log_apply_error(is_new, &reason);
+        match fault {
+            LinkFault::UnsupportedType(write) => {
+                self.log_apply_error(is_new, &format!("{reason}; the key is '{}'", write.key));
+            }
+            _ => self.log_apply_error(is_new, &reason),
+        }
     }
 
     /// The snapshot of a full sync could not be decoded.
     pub(crate) fn link_snapshot_failed(&mut self, now: Now, generation: u64, error: &RdbError) {
         if self.replication.current(generation).is_ok() {
-            self.reject_snapshot(now, describe_snapshot(error), &error.to_string());
+            self.reject_snapshot(now, describe_snapshot(error), &describe_snapshot_with_key(error));
         }
     }
 

@@ -10,6 +10,11 @@ use std::net::IpAddr;
 
 /// Followed by the node ID. A master that does not know a capability ignores it.
 pub(super) const CLUSTER_NODE_CAPABILITY: &str = "vedette-node:";
+/// Followed by the newest RDB version of Redis that the replica reads.
+pub(super) const RDB_VERSION_CAPABILITY: &str = "vedette-rdb:";
+/// Valkey chooses the RDB version of a full sync by the replica's `REPLCONF version`. This is the first release
+/// with the newest Valkey format that this server reads. Other masters ignore the option.
+const VALKEY_VERSION: &str = "9.0.0";
 
 /// Inputs of the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -151,7 +156,7 @@ impl Handshake {
             Step::Ip => self.capabilities(),
             Step::Capabilities => {
                 self.step = Step::Version;
-                send_command(&["REPLCONF", "version", env!("CARGO_PKG_VERSION")])
+                send_command(&["REPLCONF", "version", VALKEY_VERSION])
             }
             Step::Version => self.group(),
             Step::Group => match self.group_conflict(&text) {
@@ -203,7 +208,8 @@ impl Handshake {
     fn capabilities(&mut self) -> Outcome {
         self.step = Step::Capabilities;
         let node = self.cluster_node_id.as_ref().map(|id| format!("{CLUSTER_NODE_CAPABILITY}{id}"));
-        let mut command = vec!["REPLCONF", "capa", "eof", "capa", "psync2"];
+        let rdb = format!("{RDB_VERSION_CAPABILITY}{}", crate::rdb::VERSION_READ_MAX);
+        let mut command = vec!["REPLCONF", "capa", "eof", "capa", "psync2", "capa", &rdb];
         command.extend(node.iter().flat_map(|node| ["capa", node]));
         send_command(&command)
     }

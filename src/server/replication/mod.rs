@@ -15,6 +15,7 @@ pub mod commands;
 pub mod divergent;
 pub mod failover;
 pub mod follow;
+pub mod foreign;
 pub mod freshness;
 pub mod full_sync;
 pub mod handshake;

@@ -2,6 +2,7 @@
 //! FOLLOW creates a new `Upstream`, and calls from an older link fail with [`LinkFault::Stale`]. Does not
 //! interpret the stream.
 
+use super::foreign::UnsupportedWrite;
 use super::{Replication, Role};
 use crate::model::Address;
 use crate::resp::Parser;
@@ -61,6 +62,12 @@ pub enum LinkFault {
     CommandFailed { command: &'static str, reason: &'static str },
     #[error("the master's snapshot cannot be loaded: {0}")]
     BadSnapshot(String),
+    #[error(
+        "the master sent '{}', which writes {}; this server does not support that type, so delete it on the master",
+        .0.command,
+        .0.what
+    )]
+    UnsupportedType(Box<UnsupportedWrite>),
 }
 
 impl Upstream {

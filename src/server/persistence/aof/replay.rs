@@ -10,6 +10,7 @@ use crate::model::ReplId;
 use crate::rdb::Position;
 use crate::resp::{Argv, Limits, Parser, Writer};
 use crate::server::replication::apply;
+use crate::server::replication::foreign::{ClusterRecord, UnsupportedWrite, describe_unsupported_payload};
 use crate::server::shared::table::Run;
 use crate::server::{Level, Server};
 use crate::session::{Outbox, Session};
@@ -32,6 +33,16 @@ pub enum ReplayFault {
     Failed { at: u64, name: String, why: String },
     #[error("at byte {at} '{name}' failed: {missing}")]
     NoDatabase { at: u64, name: String, missing: NoDatabase },
+    #[error(
+        "at byte {at} '{}' writes {} at key '{}', a type that this server does not support; delete the key at \
+         the source and run BGREWRITEAOF there",
+        .write.command,
+        .write.what,
+        .write.key
+    )]
+    UnsupportedType { at: u64, write: Box<UnsupportedWrite> },
+    #[error("at byte {at} '{name}' cannot be applied: {why}")]
+    UnsupportedPayload { at: u64, name: String, why: String },
 }
 
 /// How a file ended.
@@ -239,7 +250,10 @@ impl Server {
     ) -> Result<(), ReplayFault> {
         let name = || String::from_utf8_lossy(&argv[0][..argv[0].len().min(64)]).into_owned();
         let id = self.table.find(argv[0]);
-        let id = id.ok_or_else(|| ReplayFault::Unknown { at, name: name() })?;
+        let id = id.ok_or_else(|| match UnsupportedWrite::parse(argv) {
+            Some(write) => ReplayFault::UnsupportedType { at, write: write.into() },
+            None => ReplayFault::Unknown { at, name: name() },
+        })?;
         let crate::server::shared::table::Entry { spec, run, .. } = self.table.entry(id);
         let (spec, run) = (*spec, *run);
         let failed = |reason: &str| ReplayFault::Failed { at, name: name(), why: reason.to_owned() };
@@ -248,6 +262,10 @@ impl Server {
         }
         let is_known = matches!(run, Run::Data(_)) || spec.name == "select" || apply::is_replayed(spec.name);
         if !is_known {
+            if let Some(record) = ClusterRecord::parse(argv) {
+                self.apply_cluster_record(now, record);
+                return Ok(());
+            }
             return Err(ReplayFault::Unknown { at, name: name() });
         }
         apply::find_databases(&self.keyspace, spec.name, argv)
@@ -256,7 +274,11 @@ impl Server {
         let mut out = Writer::new(&mut reply, replay.session.protocol);
         self.call(now, &mut replay.session, id, argv, &mut out);
         if reply.first() == Some(&b'-') {
-            let fault = failed(String::from_utf8_lossy(&reply[1..]).trim_end());
+            let why = String::from_utf8_lossy(&reply[1..]).trim_end().to_owned();
+            if describe_unsupported_payload(&reply[1..]).is_some() {
+                return Err(ReplayFault::UnsupportedPayload { at, name: name(), why });
+            }
+            let fault = failed(&why);
             if !replay.has_gaps {
                 return Err(fault);
             }

@@ -1,0 +1,58 @@
+//! The footer of DUMP and FUNCTION DUMP payloads: the RDB version, then a checksum of everything before it.
+
+use super::VERSION_WRITTEN;
+use super::error::RdbError;
+use super::version::Version;
+use crc_fast::CrcAlgorithm;
+
+/// Length of the DUMP footer, which holds the version and checksum.
+pub const DUMP_FOOT_BYTES: usize = 10;
+
+/// The error text, after `ERR`, for a newer payload that a relaxed check could not read.
+pub(crate) const NEWER_PAYLOAD: &str =
+    "the payload has a newer RDB version than this server reads; upgrade Vedette";
+
+/// What to do with data whose version is newer than this server knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum VersionCheck {
+    Strict,
+    /// Read it if it contains only known types.
+    Relaxed,
+}
+
+impl VersionCheck {
+    pub(crate) fn relaxed_if(is_relaxed: bool) -> Self {
+        if is_relaxed { VersionCheck::Relaxed } else { VersionCheck::Strict }
+    }
+}
+
+pub(super) fn add_footer(mut body: Vec<u8>, version: u16) -> Vec<u8> {
+    body.extend_from_slice(&version.to_le_bytes());
+    let sum = crc_fast::checksum(CrcAlgorithm::Crc64Redis, &body);
+    body.extend_from_slice(&sum.to_le_bytes());
+    body
+}
+
+/// Verifies the footer, and returns the bytes before it and the version.
+pub(super) fn open(payload: &[u8], check: VersionCheck) -> Result<(&[u8], Version), RdbError> {
+    let truncated = || RdbError::Truncated(payload.len() as u64);
+    let (summed, found) = payload.split_last_chunk().ok_or_else(truncated)?;
+    let (body, version) = summed.split_last_chunk().ok_or_else(truncated)?;
+    // The checksum comes first, so that a damaged version is not reported as a newer one.
+    let (found, computed) =
+        (u64::from_le_bytes(*found), crc_fast::checksum(CrcAlgorithm::Crc64Redis, summed));
+    if found != computed {
+        return Err(RdbError::Checksum { found, computed });
+    }
+    let version = Version::of_footer(u16::from_le_bytes(*version));
+    if check == VersionCheck::Strict {
+        version.check()?;
+    }
+    Ok((body, version))
+}
+
+/// Whether Redis 7.0, and so every supported replica, accepts the version of this payload.
+pub(crate) fn has_portable_version(payload: &[u8]) -> bool {
+    let footer = payload.last_chunk::<DUMP_FOOT_BYTES>();
+    footer.is_some_and(|&[low, high, ..]| u16::from_le_bytes([low, high]) <= VERSION_WRITTEN)
+}
