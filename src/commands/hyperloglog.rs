@@ -103,7 +103,7 @@ fn pfcount(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
         let (at, patch) = hll::cache_bytes(count);
         let place = ctx.keyspace.locate(ctx.db, key);
         if let Some(string) = ctx.change_str(place)? {
-            string.make_raw()[at..at + patch.len()].copy_from_slice(&patch);
+            string.bytes_mut()[at..at + patch.len()].copy_from_slice(&patch);
         }
         ctx.effects.dirty += 1;
         ctx.effects.rewrite(owned(&[b"SETRANGE", key, at.to_string().as_bytes(), &patch]));

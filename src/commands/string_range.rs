@@ -79,13 +79,11 @@ fn setrange(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>
             bytes.resize(end, 0);
         }
         bytes[offset..end].copy_from_slice(patch);
-        // Spare capacity marks a string that was modified in place.
-        bytes.reserve(1);
     };
     match ctx.change_str(place)? {
         Some(string) => write(string.make_raw()),
         None => {
-            let mut bytes = Vec::with_capacity(end + 1);
+            let mut bytes = Vec::with_capacity(end);
             write(&mut bytes);
             ctx.keyspace.insert_at(place, argv[1], Value::Str(Str::grown(bytes)), None);
             ctx.note_new(ctx.db, argv[1]);

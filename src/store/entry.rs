@@ -1,4 +1,4 @@
-//! A key with its value, expiry and access bits in 56 bytes. Any expiry time round-trips exactly. Does not
+//! A key with its value, expiry and access bits in 48 bytes. Any expiry time round-trips exactly. Does not
 //! depend on tables or clocks.
 
 use super::bytes::SmallBytes;
@@ -142,7 +142,7 @@ impl Keyed for Entry {
     }
 }
 
-const _: () = assert!(size_of::<Entry>() == 56);
+const _: () = assert!(size_of::<Entry>() == 48);
 
 #[cfg(test)]
 mod tests {

@@ -5,6 +5,7 @@ use super::footprint::estimate;
 use super::packed::{ElementBytes, PAIRS_MAX, Packed, encode};
 use super::seed::HashSeed;
 use super::table::{CowEntry, Keyed, Table};
+use super::unaligned::UnalignedBox;
 use crate::stdx::Rng;
 
 #[derive(Clone, Debug)]
@@ -25,14 +26,14 @@ impl CowEntry for Field {
     }
 }
 
-/// A hash in 16 bytes. The seed and limits needed to convert it to a table are passed in.
+/// A hash in 15 bytes. The seed and limits needed to convert it to a table are passed in.
 #[derive(Clone, Default)]
 pub struct Hash(Repr);
 
 #[derive(Clone)]
 enum Repr {
     Small(Packed),
-    Large(Box<Table<Field>>),
+    Large(UnalignedBox<Table<Field>>),
 }
 
 impl Default for Repr {
@@ -142,7 +143,7 @@ impl Hash {
             for (name, value) in self.iter() {
                 table.insert(Field { name: name.to_small(), value: value.to_small() });
             }
-            self.0 = Repr::Large(Box::new(table));
+            self.0 = Repr::Large(UnalignedBox::new(table));
         }
     }
 
@@ -222,7 +223,7 @@ impl std::fmt::Debug for Hash {
     }
 }
 
-const _: () = assert!(size_of::<Hash>() == 16);
+const _: () = assert!(size_of::<Hash>() == 15);
 
 #[cfg(test)]
 mod tests {

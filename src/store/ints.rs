@@ -1,9 +1,11 @@
 //! An intset: sorted integers, each stored in the 2, 4 or 8 bytes that the widest one needs, in a single
 //! allocation of exact size.
 
+use super::unaligned::UnalignedBytes;
+
 /// The first byte holds the width. An empty slice is the empty set.
 #[derive(Clone, Default)]
-pub struct Ints(Box<[u8]>);
+pub struct Ints(UnalignedBytes);
 
 fn width_of(value: i64) -> usize {
     if i16::try_from(value).is_ok() {
@@ -84,7 +86,7 @@ impl Ints {
             }
             let at = 1 + place * width;
             wide.splice(at..at, value.to_le_bytes()[..width].iter().copied());
-            self.0 = wide.into_boxed_slice();
+            self.0 = wide.into();
         } else {
             let width = self.width();
             let mut bytes = std::mem::take(&mut self.0).into_vec();
@@ -93,7 +95,7 @@ impl Ints {
             bytes.resize(end + width, 0);
             bytes.copy_within(at..end, at + width);
             bytes[at..at + width].copy_from_slice(&value.to_le_bytes()[..width]);
-            self.0 = bytes.into_boxed_slice();
+            self.0 = bytes.into();
         }
         true
     }
@@ -105,7 +107,7 @@ impl Ints {
         let at = 1 + place * width;
         bytes.drain(at..at + width);
         if bytes.len() > 1 {
-            self.0 = bytes.into_boxed_slice();
+            self.0 = bytes.into();
         }
         true
     }

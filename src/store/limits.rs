@@ -1,5 +1,6 @@
 //! Size limits for the compact encodings, such as `hash-max-listpack-entries`. They are stored with the hash
 //! seed that is passed to growing collections, so a change applies to each collection on its next write.
+//! A list keeps the limit that it was created with.
 
 use super::stream_node::NodeLimits;
 use std::sync::atomic::{AtomicI32, AtomicU32, AtomicUsize, Ordering::Relaxed};
@@ -87,7 +88,7 @@ impl SharedLimits {
         self.hll_sparse_bytes.store(limits.hll_sparse_bytes, Relaxed);
     }
 
-    /// Has its own accessor because every push reads it.
+    /// Has its own accessor because every new list reads it.
     #[inline]
     pub fn list_node(&self) -> i32 {
         self.list_node.load(Relaxed)

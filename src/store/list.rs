@@ -6,21 +6,24 @@ use super::cow::Retained;
 use super::list_node::{Item, LentNode, Node};
 use super::packed::ElementBytes;
 use super::seed::HashSeed;
+use super::unaligned::UnalignedBox;
 use std::collections::VecDeque;
 
 /// Size limit for nodes when the configured limit is an item count.
 const COUNTED_BYTES_MAX: usize = 8192;
 
+/// A list in 16 bytes, the allocator's smallest size class.
 #[derive(Clone)]
 pub struct List {
     chain: Chain,
-    seed: HashSeed,
+    /// `Limits::list_node` when the list was created. As in Redis 7.0, later changes do not affect the list.
+    node_limit: i16,
 }
 
 #[derive(Clone)]
 enum Chain {
     One(Node),
-    Many(Box<Nodes>),
+    Many(UnalignedBox<Nodes>),
 }
 
 /// No node is empty.
@@ -39,7 +42,9 @@ struct Iter<'a> {
 
 impl List {
     pub fn new(seed: &HashSeed) -> Self {
-        List { chain: Chain::One(Node::default()), seed: seed.clone() }
+        // Clamping has no effect on the nodes, because the size limits are reached first.
+        let node_limit = seed.limits().list_node().clamp(i16::MIN.into(), i16::MAX.into()) as i16;
+        List { chain: Chain::One(Node::default()), node_limit }
     }
 
     pub fn len(&self) -> usize {
@@ -89,10 +94,10 @@ impl List {
 
     /// Whether `item` fits in the node.
     #[inline]
-    fn has_room(seed: &HashSeed, node: &Node, item: &Item<'_>) -> bool {
+    fn has_room(node_limit: i16, node: &Node, item: &Item<'_>) -> bool {
         let bytes = node.used_bytes() + item.bytes();
-        match seed.limits().list_node() {
-            limit @ i32::MIN..=-1 => bytes <= 4096 << (limit.unsigned_abs().min(5) - 1),
+        match node_limit {
+            limit @ i16::MIN..=-1 => bytes <= 4096 << (limit.unsigned_abs().min(5) - 1),
             limit => node.len() < limit as usize && bytes <= COUNTED_BYTES_MAX,
         }
     }
@@ -103,7 +108,7 @@ impl List {
             let node = std::mem::take(node);
             let len = node.len();
             let nodes = if len == 0 { VecDeque::new() } else { VecDeque::from([node]) };
-            self.chain = Chain::Many(Box::new(Nodes { nodes, len }));
+            self.chain = Chain::Many(UnalignedBox::new(Nodes { nodes, len }));
         }
         match &mut self.chain {
             Chain::Many(many) => many,
@@ -118,7 +123,7 @@ impl List {
             Chain::Many(many) => many.nodes.back_mut(),
         };
         match last {
-            Some(node) if node.is_empty() || Self::has_room(&self.seed, node, &item) => {
+            Some(node) if node.is_empty() || Self::has_room(self.node_limit, node, &item) => {
                 node.push_back(&item);
                 self.count_up();
             }
@@ -140,7 +145,7 @@ impl List {
             Chain::Many(many) => many.nodes.front_mut(),
         };
         match first {
-            Some(node) if node.is_empty() || Self::has_room(&self.seed, node, &item) => {
+            Some(node) if node.is_empty() || Self::has_room(self.node_limit, node, &item) => {
                 node.push_front(&item);
                 self.count_up();
             }
@@ -243,8 +248,8 @@ impl List {
 
     /// Modifies a node and splits it if it has become too large.
     fn change(&mut self, number: usize, change: impl FnOnce(&mut Node)) {
-        let seed = self.seed.clone();
-        let is_long = |node: &Node| node.len() > 1 && !Self::has_room(&seed, node, &Item::new(b""));
+        let node_limit = self.node_limit;
+        let is_long = |node: &Node| node.len() > 1 && !Self::has_room(node_limit, node, &Item::new(b""));
         if let Chain::One(node) = &mut self.chain {
             change(node);
             if !is_long(node) {
@@ -284,7 +289,7 @@ impl List {
         let item = Item::new(value);
         let many = match &mut self.chain {
             Chain::One(node) => return node.remove_equal(&item, limit, from_back),
-            Chain::Many(many) => many,
+            Chain::Many(many) => &mut **many,
         };
         let mut removed = 0;
         for step in 0..many.nodes.len() {
@@ -368,7 +373,7 @@ impl std::fmt::Debug for List {
     }
 }
 
-const _: () = assert!(size_of::<List>() <= 48);
+const _: () = assert!(size_of::<List>() == 16);
 
 #[cfg(test)]
 mod tests {

@@ -1,36 +1,95 @@
 //! A list node: contiguous items in listpack encoding, each followed by its length so that the node can be
-//! read from both ends. Spare capacity is kept at the end that grew last.
+//! read from both ends. A short node is a single allocation. A long one has a separate header, can be shared
+//! with a snapshot, and keeps spare capacity at the end that grew last.
 
 use super::cow::{CowCell, CowView, Retained};
 use super::listpack::{self, Element, Head};
+use super::unaligned::{UnalignedBox, UnalignedBytes};
 use crate::stdx::number::parse_i64;
+use std::ops::Range;
 
-/// Nodes up to this size keep almost no spare capacity, because most lists are short.
-const EXACT_BYTES: usize = 128;
+/// Capacity limit of a short node: the largest size class of the allocator that fits in a `u8`.
+const SHORT_BYTES_MAX: usize = 224;
+/// Short nodes grow in the allocator's smallest step, because most lists are short.
+const SHORT_STEP_BYTES: usize = 16;
 
-#[derive(Clone, Default)]
-pub struct Node {
+#[derive(Clone)]
+pub struct Node(Repr);
+
+#[derive(Clone)]
+enum Repr {
+    /// The items are `buffer[..used]`. Changes move the following items, which is cheap at this size.
+    Short { buffer: UnalignedBytes<1>, used: u8, count: u8 },
+    /// The count is inline, so that a search by index reads no buffers. It is a `u32` stored as bytes to keep
+    /// the alignment at 1.
+    Long { buffer: UnalignedBox<LongBuffer>, count: [u8; 4] },
+}
+
+#[derive(Clone)]
+struct LongBuffer {
     bytes: CowCell<Vec<u8>>,
     /// Offset of the first item.
-    head: u32,
-    count: u32,
+    head: usize,
+}
+
+impl LongBuffer {
+    /// Extra capacity to allocate when `needed` bytes do not fit.
+    fn growth(used: usize, needed: usize) -> usize {
+        needed + used / 4
+    }
+
+    #[inline]
+    fn grow_back(&mut self, needed: usize) -> &mut [u8] {
+        let bytes = &mut *self.bytes;
+        let at = bytes.len();
+        if bytes.capacity() - at < needed {
+            bytes.reserve_exact(Self::growth(at, needed));
+        }
+        bytes.resize(at + needed, 0);
+        &mut bytes[at..]
+    }
+
+    #[inline]
+    fn grow_front(&mut self, needed: usize) -> &mut [u8] {
+        if self.head < needed {
+            let items = &self.bytes[self.head..];
+            let front = Self::growth(items.len(), needed);
+            let mut bytes = Vec::with_capacity(front + items.len());
+            bytes.resize(front, 0);
+            bytes.extend_from_slice(items);
+            *self = LongBuffer { bytes: bytes.into(), head: front };
+        }
+        self.head -= needed;
+        &mut self.bytes[self.head..self.head + needed]
+    }
+
+    /// As [`Node::splice`].
+    fn splice(&mut self, old: Range<usize>, new_bytes: usize) -> &mut [u8] {
+        let (end, new_end) = (self.bytes.len(), old.start + new_bytes);
+        if new_bytes != old.len() {
+            self.grow_back(new_bytes.saturating_sub(old.len()));
+            self.bytes.copy_within(old.end..end, new_end);
+            self.bytes.truncate(new_end + end - old.end);
+        }
+        &mut self.bytes[old.start..new_end]
+    }
 }
 
 /// A copy-on-write view of a node at the time it was shared.
 pub struct LentNode {
     bytes: CowView<Vec<u8>>,
-    head: u32,
-    count: u32,
+    head: usize,
+    count: usize,
 }
 
 impl LentNode {
     /// As [`Node::write`].
     pub fn write(&self, out: &mut Vec<u8>) {
-        listpack::write_whole(&self.bytes[self.head as usize..], self.count as usize, out);
+        listpack::write_whole(&self.bytes[self.head..], self.count, out);
     }
 
     pub(crate) fn items(&self) -> impl Iterator<Item = Element<'_>> {
-        decode_items(&self.bytes[self.head as usize..])
+        decode_items(&self.bytes[self.head..])
     }
 }
 
@@ -84,6 +143,12 @@ impl<'a> Item<'a> {
     }
 }
 
+impl Default for Node {
+    fn default() -> Self {
+        Node(Repr::Short { buffer: UnalignedBytes::default(), used: 0, count: 0 })
+    }
+}
+
 impl Node {
     pub fn of(item: &Item<'_>) -> Self {
         let mut node = Node::default();
@@ -91,89 +156,164 @@ impl Node {
         node
     }
 
+    /// Copies `count` encoded items into a node without spare capacity.
+    fn from_items(items: &[u8], count: usize) -> Self {
+        if items.len() > SHORT_BYTES_MAX {
+            return Node::long(items.to_vec(), count);
+        }
+        Node(Repr::Short { buffer: items.into(), used: items.len() as u8, count: count as u8 })
+    }
+
+    fn long(items: Vec<u8>, count: usize) -> Self {
+        let buffer = UnalignedBox::new(LongBuffer { bytes: items.into(), head: 0 });
+        Node(Repr::Long { buffer, count: (count as u32).to_ne_bytes() })
+    }
+
+    /// Converts to the long representation if needed and returns its buffer. Offsets stay valid.
+    #[inline]
+    fn make_long(&mut self) -> &mut LongBuffer {
+        if matches!(self.0, Repr::Short { .. }) {
+            *self = Node::long(self.bytes().to_vec(), self.len());
+        }
+        let Repr::Long { buffer, .. } = &mut self.0 else { unreachable!("made long above") };
+        buffer
+    }
+
+    /// Whether the node is short and remains so if it grows by `bytes`.
+    #[inline]
+    fn stays_short(&self, bytes: usize) -> bool {
+        matches!(self.0, Repr::Short { used, .. } if usize::from(used) + bytes <= SHORT_BYTES_MAX)
+    }
+
+    /// The bytes that offsets refer to. The items start at [`Node::first`].
+    #[inline]
+    fn bytes(&self) -> &[u8] {
+        match &self.0 {
+            Repr::Short { buffer, used, .. } => &buffer[..usize::from(*used)],
+            Repr::Long { buffer, .. } => &buffer.bytes,
+        }
+    }
+
+    #[inline]
     pub fn len(&self) -> usize {
-        self.count as usize
+        match self.0 {
+            Repr::Short { count, .. } => usize::from(count),
+            Repr::Long { count, .. } => u32::from_ne_bytes(count) as usize,
+        }
+    }
+
+    #[inline]
+    fn set_len(&mut self, len: usize) {
+        match &mut self.0 {
+            Repr::Short { count, .. } => *count = len as u8,
+            Repr::Long { count, .. } => *count = (len as u32).to_ne_bytes(),
+        }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.count == 0
+        self.len() == 0
     }
 
     /// All items as one listpack, as Redis writes it.
     pub fn write(&self, out: &mut Vec<u8>) {
-        listpack::write_whole(&self.bytes[self.first()..], self.len(), out);
+        listpack::write_whole(&self.bytes()[self.first()..], self.len(), out);
     }
 
     pub(super) fn lend(&mut self, retained: &Retained) -> LentNode {
-        LentNode { bytes: self.bytes.lend(retained, Vec::capacity), head: self.head, count: self.count }
+        let count = self.len();
+        let buffer = self.make_long();
+        LentNode { bytes: buffer.bytes.lend(retained, Vec::capacity), head: buffer.head, count }
     }
 
     /// Bytes used by the items.
+    #[inline]
     pub fn used_bytes(&self) -> usize {
-        self.bytes.len() - self.first()
+        self.end() - self.first()
+    }
+
+    fn capacity(&self) -> usize {
+        match &self.0 {
+            Repr::Short { buffer, .. } => buffer.len(),
+            Repr::Long { buffer, .. } => buffer.bytes.capacity(),
+        }
     }
 
     pub fn heap_bytes(&self) -> usize {
-        self.bytes.capacity()
+        match self.0 {
+            Repr::Short { .. } => self.capacity(),
+            Repr::Long { .. } => size_of::<LongBuffer>() + self.capacity(),
+        }
     }
 
     /// Offset of the first item.
+    #[inline]
     pub fn first(&self) -> usize {
-        self.head as usize
+        match &self.0 {
+            Repr::Short { .. } => 0,
+            Repr::Long { buffer, .. } => buffer.head,
+        }
     }
 
+    #[inline]
     pub fn end(&self) -> usize {
-        self.bytes.len()
+        self.bytes().len()
     }
 
-    fn slack(used: usize, needed: usize) -> usize {
-        if used + needed <= EXACT_BYTES {
-            (used + needed).next_multiple_of(16) - used
-        } else {
-            needed + used / 4
+    /// Replaces the bytes at `old` with `new_bytes` bytes and returns those for the caller to fill.
+    fn splice(&mut self, old: Range<usize>, new_bytes: usize) -> &mut [u8] {
+        if !self.stays_short(new_bytes.saturating_sub(old.len())) {
+            self.make_long();
+        }
+        match &mut self.0 {
+            Repr::Long { buffer, .. } => buffer.splice(old, new_bytes),
+            Repr::Short { buffer, used, .. } => {
+                let (end, new_end) = (usize::from(*used), old.start + new_bytes);
+                let total = new_end + end - old.end;
+                if total > buffer.len() {
+                    let capacity = total.next_multiple_of(SHORT_STEP_BYTES);
+                    let mut bytes = std::mem::take(buffer).into_vec();
+                    bytes.reserve_exact(capacity - bytes.len());
+                    bytes.resize(capacity, 0);
+                    *buffer = bytes.into();
+                }
+                if old.end < end {
+                    buffer.copy_within(old.end..end, new_end);
+                }
+                *used = total as u8;
+                &mut buffer[old.start..new_end]
+            }
         }
     }
 
     #[inline]
     pub fn push_back(&mut self, item: &Item<'_>) {
-        let (at, needed) = (self.bytes.len(), item.bytes());
-        if self.bytes.capacity() - at < needed {
-            self.bytes.reserve_exact(Self::slack(at, needed));
+        if self.stays_short(item.bytes()) {
+            return self.insert(self.end(), item);
         }
-        self.bytes.resize(at + needed, 0);
-        item.write(&mut self.bytes[at..]);
-        self.count += 1;
+        item.write(self.make_long().grow_back(item.bytes()));
+        self.set_len(self.len() + 1);
     }
 
     #[inline]
     pub fn push_front(&mut self, item: &Item<'_>) {
-        let needed = item.bytes();
-        if self.first() < needed {
-            let used = self.used_bytes();
-            let front = Self::slack(used, needed);
-            let mut bytes = Vec::with_capacity(front + used);
-            bytes.resize(front, 0);
-            bytes.extend_from_slice(&self.bytes[self.first()..]);
-            self.bytes = bytes.into();
-            self.head = front as u32;
+        if self.stays_short(item.bytes()) {
+            return self.insert(0, item);
         }
-        let at = self.first() - needed;
-        item.write(&mut self.bytes[at..at + needed]);
-        self.head = at as u32;
-        self.count += 1;
+        item.write(self.make_long().grow_front(item.bytes()));
+        self.set_len(self.len() + 1);
     }
 
     /// Returns the item at `at` and the offset of the next one, or `None` at the end.
     #[inline]
     pub fn get(&self, at: usize) -> Option<(Element<'_>, usize)> {
-        let (element, length) = listpack::decode(self.bytes.get(at..)?)?;
+        let (element, length) = listpack::decode(self.bytes().get(at..)?)?;
         Some((element, at + length + listpack::back_length_bytes(length)))
     }
 
     /// The items from the one at `at` on.
     #[inline]
     pub fn items(&self, at: usize) -> impl Iterator<Item = Element<'_>> {
-        decode_items(self.bytes.get(at..).unwrap_or_default())
+        decode_items(self.bytes().get(at..).unwrap_or_default())
     }
 
     /// Offset of the item that ends at `end`, or `None` at the front.
@@ -181,10 +321,11 @@ impl Node {
         if end <= self.first() {
             return None;
         }
+        let bytes = self.bytes();
         let (mut length, mut shift, mut at) = (0usize, 0, end);
         loop {
             at -= 1;
-            let byte = *self.bytes.get(at)?;
+            let byte = *bytes.get(at)?;
             length |= usize::from(byte & 0x7f) << shift;
             shift += 7;
             if byte & 0x80 == 0 || shift > 28 {
@@ -197,9 +338,9 @@ impl Node {
     /// Offset of the item with this index, searching from the nearer end.
     pub fn seek(&self, number: usize) -> usize {
         if number <= self.len() / 2 {
-            let mut at = self.first();
+            let (bytes, mut at) = (self.bytes(), self.first());
             for _ in 0..number {
-                let Some(length) = self.bytes.get(at..).and_then(listpack::encoded_bytes) else { break };
+                let Some(length) = bytes.get(at..).and_then(listpack::encoded_bytes) else { break };
                 at += length + listpack::back_length_bytes(length);
             }
             at
@@ -215,75 +356,73 @@ impl Node {
 
     /// Removes the first `count` items.
     pub fn drop_front(&mut self, count: usize) {
-        self.head = self.seek(count) as u32;
-        self.count -= count.min(self.len()) as u32;
+        let at = self.seek(count);
+        match &mut self.0 {
+            Repr::Short { buffer, used, .. } => {
+                buffer.copy_within(at..usize::from(*used), 0);
+                *used -= at as u8;
+            }
+            Repr::Long { buffer, .. } => buffer.head = at,
+        }
+        self.set_len(self.len().saturating_sub(count));
         self.shrink_if_sparse();
     }
 
     /// Removes the last `count` items.
     pub fn drop_back(&mut self, count: usize) {
-        let at = self.seek(self.len().saturating_sub(count));
-        self.bytes.truncate(at);
-        self.count -= count.min(self.len()) as u32;
+        let keep = self.len().saturating_sub(count);
+        let at = self.seek(keep);
+        match &mut self.0 {
+            Repr::Short { used, .. } => *used = at as u8,
+            Repr::Long { buffer, .. } => buffer.bytes.truncate(at),
+        }
+        self.set_len(keep);
         self.shrink_if_sparse();
     }
 
-    /// Shrinks the allocation if most of it is unused.
+    /// Shrinks a long node if most of its allocation is unused.
     #[inline]
     fn shrink_if_sparse(&mut self) {
-        if self.bytes.capacity() > 2 * EXACT_BYTES && self.used_bytes() < self.bytes.capacity() / 4 {
+        if matches!(self.0, Repr::Long { .. }) && self.used_bytes() < self.capacity() / 4 {
             self.shrink();
         }
     }
 
     /// Releases all spare capacity.
     pub fn shrink(&mut self) {
-        if self.bytes.capacity() > self.used_bytes() {
-            self.bytes = self.bytes[self.first()..].to_vec().into();
-            self.head = 0;
+        if self.capacity() > self.used_bytes() {
+            *self = Node::from_items(&self.bytes()[self.first()..], self.len());
         }
     }
 
     /// Puts an item before the one at `at`.
     pub fn insert(&mut self, at: usize, item: &Item<'_>) {
-        let (end, needed) = (self.bytes.len(), item.bytes());
-        self.bytes.resize(end + needed, 0);
-        self.bytes.copy_within(at..end, at + needed);
-        item.write(&mut self.bytes[at..at + needed]);
-        self.count += 1;
+        item.write(self.splice(at..at, item.bytes()));
+        self.set_len(self.len() + 1);
     }
 
     /// Replaces the item at `at`.
     pub fn set(&mut self, at: usize, item: &Item<'_>) {
         let next = self.get(at).map_or(at, |(_, next)| next);
-        if next - at != item.bytes() {
-            self.bytes.drain(at..next);
-            self.count -= 1;
-            self.insert(at, item);
-        } else {
-            item.write(&mut self.bytes[at..next]);
-        }
+        item.write(self.splice(at..next, item.bytes()));
     }
 
     /// The upper half of the items as a node of its own.
     pub fn split(&mut self) -> Node {
         let keep = self.len() / 2;
-        let at = self.seek(keep);
-        let upper =
-            Node { bytes: self.bytes[at..].to_vec().into(), head: 0, count: self.count - keep as u32 };
-        self.bytes.truncate(at);
-        self.count = keep as u32;
-        self.shrink();
+        let (lower, upper) = self.bytes().split_at(self.seek(keep));
+        let upper = Node::from_items(upper, self.len() - keep);
+        *self = Node::from_items(&lower[self.first()..], keep);
         upper
     }
 
     /// Removes the first or last `limit` items equal to `item` and returns the number removed.
     pub fn remove_equal(&mut self, item: &Item<'_>, limit: usize, from_back: bool) -> usize {
         let mut found: Vec<(usize, usize)> = Vec::new();
-        let mut at = self.first();
-        while let Some(length) = self.bytes.get(at..).and_then(listpack::encoded_bytes) {
+        let (bytes, mut at) = (self.bytes(), self.first());
+        while let Some(length) = bytes.get(at..).and_then(listpack::encoded_bytes) {
             let next = at + length + listpack::back_length_bytes(length);
-            if item.is_at(&self.bytes[at..]) {
+            if item.is_at(&bytes[at..]) {
                 found.push((at, next));
                 if !from_back && found.len() == limit {
                     break;
@@ -298,15 +437,86 @@ impl Node {
         let mut kept = Vec::with_capacity(self.used_bytes());
         let mut from = self.first();
         for &(at, next) in &gone {
-            kept.extend_from_slice(&self.bytes[from..at]);
+            kept.extend_from_slice(&bytes[from..at]);
             from = next;
         }
-        kept.extend_from_slice(&self.bytes[from..]);
-        self.bytes = kept.into();
-        self.head = 0;
-        self.count -= gone.len() as u32;
+        kept.extend_from_slice(&bytes[from..]);
+        let count = self.len() - gone.len();
+        let is_short = kept.len() <= SHORT_BYTES_MAX;
+        *self = if is_short { Node::from_items(&kept, count) } else { Node::long(kept, count) };
         gone.len()
     }
 }
 
-const _: () = assert!(size_of::<Node>() == 32);
+const _: () = assert!(size_of::<Node>() == 13);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::stdx::Rng;
+
+    fn texts<'a>(items: impl Iterator<Item = Element<'a>>) -> Vec<Vec<u8>> {
+        items.map(|item| item.bytes(&mut itoa::Buffer::new()).to_vec()).collect()
+    }
+
+    /// Keeps the node near the limit of the short representation, so that it converts in both directions.
+    #[test]
+    fn matches_vec_model_across_representations() {
+        let (mut rng, retained) = (Rng::with_seed(2), Retained::default());
+        let (mut node, mut model) = (Node::default(), Vec::<Vec<u8>>::new());
+        let (mut lent, mut conversions) = (None, 0);
+        for _ in 0..20_000 {
+            let len = if rng.u8(..20) == 0 { rng.usize(200..260) } else { rng.usize(..30) };
+            let text = vec![[b'7', b'x'][rng.usize(..2)]; len];
+            let (item, index, was_short) = (Item::new(&text), rng.usize(..=model.len()), node.stays_short(0));
+            match rng.u8(..20) {
+                0..5 => {
+                    node.push_back(&item);
+                    model.push(text.clone());
+                }
+                5..10 => {
+                    node.push_front(&item);
+                    model.insert(0, text.clone());
+                }
+                10..13 => {
+                    node.insert(node.seek(index), &item);
+                    model.insert(index, text.clone());
+                }
+                13 | 14 if index < model.len() => {
+                    node.set(node.seek(index), &item);
+                    model[index] = text.clone();
+                }
+                15 => {
+                    node.drop_front(index);
+                    model.drain(..index);
+                }
+                16 => {
+                    node.drop_back(index);
+                    model.truncate(model.len() - index);
+                }
+                17 => assert_eq!(texts(node.split().items(0)), model.split_off(model.len() / 2)),
+                18 => {
+                    let before = model.len();
+                    model.retain(|other| *other != text);
+                    assert_eq!(node.remove_equal(&item, usize::MAX, false), before - model.len());
+                }
+                _ => lent = Some((node.lend(&retained), model.clone())),
+            }
+            conversions += usize::from(was_short != node.stays_short(0));
+            assert_eq!((node.len(), &texts(node.items(node.first()))), (model.len(), &model));
+            assert!(lent.as_ref().is_none_or(|(view, then)| texts(view.items()) == *then));
+        }
+        assert!(conversions > 1000, "{conversions}");
+    }
+
+    #[test]
+    fn a_short_queue_keeps_its_allocation() {
+        let item = Item::new(b"fourteen bytes");
+        let mut node = Node::default();
+        for _ in 0..100 {
+            (0..5).for_each(|_| node.push_back(&item));
+            assert_eq!(node.heap_bytes(), node.used_bytes());
+            node.drop_front(5);
+        }
+    }
+}

@@ -41,6 +41,7 @@ pub mod stream_nodes;
 pub mod string;
 pub mod table;
 pub mod tree;
+mod unaligned;
 pub mod value;
 pub mod zset;
 

@@ -3,6 +3,7 @@
 
 use super::bytes::SmallBytes;
 use super::listpack::{self, Element};
+use super::unaligned::UnalignedBytes;
 use crate::stdx::number::parse_i64;
 #[doc(hidden)]
 pub use crate::store::compat::in_packed::*;
@@ -85,7 +86,7 @@ pub fn encode_bytes(bytes: &[u8]) -> Encoded {
 }
 
 #[derive(Clone, Default)]
-pub struct Packed(Box<[u8]>);
+pub struct Packed(UnalignedBytes);
 
 impl Packed {
     /// Offset of the first element.
@@ -182,7 +183,7 @@ impl Packed {
         bytes.truncate(to + tail);
         let count = u16::from_le_bytes([bytes[0], bytes[1]]).wrapping_add_signed(elements as i16);
         bytes[..HEAD_BYTES].copy_from_slice(&count.to_le_bytes());
-        self.0 = bytes.into_boxed_slice();
+        self.0 = bytes.into();
     }
 }
 

@@ -6,6 +6,7 @@ use super::ints::Ints;
 use super::packed::{Packed, encode, encode_integer};
 use super::seed::HashSeed;
 use super::table::{CowEntry, Keyed, Table};
+use super::unaligned::UnalignedBox;
 use crate::stdx::Rng;
 use crate::stdx::number::parse_i64;
 
@@ -21,47 +22,15 @@ impl CowEntry for SmallBytes {
     }
 }
 
-/// A set in 16 bytes. The seed and limits needed to convert it to a table are passed in.
+/// A set in 15 bytes. The seed and limits needed to convert it to a table are passed in.
 #[derive(Clone, Default)]
 pub struct Set(Repr);
 
 #[derive(Clone)]
 enum Repr {
     Ints(Ints),
-    /// Boxed, because only one pointer fits alongside the `Ints` variant.
-    Strings(Box<StringMembers>),
-}
-
-#[derive(Clone)]
-enum StringMembers {
     Few(Packed),
-    Many(Box<Table<SmallBytes>>),
-}
-
-impl StringMembers {
-    /// Whether the member is new.
-    fn insert(&mut self, seed: &HashSeed, member: &[u8]) -> bool {
-        if let StringMembers::Few(few) = self {
-            let word = encode(member);
-            if few.find(&word).is_some() {
-                return false;
-            }
-            if fits(seed, few.len(), member.len()) {
-                let end = few.end();
-                few.replace(end, end, &[&word], 1);
-                return true;
-            }
-            let members = few.words(Packed::FIRST).map(|word| word.to_small());
-            *self = StringMembers::Many(Box::new(table_of(seed, members)));
-        }
-        let StringMembers::Many(table) = self else { unreachable!("the packed encoding was handled above") };
-        let spot = table.locate(member);
-        if spot.bucket.is_some() {
-            return false;
-        }
-        table.insert_at(spot, SmallBytes::new(member));
-        true
-    }
+    Many(UnalignedBox<Table<SmallBytes>>),
 }
 
 /// Hard limit on packed members regardless of the configuration, because lookups are linear.
@@ -73,10 +42,10 @@ fn fits(seed: &HashSeed, len: usize, bytes: usize) -> bool {
     len < (limits.set_entries as usize).min(FEW_MAX) && bytes <= limits.set_bytes as usize
 }
 
-fn table_of(seed: &HashSeed, members: impl Iterator<Item = SmallBytes>) -> Table<SmallBytes> {
+fn table_of(seed: &HashSeed, members: impl Iterator<Item = SmallBytes>) -> UnalignedBox<Table<SmallBytes>> {
     let mut table = Table::new(seed.clone());
     members.for_each(|member| drop(table.insert(member)));
-    table
+    UnalignedBox::new(table)
 }
 
 fn int_bytes(value: i64) -> SmallBytes {
@@ -93,10 +62,8 @@ impl Set {
     pub fn len(&self) -> usize {
         match &self.0 {
             Repr::Ints(ints) => ints.len(),
-            Repr::Strings(strings) => match &**strings {
-                StringMembers::Few(few) => few.len(),
-                StringMembers::Many(table) => table.len(),
-            },
+            Repr::Few(few) => few.len(),
+            Repr::Many(table) => table.len(),
         }
     }
 
@@ -107,32 +74,24 @@ impl Set {
     pub fn contains(&self, member: &[u8]) -> bool {
         match &self.0 {
             Repr::Ints(ints) => parse_i64(member).is_some_and(|value| ints.contains(value)),
-            Repr::Strings(strings) => match &**strings {
-                StringMembers::Few(few) => few.find(&encode(member)).is_some(),
-                StringMembers::Many(table) => table.get(member).is_some(),
-            },
+            Repr::Few(few) => few.find(&encode(member)).is_some(),
+            Repr::Many(table) => table.get(member).is_some(),
         }
     }
 
     /// Returns the table if it is large enough to benefit from prefetching.
     pub(super) fn large_table(&self) -> Option<&Table<SmallBytes>> {
         match &self.0 {
-            Repr::Strings(strings) => match &**strings {
-                StringMembers::Many(table) if table.is_far() => Some(table),
-                _ => None,
-            },
-            Repr::Ints(_) => None,
+            Repr::Many(table) if table.is_far() => Some(table),
+            _ => None,
         }
     }
 
     /// Mutable access for copy-on-write sharing only. The contents must not be changed.
     pub(super) fn table_mut(&mut self) -> Option<&mut Table<SmallBytes>> {
         match &mut self.0 {
-            Repr::Strings(strings) => match &mut **strings {
-                StringMembers::Many(table) => Some(table),
-                StringMembers::Few(_) => None,
-            },
-            Repr::Ints(_) => None,
+            Repr::Many(table) => Some(table),
+            Repr::Ints(_) | Repr::Few(_) => None,
         }
     }
 
@@ -150,22 +109,41 @@ impl Set {
                 }
                 is_new
             }
-            Repr::Strings(strings) => strings.insert(seed, member),
+            Repr::Few(few) => {
+                let word = encode(member);
+                if few.find(&word).is_some() {
+                    return false;
+                }
+                if fits(seed, few.len(), member.len()) {
+                    let end = few.end();
+                    few.replace(end, end, &[&word], 1);
+                } else {
+                    let members = few.words(Packed::FIRST).map(|word| word.to_small());
+                    self.0 = Repr::Many(table_of(seed, members.chain([SmallBytes::new(member)])));
+                }
+                true
+            }
+            Repr::Many(table) => {
+                let spot = table.locate(member);
+                if spot.bucket.is_some() {
+                    return false;
+                }
+                table.insert_at(spot, SmallBytes::new(member));
+                true
+            }
         }
     }
 
     pub fn remove(&mut self, member: &[u8]) -> bool {
         match &mut self.0 {
             Repr::Ints(ints) => parse_i64(member).is_some_and(|value| ints.remove(value)),
-            Repr::Strings(strings) => match &mut **strings {
-                StringMembers::Few(few) => {
-                    let word = encode(member);
-                    let Some(at) = few.find(&word) else { return false };
-                    few.replace(at, at + word.len(), &[], -1);
-                    true
-                }
-                StringMembers::Many(table) => table.remove(member).is_some(),
-            },
+            Repr::Few(few) => {
+                let word = encode(member);
+                let Some(at) = few.find(&word) else { return false };
+                few.replace(at, at + word.len(), &[], -1);
+                true
+            }
+            Repr::Many(table) => table.remove(member).is_some(),
         }
     }
 
@@ -173,17 +151,16 @@ impl Set {
     /// table.
     fn grow(&mut self, seed: &HashSeed, bytes: usize) {
         if let Repr::Ints(ints) = &self.0 {
-            let strings = if fits(seed, ints.len(), bytes) {
+            self.0 = if fits(seed, ints.len(), bytes) {
                 let mut few = Packed::default();
                 for value in ints.iter() {
                     let end = few.end();
                     few.replace(end, end, &[&encode_integer(value)], 1);
                 }
-                StringMembers::Few(few)
+                Repr::Few(few)
             } else {
-                StringMembers::Many(Box::new(table_of(seed, ints.iter().map(int_bytes))))
+                Repr::Many(table_of(seed, ints.iter().map(int_bytes)))
             };
-            self.0 = Repr::Strings(Box::new(strings));
         }
     }
 
@@ -191,18 +168,14 @@ impl Set {
     pub fn iter(&self) -> Box<dyn Iterator<Item = SmallBytes> + '_> {
         match &self.0 {
             Repr::Ints(ints) => Box::new(ints.iter().map(int_bytes)),
-            Repr::Strings(strings) => match &**strings {
-                StringMembers::Few(few) => Box::new(few.words(Packed::FIRST).map(|word| word.to_small())),
-                StringMembers::Many(table) => Box::new(table.iter().cloned()),
-            },
+            Repr::Few(few) => Box::new(few.words(Packed::FIRST).map(|word| word.to_small())),
+            Repr::Many(table) => Box::new(table.iter().cloned()),
         }
     }
 
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8])) -> u64 {
         match &self.0 {
-            Repr::Strings(strings) if let StringMembers::Many(table) = &**strings => {
-                table.scan(cursor, count, |member| visit(member))
-            }
+            Repr::Many(table) => table.scan(cursor, count, |member| visit(member)),
             _ => {
                 self.iter().for_each(|member| visit(&member));
                 0
@@ -214,20 +187,18 @@ impl Set {
         match &self.0 {
             _ if self.is_empty() => None,
             Repr::Ints(ints) => ints.get(rng.usize(..ints.len())).map(int_bytes),
-            Repr::Strings(strings) => match &**strings {
-                StringMembers::Few(few) => {
-                    let at = few.skip(Packed::FIRST, rng.usize(..few.len()))?;
-                    few.get(at).map(|(word, _)| word.to_small())
-                }
-                StringMembers::Many(table) => table.random(rng).cloned(),
-            },
+            Repr::Few(few) => {
+                let at = few.skip(Packed::FIRST, rng.usize(..few.len()))?;
+                few.get(at).map(|(word, _)| word.to_small())
+            }
+            Repr::Many(table) => table.random(rng).cloned(),
         }
     }
 
     /// Approximate number of allocations.
     pub fn parts(&self) -> usize {
         match &self.0 {
-            Repr::Strings(strings) if let StringMembers::Many(table) = &**strings => table.len(),
+            Repr::Many(table) => table.len(),
             _ => 1,
         }
     }
@@ -236,24 +207,24 @@ impl Set {
     pub fn heap_bytes(&self, samples: usize) -> usize {
         match &self.0 {
             Repr::Ints(ints) => ints.heap_bytes(),
-            Repr::Strings(strings) => {
-                let inside = match &**strings {
-                    StringMembers::Few(few) => few.heap_bytes(),
-                    StringMembers::Many(table) => {
-                        let members = table.iter().map(SmallBytes::heap_bytes);
-                        size_of_val(&**table) + table.heap_bytes() + estimate(table.len(), samples, members)
-                    }
-                };
-                size_of::<StringMembers>() + inside
+            Repr::Few(few) => few.heap_bytes(),
+            Repr::Many(table) => {
+                let members = table.iter().map(SmallBytes::heap_bytes);
+                size_of_val(&**table) + table.heap_bytes() + estimate(table.len(), samples, members)
             }
         }
+    }
+
+    /// Whether the set holds packed strings, which Redis 7.2 and later call `listpack`.
+    pub fn is_packed(&self) -> bool {
+        matches!(self.0, Repr::Few(_))
     }
 
     /// The encoding name in Redis 7.0, which has no packed sets. Redis 7.2 would report `listpack` for them.
     pub fn encoding(&self) -> &'static str {
         match self.0 {
             Repr::Ints(_) => "intset",
-            Repr::Strings(_) => "hashtable",
+            Repr::Few(_) | Repr::Many(_) => "hashtable",
         }
     }
 }
@@ -264,7 +235,7 @@ impl std::fmt::Debug for Set {
     }
 }
 
-const _: () = assert!(size_of::<Set>() == 16);
+const _: () = assert!(size_of::<Set>() == 15);
 
 #[cfg(test)]
 mod tests {
@@ -314,7 +285,7 @@ mod tests {
     #[test]
     fn small_sets_stay_packed_up_to_the_limits() {
         let seed = HashSeed::new(1);
-        let few = |set: &Set| matches!(&set.0, Repr::Strings(strings) if matches!(**strings, StringMembers::Few(_)));
+        let few = Set::is_packed;
         let mut set = Set::default();
         (0..128).for_each(|n| assert!(set.insert(&seed, format!("m{n}").as_bytes())));
         assert!(few(&set) && set.parts() == 1);

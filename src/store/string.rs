@@ -1,34 +1,80 @@
 //! A string value: a number, a few bytes inside the entry, or bytes on the heap.
 
+use super::unaligned::UnalignedBytes;
 use crate::stdx::number::parse_i64;
 
 const INLINE_BYTES_MAX: usize = 15;
+/// Length of `i64::MIN` in decimal.
+const INTEGER_BYTES_MAX: usize = 20;
 /// Maximum length for which Redis reports an unmodified string as `embstr`.
 const EMBSTR_BYTES_MAX: usize = 44;
+/// Up to this length, [`Str::grown`] stores the bytes without a `Vec`, which saves 32 bytes. It covers a sparse
+/// HyperLogLog. For a longer string the saving is negligible, and releasing spare capacity may copy it.
+const EXACT_BYTES_MAX: usize = 4096;
 
-/// A string value in 24 bytes. Always returns exactly the bytes it was created from.
-#[derive(Debug)]
+/// A string value in 16 bytes. Always returns exactly the bytes it was created from.
+#[derive(Clone)]
 pub struct Str(Repr);
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 enum Repr {
     Int(i64),
-    Inline {
-        len: u8,
-        data: [u8; INLINE_BYTES_MAX],
-    },
-    /// Spare capacity marks a string that was modified in place, which determines its Redis encoding name.
-    Raw(Vec<u8>),
+    Inline(Inline),
+    Plain(PlainBytes),
+    /// An allocation of exact size that counts as modified, which determines its Redis encoding name.
+    Modified(UnalignedBytes),
+    /// Modified in place, with spare capacity for appends.
+    #[expect(clippy::box_collection, reason = "a Vec does not fit in 16 bytes")]
+    Growable(Box<Vec<u8>>),
 }
 
-impl Clone for Str {
-    /// A copy of a `raw` string is also `raw`.
-    fn clone(&self) -> Self {
-        let mut copy = Str(self.0.clone());
-        if self.encoding() == "raw" {
-            copy.make_raw();
-        }
-        copy
+/// A string on the heap as SET stored it.
+#[derive(Clone)]
+struct PlainBytes {
+    buffer: UnalignedBytes<5>,
+    /// Unused bytes at the end of `buffer`, left by a shorter overwrite. A `u16` stored as bytes to keep the
+    /// alignment at 1.
+    spare: [u8; 2],
+}
+
+impl PlainBytes {
+    #[inline]
+    fn as_slice(&self) -> &[u8] {
+        &self.buffer[..self.buffer.len() - usize::from(u16::from_ne_bytes(self.spare))]
+    }
+
+    /// Overwrites the contents, unless `bytes` does not fit or would waste too much of the buffer.
+    #[inline]
+    fn overwrite(&mut self, bytes: &[u8]) -> bool {
+        let spare = self.buffer.len().checked_sub(bytes.len()).filter(|&spare| spare <= bytes.len());
+        let Some(spare) = spare.and_then(|spare| u16::try_from(spare).ok()) else { return false };
+        self.buffer[..bytes.len()].copy_from_slice(bytes);
+        self.spare = spare.to_ne_bytes();
+        true
+    }
+}
+
+/// The length comes first, so that the other variants of `Repr` and `Value` can use the 15 bytes after it.
+#[derive(Clone)]
+#[repr(C)]
+struct Inline {
+    len: InlineLen,
+    data: [u8; INLINE_BYTES_MAX],
+}
+
+/// An enum, so that the compiler stores the tags of `Repr` and `Value` in the unused values of this byte.
+#[derive(Clone, Copy)]
+#[repr(u8)]
+#[rustfmt::skip]
+enum InlineLen { L0, L1, L2, L3, L4, L5, L6, L7, L8, L9, L10, L11, L12, L13, L14, L15 }
+
+impl InlineLen {
+    #[inline]
+    fn new(len: usize) -> Option<Self> {
+        use InlineLen::*;
+        const ALL: [InlineLen; INLINE_BYTES_MAX + 1] =
+            [L0, L1, L2, L3, L4, L5, L6, L7, L8, L9, L10, L11, L12, L13, L14, L15];
+        ALL.get(len).copied()
     }
 }
 
@@ -36,7 +82,7 @@ impl Str {
     /// As SET stores it: canonical integers become numbers.
     #[inline]
     pub fn new(bytes: &[u8]) -> Self {
-        if bytes.len() <= 20
+        if bytes.len() <= INTEGER_BYTES_MAX
             && let Some(value) = parse_i64(bytes)
         {
             return Str(Repr::Int(value));
@@ -47,13 +93,12 @@ impl Str {
     /// Stores the bytes as text even if they form an integer.
     #[inline]
     pub fn text(bytes: &[u8]) -> Self {
-        if bytes.len() <= INLINE_BYTES_MAX {
-            let mut data = [0; INLINE_BYTES_MAX];
-            data[..bytes.len()].copy_from_slice(bytes);
-            Str(Repr::Inline { len: bytes.len() as u8, data })
-        } else {
-            Str(Repr::Raw(bytes.to_vec()))
-        }
+        let Some(len) = InlineLen::new(bytes.len()) else {
+            return Str(Repr::Plain(PlainBytes { buffer: bytes.into(), spare: [0; 2] }));
+        };
+        let mut data = [0; INLINE_BYTES_MAX];
+        data[..bytes.len()].copy_from_slice(bytes);
+        Str(Repr::Inline(Inline { len, data }))
     }
 
     pub fn int(value: i64) -> Self {
@@ -63,16 +108,13 @@ impl Str {
     /// Replaces the contents, reusing the allocation if it fits.
     #[inline]
     pub fn assign(&mut self, bytes: &[u8]) {
-        if let Repr::Raw(old) = &mut self.0
-            && bytes.len() > EMBSTR_BYTES_MAX
-            && bytes.len() <= old.capacity()
-            && old.capacity() / 2 <= bytes.len()
+        if let Repr::Plain(old) = &mut self.0
+            && bytes.len() > INTEGER_BYTES_MAX
+            && old.overwrite(bytes)
         {
-            old.clear();
-            old.extend_from_slice(bytes);
-        } else {
-            *self = Str::new(bytes);
+            return;
         }
+        *self = Str::new(bytes);
     }
 
     #[inline]
@@ -88,8 +130,10 @@ impl Str {
     pub fn bytes<'a>(&'a self, scratch: &'a mut itoa::Buffer) -> &'a [u8] {
         match &self.0 {
             Repr::Int(value) => scratch.format(*value).as_bytes(),
-            Repr::Inline { len, data } => &data[..usize::from(*len)],
-            Repr::Raw(bytes) => bytes,
+            Repr::Inline(inline) => &inline.data[..inline.len as usize],
+            Repr::Plain(plain) => plain.as_slice(),
+            Repr::Modified(bytes) => bytes,
+            Repr::Growable(bytes) => bytes,
         }
     }
 
@@ -97,8 +141,10 @@ impl Str {
     #[inline]
     pub(super) fn heap_slice(&self) -> Option<&[u8]> {
         match &self.0 {
-            Repr::Raw(bytes) => Some(bytes),
-            _ => None,
+            Repr::Plain(plain) => Some(plain.as_slice()),
+            Repr::Modified(bytes) => Some(bytes),
+            Repr::Growable(bytes) => Some(bytes),
+            Repr::Int(_) | Repr::Inline(_) => None,
         }
     }
 
@@ -115,46 +161,77 @@ impl Str {
     }
 
     /// The content as bytes to be changed in place.
+    #[inline]
     pub fn make_raw(&mut self) -> &mut Vec<u8> {
-        if !matches!(self.0, Repr::Raw(_)) {
-            let bytes = self.to_vec();
-            self.0 = Repr::Raw(bytes);
+        if !matches!(self.0, Repr::Growable(_)) {
+            self.0 = Repr::Growable(Box::new(self.take_vec()));
         }
-        let Repr::Raw(bytes) = &mut self.0 else { unreachable!("made raw above") };
-        bytes.reserve(1);
+        let Repr::Growable(bytes) = &mut self.0 else { unreachable!("made growable above") };
         bytes
+    }
+
+    /// Like [`Str::make_raw`] for a change that keeps the length. Needs no `Vec`, so it saves memory.
+    pub(crate) fn bytes_mut(&mut self) -> &mut [u8] {
+        if !matches!(self.0, Repr::Modified(_) | Repr::Growable(_)) {
+            self.0 = Repr::Modified(self.take_vec().into());
+        }
+        match &mut self.0 {
+            Repr::Modified(bytes) => bytes,
+            Repr::Growable(bytes) => bytes,
+            _ => unreachable!("marked as modified above"),
+        }
+    }
+
+    /// Returns the contents, without copying them if they are on the heap. The caller must replace `self`.
+    fn take_vec(&mut self) -> Vec<u8> {
+        match &mut self.0 {
+            Repr::Plain(plain) => {
+                let len = plain.as_slice().len();
+                plain.spare = [0; 2];
+                let mut bytes = std::mem::take(&mut plain.buffer).into_vec();
+                bytes.truncate(len);
+                bytes
+            }
+            Repr::Modified(bytes) => std::mem::take(bytes).into_vec(),
+            _ => self.to_vec(),
+        }
     }
 
     /// Creates a string that counts as modified in place, so it is never `embstr`.
     pub fn grown(bytes: Vec<u8>) -> Self {
-        let mut string = Str(Repr::Raw(bytes));
-        string.make_raw();
-        string
+        Str(match bytes.len() {
+            0..=EXACT_BYTES_MAX => Repr::Modified(bytes.into()),
+            _ => Repr::Growable(Box::new(bytes)),
+        })
     }
 
     pub fn append(&mut self, bytes: &[u8]) {
-        let raw = self.make_raw();
-        raw.reserve(bytes.len() + 1);
-        raw.extend_from_slice(bytes);
+        self.make_raw().extend_from_slice(bytes);
     }
 
     /// Redis' encoding name.
     pub fn encoding(&self) -> &'static str {
         match &self.0 {
             Repr::Int(_) => "int",
-            Repr::Inline { .. } => "embstr",
-            Repr::Raw(bytes) if bytes.len() <= EMBSTR_BYTES_MAX && bytes.capacity() == bytes.len() => {
-                "embstr"
-            }
-            Repr::Raw(_) => "raw",
+            Repr::Inline(_) => "embstr",
+            Repr::Plain(plain) if plain.as_slice().len() <= EMBSTR_BYTES_MAX => "embstr",
+            Repr::Plain(_) | Repr::Modified(_) | Repr::Growable(_) => "raw",
         }
     }
 
     pub fn heap_bytes(&self) -> usize {
         match &self.0 {
-            Repr::Raw(bytes) => bytes.capacity(),
-            _ => 0,
+            Repr::Int(_) | Repr::Inline(_) => 0,
+            Repr::Plain(plain) => plain.buffer.len(),
+            Repr::Modified(bytes) => bytes.len(),
+            Repr::Growable(bytes) => size_of::<Vec<u8>>() + bytes.capacity(),
         }
+    }
+}
+
+impl std::fmt::Debug for Str {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "\"{}\"", self.bytes(&mut itoa::Buffer::new()).escape_ascii())
     }
 }
 
@@ -164,7 +241,7 @@ impl PartialEq for Str {
     }
 }
 
-const _: () = assert!(size_of::<Str>() == 24);
+const _: () = assert!(size_of::<Str>() == 16);
 
 #[cfg(test)]
 mod tests {
@@ -181,6 +258,41 @@ mod tests {
         assert_eq!(string.to_vec(), &long[..80]);
         string.assign(b"12");
         assert_eq!(string.as_int(), Some(12));
+    }
+
+    #[test]
+    fn matches_vec_model_with_encodings() {
+        let mut rng = crate::stdx::Rng::with_seed(6);
+        let (mut string, mut model, mut is_modified) = (Str::text(b""), Vec::new(), false);
+        for _ in 0..20_000 {
+            let len = if rng.u8(..50) == 0 { EXACT_BYTES_MAX - 1 + rng.usize(..3) } else { rng.usize(..50) };
+            let bytes = vec![[b'1', b'x', 0xff][rng.usize(..3)]; len];
+            match rng.u8(..6) {
+                0 | 1 => {
+                    string.assign(&bytes);
+                    (model, is_modified) = (bytes, false);
+                }
+                2 => (string, model, is_modified) = (Str::grown(bytes.clone()), bytes, true),
+                3 => {
+                    string.append(&bytes);
+                    model.extend_from_slice(&bytes);
+                    is_modified = true;
+                }
+                4 => {
+                    string.bytes_mut().reverse();
+                    model.reverse();
+                    is_modified = true;
+                }
+                _ => string = string.clone(),
+            }
+            let encoding = match parse_i64(&model) {
+                _ if is_modified || model.len() > EMBSTR_BYTES_MAX => "raw",
+                Some(_) => "int",
+                None => "embstr",
+            };
+            assert_eq!((&string.to_vec(), string.encoding()), (&model, encoding));
+            assert!(string.heap_slice().is_none_or(|bytes| bytes == model));
+        }
     }
 
     #[test]

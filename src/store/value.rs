@@ -62,4 +62,4 @@ impl Value {
     }
 }
 
-const _: () = assert!(size_of::<Value>() == 24);
+const _: () = assert!(size_of::<Value>() == 16);

@@ -8,6 +8,7 @@ use super::packed::{self, ElementBytes, Encoded, PAIRS_MAX, Packed};
 use super::seed::HashSeed;
 use super::table::{CowEntry, Keyed, Table};
 use super::tree::{Scored, Tree};
+use super::unaligned::UnalignedBox;
 use crate::stdx::Rng;
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -24,7 +25,7 @@ impl CowEntry for Scored {
     }
 }
 
-/// A sorted set in 16 bytes. The seed and limits needed for the large encoding are passed in.
+/// A sorted set in 15 bytes. The seed and limits needed for the large encoding are passed in.
 #[derive(Clone, Default)]
 pub struct ZSet(Repr);
 
@@ -32,7 +33,7 @@ pub struct ZSet(Repr);
 enum Repr {
     /// Members with their scores, sorted.
     Small(Packed),
-    Large(Box<Large>),
+    Large(UnalignedBox<Large>),
 }
 
 #[derive(Clone)]
@@ -219,7 +220,7 @@ impl ZSet {
                 scores.insert(entry.clone());
                 tree.insert(entry);
             }
-            self.0 = Repr::Large(Box::new(Large { scores, tree }));
+            self.0 = Repr::Large(UnalignedBox::new(Large { scores, tree }));
         }
     }
 
@@ -355,7 +356,7 @@ impl std::fmt::Debug for ZSet {
     }
 }
 
-const _: () = assert!(size_of::<ZSet>() == 16);
+const _: () = assert!(size_of::<ZSet>() == 15);
 
 #[cfg(test)]
 mod tests {
