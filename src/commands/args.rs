@@ -70,29 +70,47 @@ pub fn owned(args: &[&[u8]]) -> Vec<Vec<u8>> {
     args.iter().map(|arg| arg.to_vec()).collect()
 }
 
-/// MATCH, COUNT (and TYPE, for SCAN) of the SCAN family.
+/// The command of the SCAN family, which decides the valid options.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Scanned {
+    Keys,
+    Hash,
+    Set,
+    SortedSet,
+}
+
+/// The options of the SCAN family.
 #[derive(Default)]
 pub struct ScanOptions<'a> {
     pub pattern: Option<&'a [u8]>,
     pub count: usize,
     pub type_name: Option<&'a [u8]>,
+    /// NOVALUES or NOSCORES.
+    pub names_only: bool,
 }
 
 impl<'a> ScanOptions<'a> {
-    pub fn parse(args: &[&'a [u8]], with_type: bool) -> Result<Self, CommandError> {
+    pub fn parse(args: &[&'a [u8]], scanned: Scanned, has_latest_forms: bool) -> Result<Self, CommandError> {
         let mut options = ScanOptions { count: 10, ..Default::default() };
-        for pair in args.chunks(2) {
-            let &[name, value] = pair else { return Err(CommandError::Syntax) };
+        let mut args = args.iter().copied();
+        while let Some(name) = args.next() {
+            let mut value = || args.next().ok_or(CommandError::Syntax);
             if is(name, "count") {
-                let count = int(value)?;
+                let count = int(value()?)?;
                 if count < 1 {
                     return Err(CommandError::Syntax);
                 }
                 options.count = count as usize;
             } else if is(name, "match") {
-                options.pattern = Some(value);
-            } else if is(name, "type") && with_type {
-                options.type_name = Some(value);
+                options.pattern = Some(value()?);
+            } else if is(name, "type") && scanned == Scanned::Keys {
+                options.type_name = Some(value()?);
+            } else if is(name, "novalues") && scanned == Scanned::Hash
+                || is(name, "noscores") && scanned == Scanned::SortedSet
+            {
+                options.names_only = true;
+            } else if is(name, "novalues") && has_latest_forms {
+                return Err("ERR NOVALUES option can only be used in HSCAN".into());
             } else {
                 return Err(CommandError::Syntax);
             }
@@ -105,8 +123,16 @@ impl<'a> ScanOptions<'a> {
     }
 }
 
-/// Parses a SCAN cursor like C's `strtoul`: an empty string is 0 and a negative number wraps.
-pub fn cursor(arg: &[u8]) -> Result<u64, CommandError> {
+/// Parses a SCAN cursor like C's `strtoul`: an empty string is 0 and a negative number wraps. Current
+/// servers refuse both, but skip leading whitespace.
+pub fn cursor(mut arg: &[u8], has_latest_forms: bool) -> Result<u64, CommandError> {
+    const INVALID: &str = "ERR invalid cursor";
+    if has_latest_forms {
+        if arg.trim_ascii_start().is_empty() || parse_i64(arg).is_some_and(i64::is_negative) {
+            return Err(INVALID.into());
+        }
+        arg = arg.trim_ascii_start();
+    }
     let digits = |arg: &[u8]| -> Option<u64> {
         if arg.iter().any(|byte| !byte.is_ascii_digit()) {
             return None;
@@ -118,7 +144,12 @@ pub fn cursor(arg: &[u8]) -> Result<u64, CommandError> {
         [b'+', rest @ ..] if !rest.is_empty() => digits(rest),
         rest => digits(rest),
     }
-    .ok_or("ERR invalid cursor".into())
+    .ok_or(INVALID.into())
+}
+
+/// Parses a count whose sign selects a direction. Redis 7.0 also accepts the one value that cannot be negated.
+pub fn signed_count(arg: &[u8], has_latest_forms: bool) -> Result<i64, CommandError> {
+    if has_latest_forms { sample_count(arg) } else { int(arg) }
 }
 
 /// Parses the count of a random sampling command. A negative count allows repeats.

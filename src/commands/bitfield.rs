@@ -180,14 +180,14 @@ fn bitfield_ro(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<
 }
 
 /// Unrecognized arguments count as writes.
-fn bitfield_access(argv: &[&[u8]]) -> acl::Access {
+fn bitfield_flags(argv: &[&[u8]]) -> KeyFlags {
     let mut rest = argv.get(2..).unwrap_or_default();
     loop {
         rest = match rest {
-            [] => return acl::R,
+            [] => return RO | ACCESS,
             [option, _, _, more @ ..] if is(option, "get") => more,
             [option, _, more @ ..] if is(option, "overflow") => more,
-            _ => return acl::RW,
+            _ => return RW | ACCESS | UPDATE,
         };
     }
 }
@@ -196,7 +196,7 @@ fn bitfield_access(argv: &[&[u8]]) -> acl::Access {
 pub(super) const ROWS: &[DataRow] = &[
     Command::new("bitfield", AtLeast(2), WRITE | DENYOOM, "Reads and modifies integer fields in a string.")
         .acl(acl::BITMAP).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE | VARIABLE_FLAGS)])
-        .find_access(bitfield_access)
+        .find_flags(bitfield_flags)
         .docs(DocGroup::Bitmap, "3.2.0", "O(1)")
         .args("key:key [operation(GET=encoding_offset(encoding offset:int)|\
                write([OVERFLOW=wrap_sat_fail(WRAP|SAT|FAIL)] \

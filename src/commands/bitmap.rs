@@ -1,6 +1,6 @@
 //! Bitmap commands: SETBIT, GETBIT, BITCOUNT, BITPOS and BITOP.
 
-use super::args::{int, is};
+use super::args::{int, is, owned};
 use super::notify::{Notify, class};
 use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
@@ -97,26 +97,64 @@ fn span(start: i64, stop: i64, step: i64, bytes: usize) -> Range<u64> {
     if start > stop { 0..0 } else { (start * step) as u64..((stop + 1) * step) as u64 }
 }
 
+/// The optional `start [end [BYTE | BIT]]` of BITCOUNT and BITPOS.
+struct Bounds {
+    start: i64,
+    stop: Option<i64>,
+    unit_bits: i64,
+}
+
+impl Bounds {
+    fn for_count(args: &[&[u8]], has_latest_forms: bool) -> Result<Bounds, CommandError> {
+        let [start, stop, unit @ ..] = args else { return Bounds::for_position(args) };
+        if unit.len() > 1 {
+            return Err(CommandError::Syntax);
+        }
+        let mut bounds = Bounds { start: int(start)?, stop: Some(int(stop)?), unit_bits: 8 };
+        // Redis 7.0 does not validate the unit of such a range.
+        if has_latest_forms || !bounds.is_reversed_from_end() {
+            bounds.unit_bits = unit_bits(unit.first())?;
+        }
+        Ok(bounds)
+    }
+
+    /// Unlike BITCOUNT, BITPOS validates the unit before the end.
+    fn for_position(args: &[&[u8]]) -> Result<Bounds, CommandError> {
+        if args.len() > 3 {
+            return Err(CommandError::Syntax);
+        }
+        let start = args.first().map_or(Ok(0), |start| int(start))?;
+        let unit_bits = unit_bits(args.get(2))?;
+        Ok(Bounds { start, stop: args.get(1).map(|stop| int(stop)).transpose()?, unit_bits })
+    }
+
+    fn is_reversed_from_end(&self) -> bool {
+        self.start < 0 && self.stop.is_some_and(|stop| stop < self.start)
+    }
+
+    fn bits(&self, bytes: usize) -> Range<u64> {
+        span(self.start, self.stop.unwrap_or(-1), self.unit_bits, bytes)
+    }
+}
+
+/// Redis 7.0 reports invalid bounds only for an existing string. Later versions do so before the lookup.
+fn check_before_lookup(bounds: &Result<Bounds, CommandError>, reply: &Writer<'_>) -> CommandResult {
+    match bounds {
+        Err(error) if reply.has_latest_forms() => Err(error.clone()),
+        _ => Ok(()),
+    }
+}
+
 fn bitcount(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let bounds = Bounds::for_count(&argv[2..], reply.has_latest_forms());
+    check_before_lookup(&bounds, reply)?;
     let Some(string) = ctx.read_str(argv[1])? else {
         reply.integer(0);
         return Ok(());
     };
     let mut scratch = itoa::Buffer::new();
-    let bytes = string.bytes(&mut scratch);
-    let range = match &argv[2..] {
-        [] => 0..bytes.len() as u64 * 8,
-        [start, stop, rest @ ..] if rest.len() <= 1 => {
-            let (start, stop) = (int(start)?, int(stop)?);
-            // Redis quirk: this range counts as empty before the unit argument is validated.
-            if start < 0 && stop < 0 && start > stop {
-                0..0
-            } else {
-                span(start, stop, unit_bits(rest.first())?, bytes.len())
-            }
-        }
-        _ => return Err(CommandError::Syntax),
-    };
+    let (bytes, bounds) = (string.bytes(&mut scratch), bounds?);
+    let range = if bounds.is_reversed_from_end() { 0..0 } else { bounds.bits(bytes.len()) };
     reply.integer(bits::count(bytes, range) as i64);
     Ok(())
 }
@@ -127,6 +165,8 @@ fn bitpos(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
         1 => true,
         _ => return Err("ERR The bit argument must be 1 or 0.".into()),
     };
+    let bounds = Bounds::for_position(&argv[3..]);
+    check_before_lookup(&bounds, reply)?;
     let Some(string) = ctx.read_str(argv[1])? else {
         // A missing key is treated as an infinite run of zeros.
         reply.integer(if bit { -1 } else { 0 });
@@ -134,16 +174,8 @@ fn bitpos(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
     };
     let mut scratch = itoa::Buffer::new();
     let bytes = string.bytes(&mut scratch);
-    let (range, has_end) = match &argv[3..] {
-        [] => (span(0, -1, 8, bytes.len()), false),
-        [start] => (span(int(start)?, -1, 8, bytes.len()), false),
-        [start, stop, rest @ ..] if rest.len() <= 1 => {
-            let start = int(start)?;
-            let step = unit_bits(rest.first())?;
-            (span(start, int(stop)?, step, bytes.len()), true)
-        }
-        _ => return Err(CommandError::Syntax),
-    };
+    let bounds = bounds?;
+    let (range, has_end) = (bounds.bits(bytes.len()), bounds.stop.is_some());
     let position = match bits::find(bytes, bit, range.clone()) {
         Some(position) => position as i64,
         // Without an explicit end, the string is treated as padded with zeros.
@@ -160,6 +192,14 @@ enum Operation {
     Or,
     Xor,
     Not,
+    /// Bits of the first string that no other string has.
+    Diff,
+    /// Bits of the other strings that the first string lacks.
+    Diff1,
+    /// Bits of the first string that another string also has.
+    AndOr,
+    /// Bits that exactly one string has.
+    One,
 }
 
 impl Operation {
@@ -169,56 +209,104 @@ impl Operation {
             b"or" => Ok(Operation::Or),
             b"xor" => Ok(Operation::Xor),
             b"not" => Ok(Operation::Not),
+            b"diff" => Ok(Operation::Diff),
+            b"diff1" => Ok(Operation::Diff1),
+            b"andor" => Ok(Operation::AndOr),
+            b"one" => Ok(Operation::One),
             _ => Err(CommandError::Syntax),
         }
     }
 
-    /// Combines the next string, padded with zeros, into the result.
-    fn join(self, result: &mut [u8], next: &[u8]) {
-        let (front, rest) = result.split_at_mut(next.len());
-        let pairs = front.iter_mut().zip(next);
-        match self {
-            Operation::And => {
-                pairs.for_each(|(to, from)| *to &= from);
-                rest.fill(0);
+    fn check_source_count(self, count: usize) -> CommandResult {
+        let name = match self {
+            Operation::Not if count != 1 => {
+                return Err("ERR BITOP NOT must be called with a single source key.".into());
             }
-            Operation::Or => pairs.for_each(|(to, from)| *to |= from),
-            Operation::Xor => pairs.for_each(|(to, from)| *to ^= from),
-            Operation::Not => pairs.for_each(|(to, from)| *to = !from),
+            Operation::Diff if count < 2 => "DIFF",
+            Operation::Diff1 if count < 2 => "DIFF1",
+            Operation::AndOr if count < 2 => "ANDOR",
+            _ => return Ok(()),
+        };
+        Err(CommandError::Text(format!("ERR BITOP {name} must be called with at least two source keys.")))
+    }
+
+    /// `result` must be zeroed and as long as the longest source.
+    fn apply(self, result: &mut [u8], first: Option<&Str>, others: &[Option<&Str>]) {
+        match self {
+            Operation::And | Operation::Or | Operation::Xor => {
+                combine(result, first, |_, from| from);
+                for &other in others {
+                    match self {
+                        Operation::And => combine(result, other, |to, from| to & from),
+                        Operation::Or => combine(result, other, |to, from| to | from),
+                        _ => combine(result, other, |to, from| to ^ from),
+                    }
+                }
+            }
+            Operation::Not => combine(result, first, |_, from| !from),
+            Operation::Diff | Operation::Diff1 | Operation::AndOr => {
+                others.iter().for_each(|&other| combine(result, other, |to, from| to | from));
+                match self {
+                    Operation::Diff => combine(result, first, |others, first| first & !others),
+                    Operation::Diff1 => combine(result, first, |others, first| others & !first),
+                    _ => combine(result, first, |others, first| others & first),
+                }
+            }
+            Operation::One => {
+                let mut seen = vec![0u8; result.len()];
+                for source in std::iter::once(&first).chain(others).flatten() {
+                    let mut scratch = itoa::Buffer::new();
+                    for ((once, seen), from) in
+                        result.iter_mut().zip(&mut seen).zip(source.bytes(&mut scratch))
+                    {
+                        *once = (*once & !from) | (from & !*seen);
+                        *seen |= from;
+                    }
+                }
+            }
         }
+    }
+}
+
+/// Combines each byte of `result` with that of `source`, which is padded with zeros.
+fn combine(result: &mut [u8], source: Option<&Str>, operator: impl Fn(u8, u8) -> u8) {
+    let mut scratch = itoa::Buffer::new();
+    let bytes = source.map_or(&b""[..], |string| string.bytes(&mut scratch));
+    let (front, rest) = result.split_at_mut(bytes.len());
+    front.iter_mut().zip(bytes).for_each(|(to, from)| *to = operator(*to, *from));
+    // Otherwise a short source would cost a pass over the whole result.
+    if operator(u8::MAX, 0) != u8::MAX {
+        rest.iter_mut().for_each(|to| *to = operator(*to, 0));
     }
 }
 
 fn bitop(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let (operation, target, keys) = (Operation::parse(argv[1])?, argv[2], &argv[3..]);
-    if operation == Operation::Not && keys.len() != 1 {
-        return Err("ERR BITOP NOT must be called with a single source key.".into());
-    }
+    operation.check_source_count(keys.len())?;
     let mut len = 0;
     for key in keys {
-        let place = ctx.place(key);
-        ctx.count_read(key, place.is_found());
+        let place = ctx.source(key);
         len = len.max(ctx.str_at(place)?.map_or(0, Str::len));
     }
+    // Redis 7.0 lacks the other operators, so replicas get their result.
+    let is_in_redis_7 = matches!(operation, Operation::And | Operation::Or | Operation::Xor | Operation::Not);
+    reply.integer(len as i64);
     if len == 0 {
         ctx.effects.dirty += u64::from(ctx.delete(target));
-        reply.integer(0);
+        if !is_in_redis_7 {
+            ctx.effects.rewrite(owned(&[b"DEL", target]));
+        }
         return Ok(());
     }
+    let sources = keys.iter().map(|key| ctx.str_at(ctx.place_again(key))).collect::<Result<Vec<_>, _>>()?;
     let mut result = Vec::with_capacity(len + 1);
     result.resize(len, 0);
-    for (index, key) in keys.iter().enumerate() {
-        let place = ctx.keyspace.locate(ctx.db, key);
-        let mut scratch = itoa::Buffer::new();
-        let bytes = ctx.str_at(place)?.map_or(&b""[..], |string| string.bytes(&mut scratch));
-        match index {
-            0 if operation != Operation::Not => result[..bytes.len()].copy_from_slice(bytes),
-            _ => operation.join(&mut result, bytes),
-        }
+    operation.apply(&mut result, sources[0], &sources[1..]);
+    if !is_in_redis_7 {
+        ctx.effects.rewrite(owned(&[b"SET", target, &result]));
     }
     ctx.store(target, Value::Str(Str::grown(result)), None);
     ctx.effects.dirty += 1;
-    reply.integer(len as i64);
     Ok(())
 }
 
@@ -235,8 +323,8 @@ pub(super) const ROWS: &[DataRow] = &[
     Command::new("bitcount", AtLeast(2), READONLY, "Counts the set bits in a string.")
         .acl(acl::BITMAP).keys(&[KeySpec::at(1, RO | ACCESS)])
         .docs(DocGroup::Bitmap, "2.6.0", "O(N)")
-        .args("key:key [index(start:int end:int [index_unit@7.0.0(BYTE|BIT)])]")
-        .history(&[("7.0.0", "`BYTE|BIT`.")])
+        .args("key:key [index(start:int [end_index(end:int [index_unit@7.0.0(BYTE|BIT)])])]")
+        .history(&[("7.0.0", "`BYTE|BIT`."), ("8.0.0", "`end` is optional, as in Valkey.")])
         .data(bitcount),
     Command::new("bitpos", AtLeast(3), READONLY, "Finds the first set or clear bit.")
         .acl(acl::BITMAP).keys(&[KeySpec::at(1, RO | ACCESS)])
@@ -247,6 +335,7 @@ pub(super) const ROWS: &[DataRow] = &[
     Command::new("bitop", AtLeast(4), WRITE | DENYOOM,
         "Stores the result of a bitwise operation on strings.")
         .acl(acl::BITMAP).keys(&[KeySpec::at(2, OW | UPDATE), KeySpec::all_from(3, RO | ACCESS)])
-        .docs(DocGroup::Bitmap, "2.6.0", "O(N)").args("operation destkey:key key:key1...")
+        .docs(DocGroup::Bitmap, "2.6.0", "O(N)")
+        .args("operation(AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE) destkey:key key:key1...")
         .data(bitop).notify(Notify::Stored(2, class::STRING, "set")),
 ];

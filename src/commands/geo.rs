@@ -3,8 +3,8 @@
 use super::args::{float, is};
 use super::notify::{Notify, class};
 use super::{CommandContext, CommandError, CommandResult, DataRow};
+use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::resp::{Protocol, Writer};
 use crate::stdx::geohash::{self, Point};
 use crate::store::ZSet;
 
@@ -39,15 +39,14 @@ pub(super) fn reply_distance(reply: &mut Writer<'_>, distance: f64) {
     reply.bulk(format!("{distance:.4}").as_bytes());
 }
 
-/// Writes a coordinate with up to 17 decimals, as Redis prints a `long double`.
+/// Writes a coordinate with up to 17 decimals, as Redis 7.0 prints a `long double`.
 fn reply_coordinate(reply: &mut Writer<'_>, value: f64) {
+    if reply.has_latest_forms() {
+        return reply.double(value);
+    }
     let text = format!("{value:.17}");
     let text = text.trim_end_matches('0').trim_end_matches('.');
-    let text = if text == "-0" { "0" } else { text };
-    match reply.protocol() {
-        Protocol::Resp2 => reply.bulk(text.as_bytes()),
-        Protocol::Resp3 => reply.raw(format!(",{text}\r\n").as_bytes()),
-    }
+    reply.double_text(if text == "-0" { "0" } else { text });
 }
 
 pub(super) fn reply_point(reply: &mut Writer<'_>, point: Point) {

@@ -1,13 +1,13 @@
 //! GEOSEARCH, GEOSEARCHSTORE and the older GEORADIUS commands.
 
-use super::args::{int, is, store_destination};
+use super::args::{int, int32, is, store_destination};
 use super::geo::{point, position_of, reply_distance, reply_point, unit_m};
 use super::notify::{Events, Notify, class};
 use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::stdx::geohash::{self, Point, Search, Shape};
-use crate::stdx::number::{format_f64, parse_f64};
+use crate::stdx::geohash::{self, Cell, Point, Polygon, Search, Shape};
+use crate::stdx::number::parse_f64;
 use crate::store::tree::Scored;
 use crate::store::{SmallBytes, ZSet};
 
@@ -38,6 +38,8 @@ struct Query<'a> {
     /// A center was given. `center` can still be `None` if the key does not exist.
     has_center: bool,
     shape: Option<(Shape, f64)>,
+    /// Excludes `center` and `shape`.
+    polygon: Option<Polygon>,
     with_distance: bool,
     with_hash: bool,
     with_point: bool,
@@ -77,6 +79,16 @@ fn rectangle(width: &[u8], height: &[u8], unit: &[u8]) -> Result<(Shape, f64), C
     Ok((Shape::Box { width, height }, unit_m(unit)?))
 }
 
+/// Parses `count longitude latitude ...` and returns the number of arguments that it used.
+fn polygon(args: &[&[u8]]) -> Result<(Polygon, usize), CommandError> {
+    let count = int32(args[0]).map_err(|_| "ERR invalid number of vertices")?;
+    let coordinates =
+        usize::try_from(count).ok().filter(|count| *count >= 3).and_then(|count| args.get(1..=2 * count));
+    let coordinates = coordinates.ok_or("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices")?;
+    let vertices = coordinates.chunks_exact(2).map(|pair| point(pair[0], pair[1]));
+    Ok((Polygon::new(vertices.collect::<Result<_, _>>()?), 1 + coordinates.len()))
+}
+
 fn member_center(zset: Option<&ZSet>, member: &[u8]) -> Result<Option<Point>, CommandError> {
     match zset {
         None => Ok(None),
@@ -99,6 +111,7 @@ impl<'a> Query<'a> {
             center: None,
             has_center: false,
             shape: None,
+            polygon: None,
             with_distance: false,
             with_hash: false,
             with_point: false,
@@ -144,6 +157,7 @@ impl<'a> Query<'a> {
         let (mut by_member, mut by_point, mut at) = (false, false, 0);
         while at < args.len() {
             let (arg, rest) = (args[at], &args[at + 1..]);
+            let takes_center = is_search && self.polygon.is_none();
             if is(arg, "withdist") {
                 self.with_distance = true;
             } else if is(arg, "withhash") {
@@ -171,28 +185,38 @@ impl<'a> Query<'a> {
                 self.store = Some(rest[0]);
                 self.store_distance = is(arg, "storedist");
                 at += 1;
-            } else if is_search && is(arg, "frommember") && !rest.is_empty() && !by_point {
+            } else if takes_center && is(arg, "frommember") && !rest.is_empty() && !by_point {
                 self.center = member_center(zset, rest[0])?;
                 by_member = true;
                 at += 1;
-            } else if is_search && is(arg, "fromlonlat") && rest.len() >= 2 && !by_member {
+            } else if takes_center && is(arg, "fromlonlat") && rest.len() >= 2 && !by_member {
                 self.center = Some(point(rest[0], rest[1])?);
                 by_point = true;
                 at += 2;
-            } else if is_search
+            } else if takes_center
                 && is(arg, "byradius")
                 && rest.len() >= 2
                 && !matches!(self.shape, Some((Shape::Box { .. }, _)))
             {
                 self.shape = Some(circle(rest[0], rest[1])?);
                 at += 2;
-            } else if is_search
+            } else if takes_center
                 && is(arg, "bybox")
                 && rest.len() >= 3
                 && !matches!(self.shape, Some((Shape::Circle { .. }, _)))
             {
                 self.shape = Some(rectangle(rest[0], rest[1], rest[2])?);
                 at += 3;
+            } else if is_search
+                && is(arg, "bypolygon")
+                && rest.len() >= 2
+                && !by_member
+                && !by_point
+                && self.shape.is_none()
+            {
+                let (polygon, used) = polygon(rest)?;
+                self.polygon = Some(polygon);
+                at += used;
             } else if form == Form::SearchStore && is(arg, "storedist") {
                 self.store_distance = true;
             } else {
@@ -205,7 +229,7 @@ impl<'a> Query<'a> {
     }
 
     fn check(&self, form: Form, name: &[u8]) -> Result<(), CommandError> {
-        let is_search = matches!(form, Form::Search | Form::SearchStore);
+        let needs_center = matches!(form, Form::Search | Form::SearchStore) && self.polygon.is_none();
         let name = String::from_utf8_lossy(name);
         if self.store.is_some() && (self.with_distance || self.with_hash || self.with_point) {
             let what = if form == Form::SearchStore { "GEOSEARCHSTORE" } else { "STORE option in GEORADIUS" };
@@ -213,12 +237,12 @@ impl<'a> Query<'a> {
                 "ERR {what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
             )));
         }
-        if is_search && !self.has_center {
+        if needs_center && !self.has_center {
             return Err(CommandError::Text(format!(
                 "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for {name}"
             )));
         }
-        if is_search && self.shape.is_none() {
+        if needs_center && self.shape.is_none() {
             return Err(CommandError::Text(format!(
                 "ERR exactly one of BYRADIUS and BYBOX can be specified for {name}"
             )));
@@ -231,13 +255,21 @@ impl<'a> Query<'a> {
 
     /// Returns the members inside the shape, sorted and truncated as requested.
     fn search(&self, zset: &ZSet) -> (Vec<Found>, f64) {
-        let (Some(center), Some((shape, unit_m))) = (self.center, self.shape) else {
-            return (Vec::new(), 1.0);
-        };
-        let search = Search { center, shape, unit_m };
+        match (&self.polygon, self.center, self.shape) {
+            (Some(polygon), ..) => (self.collect(zset, polygon.cells(), |point| polygon.reach_m(point)), 1.0),
+            (None, Some(center), Some((shape, unit_m))) => {
+                let search = Search { center, shape, unit_m };
+                (self.collect(zset, search.cells(), |point| search.reach_m(point)), unit_m)
+            }
+            _ => (Vec::new(), 1.0),
+        }
+    }
+
+    /// `reach_m` returns the distance of a point that is inside the shape.
+    fn collect(&self, zset: &ZSet, cells: Vec<Cell>, reach_m: impl Fn(Point) -> Option<f64>) -> Vec<Found> {
         let limit = if self.any { self.count } else { usize::MAX };
         let mut found = Vec::new();
-        for cell in search.cells() {
+        for cell in cells {
             if found.len() >= limit {
                 break;
             }
@@ -250,7 +282,7 @@ impl<'a> Query<'a> {
                 zset.visit(at..next, &mut |entry: &Scored| {
                     let point = geohash::decode(entry.score);
                     if found.len() < limit
-                        && let Some(distance_m) = search.reach_m(point)
+                        && let Some(distance_m) = reach_m(point)
                     {
                         found.push(Found {
                             member: entry.member.clone(),
@@ -276,7 +308,7 @@ impl<'a> Query<'a> {
         if self.count > 0 {
             found.truncate(self.count);
         }
-        (found, unit_m)
+        found
     }
 
     fn reply(&self, reply: &mut Writer<'_>, found: &[Found], unit_m: f64) {
@@ -327,16 +359,8 @@ fn search(
             let scored: Vec<Scored> =
                 found.iter().map(|one| Scored { score: score(one), member: one.member.clone() }).collect();
             super::zset_range::store_result(ctx, target, &scored);
-            if !scored.is_empty() {
-                // Propagate the resulting members, because trigonometric functions on a replica may differ in
-                // the last digit.
-                let mut command = super::args::owned(&[b"ZADD", target]);
-                for entry in &scored {
-                    command.extend([format_f64(entry.score).into_bytes(), entry.member.to_vec()]);
-                }
-                let delete = super::args::owned(&[b"DEL", target]);
-                ctx.effects.propagate = super::Propagate::Rewritten(vec![delete, command]);
-            }
+            // Trigonometric functions on a replica may differ in the last digit, and Redis lacks BYPOLYGON.
+            super::zset_range::propagate_result(ctx, target, &scored);
             reply.integer(scored.len() as i64);
         }
     }
@@ -388,23 +412,28 @@ fn radius_events<const OPTIONS: usize>(events: &mut Events<'_, '_>) {
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[DataRow] = &[
-    Command::new("geosearch", AtLeast(7), READONLY, "Returns members within a circle or a box.")
+    Command::new("geosearch", AtLeast(7), READONLY, "Returns members within a circle, box or polygon.")
         .acl(acl::GEO).keys(&[KeySpec::at(1, RO | ACCESS)])
         .docs(DocGroup::Geo, "6.2.0", "O(N+log(M))")
-        .args("key:key from(FROMMEMBER=member|FROMLONLAT=longitude_latitude(longitude:double \
-               latitude:double)) by(circle(BYRADIUS=radius:double unit(M|KM|FT|MI))|\
-               box(BYBOX=width:double height:double unit(M|KM|FT|MI))) [order(ASC|DESC)] \
+        .args("key:key [from(FROMMEMBER=member|FROMLONLAT=longitude_latitude(longitude:double \
+               latitude:double))] by(circle(BYRADIUS=radius:double unit(M|KM|FT|MI))|\
+               box(BYBOX=width:double height:double unit(M|KM|FT|MI))|\
+               polygon@9.0.0(BYPOLYGON=num-vertices:int vertices(longitude:double latitude:double)...)) \
+               [order(ASC|DESC)] \
                [count(COUNT=count:int [ANY])] [WITHCOORD] [WITHDIST] [WITHHASH]")
-        .history(&[("7.0.0", "Units in any case.")])
+        .history(&[("7.0.0", "Units in any case."), ("9.0.0", "`BYPOLYGON`, as in Valkey.")])
         .data(geosearch),
-    Command::new("geosearchstore", AtLeast(8), WRITE | DENYOOM, "Stores members within a circle or a box.")
+    Command::new("geosearchstore", AtLeast(8), WRITE | DENYOOM,
+        "Stores members within a circle, box or polygon.")
         .acl(acl::GEO).keys(&[KeySpec::at(1, OW | UPDATE), KeySpec::at(2, RO | ACCESS)])
         .docs(DocGroup::Geo, "6.2.0", "O(N+log(M))")
-        .args("destination:key source:key1 from(FROMMEMBER=member|\
-               FROMLONLAT=longitude_latitude(longitude:double latitude:double)) \
+        .args("destination:key source:key1 [from(FROMMEMBER=member|\
+               FROMLONLAT=longitude_latitude(longitude:double latitude:double))] \
                by(circle(BYRADIUS=radius:double unit(M|KM|FT|MI))|box(BYBOX=width:double height:double \
-               unit(M|KM|FT|MI))) [order(ASC|DESC)] [count(COUNT=count:int [ANY])] [STOREDIST]")
-        .history(&[("7.0.0", "Units in any case.")])
+               unit(M|KM|FT|MI))|\
+               polygon@9.0.0(BYPOLYGON=num-vertices:int vertices(longitude:double latitude:double)...)) \
+               [order(ASC|DESC)] [count(COUNT=count:int [ANY])] [STOREDIST]")
+        .history(&[("7.0.0", "Units in any case."), ("9.0.0", "`BYPOLYGON`, as in Valkey.")])
         .data(geosearchstore).notify(Notify::Stored(1, class::ZSET, "geosearchstore")),
     Command::new("georadius", AtLeast(6), WRITE | DENYOOM,
         "Returns or stores members within a radius of a position.")

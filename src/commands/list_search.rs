@@ -65,7 +65,7 @@ fn linsert(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
 }
 
 fn lrem(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let count = int(argv[2])?;
+    let count = super::args::signed_count(argv[2], reply.has_latest_forms())?;
     let limit = if count == 0 { usize::MAX } else { count.unsigned_abs() as usize };
     let place = ctx.place(argv[1]);
     let removed = ctx.change_list(place)?.map_or(0, |list| list.remove_equal(argv[3], limit, count < 0));
@@ -84,7 +84,7 @@ fn lpos(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
     for pair in argv[3..].chunks(2) {
         let &[name, value] = pair else { return Err(CommandError::Syntax) };
         if is(name, "rank") {
-            rank = int(value)?;
+            rank = super::args::signed_count(value, reply.has_latest_forms())?;
             if rank == 0 {
                 return Err(
                     "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \

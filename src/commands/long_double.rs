@@ -1,4 +1,4 @@
-//! Addition for INCRBYFLOAT and HINCRBYFLOAT. Redis adds x86 `long double` values (64-bit mantissa) and
+//! Addition for INCRBYFLOAT, HINCRBYFLOAT and INCREX. Redis adds x86 `long double` values (64-bit mantissa) and
 //! prints 17 decimals, so 0.1 + 0.2 is 0.3 while 1000.1 shows rounding error. Doubles would give different
 //! results, and a replica must store the value that the client received. This module therefore emulates the
 //! operations exactly with big integers.
@@ -50,13 +50,53 @@ fn power_of(text: &str) -> i64 {
 
 /// Sign, integer mantissa and binary exponent.
 #[derive(Clone)]
-struct LongDouble {
+pub(super) struct LongDouble {
     negative: bool,
     mantissa: Big,
     exponent: i64,
 }
 
+impl PartialEq for LongDouble {
+    fn eq(&self, other: &Self) -> bool {
+        self.partial_cmp(other) == Some(Ordering::Equal)
+    }
+}
+
+impl PartialOrd for LongDouble {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        let difference = self.add(&other.negated());
+        Some(match difference.negative {
+            _ if difference.mantissa.bits() == 0 => Ordering::Equal,
+            true => Ordering::Less,
+            false => Ordering::Greater,
+        })
+    }
+}
+
 impl LongDouble {
+    /// The largest finite value.
+    pub fn largest() -> LongDouble {
+        let exponent = EXPONENT_BINARY_MAX - MANTISSA_BITS as i64;
+        LongDouble { negative: false, mantissa: Big::from(u64::MAX), exponent }
+    }
+
+    /// Represents infinity by a value that no sum of two finite values reaches.
+    pub fn parse_with_infinity(text: &[u8]) -> Option<LongDouble> {
+        if read_f64(text)?.is_infinite() && !text.iter().any(u8::is_ascii_digit) {
+            let exponent = EXPONENT_BINARY_MAX + 2;
+            return Some(LongDouble { negative: text.starts_with(b"-"), mantissa: Big::from(1), exponent });
+        }
+        LongDouble::parse(text)
+    }
+
+    pub fn is_infinite(&self) -> bool {
+        self.mantissa.bits() > 0 && self.mantissa.bits() as i64 + self.exponent > EXPONENT_BINARY_MAX
+    }
+
+    pub fn negated(&self) -> LongDouble {
+        LongDouble { negative: !self.negative, ..self.clone() }
+    }
+
     fn parse(text: &[u8]) -> Option<LongDouble> {
         if text.len() >= TEXT_BYTES_MAX || read_f64(text).is_none_or(|value| value.is_nan()) {
             return None;
@@ -110,7 +150,7 @@ impl LongDouble {
         self.exponent += drop as i64;
     }
 
-    fn add(&self, other: &LongDouble) -> LongDouble {
+    pub fn add(&self, other: &LongDouble) -> LongDouble {
         let exponent = self.exponent.min(other.exponent);
         let aligned = |number: &LongDouble| {
             let mut mantissa = number.mantissa.clone();
@@ -130,8 +170,9 @@ impl LongDouble {
         sum
     }
 
-    fn print(&self) -> Option<String> {
-        if self.mantissa.bits() as i64 + self.exponent > EXPONENT_BINARY_MAX {
+    /// Returns `None` for infinity.
+    pub fn print(&self) -> Option<String> {
+        if self.is_infinite() {
             return None;
         }
         let mut units = self.mantissa.clone();
@@ -227,7 +268,7 @@ impl Big {
             return;
         }
         let half = self.bit(by - 1);
-        let below = inexact || (0..by - 1).any(|at| self.bit(at));
+        let below = half && (inexact || (0..by - 1).any(|at| self.bit(at)));
         let mut words = Vec::new();
         for at in by / 32..self.0.len() {
             let high = u64::from(self.0.get(at + 1).copied().unwrap_or(0));

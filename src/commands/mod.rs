@@ -15,6 +15,7 @@ mod geo;
 mod geo_search;
 mod hashes;
 mod hyperloglog;
+mod increx;
 mod lcs;
 mod list_search;
 pub mod lists;
@@ -36,6 +37,8 @@ mod stream_range;
 pub mod stream_read;
 mod stream_trim;
 mod streams;
+mod string_compare;
+mod string_options;
 mod string_range;
 mod strings;
 mod zset_algebra;
@@ -142,6 +145,8 @@ pub(crate) type CommandResult = Result<(), CommandError>;
 /// The rows of each family, in the order of the COMMAND reply.
 static FAMILIES: &[&[DataRow]] = &[
     strings::ROWS,
+    string_compare::ROWS,
+    increx::ROWS,
     string_range::ROWS,
     lcs::ROWS,
     bitmap::ROWS,

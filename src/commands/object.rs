@@ -4,14 +4,48 @@ use super::args::{check_subcommand, is};
 use super::{CommandContext, CommandResult, DataRow};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::store::Value;
 use crate::store::access::KeyUsage;
+use crate::store::{Entry, List, Value};
 
 const NO_FREQUENCIES: &str = "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
 const NO_IDLE_TIMES: &str = "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
 
-/// The reference count that Redis reports for shared small integers.
+/// The reference count that Redis 7.0 reports for shared small integers.
 const SHARED_REFERENCES: i64 = i32::MAX as i64;
+
+/// Redis 8 embeds a string if it fits in one cache line together with its key and their headers.
+const EMBEDDED_BYTES_MAX: usize = 41;
+/// The header and the terminator of a listpack.
+const LISTPACK_OVERHEAD_BYTES: usize = 7;
+
+/// The encoding as Redis 8.8 names it.
+fn latest_encoding(entry: &Entry, list_limit: i32) -> &'static str {
+    match entry.value() {
+        Value::Str(string)
+            if string.encoding() == "embstr" && entry.key().len() + string.len() > EMBEDDED_BYTES_MAX =>
+        {
+            "raw"
+        }
+        Value::List(list) if fits_listpack(list, list_limit) => "listpack",
+        Value::Set(set) if set.is_packed() => "listpack",
+        value => value.encoding(),
+    }
+}
+
+/// `limit` is `list-max-listpack-size`. Redis converts a list back only at half the limit, which would need a
+/// flag in every list.
+fn fits_listpack(list: &List, limit: i32) -> bool {
+    let (items_max, bytes_max) = match usize::try_from(limit) {
+        Ok(items) => (items.max(1), 8192),
+        Err(_) => (usize::MAX, 2048 << limit.unsigned_abs().min(5)),
+    };
+    let mut bytes = LISTPACK_OVERHEAD_BYTES;
+    list.len() <= items_max
+        && list.nodes().all(|node| {
+            bytes += node.used_bytes();
+            bytes <= bytes_max
+        })
+}
 
 fn object(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     check_subcommand(argv, SUBCOMMANDS)?;
@@ -31,11 +65,15 @@ fn object(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
         return Ok(());
     };
     if is(argv[1], "encoding") {
-        reply.bulk(entry.value().encoding().as_bytes());
+        let encoding = match reply.has_latest_forms() {
+            true => latest_encoding(entry, ctx.keyspace.seed().limits().list_node()),
+            false => entry.value().encoding(),
+        };
+        reply.bulk(encoding.as_bytes());
     } else if is(argv[1], "refcount") {
         let is_shared =
             matches!(entry.value(), Value::Str(s) if s.as_int().is_some_and(|n| (0..10_000).contains(&n)));
-        reply.integer(if is_shared { SHARED_REFERENCES } else { 1 });
+        reply.integer(if is_shared && !reply.has_latest_forms() { SHARED_REFERENCES } else { 1 });
     } else if is(argv[1], "idletime") {
         let Some(KeyUsage::IdleS(idle_s)) = ctx.keyspace.used(place, now_s) else {
             return Err(NO_IDLE_TIMES.into());

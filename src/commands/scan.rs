@@ -1,11 +1,11 @@
 //! KEYS, SCAN, HSCAN, SSCAN and ZSCAN.
 
-use super::args::{ScanOptions, cursor};
+use super::args::{ScanOptions, Scanned, cursor};
 use super::{CommandContext, CommandResult, DataRow};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::stdx::glob;
 use crate::stdx::number::format_f64;
+use crate::stdx::{glob, short_double};
 use crate::store::SmallBytes;
 
 fn keys(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
@@ -18,8 +18,8 @@ fn keys(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
 }
 
 fn scan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let from = cursor(argv[1])?;
-    let options = ScanOptions::parse(&argv[2..], true)?;
+    let from = cursor(argv[1], reply.has_latest_forms())?;
+    let options = ScanOptions::parse(&argv[2..], Scanned::Keys, reply.has_latest_forms())?;
     let now_ms = ctx.now_ms();
     let (mut found, mut expired): (Vec<SmallBytes>, Vec<SmallBytes>) = (Vec::new(), Vec::new());
     let next = ctx.keyspace.scan(ctx.db, from, options.count, |entry| {
@@ -52,15 +52,16 @@ fn write_page(reply: &mut Writer<'_>, next: u64, elements: &[Vec<u8>]) {
 }
 
 fn hscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let from = cursor(argv[2])?;
+    let from = cursor(argv[2], reply.has_latest_forms())?;
     let mut elements = Vec::new();
     let next = match ctx.read_hash(argv[1])? {
         None => 0,
         Some(hash) => {
-            let options = ScanOptions::parse(&argv[3..], false)?;
+            let options = ScanOptions::parse(&argv[3..], Scanned::Hash, reply.has_latest_forms())?;
             hash.scan(from, options.count, |name, value| {
                 if options.matches(name) {
-                    elements.extend([name.to_vec(), value.to_vec()]);
+                    elements.push(name.to_vec());
+                    elements.extend((!options.names_only).then(|| value.to_vec()));
                 }
             })
         }
@@ -70,12 +71,12 @@ fn hscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
 }
 
 fn sscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let from = cursor(argv[2])?;
+    let from = cursor(argv[2], reply.has_latest_forms())?;
     let mut elements = Vec::new();
     let next = match ctx.read_set(argv[1])? {
         None => 0,
         Some(set) => {
-            let options = ScanOptions::parse(&argv[3..], false)?;
+            let options = ScanOptions::parse(&argv[3..], Scanned::Set, reply.has_latest_forms())?;
             set.scan(from, options.count, |member| {
                 if options.matches(member) {
                     elements.push(member.to_vec());
@@ -91,21 +92,24 @@ fn sscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
 const WHOLE_MAX: f64 = (i64::MAX / 2) as f64;
 
 fn zscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let from = cursor(argv[2])?;
+    let from = cursor(argv[2], reply.has_latest_forms())?;
     let mut elements = Vec::new();
     let next = match ctx.read_zset(argv[1])? {
         None => 0,
         Some(zset) => {
-            let options = ScanOptions::parse(&argv[3..], false)?;
+            let options = ScanOptions::parse(&argv[3..], Scanned::SortedSet, reply.has_latest_forms())?;
             let is_packed = zset.encoding() == "listpack";
             // Redis replies with the stored form, and a listpack stores an integral score as an integer.
             let shown = |score: f64| match is_packed && score == score.trunc() && score.abs() <= WHOLE_MAX {
                 true => itoa::Buffer::new().format(score as i64).to_owned(),
+                // Current servers still print the scores of a skiplist with 17 digits.
+                false if is_packed && reply.has_latest_forms() => short_double::format(score),
                 false => format_f64(score),
             };
             zset.scan(from, options.count, |entry| {
                 if options.matches(&entry.member) {
-                    elements.extend([entry.member.to_vec(), shown(entry.score).into_bytes()]);
+                    elements.push(entry.member.to_vec());
+                    elements.extend((!options.names_only).then(|| shown(entry.score).into_bytes()));
                 }
             })
         }
@@ -130,7 +134,7 @@ pub(super) const ROWS: &[DataRow] = &[
     Command::new("hscan", AtLeast(3), READONLY, "Iterates over the fields of a hash.")
         .acl(acl::HASH).keys(&[KeySpec::at(1, RO | ACCESS)])
         .docs(DocGroup::Hash, "2.8.0", "O(1)")
-        .args("key:key cursor:int [MATCH=pattern:pattern] [COUNT=count:int]")
+        .args("key:key cursor:int [MATCH=pattern:pattern] [COUNT=count:int] [NOVALUES@7.4.0]")
         .tips("nondeterministic_output")
         .data(hscan),
     Command::new("sscan", AtLeast(3), READONLY, "Iterates over the members of a set.")
@@ -142,7 +146,7 @@ pub(super) const ROWS: &[DataRow] = &[
     Command::new("zscan", AtLeast(3), READONLY, "Iterates over the members of a sorted set.")
         .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, RO | ACCESS)])
         .docs(DocGroup::SortedSet, "2.8.0", "O(1)")
-        .args("key:key cursor:int [MATCH=pattern:pattern] [COUNT=count:int]")
+        .args("key:key cursor:int [MATCH=pattern:pattern] [COUNT=count:int] [NOSCORES@8.0.0]")
         .tips("nondeterministic_output")
         .data(zscan),
 ];

@@ -19,6 +19,8 @@ struct Query<'a> {
     descending: bool,
     as_bytes: bool,
     store: Option<&'a [u8]>,
+    /// Current servers refuse an empty weight and leading whitespace.
+    has_strict_weights: bool,
 }
 
 impl<'a> Query<'a> {
@@ -189,7 +191,9 @@ fn sorted(
                     None => Some(element.clone()),
                     Some(by) => lookup(ctx, by, &element),
                 };
-                let value = text.map_or(Some(0.0), |text| number(&text));
+                let parse: fn(&[u8]) -> Option<f64> =
+                    if query.has_strict_weights { parse_f64 } else { number };
+                let value = text.map_or(Some(0.0), |text| parse(&text));
                 Weight::Number(value.ok_or("ERR One or more scores can't be converted into double")?)
             }
         };
@@ -209,7 +213,8 @@ fn sort_generic(
     reply: &mut Writer<'_>,
     read_only: bool,
 ) -> CommandResult {
-    let query = Query::parse(&argv[2..], read_only)?;
+    let query =
+        Query { has_strict_weights: reply.has_latest_forms(), ..Query::parse(&argv[2..], read_only)? };
     let found = sorted(ctx, argv[1], &query)?;
     let mut results: Vec<Option<SmallBytes>> = Vec::with_capacity(found.len() * query.gets.len().max(1));
     for element in found {

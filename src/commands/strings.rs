@@ -1,8 +1,10 @@
 //! String commands that set, get and increment values.
 
-use super::args::{int, is, owned};
+use super::args::{int, int32, is, owned};
 use super::notify::{Events, Notify, class};
-use super::{CommandContext, CommandError, CommandResult, DataRow, long_double};
+use super::string_compare::Comparison;
+use super::string_options::{SetOptions, TimeUnit};
+use super::{CommandContext, CommandError, CommandResult, DataRow, Propagate, long_double};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 use crate::store::{AHEAD_MAX, Place, Str, Value};
@@ -47,44 +49,6 @@ fn put(
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Condition {
-    Always,
-    IfAbsent,
-    IfPresent,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct TimeUnit {
-    is_seconds: bool,
-    is_absolute: bool,
-}
-
-impl TimeUnit {
-    fn parse(arg: &[u8]) -> Option<TimeUnit> {
-        let (is_seconds, is_absolute) = match arg.to_ascii_lowercase().as_slice() {
-            b"ex" => (true, false),
-            b"px" => (false, false),
-            b"exat" => (true, true),
-            b"pxat" => (false, true),
-            _ => return None,
-        };
-        Some(TimeUnit { is_seconds, is_absolute })
-    }
-
-    /// Converts the argument to a Unix time in milliseconds.
-    fn at_ms(self, arg: &[u8], now_ms: u64, command: &str) -> Result<u64, CommandError> {
-        let invalid = || CommandError::Text(format!("ERR invalid expire time in '{command}' command"));
-        let value = int(arg)?;
-        if value <= 0 {
-            return Err(invalid());
-        }
-        let ms = if self.is_seconds { value.checked_mul(1000).ok_or_else(invalid)? } else { value };
-        let base = if self.is_absolute { 0 } else { now_ms as i64 };
-        ms.checked_add(base).map(|ms| ms as u64).ok_or_else(invalid)
-    }
-}
-
 fn set(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     if argv.len() == 3 {
         let place = ctx.place(argv[1]);
@@ -93,68 +57,60 @@ fn set(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> 
         reply.ok();
         return Ok(());
     }
-    let (mut condition, mut keep_expire, mut wants_old) = (Condition::Always, false, false);
-    let mut time: Option<(TimeUnit, &[u8])> = None;
-    let mut at = 3;
-    while at < argv.len() {
-        let arg = argv[at];
-        if is(arg, "nx") && condition != Condition::IfPresent {
-            condition = Condition::IfAbsent;
-        } else if is(arg, "xx") && condition != Condition::IfAbsent {
-            condition = Condition::IfPresent;
-        } else if is(arg, "get") {
-            wants_old = true;
-        } else if is(arg, "keepttl") && time.is_none() {
-            keep_expire = true;
-        } else if let Some(time_unit) = TimeUnit::parse(arg)
-            && !keep_expire
-            && time.is_none_or(|(other, _)| other == time_unit)
-            && let Some(&value) = argv.get(at + 1)
-        {
-            time = Some((time_unit, value));
-            at += 1;
-        } else {
-            return Err(CommandError::Syntax);
-        }
-        at += 1;
-    }
-    let now_ms = ctx.now_ms();
-    let expire = time.map(|(time_unit, arg)| time_unit.at_ms(arg, now_ms, "set")).transpose()?;
-    let place = ctx.place(argv[1]);
-    if wants_old {
-        ctx.count_read(argv[1], place.is_found());
+    set_with_options(ctx, argv, reply)
+}
+
+fn set_with_options(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let (key, value, options) = (argv[1], argv[2], SetOptions::parse(&argv[3..], true)?);
+    let expire = options.expire_at_ms(ctx.now_ms(), "set")?;
+    let place = ctx.place(key);
+    if options.returns_old {
+        ctx.count_read(key, place.is_found());
         match ctx.str_at(place)? {
             Some(string) => reply_str(reply, string),
             None => reply.null(),
         }
     }
-    let refused = match condition {
-        Condition::Always => false,
-        Condition::IfAbsent => place.is_found(),
-        Condition::IfPresent => !place.is_found(),
+    let is_allowed = match options.comparison {
+        _ if options.must_exist.is_some_and(|must_exist| must_exist != place.is_found()) => false,
+        Some(comparison) => comparison.holds_for(ctx.str_at(place)?)?,
+        None => true,
     };
-    if refused {
-        if !wants_old {
-            reply.null();
-        }
+    match (options.returns_old, is_allowed) {
+        (false, true) => reply.ok(),
+        (false, false) => reply.null(),
+        (true, _) => {}
+    }
+    // Redis 7.0 stores a key that has already expired, which shows in its keyspace events.
+    if !is_allowed || reply.has_latest_forms() && expire.is_some_and(|at_ms| delete_if_past(ctx, key, at_ms))
+    {
         return Ok(());
     }
-    put(ctx, place, argv[1], argv[2], expire, keep_expire);
+    put(ctx, place, key, value, expire, options.keeps_expiry);
     ctx.effects.dirty += 1;
-    if let Some(at_ms) = expire {
-        rewrite_with_time(ctx, argv[1], argv[2], at_ms);
-    } else if wants_old {
-        let kept = argv.iter().enumerate().filter(|(at, arg)| *at < 3 || !is(arg, "get"));
-        ctx.effects.rewrite(kept.map(|(_, arg)| arg.to_vec()).collect());
-    }
-    if !wants_old {
-        reply.ok();
+    if expire.is_some() || options.returns_old || options.comparison.is_some() {
+        ctx.effects.rewrite(plain_set(key, value, expire, options.keeps_expiry));
     }
     Ok(())
 }
 
-fn rewrite_with_time(ctx: &mut CommandContext<'_>, key: &[u8], value: &[u8], at_ms: u64) {
-    ctx.effects.rewrite(owned(&[b"SET", key, value, b"PXAT", at_ms.to_string().as_bytes()]));
+/// Deletes the key if the expiry time that a write would give it has passed. Returns whether it has.
+pub(super) fn delete_if_past(ctx: &mut CommandContext<'_>, key: &[u8], at_ms: u64) -> bool {
+    let is_past = at_ms <= ctx.now_ms() && !ctx.keep_expired && !ctx.obeys;
+    if is_past && ctx.delete(key) {
+        ctx.effects.dirty += 1;
+        ctx.effects.rewrite(owned(&[b"DEL", key]));
+    }
+    is_past
+}
+
+/// An unconditional SET for propagation, which Redis 7.0 also understands.
+fn plain_set(key: &[u8], value: &[u8], expire_at_ms: Option<u64>, keeps_expiry: bool) -> Vec<Vec<u8>> {
+    match expire_at_ms {
+        Some(at_ms) => owned(&[b"SET", key, value, b"PXAT", at_ms.to_string().as_bytes()]),
+        None if keeps_expiry => owned(&[b"SET", key, value, b"KEEPTTL"]),
+        None => owned(&[b"SET", key, value]),
+    }
 }
 
 fn setnx(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
@@ -180,7 +136,7 @@ fn set_for(
     let place = ctx.place(argv[1]);
     put(ctx, place, argv[1], argv[3], Some(at_ms), false);
     ctx.effects.dirty += 1;
-    rewrite_with_time(ctx, argv[1], argv[3], at_ms);
+    ctx.effects.rewrite(plain_set(argv[1], argv[3], Some(at_ms), false));
     reply.ok();
     Ok(())
 }
@@ -310,6 +266,28 @@ fn msetnx(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
     Ok(())
 }
 
+fn msetex(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let count = int32(argv[1]).ok().filter(|count| *count > 0).ok_or("ERR invalid numkeys value")?;
+    let (pairs, options) =
+        argv[2..].split_at_checked(2 * count as usize).ok_or("ERR wrong number of key-value pairs")?;
+    let options = SetOptions::parse(options, false)?;
+    let expire = options.expire_at_ms(ctx.now_ms(), "msetex")?;
+    if options.must_exist.is_some_and(|wanted| pairs.iter().step_by(2).any(|key| ctx.exists(key) != wanted)) {
+        reply.integer(0);
+        return Ok(());
+    }
+    let mut commands = Vec::with_capacity(pairs.len() / 2);
+    for pair in pairs.chunks_exact(2) {
+        let place = ctx.place(pair[0]);
+        put(ctx, place, pair[0], pair[1], expire, options.keeps_expiry);
+        commands.push(plain_set(pair[0], pair[1], expire, options.keeps_expiry));
+    }
+    ctx.effects.dirty += commands.len() as u64;
+    ctx.effects.propagate = Propagate::Rewritten(commands);
+    reply.integer(1);
+    Ok(())
+}
+
 fn add(ctx: &mut CommandContext<'_>, key: &[u8], increment: i64, reply: &mut Writer<'_>) -> CommandResult {
     let place = ctx.place(key);
     let value = match ctx.str_at(place)? {
@@ -369,17 +347,37 @@ fn incrbyfloat(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<
     Ok(())
 }
 
-/// SET reads the old value only with the GET option.
-fn set_access(argv: &[&[u8]]) -> acl::Access {
-    if argv.iter().skip(3).any(|arg| is(arg, "get")) { acl::RW } else { acl::W }
+/// SET returns the old value only with GET, and reads it only for a comparison.
+fn set_flags(argv: &[&[u8]]) -> KeyFlags {
+    let options = argv.get(3..).unwrap_or_default();
+    if options.iter().any(|arg| is(arg, "get")) {
+        RW | ACCESS | UPDATE
+    } else if options.iter().any(|arg| Comparison::parse(arg, b"").is_some()) {
+        RW | UPDATE
+    } else {
+        OW | UPDATE
+    }
 }
 
 fn set_events(events: &mut Events<'_, '_>) {
+    match events.propagated() {
+        // A DEL is reported through the notes.
+        Some([_del, _]) => {}
+        Some([_, _, _, _pxat, _]) => setex_events(events),
+        _ => events.emit(class::STRING, "set", events.write.argv[1]),
+    }
+}
+
+fn msetex_events(events: &mut Events<'_, '_>) {
     let argv = events.write.argv;
-    if argv[3..].iter().any(|arg| ["ex", "px", "exat", "pxat"].iter().any(|name| is(arg, name))) {
-        setex_events(events);
-    } else {
-        events.emit(class::STRING, "set", argv[1]);
+    let has_expiry = matches!(events.propagated(), Some([_, _, _, _pxat, _]));
+    let count = int(argv[1]).map_or(0, |count| count as usize);
+    for key in argv[2..].iter().step_by(2).take(count) {
+        // Redis emits these in the opposite order to SET.
+        if has_expiry {
+            events.emit(class::GENERIC, "expire", key);
+        }
+        events.emit(class::STRING, "set", key);
     }
 }
 
@@ -406,9 +404,11 @@ pub(super) const ROWS: &[DataRow] = &[
         .data(get),
     Command::new("set", AtLeast(3), WRITE | DENYOOM, "Sets the string value of a key.")
         .acl(acl::STRING).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE | VARIABLE_FLAGS)])
-        .find_access(set_access)
+        .find_flags(set_flags)
         .docs(DocGroup::String, "1.0.0", "O(1)")
-        .args("key:key value [condition@2.6.12(NX|XX)] [GET@6.2.0] [expiration(EX=seconds:int@2.6.12|\
+        .args("key:key value [condition@2.6.12(NX|XX|IFEQ=ifeq-value@8.4.0|IFNE=ifne-value@8.4.0|\
+               IFDEQ=ifdeq-digest@8.4.0|IFDNE=ifdne-digest@8.4.0)] [GET@6.2.0] \
+               [expiration(EX=seconds:int@2.6.12|\
                PX=milliseconds:int@2.6.12|EXAT=unix-time-seconds:unix-time@6.2.0|\
                PXAT=unix-time-milliseconds:unix-time@6.2.0|KEEPTTL@6.0.0)]")
         .history(&[
@@ -416,6 +416,7 @@ pub(super) const ROWS: &[DataRow] = &[
             ("6.0.0", "`KEEPTTL`."),
             ("6.2.0", "`GET`, `EXAT`, `PXAT`."),
             ("7.0.0", "`NX` and `GET` together."),
+            ("8.4.0", "`IFEQ`, `IFNE`, `IFDEQ`, `IFDNE`."),
         ])
         .data(set).notify(Notify::Custom(set_events)),
     Command::new("setnx", Exactly(3), WRITE | DENYOOM | FAST, "Sets a key if it does not exist.")
@@ -459,6 +460,14 @@ pub(super) const ROWS: &[DataRow] = &[
         .docs(DocGroup::String, "1.0.1", "O(N)").args("key_value(key:key value)...")
         .tips("request_policy:multi_shard response_policy:agg_min")
         .data(msetnx).notify(Notify::Custom(mset_events)),
+    Command::new("msetex", AtLeast(4), WRITE | DENYOOM, "Sets several keys with a common expiry.")
+        .acl(acl::STRING).keys(&[KeySpec::counted_pairs(1, OW | UPDATE)])
+        .docs(DocGroup::String, "8.4.0", "O(N)")
+        .args("numkeys:int data(key:key value)... [condition(NX|XX)] [expiration(EX=seconds:int|\
+               PX=milliseconds:int|EXAT=unix-time-seconds:unix-time|\
+               PXAT=unix-time-milliseconds:unix-time|KEEPTTL)]")
+        .tips("request_policy:multi_shard response_policy:all_succeeded")
+        .data(msetex).notify(Notify::Custom(msetex_events)),
     Command::new("incr", Exactly(2), WRITE | DENYOOM | FAST, "Increments an integer by one.")
         .acl(acl::STRING).keys(&[KeySpec::at(1, RW | ACCESS | UPDATE)])
         .docs(DocGroup::String, "1.0.0", "O(1)").args("key:key")

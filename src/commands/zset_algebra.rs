@@ -2,7 +2,7 @@
 
 use super::args::is;
 use super::notify::{Notify, class};
-use super::zset_range::store_result;
+use super::zset_range::{propagate_result, store_result};
 use super::zsets::reply_scored;
 use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
@@ -18,19 +18,25 @@ enum Operation {
     Difference,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum of the weights of the inputs that have the member.
+    Count,
 }
 
 impl Aggregate {
+    fn weighted(self, score: f64, weight: f64) -> f64 {
+        if self == Aggregate::Count { weight } else { score * weight }
+    }
+
     fn join(self, a: f64, b: f64) -> f64 {
         match self {
             // As in Redis, the sum of opposite infinities is 0.
-            Aggregate::Sum if (a + b).is_nan() => 0.0,
-            Aggregate::Sum => a + b,
+            Aggregate::Sum | Aggregate::Count if (a + b).is_nan() => 0.0,
+            Aggregate::Sum | Aggregate::Count => a + b,
             Aggregate::Min if b < a => b,
             Aggregate::Max if b > a => b,
             Aggregate::Min | Aggregate::Max => a,
@@ -108,6 +114,7 @@ impl<'a> Query<'a> {
                     b"sum" => Aggregate::Sum,
                     b"min" => Aggregate::Min,
                     b"max" => Aggregate::Max,
+                    b"count" => Aggregate::Count,
                     _ => return Err(CommandError::Syntax),
                 };
                 at += 1;
@@ -172,7 +179,7 @@ impl<'a> Query<'a> {
         for (input, weight) in inputs {
             input.visit(&mut |member, score| {
                 // A NaN product counts as 0.
-                let score = or_zero(score * weight);
+                let score = or_zero(self.aggregate.weighted(score, weight));
                 let score = result.score(member).map_or(score, |old| self.aggregate.join(old, score));
                 result.insert(seed, score, member);
                 true
@@ -195,9 +202,12 @@ impl<'a> Query<'a> {
         };
         let mut common = Vec::new();
         first.visit(&mut |member, score| {
-            let joined = others.iter().try_fold(or_zero(score * weight), |joined, (other, weight)| {
-                Some(self.aggregate.join(joined, other.score(member)? * weight))
-            });
+            let joined = others.iter().try_fold(
+                or_zero(self.aggregate.weighted(score, *weight)),
+                |joined, (other, weight)| {
+                    Some(self.aggregate.join(joined, self.aggregate.weighted(other.score(member)?, *weight)))
+                },
+            );
             common.extend(joined.map(|score| Scored { score, member: SmallBytes::new(member) }));
             self.limit == 0 || common.len() < self.limit
         });
@@ -288,6 +298,10 @@ fn store_query(
     debug_assert!(query.name.ends_with("store"));
     let entries = query.run(ctx)?;
     store_result(ctx, argv[1], &entries);
+    // Redis 7.0 lacks COUNT, so replicas get the result.
+    if query.aggregate == Aggregate::Count {
+        propagate_result(ctx, argv[1], &entries);
+    }
     reply.integer(entries.len() as i64);
     Ok(())
 }
@@ -328,14 +342,16 @@ pub(super) const ROWS: &[DataRow] = &[
     Command::new("zunion", AtLeast(3), READONLY, "Returns the union of sorted sets.")
         .acl(acl::SORTEDSET).keys(&[KeySpec::counted(1, RO | ACCESS)])
         .docs(DocGroup::SortedSet, "6.2.0", "O(N)")
-        .args("numkeys:int key:key... [WEIGHTS=weight:int...] [AGGREGATE=aggregate(SUM|MIN|MAX)] \
+        .args("numkeys:int key:key... [WEIGHTS=weight:int...] [AGGREGATE=aggregate(SUM|MIN|MAX|COUNT@8.8.0)] \
                [WITHSCORES]")
+        .history(&[("8.8.0", "`AGGREGATE COUNT`.")])
         .data(zunion),
     Command::new("zinter", AtLeast(3), READONLY, "Returns the intersection of sorted sets.")
         .acl(acl::SORTEDSET).keys(&[KeySpec::counted(1, RO | ACCESS)])
         .docs(DocGroup::SortedSet, "6.2.0", "O(N*K)")
-        .args("numkeys:int key:key... [WEIGHTS=weight:int...] [AGGREGATE=aggregate(SUM|MIN|MAX)] \
+        .args("numkeys:int key:key... [WEIGHTS=weight:int...] [AGGREGATE=aggregate(SUM|MIN|MAX|COUNT@8.8.0)] \
                [WITHSCORES]")
+        .history(&[("8.8.0", "`AGGREGATE COUNT`.")])
         .data(zinter),
     Command::new("zdiff", AtLeast(3), READONLY, "Returns the difference of sorted sets.")
         .acl(acl::SORTEDSET).keys(&[KeySpec::counted(1, RO | ACCESS)])
@@ -346,13 +362,15 @@ pub(super) const ROWS: &[DataRow] = &[
         .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, OW | UPDATE), KeySpec::counted(2, RO | ACCESS)])
         .docs(DocGroup::SortedSet, "2.0.0", "O(N)")
         .args("destination:key numkeys:int key:key1... [WEIGHTS=weight:int...] \
-               [AGGREGATE=aggregate(SUM|MIN|MAX)]")
+               [AGGREGATE=aggregate(SUM|MIN|MAX|COUNT@8.8.0)]")
+        .history(&[("8.8.0", "`AGGREGATE COUNT`.")])
         .data(zunionstore).notify(Notify::Stored(1, class::ZSET, "zunionstore")),
     Command::new("zinterstore", AtLeast(4), WRITE | DENYOOM, "Stores an intersection.")
         .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, OW | UPDATE), KeySpec::counted(2, RO | ACCESS)])
         .docs(DocGroup::SortedSet, "2.0.0", "O(N*K)")
         .args("destination:key numkeys:int key:key1... [WEIGHTS=weight:int...] \
-               [AGGREGATE=aggregate(SUM|MIN|MAX)]")
+               [AGGREGATE=aggregate(SUM|MIN|MAX|COUNT@8.8.0)]")
+        .history(&[("8.8.0", "`AGGREGATE COUNT`.")])
         .data(zinterstore).notify(Notify::Stored(1, class::ZSET, "zinterstore")),
     Command::new("zdiffstore", AtLeast(4), WRITE | DENYOOM, "Stores a difference.")
         .acl(acl::SORTEDSET).keys(&[KeySpec::at(1, OW | UPDATE), KeySpec::counted(2, RO | ACCESS)])

@@ -263,6 +263,22 @@ pub(super) fn store_result(ctx: &mut CommandContext<'_>, key: &[u8], entries: &[
     ctx.effects.dirty += 1;
 }
 
+/// Propagates what [`store_result`] stored instead of the command that computed it.
+pub(super) fn propagate_result(ctx: &mut CommandContext<'_>, key: &[u8], entries: &[Scored]) {
+    /// Keeps each command far below the limit on the number of arguments.
+    const MEMBERS_PER_COMMAND: usize = 4096;
+    let mut commands = vec![super::args::owned(&[b"DEL", key])];
+    for chunk in entries.chunks(MEMBERS_PER_COMMAND) {
+        let mut command = super::args::owned(&[b"ZADD", key]);
+        for entry in chunk {
+            command
+                .extend([crate::stdx::number::format_f64(entry.score).into_bytes(), entry.member.to_vec()]);
+        }
+        commands.push(command);
+    }
+    ctx.effects.propagate = super::Propagate::Rewritten(commands);
+}
+
 fn count(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, by: By) -> CommandResult {
     let wanted = RangeSpec::parse(by, argv[2], argv[3])?;
     let count = ctx.read_zset(argv[1])?.map_or(0, |zset| wanted.ranks(zset, false).len());

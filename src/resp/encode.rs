@@ -4,6 +4,7 @@
 //! No reply can corrupt the stream: CR, LF and NUL in simple strings and errors are replaced by spaces.
 
 use crate::stdx::number::format_f64;
+use crate::stdx::short_double;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
@@ -177,7 +178,12 @@ impl<'a> Writer<'a> {
     }
 
     pub fn double(&mut self, value: f64) {
-        let text = format_f64(value);
+        let text = if self.has_latest_forms { short_double::format(value) } else { format_f64(value) };
+        self.double_text(&text);
+    }
+
+    /// Writes a number that is already formatted as a double.
+    pub(crate) fn double_text(&mut self, text: &str) {
         match self.protocol {
             Protocol::Resp2 => self.bulk(text.as_bytes()),
             Protocol::Resp3 => self.line(b',', text.as_bytes()),

@@ -209,8 +209,7 @@ impl Search {
         }
     }
 
-    /// The bounding box: west, south, east, north.
-    fn bounds(&self) -> (f64, f64, f64, f64) {
+    fn bounds(&self) -> Bounds {
         let Point { longitude, latitude } = self.center;
         let (width, height) = match self.shape {
             Shape::Circle { radius } => (self.unit_m * radius, self.unit_m * radius),
@@ -223,66 +222,132 @@ impl Search {
         (longitude - aside, latitude - up, longitude + aside, latitude + up)
     }
 
-    /// Estimates the highest precision at which a cell and its neighbours cover the shape.
-    fn steps(&self) -> u32 {
+    /// The cells that cover the shape, in the order Redis visits them.
+    pub fn cells(&self) -> Vec<Cell> {
         let range = match self.shape {
             Shape::Circle { radius } => radius,
             Shape::Box { width, height } => {
                 ((width / 2.0) * (width / 2.0) + (height / 2.0) * (height / 2.0)).sqrt()
             }
         };
-        let mut range_m = range * self.unit_m;
-        if range_m == 0.0 {
-            return STEPS_MAX;
-        }
-        let mut steps = 1i32;
-        while range_m < MERCATOR_MAX_M {
-            range_m *= 2.0;
-            steps += 1;
-        }
-        steps -= 2;
-        // Cells are narrower towards the poles.
-        let latitude = self.center.latitude.abs();
-        steps -= i32::from(latitude > 66.0) + i32::from(latitude > 80.0);
-        steps.clamp(1, STEPS_MAX as i32) as u32
+        let bounds = self.bounds();
+        with_neighbours(central_cell(self.center, range * self.unit_m, bounds), bounds)
+    }
+}
+
+/// West, south, east and north, in degrees.
+type Bounds = (f64, f64, f64, f64);
+
+/// A polygon whose edges are straight lines in longitude and latitude. They never cross the 180th meridian.
+pub(crate) struct Polygon {
+    vertices: Vec<Point>,
+    /// The mean of the vertices on the sphere. Distances are measured from here.
+    center: Point,
+}
+
+impl Polygon {
+    pub fn new(vertices: Vec<Point>) -> Polygon {
+        let (x, y, z) = vertices.iter().fold((0.0, 0.0, 0.0), |(x, y, z): (f64, f64, f64), vertex| {
+            let (longitude, latitude) = (radians(vertex.longitude), radians(vertex.latitude));
+            (x + latitude.cos() * longitude.cos(), y + latitude.cos() * longitude.sin(), z + latitude.sin())
+        });
+        let center =
+            Point { longitude: degrees(y.atan2(x)), latitude: degrees(z.atan2((x * x + y * y).sqrt())) };
+        Polygon { vertices, center }
     }
 
-    /// The cells that cover the shape, in the order Redis visits them.
-    pub fn cells(&self) -> Vec<Cell> {
-        let (west, south, east, north) = self.bounds();
-        let mut steps = self.steps();
-        let mut cell = Cell::at(self.center, steps, LATITUDE_MAX);
-        let too_small = cell.beside(0, 1).area().latitude.1 < north
-            || cell.beside(0, -1).area().latitude.0 > south
-            || cell.beside(1, 0).area().longitude.1 < east
-            || cell.beside(-1, 0).area().longitude.0 > west;
-        if steps > 1 && too_small {
-            steps -= 1;
-            cell = Cell::at(self.center, steps, LATITUDE_MAX);
-        }
-        let area = cell.area();
-        let is_useless = |east_by: i32, north_by: i32| {
-            north_by < 0 && area.latitude.0 < south
-                || north_by > 0 && area.latitude.1 > north
-                || east_by < 0 && area.longitude.0 < west
-                || east_by > 0 && area.longitude.1 > east
+    /// Distance from the center in metres, if an odd number of edges pass east of the point.
+    pub fn reach_m(&self, point: Point) -> Option<f64> {
+        let previous = self.vertices.last().into_iter().chain(&self.vertices);
+        let passes_east = |(from, to): &(&Point, &Point)| {
+            let (across, up) = (to.longitude - from.longitude, to.latitude - from.latitude);
+            (from.latitude > point.latitude) != (to.latitude > point.latitude)
+                && point.longitude < across * (point.latitude - from.latitude) / up + from.longitude
         };
-        let around = [(0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
-        let mut cells = vec![cell];
-        let mut last = None;
-        for (east_by, north_by) in around {
-            if steps >= 2 && is_useless(east_by, north_by) {
-                continue;
-            }
-            let next = cell.beside(east_by, north_by);
-            // At low precision, several neighbours can be the same cell.
-            if last != Some(next) {
-                cells.push(next);
-                last = Some(next);
-            }
-        }
-        cells
+        let crossings = self.vertices.iter().zip(previous).filter(passes_east).count();
+        (crossings % 2 == 1).then(|| distance_m(self.center, point))
     }
+
+    /// The cells that cover the polygon, in the order Valkey visits them.
+    pub fn cells(&self) -> Vec<Cell> {
+        let empty = (LONGITUDE_MAX, LATITUDE_MAX, -LONGITUDE_MAX, -LATITUDE_MAX);
+        let bounds = self.vertices.iter().fold(empty, |(west, south, east, north): Bounds, at| {
+            (west.min(at.longitude), south.min(at.latitude), east.max(at.longitude), north.max(at.latitude))
+        });
+        let (west, south, east, north) = bounds;
+        let corners = [(west, south), (west, north), (east, south), (east, north)];
+        let distances =
+            corners.map(|(longitude, latitude)| distance_m(self.center, Point { longitude, latitude }));
+        // The center of a very wide polygon can lie outside its bounds, and outside the map. The upper edges
+        // of the map belong to no cell.
+        let center = Point {
+            longitude: self.center.longitude.min(east).max(west).min(LONGITUDE_MAX - 1e-9),
+            latitude: self.center.latitude.min(north).max(south).min(LATITUDE_MAX - 1e-9),
+        };
+        let mut cell = central_cell(center, distances.into_iter().fold(0.0, f64::max), bounds);
+        // Distances on the sphere underestimate the extent of such a polygon.
+        let reaches =
+            |(from, to): (f64, f64), low, high| from - (to - from) <= low && high <= to + (to - from);
+        while cell.steps > 1
+            && !(reaches(cell.area().longitude, west, east) && reaches(cell.area().latitude, south, north))
+        {
+            cell = Cell::at(center, cell.steps - 1, LATITUDE_MAX);
+        }
+        with_neighbours(cell, bounds)
+    }
+}
+
+/// Estimates the highest precision at which a cell and its neighbours cover a circle.
+fn steps_for(center: Point, mut range_m: f64) -> u32 {
+    if range_m == 0.0 {
+        return STEPS_MAX;
+    }
+    let mut steps = 1i32;
+    while range_m < MERCATOR_MAX_M {
+        range_m *= 2.0;
+        steps += 1;
+    }
+    steps -= 2;
+    // Cells are narrower towards the poles.
+    let latitude = center.latitude.abs();
+    steps -= i32::from(latitude > 66.0) + i32::from(latitude > 80.0);
+    steps.clamp(1, STEPS_MAX as i32) as u32
+}
+
+fn central_cell(center: Point, range_m: f64, (west, south, east, north): Bounds) -> Cell {
+    let steps = steps_for(center, range_m);
+    let cell = Cell::at(center, steps, LATITUDE_MAX);
+    let too_small = cell.beside(0, 1).area().latitude.1 < north
+        || cell.beside(0, -1).area().latitude.0 > south
+        || cell.beside(1, 0).area().longitude.1 < east
+        || cell.beside(-1, 0).area().longitude.0 > west;
+    if steps > 1 && too_small { Cell::at(center, steps - 1, LATITUDE_MAX) } else { cell }
+}
+
+/// The cell, followed by those of its neighbours that can overlap the bounds.
+fn with_neighbours(cell: Cell, (west, south, east, north): Bounds) -> Vec<Cell> {
+    let area = cell.area();
+    let is_useless = |east_by: i32, north_by: i32| {
+        north_by < 0 && area.latitude.0 < south
+            || north_by > 0 && area.latitude.1 > north
+            || east_by < 0 && area.longitude.0 < west
+            || east_by > 0 && area.longitude.1 > east
+    };
+    let around = [(0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
+    let mut cells = vec![cell];
+    let mut last = None;
+    for (east_by, north_by) in around {
+        if cell.steps >= 2 && is_useless(east_by, north_by) {
+            continue;
+        }
+        let next = cell.beside(east_by, north_by);
+        // At low precision, several neighbours can be the same cell.
+        if last != Some(next) {
+            cells.push(next);
+            last = Some(next);
+        }
+    }
+    cells
 }
 
 #[cfg(test)]
@@ -327,6 +392,24 @@ mod tests {
                     let held = cells.iter().any(|cell| (cell.scores().0..cell.scores().1).contains(&score));
                     assert!(held, "{search:?} misses {point:?}");
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn cells_cover_polygons_of_any_size_once() {
+        let mut rng = Rng::with_seed(4);
+        for _ in 0..2000 {
+            let size = rng.f64();
+            let mut point = || Point {
+                longitude: (rng.f64() - 0.5) * 360.0 * size,
+                latitude: (rng.f64() - 0.5) * 170.0 * size,
+            };
+            let polygon = Polygon::new((0..4).map(|_| point()).collect());
+            let cells = polygon.cells();
+            for score in (0..20).map(|_| encode(point()) as f64) {
+                let holders = cells.iter().filter(|cell| (cell.scores().0..cell.scores().1).contains(&score));
+                assert!(polygon.reach_m(decode(score)).is_none() || holders.count() == 1);
             }
         }
     }

@@ -13,6 +13,7 @@ pub mod number;
 pub mod prefetch;
 pub mod queue;
 pub mod sha1;
+pub(crate) mod short_double;
 pub mod split_args;
 pub mod tally;
 pub(crate) mod text;

@@ -189,7 +189,7 @@ fn shape(docs: &Reply) -> Vec<String> {
 fn command_docs_match_redis() {
     let (ours, theirs) = (Process::vedette(&[]), Process::redis(&[]));
     for name in [
-        "set",
+        "getex",
         "get",
         "blpop",
         "hset",

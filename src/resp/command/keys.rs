@@ -55,6 +55,12 @@ pub(crate) fn flag_names(flags: KeyFlags) -> impl Iterator<Item = &'static str> 
     FLAG_NAMES.iter().filter(move |(flag, _)| flags & flag != 0).map(|(_, name)| *name)
 }
 
+/// The permission that a user needs for a key with these flags.
+pub(super) fn required_access(flags: KeyFlags) -> Access {
+    let read = if flags & ACCESS != 0 { acl::R } else { 0 };
+    read | if flags & (UPDATE | INSERT | DELETE) != 0 { acl::W } else { 0 }
+}
+
 /// Where the search for keys begins.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Begin {
@@ -74,8 +80,10 @@ pub(crate) enum Find {
         step: u8,
         limit: u8,
     },
-    /// A key count, followed by that many keys.
-    Counted,
+    /// A key count, followed by that many keys, `step` arguments apart.
+    Counted {
+        step: u8,
+    },
     Unknown,
 }
 
@@ -99,7 +107,12 @@ impl KeySpec {
 
     /// A key count at this index, followed by the keys.
     pub const fn counted(index: u8, flags: KeyFlags) -> Self {
-        KeySpec { flags, begin: Begin::Index(index), find: Find::Counted }
+        KeySpec { flags, begin: Begin::Index(index), find: Find::Counted { step: 1 } }
+    }
+
+    /// A key count at this index, followed by pairs of key and value.
+    pub const fn counted_pairs(index: u8, flags: KeyFlags) -> Self {
+        KeySpec { flags, begin: Begin::Index(index), find: Find::Counted { step: 2 } }
     }
 
     /// One key after a keyword. See [`Begin::Keyword`].
@@ -128,14 +141,13 @@ impl KeySpec {
 
     /// The permission that a user needs for these keys.
     pub fn access(&self) -> Access {
-        let read = if self.has(ACCESS) { acl::R } else { 0 };
-        read | if self.has(UPDATE | INSERT | DELETE) { acl::W } else { 0 }
+        required_access(self.flags)
     }
 
     /// The index of the key count, if there is one.
     pub fn count_index(&self) -> Option<usize> {
         match (self.begin, self.find) {
-            (Begin::Index(index), Find::Counted) => Some(index.into()),
+            (Begin::Index(index), Find::Counted { .. }) => Some(index.into()),
             _ => None,
         }
     }
@@ -170,9 +182,9 @@ impl KeySpec {
                 };
                 (begin, last, step)
             }
-            Find::Counted => {
+            Find::Counted { step } => {
                 let count = i64::try_from(leading_number(argv.get(begin as usize)?)).ok()?;
-                (begin + 1, begin.checked_add(count)?, 1)
+                (begin + 1, (count - 1).checked_mul(step.into())?.checked_add(begin + 1)?, step)
             }
             Find::Unknown => return None,
         };
@@ -220,10 +232,16 @@ impl KeyPositions {
         KeyPositions { first: None, range: keys.first..keys.end(argc), step: keys.step.max(1) }
     }
 
-    pub(super) fn counted(destination: Option<usize>, count_index: usize, argv: &[&[u8]]) -> Self {
+    pub(super) fn counted(
+        destination: Option<usize>,
+        count_index: usize,
+        step: usize,
+        argv: &[&[u8]],
+    ) -> Self {
         let count = argv.get(count_index).map_or(0, |count| leading_number(count));
         let first = count_index + 1;
-        KeyPositions::new(destination, first..first.saturating_add(count).min(argv.len()))
+        let end = first.saturating_add(count.saturating_mul(step)).min(argv.len());
+        KeyPositions { first: destination, range: first..end, step }
     }
 }
 
@@ -263,6 +281,7 @@ mod tests {
         assert_eq!(find(KeySpec::at(1, OW).range(-1, 2, 0), "MSET a 1 b 2"), Some(vec![1, 3]));
         assert_eq!(find(KeySpec::counted(2, RO), "ZUNIONSTORE to 2 a b WEIGHTS 1 2"), Some(vec![3, 4]));
         assert_eq!(find(KeySpec::counted(2, RO), "ZUNIONSTORE to 99999999999 a"), None);
+        assert_eq!(find(KeySpec::counted_pairs(1, OW), "MSETEX 2 a 1 b 2 EX 9"), Some(vec![2, 4]));
         let streams = KeySpec::after("STREAMS", 1, RO).range(-1, 1, 2);
         assert_eq!(find(streams, "XREAD COUNT 1 STREAMS a b 0 0"), Some(vec![4, 5]));
         assert_eq!(find(KeySpec::unknown(OW), "SORT l STORE to"), None);

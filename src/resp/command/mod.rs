@@ -28,14 +28,14 @@ use keys::{KeyPositions, KeySpec};
 pub(crate) mod prelude {
     pub(crate) use super::docs::DocGroup;
     pub(crate) use super::keys::flags::*;
-    pub(crate) use super::keys::{KeyPositions, KeySpec};
+    pub(crate) use super::keys::{KeyFlags, KeyPositions, KeySpec};
     pub(crate) use super::{Command, acl, help};
     pub(crate) use crate::resp::spec::Arity::{AtLeast, Exactly};
     pub(crate) use crate::resp::spec::*;
 }
 
 type FindKeys = fn(&[&[u8]]) -> KeyPositions;
-type FindAccess = fn(&[&[u8]]) -> Access;
+type FindFlags = fn(&[&[u8]]) -> keys::KeyFlags;
 
 /// The definition of a command, or of a subcommand such as `config|get`.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +52,7 @@ pub(crate) struct Command {
     /// The flags in which the COMMAND reply differs from `spec.flags`.
     reported_difference: Flags,
     find_keys: Option<FindKeys>,
-    find_access: Option<FindAccess>,
+    find_flags: Option<FindFlags>,
 }
 
 /// A command and its handler.
@@ -74,7 +74,7 @@ impl Command {
             categories: 0,
             reported_difference: 0,
             find_keys: None,
-            find_access: None,
+            find_flags: None,
         }
     }
 
@@ -100,8 +100,8 @@ impl Command {
     }
 
     /// For a command whose options decide whether it reads or writes its key.
-    pub const fn find_access(mut self, find: FindAccess) -> Self {
-        self.find_access = Some(find);
+    pub const fn find_flags(mut self, find: FindFlags) -> Self {
+        self.find_flags = Some(find);
         self
     }
 
@@ -244,12 +244,12 @@ impl Command {
         if let Some(subcommand) = self.subcommand(argv) {
             return subcommand.key_positions(argv);
         }
-        match self.key_specs.last().and_then(KeySpec::count_index) {
-            Some(count_index) => {
+        match self.key_specs.last().map(|spec| (spec.count_index(), spec.find)) {
+            Some((Some(count_index), keys::Find::Counted { step })) => {
                 let destination = Some(self.spec.keys.first).filter(|first| *first != 0);
-                KeyPositions::counted(destination, count_index, argv)
+                KeyPositions::counted(destination, count_index, step.into(), argv)
             }
-            None => KeyPositions::fixed(self.spec.keys, argv.len()),
+            _ => KeyPositions::fixed(self.spec.keys, argv.len()),
         }
     }
 
@@ -260,6 +260,11 @@ impl Command {
 
     /// The access that a request needs to its key, if that depends on its options.
     pub fn variable_access(&self, argv: &[&[u8]]) -> Option<Access> {
-        self.find_access.map(|find| find(argv))
+        self.variable_flags(argv).map(keys::required_access)
+    }
+
+    /// The flags of a request's key, if they depend on its options.
+    pub fn variable_flags(&self, argv: &[&[u8]]) -> Option<keys::KeyFlags> {
+        self.find_flags.map(|find| find(argv))
     }
 }

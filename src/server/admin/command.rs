@@ -107,11 +107,9 @@ fn keys_and_flags(server: &Server, argv: &[&[u8]], out: &mut Writer<'_>) -> Done
     let (command, positions) = keys_of(server, argv)?;
     out.array(positions.len());
     for position in positions {
-        let flags = match command.variable_access(argv) {
+        let flags = match command.variable_flags(argv) {
             _ if has_malformed_count(command, argv) => 0,
-            Some(acl::R) => RO | ACCESS,
-            Some(acl::W) => OW | UPDATE,
-            Some(_) => RW | ACCESS | UPDATE,
+            Some(flags) => flags,
             None => {
                 let covers = |spec: &&KeySpec| {
                     spec.positions(argv).is_some_and(|mut keys| keys.any(|at| at == position))

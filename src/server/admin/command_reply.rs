@@ -111,11 +111,11 @@ fn key_spec(spec: &KeySpec, out: &mut Writer<'_>) {
             write_number("keystep", step, out);
             write_number("limit", limit, out);
         }
-        Find::Counted => {
+        Find::Counted { step } => {
             section("find_keys", "keynum", 3, out);
             write_number("keynumidx", 0, out);
             write_number("firstkey", 1, out);
-            write_number("keystep", 1, out);
+            write_number("keystep", step, out);
         }
         Find::Unknown => section("find_keys", "unknown", 0, out),
     }

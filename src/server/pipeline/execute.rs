@@ -56,6 +56,7 @@ impl Server {
             let (mark, is_replica) = (out.len(), session.class == Class::Replica);
             let room_bytes = self.reply_bytes_max(session.class);
             let mut writer = Writer::with_room(out, session.protocol, room_bytes);
+            writer.set_latest_forms(self.config.compatibility.has_latest_forms());
             let ran = if self.renames.translate(&mut argv) {
                 self.request(now, &mut session, &argv, &mut writer)
             } else {
