@@ -31,6 +31,7 @@ use crate::config::Secret;
 use crate::config::server::ServerConfig;
 use crate::config::server::compatibility::Compatibility;
 use crate::config::server::oom::OomConfig;
+use crate::config::server::shutdown::ShutdownOptions;
 use crate::model::{Address, GroupId, RunId};
 use crate::resp::Writer;
 use crate::resp::command::Row;
@@ -179,6 +180,8 @@ pub enum Action {
     Link(cluster::link::LinkAction),
     /// Write the encoded slot map to the map file in the background, or remove the file.
     StoreMap(Option<Bytes>),
+    /// Remove the temporary snapshot file. Completes with `Input::SnapshotEnded`.
+    SnapshotCancel,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -328,8 +331,8 @@ impl Server {
         self.log(Level::Info, "received a shutdown signal");
         let config = &self.config.ending;
         let options = if by_interrupt { config.on_interrupt } else { config.on_terminate };
-        self.admin.ending.force |= options.force;
         // A second signal ends the wait for a switchover.
-        self.begin_shutdown(now, options.save, options.now || self.admin.ending.awaits_switchover());
+        let skips_wait = options.now || self.admin.ending.awaits_switchover();
+        self.begin_shutdown(now, ShutdownOptions { now: skips_wait, ..options });
     }
 }

@@ -1,8 +1,9 @@
 //! The CLIENT command. An unsupported subcommand gets an error that names it, and the connection stays open.
 
 use super::SessionError;
+use super::client_filter::{kill, list};
 use super::handshake::client_name;
-use super::{Class, Close, Hub, ReplyMode, Session, SessionCommand, SessionId, SessionRow};
+use super::{Class, Hub, ReplyMode, Session, SessionCommand, SessionRow};
 use super::{maintenance, tracking};
 use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer};
@@ -47,6 +48,12 @@ fn client(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &
         b"kill" => {
             arity(count > 2, "kill")?;
             kill(hub, session, now.mono, &argv[2..], out)?;
+        }
+        b"capa" => {
+            arity(count > 2, "capa")?;
+            // Unknown capabilities are ignored, so that newer clients can connect.
+            session.follows_redirects |= argv[2..].iter().any(|name| name.eq_ignore_ascii_case(b"redirect"));
+            out.ok();
         }
         b"no-evict" => {
             arity(count == 3, "no-evict")?;
@@ -154,22 +161,8 @@ fn set_info(session: &mut Session, option: &[u8], value: &[u8]) -> Done {
     Ok(())
 }
 
-fn class_named(arg: &[u8]) -> Result<Option<Class>, SessionError> {
-    match arg.to_ascii_lowercase().as_slice() {
-        b"normal" => Ok(Some(Class::Normal)),
-        b"pubsub" => Ok(Some(Class::PubSub)),
-        b"replica" | b"slave" => Ok(Some(Class::Replica)),
-        // The link to a master is not a session, so this type matches nothing.
-        b"master" => Ok(None),
-        _ => {
-            let arg = String::from_utf8_lossy(arg);
-            Err(SessionError::Text(format!("ERR Unknown client type '{arg}'")))
-        }
-    }
-}
-
 /// One line of CLIENT LIST.
-fn line_of(hub: &Hub, session: &Session, now: Instant) -> String {
+pub(super) fn line_of(hub: &Hub, session: &Session, now: Instant) -> String {
     let (flags, redirect) = hub.tracking.shown(session.id);
     format_client_line(session, now, flags, redirect)
 }
@@ -179,7 +172,8 @@ pub(super) fn line(session: &Session, now: Instant) -> String {
     format_client_line(session, now, "", -1)
 }
 
-fn format_client_line(session: &Session, now: Instant, tracking: &str, redirect: i64) -> String {
+/// The `flags` field of CLIENT LIST.
+pub(super) fn flags_of(session: &Session, tracking: &str) -> String {
     let mut flags = String::new();
     match session.class {
         Class::Replica => flags.push('S'),
@@ -211,6 +205,11 @@ fn format_client_line(session: &Session, now: Instant, tracking: &str, redirect:
     if flags.is_empty() {
         flags.push('N');
     }
+    flags
+}
+
+fn format_client_line(session: &Session, now: Instant, tracking: &str, redirect: i64) -> String {
+    let flags = flags_of(session, tracking);
     let waiting = session.outbox.len();
     let mut text = String::with_capacity(256);
     let _ = writeln!(
@@ -229,7 +228,7 @@ fn format_client_line(session: &Session, now: Instant, tracking: &str, redirect:
         session.multi.map_or(-1, |queued| queued as i64),
         session.watching,
         session.outbox.input(),
-        session.multi_bytes,
+        session.multi.map_or(0, |_| session.multi_bytes),
         usize::from(waiting > 0),
         session.memory_bytes(),
         session.last_command,
@@ -241,111 +240,12 @@ fn format_client_line(session: &Session, now: Instant, tracking: &str, redirect:
     text
 }
 
-fn list(hub: &Hub, current: &Session, now: Instant, args: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    let (mut class, mut ids) = (None, None);
-    match args {
-        [] => {}
-        [option, kind] if option.eq_ignore_ascii_case(b"type") => class = Some(class_named(kind)?),
-        [option, list @ ..] if option.eq_ignore_ascii_case(b"id") && !list.is_empty() => {
-            let parse = |arg: &&[u8]| parse_id(arg).ok_or("ERR Invalid client ID");
-            ids = Some(list.iter().map(parse).collect::<Result<Vec<_>, _>>()?);
-        }
-        _ => return Err(SessionError::Syntax),
-    }
-    let mut all: Vec<&Session> =
-        hub.others().filter(|session| !session.has_left()).chain([current]).collect();
-    all.sort_by_key(|session| session.id);
-    if let Some(ids) = ids {
-        // Keep the requested order, including duplicates.
-        let named = |id: SessionId| all.binary_search_by_key(&id, |session| session.id).ok();
-        all = ids.into_iter().filter_map(named).map(|at| all[at]).collect();
-    }
-    let text: String = all
-        .into_iter()
-        .filter(|session| class.is_none_or(|class| class == Some(session.class)))
-        .map(|session| line_of(hub, session, now))
-        .collect();
-    out.verbatim("txt", text);
-    Ok(())
-}
-
-fn parse_id(arg: &[u8]) -> Option<SessionId> {
-    parse_i64(arg).and_then(|id| u64::try_from(id).ok()).filter(|&id| id > 0)
-}
-
-/// Filters of CLIENT KILL. A session must match every filter that is set.
-#[derive(Default)]
-struct Filter<'a> {
-    id: Option<SessionId>,
-    class: Option<Option<Class>>,
-    address: Option<&'a [u8]>,
-    local: Option<&'a [u8]>,
-    age_s_min: Option<u64>,
-    user: Option<String>,
-}
-
-impl Filter<'_> {
-    fn matches(&self, session: &Session, now: Instant) -> bool {
-        let is = |address: String, text: &[u8]| address.as_bytes() == text;
-        self.id.is_none_or(|id| session.id == id)
-            && self.class.is_none_or(|class| class == Some(session.class))
-            && self.address.is_none_or(|text| is(session.peer_text(), text))
-            && self.local.is_none_or(|text| is(session.local_text(), text))
-            && self.user.as_ref().is_none_or(|user| *user == session.user)
-            && self.age_s_min.is_none_or(|age| now.since(session.created).as_secs() >= age)
-    }
-}
-
-fn kill(hub: &Hub, current: &mut Session, now: Instant, args: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    let mut filter = Filter::default();
-    let mut skip_me = true;
-    let old_form = args.len() == 1;
-    if old_form {
-        filter.address = Some(args[0]);
-        skip_me = false;
-    } else {
-        if !args.len().is_multiple_of(2) {
-            return Err(SessionError::Syntax);
-        }
-        for pair in args.chunks_exact(2) {
-            let value = pair[1];
-            match pair[0].to_ascii_lowercase().as_slice() {
-                b"id" => {
-                    filter.id = Some(parse_id(value).ok_or("ERR client-id should be greater than 0")?);
-                }
-                b"type" => filter.class = Some(class_named(value)?),
-                b"addr" => filter.address = Some(value),
-                b"laddr" => filter.local = Some(value),
-                b"maxage" => {
-                    let age = parse_i64(value).and_then(|age| u64::try_from(age).ok());
-                    filter.age_s_min = Some(age.ok_or("ERR maxage is not an integer or out of range")?);
-                }
-                b"user" => {
-                    let user = String::from_utf8_lossy(value).into_owned();
-                    if hub.auth.acl.user(&user).is_none() {
-                        return Err(SessionError::Text(format!("ERR No such user '{user}'")));
-                    }
-                    filter.user = Some(user);
-                }
-                b"skipme" if value.eq_ignore_ascii_case(b"yes") => skip_me = true,
-                b"skipme" if value.eq_ignore_ascii_case(b"no") => skip_me = false,
-                _ => return Err(SessionError::Syntax),
-            }
-        }
-    }
-    let mut killed = hub.close_where(|session| filter.matches(session, now));
-    if !skip_me && filter.matches(current, now) {
-        // A client that kills itself still gets the reply.
-        current.close = true;
-        current.outbox.close(Close::AfterFlush);
-        killed += 1;
-    }
-    match (old_form, killed) {
-        (true, 0) => return Err("ERR No such client".into()),
-        (true, _) => out.ok(),
-        (false, killed) => out.integer(killed as i64),
-    }
-    Ok(())
+/// The filters of CLIENT LIST and CLIENT KILL, as HELP shows them.
+macro_rules! filter_usage {
+    () => {
+        "[[NOT-]ID <id> ...] [[NOT-](TYPE | USER | ADDR | LADDR | IP | NAME | LIB-NAME | LIB-VER | DB | FLAGS | \
+         CAPA) <value>] [(MAXAGE | IDLE) <seconds>] [SKIPME (YES | NO)]"
+    };
 }
 
 #[rustfmt::skip]
@@ -354,6 +254,10 @@ pub(super) const SUBCOMMANDS: &[Command] = &[
         "Decides whether the next command's keys are tracked, in OPTIN or OPTOUT mode.")
         .acl(acl::CONNECTION)
         .docs(DocGroup::Connection, "6.0.0", "O(1)").args("mode(YES|NO)"),
+    Command::new("client|capa", AtLeast(3), NO_SCRIPT | LOADING | STALE | ALLOW_BUSY,
+        "Declares capabilities of this client. With REDIRECT, a replica sends it to the master.")
+        .acl(acl::CONNECTION)
+        .docs(DocGroup::Connection, "8.0.0", "O(1)").args("capability..."),
     Command::new("client|getname", Exactly(2), NO_SCRIPT | LOADING | STALE,
         "Returns the name of this connection.")
         .acl(acl::CONNECTION)
@@ -379,8 +283,7 @@ pub(super) const SUBCOMMANDS: &[Command] = &[
         .args("filter(ip:port!2.8.12|new-format([ID=client-id:int@2.8.12]|\
                [TYPE=normal_master_slave_pubsub@2.8.12(NORMAL|MASTER@3.2.0|SLAVE|REPLICA@5.0.0|\
                PUBSUB)]|[USER=username]|[ADDR=ip:port]|[LADDR=ip:port@6.2.0]|[SKIPME=yes/no])...)")
-        .usage("<ip:port> | [ID <id>] [TYPE <type>] [USER <username>] [ADDR <ip:port>] [LADDR \
-               <ip:port>] [MAXAGE <seconds>] [SKIPME (YES | NO)]")
+        .usage(concat!("<ip:port> | ", filter_usage!()))
         .history(&[
             ("2.8.12", "Filters by name and value."),
             ("2.8.12", "`ID`."),
@@ -394,7 +297,7 @@ pub(super) const SUBCOMMANDS: &[Command] = &[
         .docs(DocGroup::Connection, "2.4.0", "O(N)")
         .args("[TYPE=normal_master_replica_pubsub@5.0.0(NORMAL|MASTER|REPLICA|PUBSUB)] \
                [ID=id@6.2.0(client-id:int...)]")
-        .usage("[TYPE (NORMAL | MASTER | REPLICA | PUBSUB) | ID <id> [<id> ...]]")
+        .usage(filter_usage!())
         .tips("nondeterministic_output")
         .history(&[
             ("2.8.12", "Field `id`."),

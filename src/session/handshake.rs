@@ -168,6 +168,7 @@ fn stop_listening(hub: &mut Hub, session: &mut Session) {
     session.channels.clear();
     session.patterns.clear();
     session.shard_channels.clear();
+    session.memory.subscriptions = 0;
     hub.tracking.forget(session.id);
     session.tracks = false;
 }

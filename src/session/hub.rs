@@ -1,5 +1,6 @@
 //! State shared by all sessions of one port: admission, the session table, and output limits.
 
+use super::memory::ClientMemory;
 use super::{Auth, Class, Close, Outbox, Pause, PubSub, Session, SessionId, is_loopback, tracking};
 use crate::resp::Protocol;
 #[doc(hidden)]
@@ -70,6 +71,7 @@ pub struct Hub {
     /// Number of maintenance notifications sent so far. `announcing` is set during a planned switchover.
     pub(super) announced: u64,
     pub(super) announcing: bool,
+    pub(super) memory: ClientMemory,
     next_id: SessionId,
     /// Unauthenticated sessions. Pruned lazily, so it may include some that have since authenticated.
     unauthenticated: BTreeSet<SessionId>,
@@ -104,6 +106,7 @@ impl Hub {
             pause: None,
             disconnect_due: false,
             sessions: BTreeMap::new(),
+            memory: ClientMemory::default(),
             next_id: 1,
             unauthenticated: BTreeSet::new(),
             connections_received: 0,
@@ -148,6 +151,7 @@ impl Hub {
         }
         let id = self.next_id;
         self.next_id += 1;
+        outbox.report_growth_to(self.memory.growth.clone());
         let mut session = Session::new(id, peer, local, outbox, now.mono);
         session.authenticated = !self.auth.is_required();
         if !session.authenticated {
@@ -183,6 +187,7 @@ impl Hub {
     /// Removes a session and its subscriptions.
     pub fn close(&mut self, id: SessionId) -> Option<Box<Session>> {
         self.unauthenticated.remove(&id);
+        self.memory.forget(id);
         let session = self.sessions.remove(&id)??;
         self.pubsub.forget(&session);
         self.tracking.forget(id);
@@ -239,29 +244,6 @@ impl Hub {
                 session.outbox.close(Close::Now);
                 closed.push(session.peer_text());
             }
-        }
-        closed
-    }
-
-    /// Closes the sessions that use the most memory until the total is within `bytes_max` (0 means no limit),
-    /// and returns their addresses. Replicas and NO-EVICT clients are exempt.
-    pub fn close_over_total(&mut self, bytes_max: u64) -> Vec<String> {
-        if bytes_max == 0 {
-            return Vec::new();
-        }
-        let size = |session: &Session| session.memory_bytes() as u64;
-        let is_evictable = |session: &&Session| session.class != Class::Replica && !session.no_evict;
-        let mut total: u64 = self.others().filter(|session| session.class != Class::Replica).map(size).sum();
-        let mut all: Vec<&Session> = self.others().filter(is_evictable).collect();
-        all.sort_by_key(|session| std::cmp::Reverse(size(session)));
-        let mut closed = Vec::new();
-        for session in all {
-            if total <= bytes_max {
-                break;
-            }
-            total = total.saturating_sub(size(session));
-            session.outbox.close(Close::Now);
-            closed.push(session.peer_text());
         }
         closed
     }

@@ -8,11 +8,13 @@ pub mod acl;
 pub mod auth;
 pub mod auth_throttle;
 pub mod client;
+mod client_filter;
 mod compat;
 pub mod error;
 pub mod handshake;
 pub mod hub;
 pub mod maintenance;
+pub(crate) mod memory;
 pub mod outbox;
 pub mod pause;
 pub mod pubsub;
@@ -129,8 +131,11 @@ pub struct Session {
     pub leaves: bool,
     /// The client read data while this server was a replica, and has written nothing since.
     pub reads_replica: bool,
-    /// READONLY is on: a cluster replica may serve this client's reads.
+    /// READONLY is on: a replica serves, instead of redirecting, this client's reads.
     pub is_readonly: bool,
+    /// CLIENT CAPA redirect: a standalone replica sends this client to its master.
+    pub(crate) follows_redirects: bool,
+    pub(crate) memory: memory::SessionMemory,
     /// A pseudo-session that runs a script's commands.
     pub in_script: bool,
     /// EXEC is rechecking the queued commands.
@@ -138,11 +143,6 @@ pub struct Session {
 }
 
 impl Session {
-    /// Memory used by the session, including its input and output buffers.
-    pub fn memory_bytes(&self) -> usize {
-        size_of::<Session>() + self.outbox.len() + self.outbox.input() + self.multi_bytes
-    }
-
     pub fn new(
         id: SessionId,
         peer: SocketAddr,
@@ -188,6 +188,8 @@ impl Session {
             leaves: false,
             reads_replica: false,
             is_readonly: false,
+            follows_redirects: false,
+            memory: memory::SessionMemory::default(),
             in_script: false,
             in_exec: false,
         }

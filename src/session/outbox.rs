@@ -4,6 +4,7 @@
 //! The queue is bounded: a client that falls behind is disconnected, never waited for. Bytes come out in push
 //! order, and no wakeup is lost between a push and a wait.
 
+use super::memory::Growth;
 use crate::stdx::queue::Queue;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -50,6 +51,7 @@ pub struct Outbox {
     unsent: AtomicUsize,
     /// Size of the connection's input buffer, which holds incomplete or deferred requests.
     input: AtomicUsize,
+    growth: OnceLock<Growth>,
     inner: Mutex<Inner>,
 }
 
@@ -130,18 +132,29 @@ impl Outbox {
         let _ = self.waker.set(waker);
     }
 
+    /// Sets the counter that is told when this session's buffers grow. Call it once.
+    pub(super) fn report_growth_to(&self, growth: Growth) {
+        let _ = self.growth.set(growth);
+    }
+
+    fn note_growth(&self, before: usize, after: usize) {
+        if let Some(growth) = self.growth.get() {
+            growth.add(after.saturating_sub(before));
+        }
+    }
+
     pub fn has_pending(&self) -> bool {
         self.pending.load(Ordering::Acquire)
     }
 
     /// Records the reply bytes that the peer has not read, for output limits and CLIENT LIST.
     pub fn note_untaken(&self, bytes: usize) {
-        self.unsent.store(bytes, Ordering::Relaxed);
+        self.note_growth(self.unsent.swap(bytes, Ordering::Relaxed), bytes);
     }
 
     /// Records the size of the connection's input buffer, for memory limits and CLIENT LIST.
     pub fn note_input(&self, bytes: usize) {
-        self.input.store(bytes, Ordering::Relaxed);
+        self.note_growth(self.input.swap(bytes, Ordering::Relaxed), bytes);
     }
 
     pub fn input(&self) -> usize {
@@ -228,7 +241,9 @@ impl Outbox {
 
     fn change(&self, edit: impl FnOnce(&mut Inner)) {
         let mut inner = self.inner.lock();
+        let bytes_before = inner.bytes;
         edit(&mut inner);
+        self.note_growth(bytes_before, inner.bytes);
         self.pending.store(true, Ordering::Release);
         drop(inner);
         if let Some(waker) = self.waker.get() {

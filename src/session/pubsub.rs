@@ -1,5 +1,6 @@
 //! Pub/sub subscriptions. Each message is encoded once per protocol and pushed to the subscribers' outboxes.
 
+use super::memory::subscription_bytes;
 use super::{Outbox, Session, SessionId};
 use crate::resp::{Protocol, Writer};
 use crate::stdx::glob;
@@ -26,32 +27,44 @@ pub struct PubSub {
 impl PubSub {
     pub fn subscribe(&mut self, session: &mut Session, channel: &[u8]) {
         add(&mut self.channels, session, channel);
-        session.channels.insert(channel.into());
+        if session.channels.insert(channel.into()) {
+            session.memory.subscriptions += subscription_bytes(channel);
+        }
     }
 
     pub fn subscribe_pattern(&mut self, session: &mut Session, pattern: &[u8]) {
         add(&mut self.patterns, session, pattern);
-        session.patterns.insert(pattern.into());
+        if session.patterns.insert(pattern.into()) {
+            session.memory.subscriptions += subscription_bytes(pattern);
+        }
     }
 
     pub fn unsubscribe(&mut self, session: &mut Session, channel: &[u8]) {
         drop_one(&mut self.channels, session.id, channel);
-        session.channels.remove(channel);
+        if session.channels.remove(channel) {
+            session.memory.subscriptions -= subscription_bytes(channel);
+        }
     }
 
     pub fn unsubscribe_pattern(&mut self, session: &mut Session, pattern: &[u8]) {
         drop_one(&mut self.patterns, session.id, pattern);
-        session.patterns.remove(pattern);
+        if session.patterns.remove(pattern) {
+            session.memory.subscriptions -= subscription_bytes(pattern);
+        }
     }
 
     pub fn subscribe_shard(&mut self, session: &mut Session, channel: &[u8]) {
         add(&mut self.shards, session, channel);
-        session.shard_channels.insert(channel.into());
+        if session.shard_channels.insert(channel.into()) {
+            session.memory.subscriptions += subscription_bytes(channel);
+        }
     }
 
     pub fn unsubscribe_shard(&mut self, session: &mut Session, channel: &[u8]) {
         drop_one(&mut self.shards, session.id, channel);
-        session.shard_channels.remove(channel);
+        if session.shard_channels.remove(channel) {
+            session.memory.subscriptions -= subscription_bytes(channel);
+        }
     }
 
     /// Like [`PubSub::publish`], for SSUBSCRIBE subscribers.

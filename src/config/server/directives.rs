@@ -4,6 +4,7 @@ use super::ServerConfig;
 use super::aof::{Fsync, plain_name};
 use super::values::*;
 use super::{cluster, compatibility, memory, notify, oom, shutdown, stock, tls, unix};
+use super::{commandlog, slot_stats};
 use crate::config::Secret;
 use crate::model::Address;
 use std::path::PathBuf;
@@ -80,6 +81,8 @@ pub const DIRECTIVES: &[Directive] = &concat_tables::<
             + memory::ROWS.len()
             + unix::ROWS.len()
             + shutdown::ROWS.len()
+            + commandlog::ROWS.len()
+            + slot_stats::ROWS.len()
             + oom::ROWS.len()
             + cluster::ROWS.len()
             + compatibility::ROWS.len()
@@ -91,6 +94,8 @@ pub const DIRECTIVES: &[Directive] = &concat_tables::<
     memory::ROWS,
     unix::ROWS,
     shutdown::ROWS,
+    commandlog::ROWS,
+    slot_stats::ROWS,
     oom::ROWS,
     cluster::ROWS,
     compatibility::ROWS,
@@ -430,15 +435,21 @@ const GENERAL: &[Directive] = &[
         ),
         "lua-time-limit",
     ),
-    live(
-        "slowlog-log-slower-than",
-        |c| c.slowlog_slower_than_us.to_string(),
-        |c, w| number(w, -1, i64::MAX).map(|v| c.slowlog_slower_than_us = v),
+    renamed(
+        live(
+            "slowlog-log-slower-than",
+            |c| c.slowlog_slower_than_us.to_string(),
+            |c, w| number(w, -1, i64::MAX).map(|v| c.slowlog_slower_than_us = v),
+        ),
+        "commandlog-execution-slower-than",
     ),
-    live(
-        "slowlog-max-len",
-        |c| c.slowlog_len_max.to_string(),
-        |c, w| number(w, 0, i64::MAX).map(|v| c.slowlog_len_max = v as usize),
+    renamed(
+        live(
+            "slowlog-max-len",
+            |c| c.slowlog_len_max.to_string(),
+            |c, w| number(w, 0, i64::MAX).map(|v| c.slowlog_len_max = v as usize),
+        ),
+        "commandlog-slow-execution-max-len",
     ),
     live(
         "tracking-table-max-keys",

@@ -3,6 +3,7 @@
 
 pub mod aof;
 pub mod cluster;
+pub mod commandlog;
 pub mod compatibility;
 pub mod directives;
 pub mod latency;
@@ -12,6 +13,7 @@ pub mod oom;
 pub mod rewrite;
 mod scripts;
 pub mod shutdown;
+pub mod slot_stats;
 mod sources;
 pub mod stock;
 pub mod sync;
@@ -110,6 +112,8 @@ pub struct ServerConfig {
     /// Microseconds; negative: off.
     pub slowlog_slower_than_us: i64,
     pub slowlog_len_max: usize,
+    pub commandlog: commandlog::CommandLogConfig,
+    pub slot_stats: slot_stats::SlotStatsConfig,
     pub scripts: scripts::ScriptConfig,
     pub hz: u32,
     pub latency: latency::LatencyConfig,
@@ -191,6 +195,8 @@ impl Default for ServerConfig {
             min_replicas_max_lag_s: 10,
             slowlog_slower_than_us: 10_000,
             slowlog_len_max: 128,
+            commandlog: commandlog::CommandLogConfig::default(),
+            slot_stats: slot_stats::SlotStatsConfig::default(),
             scripts: scripts::ScriptConfig::default(),
             hz: 10,
             notify_events: 0,

@@ -21,7 +21,7 @@ impl Default for ShutdownConfig {
     }
 }
 
-const SIGNAL_OPTIONS: [&str; 5] = ["default", "save", "nosave", "now", "force"];
+const SIGNAL_OPTIONS: [&str; 7] = ["default", "save", "nosave", "now", "force", "safe", "failover"];
 
 /// The options of the SHUTDOWN command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,6 +32,10 @@ pub struct ShutdownOptions {
     pub now: bool,
     /// Exit even if saving fails.
     pub force: bool,
+    /// Do not exit as a cluster master that owns slots, unless `force` is set.
+    pub safe: bool,
+    /// Ask the sentinels for a switchover even with `now`.
+    pub failover: bool,
 }
 
 impl ShutdownOptions {
@@ -52,6 +56,8 @@ impl ShutdownOptions {
                 "nosave" => all.save = Some(false),
                 "now" => all.now = true,
                 "force" => all.force = true,
+                "safe" => all.safe = true,
+                "failover" => all.failover = true,
                 _ => {}
             }
         }
@@ -65,6 +71,8 @@ impl ShutdownOptions {
         };
         args.extend(self.now.then_some("now"));
         args.extend(self.force.then_some("force"));
+        args.extend(self.safe.then_some("safe"));
+        args.extend(self.failover.then_some("failover"));
         if args.is_empty() { "default".into() } else { args.join(" ") }
     }
 }

@@ -62,6 +62,7 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
                 drop(workers.snapshot_jobs.send(SnapshotJob::Part { part, in_haste }))
             }
             Action::SnapshotEnd => drop(workers.snapshot_jobs.send(SnapshotJob::End)),
+            Action::SnapshotCancel => drop(workers.snapshot_jobs.send(SnapshotJob::Cancel)),
             Action::Free(garbage) => {
                 // If the lazy-free thread is gone, free the values here.
                 if let Err(unsent) = workers.garbage.send(garbage) {

@@ -21,6 +21,7 @@ pub enum SnapshotJob {
         in_haste: bool,
     },
     End,
+    Cancel,
 }
 
 /// Starts the thread, which writes snapshots to `path` and AOF bases to `base`. It exits when the sender is
@@ -66,6 +67,14 @@ pub fn start(
                         std::thread::sleep(Pacer::write_pause(began.elapsed(), cpu_time, bytes.len()));
                     }
                     result
+                }
+                SnapshotJob::Cancel => {
+                    // Without a file, a failure has already ended the snapshot.
+                    if let Some(file) = file.take() {
+                        file.abandon();
+                        notify(Input::SnapshotEnded { result: Err("cancelled".to_owned()) });
+                    }
+                    Ok(())
                 }
                 SnapshotJob::End => match file.take() {
                     // An earlier failure was already reported.

@@ -181,8 +181,8 @@ impl Server {
         if !config.latency.tracking {
             self.latency.drop_histograms();
         }
-        self.admin.slowlog.entries.truncate(config.slowlog_len_max);
         self.replication.config_changed(config);
+        self.trim_command_logs();
         self.log_switched(now);
         self.memory_config_changed();
         self.evict(now);

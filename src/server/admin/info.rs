@@ -121,7 +121,7 @@ fn clients(server: &Server, _: Now, out: &mut InfoWriter) {
         .field("connected_clients", server.hub.len() - count(Class::Replica))
         .field("cluster_connections", server.cluster.bus.stats().connections)
         .field("maxclients", server.config.clients_max)
-        .field("blocked_clients", blocked + held)
+        .field("blocked_clients", blocked + held + server.admin.ending.waiting_clients())
         .field("pubsub_clients", count(Class::PubSub))
         .field("tracking_clients", server.hub.tracking.clients())
         .field("clients_in_timeout_table", server.blocking.with_timeout())

@@ -13,12 +13,9 @@ pub(super) mod time;
 pub(super) mod unsupported;
 
 use super::Server;
-use super::shared::table::CommandId;
-use crate::resp::spec::{FAST, SKIP_SLOWLOG};
 #[doc(hidden)]
 pub use crate::server::compat::in_admin::*;
-use crate::session::Session;
-use crate::stdx::time::{Duration, Now};
+use crate::stdx::time::Now;
 
 /// Details of the process and its host, reported by INFO.
 #[derive(Clone, Debug, Default)]
@@ -36,6 +33,9 @@ pub struct ProcessInfo {
 #[derive(Debug, Default)]
 pub struct Admin {
     pub slowlog: super::metrics::slowlog::Slowlog,
+    pub(crate) large_requests: super::metrics::slowlog::Slowlog,
+    pub(crate) large_replies: super::metrics::slowlog::Slowlog,
+    pub(crate) pending_calls: super::metrics::calls::PendingCalls,
     pub snapshot: super::persistence::snapshot::Snapshot,
     pub ending: shutdown::ShutdownState,
     /// Set by `DEBUG SET-ACTIVE-EXPIRE 0`.
@@ -60,33 +60,6 @@ impl Admin {
 }
 
 impl Server {
-    /// Records a finished command in the stats, the latency monitor and the slow log.
-    pub(crate) fn record_call(
-        &mut self,
-        now: Now,
-        session: &Session,
-        command: CommandId,
-        took: Duration,
-        argv: &[&[u8]],
-    ) {
-        let slot = self.table.slot(command, argv);
-        self.stats.called(slot, took);
-        if self.config.latency.tracking {
-            self.latency.histogram(slot).add(took);
-        }
-        let threshold_ms = self.config.latency.threshold_ms;
-        if threshold_ms > 0 && took.as_millis() as u64 >= threshold_ms {
-            let fast = self.table.entry(command).spec.has(FAST);
-            self.latency.note(now, if fast { "fast-command" } else { "command" }, took);
-        }
-        let limit = self.config.slowlog_slower_than_us;
-        let is_slow = limit >= 0 && took.as_micros() as i64 >= limit;
-        if is_slow && !self.table.entry(command).spec.has(SKIP_SLOWLOG) {
-            let len_max = self.config.slowlog_len_max;
-            self.admin.slowlog.add(now.wall, session, took, argv, len_max);
-        }
-    }
-
     /// Whether the key is still stored but has expired.
     pub(crate) fn keyspace_has_expired(&self, now: Now, db: usize, key: &[u8]) -> bool {
         self.keyspace.entry(db, key).is_some_and(|entry| entry.is_expired(now.wall.as_millis()))

@@ -5,9 +5,11 @@
 
 use super::super::{Level, Server};
 use crate::commands::CommandError;
+use crate::config::server::shutdown::ShutdownOptions;
 use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer};
 use crate::server::ServerRow;
+use crate::server::cluster::topology::Topology;
 #[doc(hidden)]
 pub use crate::server::compat::in_admin_shutdown::*;
 use crate::server::replication::Role;
@@ -29,6 +31,8 @@ pub struct ShutdownState {
     switchover: Option<(SwitchoverWait, Option<bool>)>,
     /// FORCE: exit even if the final snapshot fails.
     pub(crate) force: bool,
+    /// SAFE without FORCE: give up if the switchover leaves this server a master with slots.
+    is_safe_only: bool,
     /// Sessions that sent SHUTDOWN.
     requesters: Vec<SessionId>,
 }
@@ -58,42 +62,43 @@ impl ShutdownState {
         self.requesters.contains(&id)
     }
 
+    /// Number of clients that wait in SHUTDOWN.
+    pub(crate) fn waiting_clients(&self) -> usize {
+        self.requesters.len()
+    }
+
+    pub(crate) fn forget(&mut self, id: SessionId) {
+        self.requesters.retain(|requester| *requester != id);
+    }
+
     pub fn is_forced(&self) -> bool {
         self.force
     }
 }
 
-#[derive(Default)]
-struct ShutdownOptions {
-    save: Option<bool>,
-    now: bool,
-    force: bool,
-    abort: bool,
-}
-
-impl ShutdownOptions {
-    fn parse(args: &[&[u8]]) -> Result<ShutdownOptions, CommandError> {
-        let mut all = ShutdownOptions::default();
-        for arg in args {
-            match arg.to_ascii_lowercase().as_slice() {
-                b"nosave" if all.save != Some(true) => all.save = Some(false),
-                b"save" if all.save != Some(false) => all.save = Some(true),
-                b"now" => all.now = true,
-                b"force" => all.force = true,
-                b"abort" => all.abort = true,
-                _ => return Err(CommandError::Syntax),
-            }
+/// Parses the arguments of SHUTDOWN. `None` is SHUTDOWN ABORT.
+fn parse_options(args: &[&[u8]]) -> Result<Option<ShutdownOptions>, CommandError> {
+    let (mut all, mut abort) = (ShutdownOptions::default(), false);
+    for arg in args {
+        match arg.to_ascii_lowercase().as_slice() {
+            b"nosave" if all.save != Some(true) => all.save = Some(false),
+            b"save" if all.save != Some(false) => all.save = Some(true),
+            b"now" => all.now = true,
+            b"force" => all.force = true,
+            b"safe" => all.safe = true,
+            b"failover" => all.failover = true,
+            b"abort" => abort = true,
+            _ => return Err(CommandError::Syntax),
         }
-        if all.abort && (all.save.is_some() || all.now || all.force) {
-            return Err(CommandError::Syntax);
-        }
-        Ok(all)
     }
+    if abort && all != ShutdownOptions::default() {
+        return Err(CommandError::Syntax);
+    }
+    Ok((!abort).then_some(all))
 }
 
 fn shutdown(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    let args = ShutdownOptions::parse(&argv[1..])?;
-    if args.abort {
+    let Some(options) = parse_options(&argv[1..])? else {
         if !s.is_ending() {
             return Err("ERR No shutdown in progress.".into());
         }
@@ -101,13 +106,18 @@ fn shutdown(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut
         s.abort_shutdown(now);
         out.ok();
         return Ok(());
+    };
+    // Sentinels can replace any supervised master, not only one in a cluster.
+    if options.failover && !s.config.cluster.enabled && !s.is_supervised() {
+        return Err("ERR SHUTDOWN FAILOVER is only supported in cluster mode.".into());
     }
     s.log(Level::Info, format!("SHUTDOWN requested by {}", c.peer_text()));
+    if !s.begin_shutdown(now, options) {
+        return Err(FAILED.into());
+    }
     // No reply: the connection closes when the process exits.
     s.block(c);
     s.admin.ending.requesters.push(c.id);
-    s.admin.ending.force |= args.force;
-    s.begin_shutdown(now, args.save, args.now);
     Ok(())
 }
 
@@ -119,16 +129,50 @@ impl Server {
             || self.admin.snapshot.is_ending()
     }
 
-    /// Starts a shutdown. With `at_once`, waits neither for replicas nor for a switchover.
-    pub(crate) fn begin_shutdown(&mut self, now: Now, save: Option<bool>, at_once: bool) {
+    /// Starts a shutdown. Returns false if SAFE forbids it.
+    pub(crate) fn begin_shutdown(&mut self, now: Now, options: ShutdownOptions) -> bool {
         let is_first = !self.is_ending();
+        let asks_for_switchover = is_first
+            && (options.failover || !options.now)
+            && self.may_delay_shutdown()
+            && self.can_ask_for_switchover();
+        let is_safe_only = options.safe && !options.force;
+        if is_safe_only && !asks_for_switchover && self.refuse_unsafe_shutdown() {
+            return false;
+        }
+        self.admin.ending.force |= options.force;
+        self.admin.ending.is_safe_only = is_safe_only;
         if is_first {
             self.announce_stopping();
         }
         self.replication.is_stopping = true;
+        self.wait_or_shut_down(now, options, asks_for_switchover);
+        true
+    }
+
+    fn may_delay_shutdown(&self) -> bool {
+        !self.loading && self.config.ending.timeout_s > 0
+    }
+
+    /// Whether exiting would leave slots without a master. Logs the reason if so.
+    fn refuse_unsafe_shutdown(&mut self) -> bool {
+        let shard = self.cluster.topology.as_ref().and_then(Topology::own_shard);
+        let is_unsafe = self.replication.is_master() && shard.is_some_and(|shard| !shard.slots.is_empty());
+        if is_unsafe {
+            self.log(
+                Level::Warning,
+                "not shutting down: SAFE was given and this master owns slots; run `vedette failover` first, or \
+                 add FORCE",
+            );
+        }
+        is_unsafe
+    }
+
+    fn wait_or_shut_down(&mut self, now: Now, options: ShutdownOptions, asks_for_switchover: bool) {
+        let save = options.save;
         let timeout = Duration::from_secs(self.config.ending.timeout_s);
-        let may_wait = !at_once && !self.loading && !timeout.is_zero();
-        if may_wait && is_first && self.can_ask_for_switchover() {
+        let may_wait = !options.now && self.may_delay_shutdown();
+        if asks_for_switchover {
             self.admin.ending.switchover = Some((SwitchoverWait::new(now.mono, timeout), save));
             let message = format!(
                 "asking the sentinels for a switchover, for up to {} s (SHUTDOWN NOW skips this)",
@@ -176,6 +220,9 @@ impl Server {
         if let Some((mut wait, save)) = self.admin.ending.switchover.take() {
             match self.await_switchover(now.mono, &mut wait) {
                 true => self.admin.ending.switchover = Some((wait, save)),
+                false if self.admin.ending.is_safe_only && self.refuse_unsafe_shutdown() => {
+                    self.shutdown_failed()
+                }
                 false => self.shut_down(now, save),
             }
         }
@@ -220,7 +267,8 @@ pub(crate) const ROWS: &[ServerRow] = &[
     Command::new("shutdown", AtLeast(1), ADMIN | NO_SCRIPT | LOADING | STALE | NO_MULTI | ALLOW_BUSY,
         "Stops the server.")
         .docs(DocGroup::Server, "1.0.0", "O(N)")
-        .args("[nosave_save(NOSAVE|SAVE)] [NOW@7.0.0] [FORCE@7.0.0] [ABORT@7.0.0]")
+        .args("[nosave_save(NOSAVE|SAVE)] [NOW@7.0.0] [FORCE@7.0.0] [ABORT@7.0.0] [SAFE@9.0.0] \
+               [FAILOVER@9.0.0]")
         .history(&[("7.0.0", "`NOW`, `FORCE`, `ABORT`.")])
         .run(shutdown),
 ];
@@ -264,12 +312,12 @@ mod tests {
     fn option_combinations_match_redis() {
         let is_valid = |line: &str| {
             let args: Vec<&[u8]> = line.split_whitespace().map(str::as_bytes).collect();
-            ShutdownOptions::parse(&args).is_ok()
+            parse_options(&args).is_ok()
         };
-        for line in ["", "nosave", "SAVE", "nosave nosave", "now force save", "abort"] {
+        for line in ["", "nosave", "SAVE", "nosave nosave", "now force save", "abort", "safe failover"] {
             assert!(is_valid(line), "{line}");
         }
-        for line in ["save nosave", "nosave save", "abort now", "force abort", "else"] {
+        for line in ["save nosave", "nosave save", "abort now", "force abort", "safe abort", "else"] {
             assert!(!is_valid(line), "{line}");
         }
     }

@@ -11,10 +11,13 @@ mod waits;
 
 use super::Server;
 use crate::commands::{CommandError, stream_read};
+use crate::model::Address;
 use crate::resp::{Argv, Writer};
 #[doc(hidden)]
 pub use crate::server::compat::in_blocking::*;
+use crate::server::pipeline::admit::redirect_error;
 use crate::session::client::wrong_subcommand;
+use crate::session::memory::watch_bytes;
 use crate::session::{Close, Session, SessionId};
 use crate::stdx::number::{parse_f64, parse_i64, read_f64};
 use crate::stdx::time::{Duration, Now};
@@ -90,7 +93,9 @@ impl Server {
             for Waiter { id, reads } in waiting {
                 // Stream readers are always tried, because they must learn that a stream was deleted.
                 if reads || !is_empty {
+                    self.hub.defer_invalidations(id);
                     is_empty |= !self.serve_one(now, id, &key);
+                    self.hub.send_deferred_invalidations();
                 }
             }
         }
@@ -162,6 +167,17 @@ impl Server {
         self.blocking.forget(id);
         self.unblock(id, Bytes::from(reply), None);
         true
+    }
+
+    /// Ends the waits of clients that declared CLIENT CAPA redirect, which keep their connections.
+    pub(crate) fn redirect_blocked(&mut self, master: &Address) {
+        let error = redirect_error(master);
+        let follows_redirects =
+            |id: &SessionId| self.hub.session(*id).is_some_and(|session| session.follows_redirects);
+        let ids: Vec<_> = self.blocking.waits.keys().copied().filter(follows_redirects).collect();
+        for id in ids {
+            self.end_wait(id, Some(&error));
+        }
     }
 
     /// Unblocks all clients, including those in WAIT and WAITAOF, after this server stops being a master.
@@ -309,8 +325,11 @@ impl Server {
             keys: keys.iter().map(|&key| key.into()).collect(),
             deadline: timeout.map(|timeout| now.mono + timeout),
         };
+        let argv_bytes: usize = wait.argv.iter().map(|arg| size_of_val(arg) + arg.len()).sum();
+        let key_bytes: usize = keys.iter().map(|key| watch_bytes(key)).sum();
         self.blocking.add(session.id, wait);
         self.block(session);
+        session.memory.blocked_command = argv_bytes + key_bytes;
     }
 }
 

@@ -57,6 +57,7 @@ fn cluster(
             out.integer(if is_hidden(server, slot) { 0 } else { server.keyspace.slot_len(slot) as i64 });
         }
         ("getkeysinslot", [slot, count]) => keys_in_slot(server, slot, count, out)?,
+        ("slot-stats", _) => super::slot_stats::slot_stats(server, argv, out)?,
         ("links", []) => out.array(0),
         ("saveconfig", []) => {
             server.store_map();
@@ -68,7 +69,7 @@ fn cluster(
     Ok(())
 }
 
-fn to_slot(number: i64) -> Option<Slot> {
+pub(super) fn to_slot(number: i64) -> Option<Slot> {
     Slot::try_from(number).ok().filter(|&slot| usize::from(slot) < SLOT_COUNT)
 }
 
@@ -138,7 +139,10 @@ fn set_read_mode(
     argv: &[&[u8]],
     out: &mut Writer<'_>,
 ) -> Done {
-    require_cluster_mode(server)?;
+    // Redis rejects both on a standalone server, where they matter only to a client that gets REDIRECT.
+    if !session.follows_redirects {
+        require_cluster_mode(server)?;
+    }
     session.is_readonly = argv[0].eq_ignore_ascii_case(b"readonly");
     out.ok();
     Ok(())
@@ -230,6 +234,12 @@ const SUBCOMMANDS: &[Command] = &[
     Command::new("cluster|slaves", Exactly(3), ADMIN | STALE, "The older name of CLUSTER REPLICAS.")
         .docs(DocGroup::Cluster, "3.0.0", "O(1)").args("node-id").tips("nondeterministic_output")
         .deprecated("5.0.0", "`CLUSTER REPLICAS`"),
+    Command::new("cluster|slot-stats", AtLeast(4), LOADING | STALE,
+        "Returns usage statistics for the slots of this node's shard.")
+        .docs(DocGroup::Cluster, "8.2.0", "O(N)")
+        .args("filter(SLOTSRANGE=slotsrange(start-slot:int end-slot:int)|\
+               ORDERBY=orderby(metric [LIMIT=limit:int] [order(ASC|DESC)]))")
+        .tips("nondeterministic_output request_policy:all_shards"),
     Command::new("cluster|slots", Exactly(2), STALE, "Lists the slot ranges with their nodes.")
         .docs(DocGroup::Cluster, "3.0.0", "O(N)").tips("nondeterministic_output")
         .history(&[("4.0.0", "Ids of nodes."), ("7.0.0", "Facts of the network.")])

@@ -10,6 +10,7 @@ mod ownership;
 mod replies;
 mod report;
 pub(crate) mod routing;
+mod slot_stats;
 pub(crate) mod topology;
 pub(crate) mod trim;
 

@@ -27,6 +27,7 @@ static SERVER_ROWS: &[&[ServerRow]] = &[
     cluster::commands::ROWS,
     admin::unsupported::ROWS,
     metrics::slowlog::ROWS,
+    metrics::commandlog::ROWS,
     metrics::latency_command::ROWS,
     metrics::monitor::ROWS,
     admin::shutdown::ROWS,

@@ -66,6 +66,8 @@ impl Server {
         self.aof.waits.forget(id);
         self.cluster.holds.forget(id);
         self.replication.session_closed(id);
+        self.admin.pending_calls.forget(id);
+        self.admin.ending.forget(id);
         self.hub.close(id);
     }
 
@@ -73,10 +75,12 @@ impl Server {
     /// deferred. The calling handler must not write a reply.
     pub(crate) fn block(&mut self, session: &mut Session) {
         session.blocked = true;
+        session.memory.blocked_command = 0;
     }
 
     /// Sends the deferred reply of a blocked session. `gated` is set if the reply acknowledges a write.
     pub(crate) fn unblock(&mut self, id: SessionId, reply: Bytes, gated: Option<Hold>) {
+        self.record_deferred_reply(id, &reply);
         if let Some(session) = self.hub.session_mut(id) {
             session.blocked = false;
             match std::mem::take(&mut session.answers_nobody) {

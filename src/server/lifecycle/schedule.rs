@@ -75,13 +75,10 @@ impl Server {
         self.stats.sample(now.mono);
         self.hub.limit_tracking(1000);
         self.note_memory_peak();
+        self.evict_clients(None);
         let began = self.start_latency_timer();
         self.evict(now);
         self.note_cycle(now, "eviction-cycle", began);
-        for peer in self.hub.close_over_total(self.config.clients_bytes_max()) {
-            self.stats.evicted_clients += 1;
-            self.log(Level::Warning, format!("closed {peer}: total client memory exceeds maxmemory-clients"));
-        }
         self.tick_shutdown(now);
         self.retry_shutdown(now);
         self.consider_save_points(now);

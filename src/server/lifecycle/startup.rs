@@ -93,8 +93,17 @@ impl Server {
         self.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
         self.take_functions(&loaded.functions);
         self.admin.snapshot.last_saved = now.wall;
-        self.admin.loaded_keys = self.keyspace.total_len() as u64;
-        self.admin.loaded_expired = loaded.expired;
+        // A snapshot with a replication ID keeps its expired keys, so that their deletion reaches the replicas.
+        let awaits_expiry = loaded.position.is_some() && self.drops_expired_at_load();
+        let kept_expired = if awaits_expiry { self.count_expired_keys(now) } else { 0 };
+        self.admin.loaded_keys = (self.keyspace.total_len() - kept_expired) as u64;
+        self.admin.loaded_expired = loaded.expired + kept_expired as u64;
+    }
+
+    fn count_expired_keys(&self, now: Now) -> usize {
+        let databases = self.keyspace.occupied().filter(|&db| self.keyspace.expires_len(db) > 0);
+        let entries = databases.flat_map(|db| self.keyspace.iter(db));
+        entries.filter(|entry| entry.is_expired(now.wall.as_millis())).count()
     }
 
     /// Options for building a keyspace outside the server: hash seed, limits and layout.

@@ -145,7 +145,8 @@ impl Server {
             return false;
         }
         let used = self.used_bytes();
-        used > max && used.saturating_sub(self.not_counted_bytes()) > max
+        used > max
+            && used.saturating_sub(self.not_counted_bytes() + self.hub.evicted_client_bytes() as u64) > max
     }
 
     /// Evicts keys until usage is within the limit or the slice is used up. Cheap when already within the

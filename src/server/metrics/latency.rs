@@ -144,11 +144,6 @@ impl Server {
         if self.config.latency.threshold_ms == 0 { None } else { self.scripting.clock().map(|clock| clock()) }
     }
 
-    /// Records the latency of DEBUG SLEEP, the only command whose time is spent outside its handler.
-    pub(crate) fn note_stall(&mut self, now: Now, took: Duration) {
-        self.note_if_slow(now, "command", took);
-    }
-
     pub(crate) fn note_if_slow(&mut self, now: Now, event: &'static str, took: Duration) {
         let threshold_ms = self.config.latency.threshold_ms;
         if threshold_ms > 0 && took.as_millis() as u64 >= threshold_ms {

@@ -1,7 +1,10 @@
-//! Statistics, the latency monitor, the slow log and MONITOR.
+//! Statistics, the latency monitor, the command logs and MONITOR.
 
+pub(crate) mod calls;
+pub(crate) mod commandlog;
 pub mod latency;
 pub(crate) mod latency_command;
 pub mod monitor;
+pub(crate) mod slots;
 pub mod slowlog;
 pub mod stats;

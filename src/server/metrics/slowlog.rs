@@ -1,7 +1,7 @@
-//! SLOWLOG: records requests that exceed a time limit. Arguments are truncated and passwords are never
-//! stored.
+//! SLOWLOG, and the log type that COMMANDLOG shares. Arguments are truncated and passwords are never stored.
 
 use crate::commands::CommandError;
+use crate::config::server::commandlog::EntryLimits;
 use crate::config::server::directives;
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
@@ -12,9 +12,6 @@ use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Duration, Now, Wall};
 use std::collections::VecDeque;
 
-const ARGS_MAX: usize = 32;
-const ARG_BYTES_MAX: usize = 128;
-
 #[derive(Debug, Default)]
 pub struct Slowlog {
     /// Newest first.
@@ -22,7 +19,7 @@ pub struct Slowlog {
     next_id: i64,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Entry {
     pub id: i64,
     pub at: Wall,
@@ -30,6 +27,8 @@ pub struct Entry {
     pub words: Vec<Vec<u8>>,
     pub peer: String,
     pub name: String,
+    /// In the logs of large requests and replies, the size that is reported instead of the duration.
+    pub(super) bytes: Option<usize>,
 }
 
 /// Indexes of the arguments to redact: passwords and ACL user definitions.
@@ -39,43 +38,78 @@ fn secrets(argv: &[&[u8]]) -> Vec<usize> {
         let found = (from..argv.len()).find(|&at| is(at, word));
         found.map_or(Vec::new(), |at| (at + 1..=at + count).collect())
     };
-    match argv[0].to_ascii_lowercase().as_slice() {
-        b"auth" => (1..argv.len()).collect(),
-        b"hello" => args_after(2, "auth", 2),
-        b"acl" if is(1, "setuser") => (2..argv.len()).collect(),
-        b"config" if is(1, "set") => {
+    match () {
+        () if is(0, "auth") => (1..argv.len()).collect(),
+        () if is(0, "hello") => args_after(2, "auth", 2),
+        () if is(0, "acl") && is(1, "setuser") => (2..argv.len()).collect(),
+        () if is(0, "config") && is(1, "set") => {
             let names = (2..argv.len()).step_by(2);
             let secret = names.filter(|&at| directives::is_secret(argv[at]));
             secret.map(|at| at + 1).collect()
         }
-        b"migrate" => [args_after(6, "auth", 1), args_after(6, "auth2", 2)].concat(),
-        _ => Vec::new(),
+        () if is(0, "migrate") => [args_after(6, "auth", 1), args_after(6, "auth2", 2)].concat(),
+        () => Vec::new(),
+    }
+}
+
+/// The arguments as an entry stores them: truncated, and with secrets redacted.
+pub(super) fn shortened(argv: &[&[u8]], limits: EntryLimits) -> Vec<Vec<u8>> {
+    let hidden = secrets(argv);
+    let shown = if argv.len() > limits.args_max { limits.args_max - 1 } else { argv.len() };
+    let shorten = |(index, word): (usize, &&[u8])| match word.split_at_checked(limits.arg_bytes_max) {
+        _ if hidden.contains(&index) => b"(redacted)".to_vec(),
+        Some((start, rest @ [_, ..])) => {
+            [start, format!("... ({} more bytes)", rest.len()).as_bytes()].concat()
+        }
+        _ => word.to_vec(),
+    };
+    let mut words: Vec<Vec<u8>> = argv[..shown].iter().enumerate().map(shorten).collect();
+    if shown < argv.len() {
+        words.push(format!("... ({} more arguments)", argv.len() - shown).into_bytes());
+    }
+    words
+}
+
+impl Entry {
+    /// The log assigns the ID.
+    pub(super) fn new(at: Wall, session: &Session, took: Duration, words: Vec<Vec<u8>>) -> Self {
+        Entry { id: 0, at, took, words, peer: session.peer_text(), name: session.name.clone(), bytes: None }
     }
 }
 
 impl Slowlog {
     pub fn add(&mut self, at: Wall, session: &Session, took: Duration, argv: &[&[u8]], len_max: usize) {
-        let hidden = secrets(argv);
-        let mut words: Vec<Vec<u8>> = Vec::new();
-        for (index, word) in argv.iter().enumerate() {
-            if index == ARGS_MAX - 1 && argv.len() > ARGS_MAX {
-                words.push(format!("... ({} more arguments)", argv.len() - index).into_bytes());
-                break;
-            }
-            words.push(match word.len() {
-                _ if hidden.contains(&index) => b"(redacted)".to_vec(),
-                len if len > ARG_BYTES_MAX => {
-                    let mut cut = word[..ARG_BYTES_MAX].to_vec();
-                    cut.extend(format!("... ({} more bytes)", len - ARG_BYTES_MAX).into_bytes());
-                    cut
-                }
-                _ => word.to_vec(),
-            });
-        }
-        let (peer, name) = (session.peer_text(), session.name.clone());
-        self.entries.push_front(Entry { id: self.next_id, at, took, words, peer, name });
+        self.push(Entry::new(at, session, took, shortened(argv, EntryLimits::default())), len_max);
+    }
+
+    pub(super) fn push(&mut self, entry: Entry, len_max: usize) {
+        self.entries.push_front(Entry { id: self.next_id, ..entry });
         self.next_id += 1;
         self.entries.truncate(len_max);
+    }
+
+    /// Writes the newest `count` entries.
+    pub(super) fn write(&self, count: usize, out: &mut Writer<'_>) {
+        out.array(self.entries.len().min(count));
+        for entry in self.entries.iter().take(count) {
+            out.array(6);
+            out.integer(entry.id);
+            out.integer((entry.at.as_millis() / 1000) as i64);
+            out.integer(entry.bytes.map_or(entry.took.as_micros() as i64, |bytes| bytes as i64));
+            out.array(entry.words.len());
+            entry.words.iter().for_each(|arg| out.bulk(arg));
+            out.bulk(entry.peer.as_bytes());
+            out.bulk(entry.name.as_bytes());
+        }
+    }
+}
+
+/// Parses the number of entries to return, where -1 means all.
+pub(super) fn parse_count(arg: &[u8]) -> Result<usize, CommandError> {
+    match parse_i64(arg) {
+        Some(-1) => Ok(usize::MAX),
+        Some(count) if count >= 0 => Ok(count as usize),
+        _ => Err("ERR count should be greater than or equal to -1".into()),
     }
 }
 
@@ -88,26 +122,7 @@ fn slowlog(
 ) -> Result<(), CommandError> {
     match argv[1].to_ascii_lowercase().as_slice() {
         b"get" if argv.len() <= 3 => {
-            let count = match argv.get(2) {
-                None => 10,
-                Some(arg) => match parse_i64(arg) {
-                    Some(-1) => usize::MAX,
-                    Some(count) if count >= 0 => count as usize,
-                    _ => return Err("ERR count should be greater than or equal to -1".into()),
-                },
-            };
-            let entries: Vec<_> = s.admin.slowlog.entries.iter().take(count).collect();
-            out.array(entries.len());
-            for entry in entries {
-                out.array(6);
-                out.integer(entry.id);
-                out.integer((entry.at.as_millis() / 1000) as i64);
-                out.integer(entry.took.as_micros() as i64);
-                out.array(entry.words.len());
-                entry.words.iter().for_each(|arg| out.bulk(arg));
-                out.bulk(entry.peer.as_bytes());
-                out.bulk(entry.name.as_bytes());
-            }
+            s.admin.slowlog.write(argv.get(2).map_or(Ok(10), |arg| parse_count(arg))?, out);
         }
         b"len" => out.integer(s.admin.slowlog.entries.len() as i64),
         b"reset" => {

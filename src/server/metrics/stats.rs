@@ -46,6 +46,7 @@ pub struct Stats {
     pub resident_bytes_peak: u64,
     /// Error counts by error code.
     pub errors: BTreeMap<String, u64>,
+    pub(crate) slots: super::slots::SlotStats,
     /// Per-second samples of commands, total bytes in and out, and replication bytes in and out.
     rates: [[u64; 5]; RATE_SAMPLES],
     rate_next: usize,

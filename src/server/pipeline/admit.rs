@@ -3,9 +3,11 @@
 //! determines the error.
 
 use crate::commands::CommandError;
+use crate::model::Address;
 use crate::resp::command::Command;
 use crate::resp::spec::{
-    ALLOW_BUSY, DENYOOM, Flags, KEY_PATTERNS, LOADING, MAY_REPLICATE, NO_AUTH, NO_SCRIPT, STALE, WRITE,
+    ALLOW_BUSY, DENYOOM, Flags, KEY_PATTERNS, LOADING, MAY_REPLICATE, NO_AUTH, NO_SCRIPT, READONLY, STALE,
+    WRITE,
 };
 use crate::server::Server;
 use crate::server::cluster::routing::CLUSTER_DOWN;
@@ -139,6 +141,8 @@ impl Server {
             refuse_if(!session.authenticated && !candidate.has(NO_AUTH), "NOAUTH Authentication required.")?;
             if self.config.cluster.enabled {
                 self.route(now, session, id, argv)?;
+            } else if session.follows_redirects {
+                self.check_redirect(session, candidate)?;
             }
             self.check_not_busy(session, candidate)?;
         }
@@ -187,6 +191,15 @@ impl Server {
             );
         }
         Ok(())
+    }
+
+    /// Sends a client that declared CLIENT CAPA redirect to the master, unless it only reads after READONLY.
+    fn check_redirect(&self, session: &Session, candidate: &Candidate<'_>) -> Verdict {
+        let flags =
+            candidate.command.subcommand(candidate.argv).map_or(candidate.flags, |row| row.spec.flags);
+        let needs_master = flags & WRITE != 0 || flags & READONLY != 0 && !session.is_readonly;
+        let upstream = self.replication.upstream().filter(|_| needs_master);
+        refuse_with(upstream.map(|upstream| CommandError::Text(redirect_error(&upstream.master))))
     }
 
     /// Rejects requests while the data set is loading or a long script is running.
@@ -285,6 +298,10 @@ impl Server {
     pub(crate) fn is_out_of_memory(&self) -> bool {
         self.config.memory.max_bytes > 0 && self.refuse_for_memory().is_some()
     }
+}
+
+pub(crate) fn redirect_error(master: &Address) -> String {
+    format!("REDIRECT {}:{}", master.host, master.port)
 }
 
 pub(crate) fn unknown(argv: &[&[u8]]) -> CommandError {

@@ -5,6 +5,7 @@ use super::route::is_routing_error;
 use crate::commands::{CommandContext, CommandError};
 use crate::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, WRITE};
 use crate::resp::{Batch, Writer};
+use crate::server::metrics::calls::Call;
 use crate::server::shared::table::{CommandId, Run};
 use crate::server::{Action, Level, Server};
 use crate::session::outbox::{Drained, Hold};
@@ -53,15 +54,38 @@ impl Server {
             if argv.is_empty() {
                 continue;
             }
+            let request_bytes = batch.bytes_of(executed) - batch.bytes_of(executed - 1);
+            if self.config.clients_bytes_max() > 0 {
+                let unreported = out.len() - out_before + buffer.len().saturating_sub(session.outbox.input());
+                self.evict_clients(Some((&mut session, unreported)));
+                if session.outbox.is_closed_now() {
+                    stop = Stop::Close;
+                    break;
+                }
+            }
+            let admission = match self.renames.translate(&mut argv) {
+                false => Some(Err(unknown(&argv).into())),
+                true if self.hub.is_leaving() && self.must_wait_for_master(&session, &argv) => None,
+                true => Some(self.admit(now, &mut session, &argv)),
+            };
+            // Admission may evict keys, and their invalidations precede a reply that shows them as missing.
+            if session.tracks && session.outbox.has_pending() {
+                let drained = drain_before_reply(&session, out);
+                gated = Hold::join(gated, drained.gated);
+                session.close |= drained.close.is_some();
+            }
             let (mark, is_replica) = (out.len(), session.class == Class::Replica);
             let room_bytes = self.reply_bytes_max(session.class);
             let mut writer = Writer::with_room(out, session.protocol, room_bytes);
             writer.set_latest_forms(self.config.compatibility.has_latest_forms());
-            let ran = if self.renames.translate(&mut argv) {
-                self.request(now, &mut session, &argv, &mut writer)
-            } else {
-                self.refuse(&mut session, &argv, &unknown(&argv), &mut writer);
-                RequestOutcome::Refused
+            let ran = match admission {
+                Some(Ok(command)) => self.request(now, &mut session, command, &argv, &mut writer),
+                Some(Err(Rejection::Error(refusal))) => {
+                    self.refuse(&mut session, &argv, &refusal, &mut writer);
+                    RequestOutcome::Refused
+                }
+                Some(Err(Rejection::Held)) => RequestOutcome::Held,
+                None => RequestOutcome::Paused,
             };
             let is_truncated = writer.is_full();
             match ran {
@@ -70,7 +94,12 @@ impl Server {
                         gated = Hold::join(gated, Some(self.hold()));
                     }
                     let end = stopwatch();
-                    self.record_call(now, &session, command, end.since(lap), &argv);
+                    let call =
+                        Call { command, took: end.since(lap), request_bytes, reply_bytes: out.len() - mark };
+                    match session.blocked {
+                        true => self.record_blocked_call(now, id, call, &argv),
+                        false => self.record_client_call(now, &session, call, &argv),
+                    }
                     lap = end;
                 }
                 RequestOutcome::Refused | RequestOutcome::Queued => {}
@@ -136,24 +165,15 @@ impl Server {
         self.hub.settings.output_bytes_max(class).min(half)
     }
 
+    /// Queues, postpones or runs an admitted request.
     fn request(
         &mut self,
         now: Now,
         session: &mut Session,
+        id: CommandId,
         argv: &[&[u8]],
         out: &mut Writer<'_>,
     ) -> RequestOutcome {
-        if self.hub.is_leaving() && self.must_wait_for_master(session, argv) {
-            return RequestOutcome::Paused;
-        }
-        let id = match self.admit(now, session, argv) {
-            Ok(id) => id,
-            Err(Rejection::Held) => return RequestOutcome::Held,
-            Err(Rejection::Error(refusal)) => {
-                self.refuse(session, argv, &refusal, out);
-                return RequestOutcome::Refused;
-            }
-        };
         let spec = self.table.entry(id).spec;
         if session.multi.is_some() && !super::transaction::bypasses_queue(spec.name) {
             // The command statistics count it when `EXEC` runs it.

@@ -58,7 +58,7 @@ impl Demand {
 
 /// Whether the error comes from routing. EXEC reports such an error unchanged, so that clients can follow it.
 pub(super) fn is_routing_error(text: &str) -> bool {
-    ["MOVED ", "CROSSSLOT ", "CLUSTERDOWN "].iter().any(|code| text.starts_with(code))
+    ["MOVED ", "CROSSSLOT ", "CLUSTERDOWN ", "REDIRECT "].iter().any(|code| text.starts_with(code))
 }
 
 impl Server {

@@ -5,8 +5,10 @@ use super::admit::Origin;
 use crate::commands::CommandError;
 use crate::resp::command::prelude::*;
 use crate::resp::{Argv, Writer};
+use crate::server::metrics::calls::Call;
 use crate::server::shared::table::CommandId;
 use crate::server::{Server, ServerRow};
+use crate::session::memory::watch_bytes;
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Instant, Now};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -206,6 +208,7 @@ fn multi(server: &mut Server, session: &mut Session, _: Now, _: &[&[u8]], out: &
         return Err("ERR MULTI calls can not be nested".into());
     }
     session.multi = Some(0);
+    session.multi_bytes = 0;
     session.queued_db = None;
     server.transactions.by_session.entry(session.id).or_default();
     out.ok();
@@ -286,13 +289,16 @@ impl Server {
                 out.error(&refusal.to_string());
                 continue;
             }
+            let reply_start = out.len();
             self.call(now, session, command, &argv, out);
             if session.protocol != writer_protocol {
                 writer_protocol = session.protocol;
                 out.set_protocol(writer_protocol);
             }
             let end = clock();
-            self.record_call(now, session, command, end.since(lap), &argv);
+            let (request_bytes, reply_bytes) = (encoded_len(&argv), out.len() - reply_start);
+            let call = Call { command, took: end.since(lap), request_bytes, reply_bytes };
+            self.record_client_call(now, session, call, &argv);
             lap = end;
             if self.scripting.is_busy() {
                 rest.replies = out.since(mark).to_vec();
@@ -304,6 +310,12 @@ impl Server {
     }
 }
 
+/// The size of a request in RESP.
+fn encoded_len(argv: &[&[u8]]) -> usize {
+    let header_len = |count: usize| count.max(1).ilog10() as usize + "*0\r\n".len();
+    header_len(argv.len()) + argv.iter().map(|arg| header_len(arg.len()) + arg.len() + 2).sum::<usize>()
+}
+
 fn watch(server: &mut Server, session: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     if session.multi.is_some() {
         return Err("ERR WATCH inside MULTI is not allowed".into());
@@ -313,7 +325,12 @@ fn watch(server: &mut Server, session: &mut Session, now: Now, argv: &[&[u8]], o
         server.drop_if_expired(now, session.db, key);
         let entry = server.keyspace.entry(session.db, key);
         let existed = entry.is_some_and(|entry| !entry.is_expired(now.wall.as_millis()));
-        session.watching = server.transactions.watch(session.id, (session.db, key.into()), existed);
+        let watching = server.transactions.watch(session.id, (session.db, key.into()), existed);
+        if watching > session.watching {
+            let earlier_bytes = if session.watching == 0 { 0 } else { session.memory.watched_keys };
+            session.memory.watched_keys = earlier_bytes + watch_bytes(key);
+        }
+        session.watching = watching;
     }
     out.ok();
     Ok(())

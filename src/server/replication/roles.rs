@@ -65,6 +65,10 @@ impl Server {
     /// Starts replicating from `master`, reconnecting if it is already the master.
     pub(crate) fn become_replica(&mut self, now: Now, master: Address, stock: bool) {
         let supervised = self.replication.supervision.is_supervised();
+        // A supervised server disconnects its clients instead, so that they ask the sentinels.
+        if !supervised && !self.config.cluster.enabled && self.replication.is_master() {
+            self.redirect_blocked(&master);
+        }
         self.leave_master_role(now, supervised);
         // Replicas that have not read the end of the old stream by now will get it from the new master.
         self.replication.replicas.close_where(|replica| replica.is_closed);

@@ -80,6 +80,7 @@ pub fn tracking(hub: &mut Hub, session: &mut Session, args: &[&[u8]], out: &mut 
     }
     hub.tracking.start(session, mode, redirect, &prefixes);
     session.tracks = true;
+    session.memory.tracking_prefixes = hub.tracking.prefix_bytes(session.id);
     out.ok();
     Ok(())
 }

@@ -6,6 +6,7 @@
 
 pub mod command;
 
+use super::memory::subscription_bytes;
 use super::{Hub, Outbox, Session, SessionId};
 use crate::resp::{Protocol, Writer};
 use bytes::Bytes;
@@ -52,6 +53,8 @@ pub struct Tracking {
     prefixes: BTreeMap<Key, BTreeSet<SessionId>>,
     /// Keys changed since the last broadcast, and the session that changed each.
     changed: BTreeMap<Key, Option<SessionId>>,
+    /// The session whose deferred reply is being built, and the invalidations that must follow that reply.
+    deferred: Option<(SessionId, Vec<Bytes>)>,
 }
 
 impl Default for Tracking {
@@ -64,6 +67,7 @@ impl Default for Tracking {
             eviction_cursor: Key::default(),
             prefixes: BTreeMap::new(),
             changed: BTreeMap::new(),
+            deferred: None,
         }
     }
 }
@@ -89,6 +93,11 @@ impl Tracking {
 
     pub fn prefixes(&self) -> usize {
         self.prefixes.len()
+    }
+
+    fn prefix_bytes(&self, id: SessionId) -> usize {
+        let prefixes = self.trackers.get(&id).into_iter().flat_map(|tracker| &tracker.prefixes);
+        prefixes.map(|prefix| subscription_bytes(prefix)).sum()
     }
 
     fn start(
@@ -226,9 +235,11 @@ impl Hub {
         }
     }
 
-    /// Invalidates `key`. The change is attributed to the running session, if any.
+    /// Invalidates `key`. The change is attributed to the blocked session that is being served, or else to the
+    /// running session.
     pub fn key_changed(&mut self, key: &[u8]) {
-        let by = self.running.map(|(id, ..)| id);
+        let served = self.tracking.deferred.as_ref().map(|(id, _)| *id);
+        let by = served.or(self.running.map(|(id, ..)| id));
         if !self.tracking.prefixes.is_empty()
             && self.tracking.prefixes.keys().any(|prefix| key.starts_with(prefix))
         {
@@ -308,6 +319,19 @@ impl Hub {
         }
     }
 
+    /// Holds back the invalidations for a blocked session while its command runs again, because a command's
+    /// reply precedes the invalidations that it causes.
+    pub(crate) fn defer_invalidations(&mut self, id: SessionId) {
+        self.tracking.deferred = Some((id, Vec::new()));
+    }
+
+    pub(crate) fn send_deferred_invalidations(&mut self) {
+        let Some((id, messages)) = self.tracking.deferred.take() else { return };
+        let Some(tracker) = self.tracking.trackers.get(&id) else { return };
+        let bytes_max = self.settings.output_bytes_max(super::Class::PubSub);
+        messages.into_iter().for_each(|message| tracker.outbox.push(message, bytes_max));
+    }
+
     /// `payload` is the last element of the message, already RESP-encoded.
     fn push_invalidation(&mut self, id: SessionId, payload: &[u8]) {
         let bytes_max = self.settings.output_bytes_max(super::Class::PubSub);
@@ -354,6 +378,11 @@ impl Hub {
             return;
         }
         writer.raw(payload);
-        outbox.push(Bytes::from(bytes), bytes_max);
+        match &mut self.tracking.deferred {
+            Some((deferred_id, messages)) if *deferred_id == id && tracker.redirect.is_none() => {
+                messages.push(bytes.into());
+            }
+            _ => outbox.push(bytes.into(), bytes_max),
+        }
     }
 }

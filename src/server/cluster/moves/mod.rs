@@ -63,6 +63,11 @@ struct Outcomes {
 }
 
 impl Moves {
+    /// Whether this session carries the keys of a move to this server.
+    pub(crate) fn is_import_session(&self, session: crate::session::SessionId) -> bool {
+        self.import.as_ref().is_some_and(|import| import.is_session(session))
+    }
+
     #[inline]
     pub(crate) fn is_active(&self) -> bool {
         self.export.is_some() || self.import.is_some()

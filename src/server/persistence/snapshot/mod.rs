@@ -5,6 +5,7 @@
 //! Serialization pauses while a part is being written. This bounds memory and lets the compressing thread
 //! sleep after each part; with a queue of parts it would hold a CPU for its full scheduler time slice.
 
+mod cancel;
 mod flushed;
 
 use super::super::{Action, Level, Server};
@@ -62,6 +63,8 @@ struct Running {
     ahead_bytes: usize,
     pacer: Pacer,
     is_serialized: bool,
+    /// BGSAVE CANCEL has stopped the serialization, and the temporary file is being removed.
+    is_cancelled: bool,
     /// The final snapshot before exit. Writes were paused when it began, so it contains every acknowledged
     /// write.
     is_last: bool,
@@ -154,6 +157,7 @@ impl Server {
             ahead_bytes: 0,
             pacer: Pacer::default(),
             is_serialized: false,
+            is_cancelled: false,
             is_last: self.admin.snapshot.then_exit,
         });
         self.log_policy_changed();
@@ -177,6 +181,7 @@ impl Server {
             ahead_bytes: 0,
             pacer: Pacer::default(),
             is_serialized: false,
+            is_cancelled: false,
             is_last: false,
         });
         self.log_policy_changed();
@@ -269,6 +274,9 @@ impl Server {
         if running.is_base {
             self.base_written(now, result);
             return;
+        }
+        if running.is_cancelled {
+            return self.log(Level::Info, "snapshot cancelled by BGSAVE CANCEL");
         }
         let took = now.mono.since(running.began);
         self.admin.snapshot.last_tried = Some(now.mono);
@@ -413,6 +421,7 @@ fn bgsave(s: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out: &mut W
     let schedule = match argv {
         [_] => false,
         [_, word] if word.eq_ignore_ascii_case(b"schedule") => true,
+        [_, word] if word.eq_ignore_ascii_case(b"cancel") => return cancel::cancel(s, out),
         _ => return Err(CommandError::Syntax),
     };
     let walking = s.keyspace.is_snapshot_running() || s.admin.snapshot.is_walking();
@@ -439,7 +448,7 @@ pub(crate) const ROWS: &[ServerRow] = &[
         .docs(DocGroup::Server, "1.0.0", "O(N)")
         .run(save),
     Command::new("bgsave", AtLeast(1), ADMIN | NO_SCRIPT | NO_ASYNC_LOADING, "Writes a snapshot.")
-        .docs(DocGroup::Server, "1.0.0", "O(1)").args("[SCHEDULE@3.2.2]")
+        .docs(DocGroup::Server, "1.0.0", "O(1)").args("[operation(SCHEDULE@3.2.2|CANCEL@8.1.0)]")
         .history(&[("3.2.2", "`SCHEDULE`.")])
         .run(bgsave),
     Command::new("lastsave", Exactly(1), LOADING | STALE | FAST,

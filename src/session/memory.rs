@@ -1,0 +1,152 @@
+//! Memory accounting for sessions, and the eviction of the largest ones (`maxmemory-clients`).
+//!
+//! Summing all sessions before every request would be too slow. The hub keeps the sum from the last scan and a
+//! counter of all growth since then, and scans again only when the two together exceed the limit.
+
+use super::{Class, Close, Hub, Session, SessionId};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// Approximate size of the index entries for one watched key, and for one subscription or tracking prefix.
+const WATCH_OVERHEAD_BYTES: usize = 200;
+const SUBSCRIPTION_OVERHEAD_BYTES: usize = 350;
+
+/// A scan needs at least this fraction of the limit in growth, or usage just below the limit would cause one
+/// scan per request.
+const SCAN_GROWTH_DIVISOR: usize = 128;
+
+/// Memory for one watched key. The session and the index each store its name.
+pub(crate) fn watch_bytes(key: &[u8]) -> usize {
+    WATCH_OVERHEAD_BYTES + 2 * key.len()
+}
+
+pub(super) fn subscription_bytes(name: &[u8]) -> usize {
+    SUBSCRIPTION_OVERHEAD_BYTES + 2 * name.len()
+}
+
+/// The parts of a session's memory that are too slow to compute on demand. Each is valid only while the session
+/// is in the matching state, so the code that ends the state need not reset it.
+#[derive(Debug, Default)]
+pub(crate) struct SessionMemory {
+    pub watched_keys: usize,
+    pub subscriptions: usize,
+    pub tracking_prefixes: usize,
+    /// The stored arguments of a blocked command.
+    pub blocked_command: usize,
+    /// The session's total before its previous request.
+    last_total: usize,
+}
+
+impl Session {
+    /// Memory used by the session, including its input and output buffers.
+    pub fn memory_bytes(&self) -> usize {
+        let only_if = |condition: bool, bytes: usize| if condition { bytes } else { 0 };
+        size_of::<Session>()
+            + self.outbox.len()
+            + self.outbox.input()
+            + self.name.len()
+            + self.lib_name.len()
+            + self.lib_version.len()
+            + self.memory.subscriptions
+            + only_if(self.multi.is_some(), self.multi_bytes)
+            + only_if(self.watching > 0, self.memory.watched_keys)
+            + only_if(self.tracks, self.memory.tracking_prefixes)
+            + only_if(self.blocked, self.memory.blocked_command)
+    }
+}
+
+/// Counts the bytes by which sessions have grown. Clones share the counter.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Growth(Arc<AtomicUsize>);
+
+impl Growth {
+    pub fn add(&self, bytes: usize) {
+        if bytes > 0 {
+            self.0.fetch_add(bytes, Ordering::Relaxed);
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ClientMemory {
+    pub growth: Growth,
+    scanned_total: usize,
+    /// Evicted sessions whose connections still hold their memory.
+    evicted: BTreeMap<SessionId, usize>,
+}
+
+impl ClientMemory {
+    pub fn forget(&mut self, id: SessionId) {
+        self.evicted.remove(&id);
+    }
+}
+
+impl Hub {
+    /// Memory that evicted clients are about to release.
+    pub(crate) fn evicted_client_bytes(&self) -> usize {
+        self.memory.evicted.values().sum()
+    }
+
+    /// Closes the sessions that use the most memory until the total is within `bytes_max` (0 means no limit),
+    /// and returns their addresses. Replicas and NO-EVICT clients are exempt.
+    pub fn close_over_total(&mut self, bytes_max: u64) -> Vec<String> {
+        match usize::try_from(bytes_max) {
+            Ok(0) | Err(_) => Vec::new(),
+            Ok(limit) => self.enforce_memory_limit(limit, None, |_| false),
+        }
+    }
+
+    /// Like [`Hub::close_over_total`]. With a running session and the size of its unreported buffers, it scans
+    /// only if the limit may be exceeded.
+    pub(crate) fn enforce_memory_limit(
+        &mut self,
+        limit: usize,
+        running: Option<(&mut Session, usize)>,
+        is_exempt: impl Fn(SessionId) -> bool,
+    ) -> Vec<String> {
+        let Some((session, buffer_bytes)) = running else { return self.scan_memory(limit, None, is_exempt) };
+        let total = session.memory_bytes() + buffer_bytes;
+        let previous = std::mem::replace(&mut session.memory.last_total, total);
+        self.memory.growth.add(total.saturating_sub(previous));
+        let headroom = limit.saturating_sub(self.memory.scanned_total).max(limit / SCAN_GROWTH_DIVISOR);
+        if self.memory.growth.0.load(Ordering::Relaxed) <= headroom {
+            return Vec::new();
+        }
+        self.scan_memory(limit, Some((session, total)), is_exempt)
+    }
+
+    fn scan_memory(
+        &mut self,
+        limit: usize,
+        running: Option<(&Session, usize)>,
+        is_exempt: impl Fn(SessionId) -> bool,
+    ) -> Vec<String> {
+        let memory = &mut self.memory;
+        memory.growth.0.store(0, Ordering::Relaxed);
+        let others = self.sessions.values().filter_map(|session| session.as_deref());
+        let mut sessions: Vec<(&Session, usize)> = others
+            .map(|session| (session, session.memory_bytes()))
+            .chain(running)
+            .filter(|(session, _)| session.class != Class::Replica && !session.outbox.is_closed_now())
+            .collect();
+        memory.scanned_total = sessions.iter().map(|(_, bytes)| bytes).sum();
+        let mut closed = Vec::new();
+        if memory.scanned_total <= limit {
+            return closed;
+        }
+        sessions.retain(|(session, _)| !session.no_evict && !is_exempt(session.id));
+        sessions.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
+        for (session, bytes) in sessions {
+            if memory.scanned_total <= limit {
+                break;
+            }
+            memory.scanned_total -= bytes;
+            // Closing frees the outbox's queue at once; the rest is freed with the connection.
+            session.outbox.close(Close::Now);
+            memory.evicted.insert(session.id, session.memory_bytes());
+            closed.push(session.peer_text());
+        }
+        closed
+    }
+}
