@@ -132,6 +132,7 @@ impl CommandContext<'_> {
             Some(old) => {
                 let old = std::mem::replace(old, value);
                 self.keyspace.replaced(old);
+                self.keyspace.note_format_needs(place);
                 self.keyspace.set_expire(place, expire_at_ms);
             }
             None => {

@@ -7,7 +7,6 @@ use super::{VERSION_WRITTEN, kind, payload, stream};
 use crate::store::Value;
 use crate::store::listpack::Elements;
 use crate::store::pieces::Piece;
-use crate::store::table::Keyed;
 use crate::store::tree::Scored;
 
 /// Returns the RDB type. As in Redis, small collections are written as one listpack, which is compressed as a
@@ -100,9 +99,9 @@ pub(super) fn put_piece(out: &mut Output, piece: &Piece) {
             out.put_string(&pack);
         }
         Piece::Set(members) => members.iter().for_each(|member| out.put_string(member)),
-        Piece::Hash(fields) => fields.iter().for_each(|field| {
-            out.put_string(field.key());
-            out.put_string(&field.value);
+        Piece::Hash(_) | Piece::ExpiringHash(_) => piece.hash_fields().for_each(|(name, value, _)| {
+            out.put_string(&name);
+            out.put_string(&value);
         }),
         Piece::ZSet(members) => members.iter().for_each(|scored| put_scored(out, scored)),
         Piece::Stream(nodes) => stream::put_nodes(out, nodes.iter()),

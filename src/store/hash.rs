@@ -1,8 +1,17 @@
-//! A hash value: packed pairs in insertion order while small, otherwise a hash table.
+//! A hash value: packed pairs in insertion order while small, otherwise a hash table. Once a field has
+//! an expiry time, the hash uses the representations in [`super::hash_expiry`] instead.
+//!
+//! A hash has no clock: expired fields are present until the caller removes them.
 
 use super::bytes::SmallBytes;
+use super::cow::Retained;
+use super::entry::NEVER;
 use super::footprint::estimate;
+use super::hash_expiry::tables::Tables;
+use super::hash_expiry::triples::{TRIPLES_MAX, Triples};
+use super::hash_expiry::{FieldWithExpiry, optional};
 use super::packed::{ElementBytes, PAIRS_MAX, Packed, encode};
+use super::pieces::Piece;
 use super::seed::HashSeed;
 use super::table::{CowEntry, Keyed, Table};
 use super::unaligned::UnalignedBox;
@@ -12,6 +21,16 @@ use crate::stdx::Rng;
 pub struct Field {
     name: SmallBytes,
     pub value: SmallBytes,
+}
+
+impl Field {
+    pub(super) fn new(name: &[u8], value: &[u8]) -> Self {
+        Field { name: SmallBytes::new(name), value: SmallBytes::new(value) }
+    }
+
+    pub(super) fn parts(&self) -> FieldWithExpiry<'_> {
+        ((&self.name).into(), (&self.value).into(), None)
+    }
 }
 
 impl Keyed for Field {
@@ -34,6 +53,10 @@ pub struct Hash(Repr);
 enum Repr {
     Small(Packed),
     Large(UnalignedBox<Table<Field>>),
+    /// Stays in use after the last expiry time is removed, as in Redis.
+    SmallExpiring(Triples),
+    /// Has at least one field that expires.
+    LargeExpiring(UnalignedBox<Tables>),
 }
 
 impl Default for Repr {
@@ -47,6 +70,8 @@ impl Hash {
         match &self.0 {
             Repr::Small(pairs) => pairs.len() / 2,
             Repr::Large(table) => table.len(),
+            Repr::SmallExpiring(triples) => triples.len(),
+            Repr::LargeExpiring(tables) => tables.len(),
         }
     }
 
@@ -61,6 +86,128 @@ impl Hash {
                 pairs.get(pairs.skip(at, 1)?).map(|(value, _)| value)
             }
             Repr::Large(table) => table.get(name).map(|field| ElementBytes::from(&field.value)),
+            Repr::SmallExpiring(triples) => triples.get(name).map(|(value, _)| value),
+            Repr::LargeExpiring(tables) => tables.get(name).map(|(value, _)| value),
+        }
+    }
+
+    /// The value and expiry time of a field.
+    pub fn get_with_expiry(&self, name: &[u8]) -> Option<(ElementBytes<'_>, Option<u64>)> {
+        let (value, at_ms) = match &self.0 {
+            Repr::Small(_) | Repr::Large(_) => (self.get(name)?, NEVER),
+            Repr::SmallExpiring(triples) => triples.get(name)?,
+            Repr::LargeExpiring(tables) => tables.get(name)?,
+        };
+        Some((value, optional(at_ms)))
+    }
+
+    /// The expiry time of a field in Unix milliseconds, or `None` if it has none or does not exist.
+    pub fn expiry(&self, name: &[u8]) -> Option<u64> {
+        self.earliest_expiry()?;
+        self.get_with_expiry(name)?.1
+    }
+
+    /// The earliest expiry time of all fields, in constant time.
+    #[inline]
+    pub fn earliest_expiry(&self) -> Option<u64> {
+        match &self.0 {
+            Repr::Small(_) | Repr::Large(_) => None,
+            Repr::SmallExpiring(triples) => optional(triples.earliest()),
+            Repr::LargeExpiring(tables) => optional(tables.earliest()),
+        }
+    }
+
+    #[inline]
+    pub fn has_expiring_fields(&self) -> bool {
+        self.earliest_expiry().is_some()
+    }
+
+    /// The names of the fields whose time is before `now_ms`. The cost depends on how many are taken, not on
+    /// the size of the hash.
+    pub fn expired_fields(&self, now_ms: u64) -> Box<dyn Iterator<Item = ElementBytes<'_>> + '_> {
+        match &self.0 {
+            Repr::Small(_) | Repr::Large(_) => Box::new(std::iter::empty()),
+            Repr::SmallExpiring(triples) => Box::new(triples.expired(now_ms)),
+            Repr::LargeExpiring(tables) => Box::new(tables.expired(now_ms)),
+        }
+    }
+
+    /// Sets or removes the expiry time of a field. Returns false if the field does not exist. For a hash in a
+    /// keyspace, call [`super::Keyspace::note_format_needs`] after setting a time.
+    pub fn set_expiry(&mut self, seed: &HashSeed, name: &[u8], at_ms: Option<u64>) -> bool {
+        let at_ms = at_ms.and_then(optional);
+        if let (Repr::LargeExpiring(tables), Some(at_ms)) = (&mut self.0, at_ms)
+            && tables.reschedule(name, at_ms)
+        {
+            return true;
+        }
+        let Some((value, old_ms)) = self.get_with_expiry(name) else { return false };
+        if old_ms != at_ms {
+            let value = value.to_small();
+            self.set_as_it_is_with_expiry(seed, name, &value, at_ms);
+        }
+        true
+    }
+
+    /// Like `set`, but gives the field this expiry time.
+    pub fn set_with_expiry(
+        &mut self,
+        seed: &HashSeed,
+        name: &[u8],
+        value: &[u8],
+        at_ms: Option<u64>,
+    ) -> bool {
+        self.grow_for(seed, name.len().max(value.len()));
+        self.set_as_it_is_with_expiry(seed, name, value, at_ms)
+    }
+
+    fn set_as_it_is_with_expiry(
+        &mut self,
+        seed: &HashSeed,
+        name: &[u8],
+        value: &[u8],
+        at_ms: Option<u64>,
+    ) -> bool {
+        let Some(at_ms) = at_ms.and_then(optional) else { return self.set_as_it_is(seed, name, value) };
+        if matches!(self.0, Repr::Small(_)) && self.len() < TRIPLES_MAX {
+            self.0 = Repr::SmallExpiring(Triples::of(self.iter()));
+        } else if matches!(self.0, Repr::Small(_)) {
+            self.grow(seed);
+        }
+        if let Repr::Large(table) = &mut self.0 {
+            let table = std::mem::replace(&mut **table, Table::new(seed.clone()));
+            let persistent = Some(table).filter(|table| !table.is_empty());
+            self.0 = Repr::LargeExpiring(UnalignedBox::new(Tables::new(seed, persistent)));
+        }
+        self.put_expiring(seed, name, value, at_ms)
+    }
+
+    /// Sets a field in one of the representations with expiry times.
+    fn put_expiring(&mut self, seed: &HashSeed, name: &[u8], value: &[u8], at_ms: u64) -> bool {
+        match &mut self.0 {
+            Repr::Small(_) | Repr::Large(_) => {
+                self.set_as_it_is_with_expiry(seed, name, value, optional(at_ms))
+            }
+            Repr::SmallExpiring(triples) => {
+                let is_new = triples.put(name, value, at_ms);
+                if triples.len() > (seed.limits().get().hash_entries as usize).min(TRIPLES_MAX) {
+                    self.grow(seed);
+                }
+                is_new
+            }
+            Repr::LargeExpiring(tables) => {
+                let is_new = tables.put(name, value, at_ms);
+                self.drop_unused_expiry();
+                is_new
+            }
+        }
+    }
+
+    fn drop_unused_expiry(&mut self) {
+        if let Repr::LargeExpiring(tables) = &mut self.0
+            && let Some(table) = tables.take_if_persistent()
+        {
+            self.0 = Repr::Large(UnalignedBox::new(table));
         }
     }
 
@@ -72,15 +219,16 @@ impl Hash {
         }
     }
 
-    /// Mutable access for copy-on-write sharing only. The contents must not be changed.
-    pub(super) fn table_mut(&mut self) -> Option<&mut Table<Field>> {
+    /// Shares the fields of a large hash copy-on-write.
+    pub(super) fn lend(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
         match &mut self.0 {
-            Repr::Large(table) => Some(table),
-            Repr::Small(_) => None,
+            Repr::Small(_) | Repr::SmallExpiring(_) => None,
+            Repr::Large(table) => Some(table.lend(retained).map(Piece::Hash).collect()),
+            Repr::LargeExpiring(tables) => Some(tables.lend(retained)),
         }
     }
 
-    /// Sets a field and returns whether it is new.
+    /// Sets a field, removes its expiry time, and returns whether it is new.
     pub fn set(&mut self, seed: &HashSeed, name: &[u8], value: &[u8]) -> bool {
         self.grow_for(seed, name.len().max(value.len()));
         self.set_as_it_is(seed, name, value)
@@ -113,6 +261,7 @@ impl Hash {
                 table.insert_at(spot, Field { name: SmallBytes::new(name), value });
                 true
             }
+            Repr::SmallExpiring(_) | Repr::LargeExpiring(_) => self.put_expiring(seed, name, value, NEVER),
         }
     }
 
@@ -126,19 +275,32 @@ impl Hash {
                 true
             }
             Repr::Large(table) => table.remove(name).is_some(),
+            Repr::SmallExpiring(triples) => triples.remove(name),
+            Repr::LargeExpiring(tables) => {
+                let is_removed = tables.remove(name);
+                self.drop_unused_expiry();
+                is_removed
+            }
         }
     }
 
     /// Converts to a table if `bytes` exceeds the limit. A long argument has this effect even if it is not
     /// stored.
     pub fn grow_for(&mut self, seed: &HashSeed, bytes: usize) {
-        if matches!(self.0, Repr::Small(_)) && bytes > seed.limits().get().hash_bytes as usize {
+        if self.is_small() && bytes > seed.limits().get().hash_bytes as usize {
             self.grow(seed);
         }
     }
 
     fn grow(&mut self, seed: &HashSeed) {
-        if matches!(self.0, Repr::Small(_)) {
+        if let Repr::SmallExpiring(triples) = &self.0 {
+            let mut tables = Tables::new(seed, None);
+            for (name, value, at_ms) in triples.iter() {
+                tables.put(&name, &value, at_ms.unwrap_or(NEVER));
+            }
+            self.0 = Repr::LargeExpiring(UnalignedBox::new(tables));
+            self.drop_unused_expiry();
+        } else if matches!(self.0, Repr::Small(_)) {
             let mut table = Table::new(seed.clone());
             for (name, value) in self.iter() {
                 table.insert(Field { name: name.to_small(), value: value.to_small() });
@@ -156,16 +318,48 @@ impl Hash {
             Repr::Large(table) => {
                 Box::new(table.iter().map(|f| (ElementBytes::from(&f.name), ElementBytes::from(&f.value))))
             }
+            Repr::SmallExpiring(triples) => Box::new(triples.iter().map(|(name, value, _)| (name, value))),
+            Repr::LargeExpiring(tables) => Box::new(tables.iter().map(|(name, value, _)| (name, value))),
         }
     }
 
-    pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], &[u8])) -> u64 {
+    /// The name, value and expiry time of each field, in the order of [`Hash::iter`].
+    pub fn iter_with_expiry(&self) -> Box<dyn Iterator<Item = FieldWithExpiry<'_>> + '_> {
+        match &self.0 {
+            Repr::Small(_) | Repr::Large(_) => Box::new(self.iter().map(|(name, value)| (name, value, None))),
+            Repr::SmallExpiring(triples) => Box::new(triples.iter()),
+            Repr::LargeExpiring(tables) => Box::new(tables.iter()),
+        }
+    }
+
+    pub fn scan(&self, cursor: u64, count: usize, visit: impl FnMut(&[u8], &[u8])) -> u64 {
+        self.scan_unexpired(cursor, count, 0, visit)
+    }
+
+    /// Like `scan`, but leaves out the fields whose time is before `now_ms`.
+    pub fn scan_unexpired(
+        &self,
+        cursor: u64,
+        count: usize,
+        now_ms: u64,
+        mut visit: impl FnMut(&[u8], &[u8]),
+    ) -> u64 {
+        let mut visit_unexpired = |(name, value, at_ms): FieldWithExpiry<'_>| {
+            if at_ms.is_none_or(|at_ms| at_ms >= now_ms) {
+                visit(&name, &value);
+            }
+        };
         match &self.0 {
             Repr::Small(_) => {
                 self.iter().for_each(|(name, value)| visit(&name, &value));
                 0
             }
             Repr::Large(table) => table.scan(cursor, count, |f| visit(&f.name, &f.value)),
+            Repr::SmallExpiring(triples) => {
+                triples.iter().for_each(&mut visit_unexpired);
+                0
+            }
+            Repr::LargeExpiring(tables) => tables.scan(cursor, count, visit_unexpired),
         }
     }
 
@@ -180,15 +374,16 @@ impl Hash {
             Repr::Large(table) => {
                 table.random(rng).map(|f| (ElementBytes::from(&f.name), ElementBytes::from(&f.value)))
             }
+            Repr::SmallExpiring(triples) => {
+                triples.iter().nth(rng.usize(..triples.len().max(1))).map(|(name, value, _)| (name, value))
+            }
+            Repr::LargeExpiring(tables) => tables.random(rng).map(|(name, value, _)| (name, value)),
         }
     }
 
     /// Approximate number of allocations.
     pub fn parts(&self) -> usize {
-        match &self.0 {
-            Repr::Small(_) => 1,
-            Repr::Large(table) => table.len(),
-        }
+        if self.is_small() { 1 } else { self.len() }
     }
 
     /// Estimates the heap size from the first `samples` fields.
@@ -201,18 +396,21 @@ impl Hash {
                     + table.heap_bytes()
                     + estimate(table.len(), samples, table.iter().map(fields))
             }
+            Repr::SmallExpiring(triples) => triples.heap_bytes(),
+            Repr::LargeExpiring(tables) => tables.heap_bytes(samples),
         }
     }
 
     /// Whether the hash uses the packed encoding.
     pub fn is_small(&self) -> bool {
-        matches!(self.0, Repr::Small(_))
+        matches!(self.0, Repr::Small(_) | Repr::SmallExpiring(_))
     }
 
     pub fn encoding(&self) -> &'static str {
         match self.0 {
             Repr::Small(_) => "listpack",
-            Repr::Large(_) => "hashtable",
+            Repr::SmallExpiring(_) => "listpackex",
+            Repr::Large(_) | Repr::LargeExpiring(_) => "hashtable",
         }
     }
 }

@@ -15,6 +15,7 @@ pub mod footprint;
 mod format_needs;
 pub mod garbage;
 pub mod hash;
+pub mod hash_expiry;
 pub mod hyperloglog;
 mod index;
 pub mod ints;

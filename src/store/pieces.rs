@@ -6,6 +6,7 @@
 
 use super::cow::{CowView, Retained};
 use super::hash::Field;
+use super::hash_expiry::{ExpiringField, FieldWithExpiry};
 use super::list_node::LentNode;
 use super::rows::Rows;
 use super::tree::Scored;
@@ -22,6 +23,19 @@ pub enum Piece {
     Hash(CowView<Rows<Field>>),
     ZSet(CowView<Rows<Scored>>),
     Stream(CowView<Vec<stream_node::Node>>),
+    /// Fields with expiry times. The other fields of the same hash are in [`Piece::Hash`].
+    ExpiringHash(CowView<Rows<ExpiringField>>),
+}
+
+impl Piece {
+    /// The name, value and expiry time of each field in a piece of a hash. Empty for other pieces.
+    pub fn hash_fields(&self) -> Box<dyn Iterator<Item = FieldWithExpiry<'_>> + '_> {
+        match self {
+            Piece::Hash(fields) => Box::new(fields.iter().map(Field::parts)),
+            Piece::ExpiringHash(fields) => Box::new(fields.iter().map(ExpiringField::parts)),
+            _ => Box::new(std::iter::empty()),
+        }
+    }
 }
 
 impl Value {
@@ -43,7 +57,7 @@ impl Value {
             Value::Str(_) => return None,
             Value::List(list) => list.lend(retained).map(Piece::List).collect(),
             Value::Set(set) => set.table_mut()?.lend(retained).map(Piece::Set).collect(),
-            Value::Hash(hash) => hash.table_mut()?.lend(retained).map(Piece::Hash).collect(),
+            Value::Hash(hash) => hash.lend(retained)?,
             Value::ZSet(zset) => zset.table_mut()?.lend(retained).map(Piece::ZSet).collect(),
             Value::Stream(stream) => stream.lend(retained).map(Piece::Stream).collect(),
         })

@@ -1,6 +1,6 @@
 //! The value types of a key.
 
-use super::{Hash, List, Set, Str, Stream, ZSet};
+use super::{FormatNeeds, Hash, List, Set, Str, Stream, ZSet};
 
 #[derive(Clone, Debug)]
 pub enum Value {
@@ -47,6 +47,27 @@ impl Value {
             Value::Set(set) => set.parts(),
             Value::ZSet(zset) => zset.parts(),
             Value::Stream(stream) => stream.nodes().len(),
+        }
+    }
+
+    /// What the value holds that RDB version 10 cannot.
+    #[inline]
+    pub fn format_needs(&self) -> FormatNeeds {
+        match self {
+            Value::Hash(hash) => {
+                FormatNeeds { field_expiry: hash.has_expiring_fields(), ..FormatNeeds::default() }
+            }
+            Value::Stream(stream) => stream.format_needs(),
+            _ => FormatNeeds::default(),
+        }
+    }
+
+    /// The earliest expiry time of a hash's fields.
+    #[inline]
+    pub(crate) fn earliest_field_expiry(&self) -> Option<u64> {
+        match self {
+            Value::Hash(hash) => hash.earliest_expiry(),
+            _ => None,
         }
     }
 

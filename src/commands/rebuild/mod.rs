@@ -11,9 +11,9 @@ use crate::resp::{Protocol, Writer, encode};
 use crate::stdx::number::format_f64;
 use crate::store::access::KeyUsage;
 use crate::store::cow::Retained;
+use crate::store::hash_expiry::FieldWithExpiry;
 use crate::store::packed::PAIRS_MAX;
 use crate::store::pieces::Piece;
-use crate::store::table::Keyed;
 use crate::store::tree::Scored;
 use crate::store::{SmallBytes, SnapshotSink, Value, footprint};
 use std::collections::VecDeque;
@@ -147,6 +147,30 @@ fn write_expiry(out: &mut Vec<u8>, key: &[u8], expire_at_ms: Option<u64>) {
     }
 }
 
+/// Writes the expiry times of fields that have been written. Adjacent fields with the same time share a command.
+pub(crate) fn write_field_expiry<'a>(
+    out: &mut Vec<u8>,
+    key: &[u8],
+    fields: impl Iterator<Item = FieldWithExpiry<'a>>,
+) {
+    let mut fields = fields.filter_map(|(name, _, at_ms)| Some((name, at_ms?))).peekable();
+    while let Some((first, at_ms)) = fields.next() {
+        let (mut bytes, mut names) = (first.len(), vec![first]);
+        while names.len() < COMMAND_ARGS_MAX / 2
+            && bytes < COMMAND_BYTES
+            && let Some((name, _)) = fields.next_if(|(_, next_ms)| *next_ms == at_ms)
+        {
+            bytes += name.len();
+            names.push(name);
+        }
+        let (time, count) = (expiry_text(at_ms), names.len().to_string());
+        let mut argv: Vec<&[u8]> = vec![b"HPEXPIREAT", key, time.as_bytes(), b"FIELDS", count.as_bytes()];
+        // A small hash puts a field before those with the same time, so the reverse order restores its order.
+        argv.extend(names.iter().rev().map(|name| name.as_slice()));
+        encode::command(out, &argv);
+    }
+}
+
 /// Writes a whole value with its expiry.
 fn write_value(out: &mut Vec<u8>, key: &[u8], value: &Value, expire_at_ms: Option<u64>) {
     match value {
@@ -171,9 +195,14 @@ fn write_value(out: &mut Vec<u8>, key: &[u8], value: &Value, expire_at_ms: Optio
         Value::Set(set) => Batch::write(out, b"SADD", key, |batch| {
             set.iter().for_each(|member| _ = batch.push(&[&member]));
         }),
-        Value::Hash(hash) => Batch::write(out, b"HSET", key, |batch| {
-            hash.iter().for_each(|(field, value)| _ = batch.push(&[&field, &value]));
-        }),
+        Value::Hash(hash) => {
+            Batch::write(out, b"HSET", key, |batch| {
+                hash.iter().for_each(|(field, value)| _ = batch.push(&[&field, &value]));
+            });
+            if hash.has_expiring_fields() {
+                write_field_expiry(out, key, hash.iter_with_expiry());
+            }
+        }
         Value::ZSet(zset) => {
             let mut zeros = NegativeZeros::default();
             Batch::write(out, b"ZADD", key, |batch| {
@@ -202,9 +231,16 @@ fn write_piece(
         Piece::Set(members) => Batch::write(out, b"SADD", key, |batch| {
             members.iter().skip(skip).position(|member| batch.push(&[member]))
         }),
-        Piece::Hash(fields) => Batch::write(out, b"HSET", key, |batch| {
-            fields.iter().skip(skip).position(|field| batch.push(&[field.key(), &field.value]))
-        }),
+        Piece::Hash(_) | Piece::ExpiringHash(_) => {
+            let fields = || piece.hash_fields().skip(skip);
+            let last = Batch::write(out, b"HSET", key, |batch| {
+                fields().position(|(name, value, _)| batch.push(&[&name, &value]))
+            });
+            if matches!(piece, Piece::ExpiringHash(_)) {
+                write_field_expiry(out, key, fields().take(last.map_or(usize::MAX, |last| last + 1)));
+            }
+            last
+        }
         Piece::ZSet(members) => Batch::write(out, b"ZADD", key, |batch| {
             members.iter().skip(skip).position(|scored| batch.push_scored(scored, zeros))
         }),

@@ -24,15 +24,22 @@ impl Keyspace {
     }
 
     #[inline(always)]
-    pub fn value_mut(&mut self, place: Place) -> Option<&mut Value> {
+    fn before_value_change(&mut self, place: Place) {
         self.before_change(place);
+        let db = &mut self.dbs[place.db];
+        db.expiring_hashes.before_change(&db.table, place.spot);
+    }
+
+    #[inline(always)]
+    pub fn value_mut(&mut self, place: Place) -> Option<&mut Value> {
+        self.before_value_change(place);
         self.dbs[place.db].table.at_mut(place.spot).map(|entry| &mut entry.value)
     }
 
     /// Like `value_mut`, but also returns the seed that collections need to grow.
     #[inline]
     pub fn value_and_seed_mut(&mut self, place: Place) -> Option<(&mut Value, &HashSeed)> {
-        self.before_change(place);
+        self.before_value_change(place);
         let entry = self.dbs[place.db].table.at_mut(place.spot)?;
         Some((&mut entry.value, &self.seed))
     }
@@ -52,11 +59,14 @@ impl Keyspace {
     pub fn insert_at(&mut self, place: Place, key: &[u8], value: Value, expire_at_ms: Option<u64>) -> Place {
         debug_assert!(!place.is_found());
         let expire_at_ms = expire_at_ms.unwrap_or(NEVER);
+        let has_needs = !value.format_needs().is_none();
         let entry = Entry::new(key, value, expire_at_ms, self.fresh_access());
         let db = &mut self.dbs[place.db];
         if db.table.is_empty() {
             self.opened.insert(place.db);
         }
+        db.expiring_hashes.settle(&db.table);
+        let segments = db.table.segment_count();
         let spot = db.table.insert_at(place.spot, entry);
         if let (Some(snapshot), Some(bucket)) = (&self.snapshot, spot.bucket) {
             snapshot.skip_new_entry(db.table.segment_mut(spot.segment), bucket);
@@ -72,7 +82,14 @@ impl Keyspace {
             let mark = &mut db.table.segment_mut(spot.segment).mark;
             mark.earliest_expire_ms = mark.earliest_expire_ms.min(expire_at_ms);
         }
-        Place { db: place.db, spot }
+        if db.table.segment_count() != segments {
+            db.after_split(place.spot.segment, segments);
+        }
+        let place = Place { db: place.db, spot };
+        if has_needs {
+            self.note_inserted_needs(place);
+        }
+        place
     }
 
     /// Inserts or replaces a key with its value and expiry.
@@ -89,6 +106,7 @@ impl Keyspace {
             return None;
         };
         let old = std::mem::replace(old, value);
+        self.note_format_needs(place);
         self.set_expire(place, expire_at_ms);
         Some(old)
     }
@@ -149,6 +167,7 @@ impl Keyspace {
         }
         self.before_change(place);
         let db = &mut self.dbs[place.db];
+        db.expiring_hashes.before_removal(&db.table, place.spot);
         let entry = db.table.remove_at(place.spot)?;
         db.expires -= usize::from(entry.has_expire());
         if let Some(counts) = &mut self.slot_counts {

@@ -3,7 +3,7 @@
 //! A running snapshot keeps the tables that it still needs, so it stays consistent. Other tables are queued
 //! for lazy freeing.
 
-use super::{DbTable, Keyspace, SlotCounts};
+use super::{DbTable, ExpiringHashes, Keyspace, SlotCounts};
 use crate::store::garbage::{Content, Garbage};
 use std::fmt;
 
@@ -96,6 +96,7 @@ impl Keyspace {
         let removed = old.len();
         let snapshot_db = self.dbs[db].snapshot_db;
         self.dbs[db].expires = 0;
+        self.dbs[db].expiring_hashes = ExpiringHashes::default();
         self.discard(snapshot_db, old);
         self.mark_written(db);
         removed

@@ -8,7 +8,10 @@
 
 mod change;
 mod databases;
+mod expiring_hashes;
 mod expiry;
+mod field_expiry;
+mod format_needs;
 mod slot_copy;
 mod slots;
 mod snapshot;
@@ -17,6 +20,7 @@ mod tests;
 
 use super::access::{self, Tracking};
 use super::entry::{Entry, NEVER};
+use super::format_needs::FormatNeeds;
 use super::garbage::{Counters, Garbage, Lazy};
 use super::limits::Limits;
 use super::seed::HashSeed;
@@ -25,6 +29,8 @@ use super::table::{KeyDirectory, Spot, Table};
 use super::value::Value;
 use crate::stdx::Rng;
 pub use databases::{CLUSTER_LAYOUT, NoDatabase};
+use expiring_hashes::ExpiringHashes;
+pub use field_expiry::ExpiredFields;
 use slot_copy::SlotCopy;
 use slots::{Hidden, SlotCounts};
 use std::collections::BTreeSet;
@@ -40,13 +46,23 @@ pub(super) struct Mark {
     pub(super) generation: u32,
     /// A lower bound on the expiry times in this segment, except those of hidden keys.
     pub(super) earliest_expire_ms: u64,
+    /// The same for the fields of the hashes in this segment.
+    earliest_field_expire_ms: u64,
+    /// An upper bound on the format needs of the values in this segment.
+    needs: FormatNeeds,
     /// Progress of the running snapshot, if it has not finished this segment.
     pub(super) skip_flags: Option<Box<SkipFlags>>,
 }
 
 impl Default for Mark {
     fn default() -> Self {
-        Mark { generation: 0, earliest_expire_ms: NEVER, skip_flags: None }
+        Mark {
+            generation: 0,
+            earliest_expire_ms: NEVER,
+            earliest_field_expire_ms: NEVER,
+            needs: FormatNeeds::default(),
+            skip_flags: None,
+        }
     }
 }
 
@@ -56,6 +72,7 @@ pub(super) struct Db {
     pub(super) table: DbTable,
     /// Number of keys with an expiry.
     expires: usize,
+    expiring_hashes: ExpiringHashes,
     /// The database's index when the running snapshot began.
     snapshot_db: usize,
     /// Cursor of the scan for keys with an expiry.
@@ -94,6 +111,8 @@ pub struct Keyspace {
     generation: u32,
     /// Cursor of the active expiry scan: database and segment.
     expire_walk: (usize, usize),
+    /// The same for hash fields.
+    field_expire_walk: (usize, usize),
     /// Access time for new keys; see [`Keyspace::touch`].
     clock_s: u32,
     pub(super) tracking: Tracking,
@@ -124,6 +143,7 @@ impl Keyspace {
             .map(|db| Db {
                 table: Table::for_keys(seed.clone(), false),
                 expires: 0,
+                expiring_hashes: ExpiringHashes::default(),
                 snapshot_db: db,
                 volatile_walk: 0,
             })
@@ -138,6 +158,7 @@ impl Keyspace {
             snapshot: None,
             generation: 0,
             expire_walk: (0, 0),
+            field_expire_walk: (0, 0),
             clock_s: 0,
             tracking: Tracking::Recency,
             tells_uses: false,

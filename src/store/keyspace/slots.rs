@@ -139,7 +139,11 @@ impl Keyspace {
         for range in before.difference(slots).ranges() {
             let table = &mut self.dbs[0].table;
             for index in Vec::from_iter(table.segments_in(positions_of(*range.start(), *range.end()))) {
-                table.segment_mut(index).mark.earliest_expire_ms = 0;
+                let mark = &mut table.segment_mut(index).mark;
+                mark.earliest_expire_ms = 0;
+                if mark.needs.field_expiry {
+                    mark.earliest_field_expire_ms = 0;
+                }
             }
         }
         self.hidden.ranges = slots.ranges().map(|range| range.into_inner()).collect();
@@ -233,6 +237,7 @@ impl Keyspace {
         if keys == 0 {
             return 0;
         }
+        db.expiring_hashes.drop_slots(&db.table, slots);
         let detached = db.table.detach_slots(slots);
         debug_assert_eq!(detached.len(), keys);
         self.discard(0, detached);

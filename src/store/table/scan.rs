@@ -33,18 +33,40 @@ fn boundary(last: u64, next: u64) -> u64 {
 impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
     /// Visits `count` entries or a few more in hash order and returns the next cursor. A scan starts and ends
     /// with cursor 0.
-    pub fn scan(&self, cursor: u64, count: usize, visit: impl FnMut(&T)) -> u64 {
+    pub fn scan<'t>(&'t self, cursor: u64, count: usize, visit: impl FnMut(&'t T)) -> u64 {
         self.scan_skipping(cursor, count, |position| position, visit)
+    }
+
+    /// Scans two tables with the same seed as one. Both pages cover the same positions, so an entry that moves
+    /// between the tables during a scan is not missed. Returns the pages and the next cursor.
+    pub(in crate::store) fn scan_with<'t, U: Keyed>(
+        &'t self,
+        other: &'t Table<U, M, D>,
+        cursor: u64,
+        count: usize,
+    ) -> (Vec<&'t T>, Vec<&'t U>, u64) {
+        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        let cursors = [
+            self.scan(cursor, count, |entry| ours.push(entry)),
+            other.scan(cursor, count, |entry| theirs.push(entry)),
+        ];
+        let Some(until) = cursors.into_iter().filter(|&next| next != 0).map(reversed).min() else {
+            return (ours, theirs, 0);
+        };
+        let is_on_page = |key: &[u8]| self.directory.position(self.seed.hash(key), key) < until;
+        ours.retain(|entry| is_on_page(entry.key()));
+        theirs.retain(|entry| is_on_page(entry.key()));
+        (ours, theirs, reversed(until))
     }
 
     /// Like [`Table::scan`], but leaves out ranges of positions. `skip` returns the first included position at or
     /// after its argument. A page ends early if it meets many entries that are left out.
-    pub(in crate::store) fn scan_skipping(
-        &self,
+    pub(in crate::store) fn scan_skipping<'t>(
+        &'t self,
         cursor: u64,
         count: usize,
         skip: impl Fn(u64) -> u64,
-        mut visit: impl FnMut(&T),
+        mut visit: impl FnMut(&'t T),
     ) -> u64 {
         let mut from = reversed(cursor);
         let (mut left, mut skipped) = (count.max(1), 0);
