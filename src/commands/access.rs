@@ -85,6 +85,13 @@ impl CommandContext<'_> {
     /// Reads a value and counts a keyspace hit or miss.
     #[inline]
     pub fn read(&mut self, key: &[u8]) -> Option<&Value> {
+        let place = self.read_place(key)?;
+        self.keyspace.at(place).map(|entry| entry.value())
+    }
+
+    /// Like `read`, but returns the key's place.
+    #[inline(always)]
+    pub(super) fn read_place(&mut self, key: &[u8]) -> Option<Place> {
         let place = self.peek(key);
         self.count_read(key, place.is_some());
         let place = place?;
@@ -92,7 +99,7 @@ impl CommandContext<'_> {
             let now_s = self.now_s();
             self.keyspace.touch(place, now_s);
         }
-        self.keyspace.at(place).map(|entry| entry.value())
+        Some(place)
     }
 
     /// Locates a source key of a write command and counts a keyspace hit or miss.

@@ -1,6 +1,8 @@
 //! Side effects of a command. A command that changed nothing is not propagated. Propagated commands carry
 //! absolute times and the chosen members, so a replica needs neither an RNG nor a clock to apply them.
 
+use crate::store::keyspace::ExpiredFields;
+
 /// The form in which a command is written to the replication stream and the AOF.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Propagate {
@@ -36,6 +38,8 @@ pub struct Effects {
     pub propagate: Propagate,
     /// Database and name of each key that expired lazily. A `DEL` for each is propagated before the command.
     pub expired: Vec<(usize, Box<[u8]>)>,
+    /// Hash fields that expired lazily. An `HDEL` for them is propagated before the command.
+    pub expired_fields: Vec<ExpiredFields>,
     /// Databases that were flushed or swapped.
     pub replaced: Vec<usize>,
     /// All databases were flushed, so the data on disk must be cleared too.
@@ -53,6 +57,7 @@ impl Effects {
         self.dirty = 0;
         self.propagate = Propagate::AsGiven;
         self.expired.clear();
+        self.expired_fields.clear();
         self.replaced.clear();
         self.flushed = false;
         self.keyspace_hits = 0;

@@ -1,18 +1,22 @@
 //! Hash commands.
 
 use super::args::{check_doubled, check_long_double, float, int, is, owned, sample_count};
+use super::hash_access::VisibleHash;
+use super::hash_expiry::Change;
 use super::notify::{Notify, class};
-use super::{CommandContext, CommandError, CommandResult, DataRow, long_double};
+use super::{CommandContext, CommandError, CommandResult, DataRow, Propagate, long_double};
 use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer};
 use crate::stdx::number::parse_i64;
 use crate::store::{ElementBytes, Hash};
+use std::ops::Deref;
 
 fn set_fields(ctx: &mut CommandContext<'_>, argv: &[&[u8]], name: &str) -> Result<usize, CommandError> {
     if !argv.len().is_multiple_of(2) {
         return Err(CommandError::Arity(name.into()));
     }
-    let (hash, seed) = ctx.make_hash(argv[1])?;
+    let place = ctx.place_for_fields(argv[1], argv[2..].iter().step_by(2));
+    let (hash, seed) = ctx.make_hash_at(place, argv[1])?;
     let longest = argv[2..].iter().map(|arg| arg.len()).max().unwrap_or(0);
     hash.grow_for(seed, longest);
     let created = argv[2..].chunks_exact(2).filter(|pair| hash.set(seed, pair[0], pair[1])).count();
@@ -33,7 +37,8 @@ fn hmset(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
 }
 
 fn hsetnx(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let (hash, seed) = ctx.make_hash(argv[1])?;
+    let place = ctx.place_for_fields(argv[1], &argv[2..3]);
+    let (hash, seed) = ctx.make_hash_at(place, argv[1])?;
     let is_new = hash.get(argv[2]).is_none();
     if is_new {
         hash.set(seed, argv[2], argv[3]);
@@ -43,7 +48,7 @@ fn hsetnx(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
     Ok(())
 }
 
-fn reply_field(reply: &mut Writer<'_>, value: Option<ElementBytes<'_>>) {
+pub(super) fn reply_field(reply: &mut Writer<'_>, value: Option<impl Deref<Target = [u8]>>) {
     match value {
         Some(value) => reply.bulk(&value),
         None => reply.null(),
@@ -51,13 +56,13 @@ fn reply_field(reply: &mut Writer<'_>, value: Option<ElementBytes<'_>>) {
 }
 
 fn hget(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let value = ctx.read_hash(argv[1])?.and_then(|hash| hash.get(argv[2]));
+    let value = ctx.read_fields(argv[1], &argv[2..])?.and_then(|hash| hash.get(argv[2]));
     reply_field(reply, value);
     Ok(())
 }
 
 fn hmget(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let hash = ctx.read_hash(argv[1])?;
+    let hash = ctx.read_fields(argv[1], &argv[2..])?;
     reply.array(argv.len() - 2);
     for name in &argv[2..] {
         reply_field(reply, hash.and_then(|hash| hash.get(name)));
@@ -66,7 +71,7 @@ fn hmget(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
 }
 
 fn hgetall(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    match ctx.read_hash(argv[1])? {
+    match ctx.read_fields(argv[1], &[])? {
         None => reply.map(0),
         Some(hash) => {
             reply.map(hash.len());
@@ -80,21 +85,21 @@ fn hgetall(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
 }
 
 fn hkeys(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let hash = ctx.read_hash(argv[1])?;
-    reply.array(hash.map_or(0, Hash::len));
-    hash.into_iter().flat_map(Hash::iter).for_each(|(name, _)| reply.bulk(&name));
+    let hash = ctx.read_fields(argv[1], &[])?;
+    reply.array(hash.map_or(0, VisibleHash::len));
+    hash.into_iter().flat_map(VisibleHash::iter).for_each(|(name, _)| reply.bulk(&name));
     Ok(())
 }
 
 fn hvals(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let hash = ctx.read_hash(argv[1])?;
-    reply.array(hash.map_or(0, Hash::len));
-    hash.into_iter().flat_map(Hash::iter).for_each(|(_, value)| reply.bulk(&value));
+    let hash = ctx.read_fields(argv[1], &[])?;
+    reply.array(hash.map_or(0, VisibleHash::len));
+    hash.into_iter().flat_map(VisibleHash::iter).for_each(|(_, value)| reply.bulk(&value));
     Ok(())
 }
 
 fn hdel(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let place = ctx.place(argv[1]);
+    let place = ctx.place_for_fields(argv[1], &argv[2..]);
     let removed = match ctx.change_hash(place)? {
         None => 0,
         Some(hash) => argv[2..].iter().filter(|name| hash.remove(name)).count(),
@@ -105,6 +110,7 @@ fn hdel(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
     Ok(())
 }
 
+/// As in Redis and Valkey, expired fields count until they are removed.
 fn hlen(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let len = ctx.read_hash(argv[1])?.map_or(0, Hash::len);
     reply.integer(len as i64);
@@ -112,27 +118,27 @@ fn hlen(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
 }
 
 fn hexists(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let found = ctx.read_hash(argv[1])?.is_some_and(|hash| hash.get(argv[2]).is_some());
+    let found = ctx.read_fields(argv[1], &argv[2..])?.is_some_and(|hash| hash.get(argv[2]).is_some());
     reply.integer(i64::from(found));
     Ok(())
 }
 
 fn hstrlen(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let value = ctx.read_hash(argv[1])?.and_then(|hash| hash.get(argv[2]));
+    let value = ctx.read_fields(argv[1], &argv[2..])?.and_then(|hash| hash.get(argv[2]));
     reply.integer(value.map_or(0, |value| value.len()) as i64);
     Ok(())
 }
 
 fn hincrby(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let increment = int(argv[3])?;
-    let place = ctx.place(argv[1]);
+    let place = ctx.place_for_fields(argv[1], &argv[2..3]);
     let value = match ctx.hash_at(place)?.and_then(|hash| hash.get(argv[2])) {
         Some(value) => parse_i64(&value).ok_or("ERR hash value is not an integer")?,
         None => 0,
     };
     let sum = value.checked_add(increment).ok_or("ERR increment or decrement would overflow")?;
     let (hash, seed) = ctx.make_hash_at(place, argv[1])?;
-    hash.set(seed, argv[2], itoa::Buffer::new().format(sum).as_bytes());
+    hash.set_with_expiry(seed, argv[2], itoa::Buffer::new().format(sum).as_bytes(), hash.expiry(argv[2]));
     ctx.effects.dirty += 1;
     reply.integer(sum);
     Ok(())
@@ -143,7 +149,7 @@ fn hincrbyfloat(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer
     if float(argv[3]).is_ok_and(f64::is_infinite) {
         return Err("ERR value is NaN or Infinity".into());
     }
-    let place = ctx.place(argv[1]);
+    let place = ctx.place_for_fields(argv[1], &argv[2..3]);
     let value = match ctx.hash_at(place)?.and_then(|hash| hash.get(argv[2])) {
         Some(value) => {
             check_long_double(&value).map_err(|_| CommandError::from("ERR hash value is not a float"))?;
@@ -153,9 +159,13 @@ fn hincrbyfloat(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer
     };
     let sum = long_double::add(&value, argv[3]).ok_or("ERR increment would produce NaN or Infinity")?;
     let (hash, seed) = ctx.make_hash_at(place, argv[1])?;
-    hash.set(seed, argv[2], sum.as_bytes());
+    let at_ms = hash.expiry(argv[2]);
+    hash.set_with_expiry(seed, argv[2], sum.as_bytes(), at_ms);
     ctx.effects.dirty += 1;
-    ctx.effects.rewrite(owned(&[b"HSET", argv[1], argv[2], sum.as_bytes()]));
+    let mut commands = vec![owned(&[b"HSET", argv[1], argv[2], sum.as_bytes()])];
+    // HSET removes the expiry time.
+    commands.extend(at_ms.map(|at_ms| Change::ExpireAt(at_ms).command(argv[1], &argv[2..3])));
+    ctx.effects.propagate = Propagate::Rewritten(commands);
     reply.bulk(sum.as_bytes());
     Ok(())
 }
@@ -163,7 +173,7 @@ fn hincrbyfloat(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer
 fn hrandfield(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let Some(wanted) = argv.get(2) else {
         let mut rng = ctx.rng.fork();
-        match ctx.read_hash(argv[1])?.and_then(|hash| hash.random(&mut rng)) {
+        match ctx.read_any_fields(argv[1])?.and_then(|hash| hash.sampler().pick(&mut rng)) {
             Some((name, _)) => reply.bulk(&name),
             None => reply.null(),
         }
@@ -179,7 +189,8 @@ fn hrandfield(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
         check_doubled(wanted)?;
     }
     let mut rng = ctx.rng.fork();
-    let Some(hash) = ctx.read_hash(argv[1])? else {
+    let hash = ctx.read_any_fields(argv[1])?.map(|hash| (hash, hash.sampler()));
+    let Some((hash, sampler)) = hash.filter(|(_, sampler)| sampler.len() > 0) else {
         reply.array(0);
         return Ok(());
     };
@@ -202,15 +213,15 @@ fn hrandfield(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
             if reply.is_full() {
                 break;
             }
-            hash.random(&mut rng).into_iter().for_each(|pair| put(reply, pair));
+            sampler.pick(&mut rng).into_iter().for_each(|pair| put(reply, pair));
         }
         return Ok(());
     }
-    let chosen: Vec<(ElementBytes<'_>, ElementBytes<'_>)> = if wanted as usize >= hash.len() {
+    let chosen: Vec<(ElementBytes<'_>, ElementBytes<'_>)> = if wanted as usize >= sampler.len() {
         hash.iter().collect()
     } else {
-        let pair = || hash.random(&mut rng);
-        super::sets::sample_distinct(hash.len(), wanted as usize, pair, |(name, _)| name.to_small())
+        let pair = || sampler.pick(&mut rng);
+        super::sets::sample_distinct(sampler.len(), wanted as usize, pair, |(name, _)| name.to_small())
             .unwrap_or_else(|| {
                 let mut all: Vec<_> = hash.iter().collect();
                 super::sets::choose(&mut all, wanted as usize, &mut rng);

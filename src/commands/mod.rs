@@ -13,6 +13,8 @@ mod flush;
 mod generic;
 mod geo;
 mod geo_search;
+mod hash_access;
+mod hash_expiry;
 mod hashes;
 mod hyperloglog;
 mod increx;
@@ -162,6 +164,7 @@ static FAMILIES: &[&[DataRow]] = &[
     lists::ROWS,
     list_search::ROWS,
     hashes::ROWS,
+    hash_expiry::ROWS,
     sets::ROWS,
     set_algebra::ROWS,
     zsets::ROWS,

@@ -54,7 +54,7 @@ fn write_page(reply: &mut Writer<'_>, next: u64, elements: &[Vec<u8>]) {
 fn hscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let from = cursor(argv[2], reply.has_latest_forms())?;
     let mut elements = Vec::new();
-    let next = match ctx.read_hash(argv[1])? {
+    let next = match ctx.read_fields(argv[1], &[])? {
         None => 0,
         Some(hash) => {
             let options = ScanOptions::parse(&argv[3..], Scanned::Hash, reply.has_latest_forms())?;

@@ -117,9 +117,11 @@ fn lookup(ctx: &mut CommandContext<'_>, pattern: &[u8], element: &[u8]) -> Optio
         None => (after, None),
     };
     let key = [before, element, after].concat();
-    match (ctx.read(&key)?, field) {
-        (Value::Hash(hash), Some(field)) => hash.get(field).map(|value| value.to_small()),
-        (Value::Str(string), None) => Some(SmallBytes::new(string.bytes(&mut itoa::Buffer::new()))),
+    if let Some(field) = field {
+        return ctx.read_fields(&key, &[field]).ok()??.get(field).map(|value| value.to_small());
+    }
+    match ctx.read(&key)? {
+        Value::Str(string) => Some(SmallBytes::new(string.bytes(&mut itoa::Buffer::new()))),
         _ => None,
     }
 }

@@ -124,6 +124,8 @@ fn initial_data() -> Vec<String> {
             lines.push(format!("RPUSH {tag}list {}", words(&|n| format!("item{n}"))));
             lines.push(format!("SADD {tag}set {}", words(&|n| format!("member{n}"))));
             lines.push(format!("HSET {tag}hash {}", words(&|n| format!("field{n} {n}"))));
+            let (names, at_ms) = (words(&|n| format!("field{}", n / 2 * 2)), LATER_MS + round as u64);
+            lines.push(format!("HPEXPIREAT {tag}hash {at_ms} FIELDS 100 {names}"));
             lines.push(format!("ZADD {tag}zset {}", words(&|n| format!("{n}.5 member{n}"))));
             lines.extend((1..=20).map(|n| format!("XADD {tag}stream {round}-{n} f {}", "x".repeat(200))));
         }
@@ -141,7 +143,7 @@ fn initial_data() -> Vec<String> {
 /// A deterministic write, so that it has the same result on a standalone server.
 fn random_write(rng: &mut Rng, n: usize) -> String {
     let (tag, key) = (&tags()[rng.usize(..tags().len())], rng.usize(..60));
-    match rng.u8(..15) {
+    match rng.u8(..17) {
         0 => format!("INCR {tag}key{key}"),
         1 => format!("DEL {tag}key{key}"),
         2 => format!("RPUSH {tag}list new{n}"),
@@ -156,6 +158,8 @@ fn random_write(rng: &mut Rng, n: usize) -> String {
         11 => format!("COPY {tag}key{key} {tag}copy REPLACE"),
         12 => format!("PEXPIREAT {tag}hash {}", LATER_MS + n as u64),
         13 => format!("SORT {tag}set ALPHA LIMIT {key} 3 STORE {tag}sorted"),
+        14 => format!("HSETEX {tag}hash PXAT {} FIELDS 1 field{key} {n}", LATER_MS + n as u64),
+        15 => format!("HGETEX {tag}hash PERSIST FIELDS 1 field{key}"),
         _ => format!("PFADD {tag}hll {n}"),
     }
 }
@@ -165,7 +169,8 @@ fn contents(server: &Process) -> Vec<Reply> {
     let mut wire = server.connect();
     let lines = tags().iter().flat_map(|tag| {
         let expiry = ["text", "hash", "zset", "stream", "list"].map(|key| format!("PEXPIRETIME {tag}{key}"));
-        expiry.into_iter().chain([format!("XPENDING {tag}stream readers")])
+        let fields = format!("HPEXPIRETIME {tag}hash FIELDS 4 field0 field1 field98 field2998");
+        expiry.into_iter().chain([fields, format!("XPENDING {tag}stream readers")])
     });
     lines.chain(["DEBUG DIGEST".to_owned()]).map(|line| wire.line(&line)).collect()
 }

@@ -71,6 +71,10 @@ impl Executor {
         for (_, key) in self.effects.expired.drain(..) {
             self.propagated.push(vec![b"DEL".to_vec(), key.into()]);
         }
+        for expired in self.effects.expired_fields.drain(..) {
+            let names = expired.names.iter().map(|name| name.to_vec());
+            self.propagated.push([b"HDEL".to_vec(), expired.key.into()].into_iter().chain(names).collect());
+        }
         if self.effects.dirty > 0 {
             match std::mem::take(&mut self.effects.propagate) {
                 Propagate::AsGiven => self.propagated.push(argv.to_vec()),

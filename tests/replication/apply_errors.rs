@@ -60,10 +60,10 @@ fn no_kind_of_failed_command_is_acknowledged() {
         (&[library], "'function'", true),
         (&["RPUSHX secret-key secret-value"], "not this server's", true),
         (&["EVAL|error('secret-value')|0"], "'eval'", true),
-        (&["MULTI", "SET a 1", "HEXPIRE secret-key 1", "EXEC"], "'HEXPIRE'", true),
+        (&["MULTI", "SET a 1", "ARSET secret-key 1", "EXEC"], "'ARSET'", true),
         (&["MULTI", "SELECT 1", NEWER_SET, "SET a 1", "EXEC"], "syntax error", true),
         (HALF_APPLIED, "syntax error", false),
-        (&["EVAL|redis.call('SET', 'a', 1) redis.pcall('HEXPIRE', 'secret-key')|0"], "in the script", false),
+        (&["EVAL|redis.call('SET', 'a', 1) redis.pcall('ARSET', 'secret-key')|0"], "in the script", false),
         (&["EVAL|redis.call('SET', 'a', 1) server.call('SET', 'secret-key', 1)|0"], "'eval'", false),
     ];
     for &(commands, reason, is_exact) in cases {

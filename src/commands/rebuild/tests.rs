@@ -49,7 +49,9 @@ fn describe(keyspace: &Keyspace) -> BTreeMap<Vec<u8>, Description> {
             Value::List(list) => all.extend(list.iter().map(|item| item.to_vec())),
             Value::Set(set) => all.extend(set.iter().map(|member| member.to_vec())),
             Value::Hash(hash) => {
-                all.extend(hash.iter().map(|(field, value)| [&field, &b"="[..], &value].concat()))
+                all.extend(hash.iter_with_expiry().map(|(field, value, at_ms)| {
+                    [&field, format!(" {at_ms:?} ").as_bytes(), &value].concat()
+                }))
             }
             Value::ZSet(zset) => {
                 zset.visit(0..zset.len(), &mut |it| {
@@ -78,6 +80,7 @@ fn add(keyspace: &mut Keyspace, kind: &str, key: &str, n: usize, bytes: usize) {
         "string" => format!("APPEND {key} {element}"),
         "list" => format!("RPUSH {key} {element}"),
         "set" => format!("SADD {key} {element}"),
+        "hash" if n.is_multiple_of(3) => format!("HSETEX {key} PXAT {} FIELDS 1 {n} {element}", 1 + n / 30),
         "hash" => format!("HSET {key} {n} {element}"),
         "zset" => {
             let score = SCORES.get(n % 16).map_or(format!("{:e}", 1.0 / n as f64), |&score| score.into());

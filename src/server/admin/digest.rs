@@ -40,21 +40,25 @@ fn type_number(value: &Value) -> u32 {
 fn mix_entry(digest: &mut Digest, entry: &Entry) {
     let value = entry.value();
     digest.mix(&type_number(value).to_be_bytes());
-    let pair = |digest: &mut Digest, one: &[u8], other: &[u8]| {
+    let pair = |one: &[u8], other: &[u8]| {
         let mut both = Digest::default();
         both.mix(one);
         both.mix(other);
-        digest.add(&both.0);
+        both
     };
     match value {
         Value::Str(text) => digest.mix(&text.to_vec()),
         Value::List(list) => list.iter().for_each(|element| digest.mix(element.as_slice())),
         Value::Set(set) => set.iter().for_each(|member| digest.add(&member)),
-        Value::Hash(hash) => {
-            hash.iter().for_each(|(name, value)| pair(digest, name.as_slice(), value.as_slice()));
-        }
+        Value::Hash(hash) => hash.iter_with_expiry().for_each(|(name, value, at_ms)| {
+            let mut field = pair(name.as_slice(), value.as_slice());
+            if at_ms.is_some() {
+                field.add(b"!!hexpire!!");
+            }
+            digest.add(&field.0);
+        }),
         Value::ZSet(zset) => zset.visit(0..zset.len(), &mut |scored| {
-            pair(digest, &scored.member, format_f64(scored.score).as_bytes());
+            digest.add(&pair(&scored.member, format_f64(scored.score).as_bytes()).0);
         }),
         Value::Stream(stream) => {
             for entry in stream.range(StreamId::default(), StreamId::MAX) {

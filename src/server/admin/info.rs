@@ -178,7 +178,10 @@ fn stats(server: &Server, now: Now, out: &mut InfoWriter) {
         .field("sync_full", stats.sync_full)
         .field("sync_partial_ok", stats.sync_partial_ok)
         .field("sync_partial_err", stats.sync_partial_err)
+        .field("expired_subkeys", stats.expired_fields)
+        .field("expired_subkeys_active", stats.actively_expired_fields)
         .field("expired_keys", stats.expired_keys)
+        .field("expired_fields", stats.expired_fields)
         // Expired keys are found by expiry time, not by sampling.
         .field("expired_stale_perc", "0.00")
         .field("expired_time_cap_reached_count", stats.expiry_cut_short)
@@ -270,7 +273,11 @@ fn keyspace(server: &Server, now: Now, out: &mut InfoWriter) {
     for db in server.keyspace.occupied().filter(|&db| server.keyspace.visible_len(db) > 0) {
         let (keys, expires) = (server.keyspace.visible_len(db), server.keyspace.visible_expires_len(db));
         let ttl_ms = if expires == 0 { 0 } else { mean_ttl_ms(server, db, now) };
-        out.field(&format!("db{db}"), format_args!("keys={keys},expires={expires},avg_ttl={ttl_ms}"));
+        let mut line = format!("keys={keys},expires={expires},avg_ttl={ttl_ms}");
+        if server.config.compatibility.has_latest_forms() {
+            line += &format!(",subexpiry={}", server.keyspace.visible_expiring_hashes(db));
+        }
+        out.field(&format!("db{db}"), line);
     }
 }
 

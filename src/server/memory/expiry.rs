@@ -1,4 +1,4 @@
-//! Active expiry. A cycle runs about 10 times per second and repeats after a short pause while expired keys
+//! Active expiry of keys and hash fields. A cycle runs about 10 times per second and repeats after a short pause while expired keys
 //! remain. A million keys that expire together are therefore gone in seconds, sparse expired keys do not
 //! accumulate, and no request waits longer than one cycle. A cycle is bounded by an entry count; the clock
 //! only measures its duration.
@@ -7,7 +7,7 @@ use crate::config::server::notify;
 use crate::server::Server;
 use crate::stdx::time::{Duration, Instant, Now};
 
-/// Maximum entries examined per cycle: about 1 ms of work.
+/// Maximum entries examined per cycle, for keys and again for fields: each about 1 ms of work.
 const ROUND_ENTRIES: usize = 2000;
 
 /// Pause between cycles while expired keys remain, by `active-expire-effort`. Expiry takes about 20% of the
@@ -29,15 +29,20 @@ impl Server {
         let clock = self.scripting.clock();
         let began = clock.map(|clock| clock());
         let (expired, is_cut_short) = self.keyspace.expire_some(now.wall.as_millis(), ROUND_ENTRIES);
-        if is_cut_short {
-            self.stats.expiry_cut_short += 1;
-            self.next_expiry = Some(now.mono + cycle_pause(self.config.stock.expire_effort));
-        }
         for (db, key) in expired {
             self.stats.expired_keys += 1;
             self.feed(db, &[b"DEL", &key]);
             self.touch(db, &key);
             self.notify(notify::EXPIRED, "expired", db, &key);
+        }
+        let (hashes, has_more_fields) = self.keyspace.expire_some_fields(now.wall.as_millis(), ROUND_ENTRIES);
+        for expired in &hashes {
+            self.stats.actively_expired_fields += expired.names.len() as u64;
+            self.report_expired_fields(expired);
+        }
+        if is_cut_short || has_more_fields {
+            self.stats.expiry_cut_short += 1;
+            self.next_expiry = Some(now.mono + cycle_pause(self.config.stock.expire_effort));
         }
         if let (Some(clock), Some(began)) = (clock, began) {
             let took = clock().since(began);

@@ -24,6 +24,8 @@ pub struct Stats {
     pub keyspace_hits: u64,
     pub keyspace_misses: u64,
     pub expired_keys: u64,
+    pub expired_fields: u64,
+    pub actively_expired_fields: u64,
     /// Expiry cycles that stopped at their limit.
     pub expiry_cut_short: u64,
     pub expiry_took: Duration,

@@ -6,6 +6,7 @@ use crate::commands::{Effects, Propagate};
 use crate::config::server::notify;
 use crate::resp::Argv;
 use crate::server::Server;
+use crate::store::keyspace::ExpiredFields;
 
 #[derive(Debug, Default)]
 pub struct Propagation {
@@ -30,7 +31,8 @@ impl Server {
     pub(crate) fn apply_effects(&mut self, db: usize, argv: &[&[u8]]) {
         self.stats.keyspace_hits += self.effects.keyspace_hits;
         self.stats.keyspace_misses += self.effects.keyspace_misses;
-        if self.effects.dirty == 0 && self.effects.expired.is_empty() && self.effects.notes.is_empty() {
+        let has_expired = !self.effects.expired.is_empty() || !self.effects.expired_fields.is_empty();
+        if self.effects.dirty == 0 && !has_expired && self.effects.notes.is_empty() {
             self.effects.clear();
             return;
         }
@@ -41,6 +43,7 @@ impl Server {
             self.touch(*db, key);
             self.notify(notify::EXPIRED, "expired", *db, key);
         }
+        effects.expired_fields.iter().for_each(|expired| self.report_expired_fields(expired));
         if effects.dirty > 0 {
             self.propagation.writes += 1;
             self.stats.dirty += effects.dirty;
@@ -54,6 +57,20 @@ impl Server {
         }
         effects.clear();
         self.effects = effects;
+    }
+
+    /// Counts, propagates and signals the removal of expired hash fields.
+    pub(crate) fn report_expired_fields(&mut self, expired: &ExpiredFields) {
+        let (db, key) = (expired.db, &*expired.key);
+        self.stats.expired_fields += expired.names.len() as u64;
+        let names = expired.names.iter().map(|name| name.as_slice());
+        let argv: Argv<'_> = [b"HDEL".as_slice(), key].into_iter().chain(names).collect();
+        self.feed(db, &argv);
+        self.touch(db, key);
+        self.notify(notify::HASH, "hexpired", db, key);
+        if expired.is_key_removed {
+            self.notify(notify::GENERIC, "del", db, key);
+        }
     }
 
     fn feed_effects(&mut self, db: usize, argv: &[&[u8]], effects: &Effects) {

@@ -224,6 +224,9 @@ impl SnapshotSink for CommandWriter {
                 let args: Vec<_> =
                     hash.iter().flat_map(|(field, value)| [field.to_vec(), value.to_vec()]).collect();
                 self.put_chunked(b"HSET", key, &args, 2);
+                if hash.has_expiring_fields() {
+                    crate::commands::rebuild::write_field_expiry(&mut self.out, key, hash.iter_with_expiry());
+                }
             }
             Value::ZSet(zset) => {
                 let mut args = Vec::new();
