@@ -141,6 +141,20 @@ impl Tree {
     }
 }
 
+/// Capacity for a leaf of `len` entries. Each step is a size class of the allocator, so rounding wastes nothing.
+fn leaf_capacity(len: usize) -> usize {
+    len.next_multiple_of(if len <= LEAF_MAX / 2 { 4 } else { 8 }).min(LEAF_MAX)
+}
+
+#[inline]
+fn insert_in_leaf(entries: &mut Vec<Scored>, place: usize, entry: Scored) {
+    let len = entries.len();
+    if len == entries.capacity() {
+        entries.reserve_exact(leaf_capacity(len + 1).saturating_sub(len));
+    }
+    entries.insert(place, entry);
+}
+
 impl Branch {
     /// Returns `None` for an empty node, which must not be in the tree.
     fn over(node: Node) -> Option<Branch> {
@@ -182,19 +196,19 @@ impl Node {
         match self {
             Node::Leaf(entries) => {
                 let place = place_in_leaf(entries, entry.score, &entry.member);
-                let at_end = place == entries.len();
-                if entries.len() == entries.capacity() {
-                    let more = (entries.len() / 4).max(4).min(LEAF_MAX + 1 - entries.len());
-                    entries.reserve_exact(more);
-                }
-                entries.insert(place, entry);
-                if entries.len() <= LEAF_MAX {
+                if entries.len() < LEAF_MAX {
+                    insert_in_leaf(entries, place, entry);
                     return None;
                 }
                 // Split at the end for ascending inserts, so that leaves stay full.
-                let cut = if at_end { LEAF_MAX } else { LEAF_MAX / 2 };
-                let right = entries.split_off(cut);
-                entries.shrink_to(if at_end { cut } else { cut + cut / 4 });
+                let cut = if place == entries.len() { place } else { LEAF_MAX / 2 };
+                let mut right = Vec::with_capacity(leaf_capacity(entries.len() - cut + 1));
+                right.extend(entries.drain(cut..));
+                entries.shrink_to(leaf_capacity(cut + 1));
+                match place.checked_sub(cut) {
+                    Some(place) => insert_in_leaf(&mut right, place, entry),
+                    None => insert_in_leaf(entries, place, entry),
+                }
                 Branch::over(Node::Leaf(right))
             }
             Node::Inner(inner) => {
