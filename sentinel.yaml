@@ -23,6 +23,14 @@ tls-port: 0
 #tls-cert-file: /etc/vedette/sentinel.crt
 #tls-key-file: /etc/vedette/sentinel.key
 #tls-ca-cert-file: /etc/vedette/ca.crt
+# A separate certificate for connections to peers and data servers.
+#tls-client-cert-file: /etc/vedette/sentinel-client.crt
+#tls-client-key-file: /etc/vedette/sentinel-client.key
+# Versions and cipher suites, written as in Redis. Default: all that are supported.
+#tls-protocols: TLSv1.2 TLSv1.3
+#tls-ciphers: EECDH+AESGCM
+#tls-ciphersuites: TLS_AES_256_GCM_SHA384
+tls-prefer-server-ciphers: no
 # Client certificates. yes: required. optional: verified if presented. no: not requested.
 tls-auth-clients: yes
 # Name check for the certificates of data servers and peers. yes: always. optional: only if the

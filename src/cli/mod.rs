@@ -93,7 +93,7 @@ enum Command {
     #[command(override_usage = "vedette server [FILE | -] [--DIRECTIVE VALUE ...]")]
     Server {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
-        args: Vec<String>,
+        args: Vec<std::ffi::OsString>,
     },
     /// Run a sentinel: it monitors the groups and agrees with its peers on each group's master
     Sentinel {
@@ -210,7 +210,7 @@ enum Command {
         #[arg(long, short, value_name = "FILE")]
         output: Option<PathBuf>,
     },
-    /// Validate a sentinel.yaml (or a sentinel.conf) and report every error with its line
+    /// Validate a sentinel.yaml, sentinel.conf or redis.conf and report errors with their lines
     Check {
         /// Path of the file to validate
         #[arg(value_name = "FILE")]

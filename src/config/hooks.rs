@@ -136,6 +136,17 @@ pub(super) fn validate(key: &str, hooks: &HooksConfig, errors: &mut Vec<ConfigEr
     }
 }
 
+/// Whether a script path begins with `./` or `../`, and so cannot be an absolute path with a typing error.
+pub(crate) fn is_explicitly_relative(path: &str) -> bool {
+    path.starts_with("./") || path.starts_with("../")
+}
+
+/// Resolves a script path against `dir`, the working directory of Redis Sentinel.
+pub(crate) fn script_path(dir: &std::path::Path, path: &str) -> String {
+    // Collecting the components removes each `.`.
+    dir.join(path).components().collect::<PathBuf>().display().to_string()
+}
+
 /// Validates the path of a Redis Sentinel notification or reconfiguration script.
 pub(super) fn validate_script(key: String, path: Option<&PathBuf>, errors: &mut Vec<ConfigError>) {
     if let Some(path) = path.filter(|path| !path.is_absolute()) {

@@ -67,7 +67,7 @@ pub(crate) fn file_too_large(bytes_max: usize) -> String {
 }
 
 pub(super) fn check_file_size(text: &str) -> Result<(), ConfigError> {
-    if text.len() > FILE_BYTES_MAX {
+    if crate::stdx::byte_text::decode(text).len() > FILE_BYTES_MAX {
         return Err(ConfigError::key("", file_too_large(FILE_BYTES_MAX)));
     }
     Ok(())

@@ -1,6 +1,9 @@
 //! A secret that cannot be printed by accident: it has no `Display`, and its `Debug` is redacted. The caller
 //! reads the secret file.
 
+use crate::stdx::byte_text;
+use std::borrow::Cow;
+
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
@@ -18,9 +21,14 @@ impl Secret {
         Secret(text)
     }
 
-    /// The only accessor for the text, so that uses are easy to audit.
+    /// The text. Bytes of a password that are not UTF-8 appear as private-use characters.
     pub fn expose(&self) -> &str {
         &self.0
+    }
+
+    /// The bytes to send or compare. Both accessors begin with `expose`, so that uses are easy to audit.
+    pub(crate) fn expose_bytes(&self) -> Cow<'_, [u8]> {
+        byte_text::decode(&self.0)
     }
 }
 

@@ -39,6 +39,20 @@ pub struct SentinelConfig {
     pub tls_key_file: Option<PathBuf>,
     #[serde(default)]
     pub tls_ca_cert_file: Option<PathBuf>,
+    /// Certificate for outgoing connections, instead of `tls_cert_file` and `tls_key_file`.
+    #[serde(default)]
+    pub tls_client_cert_file: Option<PathBuf>,
+    #[serde(default)]
+    pub tls_client_key_file: Option<PathBuf>,
+    /// This and the next two are written as in Redis. If absent, everything that is supported is allowed.
+    #[serde(default)]
+    pub tls_protocols: Option<String>,
+    #[serde(default)]
+    pub tls_ciphers: Option<String>,
+    #[serde(default)]
+    pub tls_ciphersuites: Option<String>,
+    #[serde(default, with = "yes_no")]
+    pub tls_prefer_server_ciphers: bool,
     #[serde(default)]
     pub tls_auth_clients: AuthClients,
     /// Applies to data servers and peers.
@@ -286,6 +300,16 @@ impl SentinelConfig {
         adjust(&mut config);
         let errors = validate(&config);
         if errors.is_empty() { Ok(config) } else { Err(super::placed(text, errors)) }
+    }
+
+    /// The directory against which relative script paths are resolved. For a sentinel.conf that is its `dir`,
+    /// inside which the Raft log has a directory of its own.
+    pub(crate) fn script_dir(&self) -> &std::path::Path {
+        let name = self.dir.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        self.dir
+            .parent()
+            .filter(|_| name.starts_with(super::sentinel_conf::LOG_DIR_PREFIX))
+            .unwrap_or(&self.dir)
     }
 
     pub fn own_peer(&self) -> Option<&PeerConfig> {

@@ -3,7 +3,7 @@
 
 use super::ConfigError;
 use super::sentinel::{MasterConfig, SentinelConfig};
-use super::tls_rules::TlsRules;
+use super::tls_rules::{TlsRules, Versions, parse_tls12_suites, parse_tls13_suites};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -100,13 +100,42 @@ pub struct ClientFiles {
 }
 
 impl SentinelConfig {
+    /// The allowed versions and cipher suites, or the invalid key and the reason.
+    fn parse_tls_rules(&self) -> Result<TlsRules, (&'static str, String)> {
+        let text = |value: &Option<String>| value.clone().unwrap_or_default();
+        Ok(TlsRules {
+            versions: Versions::parse(&text(&self.tls_protocols)).map_err(|why| ("tls-protocols", why))?,
+            suites: [
+                parse_tls12_suites(&text(&self.tls_ciphers)).map_err(|why| ("tls-ciphers", why))?,
+                parse_tls13_suites(&text(&self.tls_ciphersuites)).map_err(|why| ("tls-ciphersuites", why))?,
+            ],
+            server_chooses: self.tls_prefer_server_ciphers,
+        })
+    }
+
+    /// `validate` has refused invalid rules.
+    fn tls_rules(&self) -> TlsRules {
+        self.parse_tls_rules().unwrap_or_default()
+    }
+
+    /// The certificate and key for outgoing connections.
+    fn tls_identity(&self) -> Option<(PathBuf, PathBuf)> {
+        let own = self.tls_client_cert_file.clone().zip(self.tls_client_key_file.clone());
+        own.or_else(|| self.tls_cert_file.clone().zip(self.tls_key_file.clone()))
+    }
+
     /// TLS files for the TLS port and HTTPS.
     pub fn tls_server(&self) -> Option<ServerFiles> {
+        let mut rules = self.tls_rules();
+        // Peers connect with TLS 1.3 only.
+        if self.tls_peers && rules.versions == Versions::Older {
+            rules.versions = Versions::All;
+        }
         Some(ServerFiles {
             certificate: self.tls_cert_file.clone()?,
             key: self.tls_key_file.clone()?,
             ca: self.tls_ca_cert_file.clone(),
-            rules: TlsRules::default(),
+            rules,
         })
     }
 
@@ -115,9 +144,9 @@ impl SentinelConfig {
         self.tls_peers.then_some(())?;
         Some(ClientFiles {
             ca: self.tls_ca_cert_file.clone()?,
-            identity: self.tls_cert_file.clone().zip(self.tls_key_file.clone()),
+            identity: self.tls_identity(),
             server_name: self.tls_peer_name.clone(),
-            rules: TlsRules::newest(),
+            rules: TlsRules { versions: Versions::Newest, ..self.tls_rules() },
         })
     }
 
@@ -130,9 +159,9 @@ impl SentinelConfig {
         let identity = own(|group| &group.tls_cert_file).zip(own(|group| &group.tls_key_file));
         Some(ClientFiles {
             ca: own(|group| &group.tls_ca_cert_file).or_else(|| self.tls_ca_cert_file.clone())?,
-            identity: identity.or_else(|| self.tls_cert_file.clone().zip(self.tls_key_file.clone())),
+            identity: identity.or_else(|| self.tls_identity()),
             server_name: group.and_then(|group| group.tls_server_name.clone()),
-            rules: TlsRules::default(),
+            rules: self.tls_rules(),
         })
     }
 }
@@ -153,6 +182,15 @@ pub fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
             "tls-cert-file",
             "a certificate and its key are both required: set tls-cert-file and tls-key-file",
         );
+    }
+    if config.tls_client_cert_file.is_some() != config.tls_client_key_file.is_some() {
+        refuse(
+            "tls-client-cert-file",
+            "a certificate and its key are both required: set tls-client-cert-file and tls-client-key-file",
+        );
+    }
+    if let Err((key, why)) = config.parse_tls_rules() {
+        refuse(key, &why);
     }
     let serves = config.tls_port != 0 || config.tls_http;
     if serves && config.tls_server().is_none() {

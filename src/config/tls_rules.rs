@@ -49,7 +49,29 @@ const TLS13_SUITES: [(&str, &str); 3] = [
 ];
 
 /// OpenSSL cipher list keywords that include every supported suite.
-const ALL_SUITES_KEYWORDS: [&str; 6] = ["DEFAULT", "ALL", "HIGH", "ECDHE", "EECDH", "AEAD"];
+const ALL_SUITES_KEYWORDS: [&str; 10] =
+    ["DEFAULT", "ALL", "HIGH", "ECDHE", "EECDH", "ECDH", "kECDHE", "kEECDH", "AEAD", "TLSv1.2"];
+
+/// Other keywords, each with the part of a TLS 1.2 suite name that it selects.
+const KEYWORDS: [(&str, &str); 8] = [
+    ("AES", "-AES"),
+    ("AES128", "-AES128-"),
+    ("AES256", "-AES256-"),
+    ("AESGCM", "-GCM-"),
+    ("CHACHA20", "-CHACHA20-"),
+    ("ECDSA", "-ECDSA-"),
+    ("aECDSA", "-ECDSA-"),
+    ("aRSA", "-RSA-"),
+];
+
+/// Whether an entry of a cipher list selects a suite. Keywords joined by `+` must all apply.
+fn selects(entry: &str, suite: &str) -> bool {
+    let applies = |word: &str| {
+        ALL_SUITES_KEYWORDS.contains(&word)
+            || KEYWORDS.iter().any(|(keyword, part)| *keyword == word && suite.contains(part))
+    };
+    entry == suite || entry.split('+').all(applies)
+}
 
 impl TlsRules {
     /// Rules that allow only TLS 1.3.
@@ -59,11 +81,16 @@ impl TlsRules {
 }
 
 impl Versions {
-    /// Parses `tls-protocols`, such as `TLSv1.2 TLSv1.3`. An empty string allows both.
+    /// Parses `tls-protocols`, such as `TLSv1.2 TLSv1.3`. An empty string allows both. Older versions may be
+    /// listed beside these, but are never used.
     pub fn parse(text: &str) -> Result<Versions, String> {
         let words: Vec<String> = text.split_whitespace().map(str::to_ascii_lowercase).collect();
         let has = |name: &str| words.iter().any(|word| word == name);
-        if let Some(other) = words.iter().find(|word| !matches!(word.as_str(), "tlsv1.2" | "tlsv1.3")) {
+        let is_accepted = |word: &str| match word {
+            "tlsv1.2" | "tlsv1.3" => true,
+            word => Versions::names_obsolete(word) && (has("tlsv1.2") || has("tlsv1.3")),
+        };
+        if let Some(other) = words.iter().find(|word| !is_accepted(word)) {
             return Err(format!("'{other}' is not supported; use TLSv1.2, TLSv1.3 or both"));
         }
         Ok(match (has("tlsv1.2"), has("tlsv1.3")) {
@@ -71,6 +98,12 @@ impl Versions {
             (false, true) => Versions::Newest,
             _ => Versions::All,
         })
+    }
+
+    /// Whether a value of `tls-protocols` lists a version before 1.2.
+    pub(crate) fn names_obsolete(text: &str) -> bool {
+        text.split_whitespace()
+            .any(|word| ["tlsv1", "tlsv1.1"].iter().any(|old| old.eq_ignore_ascii_case(word)))
     }
 }
 
@@ -95,14 +128,14 @@ fn suites(text: &str, known: &[(&'static str, &'static str)]) -> Result<Suites, 
     let mut banned: Vec<&str> = Vec::new();
     for word in words() {
         if let Some(name) = word.strip_prefix(['!', '-']) {
-            chosen.retain(|suite| !known.contains(&(name, suite)));
+            chosen.retain(|suite| !known.iter().any(|(own, id)| id == suite && selects(name, own)));
             if word.starts_with('!') {
                 banned.push(name);
             }
             continue;
         }
-        let fits = |name: &str| name == word || ALL_SUITES_KEYWORDS.contains(&word);
-        for (_, suite) in known.iter().filter(|(name, _)| fits(name) && !banned.contains(name)) {
+        let fits = |name: &str| selects(word, name) && !banned.iter().any(|entry| selects(entry, name));
+        for (_, suite) in known.iter().filter(|(name, _)| fits(name)) {
             if !chosen.contains(suite) {
                 chosen.push(suite);
             }
@@ -124,7 +157,8 @@ mod tests {
         assert_eq!(Versions::parse(""), Ok(Versions::All));
         assert_eq!(Versions::parse("TLSv1.3 tlsv1.2"), Ok(Versions::All));
         assert_eq!(Versions::parse("TLSv1.2"), Ok(Versions::Older));
-        assert!(Versions::parse("TLSv1.1 TLSv1.2").unwrap_err().contains("'tlsv1.1' is not supported"));
+        assert_eq!(Versions::parse("TLSv1.1 TLSv1.2"), Ok(Versions::Older));
+        assert!(Versions::parse("TLSv1.1").unwrap_err().contains("'tlsv1.1' is not supported"));
     }
 
     #[test]
@@ -140,6 +174,10 @@ mod tests {
             panic!("a list");
         };
         assert_eq!(most.len(), 5);
+        assert_eq!(
+            parse_tls12_suites("EECDH+AESGCM+aRSA:EDH+AESGCM:!AES128"),
+            these(&["TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"])
+        );
         assert!(parse_tls12_suites("AES128-SHA").unwrap_err().contains("choose from ECDHE-ECDSA"));
         assert_eq!(
             parse_tls13_suites("TLS_CHACHA20_POLY1305_SHA256"),

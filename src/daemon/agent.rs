@@ -29,7 +29,7 @@ pub struct Fatal(String);
 pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
     let renames = Renames::from_file(&config.rename_commands);
     let password = |key: &str, file: &Option<PathBuf>| {
-        file.as_ref().map(|path| secret_file::read(key, path, &logger)).transpose().map_err(Fatal)
+        file.as_ref().map(|path| secret_file::read_password(key, path, &logger)).transpose().map_err(Fatal)
     };
     let server_auth = password("auth-pass-file", &config.auth_pass_file)?.map(|password| Auth {
         user: config.auth_user.clone(),

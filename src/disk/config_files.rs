@@ -29,6 +29,16 @@ pub fn read(path: &Path) -> io::Result<Vec<ConfigFile>> {
     matching(path).iter().map(read).collect()
 }
 
+/// Finds a file that a configuration names. A relative path that does not exist in the working directory is
+/// looked up in `dir`, which is the working directory of Redis.
+pub(crate) fn locate(dir: &Path, path: &Path) -> PathBuf {
+    let in_dir = dir.join(path);
+    if path.exists() || !in_dir.exists() {
+        return path.to_owned();
+    }
+    std::path::absolute(&in_dir).unwrap_or(in_dir)
+}
+
 fn has_wildcard(text: &OsStr) -> bool {
     text.as_bytes().iter().any(|byte| b"*?[".contains(byte))
 }

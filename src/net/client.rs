@@ -79,8 +79,7 @@ impl Client {
         let mut client = Client { stream, input: Vec::new() };
         if let Some(auth) = auth {
             let command = auth.command.as_deref().unwrap_or("AUTH");
-            let args: Vec<&str> =
-                [command].into_iter().chain(auth.user.as_deref()).chain([auth.password.as_str()]).collect();
+            let args = encode::auth_command(command, auth.user.as_deref(), &auth.password);
             match client.call(&args, deadline).await? {
                 Reply::Error(_) => return Err(ClientError::Broken("the password was refused".to_owned())),
                 _ => return Ok(client),

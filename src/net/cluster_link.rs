@@ -131,8 +131,7 @@ async fn connect(owner: &dyn LinkOwner, dialer: Dialer, address: &Address) -> Re
     })?;
     stream.set_peer_timeout(PEER_TIMEOUT);
     let Some(password) = &login.password else { return Ok(stream) };
-    let args: Vec<&str> =
-        ["AUTH"].into_iter().chain(login.user.as_deref()).chain([password.expose()]).collect();
+    let args = encode::auth_command("AUTH", login.user.as_deref(), password.expose());
     let mut request = Vec::new();
     encode::command(&mut request, &args);
     stream.write_all(&request).await.map_err(connection_lost)?;

@@ -51,9 +51,34 @@ fn identity(path: &Path) -> Option<(u64, u64)> {
     fs::symlink_metadata(path).ok().map(|meta| (meta.dev(), meta.ino()))
 }
 
+fn group_id(group: &str) -> Result<u32, String> {
+    let groups = fs::read("/etc/group").unwrap_or_default();
+    let listed = String::from_utf8_lossy(&groups).lines().find_map(|line| {
+        let mut fields = line.split(':');
+        fields.next().filter(|name| *name == group)?;
+        fields.nth(1)?.parse().ok()
+    });
+    listed.or_else(|| group.parse().ok()).ok_or_else(|| {
+        format!(
+            "unixsocketgroup: '{group}' is not in /etc/group; correct the name, or give the group's number"
+        )
+    })
+}
+
 /// Listens at `path`. `mode` sets the file's permissions, and `None` leaves them to the umask. The error
 /// message names the path and says how to fix the problem.
 pub fn bind(path: &Path, mode: Option<u32>, backlog: u32) -> Result<Bound, String> {
+    bind_for_group(path, mode, None, backlog)
+}
+
+/// Like [`bind`], and gives the file to `group`, a name or a number.
+pub(crate) fn bind_for_group(
+    path: &Path,
+    mode: Option<u32>,
+    group: Option<&str>,
+    backlog: u32,
+) -> Result<Bound, String> {
+    let group_id = group.map(group_id).transpose()?;
     let fail = |what: &str| format!("unixsocket '{}': {what}", path.display());
     if path.as_os_str().is_empty() {
         return Err(fail("the path is empty"));
@@ -63,6 +88,11 @@ pub fn bind(path: &Path, mode: Option<u32>, backlog: u32) -> Result<Bound, Strin
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
         socket.bind(&address)?;
         let file = SocketFile::new(path);
+        if group_id.is_some() {
+            std::os::unix::fs::lchown(path, None, group_id).map_err(|error| {
+                io::Error::other(format!("this user must be a member of unixsocketgroup: {error}"))
+            })?;
+        }
         if let Some(mode) = mode {
             fs::set_permissions(path, Permissions::from_mode(mode))?;
         }

@@ -56,6 +56,19 @@ impl RdbError {
         matches!(self, RdbError::Version(_) | RdbError::ValkeyVersion(_))
     }
 
+    /// The same error without the name of its key if `is_hidden`, for `hide-user-data-from-log`.
+    pub(crate) fn hiding_key(mut self, is_hidden: bool) -> Self {
+        if let RdbError::Unsupported { key, .. }
+        | RdbError::ModuleValue { key, .. }
+        | RdbError::ModuleMetadata { key, .. }
+        | RdbError::UnknownType { key, .. } = &mut self
+            && is_hidden
+        {
+            *key = "(hidden by hide-user-data-from-log)".to_owned();
+        }
+        self
+    }
+
     /// Whether the data is valid but has a type that this server lacks. The message includes the remedy.
     pub(crate) fn is_unsupported_type(&self) -> bool {
         matches!(

@@ -60,7 +60,8 @@ fn hello(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &m
     out.set_protocol(protocol);
     // As in Redis, a sentinel reports a mode but no role.
     let has_role = hub.settings.mode != "sentinel";
-    out.map(if has_role { 7 } else { 6 });
+    let has_zone = !hub.availability_zone.is_empty();
+    out.map(6 + usize::from(has_role) + usize::from(has_zone));
     out.bulk(b"server");
     out.bulk(b"redis");
     out.bulk(b"version");
@@ -77,6 +78,10 @@ fn hello(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &m
     }
     out.bulk(b"modules");
     out.array(0);
+    if has_zone {
+        out.bulk(b"availability_zone");
+        out.bulk(hub.availability_zone.as_bytes());
+    }
     Ok(())
 }
 

@@ -58,6 +58,8 @@ pub struct Hub {
     pub settings: HubSettings,
     /// `master`, `replica` or `sentinel`, as reported by HELLO.
     pub role: &'static str,
+    /// Reported by HELLO unless it is empty.
+    pub(crate) availability_zone: String,
     pub auth: Auth,
     pub pubsub: PubSub,
     pub tracking: tracking::Tracking,
@@ -97,6 +99,7 @@ impl Hub {
         Hub {
             settings,
             role: "master",
+            availability_zone: String::new(),
             auth: Auth::new(password),
             pubsub: PubSub::default(),
             tracking: tracking::Tracking::default(),

@@ -2,6 +2,7 @@
 //! randomness.
 
 pub mod bits;
+pub(crate) mod byte_text;
 pub mod c_number;
 pub mod calendar;
 mod compat;

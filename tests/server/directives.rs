@@ -34,11 +34,9 @@ fn unsupported_values_are_rejected_with_reason() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
     for (name, text, reason) in [
-        ("activedefrag", "yes", "MEMORY PURGE"),
-        ("list-compress-depth", "1", "compression is not supported"),
-        ("propagation-error-behavior", "panic", "instead of exiting"),
+        ("notify-keyspace-events", "KEo", "events are not published"),
+        ("locale-collate", "de_DE.UTF-8", "compared byte by byte"),
         ("replica-read-only", "no", "writable replicas are not supported"),
-        ("tls-dh-params-file", "/x", "elliptic-curve key exchange"),
         ("tls-key-file-pass", "canary-5", "store the key unencrypted"),
         ("tls-protocols", "TLSv1.1", "use TLSv1.2, TLSv1.3 or both"),
         ("maxclients", "4000000000", "try with"),

@@ -83,11 +83,10 @@ fn unsupported_directive_is_rejected_with_location_and_reason() {
     let conf = home.path().join("redis.conf");
     let path = conf.display().to_string();
     for (text, what) in [
-        ("hz 10\nsyslog-enabled yes", "line 2: 'syslog-enabled': syslog is not supported"),
+        ("hz 10\nimport-mode yes", "line 2: 'import-mode': only 'no' is supported"),
         ("rename-command NOSUCH x", "unknown command 'NOSUCH'"),
         ("loadmodule /lib/x.so", "/lib/x.so"),
-        ("activedefrag yes", "'activedefrag'"),
-        ("list-compress-depth 1", "'list-compress-depth'"),
+        ("tls-auth-clients-user CN", "'tls-auth-clients-user'"),
         ("include /nonexistent.conf", "line 1: 'include': /nonexistent.conf cannot be read"),
     ] {
         std::fs::write(&conf, text).unwrap();

@@ -1,13 +1,13 @@
-//! `vedette check FILE`: validates a `sentinel.yaml` or `sentinel.conf` without starting anything. Reports
-//! all errors in the text at once. If there are none, checks the files and users that it refers to.
+//! `vedette check FILE`: validates a `sentinel.yaml`, `sentinel.conf` or `redis.conf` without starting
+//! anything. For a sentinel, reports all errors in the text at once. If there are none, checks the files and
+//! users that it refers to.
 
-use super::{check_files, check_startup};
+use super::{check_files, check_server, check_startup};
 use crate::cli::{Failure, print};
 use crate::config::limits::FILE_BYTES_MAX;
-use crate::config::sentinel_conf::{self, Fleet};
+use crate::config::sentinel_conf;
 use crate::config::{placed, sentinel, validate};
 use crate::disk::text_file;
-use crate::model::Address;
 use std::path::Path;
 
 pub(in crate::cli) fn run(file: &Path) -> Result<(), Failure> {
@@ -15,11 +15,16 @@ pub(in crate::cli) fn run(file: &Path) -> Result<(), Failure> {
     let text = text_file::read(file, FILE_BYTES_MAX)
         .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))?;
     let is_conf = super::is_conf(file, &text);
+    if is_conf && let Some(result) = check_server::run(file, &text) {
+        return result;
+    }
+    let mut notes = Vec::new();
     let read = if is_conf {
-        // Fleet membership is given on the command line at startup, so use a placeholder and check the rest.
-        let fleet = Fleet { id: Some(1), join: vec![Address::new("127.0.0.1", 26379)], ..Fleet::default() };
-        sentinel_conf::read(&text, &fleet, None).map(|(config, left_out)| {
-            left_out.iter().for_each(|line| eprintln!("{shown}: left out: {line}"));
+        let read =
+            sentinel_conf::read_with(&text, &super::placeholder_fleet(), None, &super::files_on_disk());
+        read.map(|(config, remarks)| {
+            remarks.left_out.iter().for_each(|line| eprintln!("{shown}: left out: {line}"));
+            notes = remarks.notes;
             config
         })
     } else {
@@ -28,8 +33,9 @@ pub(in crate::cli) fn run(file: &Path) -> Result<(), Failure> {
     match read {
         Ok(config) => {
             check_environment(&config, &text, &shown.to_string())?;
-            let mut output: String = validate::warnings(&config)
+            let mut output: String = notes
                 .into_iter()
+                .chain(validate::warnings(&config))
                 .chain(super::check_certificates::notes(&config))
                 .map(|warning| format!("{shown}: note: {warning}\n"))
                 .collect();

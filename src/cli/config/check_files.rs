@@ -50,6 +50,8 @@ pub(super) fn errors(config: &SentinelConfig) -> Vec<ConfigError> {
     let own = [
         ("tls-cert-file", &config.tls_cert_file, Kind::Text(TLS_BYTES_MAX)),
         ("tls-key-file", &config.tls_key_file, Kind::Text(TLS_BYTES_MAX)),
+        ("tls-client-cert-file", &config.tls_client_cert_file, Kind::Text(TLS_BYTES_MAX)),
+        ("tls-client-key-file", &config.tls_client_key_file, Kind::Text(TLS_BYTES_MAX)),
         ("tls-ca-cert-file", &config.tls_ca_cert_file, Kind::Ca),
         ("cluster-secret-file", &config.cluster_secret_file, Kind::Secret),
         ("requirepass-file", &config.requirepass_file, Kind::Secret),

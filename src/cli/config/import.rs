@@ -3,9 +3,11 @@
 
 use super::fleet_options::FleetOptions;
 use crate::cli::{Failure, print};
+use crate::config::ConfigError;
 use crate::config::limits::FILE_BYTES_MAX;
 use crate::config::sentinel_conf::{self, Import};
 use crate::disk::text_file;
+use crate::stdx::byte_text;
 use std::io::{Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -14,10 +16,19 @@ pub(in crate::cli) fn run(file: &Path, fleet: &FleetOptions, out: Option<&PathBu
     let shown = file.display();
     let text = text_file::read(file, FILE_BYTES_MAX)
         .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))?;
-    let import = sentinel_conf::import(&text, &fleet.as_fleet()).map_err(|errors| {
+    let report = |errors: Vec<ConfigError>| {
         errors.iter().for_each(|error| eprintln!("{shown}: {error}"));
         Failure::silent(2)
-    })?;
+    };
+    let files = super::files_on_disk();
+    let import = sentinel_conf::import_with(&text, &fleet.as_fleet(), &files).map_err(report)?;
+    // Refuse what a start would refuse. The files that it names may be on another machine.
+    let (config, _) =
+        sentinel_conf::read_with(&text, &super::placeholder_fleet(), None, &files).map_err(report)?;
+    let refused = crate::daemon::sentinel::check_users(&config);
+    if !refused.is_empty() {
+        return Err(report(refused));
+    }
     for line in &import.left_out {
         eprintln!("{shown}: left out: {line}");
     }
@@ -99,11 +110,11 @@ fn with_password_files(import: &Import, out: Option<&Path>) -> String {
 /// All files are checked before any is written, so that a refused import writes nothing.
 fn is_already_written(path: &Path, text: &str, remedy: &str) -> Result<bool, Failure> {
     // One byte more than expected is enough to tell that the file differs.
-    let mut found = Vec::new();
+    let (text, mut found) = (byte_text::decode(text), Vec::new());
     let read =
         std::fs::File::open(path).and_then(|file| file.take(text.len() as u64 + 1).read_to_end(&mut found));
     match read {
-        Ok(_) if found == text.as_bytes() => Ok(true),
+        Ok(_) if found == *text => Ok(true),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
         Ok(_) => Err(Failure::new(format!(
             "{} already exists with different content and is not overwritten; nothing was written: {remedy}",
@@ -119,7 +130,7 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
     let failed = |error: std::io::Error| Failure::new(format!("cannot write {}: {error}", path.display()));
     let mut options = std::fs::OpenOptions::new();
     let mut file = options.write(true).create_new(true).mode(mode).open(path).map_err(failed)?;
-    file.write_all(text.as_bytes()).map_err(failed)
+    file.write_all(&byte_text::decode(text)).map_err(failed)
 }
 
 #[cfg(test)]

@@ -3,15 +3,29 @@
 pub(super) mod check;
 mod check_certificates;
 mod check_files;
+mod check_server;
 pub(super) mod check_startup;
 pub(super) mod fleet_options;
 pub(super) mod import;
 
-use crate::config::sentinel_conf;
+use crate::config::sentinel_conf::{self, Files, Fleet};
+use crate::disk::config_files;
+use crate::model::Address;
 use std::path::Path;
 
 /// Whether this is a Redis sentinel.conf, judged by its extension or else by its content.
 pub(super) fn is_conf(file: &Path, text: &str) -> bool {
     let named = |wanted: &str| file.extension().is_some_and(|extension| extension == wanted);
     named("conf") || (!named("yaml") && !named("yml") && sentinel_conf::is_sentinel_conf(text))
+}
+
+/// The files that a sentinel.conf names, as they are on disk.
+pub(super) fn files_on_disk() -> Files<'static> {
+    let working_dir = std::env::current_dir().unwrap_or_default();
+    Files { read: &config_files::read, locate: &config_files::locate, working_dir }
+}
+
+/// A sentinel.conf does not define its fleet, so it is validated with this one.
+fn placeholder_fleet() -> Fleet {
+    Fleet { id: Some(1), join: vec![Address::new("127.0.0.1", 26379)], ..Fleet::default() }
 }

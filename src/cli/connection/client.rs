@@ -90,7 +90,9 @@ impl Client {
 
     fn write(&mut self, args: &[&str]) -> Result<(), Failure> {
         let mut bytes = Vec::new();
-        encode::command(&mut bytes, args);
+        // A password may hold bytes that are not UTF-8.
+        let args: Vec<_> = args.iter().map(|word| crate::stdx::byte_text::decode(word)).collect();
+        encode::command(&mut bytes, &args);
         self.stream
             .write_all(&bytes)
             .and_then(|()| self.stream.flush())

@@ -10,7 +10,7 @@ use std::path::Path;
 
 /// Reads a password from a file, without the line ending that editors add.
 pub(super) fn read_password(file: &Path) -> Result<String, Failure> {
-    let text = text_file::read(file, FILE_BYTES_MAX)
+    let text = text_file::read_bytes(file, FILE_BYTES_MAX)
         .map_err(|error| Failure::usage(format!("cannot read {}: {error}", file.display())))?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }

@@ -6,6 +6,7 @@
 
 use crate::config::server::ServerConfig;
 use crate::config::server::directives::is_secret;
+use crate::config::server::flags::is_first_value;
 use slog::{Logger, warn};
 use std::fs::{self, File};
 use std::ops::Range;
@@ -37,11 +38,22 @@ pub(super) fn hide(config: &ServerConfig, logger: &Logger) {
 /// Returns the byte ranges of the values of secret directives. Each argument ends with a zero byte.
 fn secrets(line: &[u8]) -> Vec<Range<usize>> {
     let mut found = Vec::new();
-    let (mut begin, mut is_hidden) = (0, false);
+    let (mut begin, mut is_hidden, mut needs_value) = (0, false, false);
     for arg in line.split_inclusive(|byte| *byte == 0) {
         let end = begin + arg.len() - 1;
-        match line[begin..end].strip_prefix(b"--") {
-            Some(name) => is_hidden = is_secret(name),
+        let word = &line[begin..end];
+        let is_value = std::mem::take(&mut needs_value) && is_first_value(&String::from_utf8_lossy(word));
+        match word.strip_prefix(b"--").filter(|_| !is_value) {
+            Some(flag) => {
+                // The value may be in the same argument, after a space.
+                let name_length = flag.iter().take_while(|byte| !byte.is_ascii_whitespace()).count();
+                let value = begin + "--".len() + name_length + 1..end;
+                is_hidden = is_secret(&flag[..name_length]);
+                needs_value = is_hidden && value.is_empty();
+                if is_hidden && !value.is_empty() {
+                    found.push(value);
+                }
+            }
             None if is_hidden && begin < end => found.push(begin..end),
             None => {}
         }
@@ -83,5 +95,14 @@ mod tests {
         }
         let hidden = "vedette server my.conf --port 7000 --RequirePass * --user *** ** ** --masterauth  --dir requirepass --masterauth * ";
         assert_eq!(String::from_utf8(bytes).unwrap().replace('\0', " "), hidden);
+    }
+
+    #[test]
+    fn values_beside_their_name_or_with_dashes_are_hidden() {
+        let mut bytes = b"vedette\0--requirepass a b\0--primaryauth\0--c\0--port\0x\0".to_vec();
+        for secret in secrets(&bytes) {
+            bytes[secret].fill(b'*');
+        }
+        assert_eq!(bytes, b"vedette\0--requirepass ***\0--primaryauth\0***\0--port\0x\0");
     }
 }

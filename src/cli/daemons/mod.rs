@@ -4,18 +4,21 @@ mod hide_passwords;
 pub(super) mod recover;
 
 use super::config::fleet_options::FleetOptions;
-use super::config::{check_startup, is_conf};
+use super::config::{check_startup, files_on_disk, is_conf};
 use super::{Failure, ProcessOptions, small_heap};
 use crate::config::limits::{FILE_BYTES_MAX, SERVER_FILES_BYTES_MAX};
 use crate::config::sentinel::{PeerConfig, SentinelConfig};
-use crate::config::sentinel_conf;
+use crate::config::sentinel_conf::{self, Remarks};
 use crate::config::server::{ConfigFile, STANDARD_INPUT, ServerConfig};
 use crate::config::{ConfigError, placed};
 use crate::daemon::process::logging::{self, LogFormat, LogLevel};
 use crate::daemon::{agent, sentinel, server};
 use crate::disk::config_files;
 use crate::disk::text_file;
-use slog::{Level, crit, warn};
+use crate::stdx::byte_text;
+use slog::{Level, crit, info, warn};
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 /// Reads configuration files from disk, or from standard input if the path is `-`.
@@ -28,10 +31,18 @@ fn read_source(path: &Path) -> std::io::Result<Vec<ConfigFile>> {
 }
 
 /// `[redis.conf] [--directive value ...]`, as redis-server takes them.
-pub(super) fn server(process: &ProcessOptions, args: &[String]) -> Result<(), Failure> {
-    let (process, args) = take_process_options(process, args)?;
+pub(super) fn server(process: &ProcessOptions, args: &[OsString]) -> Result<(), Failure> {
+    let args: Vec<String> = args.iter().map(|arg| byte_text::encode(arg.as_bytes())).collect();
+    let (mut process, args) = take_process_options(process, &args)?;
     let mut config = ServerConfig::from_arguments(&args, read_source)
         .map_err(|error| Failure::usage(error.to_string()))?;
+    let dir = config.dir.clone();
+    for path in config.tls_paths_mut() {
+        *path = config_files::locate(&dir, path);
+    }
+    if process.log_format == LogFormat::Auto && config.stock.log_format == "json" {
+        process.log_format = LogFormat::Json;
+    }
     let level = process.log_level.or_else(|| logging::level_named(&config.loglevel));
     let level = level.unwrap_or(LogLevel(Level::Info));
     let (logger, _guard) = if config.logfile.is_empty() {
@@ -49,12 +60,11 @@ pub(super) fn server(process: &ProcessOptions, args: &[String]) -> Result<(), Fa
     hide_passwords::hide(&config, &logger);
     // `CONFIG GET loglevel` must report the effective level.
     config.loglevel = logging::level_name().to_owned();
-    if config.stock.daemonize {
-        warn!(
-            logger,
-            "daemonize yes is ignored: the server stays in the foreground; use a service manager, or & in \
-             a shell, to run it in the background"
-        );
+    for warning in config.warnings() {
+        warn!(logger, "{warning}");
+    }
+    if let Some(line) = config.ignored_directives() {
+        info!(logger, "{line}");
     }
     server::run(config, logger.clone()).map_err(|error| {
         crit!(logger, "{error}");
@@ -79,9 +89,9 @@ pub(super) struct SentinelStart {
     cluster_secret_file: Option<PathBuf>,
 }
 
-/// Returns the configuration and the sentinel.conf lines that were ignored. Errors are prefixed with the file
+/// Returns the configuration and what there is to say about a sentinel.conf. Errors are prefixed with the file
 /// name.
-pub(super) fn read_sentinel(options: &SentinelStart) -> Result<(SentinelConfig, Vec<String>), Failure> {
+pub(super) fn read_sentinel(options: &SentinelStart) -> Result<(SentinelConfig, Remarks), Failure> {
     // clap guarantees that one of the two is set.
     let file = options.file.as_ref().or(options.config.as_ref()).cloned().unwrap_or_default();
     let shown = file.display();
@@ -93,8 +103,9 @@ pub(super) fn read_sentinel(options: &SentinelStart) -> Result<(SentinelConfig, 
     };
     let FleetOptions { id, peers, join, bootstrap_expect } = &options.fleet;
     let secret = options.cluster_secret_file.as_deref();
-    let (mut config, left_out) = if is_conf(&file, &text) {
-        sentinel_conf::read(&text, &options.fleet.as_fleet(), secret).map_err(report)?
+    let (mut config, remarks) = if is_conf(&file, &text) {
+        sentinel_conf::read_with(&text, &options.fleet.as_fleet(), secret, &files_on_disk())
+            .map_err(report)?
     } else {
         let adjust = |config: &mut SentinelConfig| {
             config.id = id.unwrap_or(config.id);
@@ -112,24 +123,29 @@ pub(super) fn read_sentinel(options: &SentinelStart) -> Result<(SentinelConfig, 
                 config.cluster_secret_file = Some(secret.to_owned());
             }
         };
-        (SentinelConfig::read(&text, adjust).map_err(report)?, Vec::new())
+        (SentinelConfig::read(&text, adjust).map_err(report)?, Remarks::default())
     };
     let refused = check_startup::errors(&config);
     if !refused.is_empty() {
         return Err(report(placed(&text, refused)));
     }
     config.file = file;
-    Ok((config, left_out))
+    // Relative script paths are resolved against it.
+    config.dir = std::path::absolute(&config.dir).unwrap_or(config.dir);
+    Ok((config, remarks))
 }
 
 /// Runs a sentinel from its `sentinel.yaml`. All configuration errors are reported at once.
 pub(super) fn sentinel(process: &ProcessOptions, options: &SentinelStart) -> Result<(), Failure> {
     small_heap::ensure();
-    let (config, left_out) = read_sentinel(options)?;
+    let (config, remarks) = read_sentinel(options)?;
     let level = process.log_level.unwrap_or(LogLevel(Level::Info));
     let (logger, _guard) = logging::start(process.log_format, level);
-    for line in left_out {
+    for line in remarks.left_out {
         warn!(logger, "{}: left out: {line}", config.file.display());
+    }
+    for line in remarks.notes {
+        warn!(logger, "{}: {line}", config.file.display());
     }
     sentinel::run(config, logger.clone()).map_err(|error| {
         crit!(logger, "{error}");
@@ -178,6 +194,9 @@ fn take_process_options(
             .ok_or_else(|| Failure::usage(format!("{name} needs a value; see vedette server --help")))?;
         if name == "--log-level" {
             process.log_level = Some(value.parse().map_err(Failure::usage)?);
+        } else if ["legacy", "logfmt"].iter().any(|known| known.eq_ignore_ascii_case(&value)) {
+            // Values of Valkey's directive with the same name.
+            rest.extend([name.to_owned(), value]);
         } else {
             process.log_format = <LogFormat as clap::ValueEnum>::from_str(&value, true).map_err(|_| {
                 Failure::usage(format!("'{value}' is not a valid log format; see vedette --help"))

@@ -54,7 +54,9 @@ impl Connection {
     /// Sends a command. An error reply is returned as a reply.
     pub(in crate::cli) fn exchange(&mut self, args: &[&str]) -> Result<Reply, String> {
         let mut client = self.take_client()?;
-        let reply = self.access.runtime.block_on(client.call(args, REPLY_DEADLINE));
+        // A password may hold bytes that are not UTF-8.
+        let args: Vec<_> = args.iter().map(|word| crate::stdx::byte_text::decode(word)).collect();
+        let reply = self.access.runtime.block_on(client.call(&args, REPLY_DEADLINE));
         let reply = reply.map_err(|error| self.describe_outage(&error))?;
         self.client = Some(client);
         Ok(reply)
@@ -116,8 +118,7 @@ impl Connection {
         let connected = runtime.block_on(Client::connect(&self.address, None, &route, CONNECT_DEADLINE));
         let mut client = connected.map_err(|error| self.describe_outage(&error))?;
         let Some(password) = password else { return Ok(client) };
-        let login: Vec<&str> =
-            ["AUTH"].into_iter().chain(user.as_deref()).chain([password.as_str()]).collect();
+        let login = crate::resp::encode::auth_command("AUTH", user.as_deref(), password);
         match runtime.block_on(client.call(&login, REPLY_DEADLINE)) {
             // The text is not shown, because it may repeat the password.
             Ok(Reply::Error(_)) => Err(format!(

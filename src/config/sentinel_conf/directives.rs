@@ -5,51 +5,17 @@
 
 use super::{ConfParser, Group};
 use crate::config::bind::Bind;
-use crate::config::{ConfigError, Secret};
+use crate::config::server::directives::is_secret;
+use crate::config::{ConfigError, Secret, conf_line};
 use crate::model::Address;
+use crate::stdx::byte_text;
 
-const FOREGROUND_REASON: &str = "Vedette runs in the foreground and logs to stderr; use systemd or a shell to daemonize it or redirect \
-     the log";
 const STATE: &str =
     "runtime state written by Redis Sentinel; Vedette rediscovers it and replicates it among the sentinels";
-
-/// Directives that do not apply to Vedette, with the reason.
-const SKIPPED_DIRECTIVES: &[(&[&str], &str)] = &[
-    (
-        &[
-            "daemonize",
-            "pidfile",
-            "logfile",
-            "supervised",
-            "syslog-enabled",
-            "syslog-ident",
-            "syslog-facility",
-        ],
-        FOREGROUND_REASON,
-    ),
-    (&["loglevel"], "use --log-level"),
-    (
-        &["timeout", "tcp-keepalive", "tcp-backlog", "maxclients", "acllog-max-len", "always-show-logo"],
-        "limits of the sentinel port are fixed",
-    ),
-    (
-        &["set-proc-title", "proc-title-template", "latency-tracking", "latency-tracking-info-percentiles"],
-        "not used",
-    ),
-];
 
 /// Global `sentinel` directives that have the same name in `sentinel.yaml`.
 const FLEET_KEYS: &[&str] =
     &["announce-ip", "announce-port", "resolve-hostnames", "announce-hostnames", "deny-scripts-reconfig"];
-const TLS_KEYS: &[&str] = &[
-    "tls-port",
-    "tls-cert-file",
-    "tls-key-file",
-    "tls-ca-cert-file",
-    "tls-auth-clients",
-    "tls-replication",
-    "tls-verify-name",
-];
 /// `sentinel KEY group value`.
 const GROUP_KEYS: &[&str] = &[
     "down-after-milliseconds",
@@ -67,59 +33,62 @@ const SCRIPT_ONCE: &str = "it runs once for the whole fleet, on the leader, wher
 impl ConfParser {
     pub(super) fn refuse(&mut self, key: &str, message: impl Into<String>) {
         let (at, key) = (Some((self.line, 1)), key.to_owned());
-        self.errors.push(ConfigError { at, key, message: message.into() });
+        let message = match &self.included {
+            Some((file, line)) => format!("{} (in {file} line {line})", message.into()),
+            None => message.into(),
+        };
+        self.errors.push(ConfigError { at, key, message });
     }
 
-    fn skip(&mut self, key: &str, reason: &str) {
-        self.left_out.push(format!("line {}: {key}: {reason}", self.line));
+    fn place(&self) -> String {
+        match &self.included {
+            Some((file, line)) => format!("{file} line {line}"),
+            None => format!("line {}", self.line),
+        }
+    }
+
+    pub(super) fn skip(&mut self, key: &str, reason: &str) {
+        self.left_out.push(format!("{}: {key}: {reason}", self.place()));
+    }
+
+    /// Sets a top-level key of the YAML. As in Redis, a repeated directive overrides the earlier one.
+    pub(super) fn set_key(&mut self, key: &'static str, value: Option<&str>) {
+        self.keys.retain(|(known, _)| *known != key);
+        self.keys.extend(value.map(|value| (key, value.to_owned())));
     }
 
     pub(super) fn directive(&mut self, mut args: Vec<String>) {
         let name = args.remove(0).to_ascii_lowercase();
+        if !is_utf8_except_passwords(&name, &args) {
+            return self.refuse(&name, conf_line::NOT_UTF8);
+        }
         let one = |args: &[String]| args.first().cloned().unwrap_or_default();
         match name.as_str() {
             "sentinel" if !args.is_empty() => self.sentinel(args),
+            // The same as the `--sentinel` flag.
+            "sentinel" => {}
             "port" => self.port = Some(one(&args)),
             "dir" => self.dir = Some(one(&args)),
             "protected-mode" => {
                 self.protected = one(&args).eq_ignore_ascii_case("yes");
             }
-            "bind" => self.bind = Some(Bind(args)),
+            "bind" => {
+                self.bind = Some(if args.len() == 1 { Bind::from(args[0].as_str()) } else { Bind(args) })
+            }
             // Probably an unset shell variable in the script that wrote the file. Reject it so that a mistake
             // cannot disable authentication.
-            "requirepass" | "aclfile" if args.is_empty() => {
+            "requirepass" | "requirepass-file" | "aclfile" if args.is_empty() => {
                 self.refuse(&name, "there is no value; use \"\" to leave it unset");
             }
             "requirepass" if !one(&args).is_empty() => {
                 self.secrets.requirepass = Some(Secret::new(one(&args)));
             }
-            "requirepass" => {}
+            "requirepass" => self.secrets.requirepass = None,
             "user" if args.len() >= 2 || (args.len() == 1 && !args[0].is_empty()) => {
                 self.users.push(hash_passwords(&args));
             }
-            "aclfile" => {
-                if !one(&args).is_empty() {
-                    self.keys.push(("aclfile", one(&args)));
-                }
-            }
-            key if TLS_KEYS.contains(&key) => {
-                let known = TLS_KEYS.iter().find(|known| **known == key);
-                self.keys.extend(known.map(|known| (*known, one(&args))));
-            }
-            "include" => {
-                self.refuse(
-                    &name,
-                    "other files are not read: replace this line with the contents of the included file",
-                );
-            }
-            key => match SKIPPED_DIRECTIVES.iter().find(|(names, _)| names.contains(&key)) {
-                Some((_, reason)) => self.skip(key, reason),
-                None => self.refuse(
-                    key,
-                    "unknown directive; remove the line, and see the sentinel.yaml shipped with Vedette \
-                     for the supported settings",
-                ),
-            },
+            "user" => self.refuse(&name, "expected a name and rules"),
+            _ => self.server_directive(&name, &args),
         }
     }
 
@@ -164,19 +133,21 @@ impl ConfParser {
                 let password = (!password.is_empty()).then(|| Secret::new((*password).to_owned()));
                 self.secrets.sentinel_pass = password;
             }
-            ("sentinel-user", [user]) => self.keys.push(("sentinel-user", (*user).to_owned())),
+            ("sentinel-user", [user]) => self.set_key("sentinel-user", Some(user)),
+            ("announce-port", ["0"]) => self.set_key("announce-port", None),
             (
                 "myid" | "current-epoch" | "config-epoch" | "leader-epoch" | "known-sentinel"
                 | "state-config-file",
                 _,
             ) => self.skip(&format!("sentinel {name}"), STATE),
             (key, [value]) if FLEET_KEYS.contains(&key) => {
-                let known = FLEET_KEYS.iter().find(|known| **known == key);
-                self.keys.extend(known.map(|known| (*known, (*value).to_owned())));
+                if let Some(known) = FLEET_KEYS.iter().find(|known| **known == key) {
+                    self.set_key(known, Some(value));
+                }
             }
             (key, [group, value]) if GROUP_KEYS.contains(&key) => {
                 if key == "client-reconfig-script" {
-                    self.notes.push(format!("line {}: {key}: {SCRIPT_ONCE}", self.line));
+                    self.notes.push(format!("{}: {key}: {SCRIPT_ONCE}", self.place()));
                 }
                 if let Some(known) = GROUP_KEYS.iter().find(|known| **known == key) {
                     self.group(group).keys.push((known, (*value).to_owned()));
@@ -202,13 +173,19 @@ fn address(host: &str, port: &str) -> Option<Address> {
 /// Formats a user line with its passwords replaced by SHA-256 hashes, so that the output has no cleartext
 /// password.
 fn hash_passwords(args: &[String]) -> String {
-    use sha2::{Digest, Sha256};
-    let hash = |password: &str| hex::encode(Sha256::digest(password.as_bytes()));
-    let rules = args.iter().enumerate().map(|(at, word)| match word.as_bytes().first() {
-        // The first argument is the user name.
-        Some(b'>') if at > 0 => format!("#{}", hash(&word[1..])),
-        Some(b'<') if at > 0 => format!("!{}", hash(&word[1..])),
-        _ => word.clone(),
+    // The first argument is the user name.
+    let rules = args.iter().enumerate().map(|(at, word)| {
+        conf_line::hashed_password_rule(word).filter(|_| at > 0).unwrap_or_else(|| word.clone())
     });
     rules.collect::<Vec<_>>().join(" ")
+}
+
+/// Everything but passwords is written to YAML, which must be UTF-8.
+fn is_utf8_except_passwords(name: &str, args: &[String]) -> bool {
+    let is_password = |at: usize| match name {
+        "sentinel" => at + 1 == args.len() && args[0].to_ascii_lowercase().ends_with("-pass"),
+        "user" => at > 0 && args[at].starts_with(['>', '<']),
+        name => is_secret(name.as_bytes()),
+    };
+    args.iter().enumerate().all(|(at, word)| byte_text::is_plain(word) || is_password(at))
 }

@@ -6,18 +6,51 @@
 
 mod directives;
 mod sentinel_yaml;
+mod server_directives;
 mod whole_file;
 
 use super::bind::Bind;
 use super::renames::Renames;
 use super::sentinel::SentinelConfig;
-use super::{ConfigError, Secret, limits};
+use super::server::Reader;
+use super::{ConfigError, Secret, conf_line, includes, limits};
 #[doc(hidden)]
 pub use crate::config::compat::in_sentinel_conf::*;
 use crate::model::{Address, NodeId};
-use crate::stdx::split_args::split_words;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// The Raft log is in a directory with this prefix, inside the file's `dir`.
+pub(super) const LOG_DIR_PREFIX: &str = "vedette-sentinel-";
+
+/// Access to the files that a sentinel.conf names.
+pub(crate) struct Files<'a> {
+    pub(crate) read: &'a Reader<'a>,
+    /// Finds a file, given the `dir` directive and the configured path.
+    pub(crate) locate: &'a dyn Fn(&Path, &Path) -> PathBuf,
+    pub(crate) working_dir: PathBuf,
+}
+
+fn no_includes(_: &Path) -> std::io::Result<Vec<super::server::ConfigFile>> {
+    Err(std::io::Error::other("other files are not read in this context"))
+}
+
+fn as_written(_: &Path, path: &Path) -> PathBuf {
+    path.to_owned()
+}
+
+impl Files<'static> {
+    fn none() -> Self {
+        Files { read: &no_includes, locate: &as_written, working_dir: PathBuf::new() }
+    }
+}
+
+/// What the log and `vedette check` say about a valid sentinel.conf.
+#[derive(Debug, Default)]
+pub(crate) struct Remarks {
+    pub(crate) left_out: Vec<String>,
+    pub(crate) notes: Vec<String>,
+}
 
 /// Passwords given inline in a sentinel.conf.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,45 +107,83 @@ struct ConfParser {
     left_out: Vec<String>,
     notes: Vec<String>,
     errors: Vec<ConfigError>,
+    /// The line in the main file. It stays at the `include` while another file is read.
     line: usize,
+    /// The name of that other file and the line in it.
+    included: Option<(String, usize)>,
+    ca_dir: Option<String>,
+    /// `acl-pubsub-default allchannels`.
+    channels_open: bool,
 }
 
 /// Whether `text` is a sentinel.conf rather than YAML, based on its first non-comment line: `port 26379`, not
 /// `port: 26379`.
 pub fn is_sentinel_conf(text: &str) -> bool {
-    let mut lines = text.lines().map(str::trim);
+    let mut lines = text.lines().map(|line| conf_line::without_indent(line).trim_end());
     let first = lines.find(|line| !line.is_empty() && !line.starts_with('#')).unwrap_or_default();
     let (word, rest) = first.split_once(char::is_whitespace).unwrap_or((first, ""));
-    let is_word = !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    let is_word =
+        !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
     is_word && !rest.is_empty() && !rest.trim_start().starts_with(':')
 }
 
+/// Imports a file that includes no others.
 pub fn import(text: &str, fleet: &Fleet) -> Result<Import, Vec<ConfigError>> {
+    import_with(text, fleet, &Files::none())
+}
+
+pub(crate) fn import_with(text: &str, fleet: &Fleet, files: &Files<'_>) -> Result<Import, Vec<ConfigError>> {
     let mut parser = ConfParser::default();
     limits::check_file_size(text).map_err(|error| vec![error])?;
-    for (at, line) in text.lines().enumerate() {
-        parser.line = at + 1;
-        let line = line.trim();
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let args = split_words(line.as_bytes())
-            .and_then(|args| args.into_iter().map(|word| String::from_utf8(word).ok()).collect());
-        match args {
-            Some(args) => parser.directive(args),
-            None => parser.refuse("", "quotes are unbalanced, or the line is not valid UTF-8"),
-        }
-        // Stop at once: each further line would search the list of groups.
-        if let Some(message) = limits::GROUPS.exceeded_by(parser.groups.len()) {
-            parser.refuse("sentinel monitor", &message);
-            return Err(parser.errors);
-        }
-        if parser.errors.len() >= limits::ERRORS_MAX {
-            parser.errors.push(limits::more_errors());
-            return Err(parser.errors);
-        }
+    if parser.parse_file(text, None, &includes::bounded(files.read), 0).is_none() {
+        return Err(parser.errors);
     }
+    parser.resolve_paths(files);
     parser.finish(fleet)
+}
+
+impl ConfParser {
+    /// `name` is that of an included file. Returns `None` if an error ends the parsing.
+    fn parse_file(&mut self, text: &str, name: Option<&str>, read: &Reader<'_>, depth: usize) -> Option<()> {
+        for (at, line) in text.lines().enumerate() {
+            self.included = name.map(|name| (name.to_owned(), at + 1));
+            if name.is_none() {
+                self.line = at + 1;
+            }
+            match conf_line::split(line) {
+                None => self.refuse("", "quotes are unbalanced"),
+                Some(args) if args.is_empty() => continue,
+                Some(args) if args[0].eq_ignore_ascii_case("include") => {
+                    self.include(&args[1..], read, depth)?
+                }
+                Some(args) => self.directive(args),
+            }
+            // Stop at once: each further line would search the list of groups.
+            if let Some(message) = limits::GROUPS.exceeded_by(self.groups.len()) {
+                self.refuse("sentinel monitor", &message);
+                return None;
+            }
+            if self.errors.len() >= limits::ERRORS_MAX {
+                self.errors.push(limits::more_errors());
+                return None;
+            }
+        }
+        Some(())
+    }
+
+    /// A failed `include` ends the parsing, because later lines may depend on the missing ones.
+    fn include(&mut self, args: &[String], read: &Reader<'_>, depth: usize) -> Option<()> {
+        let files = match args {
+            _ if depth >= conf_line::INCLUDE_DEPTH_MAX => Err(conf_line::includes_too_deep()),
+            [path] => includes::read(read, Path::new(self.dir.as_deref().unwrap_or(".")), Path::new(path))
+                .map_err(|error| format!("{error}; {path} must be readable")),
+            _ => Err("expected one path".to_owned()),
+        };
+        for file in files.map_err(|message| self.refuse("include", message)).ok()? {
+            self.parse_file(&file.text, Some(&file.name), read, depth + 1)?;
+        }
+        Some(())
+    }
 }
 
 /// Imports and validates a sentinel.conf. Also returns the messages about skipped directives.
@@ -121,7 +192,17 @@ pub fn read(
     fleet: &Fleet,
     cluster_secret_file: Option<&Path>,
 ) -> Result<(SentinelConfig, Vec<String>), Vec<ConfigError>> {
-    let import = import(text, fleet)?;
+    read_with(text, fleet, cluster_secret_file, &Files::none())
+        .map(|(config, remarks)| (config, remarks.left_out))
+}
+
+pub(crate) fn read_with(
+    text: &str,
+    fleet: &Fleet,
+    cluster_secret_file: Option<&Path>,
+    files: &Files<'_>,
+) -> Result<(SentinelConfig, Remarks), Vec<ConfigError>> {
+    let import = import_with(text, fleet, files)?;
     let with_secret = |config: &mut SentinelConfig| {
         config.cluster_secret_file = cluster_secret_file.map(Path::to_owned);
     };
@@ -136,7 +217,7 @@ pub fn read(
         }
     }
     config.inline = import.secrets;
-    Ok((config, import.left_out))
+    Ok((config, Remarks { left_out: import.left_out, notes: import.notes }))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! If the file omits a setting whose Redis default differs from ours, the Redis default is written
 //! explicitly.
 
-use super::{ConfParser, Fleet, Import};
+use super::{ConfParser, Fleet, Import, LOG_DIR_PREFIX};
 use crate::config::bind::Bind;
 use crate::config::renames::Renames;
 use crate::model::NodeId;
@@ -43,7 +43,7 @@ impl ConfParser {
         let dir = self.dir.as_deref().unwrap_or(".").trim_end_matches('/');
         // Without an ID, the port distinguishes sentinels on the same machine.
         let own = id.map_or_else(|| format!("port-{port}"), |id| id.to_string());
-        line(format!("dir: {}", quoted(&format!("{dir}/vedette-sentinel-{own}"))));
+        line(format!("dir: {}", quoted(&format!("{dir}/{LOG_DIR_PREFIX}{own}"))));
         // Redis defaults these to no and Vedette to yes, so write the Redis default if the file omits them.
         for key in ["resolve-hostnames", "announce-hostnames"] {
             if !self.keys.iter().any(|(known, _)| *known == key) {

@@ -165,6 +165,32 @@ fn tls_only_sentinels_use_tls_between_peers() {
 }
 
 #[test]
+fn tls_directives_of_the_server_take_effect() {
+    use crate::config::tls_rules::{Suites, Versions};
+    let text = "tls-port 7000\ntls-cert-file /c\ntls-key-file /k\ntls-ca-cert-dir /cas\ntls-replication Yes\n\
+                tls-client-cert-file /cc\ntls-client-key-file /ck\ntls-protocols TLSv1.3\n\
+                tls-ciphersuites TLS_AES_256_GCM_SHA384\nsentinel monitor m 127.0.0.1 6379 2\n";
+    let (config, _) = read(text, &fleet(), None).unwrap();
+    let (serving, dialling) = (config.tls_server().unwrap(), config.tls_to_group("m").unwrap());
+    assert_eq!(serving.ca, Some("/cas".into()));
+    assert_eq!(dialling.identity, Some(("/cc".into(), "/ck".into())));
+    for rules in [serving.rules, dialling.rules] {
+        assert_eq!(rules.versions, Versions::Newest);
+        assert_eq!(rules.suites[1], Suites::These(vec!["TLS13_AES_256_GCM_SHA384"]));
+    }
+    let older = format!("port 0\n{}", text.replace("TLSv1.3", "TLSv1.2"));
+    let (config, _) = read(&older, &fleet(), None).unwrap();
+    assert_eq!(config.tls_server().unwrap().rules.versions, Versions::All, "peers need TLS 1.3");
+}
+
+#[test]
+fn default_channels_and_missing_bind_produce_notes() {
+    let import = import("user app on\nacl-pubsub-default allchannels\n", &fleet()).unwrap();
+    assert!(import.yaml.contains("app allchannels on"), "{}", import.yaml);
+    assert!(import.notes.iter().any(|note| note.contains("no bind directive")), "{:?}", import.notes);
+}
+
+#[test]
 fn client_reconfig_script_produces_a_note() {
     let text = "sentinel monitor m 127.0.0.1 6379 2\nsentinel client-reconfig-script m /usr/bin/move-ip\n";
     let import = import(text, &fleet()).unwrap();

@@ -6,6 +6,9 @@ use crate::config::{ConfigError, limits};
 use crate::model::{Address, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
+const NO_BIND: &str = "there is no bind directive, so the sentinel listens on all addresses, as Redis Sentinel \
+                       does; add `bind ADDRESS` to restrict that, or `bind * -::*` to silence this note";
+
 impl ConfParser {
     /// A server belongs to one group. A replica that the file lists in two is dropped from both, and is later
     /// discovered through the master that reports it.
@@ -31,7 +34,7 @@ impl ConfParser {
         }
     }
 
-    /// `vedette import` does not validate what it writes, so it must refuse here what a start would refuse.
+    /// Checked here so that the errors name the directives and flags, not the keys of the generated YAML.
     fn check_limits(&mut self, fleet: &Fleet) {
         let mut refuse = |key: String, message: Option<String>| {
             self.errors.extend(message.map(|message| ConfigError::key(key, message)));
@@ -59,6 +62,10 @@ impl ConfParser {
 
     pub(super) fn finish(mut self, fleet: &Fleet) -> Result<Import, Vec<ConfigError>> {
         self.line = 0;
+        self.open_channels();
+        if self.bind.is_none() {
+            self.notes.push(NO_BIND.to_owned());
+        }
         self.deduplicate_replicas();
         self.check_limits(fleet);
         for (name, group) in &mut self.groups {

@@ -3,10 +3,11 @@
 use super::ServerConfig;
 use super::aof::{Fsync, plain_name};
 use super::values::*;
-use super::{cluster, compatibility, memory, notify, oom, shutdown, stock, tls, unix};
+use super::{cluster, compatibility, ignored, memory, notify, oom, shutdown, stock, tls, unix};
 use super::{commandlog, slot_stats};
-use crate::config::Secret;
+use crate::config::{Secret, conf_line};
 use crate::model::Address;
+use crate::stdx::byte_text;
 use std::path::PathBuf;
 
 const INVALID_HOST: &str = "expected a host name or an IP address, without port or brackets";
@@ -31,9 +32,102 @@ pub fn find(name: &str) -> Option<&'static Directive> {
 /// Whether the directive's value must be redacted: the same directives as in Redis, plus `user`, which
 /// contains passwords.
 pub fn is_secret(name: &[u8]) -> bool {
-    ["requirepass", "masterauth", "masteruser", "tls-key-file-pass", "tls-client-key-file-pass", "user"]
-        .iter()
-        .any(|secret| name.eq_ignore_ascii_case(secret.as_bytes()))
+    const SECRETS: [&str; 8] = [
+        "requirepass",
+        "masterauth",
+        "masteruser",
+        "primaryauth",
+        "primaryuser",
+        "tls-key-file-pass",
+        "tls-client-key-file-pass",
+        "user",
+    ];
+    SECRETS.iter().any(|secret| name.eq_ignore_ascii_case(secret.as_bytes()))
+}
+
+/// Directives that take several arguments in a file, although CONFIG GET returns one string.
+const LISTS: [&str; 11] = [
+    "bind",
+    "save",
+    "replicaof",
+    "client-output-buffer-limit",
+    "latency-tracking-info-percentiles",
+    "notify-keyspace-events",
+    "oom-score-adj-values",
+    "rename-command",
+    "shutdown-on-sigint",
+    "shutdown-on-sigterm",
+    "user",
+];
+
+/// Names that CONFIG GET returns only when asked for exactly: those that the stock servers hide or no longer
+/// list.
+const HIDDEN: [&str; 23] = [
+    "cluster-message-gossip-perc",
+    "cluster-ping-interval",
+    "cluster-slot-migration-max-archived-tasks",
+    "cluster-slot-migration-sync-buffer-drain-timeout",
+    "debug-context",
+    "enable-debug-assert",
+    "events-per-io-thread",
+    "gopher-enabled",
+    "io-threads-always-active",
+    "key-load-delay",
+    "lazyexpire-nested-arbitrary-keys",
+    "list-max-ziplist-entries",
+    "list-max-ziplist-value",
+    "loading-process-events-interval-bytes",
+    "lua-enable-insecure-api",
+    "lua-replicate-commands",
+    "min-io-threads-avoid-copy-reply",
+    "min-string-size-avoid-copy-reply",
+    "min-string-size-avoid-copy-reply-threaded",
+    "rdb-key-save-delay",
+    "repl-rdb-channel",
+    "use-exit-on-panic",
+    "watchdog-period",
+];
+
+impl Directive {
+    pub(super) fn is_list(&self) -> bool {
+        LISTS.contains(&self.name)
+    }
+
+    pub(crate) fn is_hidden(&self) -> bool {
+        HIDDEN.contains(&self.name)
+    }
+
+    /// Calls the setter with arguments in the form of `stdx::byte_text`. Only secrets are decoded again
+    /// before use, so a path or a name that is not UTF-8 is refused.
+    pub(crate) fn apply(&self, config: &mut ServerConfig, args: &[String]) -> Result<(), String> {
+        if !is_secret(self.name.as_bytes()) && !args.iter().all(|word| byte_text::is_plain(word)) {
+            return Err(conf_line::NOT_UTF8.into());
+        }
+        (self.set)(config, args)
+    }
+}
+
+/// Splits the text of a flag or of CONFIG SET into arguments. It holds several only if the directive is a
+/// list, as in `--save "60 1"`.
+pub(crate) fn split_value(name: &str, text: &str) -> Vec<String> {
+    let words: Vec<String> = text.split_ascii_whitespace().map(str::to_owned).collect();
+    let is_split = text.contains(' ') && (words.len() <= 1 || find(name).is_some_and(Directive::is_list));
+    if is_split { words } else { vec![text.to_owned()] }
+}
+
+/// Joins the arguments of a `user` directive. A quoted password with spaces is kept as its hash, because the
+/// line is later split at spaces.
+fn user_line(args: &[String]) -> String {
+    let rule = |word: &String| {
+        let has_space = word.contains(|c: char| c.is_ascii_whitespace());
+        conf_line::hashed_password_rule(word).filter(|_| has_space).unwrap_or_else(|| word.clone())
+    };
+    args.iter().map(rule).collect::<Vec<_>>().join(" ")
+}
+
+fn diskless_load(args: &[String]) -> Result<String, String> {
+    choice(args, &["flushdb", "flush-before-load"])
+        .or_else(|_| choice(args, &["disabled", "on-empty-db", "swapdb"]))
 }
 
 type Get = fn(&ServerConfig) -> String;
@@ -72,7 +166,7 @@ pub(super) const COUNT_MAX: i64 = i32::MAX as i64;
 const DATABASES_MAX: i64 = 65_536;
 
 /// Lengths inside collections are 32-bit.
-const STRING_BYTES_MAX: u64 = (4 << 30) - (1 << 20);
+pub(super) const STRING_BYTES_MAX: u64 = (4 << 30) - (1 << 20);
 
 pub const DIRECTIVES: &[Directive] = &concat_tables::<
     {
@@ -87,6 +181,7 @@ pub const DIRECTIVES: &[Directive] = &concat_tables::<
             + cluster::ROWS.len()
             + compatibility::ROWS.len()
             + stock::ROWS.len()
+            + ignored::ROWS.len()
     },
 >(&[
     GENERAL,
@@ -100,6 +195,7 @@ pub const DIRECTIVES: &[Directive] = &concat_tables::<
     cluster::ROWS,
     compatibility::ROWS,
     stock::ROWS,
+    ignored::ROWS,
 ]);
 
 /// Concatenates directive tables at compile time.
@@ -123,9 +219,10 @@ const GENERAL: &[Directive] = &[
         |c| c.bind.join(" "),
         |c, w| {
             if w.is_empty() || w.iter().any(String::is_empty) {
-                return Err("expected at least one address".into());
+                return Err("expected at least one address; `port 0` with unixsocket turns TCP off".into());
             }
             c.bind = w.to_vec();
+            c.stock.has_bind = true;
             Ok(())
         },
     ),
@@ -136,14 +233,14 @@ const GENERAL: &[Directive] = &[
         "user",
         |_| String::new(),
         |c, w| {
-            c.users.push(Secret::new(w.join(" ")));
+            c.users.push(Secret::new(user_line(w)));
             Ok(())
         },
     ),
     start(
         "tcp-backlog",
         |c| c.tcp_backlog.to_string(),
-        |c, w| number(w, 1, 65_535).map(|v| c.tcp_backlog = v as u32),
+        |c, w| number(w, 0, COUNT_MAX).map(|v| c.tcp_backlog = v as u32),
     ),
     live(
         "tcp-keepalive",
@@ -158,7 +255,7 @@ const GENERAL: &[Directive] = &[
     start(
         "io-threads",
         |c| c.io_threads.to_string(),
-        |c, w| number(w, 1, 128).map(|v| c.io_threads = v as usize),
+        |c, w| number(w, 1, 256).map(|v| c.io_threads = v as usize),
     ),
     start("io-uring", |c| yes_no_text(c.io_uring), |c, w| yes_no(w).map(|v| c.io_uring = v)),
     start(
@@ -288,7 +385,7 @@ const GENERAL: &[Directive] = &[
     live(
         "proto-max-bulk-len",
         |c| c.proto_max_bulk_bytes.to_string(),
-        |c, w| size(w, 1 << 20, STRING_BYTES_MAX).map(|v| c.proto_max_bulk_bytes = v),
+        |c, w| size(w, 1 << 20, i64::MAX as u64).map(|v| c.proto_max_bulk_bytes = v.min(STRING_BYTES_MAX)),
     ),
     live(
         "client-query-buffer-limit",
@@ -317,15 +414,21 @@ const GENERAL: &[Directive] = &[
         ),
         "slaveof",
     ),
-    live(
-        "masterauth",
-        |c| secret_text(&c.masterauth),
-        |c, w| maybe(w).map(|v| c.masterauth = v.map(Secret::new)),
+    renamed(
+        live(
+            "masterauth",
+            |c| secret_text(&c.masterauth),
+            |c, w| maybe(w).map(|v| c.masterauth = v.map(Secret::new)),
+        ),
+        "primaryauth",
     ),
-    live(
-        "masteruser",
-        |c| c.masteruser.clone().unwrap_or_default(),
-        |c, w| maybe(w).map(|v| c.masteruser = v),
+    renamed(
+        live(
+            "masteruser",
+            |c| c.masteruser.clone().unwrap_or_default(),
+            |c, w| maybe(w).map(|v| c.masteruser = v),
+        ),
+        "primaryuser",
     ),
     renamed(
         live(
@@ -401,15 +504,11 @@ const GENERAL: &[Directive] = &[
         |c| c.sync.replicas_max.to_string(),
         |c, w| number(w, 0, COUNT_MAX).map(|v| c.sync.replicas_max = v as usize),
     ),
-    live(
-        "repl-diskless-load",
-        |c| c.sync.load.clone(),
-        |c, w| choice(w, &["disabled", "on-empty-db", "swapdb"]).map(|v| c.sync.load = v),
-    ),
+    live("repl-diskless-load", |c| c.sync.load.clone(), |c, w| diskless_load(w).map(|v| c.sync.load = v)),
     live(
         "repl-backlog-ttl",
         |c| c.sync.backlog_ttl_s.to_string(),
-        |c, w| number(w, 0, COUNT_MAX).map(|v| c.sync.backlog_ttl_s = v as u64),
+        |c, w| number(w, 0, i64::MAX).map(|v| c.sync.backlog_ttl_s = v.min(COUNT_MAX) as u64),
     ),
     renamed(
         live(

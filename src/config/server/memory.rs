@@ -17,11 +17,14 @@ pub const POLICIES: [&str; 8] = [
     "noeviction",
 ];
 
+/// The least-recently-modified policies of Redis 8. They evict as the LRU policies do.
+const LRM_POLICIES: [&str; 2] = ["volatile-lrm", "allkeys-lrm"];
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemoryConfig {
     /// 0: no limit.
     pub max_bytes: u64,
-    /// One of [`POLICIES`].
+    /// One of [`POLICIES`], `volatile-lrm` or `allkeys-lrm`.
     pub policy: &'static str,
     pub samples: u32,
     /// 0 to 100: how long eviction may delay a command. 100 evicts until usage is below the limit.
@@ -97,9 +100,9 @@ impl Default for MemoryConfig {
 }
 
 fn policy(args: &[String]) -> Result<&'static str, String> {
-    let word = choice(args, &POLICIES)?;
+    let word = choice(args, &LRM_POLICIES).or_else(|_| choice(args, &POLICIES))?;
     // `choice` has already rejected any other value.
-    Ok(POLICIES.into_iter().find(|policy| *policy == word).unwrap_or("noeviction"))
+    Ok(POLICIES.into_iter().chain(LRM_POLICIES).find(|policy| *policy == word).unwrap_or("noeviction"))
 }
 
 /// Defines the directive for an encoding limit, optionally with a legacy alias.
@@ -137,7 +140,8 @@ pub(super) const ROWS: &[Directive] = &[
     live(
         "maxmemory",
         |c: &ServerConfig| c.memory.max_bytes.to_string(),
-        |c, w| bytes(w).map(|v| c.memory.max_bytes = v),
+        // Templates write an empty value for no limit.
+        |c, w| if w == [""] { Ok(0) } else { bytes(w) }.map(|v| c.memory.max_bytes = v),
     ),
     live("maxmemory-policy", |c| c.memory.policy.to_owned(), |c, w| policy(w).map(|v| c.memory.policy = v)),
     live(
@@ -183,14 +187,6 @@ pub(super) const ROWS: &[Directive] = &[
             |c, w| number(w, -COUNT_MAX, COUNT_MAX).map(|v| c.memory.encodings.list_node = v),
         ),
         "list-max-ziplist-size",
-    ),
-    live(
-        "list-compress-depth",
-        |_| "0".into(),
-        |_, w| match number(w, 0, COUNT_MAX)? {
-            0 => Ok(()),
-            _ => Err("list compression is not supported; the only valid depth is 0".into()),
-        },
     ),
     live(
         "hll-sparse-max-bytes",

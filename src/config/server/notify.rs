@@ -18,10 +18,15 @@ pub const STREAM: Classes = 1 << 10;
 pub const MISSED: Classes = 1 << 11;
 pub const MODULE: Classes = 1 << 12;
 pub const NEW: Classes = 1 << 13;
+/// There are no arrays, so this class has no events.
+const ARRAY: Classes = 1 << 14;
 const ALL: Classes = GENERIC | STRING | LIST | SET | HASH | ZSET | EXPIRED | EVICTED | STREAM | MODULE;
 
+/// Classes and channels of Redis 8 that are not published. Subscribers would wait for them in vain.
+const UNSUPPORTED: [char; 6] = ['o', 'c', 'S', 'T', 'I', 'V'];
+
 /// In display order. Redis omits `n` when it shows `A`.
-const LETTERS: [(char, Classes); 14] = [
+const LETTERS: [(char, Classes); 15] = [
     ('g', GENERIC),
     ('$', STRING),
     ('l', LIST),
@@ -32,6 +37,7 @@ const LETTERS: [(char, Classes); 14] = [
     ('e', EVICTED),
     ('t', STREAM),
     ('d', MODULE),
+    ('a', ARRAY),
     ('n', NEW),
     ('K', KEYSPACE),
     ('E', KEYEVENT),
@@ -44,13 +50,20 @@ pub fn parse(text: &str) -> Result<Classes, String> {
         _ => LETTERS.iter().find(|(known, _)| *known == letter).map(|(_, bit)| *bit),
     };
     let bits: Option<Vec<Classes>> = text.chars().map(bit).collect();
-    let bits = bits.ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")?;
+    let bits = bits.ok_or_else(|| {
+        let reason = match text.contains(UNSUPPORTED) {
+            true => " The overwritten (o), type-changed (c) and subkey (STIV) events are not published.",
+            false => "",
+        };
+        format!("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.{reason}")
+    })?;
     Ok(bits.into_iter().fold(0, |all, bit| all | bit))
 }
 
 pub fn text(classes: Classes) -> String {
     let has_all = classes & ALL == ALL;
-    let shown = |&&(_, bit): &&(char, Classes)| classes & bit != 0 && !(has_all && (ALL | NEW) & bit != 0);
+    let shown =
+        |&&(_, bit): &&(char, Classes)| classes & bit != 0 && !(has_all && (ALL | ARRAY | NEW) & bit != 0);
     let letters = LETTERS.iter().filter(shown).map(|(letter, _)| *letter);
     has_all.then_some('A').into_iter().chain(letters).collect()
 }

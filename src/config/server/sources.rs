@@ -4,10 +4,9 @@
 //! Later settings override earlier ones, except that `save` lines accumulate. An unknown directive or a
 //! missing value is rejected with its location. The caller supplies the function that reads files.
 
-use super::{ServerConfig, directives};
-use crate::config::limits;
-use crate::stdx::split_args::split_words;
-use std::cell::Cell;
+use super::{ServerConfig, directives, flags};
+use crate::config::conf_line::{self, INCLUDE_DEPTH_MAX};
+use crate::config::includes;
 use std::path::{Path, PathBuf};
 
 /// A server configuration error and its location.
@@ -19,11 +18,19 @@ pub struct ConfigError {
     pub what: String,
 }
 
+impl ConfigError {
+    /// Whether the configuration is that of a sentinel.
+    pub(crate) fn is_about_sentinel(&self) -> bool {
+        self.what == FOR_SENTINEL
+    }
+}
+
 /// The name and contents of a configuration file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigFile {
     /// The name used in error messages.
     pub name: String,
+    /// Bytes that are not UTF-8 appear as private-use characters.
     pub text: String,
 }
 
@@ -38,8 +45,8 @@ pub type Reader<'a> = dyn Fn(&Path) -> std::io::Result<Vec<ConfigFile>> + 'a;
 
 /// The file name that stands for standard input.
 pub const STANDARD_INPUT: &str = "-";
-const INCLUDE_DEPTH_MAX: usize = 16;
 const REMEDY: &str = "; run `CONFIG GET *` on a running server to list the supported directives";
+const FOR_SENTINEL: &str = "this configures a sentinel; run it with `vedette sentinel FILE`";
 /// A missing value is typically caused by an unset shell variable.
 const NO_VALUE: &str = "wrong number of arguments: there is no value; use \"\" for an empty value";
 /// List directives that may appear without a value, as in Redis.
@@ -53,18 +60,7 @@ impl ServerConfig {
         read: impl Fn(&Path) -> std::io::Result<Vec<ConfigFile>>,
     ) -> Result<Self, ConfigError> {
         let mut config = ServerConfig::default();
-        // The depth limit alone does not bound files that each include the next one many times.
-        let (files_read, bytes_read) = (Cell::new(0), Cell::new(0));
-        let read = |path: &Path| {
-            let files = read(path)?;
-            files_read.set(files_read.get() + files.len().max(1));
-            bytes_read.set(bytes_read.get() + files.iter().map(|file| file.text.len()).sum::<usize>());
-            let exceeded = limits::SERVER_FILES.exceeded_by(files_read.get());
-            match exceeded.or_else(|| limits::SERVER_FILES_BYTES.exceeded_by(bytes_read.get())) {
-                Some(message) => Err(std::io::Error::other(message)),
-                None => Ok(files),
-            }
-        };
+        let read = includes::bounded(&read);
         let mut rest = arguments;
         let mut sources: Vec<&str> = Vec::new();
         let is_file = |word: &str| !word.starts_with("--") && word != STANDARD_INPUT;
@@ -98,29 +94,35 @@ impl ServerConfig {
                 config.apply_file(&text, &name, &read, 0, &mut fresh)?;
             }
         }
-        while let Some((flag, more)) = rest.split_first() {
-            let place = || flag.clone();
-            let Some(name) = flag.strip_prefix("--").filter(|name| !name.is_empty()) else {
-                let what =
-                    "is not a flag; flags start with --, and a value that contains spaces must be quoted"
-                        .into();
-                return Err(ConfigError { place: place(), what });
-            };
-            let count = more.iter().take_while(|word| !word.starts_with("--")).count();
-            // As in a file, one quoted argument may hold several values (`--save "60 1"`).
-            let mut args = Vec::new();
-            for word in &more[..count] {
-                if word.contains(' ') {
-                    args.extend(word.split_whitespace().map(str::to_owned));
-                } else {
-                    args.push(word.clone());
-                }
-            }
-            config.apply(name, &args, &mut fresh).map_err(|what| ConfigError { place: place(), what })?;
-            rest = &more[count..];
+        while let Some((first, more)) = rest.split_first() {
+            let (flag, more) = flags::split_first(first, more)?;
+            config.apply_words(
+                (&flag.name, &flag.values),
+                &format!("--{}", flag.name),
+                &read,
+                0,
+                &mut fresh,
+            )?;
+            rest = more;
         }
         config.check_passwords()?;
+        config.check_writable_replica()?;
+        config
+            .check_cluster_mode()
+            .map_err(|(name, what)| ConfigError { place: name.into(), what: what.into() })?;
         Ok(config)
+    }
+
+    /// `replica-read-only no` changes nothing on a master, but a configured replica would refuse the writes
+    /// that its clients expect to make.
+    fn check_writable_replica(&self) -> Result<(), ConfigError> {
+        if !self.stock.wants_writable_replica || self.replicaof.is_none() {
+            return Ok(());
+        }
+        Err(ConfigError {
+            place: "replica-read-only".into(),
+            what: "writable replicas are not supported; remove this directive and write to the master".into(),
+        })
     }
 
     /// Rejects a password that is given both inline and as a file, because that is ambiguous.
@@ -167,29 +169,34 @@ impl ServerConfig {
         depth: usize,
         fresh: &mut bool,
     ) -> Result<(), ConfigError> {
-        let line = line.trim();
-        if line.is_empty() || line.starts_with('#') {
-            return Ok(());
-        }
         let place = format!("{name} line {number}");
-        let fail = |what: String| ConfigError { place: place.clone(), what };
-        let args = split_words(line.as_bytes()).ok_or_else(|| fail("a quote is not closed".to_owned()))?;
-        let args: Vec<String> = args.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect();
-        let (directive, values) = args.split_first().ok_or_else(|| fail("is empty".to_owned()))?;
+        let Some(words) = conf_line::split(line) else {
+            return Err(ConfigError { place, what: "a quote is not closed".to_owned() });
+        };
+        let Some((directive, values)) = words.split_first() else { return Ok(()) };
+        self.apply_words((directive, values), &place, read, depth, fresh)
+    }
+
+    fn apply_words(
+        &mut self,
+        (directive, values): (&str, &[String]),
+        place: &str,
+        read: &Reader<'_>,
+        depth: usize,
+        fresh: &mut bool,
+    ) -> Result<(), ConfigError> {
+        let fail = |what: String| ConfigError { place: place.to_owned(), what };
         if !directive.eq_ignore_ascii_case("include") {
             return self.apply(directive, values, fresh).map_err(fail);
         }
         if depth >= INCLUDE_DEPTH_MAX {
-            return Err(fail(format!(
-                "files include each other too deeply (the limit is {INCLUDE_DEPTH_MAX} levels); check for \
-                 an include cycle"
-            )));
+            return Err(fail(conf_line::includes_too_deep()));
         }
         if values.is_empty() {
             return Err(fail(format!("'include': {NO_VALUE}")));
         }
         for path in values {
-            let files = read(Path::new(path))
+            let files = includes::read(read, &self.dir, Path::new(path))
                 .map_err(|error| fail(format!("'include': {path} cannot be read ({error})")))?;
             for ConfigFile { name, text } in files {
                 self.apply_file(&text, &name, read, depth + 1, fresh)?;
@@ -200,10 +207,35 @@ impl ServerConfig {
 
     /// `fresh_save`: the next `save` replaces the default points instead of adding to them.
     fn apply(&mut self, name: &str, args: &[String], fresh_save: &mut bool) -> Result<(), String> {
-        let directive =
-            directives::find(name).ok_or_else(|| format!("unknown directive '{name}'{REMEDY}"))?;
+        if name.eq_ignore_ascii_case("sentinel") {
+            return Err(FOR_SENTINEL.into());
+        }
+        let directive = directives::find(name)
+            .ok_or_else(|| format!("unknown directive '{}'{REMEDY}", name.escape_debug()))?;
         if args.is_empty() && !VALUE_OPTIONAL.contains(&directive.name) {
             return Err(format!("'{name}': {NO_VALUE}"));
+        }
+        // As in Redis, a list may be given as one quoted argument.
+        let split;
+        let args = match args {
+            [list] if directive.is_list() && !list.trim().is_empty() => {
+                split = directives::split_value(name, list);
+                &split
+            }
+            args => args,
+        };
+        // CONFIG SET refuses these values, but many files have them where they do not matter.
+        match (directive.name, args) {
+            ("replica-read-only", _) => {
+                let is_read_only = super::values::yes_no(args).map_err(|what| format!("'{name}': {what}"))?;
+                self.stock.wants_writable_replica = !is_read_only;
+                return Ok(());
+            }
+            ("tls-key-file-pass" | "tls-client-key-file-pass", [passphrase]) => {
+                self.stock.has_key_passphrase |= !passphrase.is_empty();
+                return Ok(());
+            }
+            _ => {}
         }
         if directive.name == "save" && !std::mem::take(fresh_save) && !args.concat().is_empty() {
             let mut points = std::mem::take(&mut self.save);
@@ -212,6 +244,6 @@ impl ServerConfig {
             self.save = points;
             return Ok(());
         }
-        (directive.set)(self, args).map_err(|what| format!("'{name}': {what}"))
+        directive.apply(self, args).map_err(|what| format!("'{name}': {what}"))
     }
 }

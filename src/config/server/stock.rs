@@ -1,16 +1,12 @@
-//! Directives for compatibility with a stock `redis.conf`. The file that Redis ships loads unmodified, and an
-//! unsupported value is rejected with a reason.
-//!
-//! `fixed!` rows accept only the one supported value. `kept!` rows accept any value that Redis accepts and
-//! return it in CONFIG GET, but have no effect: the feature either does not exist (the logo, forking) or is
-//! always on.
+//! Directives of a stock `redis.conf` that concern the process, its log and its users. Those without effect
+//! are in `ignored`.
 
-use super::directives::{COUNT_MAX, Directive, live, renamed, start};
+use super::directives::{Directive, live, start};
+use super::ignored;
 use super::oom::OomConfig;
-use super::values::{choice, maybe, number, size, yes_no, yes_no_text};
-use std::collections::BTreeMap;
+use super::values::{choice, maybe, number, yes_no, yes_no_text};
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct StockConfig {
@@ -38,7 +34,19 @@ pub struct StockConfig {
     /// `rename-command` pairs of old and new name. An empty new name disables the command.
     pub renames: Vec<(String, String)>,
     /// Values of directives that have no effect, stored for CONFIG GET.
-    kept: BTreeMap<&'static str, String>,
+    pub(super) ignored: ignored::Values,
+    /// `legacy`, `logfmt` or `json`.
+    pub(crate) log_format: String,
+    /// Messages that would quote a key or an argument leave it out.
+    pub(crate) hides_user_data: bool,
+    /// Reported by INFO and HELLO, so that clients can prefer a nearby replica. Empty: not reported.
+    pub(crate) availability_zone: String,
+    /// `bind` was set, even if to its default.
+    pub(super) has_bind: bool,
+    /// The file says `replica-read-only no`.
+    pub(super) wants_writable_replica: bool,
+    /// The file gives a passphrase for a TLS key.
+    pub(super) has_key_passphrase: bool,
 }
 
 impl Default for StockConfig {
@@ -56,67 +64,30 @@ impl Default for StockConfig {
             huge_pages_disabled: true,
             hides_secrets: true,
             renames: Vec::new(),
-            kept: BTreeMap::new(),
+            ignored: ignored::Values::new(),
+            log_format: "legacy".into(),
+            hides_user_data: false,
+            availability_zone: String::new(),
+            has_bind: false,
+            wants_writable_replica: false,
+            has_key_passphrase: false,
         }
     }
 }
 
-/// Defines a directive that accepts only `$value`. `$when` is `live` if Redis allows CONFIG SET for it,
-/// otherwise `start`.
-macro_rules! fixed {
-    ($when:ident, $name:literal, $value:literal, $why:literal) => {
-        $when(
-            $name,
-            |_| $value.into(),
-            |_, words| if words.join(" ").eq_ignore_ascii_case($value) { Ok(()) } else { Err($why.into()) },
-        )
-    };
-}
+/// Parts of Redis and Valkey that some builds ship as modules, and that are built in here.
+const BUILT_IN_MODULES: [&str; 3] = ["redis-tls.so", "valkey-tls.so", "libvalkeylua.so"];
 
-/// Defines a directive without effect. `$read` validates the value and returns the text for CONFIG GET.
-macro_rules! kept {
-    ($when:ident, $name:literal, $value:literal, $read:expr) => {
-        $when(
-            $name,
-            |c| c.stock.kept.get($name).cloned().unwrap_or_else(|| $value.into()),
-            |c, words| {
-                let read: fn(&[String]) -> Result<String, String> = $read;
-                c.stock.kept.insert($name, read(words)?);
-                Ok(())
-            },
-        )
-    };
-}
-
-/// Parses `locale-collate`. Strings are compared bytewise, which matches only `C`, `POSIX` and the empty
-/// locale.
-fn bytewise_locale(args: &[String]) -> Result<String, String> {
-    match text(args)? {
-        name if ["", "C", "POSIX"].contains(&name.as_str()) => Ok(name),
-        _ => Err("strings are compared byte by byte; only \"\", C and POSIX are supported".into()),
+fn load_module(args: &[String]) -> Result<(), String> {
+    // Only the path is shown, because a module's arguments may include a password.
+    let path = args.first().map_or("", String::as_str);
+    match Path::new(path).file_name() {
+        Some(name) if BUILT_IN_MODULES.iter().any(|known| name == *known) => Ok(()),
+        _ => Err(format!(
+            "modules are not supported, so '{path}' cannot be loaded; remove the line if no client uses its \
+             commands"
+        )),
     }
-}
-
-fn text(args: &[String]) -> Result<String, String> {
-    Ok(args.join(" "))
-}
-
-fn switch(args: &[String]) -> Result<String, String> {
-    yes_no(args).map(yes_no_text)
-}
-
-fn count(args: &[String]) -> Result<String, String> {
-    number(args, 0, COUNT_MAX).map(|value| value.to_string())
-}
-
-fn port(args: &[String]) -> Result<String, String> {
-    number(args, 0, 65_535).map(|value| value.to_string())
-}
-
-macro_rules! pinned {
-    ($name:literal) => {
-        fixed!(start, $name, "", "CPU pinning is not supported; use systemd's CPUAffinity or taskset")
-    };
 }
 
 pub(super) const ROWS: &[Directive] = &[
@@ -143,27 +114,11 @@ pub(super) const ROWS: &[Directive] = &[
             choice(w, &["allchannels", "resetchannels"]).map(|v| c.stock.channels_open = v == "allchannels")
         },
     ),
-    fixed!(
-        live,
-        "activedefrag",
-        "no",
-        "active defragmentation is not supported; use MEMORY PURGE to release unused memory"
-    ),
-    kept!(live, "active-defrag-cycle-min", "1", |w| number(w, 1, 99).map(|v| v.to_string())),
-    kept!(live, "active-defrag-cycle-max", "25", |w| number(w, 1, 99).map(|v| v.to_string())),
-    kept!(live, "active-defrag-ignore-bytes", "104857600", |w| size(w, 1, i64::MAX as u64)
-        .map(|v| v.to_string())),
-    kept!(live, "active-defrag-max-scan-fields", "1000", |w| number(w, 1, i64::MAX).map(|v| v.to_string())),
-    kept!(live, "active-defrag-threshold-lower", "10", |w| number(w, 0, 1000).map(|v| v.to_string())),
-    kept!(live, "active-defrag-threshold-upper", "100", |w| number(w, 0, 1000).map(|v| v.to_string())),
     live(
         "active-expire-effort",
         |c| c.stock.expire_effort.to_string(),
         |c, w| number(w, 1, 10).map(|v| c.stock.expire_effort = v as usize),
     ),
-    kept!(live, "activerehashing", "yes", switch),
-    kept!(start, "always-show-logo", "no", switch),
-    kept!(live, "dynamic-hz", "yes", switch),
     start(
         "disable-thp",
         |c| yes_no_text(c.stock.huge_pages_disabled),
@@ -174,54 +129,26 @@ pub(super) const ROWS: &[Directive] = &[
         |c| yes_no_text(c.stock.hides_secrets),
         |c, w| yes_no(w).map(|v| c.stock.hides_secrets = v),
     ),
-    // The original command line is more informative, so it is kept, with only secrets overwritten.
-    kept!(live, "proc-title-template", "{title} {listen-addr} {server-mode}", text),
-    kept!(live, "rdb-del-sync-files", "no", switch),
-    kept!(live, "jemalloc-bg-thread", "yes", switch),
-    kept!(live, "ignore-warnings", "", text),
-    kept!(live, "crash-log-enabled", "yes", switch),
-    kept!(live, "crash-memcheck-enabled", "yes", switch),
-    // Files are always synced incrementally so that the final fsync does not stall the disk.
-    kept!(live, "rdb-save-incremental-fsync", "yes", switch),
-    kept!(live, "aof-rewrite-incremental-fsync", "yes", switch),
-    // Every I/O thread reads as well as it writes.
-    kept!(start, "io-threads-do-reads", "no", switch),
-    // A full sync is always diskless.
-    kept!(live, "repl-diskless-sync", "yes", switch),
-    // The replication stream is already sent in large batches, so it is never delayed to fill packets.
-    kept!(live, "repl-disable-tcp-nodelay", "no", switch),
-    // RESTORE and full sync payloads are always validated.
-    kept!(live, "sanitize-dump-payload", "no", |w| choice(w, &["no", "yes", "clients"])),
-    // A replica that cannot write its AOF logs the error, keeps replicating and starts a new AOF.
-    kept!(live, "replica-ignore-disk-write-errors", "no", switch),
+    start(
+        "log-format",
+        |c| c.stock.log_format.clone(),
+        |c, w| choice(w, &["legacy", "logfmt", "json"]).map(|v| c.stock.log_format = v),
+    ),
+    live(
+        "hide-user-data-from-log",
+        |c| yes_no_text(c.stock.hides_user_data),
+        |c, w| yes_no(w).map(|v| c.stock.hides_user_data = v),
+    ),
+    live(
+        "availability-zone",
+        |c| c.stock.availability_zone.clone(),
+        |c, w| maybe(w).map(|v| c.stock.availability_zone = v.unwrap_or_default()),
+    ),
     live(
         "replica-announced",
         |c| yes_no_text(c.stock.replica_announced),
         |c, w| yes_no(w).map(|v| c.stock.replica_announced = v),
     ),
-    fixed!(
-        live,
-        "propagation-error-behavior",
-        "ignore",
-        "only 'ignore' is supported: a replica that cannot apply a command logs the error and drops its \
-         link instead of exiting"
-    ),
-    fixed!(
-        start,
-        "enable-protected-configs",
-        "no",
-        "only 'no' is supported: clients can never change where files are written"
-    ),
-    // There are no modules, so MODULE lists none.
-    kept!(start, "enable-module-command", "no", |w| choice(w, &["yes", "no", "local"])),
-    fixed!(
-        start,
-        "syslog-enabled",
-        "no",
-        "syslog is not supported; logs go to stderr, where systemd or a shell can collect them"
-    ),
-    kept!(start, "syslog-ident", "redis", text),
-    kept!(start, "syslog-facility", "local0", text),
     live(
         "bind-source-addr",
         |c| c.stock.source_address.map_or_else(String::new, |ip| ip.to_string()),
@@ -231,29 +158,6 @@ pub(super) const ROWS: &[Directive] = &[
             Ok(())
         },
     ),
-    fixed!(start, "socket-mark-id", "0", "socket marks are not supported"),
-    pinned!("server_cpulist"),
-    pinned!("bio_cpulist"),
-    pinned!("aof_rewrite_cpulist"),
-    pinned!("bgsave_cpulist"),
-    // The sentinels detect failures and decide failovers, so there is no gossip to tune.
-    kept!(start, "cluster-config-file", "nodes.conf", text),
-    kept!(start, "cluster-port", "0", port),
-    kept!(live, "cluster-node-timeout", "15000", |w| number(w, 0, i64::MAX).map(|v| v.to_string())),
-    kept!(live, "cluster-allow-pubsubshard-when-down", "yes", switch),
-    kept!(live, "cluster-allow-reads-when-down", "no", switch),
-    kept!(live, "cluster-allow-replica-migration", "yes", switch),
-    kept!(live, "cluster-migration-barrier", "1", count),
-    renamed(kept!(live, "cluster-replica-no-failover", "no", switch), "cluster-slave-no-failover"),
-    renamed(kept!(live, "cluster-replica-validity-factor", "10", count), "cluster-slave-validity-factor"),
-    kept!(live, "cluster-require-full-coverage", "yes", switch),
-    // TLS sessions are resumed with tickets, so there is no cache to size.
-    kept!(live, "tls-session-caching", "yes", switch),
-    kept!(live, "tls-session-cache-size", "20480", count),
-    kept!(live, "tls-session-cache-timeout", "300", count),
-    // Present in the redis.conf of Redis 7.2.
-    kept!(start, "locale-collate", "", bytewise_locale),
-    kept!(start, "cluster-announce-human-nodename", "", text),
     // Valid only in a file. As in Redis, CONFIG GET does not show their values.
     start(
         "rename-command",
@@ -266,11 +170,7 @@ pub(super) const ROWS: &[Directive] = &[
             _ => Err("expected a command and its new name, or \"\"".into()),
         },
     ),
-    start(
-        "loadmodule",
-        |_| String::new(),
-        |_, args| Err(format!("modules are not supported, so '{}' cannot be loaded", args.join(" "))),
-    ),
+    start("loadmodule", |_| String::new(), |_, args| load_module(args)),
 ];
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 pub struct TlsConfig {
     pub rules: TlsRules,
     /// The configured text of this and the next two directives, kept for CONFIG GET.
-    protocols: String,
+    pub(super) protocols: String,
     tls12_ciphers: String,
     tls13_ciphers: String,
     /// A directory of CA certificates, as an alternative to a single file.
@@ -44,6 +44,20 @@ impl ServerConfig {
     /// The file or directory with the trusted CA certificates.
     fn tls_ca(&self) -> Option<PathBuf> {
         self.tls_ca_cert_file.clone().or_else(|| self.tls.ca_dir.clone())
+    }
+
+    /// The configured certificate and key files.
+    pub(crate) fn tls_paths_mut(&mut self) -> impl Iterator<Item = &mut PathBuf> {
+        [
+            &mut self.tls_cert_file,
+            &mut self.tls_key_file,
+            &mut self.tls_client_cert_file,
+            &mut self.tls_client_key_file,
+            &mut self.tls_ca_cert_file,
+            &mut self.tls.ca_dir,
+        ]
+        .into_iter()
+        .flatten()
     }
 
     /// TLS files for the TLS port. `None` if the port is disabled.
@@ -158,14 +172,6 @@ pub(super) const ROWS: &[Directive] = &[
         "tls-prefer-server-ciphers",
         |c| yes_no_text(c.tls.rules.server_chooses),
         |c, w| yes_no(w).map(|v| c.tls.rules.server_chooses = v),
-    ),
-    live(
-        "tls-dh-params-file",
-        |_| String::new(),
-        |_, w| match w.concat().is_empty() {
-            true => Ok(()),
-            false => Err("only elliptic-curve key exchange is supported; remove this directive".into()),
-        },
     ),
     live("tls-key-file-pass", |_| String::new(), |_, w| no_passphrase(w)),
     live("tls-client-key-file-pass", |_| String::new(), |_, w| no_passphrase(w)),

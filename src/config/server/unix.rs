@@ -1,4 +1,4 @@
-//! Unix socket directives: path and permissions.
+//! Unix socket directives: path, group and permissions.
 
 use super::ServerConfig;
 use super::directives::{Directive, start};
@@ -11,6 +11,8 @@ pub struct UnixConfig {
     pub path: Option<PathBuf>,
     /// File permissions. `None`: determined by the umask.
     pub mode: Option<u32>,
+    /// The name or number of the group that owns the file. `None`: that of the process.
+    pub group: Option<String>,
 }
 
 fn set_mode(config: &mut ServerConfig, args: &[String]) -> Result<(), String> {
@@ -31,4 +33,9 @@ pub(super) const ROWS: &[Directive] = &[
         |c, w| maybe(w).map(|v| c.unix.path = v.map(PathBuf::from)),
     ),
     start("unixsocketperm", |c| format!("{:o}", c.unix.mode.unwrap_or(0)), set_mode),
+    start(
+        "unixsocketgroup",
+        |c| c.unix.group.clone().unwrap_or_default(),
+        |c, w| maybe(w).map(|v| c.unix.group = v),
+    ),
 ];

@@ -159,7 +159,7 @@ pub(super) fn output_limits(limits: &mut [OutputLimit; 3], args: &[String]) -> R
         return Err("Wrong number of arguments in buffer limit configuration.".into());
     }
     for group in args.chunks_exact(4) {
-        let name = if group[0] == "slave" { "replica" } else { &group[0] };
+        let name = if group[0].eq_ignore_ascii_case("slave") { "replica" } else { &group[0] };
         let class = CLASSES
             .iter()
             .position(|class| class.eq_ignore_ascii_case(name))

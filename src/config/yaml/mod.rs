@@ -4,7 +4,9 @@ mod place;
 mod size;
 mod watch;
 
+use super::conf_line::BYTE_ORDER_MARK;
 use super::{ConfigError, limits};
+use crate::stdx::byte_text;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use watch::Watch;
 
@@ -14,6 +16,11 @@ const IN_MILLISECONDS: &[&str] =
 
 /// `file` is the usual name of this kind of file. It appears in the error if the text is of another kind.
 pub(super) fn read<T: DeserializeOwned>(text: &str, file: &str) -> Result<T, Vec<ConfigError>> {
+    let text = text.trim_start_matches(BYTE_ORDER_MARK);
+    if let Some(index) = text.lines().position(|line| !byte_text::is_plain(line)) {
+        let message = "the line is not valid UTF-8; save the file as UTF-8".to_owned();
+        return Err(vec![ConfigError { at: Some((index + 1, 1)), key: String::new(), message }]);
+    }
     let passes = size::measure(text).map_err(|error| vec![error])?.passes();
     let mut watch = Watch::default();
     let mut errors = Vec::new();
@@ -56,6 +63,7 @@ pub fn placed(text: &str, mut errors: Vec<ConfigError>) -> Vec<ConfigError> {
     if errors.is_empty() {
         return errors;
     }
+    let text = text.trim_start_matches(BYTE_ORDER_MARK);
     // The text may be a sentinel.conf, which was never measured as YAML.
     let passes = size::measure(text).map_or(0, |size| size.passes());
     for error in errors.iter_mut().filter(|error| error.at.is_none()).take(passes) {

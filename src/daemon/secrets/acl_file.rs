@@ -1,7 +1,9 @@
 //! Reads and writes the `aclfile` of a server or sentinel. Does not parse the rules.
 
-use crate::disk::atomic_file;
+use crate::config::conf_line::BYTE_ORDER_MARK;
+use crate::disk::{atomic_file, text_file};
 use crate::session::acl::Order;
+use crate::stdx::byte_text;
 use std::path::Path;
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -15,7 +17,8 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
                 "{shown} does not exist; create it, empty or with a line 'user default on nopass ~* &* +@all'"
             )
         })?;
-    String::from_utf8(bytes).map_err(|_| format!("{shown} is not valid UTF-8"))
+    text_file::check_encoding(&bytes).map_err(|error| format!("{shown}: {error}"))?;
+    Ok(byte_text::encode(&bytes).trim_start_matches(BYTE_ORDER_MARK).to_owned())
 }
 
 /// Executes ACL LOAD or ACL SAVE. Blocks on disk I/O, which is acceptable because both are rare and small.

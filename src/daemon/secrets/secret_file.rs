@@ -3,6 +3,7 @@
 //! Errors name the setting and the path, and never include the file's content.
 
 use crate::config::Secret;
+use crate::stdx::byte_text;
 use slog::{Logger, warn};
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
@@ -10,8 +11,17 @@ use std::path::Path;
 
 const FILE_BYTES_MAX: u64 = 4096;
 
-/// `key` is the setting that names the file.
+/// Reads a secret that must be UTF-8. `key` is the setting that names the file.
 pub(crate) fn read(key: &str, path: &Path, logger: &Logger) -> Result<Secret, String> {
+    let secret = read_password(key, path, logger)?;
+    if !byte_text::is_plain(secret.expose()) {
+        return Err(format!("{key}: {} is not valid UTF-8; write the secret as text", path.display()));
+    }
+    Ok(secret)
+}
+
+/// Reads a password for AUTH, which may hold any bytes.
+pub(crate) fn read_password(key: &str, path: &Path, logger: &Logger) -> Result<Secret, String> {
     let shown = path.display();
     let failed = |error: std::io::Error| format!("{key}: cannot read {shown}: {error}");
     let file = std::fs::File::open(path).map_err(failed)?;
@@ -19,12 +29,13 @@ pub(crate) fn read(key: &str, path: &Path, logger: &Logger) -> Result<Secret, St
     if mode & 0o077 != 0 {
         warn!(logger, "{key}: {shown} can be read by others (mode {:o}); make it 0600", mode & 0o777);
     }
-    let mut text = String::new();
-    file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text).map_err(failed)?;
-    if text.len() as u64 > FILE_BYTES_MAX {
+    let mut bytes = Vec::new();
+    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(failed)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(format!("{key}: {shown} is longer than {FILE_BYTES_MAX} bytes; is it the right file?"));
     }
-    Secret::from_file_text(&text).ok_or_else(|| format!("{key}: {shown} is empty; write the secret into it"))
+    Secret::from_file_text(&byte_text::encode(&bytes))
+        .ok_or_else(|| format!("{key}: {shown} is empty; write the secret into it"))
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use crate::daemon::process::logging;
 use crate::daemon::process::machine;
 use crate::disk::{atomic_file, config_files};
 use crate::server::admin::config::{Change, ConfigApplier, Edit};
+use crate::stdx::byte_text;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
@@ -74,12 +75,12 @@ impl ConfigApplier for ProcessConfigApplier {
         let bytes = atomic_file::read(path, FILE_BYTES_MAX)
             .map_err(|error| fail(&error.to_string()))?
             .ok_or_else(|| fail("the file no longer exists"))?;
-        let text = String::from_utf8(bytes).map_err(|_| fail("not valid UTF-8"))?;
+        let text = byte_text::encode(&bytes);
         let new = edit(&text, &config_files::read)?;
         if new == text {
             return Ok(());
         }
-        atomic_file::replace_preserving_metadata(path, new.as_bytes()).map_err(|error| {
+        atomic_file::replace_preserving_metadata(path, &byte_text::decode(&new)).map_err(|error| {
             fail(&format!(
                 "{error}; this user needs write access to its directory. A file provided by systemd is a \
                  copy: edit the original instead"

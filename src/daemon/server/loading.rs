@@ -106,8 +106,9 @@ impl Loader {
             (server.hash_seed(), server.drops_expired_at_load())
         };
         let expire_before_ms = drops_expired.then_some(now.wall.as_millis());
-        let loaded = crate::rdb::load(file, seed, expire_before_ms)
-            .map_err(|error| load_error(path, &error, "to start empty"))?;
+        let loaded = crate::rdb::load(file, seed, expire_before_ms).map_err(|error| {
+            load_error(path, &error.hiding_key(self.config.stock.hides_user_data), "to start empty")
+        })?;
         info!(logger, "data set loaded"; "keys" => loaded.keyspace.total_len(), "file" => %path.display());
         let position = loaded.position.clone();
         engine.server.lock().load(clock::now(), loaded);

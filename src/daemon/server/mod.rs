@@ -59,6 +59,8 @@ const MEMORY_PERIOD: Duration = Duration::from_millis(100);
 #[error("{0}")]
 pub struct ServerError(pub String);
 
+pub(crate) use start::check;
+
 /// Runs until SIGTERM, SIGINT or SHUTDOWN.
 pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> {
     panics::abort_on_panic(&logger);
@@ -85,11 +87,14 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
     let credentials = Arc::new(Credentials::read(&mut config, &logger).map_err(ServerError)?);
     let refused = |error: listener::BindError| ServerError(error.to_string());
     let tls_listeners = Kind::Tls.bind(&config, &logger).map_err(refused)?;
-    let unix = config
-        .unix
-        .path
-        .as_ref()
-        .map(|path| unix::bind(&config.dir.join(path), config.unix.mode, config.tcp_backlog));
+    let unix = config.unix.path.as_ref().map(|path| {
+        unix::bind_for_group(
+            &config.dir.join(path),
+            config.unix.mode,
+            config.unix.group.as_deref(),
+            config.tcp_backlog,
+        )
+    });
     let unix = unix.transpose().map_err(ServerError)?;
     // Port 0 disables plain TCP if there is another listener; otherwise it selects a free port.
     let has_other_listener = config.tls_port != 0 || unix.is_some();

@@ -6,7 +6,7 @@
 
 use crate::config::Secret;
 use crate::config::server::ServerConfig;
-use crate::daemon::secrets::secret_file::read;
+use crate::daemon::secrets::secret_file::read_password;
 use crate::server::NewSecrets;
 use slog::Logger;
 use std::path::PathBuf;
@@ -21,7 +21,9 @@ impl SecretFiles {
     /// Reads the files and stores the passwords in `config`.
     pub fn read_into(config: &mut ServerConfig, logger: &Logger) -> Result<Self, String> {
         let first = |key: &str, path: &Option<PathBuf>| {
-            let own = path.as_ref().map(|path| read(key, path, logger).map(|secret| (path.clone(), secret)));
+            let own = path
+                .as_ref()
+                .map(|path| read_password(key, path, logger).map(|secret| (path.clone(), secret)));
             own.transpose()
         };
         let files = SecretFiles {
@@ -43,7 +45,7 @@ impl SecretFiles {
         let mut errors = Vec::new();
         let mut again = |key: &str, own: &mut Option<(PathBuf, Secret)>| {
             let (path, known) = own.as_mut()?;
-            match read(key, path, logger) {
+            match read_password(key, path, logger) {
                 Ok(secret) if secret == *known => None,
                 Ok(secret) => {
                     known.clone_from(&secret);

@@ -40,6 +40,16 @@ pub(super) fn build_server(
     let meter = Meter { used: memory_meter::allocated_bytes, peak: memory_meter::take_peak_bytes };
     server.set_meter(meter, machine_bytes());
     server.set_entropy(|bytes| getrandom::fill(bytes).is_ok());
+    load_users(&mut server, config)?;
+    server.restore(clock::now(), saved_record);
+    server.restore_group_id(group_id);
+    let progress = server.loading_begins(clock::now());
+    server.introduce(port, tls_port, std::process::id());
+    server.settle_in(place_of(config));
+    Ok((server, progress))
+}
+
+fn load_users(server: &mut Server, config: &ServerConfig) -> Result<(), ServerError> {
     match &config.aclfile {
         Some(path) if config.users.is_empty() => {
             let path = config.dir.join(path);
@@ -56,12 +66,17 @@ pub(super) fn build_server(
             server.define_users(users).map_err(ServerError)?;
         }
     }
-    server.restore(clock::now(), saved_record);
-    server.restore_group_id(group_id);
-    let progress = server.loading_begins(clock::now());
-    server.introduce(port, tls_port, std::process::id());
-    server.settle_in(place_of(config));
-    Ok((server, progress))
+    Ok(())
+}
+
+/// Returns the error that a start would report for the users, the renamed commands or the TLS settings.
+/// Nothing is written, and no port is opened.
+pub(crate) fn check(config: &ServerConfig) -> Result<(), ServerError> {
+    config.tls_server().map_err(ServerError)?;
+    config.tls_dialling().map_err(ServerError)?;
+    let mut server = Server::new(config.clone(), 0, clock::now());
+    server.rename_commands().map_err(ServerError)?;
+    load_users(&mut server, config)
 }
 
 /// Opens the state file. It is named after the configured port, because an OS-assigned port changes on

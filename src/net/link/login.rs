@@ -23,9 +23,8 @@ pub(super) async fn open(
     })?;
     let mut wire = Wire { stream, buffer: Vec::new() };
     if let Some(auth) = auth {
-        let mut argv = vec![auth.command.as_deref().unwrap_or("AUTH")];
-        argv.extend(auth.user.as_deref());
-        argv.push(&auth.password);
+        let command = auth.command.as_deref().unwrap_or("AUTH");
+        let argv = encode::auth_command(command, auth.user.as_deref(), &auth.password);
         if wire.call(&argv).await?.error().is_some_and(refuses_login) {
             return Err(LinkError::AuthRefused);
         }
@@ -53,7 +52,7 @@ pub(super) struct Wire {
 }
 
 impl Wire {
-    async fn call(&mut self, argv: &[&str]) -> Result<Reply, LinkError> {
+    async fn call(&mut self, argv: &[impl AsRef<[u8]>]) -> Result<Reply, LinkError> {
         // A server that rejects the connection may have closed it already, and its reason can still be read.
         let written = self.write(argv).await;
         if written.is_err_and(|error| error != LinkError::Reset) {
@@ -66,7 +65,7 @@ impl Wire {
         }
     }
 
-    async fn write(&mut self, argv: &[&str]) -> Result<(), LinkError> {
+    async fn write(&mut self, argv: &[impl AsRef<[u8]>]) -> Result<(), LinkError> {
         let mut bytes = Vec::new();
         encode::command(&mut bytes, argv);
         self.stream.write_all(&bytes).await.map_err(|error| to_link_error(&error))?;

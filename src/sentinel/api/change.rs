@@ -69,7 +69,10 @@ pub(super) fn set(call: &mut Call<'_, '_>) -> Outcome {
         if script && call.facts.deny_scripts_reconfig {
             return call.error("ERR Reconfiguration of scripts path is denied for security reasons. Check the deny-scripts-reconfig configuration directive in your Sentinel configuration");
         }
-        let value = rest.get(..taken).and_then(value_of);
+        let value = match rest.first() {
+            Some(password) if option == "auth-pass" => Some(crate::stdx::byte_text::encode(password)),
+            _ => rest.get(..taken).and_then(value_of),
+        };
         args = rest.get(taken..).unwrap_or_default();
         let tried = match value {
             None => Err(SettingError::Unknown(quoted(pair_of))),
@@ -81,6 +84,10 @@ pub(super) fn set(call: &mut Call<'_, '_>) -> Outcome {
             }
             // The password is encrypted before it is proposed, so any value is accepted here.
             Some(_) if option == "auth-pass" => Ok(()),
+            // The path is made absolute before it is proposed.
+            Some(ref value) if script && crate::config::hooks::is_explicitly_relative(value) => {
+                trial.set(&option, &format!("/{value}"))
+            }
             Some(ref value) => trial.set(&option, value),
         };
         if let Err(error) = tried {

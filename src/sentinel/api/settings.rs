@@ -160,7 +160,8 @@ fn changes(facts: &ApiSnapshot, pairs: &[&[u8]]) -> Result<Changes, String> {
         };
         let secret = setting.name == "sentinel-pass";
         let shown = if secret { HIDDEN.to_owned() } else { quoted(value) };
-        let text = std::str::from_utf8(value).ok();
+        let encoded = crate::stdx::byte_text::encode(value);
+        let text = if secret { Some(encoded.as_str()) } else { std::str::from_utf8(value).ok() };
         let fits = text.is_some_and(|value| match setting.change {
             Change::Fleet(fits) | Change::Process(fits) => fits(value),
             Change::Own => node::is_valid(setting.name, value),

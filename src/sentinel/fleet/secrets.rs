@@ -3,6 +3,7 @@
 
 use super::command::Command;
 use super::view::NodeView;
+use crate::config::hooks;
 use crate::sentinel::Auth;
 use crate::sentinel::ledger::seal;
 use crate::sentinel::monitor::credentials::Credentials;
@@ -13,7 +14,8 @@ const TOO_LONG: &str = "ERR auth-pass is too long";
 /// The vault context for this password. The leading space keeps it distinct from group names.
 const SEALED_FOR: &str = " sentinel-pass";
 
-/// Returns the command with its passwords encrypted, so that it may leave this process.
+/// Returns the command with its passwords encrypted and its script paths absolute, so that it may leave this
+/// process.
 pub(crate) fn seal_command(
     node: &NodeView<'_>,
     credentials: &Credentials,
@@ -25,6 +27,9 @@ pub(crate) fn seal_command(
     let Command::Set { name, options } = command else { return Ok(command.clone()) };
     let mut options = options.clone();
     for (option, value) in &mut options {
+        if option.ends_with("-script") && hooks::is_explicitly_relative(value) {
+            *value = hooks::script_path(node.config.script_dir(), value);
+        }
         if option != "auth-pass" || value.is_empty() {
             continue;
         }

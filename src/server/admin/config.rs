@@ -6,13 +6,13 @@ use crate::commands::CommandError;
 use crate::config::server::{DIRECTIVES, Reader, ServerConfig, directives};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::server::ServerRow;
 #[doc(hidden)]
 pub use crate::server::compat::in_admin_config::*;
+use crate::server::{Level, ServerRow};
 use crate::session::Session;
 use crate::session::client::unknown_subcommand;
-use crate::stdx::glob;
 use crate::stdx::time::Now;
+use crate::stdx::{byte_text, glob};
 use std::sync::Arc;
 
 type Done = Result<(), CommandError>;
@@ -79,24 +79,29 @@ fn config(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out: &
     }
 }
 
-/// Directives hidden from CONFIG GET: those without a value, and those added in Redis 7.2, because the server
-/// reports version 7.0.
-const NOT_SHOWN: [&str; 5] =
-    ["user", "rename-command", "loadmodule", "locale-collate", "cluster-announce-human-nodename"];
+/// Directives without a value to show.
+const NOT_SHOWN: [&str; 3] = ["user", "rename-command", "loadmodule"];
 
 fn get(server: &Server, patterns: &[&[u8]], out: &mut Writer<'_>) {
     let patterns: Vec<Vec<u8>> = patterns.iter().map(|pattern| pattern.to_ascii_lowercase()).collect();
     let matches = |name: &str| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes()));
+    let is_named = |name: &str| patterns.iter().any(|pattern| pattern == name.as_bytes());
+    // Exporters redact the output of `CONFIG GET *` by name, and older ones know only `masterauth`.
+    let is_unlisted = |name: &str| {
+        matches!(name, "primaryauth" | "primaryuser") && !server.config.compatibility.has_latest_forms()
+    };
     let mut found = Vec::new();
     for row in DIRECTIVES.iter().filter(|row| !NOT_SHOWN.contains(&row.name)) {
         let names = [Some(row.name), row.alias];
-        found.extend(names.into_iter().flatten().filter(|name| matches(name)).map(|name| (name, row)));
+        let is_shown =
+            |name: &str| is_named(name) || (matches(name) && !row.is_hidden() && !is_unlisted(name));
+        found.extend(names.into_iter().flatten().filter(|name| is_shown(name)).map(|name| (name, row)));
     }
     out.map(found.len());
     let config = server.effective_config();
     for (name, row) in found {
         out.bulk(name.as_bytes());
-        out.bulk((row.get)(&config).as_bytes());
+        out.bulk(&byte_text::decode(&(row.get)(&config)));
     }
 }
 
@@ -124,20 +129,24 @@ fn set(server: &mut Server, now: Now, pairs: &[&[u8]]) -> Done {
             return Err(fail("duplicate parameter"));
         }
         seen.push(row.name);
-        let value = String::from_utf8_lossy(pair[1]).into_owned();
-        // A password may contain spaces. Any other value with spaces is a list.
-        let secret = row.name == "requirepass" || row.name.starts_with("master");
-        let values = if value.contains(' ') && !secret {
-            value.split_whitespace().map(str::to_owned).collect()
-        } else {
+        let value = byte_text::encode(pair[1]);
+        // Spaces around a password are part of it.
+        let values = if directives::is_secret(pair[0]) {
             vec![value]
+        } else {
+            directives::split_value(row.name, &value)
         };
-        (row.set)(&mut next, &values).map_err(|reason| fail(&reason))?;
+        row.apply(&mut next, &values).map_err(|reason| fail(&reason))?;
     }
+    next.check_cluster_mode().map_err(|(name, reason)| failed(name, reason))?;
     if let Some(applier) = &server.config_applier {
         let is_replica = server.replication.is_replica();
         let change = Change { old: &server.config, new: &next, is_replica };
         applier.adjust(&change).map_err(|(name, reason)| failed(name, &reason))?;
+    }
+    let known = server.config.warnings();
+    for warning in next.warnings().into_iter().filter(|warning| !known.contains(warning)) {
+        server.log(Level::Warning, warning);
     }
     server.apply_config(now, next);
     Ok(())
@@ -167,9 +176,10 @@ impl Server {
         // Only on a change: an ACL file or ACL SETUSER may have changed or removed the default user's
         // password.
         if config.requirepass != old.requirepass {
-            let password = config.requirepass.as_ref().map(|secret| secret.expose().as_bytes());
-            self.hub.auth.set_password(password);
+            let password = config.requirepass.as_ref().map(|secret| secret.expose_bytes());
+            self.hub.auth.set_password(password.as_deref());
         }
+        self.hub.availability_zone.clone_from(&config.stock.availability_zone);
         self.hub.settings.protected_mode = config.protected_mode;
         self.hub.settings.clients_max = config.clients_max;
         self.hub.settings.output_bytes_max = config.output_bytes_max();

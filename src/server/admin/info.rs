@@ -94,6 +94,9 @@ fn server(server: &Server, now: Now, out: &mut InfoWriter) {
         .field("executable", one_line(&server.admin.place.executable))
         .field("config_file", one_line(&server.admin.place.config_file))
         .field("io_threads_active", u8::from(server.config.io_threads > 1));
+    if !server.config.stock.availability_zone.is_empty() {
+        out.field("availability_zone", one_line(&server.config.stock.availability_zone));
+    }
     if let Some(left_ms) = server.admin.ending.left_ms(now.mono) {
         out.field("shutdown_in_milliseconds", left_ms);
     }

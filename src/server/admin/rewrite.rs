@@ -14,9 +14,9 @@ use std::borrow::Cow;
 fn acl_texts(config: &ServerConfig) -> Result<(String, String), String> {
     let mut acl = Acl::beginning_with_channels(config.stock.channels_open);
     acl.has_latest_forms = config.compatibility.has_latest_forms();
-    let password = config.requirepass.as_ref().map(|secret| secret.expose().as_bytes());
+    let password = config.requirepass.as_ref().map(|secret| secret.expose_bytes());
     if password.is_some() {
-        acl.set_default_password(password);
+        acl.set_default_password(password.as_deref());
     }
     let plain = acl.text();
     acl.define(config.users.iter().map(crate::config::Secret::expose))?;

@@ -35,10 +35,11 @@ impl Server {
             databases: config.databases,
             port: permissions::port_callbacks(),
         };
-        let password = config.requirepass.as_ref().map(|secret| secret.expose().as_bytes().to_vec());
+        let password = config.requirepass.as_ref().map(|secret| secret.expose_bytes().into_owned());
         let table = table::Table::new();
         let gate = Arc::new(Gate::default());
         let mut hub = Hub::new(settings, password);
+        hub.availability_zone.clone_from(&config.stock.availability_zone);
         hub.tracking.keys_max = config.tracking_keys_max;
         hub.auth.acl.log.entries_max = config.stock.acl_log_max;
         hub.auth.acl.channels_open = config.stock.channels_open;

@@ -77,11 +77,11 @@ impl Eviction {
 
 pub(crate) fn policy_of(config: &MemoryConfig) -> Policy {
     match config.policy {
-        "volatile-lru" => Policy::VolatileLru,
+        "volatile-lru" | "volatile-lrm" => Policy::VolatileLru,
         "volatile-lfu" => Policy::VolatileLfu,
         "volatile-random" => Policy::VolatileRandom,
         "volatile-ttl" => Policy::VolatileTtl,
-        "allkeys-lru" => Policy::AllKeysLru,
+        "allkeys-lru" | "allkeys-lrm" => Policy::AllKeysLru,
         "allkeys-lfu" => Policy::AllKeysLfu,
         "allkeys-random" => Policy::AllKeysRandom,
         _ => Policy::NoEviction,

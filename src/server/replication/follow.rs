@@ -184,7 +184,8 @@ impl Server {
     /// The snapshot of a full sync could not be decoded.
     pub(crate) fn link_snapshot_failed(&mut self, now: Now, generation: u64, error: &RdbError) {
         if self.replication.current(generation).is_ok() {
-            self.reject_snapshot(now, describe_snapshot(error), &describe_snapshot_with_key(error));
+            let logged = error.clone().hiding_key(self.config.stock.hides_user_data);
+            self.reject_snapshot(now, describe_snapshot(error), &describe_snapshot_with_key(&logged));
         }
     }
 

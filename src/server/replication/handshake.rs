@@ -3,6 +3,7 @@
 
 use crate::config::Secret;
 use crate::model::{Address, Epoch, Offset, ReplId, RunId};
+use crate::resp::encode::auth_command;
 #[doc(hidden)]
 pub use crate::server::compat::in_replication_handshake::*;
 use crate::server::supervised::GroupIdentity;
@@ -185,11 +186,8 @@ impl Handshake {
 
     fn auth(&mut self) -> Outcome {
         self.step = Step::Auth;
-        match (&self.terms.user, &self.terms.password) {
-            (Some(user), Some(password)) => send_command(&["AUTH", user, password.expose()]),
-            (None, Some(password)) => send_command(&["AUTH", password.expose()]),
-            (_, None) => self.port(),
-        }
+        let Some(password) = &self.terms.password else { return self.port() };
+        Outcome::Send(auth_command("AUTH", self.terms.user.as_deref(), password.expose()))
     }
 
     fn port(&mut self) -> Outcome {

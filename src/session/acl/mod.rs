@@ -145,7 +145,7 @@ impl Acl {
         for line in lines {
             let tokens = split(line);
             let (name, rules) = tokens.split_first().ok_or("a user needs a name")?;
-            let name = String::from_utf8_lossy(name).into_owned();
+            let name = String::from_utf8(name.clone()).map_err(|_| "a user name must be valid UTF-8")?;
             if seen.contains(&name) {
                 return Err(format!(
                     "user '{name}': Duplicate user found. A user can only be defined once in config files"
@@ -169,7 +169,8 @@ impl Acl {
         let mut errors = Vec::new();
         let mut seen: Vec<String> = Vec::new();
         for (index, line) in text.lines().enumerate() {
-            let line = line.trim();
+            // The last bytes of a password may happen to form a Unicode space.
+            let line = line.trim_start().trim_ascii_end();
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
@@ -259,7 +260,7 @@ fn merge(rules: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, String> {
 }
 
 fn split(line: &str) -> Vec<Vec<u8>> {
-    line.split_whitespace().map(|word| word.as_bytes().to_vec()).collect()
+    line.split_ascii_whitespace().map(|word| crate::stdx::byte_text::decode(word).into_owned()).collect()
 }
 
 #[cfg(test)]

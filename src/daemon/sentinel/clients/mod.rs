@@ -113,7 +113,7 @@ impl Clients {
                 entropy: Some(|bytes| getrandom::fill(bytes).is_ok()),
             },
         };
-        let mut hub = Hub::new(settings, password.map(|secret| secret.expose().as_bytes().to_vec()));
+        let mut hub = Hub::new(settings, password.map(|secret| secret.expose_bytes().into_owned()));
         hub.role = "sentinel";
         Clients {
             hub,
@@ -131,7 +131,7 @@ impl Clients {
 
     /// Sets the default user's password. Authenticated clients stay authenticated.
     pub(super) fn set_password(&mut self, password: Option<&Secret>) {
-        self.hub.auth.set_password(password.map(|secret| secret.expose().as_bytes()));
+        self.hub.auth.set_password(password.map(Secret::expose_bytes).as_deref());
     }
 
     /// Closes clients that have not authenticated in time. Call it periodically.

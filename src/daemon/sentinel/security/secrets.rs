@@ -7,7 +7,7 @@ use crate::config::sentinel::SentinelConfig;
 use crate::daemon::delivery::alert_sender::WebhookSecrets;
 use crate::daemon::process::clock;
 use crate::daemon::secrets::acl_file;
-use crate::daemon::secrets::secret_file::read;
+use crate::daemon::secrets::secret_file::{read, read_password};
 use crate::daemon::sentinel::lifecycle::start;
 use crate::daemon::sentinel::{Fatal, Shell};
 use crate::sentinel::{Auth, Input};
@@ -33,8 +33,10 @@ pub(crate) struct Secrets {
 impl Secrets {
     pub(crate) fn read(config: &SentinelConfig, logger: &Logger) -> Result<Self, String> {
         let optional = |key: &str, path: &Option<std::path::PathBuf>| {
-            path.as_deref().map(|path| read(key, path, logger)).transpose()
+            path.as_deref().map(|path| read_password(key, path, logger)).transpose()
         };
+        let cluster =
+            config.cluster_secret_file.as_deref().map(|path| read("cluster-secret-file", path, logger));
         let mut masters = BTreeMap::new();
         for master in &config.masters {
             if let Some((user, password)) = config.inline.masters.get(&master.name) {
@@ -68,7 +70,7 @@ impl Secrets {
             webhooks,
             http_users,
             users: users.transpose().map_err(|why| format!("aclfile: {why}"))?.map(Secret::new),
-            cluster: optional("cluster-secret-file", &config.cluster_secret_file)?,
+            cluster: cluster.transpose()?,
             sentinel_pass: optional("sentinel-pass-file", &config.sentinel_pass_file)?
                 .or_else(|| config.inline.sentinel_pass.clone()),
             requirepass: optional("requirepass-file", &config.requirepass_file)?

@@ -25,8 +25,13 @@ pub fn check_tls_and_cluster_secret(config: &SentinelConfig) -> Option<String> {
     let tls = config.tls_to_group("").into_iter().chain(config.tls_to_peers());
     let tls = tls.chain(config.masters.iter().filter_map(|master| config.tls_to_group(&master.name)));
     let tls = tls.flat_map(|files| [Some(files.ca), files.identity.map(|(own, _)| own)]);
-    let own =
-        [&config.tls_cert_file, &config.tls_key_file, &config.tls_ca_cert_file, &config.cluster_secret_file];
+    let own = [
+        &config.tls_cert_file,
+        &config.tls_key_file,
+        &config.tls_client_key_file,
+        &config.tls_ca_cert_file,
+        &config.cluster_secret_file,
+    ];
     let mut all = own.into_iter().cloned().chain(tls).flatten();
     if !all.all(|path| std::fs::File::open(path).is_ok()) {
         return None;

@@ -274,9 +274,13 @@ impl Server {
         let mut out = Writer::new(&mut reply, replay.session.protocol);
         self.call(now, &mut replay.session, id, argv, &mut out);
         if reply.first() == Some(&b'-') {
-            let why = String::from_utf8_lossy(&reply[1..]).trim_end().to_owned();
+            let mut why = String::from_utf8_lossy(&reply[1..]).trim_end().to_owned();
             if describe_unsupported_payload(&reply[1..]).is_some() {
                 return Err(ReplayFault::UnsupportedPayload { at, name: name(), why });
+            }
+            if self.config.stock.hides_user_data {
+                // The text after the error code may quote a key or an argument.
+                why.truncate(why.find(' ').unwrap_or(why.len()));
             }
             let fault = failed(&why);
             if !replay.has_gaps {
