@@ -1,12 +1,18 @@
 //! DUMP and RESTORE: one value in Redis' serialization format.
 
 use super::args::{int, is, owned};
+use super::effects::{Effects, Propagate};
 use super::notify::{Notify, class};
 use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::rdb::{self, RdbError, VersionCheck};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 use crate::store::access::KeyUsage;
+use crate::store::{Hash, Value};
+use std::collections::BTreeMap;
+
+/// Keeps each propagated HPEXPIREAT small.
+const FIELDS_PER_COMMAND_MAX: usize = 1024;
 
 fn dump(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     match ctx.read(argv[1]) {
@@ -97,6 +103,7 @@ fn restore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
         // Redis deletes the old key first, which results in a `new` event.
         ctx.note_new(ctx.db, key);
     }
+    propagate_restore(ctx.effects, argv, &value, at_ms);
     ctx.store(key, value, at_ms);
     let idle_s = options.idle_s.map(|idle_s| KeyUsage::IdleS(u32::try_from(idle_s).unwrap_or(u32::MAX)));
     for used in idle_s.into_iter().chain(options.frequency.map(KeyUsage::Count)) {
@@ -104,11 +111,49 @@ fn restore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
         ctx.keyspace.set_used(place, (now_ms / 1000) as u32, used);
     }
     ctx.effects.dirty += 1;
-    if let Some(at_ms) = at_ms {
-        let at_ms = at_ms.to_string();
-        ctx.effects.rewrite(owned(&[b"RESTORE", key, at_ms.as_bytes(), argv[3], b"REPLACE", b"ABSTTL"]));
-    }
     Ok(())
+}
+
+/// Replicas get an absolute time, and a payload in the oldest version that holds the value. The expiry times of
+/// hash fields follow as commands, because no payload with them suits both Redis and Valkey.
+fn propagate_restore(effects: &mut Effects, argv: &[&[u8]], value: &Value, at_ms: Option<u64>) {
+    let is_portable = rdb::has_portable_version(argv[3]) && value.format_needs().is_none();
+    if is_portable && at_ms.is_none() {
+        return;
+    }
+    let mut restore = match at_ms {
+        Some(at_ms) => {
+            owned(&[b"RESTORE", argv[1], at_ms.to_string().as_bytes(), b"", b"REPLACE", b"ABSTTL"])
+        }
+        None => owned(&[&argv[..3], &[&b""[..]], &argv[4..]].concat()),
+    };
+    restore[3] = if is_portable { argv[3].to_vec() } else { rdb::dump_without_field_expiry(value) };
+    let mut commands = vec![restore];
+    if let Value::Hash(hash) = value
+        && hash.has_expiring_fields()
+    {
+        push_field_expiry(&mut commands, argv[1], hash);
+    }
+    effects.propagate = Propagate::Rewritten(commands);
+}
+
+fn push_field_expiry(commands: &mut Vec<Vec<Vec<u8>>>, key: &[u8], hash: &Hash) {
+    let mut by_time: BTreeMap<u64, Vec<Vec<u8>>> = BTreeMap::new();
+    for (name, _, at_ms) in hash.iter_with_expiry() {
+        if let Some(at_ms) = at_ms {
+            by_time.entry(at_ms).or_default().push(name.to_vec());
+        }
+    }
+    for (at_ms, mut names) in by_time {
+        // A small hash puts a field before those with the same time, so the reverse order restores its order.
+        names.reverse();
+        for names in names.chunks(FIELDS_PER_COMMAND_MAX) {
+            let (time, count) = (at_ms.to_string(), names.len().to_string());
+            let mut command = owned(&[b"HPEXPIREAT", key, time.as_bytes(), b"FIELDS", count.as_bytes()]);
+            command.extend_from_slice(names);
+            commands.push(command);
+        }
+    }
 }
 
 #[rustfmt::skip]

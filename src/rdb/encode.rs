@@ -1,27 +1,36 @@
-//! Encodes values in the RDB format of Redis 7.0, either whole (for DUMP and most snapshot entries) or piece
-//! by piece.
+//! Encodes values, either whole (for DUMP and most snapshot entries) or piece by piece.
 
+use super::dialect::Dialect;
+use super::expiring_hash::{self, FieldLayout};
 use super::output::Output;
 use super::primitive::put_length;
-use super::{VERSION_WRITTEN, kind, payload, stream};
-use crate::store::Value;
+use super::{kind, payload, stream};
 use crate::store::listpack::Elements;
 use crate::store::pieces::Piece;
 use crate::store::tree::Scored;
+use crate::store::{Hash, Value};
 
 /// Returns the RDB type. As in Redis, small collections are written as one listpack, which is compressed as a
 /// single string.
-pub(super) fn kind_of(value: &Value) -> u8 {
+///
+/// A value that the dialect cannot hold keeps a type that does hold it, so an old reader fails and loses nothing.
+pub(super) fn kind_of(value: &Value, dialect: Dialect) -> u8 {
     match value {
         Value::Str(_) => kind::STRING,
         Value::List(_) => kind::LIST_QUICKLIST_2,
         Value::Set(_) => kind::SET,
-        Value::Hash(hash) if hash.is_small() => kind::HASH_LISTPACK,
-        Value::Hash(_) => kind::HASH,
+        Value::Hash(hash) if !hash.has_expiring_fields() => kind_without_times(hash),
+        Value::Hash(_) if dialect == Dialect::Valkey80 => kind::VALKEY_HASH_EXPIRING,
+        Value::Hash(hash) if hash.is_small() => kind::HASH_EXPIRING_LISTPACK,
+        Value::Hash(_) => kind::HASH_EXPIRING,
         Value::ZSet(zset) if zset.is_small() => kind::SORTED_SET_LISTPACK,
         Value::ZSet(_) => kind::SORTED_SET_2,
-        Value::Stream(_) => kind::STREAM_2,
+        Value::Stream(stream) => dialect.stream_kind(stream.format_needs()),
     }
+}
+
+fn kind_without_times(hash: &Hash) -> u8 {
+    if hash.is_small() { kind::HASH_LISTPACK } else { kind::HASH }
 }
 
 /// The `LIST_QUICKLIST_2` container type for a node that holds a listpack.
@@ -33,7 +42,7 @@ fn put_pack(out: &mut Output, elements: &Elements) {
     out.put_string(&bytes);
 }
 
-pub(super) fn put_value(out: &mut Output, value: &Value) {
+pub(super) fn put_value(out: &mut Output, value: &Value, kind: u8) {
     match value {
         Value::Str(string) => out.put_string(string.bytes(&mut itoa::Buffer::new())),
         Value::List(list) => {
@@ -52,7 +61,11 @@ pub(super) fn put_value(out: &mut Output, value: &Value) {
                 out.put_string(&member);
             }
         }
-        Value::Hash(hash) if hash.is_small() => {
+        Value::Hash(hash) if kind == kind::HASH_EXPIRING_LISTPACK => {
+            let elements = expiring_hash::begin_listpack(out, hash);
+            put_pack(out, &elements);
+        }
+        Value::Hash(hash) if kind == kind::HASH_LISTPACK => {
             let mut elements = Elements::default();
             for (field, value) in hash.iter() {
                 elements.push(&field);
@@ -61,10 +74,10 @@ pub(super) fn put_value(out: &mut Output, value: &Value) {
             put_pack(out, &elements);
         }
         Value::Hash(hash) => {
+            let layout = FieldLayout::begin(out, hash, kind);
             put_length(out, hash.len() as u64);
-            for (field, value) in hash.iter() {
-                out.put_string(&field);
-                out.put_string(&value);
+            for (field, value, at_ms) in hash.iter_with_expiry() {
+                layout.put_field(out, &field, &value, at_ms);
             }
         }
         Value::ZSet(zset) if zset.is_small() => {
@@ -80,7 +93,7 @@ pub(super) fn put_value(out: &mut Output, value: &Value) {
             // Written in descending order as in Redis, whose loader then inserts without searching.
             zset.visit_back(0..zset.len(), &mut |scored| put_scored(out, scored));
         }
-        Value::Stream(stream) => stream::put(out, stream, kind::STREAM_2),
+        Value::Stream(stream) => stream::put(out, stream, kind),
     }
 }
 
@@ -90,7 +103,7 @@ fn put_scored(out: &mut Output, scored: &Scored) {
 }
 
 /// Writes one piece of a large value. The value's length must already have been written.
-pub(super) fn put_piece(out: &mut Output, piece: &Piece) {
+pub(super) fn put_piece(out: &mut Output, piece: &Piece, layout: FieldLayout) {
     match piece {
         Piece::List(node) => {
             let mut pack = Vec::new();
@@ -99,22 +112,32 @@ pub(super) fn put_piece(out: &mut Output, piece: &Piece) {
             out.put_string(&pack);
         }
         Piece::Set(members) => members.iter().for_each(|member| out.put_string(member)),
-        Piece::Hash(_) | Piece::ExpiringHash(_) => piece.hash_fields().for_each(|(name, value, _)| {
-            out.put_string(&name);
-            out.put_string(&value);
-        }),
+        Piece::Hash(_) | Piece::ExpiringHash(_) => {
+            piece.hash_fields().for_each(|(name, value, at_ms)| layout.put_field(out, &name, &value, at_ms));
+        }
         Piece::ZSet(members) => members.iter().for_each(|scored| put_scored(out, scored)),
         Piece::Stream(nodes) => stream::put_nodes(out, nodes.iter()),
     }
 }
 
-/// Encodes one value as a DUMP payload: type, value, version and checksum.
+/// Encodes one value as a DUMP payload: type, value, version and checksum. The version is the oldest that holds
+/// the value.
 pub fn dump(value: &Value) -> Vec<u8> {
-    payload::add_footer(plain(value, true), VERSION_WRITTEN)
+    let dialect = Dialect::oldest_for(value.format_needs());
+    dump_as(value, kind_of(value, dialect), dialect)
 }
 
-fn plain(value: &Value, compress: bool) -> Vec<u8> {
-    let mut out = Output::new(vec![kind_of(value)], compress);
-    put_value(&mut out, value);
-    out.into_bytes()
+/// Like [`dump`], but leaves out the expiry times of hash fields, for which Redis and Valkey have no common
+/// encoding.
+pub(crate) fn dump_without_field_expiry(value: &Value) -> Vec<u8> {
+    match value {
+        Value::Hash(hash) => dump_as(value, kind_without_times(hash), Dialect::Redis10),
+        _ => dump(value),
+    }
+}
+
+fn dump_as(value: &Value, kind: u8, dialect: Dialect) -> Vec<u8> {
+    let mut out = Output::new(vec![kind], true);
+    put_value(&mut out, value, kind);
+    payload::add_footer(out.into_bytes(), dialect.version())
 }

@@ -7,7 +7,7 @@ use super::source::Source;
 use super::value::{self, Decoded};
 use super::version::Version;
 use super::write::Position;
-use super::{module, opcode};
+use super::{expiring_hash, module, opcode};
 use crate::store::access::AccessClock;
 use crate::store::{DATABASES, Hash, HashSeed, Keyspace, Limits, List, Set, Str, Value, ZSet};
 use std::io::Read;
@@ -51,7 +51,7 @@ impl From<u64> for LoadOptions {
     }
 }
 
-/// Loads a complete RDB snapshot. Keys that expired before `expire_before_ms` are skipped, unless the
+/// Loads a complete RDB snapshot. Keys and hash fields that expired before `expire_before_ms` are skipped, unless the
 /// snapshot has a replication ID: replicas may then resume from it and must receive a DEL for each expired
 /// key. A replica also keeps expired keys, because only its master may delete them.
 pub fn load(
@@ -86,13 +86,15 @@ pub fn load_front(
                     _ => {}
                 }
             }
-            Item::Entry(entry) => {
-                if let (Some(now_ms), Some(at_ms)) = (expire_before_ms, entry.expires_at_ms)
-                    && at_ms < now_ms
-                    && replid.is_none()
-                {
-                    expired += 1;
-                    continue;
+            Item::Entry(mut entry) => {
+                if let Some(now_ms) = expire_before_ms.filter(|_| replid.is_none()) {
+                    entry.value.remove_expired_fields(now_ms);
+                    if entry.expires_at_ms.is_some_and(|at_ms| at_ms < now_ms)
+                        || entry.value.is_empty_aggregate()
+                    {
+                        expired += 1;
+                        continue;
+                    }
                 }
                 let db = keyspace.database(entry.db)?;
                 let value = to_store(entry.value, keyspace.seed());
@@ -191,6 +193,8 @@ fn to_store(decoded: Decoded, seed: &HashSeed) -> Value {
             }
             Value::ZSet(zset)
         }
+        Decoded::ExpiringHash(fields) => Value::Hash(expiring_hash::to_store(&fields, false, seed)),
+        Decoded::PackedExpiringHash(fields) => Value::Hash(expiring_hash::to_store(&fields, true, seed)),
         Decoded::Stream(stream) => Value::Stream(stream),
     }
 }

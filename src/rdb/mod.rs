@@ -5,8 +5,10 @@
 //! This module does not depend on files, sockets or replication roles.
 
 mod compat;
+mod dialect;
 mod encode;
 mod error;
+mod expiring_hash;
 mod functions;
 mod load;
 mod lzf;
@@ -29,7 +31,9 @@ mod zipmap;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use compat::*;
+pub(crate) use dialect::Dialect;
 pub use encode::dump;
+pub(crate) use encode::dump_without_field_expiry;
 pub use error::RdbError;
 pub(crate) use error::display_key;
 pub(crate) use functions::read_functions;
@@ -77,8 +81,6 @@ mod kind {
     pub(super) const SORTED_SET_2: u8 = 5;
     pub(super) const MODULE: u8 = 6;
     pub(super) const MODULE_2: u8 = 7;
-    /// Only in Redis' versions.
-    pub(super) const ARRAY: u8 = 28;
     pub(super) const HASH_ZIPMAP: u8 = 9;
     pub(super) const LIST_ZIPLIST: u8 = 10;
     pub(super) const SET_INTSET: u8 = 11;
@@ -92,8 +94,15 @@ mod kind {
     pub(super) const STREAM_2: u8 = 19;
     pub(super) const SET_LISTPACK: u8 = 20;
     pub(super) const STREAM_3: u8 = 21;
+    pub(super) const VALKEY_HASH_EXPIRING: u8 = 22;
+    // The remaining types exist only in Redis' versions.
+    pub(super) const HASH_EXPIRING_PRE_RELEASE: u8 = 22;
+    pub(super) const HASH_EXPIRING_LISTPACK_PRE_RELEASE: u8 = 23;
+    pub(super) const HASH_EXPIRING: u8 = 24;
+    pub(super) const HASH_EXPIRING_LISTPACK: u8 = 25;
     /// Adds idempotence records and settings (Redis 8.6).
     pub(super) const STREAM_4: u8 = 26;
     /// Adds released pending entries (Redis 8.8).
     pub(super) const STREAM_5: u8 = 27;
+    pub(super) const ARRAY: u8 = 28;
 }

@@ -4,6 +4,7 @@
 //! Output keeps its order. One step moves one piece or a few parts.
 
 use super::encode::put_piece;
+use super::expiring_hash::FieldLayout;
 use super::output::Output;
 use super::write::PART_BYTES;
 use crate::store::pieces::Piece;
@@ -23,14 +24,14 @@ pub(super) struct Queue {
 }
 
 enum Waiting {
-    Pieces(VecDeque<Piece>),
+    Pieces(VecDeque<Piece>, FieldLayout),
     Bytes(Output),
 }
 
 impl Waiting {
     fn allocated_bytes(&self) -> usize {
         match self {
-            Waiting::Pieces(pieces) => pieces.capacity() * size_of::<Piece>(),
+            Waiting::Pieces(pieces, _) => pieces.capacity() * size_of::<Piece>(),
             Waiting::Bytes(bytes) => bytes.allocated_bytes(),
         }
     }
@@ -60,9 +61,9 @@ impl Queue {
         &mut self.back
     }
 
-    pub(super) fn push_pieces(&mut self, pieces: Vec<Piece>) {
+    pub(super) fn push_pieces(&mut self, pieces: Vec<Piece>, layout: FieldLayout) {
         self.close_back();
-        self.push(Waiting::Pieces(pieces.into()));
+        self.push(Waiting::Pieces(pieces.into(), layout));
     }
 
     fn close_back(&mut self) {
@@ -80,13 +81,14 @@ impl Queue {
 
     /// Moves the next waiting output to the front.
     pub(super) fn step(&mut self) {
-        if let Some(Waiting::Pieces(pieces)) = self.waiting.front_mut()
+        if let Some(Waiting::Pieces(pieces, layout)) = self.waiting.front_mut()
             && let Some(piece) = pieces.pop_front()
         {
-            return put_piece(&mut self.front, &piece);
+            return put_piece(&mut self.front, &piece, *layout);
         }
         for _ in 0..STEP_PARTS_MAX {
-            let is_ready = |first: &mut Waiting| !matches!(first, Waiting::Pieces(left) if !left.is_empty());
+            let is_ready =
+                |first: &mut Waiting| !matches!(first, Waiting::Pieces(left, _) if !left.is_empty());
             let Some(first) = self.waiting.pop_front_if(is_ready) else { break };
             self.waiting_bytes -= first.allocated_bytes();
             if let Waiting::Bytes(bytes) = first {

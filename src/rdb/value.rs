@@ -1,6 +1,7 @@
 //! Decodes one RDB value in any encoding that Redis or Valkey has used.
 
 use super::error::{BlobError, RdbError, display_key};
+use super::expiring_hash::{self, ExpiringFields};
 use super::kind;
 use super::packed;
 use super::source::Source;
@@ -24,6 +25,8 @@ pub enum Decoded {
     PackedHash(Pairs),
     PackedSortedSet(Vec<(Vec<u8>, f64)>),
     Stream(Box<crate::store::Stream>),
+    ExpiringHash(ExpiringFields),
+    PackedExpiringHash(ExpiringFields),
 }
 
 impl Decoded {
@@ -34,6 +37,14 @@ impl Decoded {
             Decoded::List(items) | Decoded::Set(items) => items.is_empty(),
             Decoded::Hash(pairs) | Decoded::PackedHash(pairs) => pairs.is_empty(),
             Decoded::SortedSet(pairs) | Decoded::PackedSortedSet(pairs) => pairs.is_empty(),
+            Decoded::ExpiringHash(fields) | Decoded::PackedExpiringHash(fields) => fields.is_empty(),
+        }
+    }
+
+    /// Removes the hash fields whose time is before `now_ms`.
+    pub(super) fn remove_expired_fields(&mut self, now_ms: u64) {
+        if let Decoded::ExpiringHash(fields) | Decoded::PackedExpiringHash(fields) = self {
+            fields.retain(|(_, _, at_ms)| at_ms.is_none_or(|at_ms| at_ms >= now_ms));
         }
     }
 }
@@ -45,7 +56,14 @@ pub(super) fn read<R: Read>(
     kind: u8,
     key: &[u8],
 ) -> Result<Decoded, RdbError> {
+    let unknown = || RdbError::UnknownType { key: display_key(key), kind };
     match kind {
+        kind::VALKEY_HASH_EXPIRING if version.is_valkey() => expiring_hash::read_valkey(source),
+        _ if version.is_valkey() && kind > kind::VALKEY_HASH_EXPIRING => Err(unknown()),
+        kind::HASH_EXPIRING | kind::HASH_EXPIRING_PRE_RELEASE => expiring_hash::read_table(source, kind),
+        kind::HASH_EXPIRING_LISTPACK | kind::HASH_EXPIRING_LISTPACK_PRE_RELEASE => {
+            expiring_hash::read_listpack(source, kind)
+        }
         kind::STRING => Ok(Decoded::String(source.string()?)),
         kind::LIST => Ok(Decoded::List(strings(source)?)),
         kind::SET => Ok(Decoded::Set(strings(source)?)),
@@ -102,11 +120,9 @@ pub(super) fn read<R: Read>(
             super::stream::read(source, kind).map(|stream| Decoded::Stream(Box::new(stream)))
         }
         kind::MODULE | kind::MODULE_2 => Err(module::refuse_value(source, display_key(key))),
-        kind::ARRAY if !version.is_valkey() => {
-            Err(RdbError::Unsupported { key: display_key(key), what: "Redis array" })
-        }
+        kind::ARRAY => Err(RdbError::Unsupported { key: display_key(key), what: "Redis array" }),
         kind::HASH_ZIPMAP => blob(source, |bytes| pairs(zipmap::read(bytes)?)).map(Decoded::Hash),
-        _ => Err(RdbError::UnknownType { key: display_key(key), kind }),
+        _ => Err(unknown()),
     }
 }
 

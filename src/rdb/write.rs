@@ -1,12 +1,13 @@
-//! Writes the keyspace as an RDB that Redis 7.0 can load. The writer is the sink of a snapshot scan and is
-//! drained in chunks.
+//! Writes the keyspace as an RDB. The writer is the sink of a snapshot scan and is drained in chunks.
 
+use super::dialect::Dialect;
 use super::encode::{kind_of, put_value};
+use super::expiring_hash::FieldLayout;
 use super::lzf::Compressor;
 use super::output::{Output, Plain};
 use super::primitive::put_length;
 use super::queue::Queue;
-use super::{VERSION_WRITTEN, opcode, stream};
+use super::{opcode, stream};
 use crate::model::Offset;
 use crate::store::access::KeyUsage;
 use crate::store::cow::Retained;
@@ -80,6 +81,7 @@ pub struct RdbWriter {
     options: RdbWriteOptions,
     packing: PartEncoder,
     db: Option<usize>,
+    dialect: Dialect,
 }
 
 /// Approximate size of a part. Compressing one takes less than 1 ms.
@@ -102,25 +104,48 @@ impl Part {
 }
 
 impl RdbWriter {
-    /// Starts an RDB with the magic string and auxiliary fields.
+    /// Starts an RDB of version 10 with the magic string and auxiliary fields.
     pub fn new(options: RdbWriteOptions, position: Option<&Position>, created_s: u64) -> Self {
-        RdbWriter::begin(options, position, created_s, false)
+        RdbWriter::with_dialect(Dialect::Redis10, options, position, created_s)
     }
 
     /// Like `new`, but marks the RDB as the base of an append-only file.
     pub fn base(options: RdbWriteOptions, position: Option<&Position>, created_s: u64) -> Self {
-        RdbWriter::begin(options, position, created_s, true)
+        RdbWriter::base_with_dialect(Dialect::Redis10, options, position, created_s)
     }
 
-    fn begin(options: RdbWriteOptions, position: Option<&Position>, created_s: u64, is_base: bool) -> Self {
-        let magic = format!("REDIS{VERSION_WRITTEN:04}").into_bytes();
-        let mut out = Output::new(magic, options.compress);
+    pub(crate) fn with_dialect(
+        dialect: Dialect,
+        options: RdbWriteOptions,
+        position: Option<&Position>,
+        created_s: u64,
+    ) -> Self {
+        RdbWriter::begin(dialect, options, position, created_s, false)
+    }
+
+    pub(crate) fn base_with_dialect(
+        dialect: Dialect,
+        options: RdbWriteOptions,
+        position: Option<&Position>,
+        created_s: u64,
+    ) -> Self {
+        RdbWriter::begin(dialect, options, position, created_s, true)
+    }
+
+    fn begin(
+        dialect: Dialect,
+        options: RdbWriteOptions,
+        position: Option<&Position>,
+        created_s: u64,
+        is_base: bool,
+    ) -> Self {
+        let mut out = Output::new(dialect.magic().into_bytes(), options.compress);
         let mut aux = |name: &str, value: &str| {
             out.push(opcode::AUX);
             out.put_string(name.as_bytes());
             out.put_string(value.as_bytes());
         };
-        aux("redis-ver", "7.0.15");
+        aux(dialect.release_field(), dialect.release());
         aux("redis-bits", "64");
         aux("ctime", &created_s.to_string());
         if let Some(position) = position {
@@ -135,6 +160,7 @@ impl RdbWriter {
             options,
             packing: PartEncoder::default(),
             db: None,
+            dialect,
         }
     }
 
@@ -220,13 +246,18 @@ impl SnapshotSink for RdbWriter {
             Some(KeyUsage::Count(count)) => out.extend_from_slice(&[opcode::FREQUENCY, count]),
             None => {}
         }
-        out.push(kind_of(value));
+        let kind = kind_of(value, self.dialect);
+        out.push(kind);
         out.put_string(key);
-        let Some(pieces) = value.lend(&self.retained) else { return put_value(out, value) };
+        let Some(pieces) = value.lend(&self.retained) else { return put_value(out, value, kind) };
+        let layout = match value {
+            Value::Hash(hash) => FieldLayout::begin(out, hash, kind),
+            _ => FieldLayout::WithoutTimes,
+        };
         put_length(out, value.parts() as u64);
-        self.queue.push_pieces(pieces);
+        self.queue.push_pieces(pieces, layout);
         if let Value::Stream(stream) = value {
-            stream::put_marks_and_groups(self.queue.end(), stream, super::kind::STREAM_2);
+            stream::put_marks_and_groups(self.queue.end(), stream, kind);
         }
     }
 }

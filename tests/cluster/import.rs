@@ -3,7 +3,7 @@
 use super::fleet::{Ended, info_field, vedette};
 use super::workload::{Client, keys_in};
 use crate::processes::fleet::Process as Sentinel;
-use crate::support::{Process, Wire, eventually, free_port};
+use crate::support::{Peer, Process, Wire, eventually, free_port};
 use rustix::process::{Pid, Signal, kill_process};
 use std::process::Child;
 use std::sync::Arc;
@@ -47,12 +47,11 @@ fn has_field(process: &Process, field: &str, value: &str) -> bool {
 }
 
 /// Three masters. A fourth node replicates the first.
-fn start_old_cluster() -> Vec<Process> {
+fn start_old_cluster(start_node: impl Fn(&[&str]) -> Process) -> Vec<Process> {
     let buses = [(); 4].map(|()| free_port().to_string());
     let directives =
         "--cluster-enabled yes --cluster-node-timeout 3000 --repl-diskless-sync-delay 0 --cluster-port";
-    let start =
-        |bus: &String| Process::redis(&directives.split(' ').chain([bus.as_str()]).collect::<Vec<_>>());
+    let start = |bus: &String| start_node(&directives.split(' ').chain([bus.as_str()]).collect::<Vec<_>>());
     let nodes: Vec<Process> = buses.iter().map(start).collect();
     for (index, node) in nodes.iter().enumerate() {
         ok(node, &format!("CLUSTER SET-CONFIG-EPOCH {}", index + 1));
@@ -76,6 +75,10 @@ fn start_old_cluster() -> Vec<Process> {
 
 impl Setup {
     fn start(servers: usize) -> Setup {
+        Setup::start_with(servers, Process::redis)
+    }
+
+    fn start_with(servers: usize, start_old_node: impl Fn(&[&str]) -> Process) -> Setup {
         let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
         let config = dir.path().join("sentinel.yaml");
         let yaml = format!(
@@ -89,7 +92,7 @@ impl Setup {
         let mut sentinel = Sentinel::new("sentinel".to_owned(), port, program, args, dir.path().join("log"));
         sentinel.start();
         let new = (0..servers).map(|_| Process::vedette(&["--cluster-enabled", "yes"])).collect();
-        let setup = Setup { old: start_old_cluster(), new, sentinel, dir };
+        let setup = Setup { old: start_old_cluster(start_old_node), new, sentinel, dir };
         eventually("the sentinel leads", || {
             setup.status().is_some_and(|status| status.fresh && status.feature_level >= 6)
         });
@@ -301,4 +304,32 @@ fn refusals_and_failures_change_nothing_and_allow_another_try() {
     assert!(setup.old.iter_mut().all(|node| node.wait() == Some(0)));
     let probe = &keys_in(&slots(2), "probe", 1)[0];
     assert_eq!(Client::new(&new).ask(&["GET", probe]).as_str(), Some("1"));
+}
+
+fn import_field_expiry_from(peer: Peer) {
+    if peer.server_program().is_none() {
+        return;
+    }
+    let setup = Setup::start_with(3, |directives| Process::peer(peer, directives).unwrap());
+    // The slots of `b` and `c` belong to the second master.
+    ok(&setup.old[1], "HSETEX b PXAT 4102444800000 FIELDS 1 f v");
+    if peer == Peer::Redis8 {
+        ok(&setup.old[1], "ARSET c 0 x");
+        setup.assert_unchanged(&setup.import(""), "the key 'c' on the old master");
+        ok(&setup.old[1], "DEL c");
+    }
+    let ended = setup.import("");
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    let expiry = Client::new(&ports(&setup.new)).ask(&["HPEXPIRETIME", "b", "FIELDS", "1", "f"]);
+    assert_eq!(expiry, Reply::Array(vec![Reply::Integer(4_102_444_800_000)]));
+}
+
+#[test]
+fn import_from_redis_8_refuses_arrays_and_keeps_field_expiry() {
+    import_field_expiry_from(Peer::Redis8);
+}
+
+#[test]
+fn import_from_valkey_9_keeps_field_expiry() {
+    import_field_expiry_from(Peer::Valkey9);
 }

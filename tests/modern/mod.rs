@@ -3,4 +3,5 @@
 
 mod config;
 mod hash_fields;
+mod rdb;
 mod transcript;

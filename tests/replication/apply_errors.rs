@@ -8,8 +8,8 @@ use vedette::server::Action;
 use vedette::stdx::time::Duration;
 use vedette::store::Keyspace;
 
-/// Valid on Valkey 9, a syntax error here.
-const NEWER_SET: &str = "SET secret-key secret-value IFEQ old";
+/// Has an option that a future master might know.
+const NEWER_SET: &str = "SET secret-key secret-value IFNEWER old";
 const HALF_APPLIED: &[&str] = &["MULTI", "SELECT 1", "SET first-half 1", NEWER_SET, "EXEC"];
 
 fn attach(replica: &Process, data: &[u8]) -> (MockMaster, MockLink) {
@@ -44,11 +44,11 @@ fn trimslots_from_the_master_deletes_keys_and_fails_watches() {
 #[test]
 fn no_kind_of_failed_command_is_acknowledged() {
     let data = snapshot(&["SET text old"]);
-    let library = "FUNCTION|LOAD|#!lua name=secret\nserver.register_function('f', function() end)";
+    let library = "FUNCTION|LOAD|#!lua name=secret\nfuture.register_function('f', function() end)";
     // The commands, a part of the reason, and whether the data is still exact afterwards.
     let cases: &[(&[&str], &str, bool)] = &[
         (&[NEWER_SET], "'set' failed on this server: ERR syntax error", true),
-        (&["MSETEX 1 secret-key 1 EX 100"], "'MSETEX'", true),
+        (&["FUTURE 1 secret-key 1 EX 100"], "'FUTURE'", true),
         (&["secret:key value"], "'?'", true),
         (&["LPUSH text secret-value"], "WRONGTYPE", true),
         (&["RESTORE secret-key 0 secret-payload"], "DUMP payload", true),
@@ -60,11 +60,11 @@ fn no_kind_of_failed_command_is_acknowledged() {
         (&[library], "'function'", true),
         (&["RPUSHX secret-key secret-value"], "not this server's", true),
         (&["EVAL|error('secret-value')|0"], "'eval'", true),
-        (&["MULTI", "SET a 1", "ARSET secret-key 1", "EXEC"], "'ARSET'", true),
+        (&["MULTI", "SET a 1", "FUTURE secret-key 1", "EXEC"], "'FUTURE'", true),
         (&["MULTI", "SELECT 1", NEWER_SET, "SET a 1", "EXEC"], "syntax error", true),
         (HALF_APPLIED, "syntax error", false),
-        (&["EVAL|redis.call('SET', 'a', 1) redis.pcall('ARSET', 'secret-key')|0"], "in the script", false),
-        (&["EVAL|redis.call('SET', 'a', 1) server.call('SET', 'secret-key', 1)|0"], "'eval'", false),
+        (&["EVAL|redis.call('SET', 'a', 1) redis.pcall('FUTURE', 'secret-key')|0"], "in the script", false),
+        (&["EVAL|redis.call('SET', 'a', 1) future.call('SET', 'secret-key', 1)|0"], "'eval'", false),
     ];
     for &(commands, reason, is_exact) in cases {
         let replica = Process::vedette(&[]);
@@ -179,7 +179,7 @@ fn another_master_is_asked_for_a_partial_resync_if_the_data_is_exact() {
 fn a_snapshot_that_cannot_be_loaded_is_reported_and_leaves_the_data() {
     let mut too_new = snapshot(&[]);
     too_new[5..9].copy_from_slice(b"0099");
-    let library = b"#!lua name=l\nserver.register_function('f', function() end)";
+    let library = b"#!lua name=l\nfuture.register_function('f', function() end)";
     let length = [u8::try_from(library.len()).unwrap()];
     // A function opcode, then the end of the file with its checksum switched off.
     let bad_library = [&b"REDIS0010\xf5"[..], &length, library, b"\xff\0\0\0\0\0\0\0\0"].concat();

@@ -8,7 +8,7 @@ mod hosts;
 mod idle_periods;
 mod migrate;
 mod mixed_groups;
-mod mock_master;
+pub mod mock_master;
 mod older_masters;
 mod release;
 mod restart;

@@ -1,6 +1,6 @@
 //! REPLCONF, PSYNC, SYNC, REPLICAOF, ROLE, WAIT.
 
-use super::handshake::CLUSTER_NODE_CAPABILITY;
+use super::handshake::{CLUSTER_NODE_CAPABILITY, RDB_VERSION_CAPABILITY};
 use super::replica::{Phase, WithoutKeys};
 use super::stream::Resume;
 use super::{Role, Settings};
@@ -129,6 +129,9 @@ fn replconf(
                 replica.takes_new_id |= value.eq_ignore_ascii_case(b"psync2");
                 if let Some(id) = value.strip_prefix(CLUSTER_NODE_CAPABILITY.as_bytes()) {
                     replica.cluster_node_id = Some(text(id));
+                }
+                if let Some(version) = value.strip_prefix(RDB_VERSION_CAPABILITY.as_bytes()) {
+                    replica.rdb_version_max = text(version).parse().ok();
                 }
             }
             b"version" => replica.version = text(value),
@@ -324,11 +327,15 @@ impl Server {
         if !is_supplied && is_fenced && (replica.epoch != Some(own_epoch) || resume == Resume::Full) {
             return Err(NO_MASTER_LINK.into());
         }
+        let without_keys = replica.without_keys;
+        let address = replica.address.clone();
+        if resume == Resume::Full && without_keys.is_none() {
+            self.check_full_sync(session.id, &address, now)?;
+        }
+        let Some(replica) = self.replication.replicas.get_mut(session.id) else { return Ok(()) };
         session.class = Class::Replica;
         replica.heard_at = now.mono;
         replica.is_of_old = wanted.is_none();
-        let without_keys = replica.without_keys;
-        let address = replica.address.clone();
         if let Some(holds) = without_keys {
             self.stats.sync_full += 1;
             self.serve_keyless_snapshot(session.id, holds, now);

@@ -1,4 +1,5 @@
-//! Full syncs. One snapshot serves all replicas that asked before it started, and is produced in slices
+//! Full syncs. One snapshot serves all replicas that asked before it started and need the same RDB dialect,
+//! and is produced in slices
 //! between commands.
 //!
 //! The `Pacer` decides when each slice is due.
@@ -6,6 +7,8 @@
 use super::rdb_transfer::{MARK_BYTES, SyncSnapshot};
 use super::replica::{Phase, Replica, WithoutKeys};
 use super::{Role, Settings};
+use crate::commands::CommandError;
+use crate::model::Address;
 use crate::rdb::{RdbWriteOptions, RdbWriter};
 use crate::server::shared::pacer::{Pacer, SyncProgress};
 use crate::server::{Level, Server};
@@ -103,9 +106,11 @@ impl Server {
             Some(_) => {}
             None if self.keyspace.is_snapshot_running() => {}
             None => {
-                let position = self.replication.position();
+                let needs = self.keyspace.format_needs();
+                let Some(dialect) = self.replication.replicas.next_dialect(needs) else { return };
+                let (position, created_s) = (self.replication.position(), now.wall.as_millis() / 1000);
                 let writer =
-                    RdbWriter::new(self.sync_rdb_options(), position.as_ref(), now.wall.as_millis() / 1000);
+                    RdbWriter::with_dialect(dialect, self.sync_rdb_options(), position.as_ref(), created_s);
                 let writer = self.rdb_with_functions(writer);
                 self.keyspace.begin_snapshot(Box::new(writer));
                 let mark = self.new_eof_mark();
@@ -118,13 +123,32 @@ impl Server {
                 self.replication.image = Some(SyncSnapshot::new(stream.offset(), mark, transit));
                 self.replication.pacer.sync_started();
                 self.repeat_slots_record();
-                self.replication.replicas.join_image(&Bytes::from(announce), &limit);
+                self.replication.replicas.join_snapshot(&Bytes::from(announce), &limit, needs, dialect);
                 self.log(
                     Level::Info,
-                    format!("full sync begins at offset {}", self.replication.stream.offset()),
+                    format!("full sync begins at offset {}, in {dialect}", self.replication.stream.offset()),
                 );
             }
         }
+    }
+
+    /// Refuses a full sync that the session's replica could not load.
+    pub(super) fn check_full_sync(
+        &mut self,
+        session: SessionId,
+        address: &Address,
+        now: Now,
+    ) -> Result<(), CommandError> {
+        let needs = self.keyspace.format_needs();
+        let Err(refusal) = self.replication.replicas.check_full_sync(session, now.mono, needs) else {
+            return Ok(());
+        };
+        if refusal.should_log {
+            self.log(Level::Warning, format!("replica {address}: full sync refused: {}", refusal.reason));
+        }
+        // Redis and Valkey log this code and retry a second later. After most others they try SYNC and then
+        // reconnect without a pause.
+        Err(CommandError::Text(format!("LOADING full sync refused: {}", refusal.reason)))
     }
 
     /// Strings are not compressed: compression would delay clients for most of the sync, and a network

@@ -12,6 +12,7 @@ pub mod apply;
 mod apply_error;
 pub mod backlog;
 pub mod commands;
+mod dialects;
 pub mod divergent;
 pub mod failover;
 pub mod follow;

@@ -2,6 +2,7 @@
 
 use crate::commands::CommandError;
 use crate::model::{Address, Epoch, Offset};
+use crate::rdb::Dialect;
 use crate::server::supervised::GroupIdentity;
 use crate::session::{Close, Outbox, SessionId};
 use crate::stdx::time::{Duration, Instant};
@@ -81,6 +82,10 @@ pub struct Replica {
     /// If set, the snapshot has no keys, and this says whether it includes functions.
     pub without_keys: Option<WithoutKeys>,
     pub version: String,
+    /// The newest RDB version of Redis that it reads, if it has said so.
+    pub(super) rdb_version_max: Option<u16>,
+    /// The dialect of its snapshot, while it is unknown whether it can read that.
+    pub(super) unconfirmed_dialect: Option<Dialect>,
     /// Not a replica, but a server of this group that awaits a role and must be listed in INFO.
     pub awaits_role: bool,
     /// The epoch it reported in the handshake.
@@ -126,6 +131,8 @@ impl Replica {
             reads_image_only: false,
             without_keys: None,
             version: String::new(),
+            rdb_version_max: None,
+            unconfirmed_dialect: None,
             awaits_role: false,
             epoch: None,
             group: None,
@@ -255,6 +262,10 @@ impl Replica {
 
     /// Disconnects it and frees its buffers. It may reconnect and resume from the backlog.
     pub fn close(&mut self) {
+        if !self.is_closed {
+            // A sync that this server ends says nothing about what the replica can read.
+            self.unconfirmed_dialect = None;
+        }
         self.outbox.close(Close::Now);
         self.is_closed = true;
         self.held = Outbox::default();

@@ -1,13 +1,16 @@
 //! The replicas of this server, their acknowledged offsets, and their pending output.
 
+use super::dialects::{Reads, Refusal, Refusals};
 use super::freshness::Freshness;
 use super::rdb_transfer::SyncSnapshot;
 use super::replica::{OutputLimit, Phase, Progress, Replica};
 use crate::model::{Address, Epoch, Offset};
+use crate::rdb::Dialect;
 #[doc(hidden)]
 pub use crate::server::compat::in_replication_replicas::*;
 use crate::session::{Outbox, SessionId};
 use crate::stdx::time::{Duration, Instant};
+use crate::store::FormatNeeds;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,6 +26,7 @@ pub struct Replicas {
     disconnected: Vec<DisconnectedReplica>,
     /// Bytes sent to disconnected replicas and not yet counted in the statistics.
     disconnected_sent_bytes: u64,
+    refusals: Refusals,
 }
 
 #[derive(Debug)]
@@ -54,6 +58,9 @@ impl Replicas {
     pub fn remove(&mut self, session: SessionId) -> Option<Replica> {
         let replica = self.by_session.remove(&session)?;
         self.disconnected_sent_bytes += replica.sent_bytes;
+        if let Some(dialect) = replica.unconfirmed_dialect {
+            self.refusals.sync_failed(&replica.address, dialect);
+        }
         if let (Some(epoch), Some(fresh_at)) = (replica.epoch, replica.fresh_at) {
             self.disconnected.retain(|entry| entry.address != replica.address || entry.fresh_at > fresh_at);
             self.disconnected.push(DisconnectedReplica { address: replica.address.clone(), epoch, fresh_at });
@@ -102,6 +109,9 @@ impl Replicas {
     ) {
         let Some(replica) = self.by_session.get_mut(&session) else { return };
         replica.heard_at = now;
+        if replica.unconfirmed_dialect.take().is_some() {
+            self.refusals.sync_succeeded(&replica.address);
+        }
         replica.acked = replica.acked.max(offset);
         replica.fresh_at = replica.fresh_at.max(freshness.of(replica.acked));
         if replica.phase == Phase::Loading {
@@ -207,15 +217,53 @@ impl Replicas {
         })
     }
 
-    /// Attaches all waiting replicas to the snapshot that starts now.
+    /// Decides whether the session's replica can get a full sync of data with these needs.
+    pub(super) fn check_full_sync(
+        &mut self,
+        session: SessionId,
+        now: Instant,
+        needs: FormatNeeds,
+    ) -> Result<(), Refusal> {
+        let Some(replica) = self.by_session.get(&session) else { return Ok(()) };
+        self.refusals.check(now, &replica.address, Reads::of(replica), needs)
+    }
+
+    /// The dialect for the replica that has waited longest. Disconnects those that cannot hold what was written
+    /// since they asked; their next request is refused with the reason.
+    pub(super) fn next_dialect(&mut self, needs: FormatNeeds) -> Option<Dialect> {
+        self.close_where(|replica| {
+            replica.phase == Phase::WaitingImage && Reads::of(replica).dialect(needs).is_err()
+        });
+        let waiting = self.by_session.values().filter(|r| r.phase == Phase::WaitingImage && !r.is_closed);
+        Reads::of(waiting.min_by_key(|replica| replica.asked_at)?).dialect(needs).ok()
+    }
+
+    /// Attaches all waiting replicas to the version 10 snapshot that starts now.
     pub fn join_image(&mut self, announce: &Bytes, limit: &OutputLimit) {
+        self.join_snapshot(announce, limit, FormatNeeds::default(), Dialect::Redis10);
+    }
+
+    /// Attaches the waiting replicas that need `dialect` to the snapshot that starts now.
+    pub(super) fn join_snapshot(
+        &mut self,
+        announce: &Bytes,
+        limit: &OutputLimit,
+        needs: FormatNeeds,
+        dialect: Dialect,
+    ) {
         for replica in self.by_session.values_mut().filter(|replica| !replica.is_closed) {
-            if replica.phase == Phase::WaitingImage {
-                if !replica.is_of_old {
-                    replica.send(announce.clone(), limit);
-                }
-                replica.phase = Phase::Image { next_chunk: 0 };
+            let reads = Reads::of(replica);
+            if replica.phase != Phase::WaitingImage || reads.dialect(needs) != Ok(dialect) {
+                continue;
             }
+            if !replica.is_of_old {
+                replica.send(announce.clone(), limit);
+            }
+            replica.phase = Phase::Image { next_chunk: 0 };
+            // Tools that only fetch a snapshot never acknowledge it.
+            let acknowledges = !replica.is_of_old && !replica.reads_image_only;
+            let is_guess = reads == Reads::Unknown && dialect != Dialect::Redis10;
+            replica.unconfirmed_dialect = (is_guess && acknowledges).then_some(dialect);
         }
     }
 

@@ -12,6 +12,7 @@ mod report;
 mod sentinels;
 mod shard;
 mod source;
+mod types;
 
 use crate::cli::transfer::connection::{Access, Connection, in_parallel};
 use crate::cli::transfer::operator::Operator;
@@ -103,6 +104,8 @@ impl<'a> Import<'a> {
                 "--quorum is {quorum}, but the number of sentinels is {voters}"
             )));
         }
+        // Last, because it may read every key.
+        source.check_types(&state).map_err(Failure::new)?;
         let operator = Operator::new(options.yes)?;
         let import = Import {
             options,

@@ -1,5 +1,6 @@
 //! The old cluster: reads and cross-checks its state, pauses and resumes its writes, and shuts it down.
 
+use super::types;
 use crate::cli::transfer::connection::{Access, Connection, NodeInfo, in_parallel};
 use crate::model::Address;
 use crate::model::cluster::SlotSet;
@@ -146,6 +147,16 @@ impl Source {
         self.connections.values_mut().filter(|connection| wanted.contains(&connection.address)).collect()
     }
 
+    /// Fails if a master has a key of a type that Vedette does not support.
+    pub(super) fn check_types(&mut self, state: &SourceState) -> Result<(), String> {
+        let masters = self.select(state.masters.iter().map(|master| &master.address));
+        let results = in_parallel(masters, |master| {
+            let (major, _) = version_of(&master.info()?);
+            types::check(master, major)
+        });
+        results.into_iter().collect()
+    }
+
     /// Pauses writes on all live nodes. Replicas are included, because a failover may promote them.
     pub(super) fn pause(&mut self, state: &SourceState, length: Duration) -> Result<(), String> {
         self.paused.extend(state.run_ids.keys().cloned());
@@ -206,8 +217,8 @@ fn read_node(connection: &mut Connection) -> Result<(Vec<ListedNode>, NodeInfo),
         Some(format!(
             "has keys in database {db}, but a Vedette cluster has only database 0; move or delete them"
         ))
-    } else if is_valkey(&info) && has_slot_migration(connection).map_err(SourceError::Transient)? {
-        Some("is moving slots; let the move finish, or send CLUSTER CANCELSLOTMIGRATIONS".to_owned())
+    } else if let Some(cancel) = running_migration(connection, &info).map_err(SourceError::Transient)? {
+        Some(format!("is moving slots; let the move finish, or send {cancel}"))
     } else {
         version_problem(&info)
     };
@@ -223,36 +234,40 @@ fn is_valkey(info: &NodeInfo) -> bool {
     !info.text("valkey_version").is_empty()
 }
 
-/// Valkey 9 moves slots without marking them as open. Earlier versions refuse this command.
-fn has_slot_migration(connection: &mut Connection) -> Result<bool, String> {
-    let reply = connection.exchange(&["CLUSTER", "GETSLOTMIGRATIONS"])?;
+/// Redis 8.4 and Valkey 9 move slots without marking them as open. Returns the command that cancels such a move
+/// if one is running. Valkey 8 refuses the query.
+fn running_migration(connection: &mut Connection, info: &NodeInfo) -> Result<Option<&'static str>, String> {
+    let (reply, cancel) = if is_valkey(info) {
+        (connection.exchange(&["CLUSTER", "GETSLOTMIGRATIONS"])?, "CLUSTER CANCELSLOTMIGRATIONS")
+    } else if version_of(info) >= (8, 4) {
+        (connection.exchange(&["CLUSTER", "MIGRATION", "STATUS", "ALL"])?, "CLUSTER MIGRATION CANCEL ALL")
+    } else {
+        return Ok(None);
+    };
     let fields =
         reply.as_array().unwrap_or_default().iter().filter_map(Reply::as_array).flat_map(|job| job.chunks(2));
     let mut states = fields.filter_map(|field| match field {
         [name, value] if name.as_str() == Some("state") => value.as_str(),
         _ => None,
     });
-    Ok(states.any(|state| !matches!(state, "success" | "failed" | "cancelled")))
+    let is_finished = |state| matches!(state, "success" | "completed" | "failed" | "cancelled" | "canceled");
+    Ok((!states.all(is_finished)).then_some(cancel))
 }
 
-/// Valkey reports Redis 7.2 here, and sends an RDB version that its replica can read.
+/// The major and minor version. Valkey reports Redis 7.2 here, and sends an RDB version that its replica can read.
+fn version_of(info: &NodeInfo) -> (u32, u32) {
+    let mut numbers = info.text("redis_version").split('.').map(|number| number.parse::<u32>().unwrap_or(0));
+    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
+}
+
 fn version_problem(info: &NodeInfo) -> Option<String> {
     if !info.text("vedette_version").is_empty() {
         return Some("is a Vedette server; only Redis and Valkey clusters can be imported".to_owned());
     }
     let text: String = info.text("redis_version").chars().filter(char::is_ascii_graphic).take(32).collect();
-    let mut numbers = text.split('.').map(|number| number.parse::<u32>().unwrap_or(0));
-    let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-    if version < (6, 2) {
-        Some(format!("runs Redis {text}, which cannot pause only writes; upgrade it to 6.2, 7.0 or 7.2"))
-    } else if version > (7, 2) {
-        Some(format!(
-            "runs Redis {text}, whose RDB version is too new: Vedette replicates from Redis up to 7.2 and from \
-             Valkey; create an empty cluster and copy the keys with a tool that writes them as commands"
-        ))
-    } else {
-        None
-    }
+    // There is no upper limit: a server that cannot read the snapshot reports that, and the import is undone.
+    (version_of(info) < (6, 2))
+        .then(|| format!("runs Redis {text}, which cannot pause only writes; upgrade it to 6.2 or later"))
 }
 
 fn pause_node(node: &mut Connection, length: Duration) -> Result<(), String> {
@@ -289,14 +304,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_versions_with_a_write_pause_and_a_readable_rdb_are_accepted() {
+    fn only_versions_with_a_write_pause_are_accepted() {
         let problem =
             |version: &str| version_problem(&NodeInfo::parse(&format!("redis_version:{version}\r\n")));
-        for version in ["6.2.14", "7.0.15", "7.2.4"] {
+        for version in ["6.2.14", "7.0.15", "7.2.4", "7.4.0", "8.8.0"] {
             assert_eq!(problem(version), None);
         }
         assert!(problem("6.0.16").unwrap().contains("cannot pause"));
-        assert!(problem("7.4.0").unwrap().contains("too new"));
-        assert!(problem("8.0.1").unwrap().contains("too new"));
     }
 }

@@ -7,7 +7,7 @@
 use super::base::{CommandWriter, FileWriter};
 use super::{Aof, State};
 use crate::commands::CommandError;
-use crate::rdb::RdbWriter;
+use crate::rdb::{Dialect, RdbWriter};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 use crate::server::{Level, Server, ServerRow};
@@ -109,7 +109,9 @@ impl Server {
         let position = self.replication.position();
         let sink = if self.config.aof.rdb_preamble {
             let created_s = now.wall.as_millis() / 1000;
-            let image = RdbWriter::base(self.rdb_write_options(), position.as_ref(), created_s);
+            let dialect = Dialect::oldest_for(self.keyspace.format_needs());
+            let image =
+                RdbWriter::base_with_dialect(dialect, self.rdb_write_options(), position.as_ref(), created_s);
             FileWriter::Image(Box::new(self.rdb_with_functions(image)))
         } else {
             FileWriter::Commands(Box::new(CommandWriter::new(position, self.functions.texts())))

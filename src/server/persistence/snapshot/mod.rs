@@ -11,7 +11,7 @@ mod flushed;
 use super::super::{Action, Level, Server};
 use super::aof::base::FileWriter;
 use crate::commands::CommandError;
-use crate::rdb::{PART_BYTES, RdbWriteOptions, RdbWriter};
+use crate::rdb::{Dialect, PART_BYTES, RdbWriteOptions, RdbWriter};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 use crate::server::ServerRow;
@@ -138,7 +138,8 @@ impl Server {
     fn begin_save(&mut self, now: Now, waiting: Option<SessionId>) -> Result<(), CommandError> {
         let created_s = now.wall.as_millis() / 1000;
         let position = self.replication.position();
-        let image = RdbWriter::new(self.rdb_write_options(), position.as_ref(), created_s);
+        let dialect = Dialect::oldest_for(self.keyspace.format_needs());
+        let image = RdbWriter::with_dialect(dialect, self.rdb_write_options(), position.as_ref(), created_s);
         let sink = Box::new(FileWriter::Image(Box::new(self.rdb_with_functions(image))));
         if self.admin.snapshot.running.as_ref().is_some_and(|running| running.is_base) {
             return Err("ERR Background append only file rewriting in progress: can't save right now. Use BGSAVE SCHEDULE in order to schedule a BGSAVE whenever possible.".into());
