@@ -296,11 +296,6 @@ const GENERAL: &[Directive] = &[
         |c, w| yes_no(w).map(|v| c.rdb_compression = v),
     ),
     start("rdbchecksum", |c| yes_no_text(c.rdb_checksum), |c, w| yes_no(w).map(|v| c.rdb_checksum = v)),
-    live(
-        "rdb-version-check",
-        |c| if c.rdb_version_check_relaxed { "relaxed" } else { "strict" }.to_owned(),
-        |c, w| choice(w, &["strict", "relaxed"]).map(|v| c.rdb_version_check_relaxed = v == "relaxed"),
-    ),
     live("appendonly", |c| yes_no_text(c.aof.enabled), |c, w| yes_no(w).map(|v| c.aof.enabled = v)),
     start(
         "appenddirname",

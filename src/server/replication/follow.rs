@@ -174,7 +174,7 @@ impl Server {
         let reason = one_line(&fault.to_string()).into_owned();
         let is_new = replication.recovery.command_failed(now.mono, reason.clone(), is_partial);
         match fault {
-            LinkFault::UnsupportedType(write) => {
+            LinkFault::UnsupportedType(write) if !self.config.stock.hides_user_data => {
                 self.log_apply_error(is_new, &format!("{reason}; the key is '{}'", write.key));
             }
             _ => self.log_apply_error(is_new, &reason),

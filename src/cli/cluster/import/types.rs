@@ -1,7 +1,6 @@
 //! Looks for keys of types that Vedette does not have, before the import changes anything.
 
 use crate::cli::transfer::connection::Connection;
-use crate::rdb::display_key;
 use crate::resp::Reply;
 
 /// `none` is a key that was deleted during the scan.
@@ -48,7 +47,7 @@ fn check_keys(master: &mut Connection, keys: &[&[u8]]) -> Result<(), String> {
             return Err(format!(
                 "the key '{}' on the old master {} has the type {}, which Vedette does not support; delete the keys \
                  of that type or move them to another server",
-                display_key(key),
+                key.escape_ascii(),
                 master.address,
                 name.escape_default()
             ));

@@ -250,7 +250,12 @@ impl Server {
     ) -> Result<(), ReplayFault> {
         let name = || String::from_utf8_lossy(&argv[0][..argv[0].len().min(64)]).into_owned();
         let id = self.table.find(argv[0]);
+        let is_hidden = self.config.stock.hides_user_data;
         let id = id.ok_or_else(|| match UnsupportedWrite::parse(argv) {
+            Some(write) if is_hidden => {
+                let key = "(hidden by hide-user-data-from-log)".to_owned();
+                ReplayFault::UnsupportedType { at, write: Box::new(UnsupportedWrite { key, ..write }) }
+            }
             Some(write) => ReplayFault::UnsupportedType { at, write: write.into() },
             None => ReplayFault::Unknown { at, name: name() },
         })?;
@@ -275,10 +280,11 @@ impl Server {
         self.call(now, &mut replay.session, id, argv, &mut out);
         if reply.first() == Some(&b'-') {
             let mut why = String::from_utf8_lossy(&reply[1..]).trim_end().to_owned();
-            if describe_unsupported_payload(&reply[1..]).is_some() {
+            if let Some(without_key) = describe_unsupported_payload(&reply[1..]) {
+                let why = if is_hidden { without_key.to_owned() } else { why };
                 return Err(ReplayFault::UnsupportedPayload { at, name: name(), why });
             }
-            if self.config.stock.hides_user_data {
+            if is_hidden {
                 // The text after the error code may quote a key or an argument.
                 why.truncate(why.find(' ').unwrap_or(why.len()));
             }
