@@ -43,8 +43,7 @@ impl Session {
     pub fn memory_bytes(&self) -> usize {
         let only_if = |condition: bool, bytes: usize| if condition { bytes } else { 0 };
         size_of::<Session>()
-            + self.outbox.len()
-            + self.outbox.input()
+            + self.outbox.memory_bytes()
             + self.name.len()
             + self.lib_name.len()
             + self.lib_version.len()

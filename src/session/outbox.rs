@@ -51,6 +51,8 @@ pub struct Outbox {
     unsent: AtomicUsize,
     /// Size of the connection's input buffer, which holds incomplete or deferred requests.
     input: AtomicUsize,
+    /// Size of the connection's reply buffer, if it is large.
+    output_capacity: AtomicUsize,
     growth: OnceLock<Growth>,
     inner: Mutex<Inner>,
 }
@@ -155,6 +157,24 @@ impl Outbox {
     /// Records the size of the connection's input buffer, for memory limits and CLIENT LIST.
     pub fn note_input(&self, bytes: usize) {
         self.note_growth(self.input.swap(bytes, Ordering::Relaxed), bytes);
+    }
+
+    #[inline]
+    pub(crate) fn note_output_capacity(&self, bytes: usize) {
+        if self.output_capacity.load(Ordering::Relaxed) != bytes {
+            self.note_growth(self.output_capacity.swap(bytes, Ordering::Relaxed), bytes);
+        }
+    }
+
+    /// Memory of the connection's reply buffer.
+    pub(crate) fn output_buffer_bytes(&self) -> usize {
+        self.output_capacity.load(Ordering::Relaxed).max(self.unsent.load(Ordering::Relaxed))
+    }
+
+    /// Memory of the queue and of the connection's buffers.
+    pub(super) fn memory_bytes(&self) -> usize {
+        let queued = if self.has_pending() { self.inner.lock().bytes } else { 0 };
+        queued + self.output_buffer_bytes() + self.input()
     }
 
     pub fn input(&self) -> usize {

@@ -202,3 +202,42 @@ fn redirects_use_the_announced_endpoint_and_the_port_of_the_clients_transport() 
     assert!(redirect.contains(&format!("MOVED {slot} ::1:7001")), "{redirect}");
     assert_eq!(node(cluster.master(0)).announced.tls_port, Some(tls_port));
 }
+
+#[test]
+fn slot_stats_count_keys_and_requests_of_own_slots() {
+    let cluster = MockCluster::start(2, 0);
+    let (key, foreign_key) = (cluster.key(0, 0), cluster.key(1, 0));
+    let (slot, foreign_slot) = (key_slot(key.as_bytes()), key_slot(foreign_key.as_bytes()));
+    let mut wire = cluster.master(0).connect();
+    assert!(wire.ask(&["SET", &key, "v"]).is_ok());
+    let row = |metrics: &[(&str, i64)]| {
+        let fields =
+            metrics.iter().flat_map(|(name, value)| [Reply::Bulk((*name).into()), Reply::Integer(*value)]);
+        Reply::Array(vec![Reply::Array(vec![Reply::Integer(slot.into()), Reply::Array(fields.collect())])])
+    };
+    assert_eq!(wire.line("CLUSTER SLOT-STATS ORDERBY key-count LIMIT 1"), row(&[("key-count", 1)]));
+    let foreign = wire.line(&format!("CLUSTER SLOT-STATS SLOTSRANGE {foreign_slot} {foreign_slot}"));
+    assert_eq!(foreign, Reply::Array(Vec::new()));
+    for invalid in
+        ["ORDERBY cpu-usec", "ORDERBY key-count LIMIT 0", "ORDERBY key-count ASC DESC", "SLOTSRANGE 2 1"]
+    {
+        assert!(wire.line(&format!("CLUSTER SLOT-STATS {invalid}")).error().is_some(), "{invalid}");
+    }
+    assert!(wire.line("CONFIG SET cluster-slot-stats-enabled net").is_ok());
+    let request = format!("GET {key}\r\n");
+    wire.send_raw(request.as_bytes());
+    wire.next();
+    let expected =
+        row(&[("key-count", 1), ("network-bytes-in", request.len() as i64), ("network-bytes-out", 7)]);
+    assert_eq!(wire.line(&format!("CLUSTER SLOT-STATS SLOTSRANGE {slot} {slot}")), expected);
+}
+
+#[test]
+fn safe_shutdown_keeps_a_master_with_slots_running() {
+    let cluster = MockCluster::start(1, 1);
+    let mut wire = cluster.master(0).connect();
+    assert_eq!(wire.line("SHUTDOWN SAFE NOW").error(), Some("ERR Errors trying to SHUTDOWN. Check logs."));
+    assert!(wire.ask(&["SET", &cluster.key(0, 0), "v"]).is_ok());
+    assert_eq!(cluster.replica(0, 0).connect().try_ask(&["SHUTDOWN", "SAFE", "NOSAVE"]), None);
+    assert_eq!(wire.try_ask(&["SHUTDOWN", "SAFE", "NOW", "FORCE", "NOSAVE"]), None);
+}

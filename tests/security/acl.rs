@@ -130,21 +130,14 @@ fn acl_replies_match_redis() {
         reply.as_array().unwrap().iter().map(|word| word.as_str().unwrap().to_owned()).collect()
     };
     let known = words(our_wire.line("COMMAND LIST"));
+    let known_to_redis = words(their_wire.line("COMMAND LIST"));
     for category in words(our_wire.line("ACL CAT")) {
         let mut ours = words(our_wire.line(&format!("ACL CAT {category}")));
         let mut theirs = words(their_wire.line(&format!("ACL CAT {category}")));
         let here = |name: &String| known.contains(&name.split('|').next().unwrap().to_owned());
         theirs.retain(here);
-        // Commands added in Redis 7.2 or later.
-        let newer = [
-            "waitaof",
-            "trimslots",
-            "client|no-touch",
-            "client|setinfo",
-            "client|maint_notifications",
-            "cluster|myshardid",
-        ];
-        ours.retain(|name| !name.starts_with("vedette") && !newer.contains(&name.as_str()));
+        // The categories of commands that are newer than Redis 7.0 are not compared here.
+        ours.retain(|name| known_to_redis.contains(name));
         ours.sort();
         theirs.sort();
         assert_eq!(ours, theirs, "{category}");

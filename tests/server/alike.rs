@@ -104,9 +104,9 @@ fn help_lists_the_supported_subcommands() {
     let (mut own, mut other) = (ours.connect(), theirs.connect());
     let same = "ACL COMMAND CONFIG FUNCTION LATENCY MEMORY OBJECT PUBSUB SLOWLOG XGROUP XINFO";
     let different = [
-        ("CLIENT", "MAINT_NOTIFICATIONS NO-TOUCH SETINFO"),
+        ("CLIENT", "CAPA MAINT_NOTIFICATIONS NO-TOUCH SETINFO"),
         ("MODULE", "LOAD LOADEX UNLOAD"),
-        ("SCRIPT", "DEBUG"),
+        ("SCRIPT", "DEBUG SHOW"),
     ];
     for (name, expected) in same.split(' ').map(|name| (name, "")).chain(different) {
         let (own, other) = (subcommands_in_help(&mut own, name), subcommands_in_help(&mut other, name));
@@ -132,12 +132,13 @@ fn all_redis_commands_exist_and_reject_bad_args_alike() {
     };
     let (own, other) = (names(&ours), names(&theirs));
     assert!(other.len() > 350 && other.is_subset(&own), "{:?}", other.difference(&own));
-    let more: Vec<&str> = own.difference(&other).map(String::as_str).collect();
     // Vedette's own command and those newer than Redis 7.0.
-    assert_eq!(
-        more,
-        ["client|no-touch", "client|setinfo", "cluster|myshardid", "trimslots", "vedette", "waitaof"]
-    );
+    let added = "client|capa client|no-touch client|setinfo cluster|myshardid cluster|slot-stats commandlog \
+        commandlog|get commandlog|help commandlog|len commandlog|reset delex delifeq digest hexpire hexpireat \
+        hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl increx msetex \
+        script|show trimslots vedette waitaof xackdel xcfgset xdelex xidmprecord xnack";
+    let more: Vec<&str> = own.difference(&other).map(String::as_str).collect();
+    assert_eq!(more.join(" "), added);
     let (mut own, mut other) = (ours.connect(), theirs.connect());
     for line in [
         "ACL CAT a b",

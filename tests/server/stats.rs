@@ -169,7 +169,9 @@ fn shape(docs: &Reply) -> Vec<String> {
             "subcommands" => {
                 let mut all = Vec::new();
                 let newer = |pair: &&[Reply]| {
-                    pair[0].as_str().is_some_and(|name| ["client|no-touch", "client|setinfo"].contains(&name))
+                    pair[0].as_str().is_some_and(|name| {
+                        ["client|capa", "client|no-touch", "client|setinfo"].contains(&name)
+                    })
                 };
                 let pairs = pair[1].as_array().unwrap_or_default().chunks_exact(2);
                 for pair in pairs.filter(|pair| !newer(pair)) {

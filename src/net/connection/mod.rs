@@ -172,7 +172,15 @@ impl Connection {
             self.reported_input_capacity = self.input.capacity();
             self.outbox.note_input(self.reported_input_capacity);
         }
+        self.report_output_capacity();
         Ok(())
+    }
+
+    /// Lets `maxmemory-clients` count a large reply buffer, which can be much larger than its unsent bytes.
+    /// Small buffers are shared between connections.
+    fn report_output_capacity(&self) {
+        let capacity = self.out.capacity();
+        self.outbox.note_output_capacity(if capacity > IDLE_BYTES_MAX { capacity } else { 0 });
     }
 
     /// Whether to run more requests while the client is not reading earlier replies. Not while the outbox has

@@ -74,6 +74,7 @@ impl Connection {
             self.out.clear();
         } else if self.out.capacity() > 0 {
             buffers.outs.push(take_for_reuse(&mut self.out));
+            self.report_output_capacity();
         }
         if self.closing && !self.is_closed {
             self.socket.shutdown();

@@ -56,7 +56,10 @@ impl Server {
             }
             let request_bytes = batch.bytes_of(executed) - batch.bytes_of(executed - 1);
             if self.config.clients_bytes_max() > 0 {
-                let unreported = out.len() - out_before + buffer.len().saturating_sub(session.outbox.input());
+                // A reused buffer may have far more capacity than this client needs.
+                let output_bytes = out.capacity().min(2 * out.len());
+                let unreported = output_bytes.saturating_sub(session.outbox.output_buffer_bytes())
+                    + buffer.len().saturating_sub(session.outbox.input());
                 self.evict_clients(Some((&mut session, unreported)));
                 if session.outbox.is_closed_now() {
                     stop = Stop::Close;

@@ -25,7 +25,7 @@ impl Denied {
     /// The `object` field of ACL LOG.
     fn object(self, argv: &[&[u8]]) -> Vec<u8> {
         match self {
-            Denied::Command | Denied::Database(0) => name_of(argv).into_bytes(),
+            Denied::Command => name_of(argv).into_bytes(),
             Denied::Key(at) | Denied::Channel(at) | Denied::Database(at) => {
                 argv.get(at).map_or_else(Vec::new, |word| word.to_vec())
             }
