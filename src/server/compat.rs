@@ -279,6 +279,16 @@ pub(super) mod in_replication_replicas {
 }
 
 pub(super) mod in_script {
+    #[deprecated = "the server passes scripts their arguments on the Lua stack"]
+    pub struct Call {
+        pub kind: crate::server::script::Kind,
+        pub name: String,
+        pub function: mlua::Function,
+        pub args: mlua::MultiValue,
+        pub flags: crate::server::script::Flags,
+        pub read_only: bool,
+    }
+
     #[deprecated = "moved to `server::pipeline::capture`"]
     pub use crate::server::pipeline::capture::{Capture, Captured, TO_REPLICAS};
 

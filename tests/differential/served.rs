@@ -279,8 +279,8 @@ pub const SCRIPTS: &[&str] = &[
     "return redis.acl_check_cmd('GET',KEYS[1])",
     "return redis.set_repl(redis.REPL_ALL)",
     "return setmetatable({},{__index=function() return 1 end})[1]",
-    "return pairs(_G) ~= nil and os.time == nil",
-    "return {os.clock ~= nil, loadstring('return 7')()}",
+    "return pairs(_G) ~= nil and io.open == nil",
+    "return {debug.getinfo ~= nil, loadstring('return 7')()}",
     "rawset(_G,'y',1) return y",
 ];
 

@@ -1,18 +1,17 @@
 //! FUNCTION, FCALL and FCALL_RO.
 
+use super::Functions;
 use super::load::LoadBudget;
-use super::{Functions, register};
 use crate::commands::CommandError;
 use crate::rdb;
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::server::script::{Call, Kind, lua};
+use crate::server::script::{Callee, Invocation, Kind, ScriptCall};
 use crate::server::{Server, ServerRow};
 use crate::session::Session;
 use crate::session::client::unknown_subcommand;
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::Now;
-use mlua::MultiValue;
 
 type Done = Result<(), CommandError>;
 
@@ -127,7 +126,8 @@ impl Server {
         const NOT_FOUND: &str = "ERR Function not found";
         let (name, count) = (argv[1], argv[2]);
         let (_, function) = self.functions.find(name).ok_or(NOT_FOUND)?;
-        let (function, flags) = (function.clone(), function.flags);
+        let (callee, flags) = (Callee::Callback(function.callback), function.flags);
+        let name = self.scripting.call_name(&function.name);
         let count = parse_i64(count).ok_or("ERR Bad number of keys provided")?;
         let rest = &argv[3..];
         if count > rest.len() as i64 {
@@ -136,29 +136,13 @@ impl Server {
         let count = usize::try_from(count).map_err(|_| "ERR Number of keys can't be negative")?;
         let (keys, args) = rest.split_at_checked(count).unwrap_or((rest, &[]));
         let machine = self.functions.machine.take().ok_or("ERR a script is already running")?;
-        let call = (|| {
-            let lua = &machine.world().lua;
-            Ok::<_, mlua::Error>(Call {
-                kind: Kind::Function,
-                name: function.name.clone(),
-                function: register::callback(lua, function.callback)?,
-                args: MultiValue::from_vec(vec![
-                    mlua::Value::Table(lua::list(lua, keys)?),
-                    mlua::Value::Table(lua::list(lua, args)?),
-                ]),
-                flags,
-                read_only,
-            })
-        })();
-        let call = match call {
-            Ok(call) => call,
-            Err(reason) => {
-                self.functions.machine = Some(machine);
-                return Err(error(reason.to_string()));
-            }
-        };
-        self.functions.request = argv.iter().map(|&arg| arg.into()).collect();
-        self.run_script(session, now, machine, call, out)
+        let invocation = Invocation { callee, keys, args };
+        let call = ScriptCall { kind: Kind::Function, name, invocation, flags, read_only };
+        self.run_script(session, now, machine, call, out)?;
+        if self.scripting.is_busy() {
+            self.functions.request = argv.iter().map(|&arg| arg.into()).collect();
+        }
+        Ok(())
     }
 }
 
@@ -207,7 +191,7 @@ fn function(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut
             if !known {
                 return Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option".into());
             }
-            s.functions = Functions::default();
+            s.functions = Functions::new(s.config.compatibility);
             s.library_changed(c, argv);
             out.ok();
             Ok(())

@@ -6,7 +6,7 @@ use super::register::{self, Collector, LibraryEnv};
 use super::{Functions, metadata};
 use crate::server::script::channel::{ScriptRequest, ScriptResponse};
 use crate::server::script::machine::{Outcome, Step};
-use crate::server::script::{Machine, build};
+use crate::server::script::{Machine, build_for};
 use crate::stdx::time::{Duration, Instant};
 use mlua::MultiValue;
 
@@ -52,7 +52,7 @@ impl Functions {
     /// reloaded into it.
     fn machine(&mut self) -> Result<&mut Machine, String> {
         if self.machine.is_none() {
-            let world = build(|_, _| Ok(()))
+            let world = build_for(self.compatibility, |_, _| Ok(()))
                 .map_err(|error| format!("cannot initialize Lua for functions: {error}"))?;
             register::prepare(&world.lua)
                 .map_err(|error| format!("cannot initialize Lua for functions: {error}"))?;
@@ -99,7 +99,7 @@ impl Functions {
         budget: impl Fn() -> LoadBudget,
         log_lines: &mut LogLines,
     ) -> Result<(), String> {
-        let mut others = Functions::default();
+        let mut others = Functions::new(self.compatibility);
         // Load them on the same machine, because their callbacks are kept on success.
         std::mem::swap(&mut others.machine, &mut self.machine);
         let loaded =
@@ -174,13 +174,14 @@ impl Functions {
         log_lines: &mut LogLines,
     ) -> Result<Library, String> {
         let (name, code) = metadata::parse(text)?;
+        let compatibility = self.compatibility;
         let machine = self.machine()?;
         let program = machine
             .compile("@user_function", code)
             .map_err(|reason| format!("Error compiling function: {reason}"))?;
         let failed = |error: mlua::Error| format!("Error registering functions: ERR {error}");
         let lua = machine.world().lua.clone();
-        let names = LibraryEnv::new(&lua).map_err(failed)?;
+        let names = LibraryEnv::new(&lua, compatibility).map_err(failed)?;
         program.set_environment(names.table.clone()).map_err(failed)?;
         if let Some(mut collector) = lua.app_data_mut::<Collector>() {
             collector.is_open = true;
@@ -209,10 +210,8 @@ impl Functions {
             Err(reason) => Some(reason),
             _ if timed_out => Some("Error registering functions: ERR FUNCTION LOAD timeout".to_owned()),
             Ok(Outcome::Failed(failure)) => Some(format!("Error registering functions: {}", failure.text)),
-            Ok(Outcome::Returned(_)) if library.functions.is_empty() => {
-                Some("No functions registered".to_owned())
-            }
-            Ok(Outcome::Returned(_)) => opened.err(),
+            Ok(_) if library.functions.is_empty() => Some("No functions registered".to_owned()),
+            Ok(_) => opened.err(),
         };
         match problem {
             None => Ok(library),

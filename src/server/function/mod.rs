@@ -17,6 +17,7 @@ mod register;
 pub(crate) use commands::ROWS;
 
 use super::script::{Flags, Machine};
+use crate::config::server::compatibility::Compatibility;
 #[doc(hidden)]
 pub use crate::server::compat::in_function::*;
 use library::Library;
@@ -29,13 +30,18 @@ pub struct Functions {
     machine: Option<Box<Machine>>,
     /// By name.
     libraries: BTreeMap<String, Library>,
-    /// Arguments of the running function's request, for FUNCTION STATS.
+    /// Arguments of the suspended function's request, for FUNCTION STATS.
     request: Vec<Box<[u8]>>,
     /// A library from the startup snapshot failed to load.
     pub(crate) is_incomplete: bool,
+    compatibility: Compatibility,
 }
 
 impl Functions {
+    pub(crate) fn new(compatibility: Compatibility) -> Self {
+        Functions { compatibility, ..Functions::default() }
+    }
+
     pub fn library_count(&self) -> usize {
         self.libraries.len()
     }

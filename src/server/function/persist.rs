@@ -38,7 +38,7 @@ impl Server {
     /// Replaces the current libraries with those of an RDB snapshot. A library that fails to load is skipped
     /// and logged, because the data does not depend on it.
     pub fn take_functions(&mut self, texts: &[Vec<u8>]) {
-        self.functions = Functions::default();
+        self.functions = Functions::new(self.config.compatibility);
         for text in texts {
             let mut log_lines = Vec::new();
             let result = self.functions.load(text, false, LoadBudget::unlimited(), &mut log_lines);
@@ -59,7 +59,7 @@ impl Server {
     /// fails to load, because a replica that acknowledges the snapshot's offset must have all of its
     /// contents.
     pub(crate) fn load_all_functions(&mut self, texts: &[Vec<u8>]) -> Result<Functions, String> {
-        let (mut functions, mut log_lines) = (Functions::default(), Vec::new());
+        let (mut functions, mut log_lines) = (Functions::new(self.config.compatibility), Vec::new());
         let result = texts.iter().try_for_each(|text| {
             functions.load(text, false, LoadBudget::unlimited(), &mut log_lines).map(drop)
         });

@@ -1,10 +1,11 @@
-//! The environment of a library while it loads: only a `redis` table with `register_function`, `log` and a
-//! few constants. After loading, its globals resolve to the normal script environment.
+//! The environment of a library while it loads: only a `redis` table, also named `server`, with
+//! `register_function`, `log` and a few constants. After loading, its globals resolve to the normal script
+//! environment.
 
 use super::library::{BAD_NAME, Function, is_name};
-use crate::server::REDIS_VERSION;
-use crate::server::script::Flags;
+use crate::config::server::compatibility::Compatibility;
 use crate::server::script::lua::libraries::native::{Arguments, Failure, function, message};
+use crate::server::script::{CALLBACKS, Flags, set_constants};
 use mlua::{Lua, LuaString, Table, Value};
 
 /// Functions and log lines from the library being loaded. Stored in the Lua state.
@@ -16,8 +17,6 @@ pub struct Collector {
     next_callback: u64,
 }
 
-/// Registry key of the table that maps callback numbers to Lua functions.
-const CALLBACKS: &str = "vedette.callbacks";
 /// Log lines beyond this count are dropped while a library loads.
 const LINES_MAX: usize = 100;
 
@@ -25,10 +24,6 @@ const LINES_MAX: usize = 100;
 pub fn prepare(lua: &Lua) -> mlua::Result<()> {
     lua.set_app_data(Collector::default());
     lua.set_named_registry_value(CALLBACKS, lua.create_table()?)
-}
-
-pub fn callback(lua: &Lua, number: u64) -> mlua::Result<mlua::Function> {
-    lua.named_registry_value::<Table>(CALLBACKS)?.raw_get(number)
 }
 
 pub fn forget(lua: &Lua, number: u64) {
@@ -46,19 +41,16 @@ pub struct LibraryEnv {
 }
 
 impl LibraryEnv {
-    pub fn new(lua: &Lua) -> mlua::Result<Self> {
+    pub fn new(lua: &Lua, compatibility: Compatibility) -> mlua::Result<Self> {
         let redis = lua.create_table()?;
-        for (name, level) in [("LOG_DEBUG", 0), ("LOG_VERBOSE", 1), ("LOG_NOTICE", 2), ("LOG_WARNING", 3)] {
-            redis.raw_set(name, level)?;
-        }
-        redis.raw_set("REDIS_VERSION", REDIS_VERSION)?;
-        let number = REDIS_VERSION.split('.').filter_map(|part| part.parse::<u32>().ok());
-        redis.raw_set("REDIS_VERSION_NUM", number.fold(0, |sum, part| sum << 8 | part))?;
+        set_constants(&redis, compatibility)?;
         redis.raw_set("register_function", function(lua, register)?)?;
-        redis.raw_set("log", function(lua, log)?)?;
+        redis.raw_set("log", function(lua, move |lua, arguments| log(lua, arguments, compatibility))?)?;
         forbid_missing_names(lua, &redis)?;
         let visible = lua.create_table()?;
-        visible.raw_set("redis", readonly_proxy(lua, &redis)?.0)?;
+        let (redis, _) = readonly_proxy(lua, &redis)?;
+        visible.raw_set("redis", &redis)?;
+        visible.raw_set("server", &redis)?;
         forbid_missing_names(lua, &visible)?;
         let (table, meta) = readonly_proxy(lua, &visible)?;
         Ok(LibraryEnv { table, meta })
@@ -105,7 +97,7 @@ fn fail<T>(lua: &Lua, text: &str) -> Result<T, Failure> {
     Err(Failure::Value(Value::Table(error)))
 }
 
-fn log(lua: &Lua, arguments: &Arguments<'_>) -> Result<(), Failure> {
+fn log(lua: &Lua, arguments: &Arguments<'_>, compatibility: Compatibility) -> Result<(), Failure> {
     if arguments.len() < 2 {
         return fail(lua, "redis.log() requires two arguments or more.");
     }
@@ -115,7 +107,8 @@ fn log(lua: &Lua, arguments: &Arguments<'_>) -> Result<(), Failure> {
         _ => return fail(lua, "First argument must be a number (log level)."),
     };
     let Some(level) = u8::try_from(level).ok().filter(|level| *level <= 3) else {
-        return fail(lua, "Invalid debug level.");
+        let kind = if compatibility.has_latest_forms() { "log" } else { "debug" };
+        return fail(lua, &format!("Invalid {kind} level."));
     };
     let parts = (2..=arguments.len()).filter_map(|position| arguments.string(position).ok());
     let parts: Vec<Vec<u8>> = parts.map(|word| word.as_bytes().to_vec()).collect();

@@ -37,6 +37,7 @@ impl Server {
         };
         let password = config.requirepass.as_ref().map(|secret| secret.expose_bytes().into_owned());
         let table = table::Table::new();
+        let functions = function::Functions::new(config.compatibility);
         let gate = Arc::new(Gate::default());
         let mut hub = Hub::new(settings, password);
         hub.availability_zone.clone_from(&config.stock.availability_zone);
@@ -70,7 +71,7 @@ impl Server {
             actions: Vec::new(),
             propagation: propagate::Propagation::default(),
             scripting: script::Scripting::default(),
-            functions: function::Functions::default(),
+            functions,
             started: now,
             wall_clock: None,
             migrations: migrate::Migrations::default(),

@@ -165,7 +165,8 @@ impl Server {
         } else if !is_replayed {
             self.check_permissions(now, session, candidate)?;
         }
-        if matches!(origin, Origin::Script(_)) {
+        // Current servers accept BLOCK in a script and return at once.
+        if matches!(origin, Origin::Script(_)) && !self.config.compatibility.has_latest_forms() {
             check_does_not_block(candidate)?;
         }
         if matches!(origin, Origin::Exec) && self.config.cluster.enabled {
@@ -217,7 +218,9 @@ impl Server {
     }
 
     fn check_script_may_call(&self, script: ScriptState, candidate: &Candidate<'_>) -> Verdict {
-        refuse_if(candidate.has(NO_SCRIPT), "ERR This Redis command is not allowed from script")?;
+        let subcommand = candidate.command.subcommand(candidate.argv);
+        let is_forbidden = candidate.has(NO_SCRIPT) || subcommand.is_some_and(|row| row.spec.has(NO_SCRIPT));
+        refuse_if(is_forbidden, "ERR This Redis command is not allowed from script")?;
         // `allow-stale` lets the script start, but each command must itself be allowed on stale data.
         let is_stale =
             !script.is_replayed && !candidate.has(STALE) && self.replication.refuse_read().is_some();

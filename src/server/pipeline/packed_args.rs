@@ -14,6 +14,7 @@ impl PackedArgs {
     pub fn of(argv: &[&[u8]]) -> Self {
         let mut args = PackedArgs::default();
         args.bytes.reserve_exact(argv.iter().map(|arg| arg.len()).sum());
+        args.ends.reserve_exact(argv.len());
         argv.iter().for_each(|arg| args.push(arg));
         args
     }

@@ -1,24 +1,40 @@
-//! The `redis` table of scripts. Functions that need the server reach it through the [`Link`].
+//! The `redis` and `os` tables of scripts. Functions that need the server reach it through the [`Link`].
+//!
+//! A Rust closure must be wrapped with `raising`, never passed to `Lua::create_function` directly, because the
+//! wrapper disables the block cache before `mlua` runs.
+
+#![allow(unsafe_code, reason = "calls Lua's C API")]
 
 use super::channel::{Link, ScriptRequest, ScriptResponse};
 use super::convert;
 use super::exchange::{self, NOT_RUNNING};
-use super::lua::raising;
-use crate::server::REDIS_VERSION;
+use super::lua::{ReadonlyProxies, closure, raising};
+use crate::config::server::compatibility::Compatibility;
 use crate::server::pipeline::capture::{TO_AOF, TO_REPLICAS};
 use crate::stdx::sha1;
-use mlua::{Function, Lua, MultiValue, Table, Value};
+use mlua::{Function, LightUserData, Lua, MultiValue, Table, Value, ffi};
+use std::ffi::c_int;
 use std::rc::Rc;
 
 type Raised = mlua::Result<Result<MultiValue, Value>>;
 
-pub fn table(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Table> {
+/// Sets the constants that a library can also use while it loads.
+pub(crate) fn set_constants(redis: &Table, compatibility: Compatibility) -> mlua::Result<()> {
+    for (name, level) in [("LOG_DEBUG", 0), ("LOG_VERBOSE", 1), ("LOG_NOTICE", 2), ("LOG_WARNING", 3)] {
+        redis.raw_set(name, level)?;
+    }
+    let (redis_version, own_version) = (compatibility.redis_version(), env!("CARGO_PKG_VERSION"));
+    redis.raw_set("REDIS_VERSION", redis_version)?;
+    redis.raw_set("REDIS_VERSION_NUM", version_number(redis_version))?;
+    redis.raw_set("SERVER_NAME", "vedette")?;
+    redis.raw_set("SERVER_VERSION", own_version)?;
+    redis.raw_set("SERVER_VERSION_NUM", version_number(own_version))
+}
+
+pub fn table(lua: &Lua, link: &Rc<Link>, compatibility: Compatibility) -> mlua::Result<Table> {
     let redis = lua.create_table()?;
+    set_constants(&redis, compatibility)?;
     for (name, value) in [
-        ("LOG_DEBUG", 0),
-        ("LOG_VERBOSE", 1),
-        ("LOG_NOTICE", 2),
-        ("LOG_WARNING", 3),
         ("REPL_NONE", 0),
         ("REPL_AOF", TO_AOF),
         ("REPL_SLAVE", TO_REPLICAS),
@@ -27,8 +43,6 @@ pub fn table(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Table> {
     ] {
         redis.raw_set(name, value)?;
     }
-    redis.raw_set("REDIS_VERSION", REDIS_VERSION)?;
-    redis.raw_set("REDIS_VERSION_NUM", version_number())?;
     redis.raw_set("call", exchange::function(lua, link, true)?)?;
     redis.raw_set("pcall", exchange::function(lua, link, false)?)?;
     redis.raw_set("error_reply", reply_constructor(lua, "err")?)?;
@@ -38,15 +52,43 @@ pub fn table(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Table> {
     redis.raw_set("setresp", setresp(lua, link)?)?;
     redis.raw_set("set_repl", set_repl(lua, link)?)?;
     redis.raw_set("acl_check_cmd", acl_check_cmd(lua, link)?)?;
-    redis.raw_set("replicate_commands", lua.create_function(|_, ()| Ok(true))?)?;
+    redis.raw_set("replicate_commands", closure(lua, constant, true)?)?;
     // The Lua debugger is not supported, so these do nothing.
-    redis.raw_set("breakpoint", lua.create_function(|_, ()| Ok(false))?)?;
-    redis.raw_set("debug", lua.create_function(|_, _: MultiValue| Ok(()))?)?;
+    redis.raw_set("breakpoint", closure(lua, constant, false)?)?;
+    redis.raw_set("debug", raising(lua, |_, _| Ok(Ok(MultiValue::new())))?)?;
     Ok(redis)
 }
 
-fn version_number() -> u32 {
-    REDIS_VERSION.split('.').filter_map(|part| part.parse::<u32>().ok()).fold(0, |sum, part| sum << 8 | part)
+/// One byte each for the major, minor and patch versions.
+fn version_number(version: &str) -> u32 {
+    version.split(['.', '-']).take(3).fold(0, |sum, part| sum << 8 | part.parse::<u32>().unwrap_or(0))
+}
+
+/// Returns upvalue 1.
+unsafe extern "C-unwind" fn constant(state: *mut ffi::lua_State) -> c_int {
+    // SAFETY: stack operations only.
+    unsafe { ffi::lua_pushvalue(state, ffi::lua_upvalueindex(1)) };
+    1
+}
+
+/// `os`, which has only `clock`. The link must live as long as the Lua state.
+pub fn os_table(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Table> {
+    let os = lua.create_table()?;
+    os.raw_set("clock", closure(lua, clock, LightUserData(Rc::as_ptr(link).cast_mut().cast()))?)?;
+    Ok(os)
+}
+
+unsafe extern "C-unwind" fn clock(state: *mut ffi::lua_State) -> c_int {
+    // SAFETY: upvalue 1 is the link. Nothing here raises a Lua error.
+    unsafe {
+        let link = &*ffi::lua_touserdata(state, ffi::lua_upvalueindex(1)).cast::<Link>();
+        let seconds = match link.ask(ScriptRequest::Clock) {
+            Some(ScriptResponse::Seconds(seconds)) => seconds,
+            _ => 0.0,
+        };
+        ffi::lua_pushnumber(state, seconds);
+        1
+    }
 }
 
 fn fail(lua: &Lua, text: &str) -> Raised {
@@ -121,7 +163,8 @@ fn log(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
             _ => return fail(lua, "ERR First argument must be a number (log level)."),
         };
         let Some(level) = u8::try_from(level).ok().filter(|&level| level <= 3) else {
-            return fail(lua, "ERR Invalid debug level.");
+            let kind = if link.has_latest_forms() { "log" } else { "debug" };
+            return fail(lua, &format!("ERR Invalid {kind} level."));
         };
         let mut parts = Vec::new();
         for value in args.iter().skip(1) {
@@ -160,7 +203,8 @@ fn set_repl(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
     let link = link.clone();
     raising(lua, move |lua, args| {
         if args.len() != 1 {
-            return fail(lua, "ERR redis.set_repl() requires two arguments.");
+            let count = if link.has_latest_forms() { "one argument" } else { "two arguments" };
+            return fail(lua, &format!("ERR redis.set_repl() requires {count}."));
         }
         let targets = match args.front() {
             Some(value) => lua.coerce_number(value.clone())?.unwrap_or(0.0) as i64,
@@ -191,16 +235,21 @@ fn acl_check_cmd(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
 }
 
 /// The Lua error handler: converts the raised value to a table and records its source and line.
-pub fn error_handler(lua: &Lua) -> mlua::Result<Function> {
-    lua.create_function(|lua, error: Value| {
-        // C functions have no line number, so use the nearest caller that has one.
-        let place = (1..=3).find_map(|level| {
+pub fn error_handler(lua: &Lua, proxies: &ReadonlyProxies) -> mlua::Result<Function> {
+    let proxies = proxies.faces.clone();
+    raising(lua, move |lua, mut args| {
+        let error = args.pop_front().unwrap_or(Value::Nil);
+        // Levels 0 and 1 are this function and its wrapper. C functions have no line number, so use the
+        // nearest caller that has one.
+        let place = (2..=4).find_map(|level| {
             lua.inspect_stack(level, |frame| {
                 let source = frame.source().source.map(|name| name.into_owned());
                 source.zip(frame.current_line())
             })?
         });
         let table = match error {
+            // The location must not be stored in a table that all scripts share.
+            Value::Table(table) if proxies.contains_key(&table)? => lua.create_table()?,
             Value::Table(table) => table,
             other => {
                 let text = match &other {
@@ -222,6 +271,6 @@ pub fn error_handler(lua: &Lua) -> mlua::Result<Function> {
             table.raw_set("source", source)?;
             table.raw_set("line", line)?;
         }
-        Ok(table)
+        single_value(Value::Table(table))
     })
 }

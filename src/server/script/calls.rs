@@ -1,7 +1,7 @@
 //! Commands called by scripts: their lookup and execution, and the propagation of their effects.
 
 use super::channel::ScriptResponse;
-use super::run::{Call, Run};
+use super::run::{Run, ScriptCall};
 use super::sandbox::MEMORY_BYTES_MAX;
 use crate::commands::CommandError;
 use crate::resp::spec::{READONLY, WRITE};
@@ -20,7 +20,7 @@ impl Server {
         &self,
         now: Now,
         is_replayed: bool,
-        call: &Call,
+        call: &ScriptCall<'_>,
     ) -> Option<CommandError> {
         let flags = call.flags;
         if is_replayed {
@@ -29,13 +29,8 @@ impl Server {
         if flags.no_cluster && self.config.cluster.enabled {
             return Some("ERR Can not run script on cluster, 'no-cluster' flag is set.".into());
         }
-        if let Some(refusal) = self.replication.refuse_read() {
-            if flags.compatible {
-                return Some(refusal);
-            }
-            if !flags.allow_stale {
-                return Some("MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no' and 'allow-stale' flag is not set on the script.".into());
-            }
+        if let Some(refusal) = self.replication.refuse_read().filter(|_| !flags.allow_stale) {
+            return Some(refusal);
         }
         if flags.compatible {
             return None;
@@ -62,15 +57,15 @@ impl Server {
     pub(super) fn script_call(
         &mut self,
         run: &mut Run,
-        argv: &[&[u8]],
+        argv: &mut Argv<'_>,
         reply: &mut Vec<u8>,
     ) -> Result<(), Cow<'static, str>> {
-        let mut argv = Argv::from_slice(argv);
-        let is_enabled = self.renames.translate(&mut argv);
+        let is_enabled = self.renames.translate(argv);
+        let argv = argv.as_slice();
         let Some(id) = self.table.find(argv[0]).filter(|_| is_enabled) else {
             return Err("ERR Unknown Redis command called from script".into());
         };
-        match self.table.takes(id, &argv) {
+        match self.table.takes(id, argv) {
             Ok(()) => {}
             Err(LookupError::Arity(..)) => {
                 return Err("ERR Wrong number of args calling Redis command from script".into());
@@ -86,11 +81,11 @@ impl Server {
             is_replayed: run.obeys,
             has_written: run.wrote,
         };
-        self.check_admission(Origin::Script(script), run.now, &mut run.speaker, id, &argv)
+        self.check_admission(Origin::Script(script), run.now, &mut run.speaker, id, argv)
             .map_err(|refusal| refusal.to_string())?;
         if self.config.cluster.enabled && !run.obeys {
             let slot = self
-                .route_script_call(run.now, &run.speaker, id, &argv, run.wrote)
+                .route_script_call(run.now, &run.speaker, id, argv, run.wrote)
                 .map_err(|refusal| refusal.to_string())?;
             if run.is_single_slot && slot.is_some_and(|slot| *run.slot.get_or_insert(slot) != slot) {
                 return Err("ERR Script attempted to access keys that do not hash to the same slot".into());
@@ -104,12 +99,12 @@ impl Server {
         let mut out = Writer::with_room(reply, run.speaker.protocol, MEMORY_BYTES_MAX);
         let clock = self.scripting.clock().unwrap_or(|| Instant::ZERO);
         let began = clock();
-        self.call(run.now, &mut run.speaker, id, &argv, &mut out);
-        self.record_call(run.now, &run.speaker, id, clock().since(began), &argv);
+        self.call(run.now, &mut run.speaker, id, argv, &mut out);
+        self.record_call(run.now, &run.speaker, id, clock().since(began), argv);
         self.propagation.in_exec = in_exec;
         // The caller may cache the result even if the script did not declare the key.
         if spec.has(READONLY) && self.hub.tracking.remembers(run.caller) {
-            let keys = self.table.entry(id).command.key_positions(&argv);
+            let keys = self.table.entry(id).command.key_positions(argv);
             self.hub.keys_were_read(run.caller, keys.map(|at| argv[at]));
         }
         let is_truncated = out.is_full();
@@ -134,6 +129,9 @@ impl Server {
         let Some(id) = self.table.find(argv[0]).filter(|_| is_enabled) else {
             return refused("ERR Invalid command passed to redis.acl_check_cmd()");
         };
+        if self.config.compatibility.has_latest_forms() && self.table.takes(id, &argv).is_err() {
+            return refused("ERR Wrong number of args for redis.acl_check_cmd()");
+        }
         let keys = self.table.entry(id).command.key_positions(&argv);
         let index = crate::session::acl::catalogue::of_request(&argv);
         let allowed = self.hub.auth.acl.user(&run.speaker.user).is_some_and(|user| {
@@ -143,14 +141,14 @@ impl Server {
     }
 
     /// Propagates a script's effects atomically.
-    pub(super) fn propagate_script_effects(&mut self, effects: Vec<Captured>) {
+    pub(super) fn propagate_script_effects(&mut self, effects: &[Captured]) {
         let Some(last) = effects.last() else { return };
         let db = last.db;
         let needs_multi = effects.len() > 1 && !self.propagation.in_exec;
         if needs_multi {
             self.begin_exec();
         }
-        for Captured { db, args: packed_args, targets } in &effects {
+        for Captured { db, args: packed_args, targets } in effects {
             let argv = packed_args.argv();
             if targets & TO_REPLICAS != 0 {
                 self.feed_replicas(*db, &argv);

@@ -23,6 +23,8 @@ pub enum ScriptRequest {
     Replicate { targets: u8 },
     /// The instruction hook fired. The server may resume, suspend or kill the script.
     Breath,
+    /// `os.clock`; answered by `Seconds`.
+    Clock,
 }
 
 /// The server's response to a `ScriptRequest`.
@@ -36,6 +38,7 @@ pub enum ScriptResponse {
     No,
     /// Kill the script.
     Die,
+    Seconds(f64),
 }
 
 pub type ScriptYielder = Yielder<ScriptResponse, ScriptRequest>;
@@ -48,9 +51,19 @@ pub struct Link {
     killed: Cell<bool>,
     /// Buffers of the last call, reused by the next one.
     exchange: UnsafeCell<Exchange>,
+    has_latest_forms: bool,
 }
 
 impl Link {
+    pub(super) fn new(has_latest_forms: bool) -> Self {
+        Link { has_latest_forms, ..Link::default() }
+    }
+
+    /// Whether numbers and error texts have the forms of current servers.
+    pub(super) fn has_latest_forms(&self) -> bool {
+        self.has_latest_forms
+    }
+
     /// Sends requests through `yielder` for the duration of `run`.
     pub fn during<T>(&self, yielder: &ScriptYielder, run: impl FnOnce() -> T) -> T {
         self.killed.set(false);
@@ -62,6 +75,7 @@ impl Link {
 
     /// Suspends the script until the server responds to `ask`. Returns `None` if no script is running, as
     /// while a library loads.
+    #[inline]
     pub fn ask(&self, ask: ScriptRequest) -> Option<ScriptResponse> {
         let yielder = self.yielder.get()?;
         // SAFETY: the pointer is set only by `during`, which holds the reference and clears the pointer

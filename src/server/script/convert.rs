@@ -6,12 +6,14 @@
 
 #![allow(unsafe_code, reason = "calls Lua's C API")]
 
+use super::lua::closure;
 use super::lua::libraries::native::text_at;
-use super::lua::text_of;
+use super::lua::stack::string_at;
 use crate::resp::{Protocol, Writer};
 use crate::stdx::number::format_f64;
 use mlua::ffi::*;
-use mlua::{Lua, MultiValue, Table, Value};
+use mlua::{Function, Lua, MultiValue, Table, Value};
+use std::borrow::Cow;
 use std::ffi::c_int;
 
 /// Maximum table nesting in a reply. Needed because a table may contain itself.
@@ -27,20 +29,96 @@ pub fn error(lua: &Lua, text: &[u8]) -> mlua::Result<Table> {
     Ok(table)
 }
 
-/// Writes a script's return value as a reply. `script` is the protocol it chose with `redis.setresp`.
-pub fn to_reply(lua: &Lua, value: &Value, script: Protocol, out: &mut Writer<'_>) {
-    let mark = out.len();
-    // SAFETY: the value is on top of the stack. The closure and its callees own nothing at any point where
-    // Lua may raise an out-of-memory error.
-    let written = unsafe {
-        lua.exec_raw::<()>(value, |state| {
-            write(state, script, out, 0);
-            lua_settop(state, 0);
-        })
-    };
-    if let Err(error) = written {
-        out.truncate(mark);
-        out.error(&format!("ERR {}", text_of(&error)));
+/// The table fields that select a reply type. Their names are upvalues of the reply writer, in this order, so
+/// that a lookup does not have to hash them.
+#[derive(Clone, Copy)]
+enum Field {
+    Error = 1,
+    Status,
+    Double,
+    Map,
+    Set,
+    BigNumber,
+    Verbatim,
+    VerbatimText,
+    VerbatimFormat,
+    IsCounted,
+}
+
+/// Creates the C function that [`pop_reply`] calls for a table.
+pub(super) fn reply_writer(lua: &Lua) -> mlua::Result<Function> {
+    let names = (
+        "err",
+        "ok",
+        "double",
+        "map",
+        "set",
+        "big_number",
+        "verbatim_string",
+        "string",
+        "format",
+        "ignore_error_stats_update",
+    );
+    closure(lua, write_result, names)
+}
+
+/// The arguments and the result of the reply writer.
+struct Conversion<'a, 'out> {
+    script: Protocol,
+    out: &'a mut Writer<'out>,
+    is_new_error: bool,
+}
+
+/// Pops a script's return value and writes it as a reply. `script` is the protocol that the script chose with
+/// `redis.setresp`. Returns whether the reply is an error that the statistics do not include yet.
+///
+/// # Safety
+/// The stack has a value and two free slots, and `writer` is the registry reference of a [`reply_writer`].
+pub(super) unsafe fn pop_reply(
+    state: *mut lua_State,
+    writer: c_int,
+    script: Protocol,
+    out: &mut Writer<'_>,
+) -> bool {
+    // SAFETY: only a table can make Lua allocate, so only a table needs a protected call. The writer uses the
+    // pointer only until it returns, and its only error is Lua's out-of-memory message.
+    unsafe {
+        let kind = lua_type(state, -1);
+        if kind != LUA_TTABLE {
+            write_scalar(state, kind, script, out);
+            lua_pop(state, 1);
+            return false;
+        }
+        let mark = out.len();
+        let mut conversion = Conversion { script, out, is_new_error: false };
+        lua_rawgeti_(state, LUA_REGISTRYINDEX, writer);
+        lua_pushlightuserdata(state, (&raw mut conversion).cast());
+        lua_pushvalue(state, -3);
+        if lua_pcall(state, 2, 0, 0) != LUA_OK {
+            conversion.out.truncate(mark);
+            conversion
+                .out
+                .error(&format!("ERR {}", String::from_utf8_lossy(text(state).unwrap_or_default())));
+            conversion.is_new_error = true;
+            lua_pop(state, 1);
+        }
+        lua_pop(state, 1);
+        conversion.is_new_error
+    }
+}
+
+/// Takes a pointer to a [`Conversion`] and a table.
+unsafe extern "C-unwind" fn write_result(state: *mut lua_State) -> c_int {
+    // SAFETY: `pop_reply` passes both. Nothing here owns a value at any point where Lua may raise an error.
+    unsafe {
+        let conversion = &mut *lua_touserdata(state, 1).cast::<Conversion<'_, '_>>();
+        let mark = conversion.out.len();
+        write_table(state, conversion.script, conversion.out, 0);
+        if conversion.out.since(mark).starts_with(b"-") {
+            push_field(state, Field::IsCounted);
+            conversion.is_new_error = lua_type(state, -1) != LUA_TBOOLEAN || lua_toboolean(state, -1) == 0;
+        }
+        0
     }
 }
 
@@ -48,16 +126,27 @@ pub fn to_reply(lua: &Lua, value: &Value, script: Protocol, out: &mut Writer<'_>
 unsafe fn write(state: *mut lua_State, script: Protocol, out: &mut Writer<'_>, depth: usize) {
     // SAFETY: stack space for one nesting level is reserved first, and nothing here changes the value.
     unsafe {
-        if depth > DEPTH_MAX || lua_checkstack(state, SLOTS) == 0 {
-            return out.error("ERR reached lua stack limit");
+        let kind = lua_type(state, -1);
+        if depth > DEPTH_MAX || (kind == LUA_TTABLE && lua_checkstack(state, SLOTS) == 0) {
+            out.error("ERR reached lua stack limit");
+        } else if kind == LUA_TTABLE {
+            write_table(state, script, out, depth);
+        } else {
+            write_scalar(state, kind, script, out);
         }
+    }
+}
+
+/// Writes the value on top of the stack, which has the type `kind` and is not a table. Raises no error.
+unsafe fn write_scalar(state: *mut lua_State, kind: c_int, script: Protocol, out: &mut Writer<'_>) {
+    // SAFETY: the value is read in place.
+    unsafe {
         let is_true = || lua_toboolean(state, -1) != 0;
-        match lua_type(state, -1) {
-            LUA_TSTRING => out.bulk(text(state).unwrap_or_default()),
+        match kind {
+            LUA_TSTRING => out.bulk(string_at(state, -1)),
             LUA_TBOOLEAN if script == Protocol::Resp3 => out.boolean(is_true()),
             LUA_TBOOLEAN if is_true() => out.integer(1),
             LUA_TNUMBER => out.integer(truncate_to_i64(lua_tonumber(state, -1))),
-            LUA_TTABLE => write_table(state, script, out, depth),
             _ => out.null(),
         }
     }
@@ -76,11 +165,11 @@ unsafe fn text<'a>(state: *mut lua_State) -> Option<&'a [u8]> {
 }
 
 /// Pushes a field of the table on top of the stack.
-unsafe fn push_field(state: *mut lua_State, name: &[u8]) {
-    // SAFETY: stack operations only.
+unsafe fn push_field(state: *mut lua_State, field: Field) {
+    // SAFETY: the running function is the reply writer.
     unsafe {
-        lua_pushlstring(state, name.as_ptr().cast(), name.len());
-        lua_rawget(state, -2);
+        lua_pushvalue(state, lua_upvalueindex(field as c_int));
+        lua_rawget_(state, -2);
     }
 }
 
@@ -89,22 +178,22 @@ unsafe fn push_field(state: *mut lua_State, name: &[u8]) {
 unsafe fn write_table(state: *mut lua_State, script: Protocol, out: &mut Writer<'_>, depth: usize) {
     // SAFETY: each field is popped before the next one is read.
     unsafe {
-        for (name, kind) in [(&b"err"[..], b'-'), (b"ok", b'+')] {
-            push_field(state, name);
+        for (field, kind) in [(Field::Error, b'-'), (Field::Status, b'+')] {
+            push_field(state, field);
             let line = text(state).map(|line| write_line(kind, line, out));
             lua_pop(state, 1);
             if line.is_some() {
                 return;
             }
         }
-        push_field(state, b"double");
+        push_field(state, Field::Double);
         let double = (lua_type(state, -1) == LUA_TNUMBER).then(|| lua_tonumber(state, -1));
         lua_pop(state, 1);
         if let Some(value) = double {
             return out.double(value);
         }
-        for (name, is_map) in [(&b"map"[..], true), (b"set", false)] {
-            push_field(state, name);
+        for (field, is_map) in [(Field::Map, true), (Field::Set, false)] {
+            push_field(state, field);
             let found = lua_type(state, -1) == LUA_TTABLE;
             if found {
                 write_pairs(state, is_map, script, out, depth);
@@ -114,10 +203,10 @@ unsafe fn write_table(state: *mut lua_State, script: Protocol, out: &mut Writer<
                 return;
             }
         }
-        push_field(state, b"big_number");
+        push_field(state, Field::BigNumber);
         let digits = text(state).map(|digits| match out.protocol() {
             Protocol::Resp3 => write_line(b'(', digits, out),
-            Protocol::Resp2 => out.bulk(digits),
+            Protocol::Resp2 => out.bulk(&without_line_breaks(digits)),
         });
         lua_pop(state, 1);
         if digits.is_some() || write_verbatim(state, out) {
@@ -167,7 +256,8 @@ unsafe fn write_list(state: *mut lua_State, script: Protocol, out: &mut Writer<'
     unsafe {
         let mut count: c_int = 0;
         while count < c_int::MAX {
-            let kind = lua_rawgeti(state, -1, (count + 1).into());
+            lua_rawgeti_(state, -1, count + 1);
+            let kind = lua_type(state, -1);
             lua_pop(state, 1);
             if kind == LUA_TNIL {
                 break;
@@ -176,18 +266,24 @@ unsafe fn write_list(state: *mut lua_State, script: Protocol, out: &mut Writer<'
         }
         out.array(usize::try_from(count).unwrap_or(0));
         for index in 1..=count {
-            lua_rawgeti(state, -1, index.into());
+            lua_rawgeti_(state, -1, index);
             write(state, script, out, depth + 1);
             lua_pop(state, 1);
         }
     }
 }
 
+fn without_line_breaks(text: &[u8]) -> Cow<'_, [u8]> {
+    let is_break = |byte: &u8| matches!(byte, b'\r' | b'\n');
+    if !text.iter().any(is_break) {
+        return Cow::Borrowed(text);
+    }
+    Cow::Owned(text.iter().map(|byte| if is_break(byte) { b' ' } else { *byte }).collect())
+}
+
 fn write_line(kind: u8, text: &[u8], out: &mut Writer<'_>) {
-    let text: Vec<u8> =
-        text.iter().map(|&byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { byte }).collect();
     out.raw(&[kind]);
-    out.raw(&text);
+    out.raw(&without_line_breaks(text));
     out.raw(b"\r\n");
 }
 
@@ -196,13 +292,13 @@ unsafe fn write_verbatim(state: *mut lua_State, out: &mut Writer<'_>) -> bool {
     // SAFETY: both strings are on the stack until they are written.
     unsafe {
         let top = lua_gettop(state);
-        push_field(state, b"verbatim_string");
+        push_field(state, Field::Verbatim);
         let mut found = false;
         if lua_type(state, -1) == LUA_TTABLE {
-            push_field(state, b"string");
+            push_field(state, Field::VerbatimText);
             let string = text(state);
             lua_pushvalue(state, -2);
-            push_field(state, b"format");
+            push_field(state, Field::VerbatimFormat);
             if let (Some(string), Some(format)) = (string, text(state)) {
                 let mut format_code = [b' '; 3];
                 for (to, from) in format_code.iter_mut().zip(format) {
@@ -234,6 +330,17 @@ pub fn command_args(args: &MultiValue) -> Option<Vec<Vec<u8>>> {
 mod tests {
     use super::super::exchange::value;
     use super::*;
+
+    fn to_reply(lua: &Lua, value: &Value, script: Protocol, out: &mut Writer<'_>) {
+        let writer = lua.create_registry_value(reply_writer(lua).unwrap()).unwrap();
+        // SAFETY: the value is on top of the stack.
+        unsafe {
+            lua.exec_raw::<()>(value, |state| {
+                pop_reply(state, writer.id(), script, out);
+            })
+        }
+        .unwrap();
+    }
 
     #[test]
     fn numbers_have_all_their_digits() {

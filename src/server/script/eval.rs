@@ -1,7 +1,8 @@
 //! EVAL, EVALSHA, their read-only variants, and SCRIPT.
 
+use super::invoke::{Callee, Invocation};
 use super::machine::Machine;
-use super::run::{Call, Kind};
+use super::run::{Kind, ScriptCall};
 use super::{Scripting, lua, shebang};
 use crate::commands::CommandError;
 use crate::resp::Writer;
@@ -12,7 +13,7 @@ use crate::session::client::unknown_subcommand;
 use crate::stdx::number::parse_i64;
 use crate::stdx::sha1;
 use crate::stdx::time::Now;
-use mlua::{Function, MultiValue, RegistryKey};
+use mlua::RegistryKey;
 use std::ops::Bound;
 
 type Done = Result<(), CommandError>;
@@ -23,33 +24,24 @@ pub struct Program {
     function: RegistryKey,
     pub flags: shebang::Flags,
     pub text_bytes: usize,
-    /// Kept only in cluster mode, where a slot move copies the cache.
-    source: Option<Box<[u8]>>,
+    /// For SCRIPT SHOW, and for slot moves, which copy the cache.
+    source: Box<[u8]>,
 }
 
 const NO_SCRIPT_TEXT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
+/// Length of a SHA-1 digest in hexadecimal.
+const DIGEST_BYTES: usize = 40;
+
 impl Machine {
-    /// Returns the cached script with this digest, or compiles and caches `text`.
-    fn program(
-        &mut self,
-        digest: &str,
-        text: Option<&[u8]>,
-    ) -> Result<(Function, shebang::Flags), CommandError> {
-        let failed = |error| CommandError::Text(format!("ERR {}", lua::text_of(&error)));
-        if let Some(program) = self.programs.get(digest) {
-            let function = self.world().lua.registry_value(&program.function).map_err(failed)?;
-            return Ok((function, program.flags));
-        }
-        let text = text.ok_or(NO_SCRIPT_TEXT)?;
+    fn compile_program(&self, text: &[u8]) -> Result<Program, CommandError> {
         let (flags, code) = shebang::parse(text).map_err(CommandError::Text)?;
         let function = self.compile("@user_script", code).map_err(|reason| {
             CommandError::Text(format!("ERR Error compiling script (new function): {reason}"))
         })?;
-        let key = self.world().lua.create_registry_value(&function).map_err(failed)?;
-        self.programs
-            .insert(digest.into(), Program { function: key, flags, text_bytes: text.len(), source: None });
-        Ok((function, flags))
+        let stored = self.world().lua.create_registry_value(function);
+        let function = stored.map_err(|error| CommandError::Text(format!("ERR {}", lua::text_of(&error))))?;
+        Ok(Program { function, flags, text_bytes: text.len(), source: text.into() })
     }
 }
 
@@ -61,19 +53,22 @@ impl Server {
         Ok(digest)
     }
 
+    /// Returns the cached script with this digest, or compiles and caches `text`.
     fn cached_program(
         &mut self,
         digest: &str,
         text: Option<&[u8]>,
-    ) -> Result<(Function, shebang::Flags), CommandError> {
-        let machine = self.scripting.machine()?;
-        let count = machine.programs.len();
-        let found = machine.program(digest, text)?;
-        if self.config.cluster.enabled
-            && machine.programs.len() > count
-            && let Some((program, text)) = machine.programs.get_mut(digest).zip(text)
-        {
-            program.source = Some(text.into());
+    ) -> Result<(Callee, shebang::Flags), CommandError> {
+        let describe = |program: &Program| (Callee::Script(program.function.id()), program.flags);
+        let machine = self.scripting.machine(self.config.compatibility)?;
+        if let Some(program) = machine.programs.get(digest) {
+            return Ok(describe(program));
+        }
+        let text = text.ok_or(NO_SCRIPT_TEXT)?;
+        let program = machine.compile_program(text)?;
+        let found = describe(&program);
+        machine.programs.insert(digest.into(), program);
+        if self.config.cluster.enabled {
             self.cluster.moves.on_script_cached(text);
         }
         Ok(found)
@@ -84,17 +79,14 @@ impl Server {
         session: &mut Session,
         now: Now,
         argv: &[&[u8]],
-        (digest, text): (String, Option<&[u8]>),
+        (digest, text): (&str, Option<&[u8]>),
         read_only: bool,
         out: &mut Writer<'_>,
     ) -> Done {
         let (keys, args) = split_keys(argv)?;
-        let (function, flags) = self.cached_program(&digest, text)?;
-        let sandbox = self.scripting.machine()?.world();
-        lua::set_lists(&sandbox.lua, &sandbox.globals, [(c"KEYS", keys), (c"ARGV", args)])
-            .map_err(|error| CommandError::Text(format!("ERR {}", lua::text_of(&error))))?;
-        let call =
-            Call { kind: Kind::Eval, name: digest, function, args: MultiValue::new(), flags, read_only };
+        let (callee, flags) = self.cached_program(digest, text)?;
+        let (name, invocation) = (self.scripting.call_name(digest), Invocation { callee, keys, args });
+        let call = ScriptCall { kind: Kind::Eval, name, invocation, flags, read_only };
         let machine = self.scripting.machine.take().ok_or("ERR a script is already running")?;
         self.run_script(session, now, machine, call, out)
     }
@@ -106,11 +98,7 @@ impl Server {
         let arg = argv.get(1).copied().unwrap_or_default();
         let declared = match spec.name {
             "eval" => shebang::parse(arg).ok().map(|(flags, _)| flags),
-            "evalsha" => {
-                let digest = String::from_utf8_lossy(arg).to_ascii_lowercase();
-                let machine = self.scripting.machine.as_ref();
-                machine.and_then(|machine| machine.programs.get(digest.as_str())).map(|known| known.flags)
-            }
+            "evalsha" => self.scripting.program(arg).map(|program| program.flags),
             "fcall" => self.functions.flags_of(arg),
             _ => None,
         };
@@ -143,7 +131,7 @@ fn eval_text(
     out: &mut Writer<'_>,
 ) -> Done {
     split_keys(argv)?;
-    s.eval_program(c, now, argv, (sha1::hex(argv[1]), Some(argv[1])), read_only, out)
+    s.eval_program(c, now, argv, (&sha1::hex(argv[1]), Some(argv[1])), read_only, out)
 }
 
 fn eval_digest(
@@ -154,10 +142,10 @@ fn eval_digest(
     read_only: bool,
     out: &mut Writer<'_>,
 ) -> Done {
-    if argv[1].len() != 40 {
-        return Err(NO_SCRIPT_TEXT.into());
-    }
-    let digest = String::from_utf8_lossy(argv[1]).to_ascii_lowercase();
+    let mut digest: [u8; DIGEST_BYTES] = argv[1].try_into().map_err(|_| NO_SCRIPT_TEXT)?;
+    digest.make_ascii_lowercase();
+    // Other bytes match no script, but the errors for the number of keys come first.
+    let digest = std::str::from_utf8(&digest).unwrap_or_default();
     s.eval_program(c, now, argv, (digest, None), read_only, out)
 }
 
@@ -186,8 +174,7 @@ fn script(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Wri
         b"exists" => {
             out.array(argv.len() - 2);
             for digest in &argv[2..] {
-                let digest = String::from_utf8_lossy(digest).to_ascii_lowercase();
-                out.integer(i64::from(s.scripting.has(&digest)));
+                out.integer(i64::from(s.scripting.program(digest).is_some()));
             }
         }
         b"flush" => {
@@ -201,6 +188,8 @@ fn script(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Wri
             s.scripting.flush_cache();
             out.ok();
         }
+        b"show" if argv.len() != 3 => return arity("show"),
+        b"show" => out.bulk(&s.scripting.program(argv[2]).ok_or("NOSCRIPT No matching script.")?.source),
         b"kill" if argv.len() != 2 => return arity("kill"),
         b"kill" => s.kill_script(Kind::Eval, out)?,
         b"debug" if argv.len() != 3 => return arity("debug"),
@@ -216,15 +205,18 @@ fn script(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Wri
 }
 
 impl Scripting {
-    fn has(&self, digest: &str) -> bool {
-        self.machine.as_ref().is_some_and(|machine| machine.programs.contains_key(digest))
+    /// The cached script with this digest, in either case.
+    fn program(&self, digest: &[u8]) -> Option<&Program> {
+        let mut digest: [u8; DIGEST_BYTES] = digest.try_into().ok()?;
+        digest.make_ascii_lowercase();
+        self.machine.as_ref()?.programs.get(std::str::from_utf8(&digest).ok()?)
     }
 
     /// The digests and sources of the cached scripts whose digest sorts after `digest`.
     pub(crate) fn sources_after<'a>(&'a self, digest: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
         let range = (Bound::Excluded(digest), Bound::Unbounded);
         let programs = self.machine.iter().flat_map(move |machine| machine.programs.range::<str, _>(range));
-        programs.filter_map(|(digest, program)| Some((&**digest, program.source.as_deref()?)))
+        programs.map(|(digest, program)| (&**digest, &*program.source))
     }
 
     /// Number of cached scripts, bytes of their source, and bytes used by Lua.
@@ -266,6 +258,9 @@ const SUBCOMMANDS: &[Command] = &[
         .acl(acl::SCRIPTING)
         .docs(DocGroup::Scripting, "2.6.0", "O(N)").args("script")
         .tips("request_policy:all_nodes response_policy:all_succeeded"),
+    Command::new("script|show", Exactly(3), NO_SCRIPT | STALE, "Returns the source of a cached script.")
+        .acl(acl::SCRIPTING)
+        .docs(DocGroup::Scripting, "8.0.0", "O(1)").args("sha1"),
 ];
 
 #[rustfmt::skip]

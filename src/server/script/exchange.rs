@@ -8,8 +8,10 @@
 
 use super::channel::{Link, ScriptRequest, ScriptResponse};
 use super::lua::closure;
+use super::lua::stack::{push_bytes, string_at};
 use crate::server::pipeline::packed_args::PackedArgs;
 use crate::stdx::number::{format_f64, parse_f64, parse_i64};
+use crate::stdx::short_double;
 use mlua::ffi::*;
 use mlua::{Function, LightUserData, Lua};
 use std::ffi::c_int;
@@ -64,7 +66,7 @@ unsafe fn send_command(state: *mut lua_State, link: &Link) {
     let mut exchange = link.take_exchange();
     exchange.words.clear();
     // SAFETY: the arguments are on the stack.
-    let fault = unsafe { read(state, &mut exchange.words) }.err();
+    let fault = unsafe { read(state, &mut exchange.words, link.has_latest_forms()) }.err();
     let exchange = match fault {
         Some(text) => {
             exchange.refuse(text);
@@ -85,7 +87,11 @@ unsafe fn send_command(state: *mut lua_State, link: &Link) {
 }
 
 /// Reads the arguments: strings unchanged, numbers at full precision.
-unsafe fn read(state: *mut lua_State, args: &mut PackedArgs) -> Result<(), &'static str> {
+unsafe fn read(
+    state: *mut lua_State,
+    args: &mut PackedArgs,
+    has_latest_forms: bool,
+) -> Result<(), &'static str> {
     // SAFETY: a string is valid while it stays on the stack, and reading it does not modify it.
     unsafe {
         let count = lua_gettop(state);
@@ -94,12 +100,8 @@ unsafe fn read(state: *mut lua_State, args: &mut PackedArgs) -> Result<(), &'sta
         }
         for index in 1..=count {
             match lua_type(state, index) {
-                LUA_TSTRING => {
-                    let mut length = 0;
-                    let bytes = lua_tolstring(state, index, &raw mut length).cast::<u8>();
-                    args.push(std::slice::from_raw_parts(bytes, length));
-                }
-                LUA_TNUMBER => args.push(format_f64(lua_tonumber(state, index)).as_bytes()),
+                LUA_TSTRING => args.push(string_at(state, index)),
+                LUA_TNUMBER => push_number(args, lua_tonumber(state, index), has_latest_forms),
                 _ => return Err(BAD_ARG_TYPE),
             }
         }
@@ -107,13 +109,21 @@ unsafe fn read(state: *mut lua_State, args: &mut PackedArgs) -> Result<(), &'sta
     }
 }
 
-unsafe fn push_text(state: *mut lua_State, text: &[u8]) {
-    // SAFETY: Lua copies `text`.
-    unsafe { lua_pushlstring(state, text.as_ptr().cast(), text.len()) };
+fn push_number(args: &mut PackedArgs, number: f64, has_latest_forms: bool) {
+    let whole = number as i64;
+    // Redis 7.0 keeps the sign of zero, and current servers drop it.
+    let keeps_sign = !has_latest_forms && whole == 0 && number.is_sign_negative();
+    if whole as f64 == number && number.abs() < 1e17 && !keeps_sign {
+        args.push(itoa::Buffer::new().format(whole).as_bytes());
+    } else if has_latest_forms && !number.is_nan() {
+        args.push(short_double::format(number).as_bytes());
+    } else {
+        args.push(format_f64(number).as_bytes());
+    }
 }
 
 fn line<'a>(reply: &mut &'a [u8]) -> &'a [u8] {
-    let end = memchr::memchr(b'\n', reply).unwrap_or(reply.len());
+    let end = reply.iter().position(|&byte| byte == b'\n').unwrap_or(reply.len());
     let line = &reply[..end.saturating_sub(1)];
     *reply = reply.get(end + 1..).unwrap_or_default();
     line
@@ -129,37 +139,40 @@ fn bulk<'a>(reply: &mut &'a [u8], length: i64) -> &'a [u8] {
 /// Pushes one value of a reply, following Redis's rules for RESP2 and RESP3. The server wrote the reply, so
 /// it is complete and well-formed. An empty reply becomes nil.
 unsafe fn push(state: *mut lua_State, reply: &mut &[u8]) {
-    // SAFETY: stack space for one nesting level is reserved first, and Lua copies every string. The locals
-    // are slices, which need no dropping.
+    // SAFETY: an aggregate reserves stack space for itself and one scalar, and Lua copies every string. The
+    // locals are slices, which need no dropping.
     unsafe {
-        luaL_checkstack(state, 8, c"a reply is nested too deeply".as_ptr());
         let line = line(reply);
         let Some((kind, rest)) = line.split_first() else { return lua_pushnil(state) };
+        if matches!(kind, b'*' | b'>' | b'%' | b'~') {
+            luaL_checkstack_(state, 12, c"a reply is nested too deeply".as_ptr());
+        }
         let number = || parse_i64(rest).unwrap_or(0);
         let capacity = || c_int::try_from(number()).unwrap_or(0);
         match kind {
             b':' => lua_pushnumber(state, number() as f64),
             b'$' | b'*' if rest == b"-1" => lua_pushboolean(state, 0),
-            b'$' => push_text(state, bulk(reply, number())),
+            b'$' => push_bytes(state, bulk(reply, number())),
             b'+' => {
                 push_table_and_key(state, b"ok");
-                push_text(state, rest);
+                push_bytes(state, rest);
                 lua_rawset(state, -3);
             }
             b'-' => {
                 lua_createtable(state, 0, 2);
-                push_text(state, b"err");
-                push_text(state, rest);
+                push_bytes(state, b"err");
+                push_bytes(state, rest);
                 lua_rawset(state, -3);
-                push_text(state, b"ignore_error_stats_update");
+                push_bytes(state, b"ignore_error_stats_update");
                 lua_pushboolean(state, 1);
                 lua_rawset(state, -3);
             }
             b'*' | b'>' => {
-                lua_createtable(state, capacity(), 0);
-                for index in 1..=capacity() {
+                let length = capacity();
+                lua_createtable(state, length, 0);
+                for index in 1..=length {
                     push(state, reply);
-                    lua_rawseti(state, -2, index.into());
+                    lua_rawseti_(state, -2, index);
                 }
             }
             b'%' => {
@@ -190,7 +203,7 @@ unsafe fn push(state: *mut lua_State, reply: &mut &[u8]) {
             }
             b'(' => {
                 push_table_and_key(state, b"big_number");
-                push_text(state, rest);
+                push_bytes(state, rest);
                 lua_rawset(state, -3);
             }
             b'=' => {
@@ -198,11 +211,11 @@ unsafe fn push(state: *mut lua_State, reply: &mut &[u8]) {
                 let (format, text) = bulk.split_at_checked(4).unwrap_or((b"txt:", bulk));
                 push_table_and_key(state, b"verbatim_string");
                 lua_createtable(state, 0, 2);
-                push_text(state, b"format");
-                push_text(state, &format[..3]);
+                push_bytes(state, b"format");
+                push_bytes(state, &format[..3]);
                 lua_rawset(state, -3);
-                push_text(state, b"string");
-                push_text(state, text);
+                push_bytes(state, b"string");
+                push_bytes(state, text);
                 lua_rawset(state, -3);
                 lua_rawset(state, -3);
             }
@@ -216,7 +229,7 @@ unsafe fn push_table_and_key(state: *mut lua_State, name: &[u8]) {
     // SAFETY: stack operations only.
     unsafe {
         lua_createtable(state, 0, 1);
-        push_text(state, name);
+        push_bytes(state, name);
     }
 }
 

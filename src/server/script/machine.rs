@@ -6,22 +6,39 @@
 
 #![allow(unsafe_code, reason = "implements Send for the Lua state")]
 
-use super::channel::{ScriptRequest, ScriptResponse};
-use super::sandbox::Sandbox;
+use super::channel::{ScriptRequest, ScriptResponse, ScriptYielder};
+use super::invoke::{Invocation, Invoker};
+use super::lua::libraries::Buffers;
+use super::sandbox::{MEMORY_BYTES_MAX, Sandbox};
+use crate::resp::{Protocol, Writer};
 use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult};
 use mlua::{Function, MultiValue, Table, Value};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 /// The same size as a main thread's stack. Untouched pages use no memory.
 const STACK_BYTES: usize = 8 << 20;
 
-type Running = Coroutine<ScriptResponse, ScriptRequest, Outcome, DefaultStack>;
+/// Above this heap size, every script advances the garbage collector.
+const LARGE_HEAP_BYTES: usize = 4 << 20;
+
+type Running = Coroutine<ScriptResponse, ScriptRequest, Exit, DefaultStack>;
+
+/// How a coroutine ended.
+enum Exit {
+    /// An invocation left its result or its error on the Lua stack.
+    Invoked { succeeded: bool },
+    /// The status and the results of the sandbox's guard function.
+    Guarded(mlua::Result<MultiValue>),
+}
 
 /// How a script ended.
 pub enum Outcome {
     Returned(Value),
     Failed(Failure),
+    /// An invocation has returned. Its result stays in the machine until it is written as a reply.
+    Finished,
 }
 
 /// An error that the script did not catch.
@@ -42,7 +59,10 @@ pub enum Step {
 }
 
 pub struct Machine {
+    /// Declared first, because it must be dropped before the Lua state.
+    invoker: Invoker,
     sandbox: Sandbox,
+    buffers: Rc<Buffers>,
     stack: Option<DefaultStack>,
     running: Option<Running>,
     /// Cached EVAL scripts, by digest.
@@ -56,9 +76,13 @@ unsafe impl Send for Machine {}
 
 impl Machine {
     pub fn new(world: Sandbox) -> std::io::Result<Self> {
+        let stack = DefaultStack::new(STACK_BYTES)?;
         Ok(Machine {
+            invoker: Invoker::new(&world)
+                .map_err(|error| std::io::Error::other(super::lua::text_of(&error)))?,
+            buffers: Buffers::of(&world.lua),
             sandbox: world,
-            stack: Some(DefaultStack::new(STACK_BYTES)?),
+            stack: Some(stack),
             running: None,
             programs: BTreeMap::new(),
         })
@@ -89,52 +113,90 @@ impl Machine {
     pub fn start(&mut self, function: Function, args: MultiValue) -> Result<Step, String> {
         debug_assert!(self.running.is_none());
         super::lua::reset_hook(&self.sandbox.lua).map_err(|error| super::lua::text_of(&error))?;
-        let stack = match self.stack.take() {
-            Some(stack) => stack,
-            None => DefaultStack::new(STACK_BYTES)
-                .map_err(|error| format!("ERR cannot allocate the stack for a script: {error}"))?,
-        };
+        let stack = self.take_stack()?;
         let (guard, handler) = (self.sandbox.guard.clone(), self.sandbox.handler.clone());
-        let link = self.sandbox.link.clone();
-        let running = Coroutine::with_stack(
-            stack,
-            move |yielder: &super::channel::ScriptYielder, _: ScriptResponse| {
-                outcome(link.during(yielder, || guard.call::<MultiValue>((handler, function, args))))
-            },
-        );
-        self.running = Some(running);
-        Ok(self.resume(ScriptResponse::Yes))
+        Ok(self.spawn(stack, move || Exit::Guarded(guard.call((handler, function, args)))))
     }
 
-    /// Resumes the script with the response to its last request.
-    pub fn resume(&mut self, answer: ScriptResponse) -> Step {
-        let Some(mut running) = self.running.take() else {
-            return Step::Ends(Outcome::Failed(Failure {
-                text: "ERR no script is running".to_owned(),
-                place: None,
-                is_counted: false,
-            }));
+    /// Starts a cached script or a library function, and runs it until its first request. If it ends with
+    /// `Outcome::Finished`, the caller must call `write_result`.
+    pub(super) fn invoke(&mut self, invocation: &Invocation<'_>) -> Step {
+        debug_assert!(self.running.is_none());
+        let stack = match self.take_stack() {
+            Ok(stack) => stack,
+            Err(text) => return Step::Ends(Outcome::Failed(Failure::plain(text))),
         };
-        match running.resume(answer) {
-            CoroutineResult::Yield(ask) => {
-                self.running = Some(running);
-                Step::Asks(ask)
-            }
-            CoroutineResult::Return(outcome) => {
-                self.stack = Some(running.into_stack());
-                Step::Ends(outcome)
-            }
+        let Some(prepared) = self.invoker.prepare(invocation) else {
+            self.stack = Some(stack);
+            return Step::Ends(self.pop_failure());
+        };
+        self.spawn(stack, move || Exit::Invoked { succeeded: prepared.run() })
+    }
+
+    fn take_stack(&mut self) -> Result<DefaultStack, String> {
+        match self.stack.take() {
+            Some(stack) => Ok(stack),
+            None => DefaultStack::new(STACK_BYTES)
+                .map_err(|error| format!("ERR cannot allocate the stack for a script: {error}")),
         }
     }
 
-    /// Collects garbage after a script that used a lot of memory. Lua 5.1 does not collect when an allocation
-    /// fails, so the next script would run out.
+    fn spawn(&mut self, stack: DefaultStack, run: impl FnOnce() -> Exit + 'static) -> Step {
+        let link = Rc::clone(&self.sandbox.link);
+        let body = move |yielder: &ScriptYielder, _: ScriptResponse| link.during(yielder, run);
+        self.running = Some(Coroutine::with_stack(stack, body));
+        self.resume(ScriptResponse::Yes)
+    }
+
+    /// Resumes the script with the response to its last request.
+    #[inline]
+    pub fn resume(&mut self, answer: ScriptResponse) -> Step {
+        match self.running.as_mut().map(|running| running.resume(answer)) {
+            Some(CoroutineResult::Yield(request)) => Step::Asks(request),
+            Some(CoroutineResult::Return(exit)) => Step::Ends(self.end(exit)),
+            None => Step::Ends(Outcome::Failed(Failure::plain("ERR no script is running".to_owned()))),
+        }
+    }
+
+    fn end(&mut self, exit: Exit) -> Outcome {
+        self.stack = self.running.take().map(Running::into_stack);
+        match exit {
+            Exit::Invoked { succeeded: true } => Outcome::Finished,
+            Exit::Invoked { succeeded: false } => self.pop_failure(),
+            Exit::Guarded(Ok(mut values)) => {
+                match (values.pop_front(), values.pop_front().unwrap_or(Value::Nil)) {
+                    (Some(Value::Boolean(true)), value) => Outcome::Returned(value),
+                    (_, error) => Outcome::Failed(Failure::of(Ok(error))),
+                }
+            }
+            Exit::Guarded(Err(error)) => Outcome::Failed(Failure::of(Err(error))),
+        }
+    }
+
+    fn pop_failure(&self) -> Outcome {
+        Outcome::Failed(Failure::of(self.invoker.pop_error(&self.sandbox.lua)))
+    }
+
+    /// Writes the result of a finished invocation. `script` is the protocol that it chose. Returns whether the
+    /// reply is an error that the statistics do not include yet.
+    pub(super) fn write_result(&self, script: Protocol, out: &mut Writer<'_>) -> bool {
+        self.invoker.pop_reply(script, out)
+    }
+
+    /// Releases memory after a script that used a lot of it.
     pub fn tidy(&self) {
-        if self.used_bytes() > super::sandbox::MEMORY_BYTES_MAX / 4 {
-            // Collect twice, because objects with finalizers are freed in the second cycle. Finalizer errors
-            // are ignored.
+        self.buffers.trim();
+        let used_bytes = self.used_bytes();
+        if used_bytes > MEMORY_BYTES_MAX / 4 {
+            // Lua 5.1 does not collect when an allocation fails, so the next script would run out. Collect
+            // twice, because objects with finalizers are freed in the second cycle. Finalizer errors are
+            // ignored.
             let _ = self.sandbox.lua.gc_collect();
             let _ = self.sandbox.lua.gc_collect();
+        } else if used_bytes > LARGE_HEAP_BYTES {
+            // The collector pauses until the heap has doubled, so small scripts would leave a large one's
+            // garbage in place for a long time. A restart makes the next allocation perform one step.
+            self.sandbox.lua.gc_restart();
         }
     }
 
@@ -155,34 +217,29 @@ pub fn is_counted(error: &Table) -> bool {
     matches!(error.raw_get("ignore_error_stats_update"), Ok(Value::Boolean(true)))
 }
 
-fn outcome(result: mlua::Result<MultiValue>) -> Outcome {
-    let mut values = match result {
-        Ok(values) => values,
-        Err(error) => {
-            let text = format!("ERR {}", super::lua::text_of(&error));
-            return Outcome::Failed(Failure { text, place: None, is_counted: false });
-        }
-    };
-    let succeeded = matches!(values.pop_front(), Some(Value::Boolean(true)));
-    let value = values.pop_front().unwrap_or(Value::Nil);
-    if succeeded {
-        return Outcome::Returned(value);
+impl Failure {
+    fn plain(text: String) -> Self {
+        Failure { text, place: None, is_counted: false }
     }
-    Outcome::Failed(match value {
-        Value::Table(table) => {
-            let text = match table.raw_get("err") {
-                Ok(Value::String(text)) => text.to_string_lossy(),
-                _ => "ERR unknown error".to_owned(),
-            };
-            let source = table.raw_get::<Option<mlua::LuaString>>("source").ok().flatten();
-            let line = table.raw_get::<Option<i64>>("line").ok().flatten();
-            let place = source.zip(line).map(|(source, line)| format!("{}:{line}", source.to_string_lossy()));
-            Failure { text, place, is_counted: is_counted(&table) }
+
+    /// Describes the value that the error handler returned.
+    fn of(error: mlua::Result<Value>) -> Self {
+        match error {
+            Ok(Value::Table(table)) => {
+                let text = match table.raw_get("err") {
+                    Ok(Value::String(text)) => text.to_string_lossy(),
+                    _ => "ERR unknown error".to_owned(),
+                };
+                let source = table.raw_get::<Option<mlua::LuaString>>("source").ok().flatten();
+                let line = table.raw_get::<Option<i64>>("line").ok().flatten();
+                let place =
+                    source.zip(line).map(|(source, line)| format!("{}:{line}", source.to_string_lossy()));
+                Failure { text, place, is_counted: is_counted(&table) }
+            }
+            // Out of memory: Lua does not call the error handler.
+            Ok(Value::String(text)) => Failure::plain(format!("ERR {}", text.to_string_lossy())),
+            Ok(_) => Failure::plain("ERR unknown error".to_owned()),
+            Err(error) => Failure::plain(format!("ERR {}", super::lua::text_of(&error))),
         }
-        // Out of memory: Lua does not call the error handler.
-        Value::String(text) => {
-            Failure { text: format!("ERR {}", text.to_string_lossy()), place: None, is_counted: false }
-        }
-        _ => Failure { text: "ERR unknown error".to_owned(), place: None, is_counted: false },
-    })
+    }
 }

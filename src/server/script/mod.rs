@@ -5,7 +5,7 @@
 //! yield, so that other clients can get BUSY (`busy`). Its effects are propagated to replicas and the AOF
 //! atomically when it ends.
 //!
-//! The entry point is `Server::run_script` with a [`Call`].
+//! The entry point is `Server::run_script` with a `ScriptCall`.
 
 mod api;
 mod busy;
@@ -14,6 +14,7 @@ pub mod channel;
 mod convert;
 mod eval;
 mod exchange;
+mod invoke;
 pub mod lua;
 pub mod machine;
 mod random;
@@ -23,15 +24,21 @@ pub mod shebang;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use api::set_constants;
 pub(crate) use eval::ROWS;
+pub(crate) use invoke::{CALLBACKS, Callee, Invocation};
 pub use machine::Machine;
-pub use run::{Call, Kind, Run};
+pub(crate) use run::ScriptCall;
+pub use run::{Kind, Run};
+pub(crate) use sandbox::build_for;
 pub use sandbox::{Sandbox, build};
 pub use shebang::Flags;
 
 use super::Server;
+use super::pipeline::capture;
 use super::pipeline::transaction::PendingExec;
 use crate::commands::CommandError;
+use crate::config::server::compatibility::Compatibility;
 #[doc(hidden)]
 pub use crate::server::compat::in_script::*;
 use crate::session::{Outbox, Session};
@@ -53,6 +60,9 @@ pub struct Scripting {
     pub has_read: bool,
     /// State of `math.random` when the cache was last flushed.
     random_state: u64,
+    /// Allocations of the last run, which the next one reuses.
+    spare_name: String,
+    spare_effects: Vec<capture::Captured>,
 }
 
 impl Default for Scripting {
@@ -66,6 +76,8 @@ impl Default for Scripting {
             clock: None,
             has_read: false,
             random_state: random::START,
+            spare_name: String::new(),
+            spare_effects: Vec::new(),
         }
     }
 }
@@ -103,6 +115,13 @@ impl Scripting {
         }
     }
 
+    /// Copies the name for a `ScriptCall` without allocating.
+    pub(crate) fn call_name(&mut self, name: &str) -> String {
+        let mut copy = std::mem::take(&mut self.spare_name);
+        name.clone_into(&mut copy);
+        copy
+    }
+
     /// Drops all cached scripts. The `math.random` sequence continues, as in Redis.
     fn flush_cache(&mut self) {
         if let Some(machine) = self.machine.take() {
@@ -111,9 +130,9 @@ impl Scripting {
     }
 
     /// The machine for EVAL, created on first use.
-    fn machine(&mut self) -> Result<&mut Machine, CommandError> {
+    fn machine(&mut self, compatibility: Compatibility) -> Result<&mut Machine, CommandError> {
         if self.machine.is_none() {
-            let sandbox = sandbox::build(|_, _| Ok(())).map_err(|error| {
+            let sandbox = build_for(compatibility, |_, _| Ok(())).map_err(|error| {
                 CommandError::Text(format!("ERR cannot initialize Lua for scripts: {}", lua::text_of(&error)))
             })?;
             sandbox.chance.set(self.random_state);

@@ -1,8 +1,13 @@
 //! `math.random` and `math.randomseed` as in Redis: one sequence shared by all scripts, identical after every
 //! start. It is reproducible and not cryptographically secure.
 
-use mlua::{Lua, Table, Value};
+#![allow(unsafe_code, reason = "calls Lua's C API")]
+
+use super::lua::{closure, fail};
+use mlua::ffi::*;
+use mlua::{LightUserData, Lua, Table};
 use std::cell::Cell;
+use std::ffi::c_int;
 use std::rc::Rc;
 
 /// Initial 48-bit state of POSIX `lrand48`.
@@ -18,46 +23,46 @@ fn next(state: &Cell<u64>) -> f64 {
 /// Replaces the two functions in `math` and returns the generator state.
 pub fn install(lua: &Lua, math: &Table) -> mlua::Result<Rc<Cell<u64>>> {
     let state = Rc::new(Cell::new(START));
-    let kept = state.clone();
-    let seeded = state.clone();
-    let random = super::lua::with_error_location(
-        lua,
-        lua.create_function(move |_, args: mlua::MultiValue| {
-            let fraction = next(&state);
-            let (low, high) = match args.len() {
-                0 => return Ok(fraction),
-                1 => (1.0, integer_arg("random", 1, args.front())?),
-                2 => (integer_arg("random", 1, args.front())?, integer_arg("random", 2, args.get(1))?),
-                _ => return Err(mlua::Error::runtime("wrong number of arguments")),
-            };
-            if low > high {
-                let at = args.len();
-                return Err(mlua::Error::runtime(format!(
-                    "bad argument #{at} to 'random' (interval is empty)"
-                )));
-            }
-            Ok((fraction * (high - low + 1.0)).floor() + low)
-        })?,
-    )?;
-    math.raw_set("random", random)?;
-    let randomseed = lua.create_function(move |_, args: mlua::MultiValue| {
-        let seed = integer_arg("randomseed", 1, args.front())? as i64 as u32;
-        seeded.set(u64::from(seed) << 16 | 0x330E);
-        Ok(())
-    })?;
-    math.raw_set("randomseed", super::lua::with_error_location(lua, randomseed)?)?;
-    Ok(kept)
+    // The functions hold a plain pointer, so the Lua state keeps the generator alive.
+    lua.set_app_data(Rc::clone(&state));
+    let pointer = LightUserData(Rc::as_ptr(&state).cast_mut().cast());
+    math.raw_set("random", closure(lua, random, pointer)?)?;
+    math.raw_set("randomseed", closure(lua, randomseed, pointer)?)?;
+    Ok(state)
 }
 
-fn integer_arg(function: &str, at: usize, value: Option<&Value>) -> mlua::Result<f64> {
-    let number = match value {
-        Some(Value::Number(value)) => Some(*value),
-        Some(Value::Integer(value)) => Some(*value as f64),
-        Some(Value::String(text)) => text.to_str().ok().and_then(|text| text.trim().parse().ok()),
-        _ => None,
-    };
-    let kind = value.map_or("no value", Value::type_name);
-    number.map(f64::trunc).ok_or_else(|| {
-        mlua::Error::runtime(format!("bad argument #{at} to '{function}' (number expected, got {kind})"))
-    })
+unsafe fn generator<'a>(state: *mut lua_State) -> &'a Cell<u64> {
+    // SAFETY: upvalue 1 of both functions is the generator.
+    unsafe { &*lua_touserdata(state, lua_upvalueindex(1)).cast::<Cell<u64>>() }
+}
+
+unsafe extern "C-unwind" fn random(state: *mut lua_State) -> c_int {
+    // SAFETY: stack operations only.
+    unsafe {
+        let fraction = next(generator(state));
+        let count = lua_gettop(state);
+        let (low, high) = match count {
+            0 => {
+                lua_pushnumber(state, fraction);
+                return 1;
+            }
+            1 => (1.0, luaL_checknumber(state, 1).trunc()),
+            2 => (luaL_checknumber(state, 1).trunc(), luaL_checknumber(state, 2).trunc()),
+            _ => return fail(state, c"wrong number of arguments"),
+        };
+        if low > high {
+            return luaL_argerror(state, count, c"interval is empty".as_ptr());
+        }
+        lua_pushnumber(state, (fraction * (high - low + 1.0)).floor() + low);
+        1
+    }
+}
+
+unsafe extern "C-unwind" fn randomseed(state: *mut lua_State) -> c_int {
+    // SAFETY: stack operations only.
+    unsafe {
+        let seed = luaL_checknumber(state, 1) as i64 as u32;
+        generator(state).set(u64::from(seed) << 16 | 0x330E);
+        0
+    }
 }

@@ -1,8 +1,9 @@
 //! Runs one script, from its first instruction to its reply.
 
+use super::Flags;
 use super::channel::{ScriptRequest, ScriptResponse};
-use super::machine::{Failure, Machine, Outcome, Step, is_counted};
-use super::{Flags, convert};
+use super::invoke::Invocation;
+use super::machine::{Failure, Machine, Outcome, Step};
 use crate::commands::CommandError;
 use crate::model::cluster::Slot;
 use crate::resp::{Protocol, Writer};
@@ -11,10 +12,11 @@ use crate::server::pipeline::transaction::PendingExec;
 use crate::server::{Level, Server};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
-use mlua::{Function, MultiValue};
 
 /// Reply buffer capacity retained between calls.
 const REPLY_BYTES_KEPT: usize = 16 << 10;
+/// Capacity of the list of effects that is retained between scripts.
+const EFFECTS_KEPT: usize = 64;
 
 /// Whether a script is an EVAL script or a function. Each kind has its own machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,12 +26,11 @@ pub enum Kind {
 }
 
 /// A script ready to run.
-pub struct Call {
+pub(crate) struct ScriptCall<'a> {
     pub kind: Kind,
     /// The script's digest or the function's name, used in errors.
     pub name: String,
-    pub function: Function,
-    pub args: MultiValue,
+    pub invocation: Invocation<'a>,
     pub flags: Flags,
     /// Invoked with a read-only command such as `EVAL_RO`.
     pub read_only: bool,
@@ -77,7 +78,7 @@ impl Server {
         session: &mut Session,
         now: Now,
         mut machine: Box<Machine>,
-        call: Call,
+        call: ScriptCall<'_>,
         out: &mut Writer<'_>,
     ) -> Result<(), CommandError> {
         let is_replayed = self.loading || session.id == 0;
@@ -99,9 +100,9 @@ impl Server {
         script_session.db = session.db;
         script_session.is_readonly = session.is_readonly;
         script_session.protocol = Protocol::Resp2;
-        let Call { kind, name, function, args, flags, read_only } = call;
-        let first = machine.start(function, args);
-        let run = Run {
+        let ScriptCall { kind, name, invocation, flags, read_only } = call;
+        let first = machine.invoke(&invocation);
+        let mut run = Run {
             kind,
             name,
             caller: session.id,
@@ -117,24 +118,19 @@ impl Server {
             wrote: false,
             doomed: false,
             targets: TO_AOF | TO_REPLICAS,
-            effects: Vec::new(),
+            effects: std::mem::take(&mut self.scripting.spare_effects),
             in_one_go: is_replayed,
             rest: None,
             speaker: script_session,
             machine,
         };
-        let mut run = Box::new(run);
-        let step = match first {
-            Ok(step) => step,
-            Err(text) => Step::Ends(Outcome::Failed(Failure { text, place: None, is_counted: false })),
-        };
-        match self.drive(&mut run, step, None) {
-            Some(outcome) => self.finish_script(*run, outcome, out),
+        match self.drive(&mut run, first, None) {
+            Some(outcome) => self.finish_script(run, outcome, out),
             None => {
                 self.block(session);
                 // Client tracking is not updated again when the script ends, so assume that it reads.
                 self.scripting.has_read = true;
-                self.suspend_script(run);
+                self.suspend_script(Box::new(run));
             }
         }
         Ok(())
@@ -158,7 +154,8 @@ impl Server {
                 ScriptRequest::Call(mut exchange) => {
                     exchange.reply.clear();
                     exchange.reply.shrink_to(REPLY_BYTES_KEPT);
-                    let refusal = self.script_call(run, &exchange.words.argv(), &mut exchange.reply).err();
+                    let refusal =
+                        self.script_call(run, &mut exchange.words.argv(), &mut exchange.reply).err();
                     if let Some(text) = refusal {
                         self.count_refusal(&exchange.words.argv(), &text);
                         exchange.refuse(&text);
@@ -181,6 +178,9 @@ impl Server {
                     }
                     run.targets = targets;
                     ScriptResponse::Yes
+                }
+                ScriptRequest::Clock => {
+                    ScriptResponse::Seconds(self.script_time(run).since(self.started.mono).as_secs_f64())
                 }
                 ScriptRequest::Breath if run.doomed => ScriptResponse::Die,
                 ScriptRequest::Breath => {
@@ -224,16 +224,19 @@ impl Server {
 
     /// Writes the reply, propagates the effects, and returns the machine and the script session.
     pub(super) fn finish_script(&mut self, run: Run, outcome: Outcome, out: &mut Writer<'_>) {
-        let Run { kind, name, effects, speaker: script_session, machine, .. } = run;
+        let Run { kind, name, mut effects, speaker: script_session, machine, .. } = run;
         match outcome {
-            Outcome::Returned(value) => {
+            Outcome::Finished => {
                 let mark = out.len();
-                convert::to_reply(&machine.world().lua, &value, script_session.protocol, out);
-                let is_new = value.as_table().is_some_and(|table| !is_counted(table));
-                if let Some(text) = out.since(mark).strip_prefix(b"-").filter(|_| is_new) {
+                out.set_latest_forms(self.config.compatibility.has_latest_forms());
+                if machine.write_result(script_session.protocol, out)
+                    && let Some(text) = out.since(mark).strip_prefix(b"-")
+                {
                     self.stats.error(String::from_utf8_lossy(text).trim_end());
                 }
             }
+            // Only the source of a library ends this way, and it is not run as a script.
+            Outcome::Returned(_) => out.null(),
             Outcome::Failed(Failure { text, place, is_counted }) => {
                 let text = match place {
                     Some(place) => format!("{text} script: {name}, on {place}."),
@@ -245,7 +248,11 @@ impl Server {
                 }
             }
         }
-        self.propagate_script_effects(effects);
+        self.propagate_script_effects(&effects);
+        effects.clear();
+        effects.shrink_to(EFFECTS_KEPT);
+        self.scripting.spare_effects = effects;
+        self.scripting.spare_name = name;
         self.scripting.script_session = Some(script_session);
         self.put_machine_back(kind, machine);
     }

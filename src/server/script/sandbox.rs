@@ -5,6 +5,7 @@ use super::channel::Link;
 use super::lua::libraries;
 use super::lua::{self, ReadonlyProxies};
 use super::{api, random};
+use crate::config::server::compatibility::Compatibility;
 use mlua::{Lua, LuaOptions, StdLib, Table, Value};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -60,10 +61,18 @@ pub struct Sandbox {
 
 /// Builds a sandbox. `more` adds the entries of the `redis` table that only one kind of script has.
 pub fn build(more: impl FnOnce(&Lua, &Table) -> mlua::Result<()>) -> mlua::Result<Sandbox> {
+    build_for(Compatibility::default(), more)
+}
+
+/// Like [`build`], with the version and the reply forms of `compatibility`.
+pub(crate) fn build_for(
+    compatibility: Compatibility,
+    more: impl FnOnce(&Lua, &Table) -> mlua::Result<()>,
+) -> mlua::Result<Sandbox> {
     // A Rust panic is a server bug and must not look like a script error.
     let options = LuaOptions::new().catch_rust_panics(false);
     let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, options)?;
-    let link = Rc::new(Link::default());
+    let link = Rc::new(Link::new(compatibility.has_latest_forms()));
     let stock = lua.globals();
     let random_state = random::install(&lua, &stock.raw_get("math")?)?;
     lua::patch(&lua, &stock)?;
@@ -76,16 +85,20 @@ pub fn build(more: impl FnOnce(&Lua, &Table) -> mlua::Result<()>) -> mlua::Resul
         let value: Value = stock.raw_get(name)?;
         globals.raw_set(name, proxy_if_table(&lua, &proxies, value)?)?;
     }
-    let redis = api::table(&lua, &link)?;
+    let redis = api::table(&lua, &link, compatibility)?;
     more(&lua, &redis)?;
-    globals.raw_set("redis", proxies.face(&lua, &redis)?)?;
+    let redis = proxies.face(&lua, &redis)?;
+    globals.raw_set("redis", &redis)?;
+    globals.raw_set("server", &redis)?;
+    globals.raw_set("os", proxies.face(&lua, &api::os_table(&lua, &link)?)?)?;
     for name in LIBRARIES {
         if let Value::Table(library) = stock.raw_get(name)? {
             globals.raw_set(name, proxies.face(&lua, &library)?)?;
         }
     }
-    let handler = api::error_handler(&lua)?;
+    let handler = api::error_handler(&lua, &proxies)?;
     globals.raw_set("__redis__err__handler", &handler)?;
+    globals.raw_set("__server__err__handler", &handler)?;
 
     let proxy = proxies.face(&lua, &globals)?;
     globals.raw_set("_G", &proxy)?;

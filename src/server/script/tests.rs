@@ -61,7 +61,7 @@ fn sandbox_is_isolated_and_immutable() {
     for (script, want) in [
         // CVE-2022-0543: the package library gives access to the operating system.
         ("return package.loadlib('x', 'y')", "nonexistent global variable 'package'"),
-        ("return os.execute('true')", "nonexistent global variable 'os'"),
+        ("return os.execute('true')", "attempt to call field 'execute'"),
         ("return io.popen('true')", "nonexistent global variable 'io'"),
         ("return debug.getinfo(1)", "nonexistent global variable 'debug'"),
         ("return require('x')", "nonexistent global variable 'require'"),
@@ -84,6 +84,11 @@ fn sandbox_is_isolated_and_immutable() {
         ("getmetatable(_G).__index = nil", "readonly table"),
         ("for k, v in pairs(redis) do redis[k] = nil end", "readonly table"),
         ("a = 1", "readonly table"),
+        ("server.call = 1", "readonly table"),
+        ("os.clock = 1", "readonly table"),
+        ("error(_G)", "unknown error"),
+        ("return source", "nonexistent global variable 'source'"),
+        ("return string.gfind('a', ('a?'):rep(200000))", "pattern too complex"),
         ("loadstring('a = 1')()", "readonly table"),
         ("setmetatable('', {})", "bad argument #1 to 'setmetatable'"),
         // Bytecode is parsed as source text and fails.
@@ -238,6 +243,59 @@ fn errors_of_scripts_are_counted_once() {
     assert_eq!(counts("redis.pcall('nosuch') redis.pcall('subscribe', 'a')"), found("2", "", false));
     assert_eq!(counts("return redis.pcall('nosuch')"), found("1", "", true));
     assert_eq!(counts("redis.call('nosuch')"), found("1", "", true));
+}
+
+#[test]
+fn versions_and_number_forms_follow_the_compatibility() {
+    let report =
+        "return server.REDIS_VERSION .. ' ' .. redis.REDIS_VERSION_NUM .. ' ' .. server.call('echo', 0.1)";
+    let library = format!(
+        "#!lua name=a\nlocal loaded = server.REDIS_VERSION \
+         server.register_function('f', function() assert(loaded == redis.REDIS_VERSION) {report} end)"
+    );
+    for (compatibility, want) in [
+        (Compatibility::Redis7_0, "7.0.15 458767 0.10000000000000001"),
+        (Compatibility::Default, "7.4.7 459783 0.10000000000000001"),
+        (Compatibility::Latest, "7.4.7 459783 0.1"),
+    ] {
+        let now = Now::at_millis(1_000_000);
+        let config = ServerConfig { compatibility, ..ServerConfig::default() };
+        let mut fixture = Fixture { server: Server::new(config, 1, now), now };
+        let id = fixture.connect();
+        let want = format!("${}\r\n{want}\r\n", want.len());
+        for _ in 0..2 {
+            assert_eq!(fixture.eval(id, report), want);
+            fixture.send(id, &[b"FUNCTION", b"LOAD", library.as_bytes()]);
+            assert_eq!(fixture.send(id, &[b"FCALL", b"f", b"0"]).0, want);
+            fixture.send(id, &[b"FUNCTION", b"FLUSH"]);
+            fixture.send(id, &[b"SCRIPT", b"FLUSH"]);
+        }
+        let own = format!(
+            "return server.SERVER_NAME == 'vedette' and server.SERVER_VERSION == '{}' and server.SERVER_VERSION_NUM > 0",
+            env!("CARGO_PKG_VERSION")
+        );
+        assert_eq!(fixture.eval(id, &own), ":1\r\n");
+    }
+}
+
+#[test]
+fn clock_advances_while_a_script_runs() {
+    let mut fixture = Fixture::new();
+    let id = fixture.connect();
+    let script = "local began = os.clock() for i = 1, 1e6 do end return os.clock() > began";
+    assert_eq!(fixture.eval(id, script), ":1\r\n");
+}
+
+#[test]
+fn short_scripts_free_the_garbage_of_a_large_one() {
+    let mut fixture = Fixture::new();
+    let id = fixture.connect();
+    fixture.eval(id, "local text = ('x'):rep(20000000) collectgarbage() return #text");
+    assert!(fixture.server.scripting.sizes().2 > 20_000_000);
+    for _ in 0..2000 {
+        fixture.eval(id, "return 1");
+    }
+    assert!(fixture.server.scripting.sizes().2 < 5_000_000);
 }
 
 /// The cache must not be limited by the 8000 references that `mlua` can hold.

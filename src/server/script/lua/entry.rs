@@ -1,6 +1,7 @@
 //! Script entry: passes arguments as Lua tables, and makes the protected call that catches errors.
 
 use super::closure;
+use super::stack::push_bytes;
 use mlua::ffi::*;
 use mlua::{Function, Lua, Table};
 use std::ffi::{CStr, c_int};
@@ -43,13 +44,14 @@ pub fn set_lists(lua: &Lua, table: &Table, lists: [(&CStr, &[&[u8]]); 2]) -> mlu
     }
 }
 
-unsafe fn push_list(state: *mut lua_State, args: &[&[u8]]) {
+/// Pushes an array of request arguments.
+pub(crate) unsafe fn push_list(state: *mut lua_State, args: &[&[u8]]) {
     // SAFETY: Lua copies each argument, and one stack slot is enough for all of them.
     unsafe {
         lua_createtable(state, c_int::try_from(args.len()).unwrap_or(0), 0);
         for (index, arg) in (1..).zip(args) {
-            lua_pushlstring(state, arg.as_ptr().cast(), arg.len());
-            lua_rawseti(state, -2, index);
+            push_bytes(state, arg);
+            lua_rawseti_(state, -2, index);
         }
     }
 }

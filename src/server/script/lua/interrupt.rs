@@ -33,13 +33,18 @@ pub fn set_hook(lua: &Lua, link: &Rc<Link>) -> mlua::Result<()> {
     }
 }
 
-/// Restores the hook interval, which a killed script leaves at one instruction, and restarts the garbage
-/// collector.
+/// Restores the hook interval, which a killed script leaves at one instruction.
+pub(crate) unsafe fn restore_hook(state: *mut lua_State) {
+    // SAFETY: the caller passes a live state.
+    unsafe { lua_sethook(state, Some(hook), LUA_MASKCOUNT, HOOK_INSTRUCTIONS) };
+}
+
+/// Restores the hook interval and restarts the garbage collector.
 pub fn reset_hook(lua: &Lua) -> mlua::Result<()> {
     // SAFETY: neither call touches the Lua stack.
     unsafe {
         lua.exec_raw::<()>((), |state| {
-            lua_sethook(state, Some(hook), LUA_MASKCOUNT, HOOK_INSTRUCTIONS);
+            restore_hook(state);
             lua_gc(state, LUA_GCRESTART, 0);
         })
     }

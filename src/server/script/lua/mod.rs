@@ -7,13 +7,17 @@
 
 #![allow(unsafe_code, reason = "calls Lua's C API")]
 
+pub(super) mod block_cache;
 mod entry;
 mod interrupt;
 pub mod libraries;
 mod patches;
 mod readonly;
+pub(super) mod stack;
 
+pub(super) use entry::push_list;
 pub use entry::{guard, list, set_lists};
+pub(super) use interrupt::restore_hook;
 pub use interrupt::{reset_hook, set_hook};
 use libraries::native::{Failure, failing};
 use mlua::ffi::*;
@@ -78,7 +82,7 @@ unsafe fn stock(state: *mut lua_State) -> c_int {
 }
 
 /// Raises `text`, prefixed with the caller's location.
-unsafe fn fail(state: *mut lua_State, text: &CStr) -> c_int {
+pub(super) unsafe fn fail(state: *mut lua_State, text: &CStr) -> c_int {
     // SAFETY: stack operations only.
     unsafe {
         luaL_where(state, 1);

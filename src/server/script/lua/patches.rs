@@ -17,7 +17,7 @@ pub fn patch(lua: &Lua, base: &Table) -> mlua::Result<()> {
         base.raw_set(name, closure(lua, with, stock)?)?;
     }
     let string: Table = base.raw_get("string")?;
-    for name in ["find", "match", "gmatch", "gsub"] {
+    for name in ["find", "match", "gmatch", "gfind", "gsub"] {
         let stock: Function = string.raw_get(name)?;
         string.raw_set(name, closure(lua, checked_match, (stock, name == "find"))?)?;
     }
@@ -92,8 +92,8 @@ const LUAI_MAXCSTACK: i32 = 8000;
 /// Rejects bytecode, and stops garbage collection during parsing, when nothing anchors the chunk name
 /// (CVE-2025-49844).
 unsafe extern "C-unwind" fn loadstring(state: *mut lua_State) -> c_int {
-    // SAFETY: stack operations only. If the stock function raises an error, the collector is restarted when
-    // the next script starts.
+    // SAFETY: stack operations only. With checked arguments the stock function raises no error, so the
+    // collector is always restarted.
     unsafe {
         let mut length = 0;
         let bytes = luaL_checklstring(state, 1, &raw mut length);

@@ -43,6 +43,7 @@ impl ReadonlyProxies {
         for name in ["insert", "remove", "sort", "setn"] {
             self.wrap(lua, &table, name, reject_proxy)?;
         }
+        let stock_next: Function = base.raw_get("next")?;
         for name in ["rawget", "next"] {
             self.wrap(lua, base, name, read_through)?;
         }
@@ -50,8 +51,7 @@ impl ReadonlyProxies {
             self.wrap(lua, &table, name, read_copy)?;
         }
         let next: Function = base.raw_get("next")?;
-        let pairs: Function = base.raw_get("pairs")?;
-        base.raw_set("pairs", closure(lua, proxy_pairs, (pairs, &self.faces, next))?)?;
+        base.raw_set("pairs", closure(lua, proxy_pairs, (stock_next, &self.faces, next))?)?;
         let getmetatable: Function = base.raw_get("getmetatable")?;
         base.raw_set(
             "getmetatable",
@@ -70,9 +70,11 @@ impl ReadonlyProxies {
 unsafe fn is_proxy(state: *mut lua_State) -> bool {
     // SAFETY: in every caller, upvalue 2 is the table of proxies.
     unsafe {
-        if lua_type(state, 1) != LUA_TTABLE {
+        // Most tables have no metatable, which is cheaper to find out than a lookup.
+        if lua_type(state, 1) != LUA_TTABLE || lua_getmetatable(state, 1) == 0 {
             return false;
         }
+        lua_pop(state, 1);
         lua_pushvalue(state, 1);
         lua_rawget(state, lua_upvalueindex(2));
         if lua_type(state, -1) == LUA_TTABLE {
@@ -125,7 +127,7 @@ unsafe extern "C-unwind" fn read_copy(state: *mut lua_State) -> c_int {
 }
 
 unsafe extern "C-unwind" fn proxy_pairs(state: *mut lua_State) -> c_int {
-    // SAFETY: stack operations only. Upvalue 3 is the proxy-aware `next`.
+    // SAFETY: stack operations only. Upvalue 1 is the stock `next`, and upvalue 3 the proxy-aware one.
     unsafe {
         if is_proxy(state) {
             lua_pushvalue(state, lua_upvalueindex(3));
@@ -135,7 +137,7 @@ unsafe extern "C-unwind" fn proxy_pairs(state: *mut lua_State) -> c_int {
         }
         // The stock `pairs` needs its own upvalue for `next`, so it is reimplemented here.
         luaL_checktype(state, 1, LUA_TTABLE);
-        lua_pushvalue(state, lua_upvalueindex(3));
+        lua_pushvalue(state, lua_upvalueindex(1));
         lua_pushvalue(state, 1);
         lua_pushnil(state);
         3

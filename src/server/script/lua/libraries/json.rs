@@ -1,12 +1,19 @@
 //! `cjson`, compatible with lua-cjson 2.1.0 as configured in Redis. Settings are per table: `cjson.new()`
 //! creates a table with its own settings.
+//!
+//! Every function is a C closure. Upvalue 1 is the state's buffers, and upvalue 2 is the table's settings.
 
-use super::json_decode;
-use super::json_encode;
-use super::native::{Arguments, Failure, argument, function};
-use mlua::{Lua, MultiValue, Table, Value};
-use parking_lot::Mutex;
-use std::sync::Arc;
+use super::super::stack::{push_bytes, string_argument};
+use super::buffers::{self, Buffers};
+use super::native::{finish, to_signed};
+use super::{json_decode, json_encode};
+use mlua::ffi::*;
+use mlua::{Lua, Table};
+use std::ffi::{CStr, c_char, c_int};
+use std::ptr::null;
+
+/// A table whose metatable has this field is encoded as an array, even if it is empty.
+pub const ARRAY_MARK: &[u8] = b"__is_cjson_array";
 
 /// How to encode NaN and infinity, which JSON cannot represent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +35,8 @@ pub struct Settings {
     pub decode_depth_max: i32,
     pub encode_invalid: Invalid,
     pub decode_invalid: bool,
+    /// Whether decoded arrays get a metatable with [`ARRAY_MARK`].
+    pub marks_arrays: bool,
     pub keep_buffer: bool,
     /// Significant digits of a number.
     pub precision: i32,
@@ -43,139 +52,192 @@ impl Default for Settings {
             decode_depth_max: 1000,
             encode_invalid: Invalid::Refuse,
             decode_invalid: true,
+            marks_arrays: false,
             keep_buffer: true,
             precision: 14,
         }
     }
 }
 
-type Shared = Arc<Mutex<Settings>>;
+const FUNCTIONS: [(&CStr, lua_CFunction); 11] = [
+    (c"encode", encode),
+    (c"decode", decode),
+    (c"encode_sparse_array", encode_sparse_array),
+    (c"encode_max_depth", encode_max_depth),
+    (c"decode_max_depth", decode_max_depth),
+    (c"encode_number_precision", encode_number_precision),
+    (c"encode_keep_buffer", encode_keep_buffer),
+    (c"decode_invalid_numbers", decode_invalid_numbers),
+    (c"decode_array_with_array_mt", decode_array_with_array_mt),
+    (c"encode_invalid_numbers", encode_invalid_numbers),
+    (c"new", new),
+];
 
 pub fn table(lua: &Lua) -> mlua::Result<Table> {
-    let table = lua.create_table()?;
-    let settings = Shared::default();
-    let shared = settings.clone();
-    let encode = function(lua, move |lua, arguments| {
-        one_argument(arguments)?;
-        let settings = *shared.lock();
-        let value = arguments.get(1).cloned().unwrap_or(Value::Nil);
-        Ok(lua.create_string(json_encode::encode(&settings, lua, value)?)?)
-    })?;
-    table.raw_set("encode", encode)?;
-    let shared = settings.clone();
-    let decode = function(lua, move |lua, arguments| {
-        one_argument(arguments)?;
-        let settings = *shared.lock();
-        let text = arguments.string(1)?;
-        json_decode::decode(&settings, lua, &text.as_bytes())
-    })?;
-    table.raw_set("decode", decode)?;
+    super::super::closure(lua, new, Buffers::upvalue(lua))?.call(())
+}
 
-    let option = |name: &str, read: fn(&mut Settings, &Arguments<'_>) -> Result<Vec<Value>, Failure>| {
-        let shared = settings.clone();
-        let made = function(lua, move |_, arguments| {
-            let mut settings = shared.lock();
-            // Options that precede a rejected one stay applied, as in the C library.
-            read(&mut settings, arguments).map(MultiValue::from_vec)
-        })?;
-        table.raw_set(name, made)
-    };
-    option("encode_sparse_array", |settings, arguments| {
-        at_most(arguments, 3)?;
-        let convert = on_or_off(arguments, &mut settings.sparse_convert)?;
-        let ratio = integer_option(arguments, 2, &mut settings.sparse_ratio, 0, i32::MAX)?;
-        let safe = integer_option(arguments, 3, &mut settings.sparse_safe, 0, i32::MAX)?;
-        Ok(vec![convert, ratio, safe])
-    })?;
-    option("encode_max_depth", |settings, arguments| {
-        at_most(arguments, 1)?;
-        Ok(vec![integer_option(arguments, 1, &mut settings.encode_depth_max, 1, i32::MAX)?])
-    })?;
-    option("decode_max_depth", |settings, arguments| {
-        at_most(arguments, 1)?;
-        Ok(vec![integer_option(arguments, 1, &mut settings.decode_depth_max, 1, i32::MAX)?])
-    })?;
-    option("encode_number_precision", |settings, arguments| {
-        at_most(arguments, 1)?;
-        Ok(vec![integer_option(arguments, 1, &mut settings.precision, 1, 14)?])
-    })?;
-    option("encode_keep_buffer", |settings, arguments| {
-        at_most(arguments, 1)?;
-        Ok(vec![on_or_off(arguments, &mut settings.keep_buffer)?])
-    })?;
-    option("decode_invalid_numbers", |settings, arguments| {
-        at_most(arguments, 1)?;
-        Ok(vec![on_or_off(arguments, &mut settings.decode_invalid)?])
-    })?;
-    let shared = settings.clone();
-    let invalid = function(lua, move |lua, arguments| {
-        at_most(arguments, 1)?;
-        let settings = &mut shared.lock().encode_invalid;
-        match arguments.get(1) {
-            None | Some(Value::Nil) => {}
-            Some(Value::Boolean(write)) => *settings = if *write { Invalid::Write } else { Invalid::Refuse },
-            Some(_) => {
-                *settings = match arguments.string(1)?.as_bytes().as_ref() {
-                    b"off" => Invalid::Refuse,
-                    b"on" => Invalid::Write,
-                    b"null" => Invalid::Null,
-                    other => return invalid_option(other),
-                }
+/// Needs only upvalue 1.
+unsafe extern "C-unwind" fn new(state: *mut lua_State) -> c_int {
+    // SAFETY: Lua aligns userdata for any C value, and settings need no dropping.
+    unsafe {
+        lua_settop(state, 0);
+        lua_newuserdata(state, size_of::<Settings>()).cast::<Settings>().write(Settings::default());
+        lua_newtable(state);
+        for (name, function) in FUNCTIONS {
+            lua_pushvalue(state, lua_upvalueindex(1));
+            lua_pushvalue(state, 1);
+            lua_pushcclosure(state, function, 2);
+            lua_setfield(state, 2, name.as_ptr());
+        }
+        lua_pushlightuserdata(state, std::ptr::null_mut());
+        lua_setfield(state, 2, c"null".as_ptr());
+        for (name, text) in [(c"_NAME", b"cjson"), (c"_VERSION", b"2.1.0")] {
+            push_bytes(state, text);
+            lua_setfield(state, 2, name.as_ptr());
+        }
+        1
+    }
+}
+
+/// The settings of the running function. Raises an error if it has more than `arguments` arguments, and
+/// otherwise pads them with nil, so that results are not mistaken for them.
+unsafe fn settings<'a>(state: *mut lua_State, arguments: c_int) -> &'a mut Settings {
+    // SAFETY: upvalue 2 is the userdata that `new` initialized. No caller runs script code while it holds
+    // the reference.
+    unsafe {
+        if lua_gettop(state) > arguments {
+            luaL_argerror(state, arguments + 1, c"found too many arguments".as_ptr());
+        }
+        lua_settop(state, arguments);
+        &mut *lua_touserdata(state, lua_upvalueindex(2)).cast::<Settings>()
+    }
+}
+
+unsafe fn require_one_argument(state: *mut lua_State) {
+    // SAFETY: stack operations only.
+    unsafe {
+        if lua_gettop(state) != 1 {
+            luaL_argerror(state, 1, c"expected 1 argument".as_ptr());
+        }
+    }
+}
+
+unsafe extern "C-unwind" fn encode(state: *mut lua_State) -> c_int {
+    // SAFETY: the encoder reads tables without metamethods.
+    unsafe {
+        require_one_argument(state);
+        finish(state, json_encode::encode(state, settings(state, 1), buffers::borrow(state)))
+    }
+}
+
+unsafe extern "C-unwind" fn decode(state: *mut lua_State) -> c_int {
+    // SAFETY: the text stays at index 1, and the decoder fills tables without metamethods.
+    unsafe {
+        require_one_argument(state);
+        let text = string_argument(state, 1);
+        finish(state, json_decode::decode(state, settings(state, 1), text, buffers::borrow(state)))
+    }
+}
+
+/// Options that precede a rejected one stay applied, as in the C library.
+unsafe extern "C-unwind" fn encode_sparse_array(state: *mut lua_State) -> c_int {
+    // SAFETY: this is a function of the table.
+    unsafe {
+        let settings = settings(state, 3);
+        switch(state, &mut settings.sparse_convert)
+            + integer(state, 2, &mut settings.sparse_ratio, 0, i32::MAX)
+            + integer(state, 3, &mut settings.sparse_safe, 0, i32::MAX)
+    }
+}
+
+unsafe extern "C-unwind" fn encode_max_depth(state: *mut lua_State) -> c_int {
+    // SAFETY: this is a function of the table.
+    unsafe { integer(state, 1, &mut settings(state, 1).encode_depth_max, 1, i32::MAX) }
+}
+
+unsafe extern "C-unwind" fn decode_max_depth(state: *mut lua_State) -> c_int {
+    // SAFETY: this is a function of the table.
+    unsafe { integer(state, 1, &mut settings(state, 1).decode_depth_max, 1, i32::MAX) }
+}
+
+unsafe extern "C-unwind" fn encode_number_precision(state: *mut lua_State) -> c_int {
+    // SAFETY: this is a function of the table.
+    unsafe { integer(state, 1, &mut settings(state, 1).precision, 1, 14) }
+}
+
+unsafe extern "C-unwind" fn encode_keep_buffer(state: *mut lua_State) -> c_int {
+    // SAFETY: this is a function of the table.
+    unsafe { switch(state, &mut settings(state, 1).keep_buffer) }
+}
+
+unsafe extern "C-unwind" fn decode_invalid_numbers(state: *mut lua_State) -> c_int {
+    // SAFETY: this is a function of the table.
+    unsafe { switch(state, &mut settings(state, 1).decode_invalid) }
+}
+
+unsafe extern "C-unwind" fn decode_array_with_array_mt(state: *mut lua_State) -> c_int {
+    // SAFETY: this is a function of the table.
+    unsafe { switch(state, &mut settings(state, 1).marks_arrays) }
+}
+
+unsafe extern "C-unwind" fn encode_invalid_numbers(state: *mut lua_State) -> c_int {
+    // SAFETY: this is a function of the table, and the list ends with a null pointer.
+    unsafe {
+        let setting = &mut settings(state, 1).encode_invalid;
+        match choice(state, &[c"off".as_ptr(), c"on".as_ptr(), c"null".as_ptr(), null()]) {
+            Some(0) => *setting = Invalid::Refuse,
+            Some(1) => *setting = Invalid::Write,
+            Some(_) => *setting = Invalid::Null,
+            None => {}
+        }
+        match *setting {
+            Invalid::Null => push_bytes(state, b"null"),
+            other => lua_pushboolean(state, (other == Invalid::Write).into()),
+        }
+        1
+    }
+}
+
+/// The position of argument 1 in `names`, which ends with a null pointer. False is 0 and true is 1.
+unsafe fn choice(state: *mut lua_State, names: &[*const c_char]) -> Option<c_int> {
+    // SAFETY: guaranteed by the caller.
+    unsafe {
+        match lua_type(state, 1) {
+            LUA_TNIL => None,
+            LUA_TBOOLEAN => Some(lua_toboolean(state, 1)),
+            _ => Some(luaL_checkoption(state, 1, null(), names.as_ptr())),
+        }
+    }
+}
+
+/// Applies argument 1 unless it is nil, and pushes the setting. Returns the number of values pushed.
+unsafe fn switch(state: *mut lua_State, setting: &mut bool) -> c_int {
+    // SAFETY: the list ends with a null pointer.
+    unsafe {
+        if let Some(position) = choice(state, &[c"off".as_ptr(), c"on".as_ptr(), null()]) {
+            *setting = position != 0;
+        }
+        lua_pushboolean(state, (*setting).into());
+        1
+    }
+}
+
+/// Like [`switch`], for the integer argument at `position`.
+unsafe fn integer(state: *mut lua_State, position: c_int, setting: &mut i32, least: i32, most: i32) -> c_int {
+    // SAFETY: the format matches its arguments.
+    unsafe {
+        if lua_type(state, position) != LUA_TNIL {
+            // Truncate to a C `int`. As in the C library, the error always names argument 1.
+            let value = to_signed(luaL_checknumber(state, position)) as i32;
+            if !(least..=most).contains(&value) {
+                let text =
+                    lua_pushfstring(state, c"expected integer between %d and %d".as_ptr(), least, most);
+                luaL_argerror(state, 1, text);
             }
+            *setting = value;
         }
-        Ok(match settings {
-            Invalid::Null => Value::String(lua.create_string("null")?),
-            other => Value::Boolean(*other == Invalid::Write),
-        })
-    })?;
-    table.raw_set("encode_invalid_numbers", invalid)?;
-
-    table.raw_set("new", function(lua, |lua, _| Ok(self::table(lua)?))?)?;
-    table.raw_set("null", Value::NULL)?;
-    table.raw_set("_NAME", "cjson")?;
-    table.raw_set("_VERSION", "2.1.0")?;
-    Ok(table)
-}
-
-fn one_argument(arguments: &Arguments<'_>) -> Result<(), Failure> {
-    if arguments.len() == 1 { Ok(()) } else { argument(1, "expected 1 argument") }
-}
-
-fn at_most(arguments: &Arguments<'_>, count: usize) -> Result<(), Failure> {
-    if arguments.len() <= count { Ok(()) } else { argument(count + 1, "found too many arguments") }
-}
-
-fn invalid_option<T>(given: &[u8]) -> Result<T, Failure> {
-    argument(1, format!("invalid option '{}'", String::from_utf8_lossy(given)))
-}
-
-fn on_or_off(arguments: &Arguments<'_>, setting: &mut bool) -> Result<Value, Failure> {
-    match arguments.get(1) {
-        None | Some(Value::Nil) => {}
-        Some(Value::Boolean(on)) => *setting = *on,
-        Some(_) => match arguments.string(1)?.as_bytes().as_ref() {
-            b"off" => *setting = false,
-            b"on" => *setting = true,
-            other => return invalid_option(other),
-        },
+        lua_pushnumber(state, f64::from(*setting));
+        1
     }
-    Ok(Value::Boolean(*setting))
-}
-
-fn integer_option(
-    arguments: &Arguments<'_>,
-    position: usize,
-    setting: &mut i32,
-    least: i32,
-    most: i32,
-) -> Result<Value, Failure> {
-    if !arguments.is_nil(position) {
-        // Truncate to a C `int`. As in the C library, the error always names argument 1.
-        let value = arguments.integer(position)? as i32;
-        if !(least..=most).contains(&value) {
-            return argument(1, format!("expected integer between {least} and {most}"));
-        }
-        *setting = value;
-    }
-    Ok(Value::Integer(i64::from(*setting)))
 }

@@ -1,21 +1,23 @@
 //! Decodes JSON into Lua values: null becomes the null pointer and arrays are indexed from 1. It accepts the
 //! same input as the C library (which stops at the first NUL byte) and returns the same errors. Open tables
-//! are kept on an explicit stack instead of using recursion.
+//! are kept on the Lua stack instead of using recursion; an object has its pending key above it. They grow
+//! entry by entry as in the C library, so that `next` returns their keys in the same order.
 
-use super::STACK_SLOTS;
-use super::builder::{TableHandle, ValueBuilder};
-use super::json::Settings;
-use super::native::{Failure, message};
-use crate::stdx::c_number;
-use mlua::{Lua, Value};
+use super::super::stack::push_bytes;
+use super::buffers::{Contents, Level};
+use super::json::{ARRAY_MARK, Settings};
+use super::native::Results;
+use super::{STACK_SLOTS, decimal};
+use mlua::ffi::*;
+use std::ffi::c_int;
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Token {
     ObjectBegin,
     ObjectEnd,
     ArrayBegin,
     ArrayEnd,
-    /// Its text is in the reader's buffer.
+    /// The reader has its text.
     String,
     Number(f64),
     Boolean(bool),
@@ -46,28 +48,22 @@ impl Token {
     }
 }
 
-/// A table being decoded: its position in the builder and its entry count so far.
-struct Open {
-    place: TableHandle,
-    entries: usize,
-    is_array: bool,
-}
-
-pub fn decode(settings: &Settings, lua: &Lua, text: &[u8]) -> Result<Value, Failure> {
+/// Pushes the value that `text` represents. The stack must hold only the text.
+pub(super) unsafe fn decode(
+    state: *mut lua_State,
+    settings: &Settings,
+    text: &[u8],
+    buffers: &mut Contents,
+) -> Results {
     if text.len() >= 2 && (text.first() == Some(&0) || text.get(1) == Some(&0)) {
-        return message("JSON parser does not support UTF-16 or UTF-32");
+        return Err("JSON parser does not support UTF-16 or UTF-32".into());
     }
-    let mut reader = Reader {
-        settings,
-        text,
-        at: 0,
-        token_start: 0,
-        buffer: Vec::new(),
-        builder: ValueBuilder::default(),
-    };
-    reader.document()?;
+    let mut reader =
+        Reader { settings, text, at: 0, token_start: 0, plain: None, buffer: &mut buffers.bytes };
+    // SAFETY: the reader owns nothing, and an error message is created only after the last Lua call.
+    unsafe { reader.document(state, &mut buffers.levels) }?;
     match reader.next() {
-        Token::End => Ok(reader.builder.make_one(lua)?),
+        Token::End => Ok(1),
         other => reader.unexpected_token("the end", &other),
     }
 }
@@ -78,71 +74,82 @@ struct Reader<'a> {
     at: usize,
     /// Offset where the last token started, or where its error was found.
     token_start: usize,
-    buffer: Vec<u8>,
-    builder: ValueBuilder,
+    /// The last string, if it had no escapes. Otherwise it is in `buffer`.
+    plain: Option<&'a [u8]>,
+    buffer: &'a mut Vec<u8>,
 }
 
 impl Reader<'_> {
-    fn document(&mut self) -> Result<(), Failure> {
-        let mut open: Vec<Open> = Vec::new();
-        // Stack slots that the C library would use: the argument, plus those of each open table.
+    unsafe fn document(&mut self, state: *mut lua_State, open: &mut Vec<Level>) -> Result<(), String> {
+        // Stack slots in use: the argument, plus those of each open table.
         let mut slots = 1;
         let mut token = self.next();
-        loop {
-            match token {
-                Token::String => self.builder.text(&self.buffer)?,
-                Token::Number(number) => self.builder.number(number)?,
-                Token::Boolean(value) => self.builder.boolean(value)?,
-                Token::Null => self.builder.null()?,
-                Token::ArrayBegin => {
-                    self.descend(open.len() + 1, slots + 2)?;
-                    let place = self.builder.list()?;
-                    token = self.next();
-                    if token != Token::ArrayEnd {
-                        slots += 1;
-                        open.push(Open { place, entries: 0, is_array: true });
-                        continue;
-                    }
-                }
-                Token::ObjectBegin => {
-                    self.descend(open.len() + 1, slots + 3)?;
-                    let place = self.builder.map()?;
-                    token = self.next();
-                    if token != Token::ObjectEnd {
-                        self.key(&token)?;
-                        slots += 2;
-                        open.push(Open { place, entries: 0, is_array: false });
-                        token = self.next();
-                        continue;
-                    }
-                }
-                other => return self.unexpected_token("value", &other),
-            }
-            // A completed value may also complete its enclosing tables.
+        // SAFETY: `open_table` reserves stack space for a table, its key and its value.
+        unsafe {
             loop {
-                let Some(top) = open.last_mut() else { return Ok(()) };
-                top.entries += 1;
-                let is_array = top.is_array;
-                token = self.next();
                 match token {
-                    Token::Comma => {
-                        token = self.next();
-                        if !is_array {
-                            self.key(&token)?;
-                            token = self.next();
+                    Token::String => self.push_string(state),
+                    Token::Number(number) => lua_pushnumber(state, number),
+                    Token::Boolean(value) => lua_pushboolean(state, value.into()),
+                    Token::Null => lua_pushlightuserdata(state, std::ptr::null_mut()),
+                    Token::ArrayBegin => {
+                        self.open_table(state, open.len() + 1, slots, 2)?;
+                        if self.settings.marks_arrays {
+                            mark_as_array(state);
                         }
-                        break;
+                        token = self.next();
+                        if !matches!(token, Token::ArrayEnd) {
+                            slots += 1;
+                            open.push(Level { is_array: true, done: 0, length: 0 });
+                            continue;
+                        }
                     }
-                    Token::ArrayEnd if is_array => slots -= 1,
-                    Token::ObjectEnd if !is_array => slots -= 2,
-                    other if is_array => return self.unexpected_token("comma or array end", &other),
-                    other => return self.unexpected_token("comma or object end", &other),
+                    Token::ObjectBegin => {
+                        self.open_table(state, open.len() + 1, slots, 3)?;
+                        token = self.next();
+                        if !matches!(token, Token::ObjectEnd) {
+                            self.key(state, token)?;
+                            slots += 2;
+                            open.push(Level { is_array: false, done: 0, length: 0 });
+                            token = self.next();
+                            continue;
+                        }
+                    }
+                    other => return self.unexpected_token("value", &other),
                 }
-                if let Some(done) = open.pop() {
-                    self.builder.close(done.place, done.entries);
+                // A completed value may also complete its enclosing tables.
+                loop {
+                    let Some(top) = open.last_mut() else { return Ok(()) };
+                    top.done += 1;
+                    let is_array = top.is_array;
+                    if is_array {
+                        lua_rawseti_(state, -2, top.done as c_int);
+                    } else {
+                        lua_rawset(state, -3);
+                    }
+                    match self.next() {
+                        Token::Comma => {
+                            token = self.next();
+                            if !is_array {
+                                self.key(state, token)?;
+                                token = self.next();
+                            }
+                            break;
+                        }
+                        Token::ArrayEnd if is_array => slots -= 1,
+                        Token::ObjectEnd if !is_array => slots -= 2,
+                        other if is_array => return self.unexpected_token("comma or array end", &other),
+                        other => return self.unexpected_token("comma or object end", &other),
+                    }
+                    open.pop();
                 }
             }
         }
+    }
+
+    unsafe fn push_string(&self, state: *mut lua_State) {
+        // SAFETY: the caller has a free stack slot.
+        unsafe { push_bytes(state, self.plain.unwrap_or(self.buffer.as_slice())) };
     }
 
     /// The byte at offset `ahead` from the current position; 0 past the end, as in a C string.
@@ -154,34 +161,45 @@ impl Reader<'_> {
         self.text.get(self.at..).unwrap_or_default()
     }
 
-    fn unexpected_token<T>(&self, expected: &str, found: &Token) -> Result<T, Failure> {
-        message(format!(
-            "Expected {expected} but found {} at character {}",
-            found.name(),
-            self.token_start + 1
-        ))
+    #[cold]
+    fn unexpected_token<T>(&self, expected: &str, found: &Token) -> Result<T, String> {
+        Err(format!("Expected {expected} but found {} at character {}", found.name(), self.token_start + 1))
     }
 
-    fn descend(&self, depth: usize, slots: usize) -> Result<(), Failure> {
+    /// Pushes a new table that needs `more` stack slots in addition to the `slots` in use.
+    unsafe fn open_table(
+        &self,
+        state: *mut lua_State,
+        depth: usize,
+        slots: usize,
+        more: u8,
+    ) -> Result<(), String> {
         let allowed = usize::try_from(self.settings.decode_depth_max).unwrap_or(0);
-        if depth <= allowed && slots <= STACK_SLOTS {
-            return Ok(());
+        let is_allowed = depth <= allowed && slots + usize::from(more) <= STACK_SLOTS;
+        // SAFETY: the table is pushed only if there is room for it.
+        unsafe {
+            if is_allowed && lua_checkstack(state, more.into()) != 0 {
+                lua_createtable(state, 0, 0);
+                return Ok(());
+            }
         }
-        message(format!("Found too many nested data structures ({depth}) at character {}", self.at))
+        Err(format!("Found too many nested data structures ({depth}) at character {}", self.at))
     }
 
-    /// Consumes `token` as an object key, and the colon after it.
-    fn key(&mut self, token: &Token) -> Result<(), Failure> {
-        if *token != Token::String {
-            return self.unexpected_token("object key string", token);
+    /// Pushes `token` as an object key, and consumes the colon after it.
+    unsafe fn key(&mut self, state: *mut lua_State, token: Token) -> Result<(), String> {
+        if !matches!(token, Token::String) {
+            return self.unexpected_token("object key string", &token);
         }
-        self.builder.text(&self.buffer)?;
+        // SAFETY: the open object has reserved a slot for its key.
+        unsafe { self.push_string(state) };
         match self.next() {
             Token::Colon => Ok(()),
             other => self.unexpected_token("colon", &other),
         }
     }
 
+    #[inline]
     fn next(&mut self) -> Token {
         while matches!(self.byte(0), b' ' | b'\t' | b'\n' | b'\r') {
             self.at += 1;
@@ -246,7 +264,7 @@ impl Reader<'_> {
     }
 
     fn number(&mut self) -> Token {
-        match c_number::leading_f64(self.rest()) {
+        match decimal::read(self.rest()) {
             Some((number, length)) => {
                 self.at += length;
                 Token::Number(number)
@@ -256,8 +274,23 @@ impl Reader<'_> {
     }
 
     fn string(&mut self) -> Token {
-        self.buffer.clear();
         self.at += 1;
+        let rest = self.text.get(self.at..).unwrap_or_default();
+        let length = rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | 0)).unwrap_or(rest.len());
+        self.at += length;
+        if self.byte(0) == b'"' {
+            self.at += 1;
+            self.plain = Some(&rest[..length]);
+            return Token::String;
+        }
+        self.plain = None;
+        self.buffer.clear();
+        self.buffer.extend_from_slice(&rest[..length]);
+        self.escaped_string()
+    }
+
+    /// Appends the remainder of a string to the buffer.
+    fn escaped_string(&mut self) -> Token {
         loop {
             let byte = match self.byte(0) {
                 b'"' => break,
@@ -312,5 +345,19 @@ impl Reader<'_> {
     fn hexadecimal(&self, ahead: usize) -> Option<u32> {
         (0..4)
             .try_fold(0, |code, index| Some((code << 4) | char::from(self.byte(ahead + index)).to_digit(16)?))
+    }
+}
+
+/// Gives the table on top of the stack a metatable with [`ARRAY_MARK`]. Each array gets its own, because a
+/// script could change a shared one for later scripts.
+unsafe fn mark_as_array(state: *mut lua_State) {
+    // SAFETY: stack space is reserved first.
+    unsafe {
+        luaL_checkstack_(state, 3, c"too many nested data structures".as_ptr());
+        lua_createtable(state, 0, 1);
+        push_bytes(state, ARRAY_MARK);
+        lua_pushboolean(state, 1);
+        lua_rawset(state, -3);
+        lua_setmetatable(state, -2);
     }
 }

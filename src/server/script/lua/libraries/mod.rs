@@ -1,9 +1,10 @@
-//! The extra Lua libraries of Redis 7.0: `cjson`, `cmsgpack`, `struct` and `bit`. Each matches the C library
+//! The extra Lua libraries of Redis: `cjson`, `cmsgpack`, `struct` and `bit`. Each matches the C library
 //! of that name byte for byte, including error texts. Output size and recursion depth are bounded, so no
 //! input can overflow a buffer or the stack, or exhaust memory. They do not depend on the server.
 
 mod bits;
-mod builder;
+mod buffers;
+mod decimal;
 mod json;
 mod json_decode;
 mod json_encode;
@@ -14,6 +15,7 @@ mod structs;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use buffers::Buffers;
 use mlua::Lua;
 
 /// Maximum output size of a library, equal to the maximum size of a value.

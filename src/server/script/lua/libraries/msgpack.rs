@@ -1,20 +1,28 @@
 //! `cmsgpack`, compatible with lua-cmsgpack 0.4.0. Integral numbers are encoded as integers, tables with keys
 //! 1 to n as arrays, and tables nested deeper than 16 levels as nil.
 
-use super::OUTPUT_BYTES_MAX;
-use super::msgpack_decode;
-use super::native::{Arguments, Failure, function, message, text_at, to_signed};
+use super::super::stack::{push_bytes, string_at};
+use super::super::{closure, fail};
+use super::buffers::{self, Buffers};
+use super::native::to_signed;
+use super::{OUTPUT_BYTES_MAX, msgpack_decode};
 use mlua::ffi::*;
-use mlua::{Lua, MultiValue, Table};
+use mlua::{Lua, Table};
+use std::ffi::c_int;
 
 const NESTING_MAX: usize = 16;
 
 pub fn table(lua: &Lua) -> mlua::Result<Table> {
     let table = lua.create_table()?;
-    table.raw_set("pack", function(lua, |lua, arguments| Ok(lua.create_string(pack(lua, arguments)?)?))?)?;
-    table.raw_set("unpack", function(lua, msgpack_decode::unpack)?)?;
-    table.raw_set("unpack_one", function(lua, msgpack_decode::unpack_one)?)?;
-    table.raw_set("unpack_limit", function(lua, msgpack_decode::unpack_limit)?)?;
+    let functions: [(&str, lua_CFunction); 4] = [
+        ("pack", pack),
+        ("unpack", msgpack_decode::unpack),
+        ("unpack_one", msgpack_decode::unpack_one),
+        ("unpack_limit", msgpack_decode::unpack_limit),
+    ];
+    for (name, function) in functions {
+        table.raw_set(name, closure(lua, function, Buffers::upvalue(lua))?)?;
+    }
     table.raw_set("_NAME", "cmsgpack")?;
     table.raw_set("_VERSION", "lua-cmsgpack 0.4.0")?;
     table.raw_set("_COPYRIGHT", "Copyright (C) 2012, Salvatore Sanfilippo")?;
@@ -22,25 +30,25 @@ pub fn table(lua: &Lua) -> mlua::Result<Table> {
     Ok(table)
 }
 
-fn pack(lua: &Lua, arguments: &Arguments<'_>) -> Result<Vec<u8>, Failure> {
-    if arguments.is_empty() {
-        return super::native::argument(0, "MessagePack pack needs input.");
-    }
-    let (mut out, mut fits) = (Vec::new(), true);
-    let values = MultiValue::from_vec(arguments.values().to_vec());
-    // SAFETY: the stack holds only `values`. `out` is owned outside the closure, so a Lua out-of-memory error
-    // that leaves the closure skips no destructor.
+unsafe extern "C-unwind" fn pack(state: *mut lua_State) -> c_int {
+    // SAFETY: upvalue 1 is the buffers, and tables are read without metamethods.
     unsafe {
-        lua.exec_raw::<()>(values, |state| {
-            for index in 1..=lua_gettop(state) {
-                lua_pushvalue(state, index);
-                fits = fits && put(state, &mut out, 0);
-                lua_pop(state, 1);
+        let count = lua_gettop(state);
+        if count == 0 {
+            return luaL_argerror(state, 0, c"MessagePack pack needs input.".as_ptr());
+        }
+        let out = &mut buffers::borrow(state).bytes;
+        for index in 1..=count {
+            lua_pushvalue(state, index);
+            let fits = put(state, out, 0);
+            lua_pop(state, 1);
+            if !fits {
+                return fail(state, c"result is too large");
             }
-            lua_settop(state, 0);
-        })
-    }?;
-    if fits { Ok(out) } else { message("result is too large") }
+        }
+        push_bytes(state, out);
+        1
+    }
 }
 
 /// Encodes the value on top of the stack without popping it. Returns false if the output is too large.
@@ -49,7 +57,7 @@ unsafe fn put(state: *mut lua_State, out: &mut Vec<u8>, level: usize) -> bool {
     // SAFETY: the value is read in place.
     unsafe {
         match lua_type(state, -1) {
-            LUA_TSTRING => put_bytes(out, text_at(state, -1).unwrap_or_default()),
+            LUA_TSTRING => put_bytes(out, string_at(state, -1)),
             LUA_TBOOLEAN => out.push(if lua_toboolean(state, -1) != 0 { 0xc3 } else { 0xc2 }),
             LUA_TNUMBER => put_number(out, lua_tonumber(state, -1)),
             LUA_TTABLE if level < NESTING_MAX => return put_table(state, out, level),
@@ -125,12 +133,12 @@ unsafe fn put_table(state: *mut lua_State, out: &mut Vec<u8>, level: usize) -> b
     // SAFETY: there is room for a key, its value and a copy. Keys are encoded from copies, so that the
     // traversal sees them unchanged.
     unsafe {
-        luaL_checkstack(state, 4, c"in function mp_encode_lua_table".as_ptr());
+        luaL_checkstack_(state, 4, c"in function mp_encode_lua_table".as_ptr());
         let (count, is_array) = table_shape(state);
         if is_array {
             put_count(out, count, 0x90, 0xdc);
             for index in (1..).take(count) {
-                lua_rawgeti(state, -1, index);
+                lua_rawgeti_(state, -1, index);
                 let fits = put(state, out, level + 1);
                 lua_pop(state, 1);
                 if !fits {
@@ -167,11 +175,10 @@ unsafe fn table_shape(state: *mut lua_State) -> (usize, bool) {
         lua_pushnil(state);
         while lua_next(state, -2) != 0 {
             lua_pop(state, 1);
-            let key = if lua_type(state, -1) == LUA_TNUMBER { lua_tonumber(state, -1) } else { 0.0 };
-            if key.floor() == key && (1.0..=f64::from(i32::MAX)).contains(&key) {
+            if whole {
+                let key = if lua_type(state, -1) == LUA_TNUMBER { lua_tonumber(state, -1) } else { 0.0 };
+                whole = key >= 1.0 && f64::from(key as i32) == key;
                 largest = largest.max(key as usize);
-            } else {
-                whole = false;
             }
             count += 1;
         }

@@ -1,86 +1,92 @@
-//! Decodes MessagePack into Lua values. Open tables are kept on an explicit stack instead of using recursion,
-//! with the same depth limit and errors as the C library.
+//! Decodes MessagePack into Lua values. Open tables are kept on the Lua stack instead of using recursion, with
+//! the same depth limit and errors as the C library. They grow entry by entry as they do there, so that `next`
+//! returns their keys in the same order.
+//!
+//! Upvalue 1 of each function is the state's buffers.
 
+use super::super::stack::{push_bytes, string_argument};
 use super::STACK_SLOTS;
-use super::builder::ValueBuilder;
-use super::native::{Arguments, Failure, message};
-use mlua::{Lua, MultiValue, Value};
+use super::buffers::{self, Level};
+use super::native::{Results, finish, to_signed};
+use mlua::ffi::*;
+use std::ffi::c_int;
 
-pub fn unpack(lua: &Lua, arguments: &Arguments<'_>) -> Result<MultiValue, Failure> {
-    // In the C library, extra arguments occupy stack slots alongside the results.
-    unpack_some(lua, arguments, 0, 0, arguments.len())
+pub(super) unsafe extern "C-unwind" fn unpack(state: *mut lua_State) -> c_int {
+    // SAFETY: stack operations only. As in the C library, extra arguments keep their stack slots.
+    unsafe { finish(state, unpack_some(state, 0, 0)) }
 }
 
-pub fn unpack_one(lua: &Lua, arguments: &Arguments<'_>) -> Result<MultiValue, Failure> {
-    let offset = arguments.integer_or(2, 0)?;
-    unpack_some(lua, arguments, 1, offset, 1)
+pub(super) unsafe extern "C-unwind" fn unpack_one(state: *mut lua_State) -> c_int {
+    // SAFETY: stack operations only.
+    unsafe {
+        let offset = to_signed(luaL_optnumber(state, 2, 0.0));
+        lua_settop(state, lua_gettop(state).min(1));
+        finish(state, unpack_some(state, 1, offset))
+    }
 }
 
-pub fn unpack_limit(lua: &Lua, arguments: &Arguments<'_>) -> Result<MultiValue, Failure> {
-    let limit = arguments.integer(2)?;
-    let offset = arguments.integer_or(3, 0)?;
-    unpack_some(lua, arguments, limit, offset, 1)
+pub(super) unsafe extern "C-unwind" fn unpack_limit(state: *mut lua_State) -> c_int {
+    // SAFETY: stack operations only.
+    unsafe {
+        let limit = to_signed(luaL_checknumber(state, 2));
+        let offset = to_signed(luaL_optnumber(state, 3, 0.0));
+        lua_settop(state, 1);
+        finish(state, unpack_some(state, limit, offset))
+    }
 }
 
-fn unpack_some(
-    lua: &Lua,
-    arguments: &Arguments<'_>,
-    limit: i64,
-    offset: i64,
-    slots: usize,
-) -> Result<MultiValue, Failure> {
+/// Pushes the values in argument 1. Unless all were requested, the offset of the next value precedes them.
+unsafe fn unpack_some(state: *mut lua_State, limit: i64, offset: i64) -> Results {
     let all = limit == 0 && offset == 0;
-    let data = arguments.string(1)?;
-    let data = data.as_bytes();
+    // SAFETY: the data stays at index 1.
+    let (data, arguments) = unsafe { (string_argument(state, 1), lua_gettop(state)) };
     let length = data.len();
     if offset < 0 || limit < 0 {
-        return message(format!(
+        return Err(format!(
             "Invalid request to unpack with offset of {} and limit of {}.",
             offset as i32, length as i32
         ));
     }
     let start = usize::try_from(offset).unwrap_or(usize::MAX);
     let Some(rest) = data.get(start..) else {
-        return message(format!(
-            "Start offset {} greater than input length {}.",
-            offset as i32, length as i32
-        ));
+        return Err(format!("Start offset {} greater than input length {}.", offset as i32, length as i32));
     };
-    let limit = if all { i64::from(i32::MAX) } else { i64::from(limit as i32) };
-    let limit = usize::try_from(limit).unwrap_or(0);
-    let mut reader = Reader { rest, slots, builder: ValueBuilder::default() };
-    let mut count = 0;
-    while !reader.rest.is_empty() && count < limit {
-        reader.value()?;
-        reader.slots += 1;
-        count += 1;
+    let limit = if all { c_int::MAX } else { limit as c_int };
+    let slots = arguments as usize;
+    let mut reader = Reader { rest, slots, reserved: slots + LUA_MINSTACK as usize };
+    // SAFETY: the reader owns nothing and uses no metamethods, and an error message is created only after the
+    // last Lua call.
+    unsafe {
+        let open = &mut buffers::borrow(state).levels;
+        let mut count = 0;
+        while !reader.rest.is_empty() && count < limit {
+            reader.value(state, open)?;
+            reader.slots += 1;
+            count += 1;
+        }
+        if all {
+            return Ok(count);
+        }
+        luaL_checkstack_(state, 1, c"in function mp_unpack_full".as_ptr());
+        lua_pushnumber(
+            state,
+            if reader.rest.is_empty() { -1.0 } else { (length - reader.rest.len()) as f64 },
+        );
+        lua_insert(state, arguments + 1);
+        Ok(count + 1)
     }
-    let mut results = reader.builder.make(lua)?;
-    if !all {
-        let at = if reader.rest.is_empty() { -1 } else { (length - reader.rest.len()) as i64 };
-        results.push_front(Value::Integer(at));
-    }
-    Ok(results)
 }
 
 struct Reader<'a> {
     rest: &'a [u8],
-    /// Stack slots that the C library would be using.
+    /// Stack slots that the C library would be using. This decoder never uses more.
     slots: usize,
-    builder: ValueBuilder,
-}
-
-/// A table whose contents are being read.
-struct Open {
-    left: usize,
-    is_array: bool,
-    /// For a map: a key has been read and its value comes next.
-    has_key: bool,
-    /// The error for a key that Lua rejects. The C library reports it only after reading the value.
-    key_fault: Option<&'static str>,
+    /// Stack slots that are known to exist.
+    reserved: usize,
 }
 
 /// The item that a type marker introduces.
+#[derive(Clone, Copy)]
 enum Item<'a> {
     Nil,
     Boolean(bool),
@@ -91,69 +97,69 @@ enum Item<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Decodes one complete value. It restores `slots`; the caller counts the result's slot.
-    fn value(&mut self) -> Result<(), Failure> {
-        let base = self.slots;
-        let mut open: Vec<Open> = Vec::new();
-        loop {
-            let found = self.read_item()?;
-            let mut key_fault = match found {
-                Item::Nil => Some("table index is nil"),
-                Item::Number(number) if number.is_nan() => Some("table index is NaN"),
-                _ => None,
-            };
-            let mut is_complete = true;
-            match found {
-                Item::Nil => self.builder.nil()?,
-                Item::Boolean(value) => self.builder.boolean(value)?,
-                Item::Number(value) => self.builder.number(value)?,
-                Item::Text(text) => self.builder.text(text)?,
-                Item::Array(count) | Item::Map(count) => {
-                    let is_array = matches!(found, Item::Array(_));
-                    let place = if is_array { self.builder.list()? } else { self.builder.map()? };
-                    self.builder.close(place, count);
-                    self.slots += 1;
-                    if is_array && self.slots + 1 > STACK_SLOTS {
-                        return message("stack overflow (in function mp_decode_to_lua_array)");
-                    }
-                    open.push(Open { left: count, is_array, has_key: false, key_fault: None });
-                    is_complete = false;
-                }
-            }
-            // A completed value may also complete its enclosing tables.
+    /// Pushes one complete value. It restores `slots`; the caller counts the result's slot. The keys and values
+    /// of a map count as separate items.
+    unsafe fn value(&mut self, state: *mut lua_State, open: &mut Vec<Level>) -> Result<(), String> {
+        // SAFETY: a stack slot is reserved before each push. Lua itself rejects nil and NaN as keys.
+        unsafe {
             loop {
-                let Some(top) = open.last_mut() else {
-                    self.slots = base;
-                    return Ok(());
-                };
-                if is_complete && !top.is_array && !top.has_key {
-                    (top.has_key, top.key_fault) = (true, key_fault);
-                    self.slots += 1;
-                } else if is_complete {
-                    if let Some(fault) = top.key_fault {
-                        return Err(Failure::Bare(fault.to_owned()));
+                let item = self.read_item()?;
+                if self.slots >= self.reserved {
+                    luaL_checkstack_(state, 1, c"too many values at once".as_ptr());
+                }
+                let mut is_complete = true;
+                match item {
+                    Item::Nil => lua_pushnil(state),
+                    Item::Boolean(value) => lua_pushboolean(state, value.into()),
+                    Item::Number(value) => lua_pushnumber(state, value),
+                    Item::Text(text) => push_bytes(state, text),
+                    Item::Array(count) | Item::Map(count) => {
+                        let is_array = matches!(item, Item::Array(_));
+                        lua_createtable(state, 0, 0);
+                        self.slots += 1;
+                        if is_array && self.slots + 1 > STACK_SLOTS {
+                            return Err("stack overflow (in function mp_decode_to_lua_array)".into());
+                        }
+                        let length = if is_array { count } else { count.saturating_mul(2) };
+                        open.push(Level { is_array, done: 0, length });
+                        is_complete = false;
                     }
-                    top.has_key = false;
-                    top.left -= 1;
+                }
+                // A completed value may also complete its enclosing tables.
+                loop {
+                    let Some(top) = open.last_mut() else { return Ok(()) };
+                    if is_complete {
+                        top.done += 1;
+                        if top.is_array {
+                            lua_rawseti_(state, -2, top.done as c_int);
+                            self.slots -= 1;
+                        } else if top.done.is_multiple_of(2) {
+                            lua_rawset(state, -3);
+                            self.slots -= 1;
+                        } else {
+                            self.slots += 1;
+                        }
+                    }
+                    if top.done < top.length {
+                        // The C library pushes an element's index before it reads the element.
+                        self.slots += usize::from(top.is_array);
+                        break;
+                    }
+                    open.pop();
                     self.slots -= 1;
+                    is_complete = true;
                 }
-                if top.left > 0 {
-                    // The C library pushes an element's index before it reads the element.
-                    self.slots += usize::from(top.is_array);
-                    break;
-                }
-                open.pop();
-                self.slots -= 1;
-                (is_complete, key_fault) = (true, None);
             }
         }
     }
 
-    fn read_item(&mut self) -> Result<Item<'a>, Failure> {
+    #[inline]
+    fn read_item(&mut self) -> Result<Item<'a>, String> {
         let mark = *self.peek(1)?.first().unwrap_or(&0);
         if self.slots + 1 > STACK_SLOTS {
-            return message(
-                "stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)",
+            return Err(
+                "stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)"
+                    .into(),
             );
         }
         Ok(match mark {
@@ -207,37 +213,37 @@ impl<'a> Reader<'a> {
             0xdd => Item::Array(self.unsigned(4)? as usize),
             0xde => Item::Map(self.unsigned(2)? as usize),
             0xdf => Item::Map(self.unsigned(4)? as usize),
-            _ => return message("Bad data format in input."),
+            _ => return Err("Bad data format in input.".into()),
         })
     }
 
-    fn peek(&self, count: usize) -> Result<&'a [u8], Failure> {
+    fn peek(&self, count: usize) -> Result<&'a [u8], String> {
         match self.rest.get(..count) {
             Some(bytes) => Ok(bytes),
-            None => message("Missing bytes in input."),
+            None => Err("Missing bytes in input.".into()),
         }
     }
 
-    fn take(&mut self, count: usize) -> Result<&'a [u8], Failure> {
+    fn take(&mut self, count: usize) -> Result<&'a [u8], String> {
         let bytes = self.peek(count)?;
         self.rest = self.rest.get(count..).unwrap_or_default();
         Ok(bytes)
     }
 
     /// Consumes the marker and the big-endian number after it.
-    fn unsigned(&mut self, bytes: usize) -> Result<u64, Failure> {
+    fn unsigned(&mut self, bytes: usize) -> Result<u64, String> {
         let number = self.length(bytes)? as u64;
         self.take(1 + bytes)?;
         Ok(number)
     }
 
     /// Peeks at the big-endian number after the marker.
-    fn length(&self, bytes: usize) -> Result<usize, Failure> {
+    fn length(&self, bytes: usize) -> Result<usize, String> {
         let found = self.peek(1 + bytes)?.get(1..).unwrap_or_default();
         Ok(found.iter().fold(0, |number, byte| (number << 8) | usize::from(*byte)))
     }
 
-    fn string(&mut self, head: usize, length: usize) -> Result<Item<'a>, Failure> {
+    fn string(&mut self, head: usize, length: usize) -> Result<Item<'a>, String> {
         Ok(Item::Text(self.take(head + length)?.get(head..).unwrap_or_default()))
     }
 }

@@ -6,6 +6,8 @@
 //! generic C trampoline calls the Rust function, reads the outcome from its first result, and raises the
 //! error.
 
+use super::super::block_cache;
+use super::super::stack::push_bytes;
 use mlua::ffi;
 use mlua::{Function, IntoLuaMulti, Lua, LuaString, MultiValue, Value};
 use std::ffi::c_int;
@@ -90,6 +92,7 @@ unsafe extern "C-unwind" fn call(state: *mut ffi::lua_State) -> c_int {
     // pushes at most two values; `lua_call` grows the stack for its results. Every index refers to a result
     // of that call. The message strings stay on the stack until the error is raised.
     unsafe {
+        block_cache::disable(state);
         let arguments = ffi::lua_gettop(state);
         ffi::lua_pushvalue(state, ffi::lua_upvalueindex(1));
         ffi::lua_insert(state, 1);
@@ -111,6 +114,37 @@ unsafe extern "C-unwind" fn call(state: *mut ffi::lua_State) -> c_int {
             }
             _ => ffi::lua_gettop(state) - 1,
         }
+    }
+}
+
+/// The result of a C function that works directly on the stack: its number of results, or an error message.
+pub(super) type Results = Result<c_int, String>;
+
+/// Returns the number of results, or raises the message with the script location, like `luaL_error`.
+#[inline]
+pub(super) unsafe fn finish(state: *mut ffi::lua_State, results: Results) -> c_int {
+    match results {
+        Ok(count) => count,
+        // SAFETY: `state` is the running Lua state.
+        Err(message) => unsafe { raise(state, message) },
+    }
+}
+
+#[cold]
+unsafe fn raise(state: *mut ffi::lua_State, message: String) -> c_int {
+    // The message is freed first, because any of the Lua calls may leave this frame. The libraries' messages
+    // quote no input, so they fit.
+    let mut text = [0; 160];
+    let length = message.len().min(text.len());
+    text[..length].copy_from_slice(&message.as_bytes()[..length]);
+    drop(message);
+    // SAFETY: emptying the frame makes room for two values.
+    unsafe {
+        ffi::lua_settop(state, 0);
+        ffi::luaL_where(state, 1);
+        push_bytes(state, &text[..length]);
+        ffi::lua_concat(state, 2);
+        ffi::lua_error(state)
     }
 }
 
