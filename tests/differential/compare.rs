@@ -22,13 +22,24 @@ pub enum Mode {
     /// Ordered by `strcoll`, which Redis uses for SORT without STORE. It ignores bytes after a NUL, and
     /// elements that compare equal have no defined order.
     Collated,
-    /// Not supported by Redis 7.0; covered by the golden scripts.
+    /// Not supported by Redis 7.0; covered by the golden scripts and by `modern`.
     Unsupported,
     /// Modifies data randomly, so stock Redis receives the commands we propagated instead.
     RandomWrite,
 }
 
+/// The mode for a comparison with Redis 7.0.
 pub fn mode_of(argv: &[Vec<u8>]) -> Mode {
+    match argv[0].to_ascii_lowercase().as_slice() {
+        b"zrank" | b"zrevrank" if argv.len() == 4 => Mode::Unsupported,
+        b"bitcount" if argv.len() == 3 => Mode::Unsupported,
+        b"xread" if argv.iter().any(|word| word == b"+") => Mode::Unsupported,
+        _ => general_mode_of(argv),
+    }
+}
+
+/// The mode for a server that supports the command.
+pub fn general_mode_of(argv: &[Vec<u8>]) -> Mode {
     match argv[0].to_ascii_lowercase().as_slice() {
         b"scan" | b"hscan" | b"sscan" | b"zscan" if is_partial_scan(argv) => Mode::Errors,
         // Vedette has its own help texts.
@@ -37,13 +48,14 @@ pub fn mode_of(argv: &[Vec<u8>]) -> Mode {
         {
             Mode::Errors
         }
-        b"zrank" | b"zrevrank" if argv.len() == 4 => Mode::Unsupported,
         // The payload layout is implementation-defined.
         b"dump" => Mode::Shape,
         b"sort" | b"sort_ro" => mode_of_sort(argv),
         b"spop" => Mode::RandomWrite,
         b"xadd" if argv.iter().any(|word| word == b"*") => Mode::RandomWrite,
         b"xpending" | b"xinfo" => Mode::Clocks,
+        b"xreadgroup" if argv.iter().any(|word| word == b"CLAIM") => Mode::Clocks,
+        b"httl" | b"hpttl" | b"hexpiretime" | b"hpexpiretime" => Mode::Time,
         b"randomkey" | b"srandmember" | b"hrandfield" | b"zrandmember" => Mode::Shape,
         b"smembers" | b"sinter" | b"sunion" | b"sdiff" | b"hgetall" | b"hkeys" | b"hvals" | b"keys"
         | b"scan" | b"hscan" | b"sscan" | b"zscan" => Mode::AnyOrder,
@@ -87,7 +99,7 @@ fn canonical(reply: &Reply) -> String {
     }
 }
 
-fn children(reply: &Reply) -> Option<Vec<Reply>> {
+pub fn children(reply: &Reply) -> Option<Vec<Reply>> {
     match reply {
         Reply::Map(pairs) => {
             Some(pairs.iter().flat_map(|(key, value)| [key.clone(), value.clone()]).collect())
@@ -122,22 +134,23 @@ fn shape(reply: &Reply, into: &mut Vec<&'static str>) {
     }
 }
 
-/// Zeroes the idle times and delivery times in XPENDING and XINFO replies.
+/// Zeroes the idle times and delivery times in the replies of XPENDING, XINFO and XREADGROUP CLAIM.
 fn without_clocks(reply: &Reply) -> Reply {
     let is_time = |reply: &Reply| matches!(reply, Reply::Integer(time) if *time >= 0);
     let mut parts = match (children(reply), reply) {
         (Some(parts), _) => parts.iter().map(without_clocks).collect::<Vec<_>>(),
         (None, other) => return other.clone(),
     };
-    let named = |name: &Reply| matches!(name, Reply::Bulk(name) if name == b"idle" || name == b"seen-time");
+    let named =
+        |name: &Reply| matches!(name.as_str(), Some("idle" | "inactive" | "seen-time" | "active-time"));
     for at in 1..parts.len() {
         if named(&parts[at - 1]) && is_time(&parts[at]) {
             parts[at] = Reply::Integer(0);
         }
     }
-    // `id consumer time count` and `id time count`.
+    // `id consumer time count`, `id fields time count` and `id time count`.
     let time_at = match parts.as_slice() {
-        [Reply::Bulk(_), Reply::Bulk(_), Reply::Integer(_), Reply::Integer(_)] => Some(2),
+        [Reply::Bulk(_), Reply::Bulk(_) | Reply::Array(_), Reply::Integer(_), Reply::Integer(_)] => Some(2),
         [Reply::Bulk(_), Reply::Integer(_), Reply::Integer(_)] => Some(1),
         _ => None,
     };
@@ -178,10 +191,26 @@ pub fn compare(mode: Mode, ours: &[u8], theirs: &[u8]) -> Result<(), String> {
     if ours.first() != theirs.first() {
         return Err("RESP types differ".into());
     }
+    compare_values(mode, a, b)
+}
+
+/// Whether two times, or two arrays of times, are equal apart from latency. Negative values are status codes.
+fn are_close(ours: &Reply, theirs: &Reply) -> bool {
+    match (ours, theirs) {
+        (Reply::Integer(a @ 0..), Reply::Integer(b @ 0..)) => a.abs_diff(*b) <= 2000,
+        (Reply::Array(a), Reply::Array(b)) => {
+            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| are_close(a, b))
+        }
+        _ => ours == theirs,
+    }
+}
+
+/// Compares parsed replies, whose RESP types the caller has checked.
+pub fn compare_values(mode: Mode, a: Reply, b: Reply) -> Result<(), String> {
     let (a, b) = if mode == Mode::Clocks { (without_clocks(&a), without_clocks(&b)) } else { (a, b) };
-    let same = match (mode, &a, &b) {
-        (Mode::Time, Reply::Integer(a), Reply::Integer(b)) => *a >= 0 && *b >= 0 && a.abs_diff(*b) <= 2000,
-        (Mode::Shape, ..) => {
+    let same = match mode {
+        Mode::Time => are_close(&a, &b),
+        Mode::Shape => {
             let (mut left, mut right) = (Vec::new(), Vec::new());
             shape(&a, &mut left);
             shape(&b, &mut right);

@@ -10,13 +10,6 @@ fn split_args(line: &str) -> Vec<Vec<u8>> {
     line.split(' ').map(|word| word.as_bytes().to_vec()).collect()
 }
 
-fn ask(stock: &mut Stock, argv: &[Vec<u8>]) -> Vec<u8> {
-    let mut out = Vec::new();
-    vedette::resp::encode::command(&mut out, argv);
-    stock.send(&out);
-    stock.receive()
-}
-
 fn bulk(reply: &[u8]) -> Vec<u8> {
     match parse(reply, 1 << 26).expect("a reply").expect("a whole one").0 {
         vedette::resp::Reply::Bulk(bytes) => bytes.to_vec(),
@@ -51,15 +44,14 @@ fn values_are_restored_on_the_other_side() {
     for maker in &setup_commands {
         let argv = split_args(maker);
         let our_reply = ours.execute(&argv, Protocol::Resp2);
-        assert_eq!(our_reply, ask(&mut stock, &argv), "{maker}");
+        assert_eq!(our_reply, stock.ask(&argv), "{maker}");
         let key = if argv[0] == b"XGROUP" { &argv[2] } else { &argv[1] };
         let dump = [b"DUMP".to_vec(), key.clone()];
-        let (from_us, from_them) =
-            (bulk(&ours.execute(&dump, Protocol::Resp2)), bulk(&ask(&mut stock, &dump)));
+        let (from_us, from_them) = (bulk(&ours.execute(&dump, Protocol::Resp2)), bulk(&stock.ask(&dump)));
         let restore =
             |payload| [b"RESTORE".to_vec(), b"copy".to_vec(), b"0".to_vec(), payload, b"REPLACE".to_vec()];
         assert_eq!(ours.execute(&restore(from_them), Protocol::Resp2), b"+OK\r\n", "{maker}");
-        assert_eq!(ask(&mut stock, &restore(from_us)), b"+OK\r\n", "{maker}");
+        assert_eq!(stock.ask(&restore(from_us)), b"+OK\r\n", "{maker}");
         let read_command = match argv[0].as_slice() {
             b"RPUSH" => "LRANGE copy 0 -1",
             b"SADD" => "SMEMBERS copy",
@@ -68,12 +60,10 @@ fn values_are_restored_on_the_other_side() {
             b"ZADD" | b"GEOADD" => "ZRANGE copy 0 -1 WITHSCORES",
             _ => "GET copy",
         };
-        let (a, b) = (
-            ours.execute(&split_args(read_command), Protocol::Resp2),
-            ask(&mut stock, &split_args(read_command)),
-        );
+        let (a, b) =
+            (ours.execute(&split_args(read_command), Protocol::Resp2), stock.ask(&split_args(read_command)));
         compare::compare(Mode::AnyOrder, &a, &b).unwrap_or_else(|difference| panic!("{maker}: {difference}"));
         let kind = split_args("TYPE copy");
-        assert_eq!(ours.execute(&kind, Protocol::Resp2), ask(&mut stock, &kind), "{maker}");
+        assert_eq!(ours.execute(&kind, Protocol::Resp2), stock.ask(&kind), "{maker}");
     }
 }

@@ -13,14 +13,16 @@ pub struct Executor {
     rng: Rng,
     effects: Effects,
     db: usize,
-    pub keep_expired: bool,
+    is_replica: bool,
+    pub has_latest_forms: bool,
+    /// Replaces the wall clock.
+    pub frozen_ms: Option<u64>,
     by_name: BTreeMap<&'static str, DataCommand>,
     propagated: Vec<Vec<Vec<u8>>>,
 }
 
-fn now() -> Now {
-    let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
-    Now { mono: Instant::from_millis(wall), wall: Wall(wall) }
+pub fn wall_clock_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64
 }
 
 impl Executor {
@@ -31,16 +33,25 @@ impl Executor {
             rng: Rng::with_seed(seed),
             effects: Effects::default(),
             db: 0,
-            keep_expired: false,
+            is_replica: false,
+            has_latest_forms: false,
+            frozen_ms: None,
             by_name: rows.map(|row| (row.spec.name, *row)).collect(),
             propagated: Vec::new(),
         }
+    }
+
+    /// An executor for the commands that another one propagates.
+    pub fn replica(seed: u64) -> Self {
+        Executor { is_replica: true, ..Executor::new(seed) }
     }
 
     /// Runs one command and returns the encoded reply.
     pub fn execute(&mut self, argv: &[Vec<u8>], protocol: Protocol) -> Vec<u8> {
         let mut out = Vec::new();
         let mut reply = Writer::new(&mut out, protocol);
+        reply.set_latest_forms(self.has_latest_forms);
+        let now_ms = self.frozen_ms.unwrap_or_else(wall_clock_ms);
         let args: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
         let name = String::from_utf8_lossy(args[0]).to_ascii_lowercase();
         let Some(command) = self.by_name.get(name.as_str()) else {
@@ -52,13 +63,13 @@ impl Executor {
         }
         self.effects.clear();
         let mut context = CommandContext {
-            now: now(),
+            now: Now { mono: Instant::from_millis(now_ms), wall: Wall(now_ms) },
             keyspace: &mut self.keyspace,
             db: self.db,
             rng: &mut self.rng,
             effects: &mut self.effects,
-            keep_expired: self.keep_expired,
-            obeys: false,
+            keep_expired: self.is_replica,
+            obeys: self.is_replica,
             no_touch: false,
             string_bytes_max: 512 << 20,
             in_script: false,
@@ -90,13 +101,20 @@ impl Executor {
         std::mem::take(&mut self.propagated)
     }
 
+    /// Describes the first key of database 0 that differs on `replica`.
+    pub fn difference_from(&self, replica: &Executor) -> Option<String> {
+        let (here, there) = (self.dump(), replica.dump());
+        let key = here.keys().chain(there.keys()).find(|key| here.get(*key) != there.get(*key))?;
+        Some(format!("{} is {:?}, on a replica {:?}", key.escape_ascii(), here.get(key), there.get(key)))
+    }
+
     /// Returns the contents of database 0 in a comparable form.
     pub fn dump(&self) -> BTreeMap<Vec<u8>, (String, Option<u64>)> {
         let shown = |value: &Value| match value {
             Value::Set(set) => format!("{:?}", set.iter().collect::<std::collections::BTreeSet<_>>()),
             Value::Hash(hash) => format!(
                 "{:?}",
-                hash.iter().map(|(f, v)| (f.to_vec(), v.to_vec())).collect::<BTreeMap<_, _>>()
+                hash.iter().map(|(f, v)| (f.to_vec(), (v.to_vec(), None::<u64>))).collect::<BTreeMap<_, _>>()
             ),
             Value::Str(string) => string.to_vec().escape_ascii().to_string(),
             other => format!("{other:?}"),

@@ -82,6 +82,8 @@ pub struct Generator {
     payloads: Vec<Vec<u8>>,
     templates: Vec<&'static str>,
     streams: streams::ArgGenerator,
+    /// The Unix time from which absolute expiry times are counted.
+    pub now_s: u64,
 }
 
 /// Valid and corrupt DUMP payloads.
@@ -136,12 +138,13 @@ impl Generator {
         Self::of(seed, &[served::TEMPLATES])
     }
 
-    fn of(seed: u64, templates: &[&[&'static str]]) -> Self {
+    pub fn of(seed: u64, templates: &[&[&'static str]]) -> Self {
         Generator {
             rng: Rng::with_seed(seed),
             templates: templates.concat(),
             streams: streams::ArgGenerator::default(),
             payloads: payloads(),
+            now_s: super::executor::wall_clock_ms() / 1000,
         }
     }
 
@@ -164,11 +167,11 @@ impl Generator {
     /// valid.
     fn corrupt_args(&mut self, args: &mut Vec<Vec<u8>>) {
         // Lexicographic ranges are only defined for equal scores, and a corrupted bit offset could allocate
-        // 512 MB.
+        // 512 MB. The `u` streams must keep their IDs in the future.
         if args[0].starts_with(b"FLUSH")
             || args[0] == b"SETBIT"
             || args[0] == b"BITFIELD"
-            || args.get(1).is_some_and(|key| key.starts_with(b"y"))
+            || args.get(1).is_some_and(|key| key.starts_with(b"y") || key.starts_with(b"u"))
         {
             return;
         }
@@ -237,7 +240,7 @@ impl Generator {
 
     fn expand_placeholder(&mut self, kind: &str, args: &mut Vec<Vec<u8>>) {
         let family = |rng: &mut Rng, name: char| format!("{name}{}", rng.u32(..4));
-        let now_s = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs();
+        let now_s = self.now_s;
         if let Some(word) = self.streams.expand_placeholder(kind, &mut self.rng) {
             args.push(word.into_bytes());
             return;
@@ -247,7 +250,7 @@ impl Generator {
             return;
         }
         let text = match kind {
-            "s" | "l" | "h" | "t" | "z" | "y" | "b" | "g" | "r" | "q" => {
+            "s" | "l" | "h" | "t" | "z" | "y" | "b" | "g" | "r" | "q" | "u" => {
                 family(&mut self.rng, kind.as_bytes()[0].into())
             }
             "hl" => family(&mut self.rng, 'p'),
@@ -342,6 +345,21 @@ impl Generator {
             "rad" => self.pick(&["0", "1", "50", "120.5", "500", "1500", "4000", "9000", "20000", "100000"]),
             "gu" => self.pick(&["m", "km", "km", "km", "ft", "mi", "KM", "yards"]),
             "by" => self.pick(&["s*", "h*->f1", "h*->f2", "#", "*", "h*->", "s*x", "l*", "b*", "h1->f1"]),
+            // Few values, so that conditions often hold. The digests are those of `2` and `hello`.
+            "few" => self.pick(&["2", "hello", "get"]),
+            "digest" => self.pick(&["fb95a7322f5da314", "9555E8555C62DCFD", "0000000000000000"]),
+            "double" => {
+                format!("{:e}", (self.rng.f64() - 0.5) * f64::from_bits(self.rng.u64(900..1150) << 52))
+            }
+            "policy" => self.pick(&["KEEPREF", "DELREF", "ACKED"]),
+            "fields" => return self.push_counted("FIELDS", 1, "{f}", args),
+            "pairs" => return self.push_counted("FIELDS", 1, "{f} {v}", args),
+            "ids" => return self.push_counted("IDS", 1, "{id}", args),
+            "polygon" => return self.push_counted("BYPOLYGON", 3, "{near}", args),
+            "near" => {
+                args.push(format!("{:.6}", 12.0 + self.rng.f64() * 5.0).into());
+                format!("{:.6}", 37.0 + self.rng.f64() * 4.0)
+            }
             "payload" => {
                 let at = self.rng.usize(..self.payloads.len());
                 args.push(self.payloads[at].clone());
@@ -350,6 +368,13 @@ impl Generator {
             many => return self.many(many, args),
         };
         args.push(text.into_bytes());
+    }
+
+    /// Appends the keyword, a count of at least `least`, and that many expansions of `item`.
+    fn push_counted(&mut self, keyword: &str, least: usize, item: &str, args: &mut Vec<Vec<u8>>) {
+        let count = least + self.rng.usize(..3);
+        args.extend([keyword.into(), count.to_string().into()]);
+        (0..count).for_each(|_| self.expand(item, args));
     }
 
     /// Appends a longitude and a latitude; about half of the points are close together. Six decimals avoid

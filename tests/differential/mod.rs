@@ -1,12 +1,15 @@
-//! Differential tests of the data commands against stock Redis. Both get the same seeded commands, and the
-//! replies must match byte for byte wherever Redis is deterministic. A second keyspace that receives only the
-//! propagated commands must end up with the same data.
+//! Differential tests of the data commands against Redis 7.0; `modern` has those against current servers. Both
+//! sides get the same seeded commands, and the replies must match byte for byte wherever Redis is deterministic.
+//! A second keyspace that receives only the propagated commands must end up with the same data.
 
 mod compare;
 mod exchange;
 mod executor;
 mod generator;
 mod golden;
+mod modern;
+mod modern_rules;
+mod modern_templates;
 mod served;
 mod stock;
 mod streams;
@@ -94,8 +97,7 @@ fn run_seed(
     stock: &mut Stock,
 ) -> Result<usize, String> {
     let mut executor = Executor::new(seed);
-    let mut replica = Executor::new(seed + 1_000_000);
-    replica.keep_expired = true;
+    let mut replica = Executor::replica(seed + 1_000_000);
     stock.reset(protocol);
     let mut done = 0;
     let mut earlier: Vec<Vec<Vec<u8>>> = Vec::new();
@@ -153,17 +155,10 @@ fn run_seed(
             }
         }
         done += sent.len();
-        if done.is_multiple_of(4000) {
-            for (key, held) in executor.dump() {
-                let there = replica.dump().remove(&key);
-                if there.as_ref() != Some(&held) {
-                    let key = key.escape_ascii();
-                    return Err(format!("seed {seed}: {key} is {held:?}, on a replica {there:?}"));
-                }
-            }
-            if executor.dump().len() != replica.dump().len() {
-                return Err(format!("seed {seed}: a replica holds more keys"));
-            }
+        if done.is_multiple_of(4000)
+            && let Some(difference) = executor.difference_from(&replica)
+        {
+            return Err(format!("seed {seed}: {difference}"));
         }
     }
     Ok(done)

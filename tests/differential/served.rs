@@ -6,7 +6,7 @@
 use super::compare::{self, Mode};
 use super::generator::Generator;
 use super::stock::Stock;
-use super::{BATCH, show};
+use super::{BATCH, modern_templates, show};
 use crate::support::Process;
 use std::collections::{BTreeSet, VecDeque};
 use vedette::resp::reply::parse;
@@ -515,9 +515,11 @@ fn every_command_is_compared_or_left_out_for_a_reason() {
     let [ours, theirs] = &mut lists;
     let (mut data, mut streams) = (Generator::new(1), Generator::streams(1));
     let mut source = CommandSource::new(1, Protocol::Resp2);
+    let mut modern =
+        Generator::of(1, &[modern_templates::BOTH, modern_templates::REDIS, modern_templates::VALKEY]);
     let mut asked = BTreeSet::new();
     for _ in 0..20_000 {
-        for argv in [data.next(), streams.next(), source.next()] {
+        for argv in [data.next(), streams.next(), modern.next(), source.next()] {
             let name = String::from_utf8_lossy(&argv[0]).to_ascii_lowercase();
             if let Some(sub) = argv.get(1) {
                 asked.insert(format!("{name}|{}", String::from_utf8_lossy(sub).to_ascii_lowercase()));

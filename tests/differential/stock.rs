@@ -62,6 +62,13 @@ impl Stock {
         self.receive();
     }
 
+    pub fn ask(&mut self, argv: &[Vec<u8>]) -> Vec<u8> {
+        let mut request = Vec::new();
+        vedette::resp::encode::command(&mut request, argv);
+        self.send(&request);
+        self.receive()
+    }
+
     pub fn send(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).expect("redis-server takes commands");
     }

@@ -4,6 +4,7 @@
 mod access_rules;
 mod client_memory;
 mod clients;
+mod commands;
 mod config;
 mod hash_fields;
 mod rdb;
