@@ -65,7 +65,8 @@ fn linsert(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
 }
 
 fn lrem(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let count = super::args::signed_count(argv[2], reply.has_latest_forms())?;
+    // A Redis 7.0 master may send what current servers refuse.
+    let count = super::args::signed_count(argv[2], reply.has_latest_forms() && !ctx.obeys)?;
     let limit = if count == 0 { usize::MAX } else { count.unsigned_abs() as usize };
     let place = ctx.place(argv[1]);
     let removed = ctx.change_list(place)?.map_or(0, |list| list.remove_equal(argv[3], limit, count < 0));

@@ -19,7 +19,7 @@ struct Query<'a> {
     descending: bool,
     as_bytes: bool,
     store: Option<&'a [u8]>,
-    /// Current servers refuse an empty weight and leading whitespace.
+    /// Current servers refuse an empty weight and leading whitespace. A Redis 7.0 master does not.
     has_strict_weights: bool,
 }
 
@@ -215,8 +215,10 @@ fn sort_generic(
     reply: &mut Writer<'_>,
     read_only: bool,
 ) -> CommandResult {
-    let query =
-        Query { has_strict_weights: reply.has_latest_forms(), ..Query::parse(&argv[2..], read_only)? };
+    let query = Query {
+        has_strict_weights: reply.has_latest_forms() && !ctx.obeys,
+        ..Query::parse(&argv[2..], read_only)?
+    };
     let found = sorted(ctx, argv[1], &query)?;
     let mut results: Vec<Option<SmallBytes>> = Vec::with_capacity(found.len() * query.gets.len().max(1));
     for element in found {

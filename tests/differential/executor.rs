@@ -96,6 +96,11 @@ impl Executor {
         out
     }
 
+    pub fn is_write(&self, argv: &[Vec<u8>]) -> bool {
+        let name = String::from_utf8_lossy(&argv[0]).to_ascii_lowercase();
+        self.by_name[name.as_str()].spec.has(vedette::resp::spec::WRITE)
+    }
+
     /// Returns the commands propagated since the last call.
     pub fn take_propagated(&mut self) -> Vec<Vec<Vec<u8>>> {
         std::mem::take(&mut self.propagated)
@@ -114,7 +119,9 @@ impl Executor {
             Value::Set(set) => format!("{:?}", set.iter().collect::<std::collections::BTreeSet<_>>()),
             Value::Hash(hash) => format!(
                 "{:?}",
-                hash.iter().map(|(f, v)| (f.to_vec(), (v.to_vec(), None::<u64>))).collect::<BTreeMap<_, _>>()
+                hash.iter()
+                    .map(|(f, v)| (f.to_vec(), (v.to_vec(), hash.expiry(&f))))
+                    .collect::<BTreeMap<_, _>>()
             ),
             Value::Str(string) => string.to_vec().escape_ascii().to_string(),
             other => format!("{other:?}"),

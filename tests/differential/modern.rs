@@ -4,9 +4,8 @@
 use super::compare::{self, Mode};
 use super::executor::{Executor, wall_clock_ms};
 use super::generator::Generator;
-use super::modern_rules::{self, Rule};
 use super::stock::Stock;
-use super::{modern_templates, setting, show, streams, templates};
+use super::{BATCH, modern_rules, modern_templates, setting, show, streams, templates};
 use crate::support::{Peer, Process};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,11 +16,24 @@ use vedette::stdx::split_args::{quote, split_words};
 const COMMANDS_PER_SEED: u64 = 6000;
 /// One seed for each combination of template mix and protocol.
 const SEEDS: u64 = 6;
-const RECORDED_COMMANDS_PER_SEED: u64 = 300;
+const RECORDED_COMMANDS_PER_SEED: u64 = 400;
 /// Differences are grouped by command and kind of reply. This many examples of each group are shown.
 const EXAMPLES_MAX: usize = 2;
 
 type Argv = Vec<Vec<u8>>;
+
+/// A command for the peer.
+struct Step {
+    argv: Argv,
+    /// Our reply, if it is to be compared.
+    ours: Option<Vec<u8>>,
+}
+
+impl Step {
+    fn uncompared(argv: Argv) -> Step {
+        Step { argv, ours: None }
+    }
+}
 
 /// The source of the peer's replies.
 enum Reference<'a> {
@@ -32,30 +44,35 @@ enum Reference<'a> {
 }
 
 impl Reference<'_> {
-    fn ask(&mut self, argv: &[Vec<u8>]) -> Vec<u8> {
-        let name = String::from_utf8_lossy(&argv[0]);
+    /// Sends the commands in one pipeline and returns the replies to those that are compared.
+    fn exchange(&mut self, batch: &[Step]) -> Vec<Vec<u8>> {
+        let compared = batch.iter().filter(|step| step.ours.is_some());
         match self {
-            Reference::Live(server) => server.ask(argv),
+            Reference::Live(server) => pipeline(server, batch),
             Reference::Recording(server, text) => {
-                let reply = server.ask(argv);
-                text.push_str(&format!("{name} {}\n", quote(&reply)));
-                reply
+                let replies = pipeline(server, batch);
+                for (step, reply) in compared.zip(&replies) {
+                    text.push_str(&format!("{} {}\n", step.argv[0].escape_ascii(), quote(reply)));
+                }
+                replies
             }
             Reference::Replay(lines) => {
-                match split_words(lines.next().unwrap_or_default().as_bytes()).as_deref() {
-                    Some([recorded, reply]) if *recorded == argv[0] => reply.clone(),
-                    _ => panic!("the templates have changed: record again with VEDETTE_BLESS=1"),
-                }
+                let reply =
+                    |step: &Step| match split_words(lines.next().unwrap_or_default().as_bytes()).as_deref() {
+                        Some([name, reply]) if *name == step.argv[0] => reply.clone(),
+                        _ => panic!("the templates have changed: record again with VEDETTE_BLESS=1"),
+                    };
+                compared.map(reply).collect()
             }
         }
     }
+}
 
-    /// Runs a command whose reply is not compared.
-    fn apply(&mut self, argv: &[Vec<u8>]) {
-        if let Reference::Live(server) | Reference::Recording(server, _) = self {
-            server.ask(argv);
-        }
-    }
+fn pipeline(server: &mut Stock, batch: &[Step]) -> Vec<Vec<u8>> {
+    let mut requests = Vec::new();
+    batch.iter().for_each(|step| vedette::resp::encode::command(&mut requests, &step.argv));
+    server.send(&requests);
+    batch.iter().filter_map(|step| Some(server.receive()).filter(|_| step.ours.is_some())).collect()
 }
 
 fn templates_of(peer: Peer, seed: u64) -> Vec<&'static str> {
@@ -105,6 +122,21 @@ impl Pair {
         }
     }
 
+    /// Runs a command and appends what the peer must run to stay equal.
+    fn prepare(&mut self, peer: Peer, argv: Argv, batch: &mut Vec<Step>) {
+        let (ours, propagated) = self.execute(&argv);
+        if mode_of(&argv) == Mode::RandomWrite && ours[0] != b'-' {
+            return batch.extend(propagated.into_iter().map(Step::uncompared));
+        }
+        let may_diverge = self.master.is_write(&argv) && modern_rules::may_change_data(peer, &argv, &ours);
+        let delete = may_diverge.then(|| [&[b"DEL".to_vec()][..], &argv[1..]].concat());
+        batch.push(Step { argv, ours: Some(ours) });
+        if let Some(delete) = delete {
+            self.execute(&delete);
+            batch.push(Step::uncompared(delete));
+        }
+    }
+
     /// Returns the reply and the propagated commands.
     fn execute(&mut self, argv: &[Vec<u8>]) -> (Vec<u8>, Vec<Argv>) {
         let reply = self.master.execute(argv, self.protocol);
@@ -139,78 +171,81 @@ impl Comparison {
         let mut generator = Generator::of(seed, &[&templates]);
         generator.now_s = frozen_ms.unwrap_or_else(wall_clock_ms) / 1000;
         let mut pair = Pair::new(seed, frozen_ms);
-        reference.apply(&words("FLUSHALL"));
-        reference.apply(&words(if pair.protocol == Protocol::Resp3 { "HELLO 3" } else { "HELLO 2" }));
+        let hello = if pair.protocol == Protocol::Resp3 { "HELLO 3" } else { "HELLO 2" };
+        reference.exchange(&["FLUSHALL", hello].map(|line| Step::uncompared(words(line))));
+        let commands = if frozen_ms.is_some() { RECORDED_COMMANDS_PER_SEED } else { COMMANDS_PER_SEED };
         let mut history: Vec<Argv> = Vec::new();
-        for _ in 0..if frozen_ms.is_some() { RECORDED_COMMANDS_PER_SEED } else { COMMANDS_PER_SEED } {
-            let argv = generator.next();
-            if frozen_ms.is_some() && mode_of(&argv) == Mode::RandomWrite {
-                continue;
-            }
-            if let Err((group, difference)) = self.step(&argv, &mut pair, reference) {
-                let keys: Vec<&Vec<u8>> = argv.iter().filter(|word| is_key(word)).collect();
-                let related =
-                    history.iter().rev().filter(|earlier| earlier.iter().any(|word| keys.contains(&word)));
-                let related: Vec<String> = related.take(8).map(|earlier| show(earlier)).collect();
-                let text = format!(
-                    "seed {seed}: {}\n{difference}\n  newest first: {}",
-                    show(&argv),
-                    related.join("; ")
-                );
-                self.unexplained.entry(group).or_default().push(text);
-                // Start again from equal data, so that one run finds all differences.
-                pair.execute(&words("FLUSHALL"));
-                reference.apply(&words("FLUSHALL"));
-            }
-            history.push(argv);
-            self.commands += 1;
-            if history.len().is_multiple_of(300)
-                && let Some(difference) = pair.master.difference_from(&pair.replica)
+        for _ in 0..commands / BATCH as u64 {
+            let mut batch = Vec::new();
+            let generated = std::iter::repeat_with(|| generator.next());
+            for argv in
+                generated.filter(|argv| frozen_ms.is_none() || mode_of(argv) != Mode::RandomWrite).take(BATCH)
             {
+                pair.prepare(self.peer, argv, &mut batch);
+            }
+            let replies = reference.exchange(&batch);
+            let mut is_equal = self.compare_batch(seed, batch, replies, &mut history);
+            if let Some(difference) = pair.master.difference_from(&pair.replica) {
                 self.unexplained
                     .entry("replica".into())
                     .or_default()
                     .push(format!("seed {seed}: {difference}"));
-                return;
+                is_equal = false;
             }
+            // Start again from equal data, so that one run finds many differences.
+            if !is_equal {
+                pair.execute(&words("FLUSHALL"));
+                reference.exchange(&[Step::uncompared(words("FLUSHALL"))]);
+                history.clear();
+            }
+            self.commands += BATCH as u64;
         }
     }
 
-    /// Runs one command on both sides. The error holds the group of the difference and its description.
-    fn step(
+    /// Returns false at the first difference that no rule explains.
+    fn compare_batch(
         &mut self,
-        argv: &[Vec<u8>],
-        pair: &mut Pair,
-        reference: &mut Reference<'_>,
-    ) -> Result<(), (String, String)> {
-        let (ours, propagated) = pair.execute(argv);
-        let mode = mode_of(argv);
-        if mode == Mode::RandomWrite && ours[0] != b'-' {
-            propagated.iter().for_each(|command| reference.apply(command));
-            return Ok(());
+        seed: u64,
+        batch: Vec<Step>,
+        replies: Vec<Vec<u8>>,
+        history: &mut Vec<Argv>,
+    ) -> bool {
+        let mut replies = replies.into_iter();
+        for Step { argv, ours } in batch {
+            if let Some(ours) = ours {
+                let theirs = replies.next().expect("a reply for each compared command");
+                if let Err(difference) = self.compare(&argv, &ours, &theirs) {
+                    let cut = |reply: &[u8], bytes: usize| {
+                        reply[..reply.len().min(bytes)].escape_ascii().to_string()
+                    };
+                    let kind = |reply: &[u8]| cut(reply, if reply[0] == b'-' { 20 } else { 1 });
+                    let name = argv[0].to_ascii_uppercase();
+                    let group = format!("{} {} {}", name.escape_ascii(), kind(&ours), kind(&theirs));
+                    let shares_key =
+                        |earlier: &&Argv| earlier.iter().any(|word| is_key(word) && argv.contains(word));
+                    let related: Vec<String> =
+                        history.iter().rev().filter(shares_key).take(12).map(|argv| show(argv)).collect();
+                    self.unexplained.entry(group).or_default().push(format!(
+                        "seed {seed}: {}\n  ours: {}\n  peer: {}\n  {difference}\n  newest first: {}",
+                        show(&argv),
+                        cut(&ours, 400),
+                        cut(&theirs, 400),
+                        related.join("; ")
+                    ));
+                    return false;
+                }
+            }
+            history.push(argv);
         }
-        let theirs = reference.ask(argv);
-        let Err(difference) = compare::compare(mode, &ours, &theirs) else { return Ok(()) };
-        let rules: Vec<&Rule> =
-            modern_rules::explain(self.peer, argv, mode, &ours, &theirs).map_err(|remaining| {
-                let cut =
-                    |reply: &[u8], bytes: usize| reply[..reply.len().min(bytes)].escape_ascii().to_string();
-                let kind = |reply: &[u8]| cut(reply, if reply[0] == b'-' { 20 } else { 1 });
-                let group = format!(
-                    "{} {} {}",
-                    argv[0].to_ascii_uppercase().escape_ascii(),
-                    kind(&ours),
-                    kind(&theirs)
-                );
-                let difference = remaining.unwrap_or(difference);
-                (group, format!("  ours: {}\n  peer: {}\n  {difference}", cut(&ours, 400), cut(&theirs, 400)))
-            })?;
-        rules.iter().for_each(|rule| *self.rule_counts.entry(rule.name).or_default() += 1);
-        if rules.iter().any(|rule| rule.changes_data) {
-            let mut delete = words("DEL none");
-            delete.extend(argv[1..].iter().cloned());
-            pair.execute(&delete);
-            reference.apply(&delete);
+        true
+    }
+
+    fn compare(&mut self, argv: &[Vec<u8>], ours: &[u8], theirs: &[u8]) -> Result<(), String> {
+        let mode = mode_of(argv);
+        let Err(difference) = compare::compare(mode, ours, theirs) else { return Ok(()) };
+        let explained = modern_rules::explain(self.peer, argv, mode, ours, theirs);
+        for rule in explained.map_err(|remaining| remaining.unwrap_or(difference))? {
+            *self.rule_counts.entry(rule.name).or_default() += 1;
         }
         Ok(())
     }

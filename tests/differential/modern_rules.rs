@@ -9,8 +9,8 @@ use vedette::resp::reply::parse;
 pub struct Rule {
     pub name: &'static str,
     peers: &'static [Peer],
-    /// The two sides may now hold different data, so the command's keys must be deleted.
-    pub changes_data: bool,
+    /// The two sides may hold different data afterwards.
+    changes_data: bool,
     scope: Scope,
 }
 
@@ -43,6 +43,8 @@ struct Case<'a> {
     argv: &'a [Vec<u8>],
     ours: Reply,
     theirs: Reply,
+    /// The peer has not replied yet, so it may give any error.
+    is_prediction: bool,
 }
 
 impl Case<'_> {
@@ -60,7 +62,7 @@ impl Case<'_> {
     }
 
     fn their_error_has(&self, text: &str) -> bool {
-        self.theirs.error().is_some_and(|error| error.contains(text))
+        self.is_prediction || self.theirs.error().is_some_and(|error| error.contains(text))
     }
 
     fn both_refuse(&self) -> bool {
@@ -101,6 +103,13 @@ const RULES: &[Rule] = &[
     rule("bitcount-without-end", REDIS, |case| {
         case.is("bitcount") && case.argv.len() == 3 && case.their_error_has("syntax error")
     }),
+    rule("combined-field-conditions", REDIS, |case| {
+        case.is(FIELD_COMMANDS)
+            && case.has("xx")
+            && (case.has("gt") || case.has("lt"))
+            && case.their_error_has("Multiple condition flags")
+    })
+    .changing_data(),
     // Faults of the peers.
     rule("list-index-overflow", BOTH, |case| {
         let is_huge = case.integer_at(2).is_some_and(|index| index.unsigned_abs() >= 1 << 62);
@@ -124,6 +133,7 @@ const RULES: &[Rule] = &[
     rule("larger-encoding-kept", BOTH, |case| {
         case.encodings_are("listpack/skiplist listpack/quicklist listpack/hashtable listpackex/hashtable")
     }),
+    rule("listpackex-kept", REDIS, |case| case.encodings_are("listpack/listpackex")),
     rule("encoding-of-computed-set", BOTH, |case| case.encodings_are("intset/listpack intset/hashtable")),
     // The peers disagree.
     rule("embedded-string-limit", VALKEY, |case| case.encodings_are("raw/embstr")),
@@ -160,7 +170,8 @@ const RULES: &[Rule] = &[
     rule("scan-unknown-type", VALKEY, |case| case.is("scan") && case.their_error_has("unknown type name")),
     rule("lenient-float-syntax", VALKEY, |case| {
         let errors = ["float", "need numeric"];
-        (case.has("0x10") || case.is(SCORE_RANGES) && (case.has(" 1") || case.has("( 1")))
+        !case.argv[0].to_ascii_lowercase().starts_with(b"x")
+            && (case.has("0x10") || case.is(SCORE_RANGES) && (case.has(" 1")))
             && errors.iter().any(|text| case.their_error_has(text))
     })
     .changing_data(),
@@ -182,6 +193,17 @@ const RULES: &[Rule] = &[
 
 pub fn of(peer: Peer) -> impl Iterator<Item = &'static Rule> {
     RULES.iter().filter(move |rule| rule.peers.contains(&peer))
+}
+
+fn parsed(reply: &[u8]) -> Reply {
+    parse(reply, 1 << 26).expect("a reply").expect("a whole one").0
+}
+
+/// Whether a rule may apply after which the data differs. Both sides then delete the command's keys. Commands
+/// are pipelined, so this is decided without the peer's reply.
+pub fn may_change_data(peer: Peer, argv: &[Vec<u8>], ours: &[u8]) -> bool {
+    let case = Case { argv, ours: parsed(ours), theirs: Reply::Null, is_prediction: true };
+    of(peer).any(|rule| rule.changes_data && matches!(rule.scope, Scope::Reply(applies) if applies(&case)))
 }
 
 /// Moves the named fields and their values, at any depth, to `removed`.
@@ -207,8 +229,7 @@ pub fn explain(
     ours: &[u8],
     theirs: &[u8],
 ) -> Result<Vec<&'static Rule>, Option<String>> {
-    let parsed = |bytes| parse(bytes, 1 << 26).expect("a reply").expect("a whole one").0;
-    let mut case = Case { argv, ours: parsed(ours), theirs: parsed(theirs) };
+    let mut case = Case { argv, ours: parsed(ours), theirs: parsed(theirs), is_prediction: false };
     let mut applied = Vec::new();
     for rule in of(peer) {
         match rule.scope {
