@@ -278,5 +278,5 @@ typed_access!(
     change_stream,
     make_stream,
     make_stream_at,
-    |_: &Keyspace| Box::default()
+    |k: &Keyspace| Box::new(Stream::with_settings(k.limits().stream_idempotence))
 );

@@ -31,13 +31,16 @@ mod set_algebra;
 mod sets;
 mod sort;
 mod stream_claims;
+mod stream_delete;
 mod stream_groups;
+pub(crate) mod stream_idempotence;
 mod stream_ids;
 mod stream_info;
 mod stream_pending;
 mod stream_range;
 pub mod stream_read;
-mod stream_trim;
+mod stream_release;
+pub(crate) mod stream_trim;
 mod streams;
 mod string_compare;
 mod string_options;
@@ -179,6 +182,9 @@ static FAMILIES: &[&[DataRow]] = &[
     stream_claims::ROWS,
     stream_pending::ROWS,
     stream_info::ROWS,
+    stream_delete::ROWS,
+    stream_release::ROWS,
+    stream_idempotence::ROWS,
 ];
 
 pub(crate) fn rows() -> impl Iterator<Item = &'static DataRow> {

@@ -2,19 +2,26 @@
 
 use super::args::{int, is, owned};
 use super::notify::Notify;
+use super::stream_groups::create_consumer_args;
 use super::stream_ids::{self, no_group, parse_strict, reply_entry, reply_id, strict};
 use super::{CommandContext, CommandError, CommandResult, DataRow, Propagate};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 use crate::stdx::number::parse_i64;
-use crate::store::stream_group::{ConsumerId, Group, Pending};
+use crate::store::stream_group::{Group, Pending};
 use crate::store::{Stream, StreamId};
+
+/// The largest delivery count that replies and propagated commands can hold.
+pub(super) const DELIVERIES_MAX: u64 = i64::MAX as u64;
+
+pub(super) fn one_more_delivery(deliveries: u64) -> u64 {
+    deliveries.saturating_add(1).min(DELIVERIES_MAX)
+}
 
 /// Builds the XCLAIM that propagates a change of owner. If the entry was deleted from the stream, the command
 /// makes the replica drop it from the pending list.
 pub fn xclaim_args(key: &[u8], name: &[u8], group: &Group, id: StreamId) -> Vec<Vec<u8>> {
-    let none = Pending { consumer: ConsumerId::MAX, delivered_at_ms: 0, deliveries: 0 };
-    let pending = group.pending().get(&id).copied().unwrap_or(none);
+    let pending = group.pending().get(&id).copied().unwrap_or(Pending::released(0));
     let [id, last] = [id, group.last_id].map(|id| id.to_string());
     let [time, count] = [pending.delivered_at_ms, pending.deliveries].map(|number| number.to_string());
     let consumer = group.name_of(pending.consumer);
@@ -106,9 +113,13 @@ fn check_entry_exists(
         return true;
     }
     if let Some(group) = stream.group_mut(name)
-        && group.pending().contains_key(&id)
+        && let Some(pending) = group.pending().get(&id)
     {
-        commands.push(xclaim_args(key, name, group, id));
+        // XCLAIM needs the name of a consumer, and would create it.
+        commands.push(match pending.is_released() {
+            true => owned(&[b"XACK", key, name, id.to_string().as_bytes()]),
+            false => xclaim_args(key, name, group, id),
+        });
         group.acknowledge(id);
     }
     false
@@ -124,8 +135,22 @@ fn reply_claimed(reply: &mut Writer<'_>, stream: &Stream, ids: &[StreamId], just
     }
 }
 
-/// Records the side effects of a claim. `consumer_created` needs no extra command, because the propagated
-/// XCLAIM creates the consumer on a replica.
+/// Updates the seen time of a consumer that has not claimed anything yet, as Redis does since 7.2. Returns
+/// whether that created the consumer.
+pub(super) fn note_attempt(
+    stream: &mut Stream,
+    [key, name, consumer]: [&[u8]; 3],
+    now_ms: u64,
+    commands: &mut Vec<Vec<Vec<u8>>>,
+) -> bool {
+    let is_new = stream.group_mut(name).is_some_and(|group| group.meet(consumer, now_ms).1);
+    if is_new {
+        commands.push(create_consumer_args(key, name, consumer));
+    }
+    is_new
+}
+
+/// Records the side effects of a claim.
 fn record_claim_effects(
     ctx: &mut CommandContext<'_>,
     key: &[u8],
@@ -151,7 +176,9 @@ fn xclaim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
     let claim = Claim::parse(&argv[5 + ids.len()..], now_ms, from_master)?;
     let Some(stream) = ctx.change_stream(place)? else { return Ok(()) };
     let mut commands = Vec::new();
-    let (mut last_id_moved, mut consumer_created) = (false, false);
+    let mut consumer_created =
+        reply.has_latest_forms() && note_attempt(stream, [key, name, argv[3]], now_ms, &mut commands);
+    let mut last_id_moved = false;
     if let Some(group) = stream.group_mut(name)
         && claim.last_id > group.last_id
     {
@@ -171,18 +198,19 @@ fn xclaim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
             continue;
         }
         let before = old.map_or(1, |old| old.deliveries);
-        let again = before.saturating_add(u64::from(!claim.just_id));
+        let again = if claim.just_id { before } else { one_more_delivery(before) };
         let deliveries = claim.deliveries.unwrap_or(again);
         let delivered_at_ms = claim.delivered_at_ms.unwrap_or(now_ms);
         let (consumer, is_new) = group.meet(argv[3], now_ms);
         consumer_created |= is_new;
+        group.set_active_time(consumer, now_ms as i64);
         group.assign(id, Pending { consumer, delivered_at_ms, deliveries });
         commands.push(xclaim_args(key, name, group, id));
         claimed.push(id);
     }
     if let Some(group) = stream.group(name)
         && last_id_moved
-        && commands.is_empty()
+        && !commands.iter().any(|command| command[0] == b"XCLAIM")
     {
         commands.push(super::stream_groups::setid_args(key, name, group));
     }
@@ -194,7 +222,7 @@ fn xclaim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
 /// Whether the entry has been idle for less than `min_idle_ms`.
 fn is_below_min_idle(pending: &Pending, now_ms: u64, min_idle_ms: i64) -> bool {
     let idle_ms = (now_ms as i64).wrapping_sub(pending.delivered_at_ms as i64);
-    min_idle_ms > 0 && idle_ms < min_idle_ms
+    min_idle_ms > 0 && !pending.is_released() && idle_ms < min_idle_ms
 }
 
 /// Number of pending entries that XAUTOCLAIM scans per entry it may claim.
@@ -225,13 +253,14 @@ fn xautoclaim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
     }
     let Some(stream) = ctx.change_stream(place)? else { return Ok(()) };
     let mut commands = Vec::new();
+    let mut consumer_created =
+        reply.has_latest_forms() && note_attempt(stream, [key, name, argv[3]], now_ms, &mut commands);
     let Some(group) = stream.group(name) else { return Ok(()) };
     // Fetch one extra ID as the cursor for the next call.
     let attempts = count.saturating_mul(ATTEMPTS_PER_CLAIM);
     let looked_at: Vec<StreamId> =
         group.pending().range(start..).map(|(id, _)| *id).take(attempts.saturating_add(1)).collect();
     let (mut claimed, mut deleted, mut next) = (Vec::new(), Vec::new(), StreamId::ZERO);
-    let mut consumer_created = false;
     for (at, id) in looked_at.into_iter().enumerate() {
         if at == attempts || claimed.len() + deleted.len() == count {
             next = id;
@@ -246,9 +275,10 @@ fn xautoclaim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
         if is_below_min_idle(&old, now_ms, min_idle_ms) {
             continue;
         }
-        let deliveries = old.deliveries.saturating_add(u64::from(!just_id));
+        let deliveries = if just_id { old.deliveries } else { one_more_delivery(old.deliveries) };
         let (consumer, is_new) = group.meet(argv[3], now_ms);
         consumer_created |= is_new;
+        group.set_active_time(consumer, now_ms as i64);
         group.assign(id, Pending { consumer, delivered_at_ms: now_ms, deliveries });
         commands.push(xclaim_args(key, name, group, id));
         claimed.push(id);

@@ -20,6 +20,10 @@ pub fn setid_args(key: &[u8], name: &[u8], group: &Group) -> Vec<Vec<u8>> {
     super::args::owned(&[b"XGROUP", b"SETID", key, name, id.as_bytes(), b"ENTRIESREAD", read.as_bytes()])
 }
 
+pub(super) fn create_consumer_args(key: &[u8], group: &[u8], consumer: &[u8]) -> Vec<Vec<u8>> {
+    super::args::owned(&[b"XGROUP", b"CREATECONSUMER", key, group, consumer])
+}
+
 /// Parses the options after the ID: MKSTREAM and ENTRIESREAD.
 fn options(argv: &[&[u8]]) -> Result<(bool, Option<u64>), CommandError> {
     let (creates, sets) = (is(argv[1], "create"), is(argv[1], "setid"));
@@ -49,6 +53,17 @@ fn id(arg: &[u8], stream: Option<&Stream>) -> Result<StreamId, CommandError> {
     if arg == b"$" { Ok(stream.map_or(StreamId::ZERO, Stream::last_id)) } else { strict(arg) }
 }
 
+/// Records a CREATE or SETID. `capped_read` replaces the given ENTRIESREAD, because a replica may not cap it.
+fn record_position(ctx: &mut CommandContext<'_>, argv: &[&[u8]], capped_read: Option<u64>) {
+    ctx.effects.dirty += 1;
+    let Some(read) = capped_read else { return };
+    let mut command = super::args::owned(argv);
+    for at in (6..argv.len()).filter(|&at| is(argv[at - 1], "entriesread")) {
+        command[at] = read.to_string().into_bytes();
+    }
+    ctx.effects.rewrite(command);
+}
+
 fn xgroup(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     check_subcommand(argv, SUBCOMMANDS)?;
     if argv.len() == 2 {
@@ -71,6 +86,10 @@ fn xgroup(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
             "NOGROUP No such consumer group '{name}' for key name '{key}'"
         )));
     }
+    // Current Redis does not let a group have read more entries than were ever added.
+    let added = stream.map_or(0, Stream::entries_added);
+    let is_capped = reply.has_latest_forms() && read.is_some_and(|read| read > added);
+    let read = if is_capped { Some(added) } else { read };
     if is(argv[1], "create") && argv.len() <= 8 {
         let id = id(argv[4], stream)?;
         if has_group {
@@ -78,7 +97,7 @@ fn xgroup(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
         }
         let (stream, _) = ctx.make_stream_at(place, key)?;
         stream.add_group(name, Group::new(id, read));
-        ctx.effects.dirty += 1;
+        record_position(ctx, argv, is_capped.then_some(added));
         reply.ok();
         return Ok(());
     }
@@ -90,7 +109,7 @@ fn xgroup(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
         if let Some(group) = ctx.change_stream(place)?.and_then(|stream| stream.group_mut(name)) {
             (group.last_id, group.entries_read) = (id, read);
         }
-        ctx.effects.dirty += 1;
+        record_position(ctx, argv, is_capped.then_some(added));
         reply.ok();
         return Ok(());
     }

@@ -108,8 +108,12 @@ pub fn reply_id(reply: &mut Writer<'_>, id: StreamId) {
 }
 
 pub fn reply_entry(reply: &mut Writer<'_>, entry: &EntryView<'_>) {
-    let mut buffer = itoa::Buffer::new();
     reply.array(2);
+    reply_id_and_fields(reply, entry);
+}
+
+pub fn reply_id_and_fields(reply: &mut Writer<'_>, entry: &EntryView<'_>) {
+    let mut buffer = itoa::Buffer::new();
     reply_id(reply, entry.id);
     reply.array(entry.fields * 2);
     for (field, value) in entry.pairs() {

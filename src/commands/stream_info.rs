@@ -6,6 +6,8 @@ use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 use crate::store::stream_group::{Consumer, Group};
+use crate::store::stream_idempotence::IdempotenceSettings;
+use crate::store::stream_progress::Progress;
 use crate::store::{Stream, StreamId};
 
 fn number(reply: &mut Writer<'_>, name: &str, value: i64) {
@@ -43,7 +45,9 @@ fn radix_nodes(keys: &[[u8; 16]], depth: usize) -> i64 {
 /// extrapolated for the rest.
 const COUNTED_KEYS_MAX: usize = 1024;
 
-fn reply_common_fields(stream: &Stream, reply: &mut Writer<'_>) {
+/// Starts the reply of XINFO STREAM, in which `more` fields follow these. `server` holds the default settings.
+fn reply_common_fields(stream: &Stream, server: IdempotenceSettings, more: usize, reply: &mut Writer<'_>) {
+    reply.map(more + if reply.has_latest_forms() { 13 } else { 7 });
     let all = stream.nodes().len();
     let keys: Vec<[u8; 16]> =
         stream.nodes().iter().take(COUNTED_KEYS_MAX).map(|node| node.id().to_bytes()).collect();
@@ -54,11 +58,27 @@ fn reply_common_fields(stream: &Stream, reply: &mut Writer<'_>) {
     id(reply, "max-deleted-entry-id", stream.max_deleted_id());
     number(reply, "entries-added", stream.entries_added() as i64);
     id(reply, "recorded-first-entry-id", stream.first_id());
+    if reply.has_latest_forms() {
+        let idempotence = stream.idempotence();
+        let settings = idempotence.settings().unwrap_or(server);
+        number(reply, "idmp-duration", settings.duration_s.into());
+        number(reply, "idmp-maxsize", settings.max_size.into());
+        number(reply, "pids-tracked", idempotence.producer_count() as i64);
+        number(reply, "iids-tracked", idempotence.record_count() as i64);
+        number(reply, "iids-added", idempotence.counters().added as i64);
+        number(reply, "iids-duplicates", idempotence.counters().duplicates as i64);
+    }
 }
 
-fn reply_summary(stream: &Stream, reply: &mut Writer<'_>) {
-    reply.map(10);
-    reply_common_fields(stream, reply);
+fn reply_progress(stream: &Stream, group: &Group, reply: &mut Writer<'_>) {
+    let progress = Progress { stream, is_latest: reply.has_latest_forms() };
+    id(reply, "last-delivered-id", group.last_id);
+    optional(reply, "entries-read", group.entries_read.map(|read| read as i64));
+    optional(reply, "lag", progress.lag(group));
+}
+
+fn reply_summary(stream: &Stream, server: IdempotenceSettings, reply: &mut Writer<'_>) {
+    reply_common_fields(stream, server, 3, reply);
     number(reply, "groups", stream.groups().len() as i64);
     let first = stream.range(StreamId::ZERO, StreamId::MAX).next();
     for (name, entry) in [("first-entry", first), ("last-entry", stream.newest())] {
@@ -70,22 +90,22 @@ fn reply_summary(stream: &Stream, reply: &mut Writer<'_>) {
     }
 }
 
-fn full(stream: &Stream, count: i64, reply: &mut Writer<'_>) {
+fn full(stream: &Stream, server: IdempotenceSettings, count: i64, reply: &mut Writer<'_>) {
     let count = limit(count);
-    reply.map(9);
-    reply_common_fields(stream, reply);
+    reply_common_fields(stream, server, 2, reply);
     reply.bulk(b"entries");
     reply_entries(reply, stream.range(StreamId::ZERO, StreamId::MAX).take(count));
     reply.bulk(b"groups");
     reply.array(stream.groups().len());
     for (name, group) in stream.groups() {
-        reply.map(7);
+        reply.map(7 + usize::from(reply.has_latest_forms()));
         reply.bulk(b"name");
         reply.bulk(name);
-        id(reply, "last-delivered-id", group.last_id);
-        optional(reply, "entries-read", group.entries_read.map(|read| read as i64));
-        optional(reply, "lag", stream.lag(group));
+        reply_progress(stream, group, reply);
         number(reply, "pel-count", group.pending().len() as i64);
+        if reply.has_latest_forms() {
+            number(reply, "nacked-count", group.released_count() as i64);
+        }
         reply.bulk(b"pending");
         reply.array(group.pending().len().min(count));
         for (&id, pending) in group.pending().iter().take(count) {
@@ -102,10 +122,13 @@ fn full(stream: &Stream, count: i64, reply: &mut Writer<'_>) {
 }
 
 fn full_consumer(group: &Group, consumer: &Consumer, count: usize, reply: &mut Writer<'_>) {
-    reply.map(4);
+    reply.map(4 + usize::from(reply.has_latest_forms()));
     reply.bulk(b"name");
     reply.bulk(&consumer.name);
     number(reply, "seen-time", consumer.seen_at_ms as i64);
+    if reply.has_latest_forms() {
+        number(reply, "active-time", consumer.active_at_ms);
+    }
     number(reply, "pel-count", consumer.pending.len() as i64);
     reply.bulk(b"pending");
     reply.array(consumer.pending.len().min(count));
@@ -126,20 +149,22 @@ fn groups(stream: &Stream, reply: &mut Writer<'_>) {
         reply.bulk(name);
         number(reply, "consumers", group.consumer_count() as i64);
         number(reply, "pending", group.pending().len() as i64);
-        id(reply, "last-delivered-id", group.last_id);
-        optional(reply, "entries-read", group.entries_read.map(|read| read as i64));
-        optional(reply, "lag", stream.lag(group));
+        reply_progress(stream, group, reply);
     }
 }
 
 fn consumers(group: &Group, now_ms: u64, reply: &mut Writer<'_>) {
     reply.array(group.consumer_count());
     for consumer in group.consumers() {
-        reply.map(3);
+        reply.map(3 + usize::from(reply.has_latest_forms()));
         reply.bulk(b"name");
         reply.bulk(&consumer.name);
         number(reply, "pending", consumer.pending.len() as i64);
         number(reply, "idle", now_ms.saturating_sub(consumer.seen_at_ms) as i64);
+        if reply.has_latest_forms() {
+            let active_at_ms = u64::try_from(consumer.active_at_ms);
+            number(reply, "inactive", active_at_ms.map_or(-1, |at_ms| now_ms.saturating_sub(at_ms) as i64));
+        }
     }
 }
 
@@ -161,7 +186,7 @@ fn xinfo(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
         help::write(reply, "xinfo", SUBCOMMANDS);
         return Ok(());
     }
-    let now_ms = ctx.now_ms();
+    let (now_ms, server) = (ctx.now_ms(), ctx.keyspace.limits().stream_idempotence);
     let stream = ctx.read_stream(argv[2])?.ok_or(CommandError::NoSuchKey)?;
     if is(argv[1], "groups") {
         groups(stream, reply);
@@ -175,8 +200,8 @@ fn xinfo(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
         consumers(group, now_ms, reply);
     } else {
         match full_count(argv)? {
-            Some(count) => full(stream, count, reply),
-            None => reply_summary(stream, reply),
+            Some(count) => full(stream, server, count, reply),
+            None => reply_summary(stream, server, reply),
         }
     }
     Ok(())

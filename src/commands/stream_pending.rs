@@ -70,7 +70,9 @@ fn xpending(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>
         return Ok(());
     };
     let idle_ms = |pending: &Pending| (now_ms as i64).wrapping_sub(pending.delivered_at_ms as i64);
-    let is_idle_enough = |pending: &Pending| slice.min_idle_ms == 0 || idle_ms(pending) >= slice.min_idle_ms;
+    let is_idle_enough = |pending: &Pending| {
+        slice.min_idle_ms == 0 || pending.is_released() || idle_ms(pending) >= slice.min_idle_ms
+    };
     let wanted = if slice.count <= 0 || slice.start > slice.end { 0 } else { limit(slice.count) };
     let end = slice.end.max(slice.start);
     let found: Vec<(StreamId, Pending)> = match slice.consumer.map(|name| group.consumer_id(name)) {
@@ -91,7 +93,7 @@ fn xpending(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>
         reply.array(4);
         reply_id(reply, id);
         reply.bulk(group.name_of(pending.consumer));
-        reply.integer(idle_ms(&pending).max(0));
+        reply.integer(if pending.is_released() { -1 } else { idle_ms(&pending).max(0) });
         reply.integer(pending.deliveries as i64);
     }
     Ok(())

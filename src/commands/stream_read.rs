@@ -2,8 +2,9 @@
 
 use super::args::{int, is};
 use super::notify::Notify;
-use super::stream_claims::xclaim_args;
-use super::stream_ids::{self, limit, no_group, reply_entries, reply_entry, reply_id};
+use super::stream_claims::{note_attempt, one_more_delivery, xclaim_args};
+use super::stream_groups::{create_consumer_args, setid_args};
+use super::stream_ids::{self, limit, no_group, reply_entries, reply_entry, reply_id, reply_id_and_fields};
 use super::{CommandContext, CommandError, CommandResult, DataRow, Propagate};
 #[doc(hidden)]
 pub use crate::commands::compat::in_stream_read::*;
@@ -11,16 +12,34 @@ use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer};
 use crate::stdx::number::parse_i64;
 use crate::store::stream_group::Pending;
+use crate::store::stream_node::EntryView;
+use crate::store::stream_progress::Progress;
 use crate::store::{Stream, StreamId};
 
 const UNBALANCED: &str =
     "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.";
 const ONLY_GROUP: &str = "option is only supported by XREADGROUP. You called XREAD instead.";
-const DOLLAR_IN_GROUP: &str = "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the \
-    history of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just \
-    return an empty result set.";
 const NEW_WITHOUT_GROUP: &str =
     "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.";
+
+fn unbalanced(is_group: bool, is_latest: bool) -> CommandError {
+    let (name, ids) = match (is_latest, is_group) {
+        (false, _) => return UNBALANCED.into(),
+        (true, false) => ("xread", "an ID, '+', or '$'"),
+        (true, true) => ("xreadgroup", "an ID or '>'"),
+    };
+    CommandError::Text(format!(
+        "ERR Unbalanced '{name}' list of streams: for each stream key {ids} must be specified."
+    ))
+}
+
+fn meaningless_in_group(id: char) -> CommandError {
+    CommandError::Text(format!(
+        "ERR The {id} ID is meaningless in the context of XREADGROUP: you want to read the history of this \
+         consumer by specifying a proper ID, or use the > ID to get new messages. The {id} ID would just return \
+         an empty result set."
+    ))
+}
 
 /// Parsed arguments of XREAD or XREADGROUP.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +50,8 @@ pub struct ReadRequest<'a> {
     /// Group and consumer.
     group: Option<(&'a [u8], &'a [u8])>,
     noack: bool,
+    /// CLAIM: pending entries that have been idle this long are delivered before new ones.
+    min_idle_ms: Option<u64>,
     pub keys: &'a [&'a [u8]],
     pub ids: &'a [&'a [u8]],
 }
@@ -40,7 +61,7 @@ fn streams_at(argv: &[&[u8]]) -> Option<usize> {
     let mut at = 1;
     while at < argv.len() {
         at += match argv[at] {
-            arg if is(arg, "block") || is(arg, "count") => 2,
+            arg if is(arg, "block") || is(arg, "count") || is(arg, "claim") => 2,
             arg if is(arg, "group") => 3,
             arg if is(arg, "noack") => 1,
             arg if is(arg, "streams") => return Some(at + 1),
@@ -58,8 +79,29 @@ pub fn key_positions(argv: &[&[u8]]) -> std::ops::Range<usize> {
 
 impl<'a> ReadRequest<'a> {
     pub fn parse(argv: &'a [&'a [u8]], is_group: bool) -> Result<Self, CommandError> {
-        let mut request =
-            ReadRequest { block_ms: None, count: 0, group: None, noack: false, keys: &[], ids: &[] };
+        Self::parse_with_forms(argv, is_group, None)
+    }
+
+    /// The group and the minimum idle time, if the request has CLAIM.
+    pub(crate) fn claim(&self) -> Option<(&'a [u8], u64)> {
+        Some((self.group?.0, self.min_idle_ms?))
+    }
+
+    /// `latest_now_ms` is the current time if the errors are to be those of current Redis.
+    fn parse_with_forms(
+        argv: &'a [&'a [u8]],
+        is_group: bool,
+        latest_now_ms: Option<u64>,
+    ) -> Result<Self, CommandError> {
+        let mut request = ReadRequest {
+            block_ms: None,
+            count: 0,
+            group: None,
+            noack: false,
+            min_idle_ms: None,
+            keys: &[],
+            ids: &[],
+        };
         let mut at = 1;
         while at < argv.len() && request.keys.is_empty() {
             let more = argv.len() - at - 1;
@@ -68,12 +110,23 @@ impl<'a> ReadRequest<'a> {
                 at += 1;
                 let ms = parse_i64(argv[at]).ok_or("ERR timeout is not an integer or out of range")?;
                 request.block_ms = Some(u64::try_from(ms).map_err(|_| "ERR timeout is negative")?);
+                if latest_now_ms.is_some_and(|now_ms| ms.checked_add_unsigned(now_ms).is_none()) {
+                    return Err("ERR timeout is out of range".into());
+                }
+            } else if is(arg, "claim") && more > 0 {
+                if !is_group {
+                    return Err(CommandError::Text(format!("ERR The CLAIM {ONLY_GROUP}")));
+                }
+                at += 1;
+                let ms = parse_i64(argv[at]).ok_or("ERR min-idle-time is not an integer or out of range")?;
+                request.min_idle_ms =
+                    Some(u64::try_from(ms).map_err(|_| "ERR min-idle-time must be a positive integer")?);
             } else if is(arg, "count") && more > 0 {
                 at += 1;
                 request.count = int(argv[at])?;
             } else if is(arg, "streams") && more > 0 {
                 if !more.is_multiple_of(2) {
-                    return Err(UNBALANCED.into());
+                    return Err(unbalanced(is_group, latest_now_ms.is_some()));
                 }
                 (request.keys, request.ids) = argv[at + 1..].split_at(more / 2);
             } else if is(arg, "group") && more >= 2 {
@@ -120,6 +173,8 @@ pub fn resolve_last_ids(argv: &[&[u8]], mut last_id: impl FnMut(&[u8]) -> Stream
 #[derive(Clone, Copy)]
 enum From {
     After(StreamId),
+    /// `+`: the newest entry. A blocked client gets the one that is newest when it is served.
+    Newest,
     /// Entries not yet delivered to the group.
     New,
     /// This consumer's pending entries.
@@ -131,6 +186,7 @@ fn parse_start(
     key: &[u8],
     arg: &[u8],
     group: Option<(&[u8], &[u8])>,
+    is_latest: bool,
 ) -> Result<From, CommandError> {
     if let Some((name, _)) = group
         && stream.is_none_or(|stream| stream.group(name).is_none())
@@ -138,7 +194,9 @@ fn parse_start(
         return Err(no_group(key, name, " in XREADGROUP with GROUP option"));
     }
     match (arg, group) {
-        (b"$", Some(_)) => Err(DOLLAR_IN_GROUP.into()),
+        (b"$", Some(_)) => Err(meaningless_in_group('$')),
+        (b"+", Some(_)) if is_latest => Err(meaningless_in_group('+')),
+        (b"+", None) => Ok(From::Newest),
         (b"$", None) => Ok(From::After(stream.map_or(StreamId::ZERO, Stream::last_id))),
         (b">", None) => Err(NEW_WITHOUT_GROUP.into()),
         (b">", Some(_)) => Ok(From::New),
@@ -156,6 +214,7 @@ fn can_serve(stream: &Stream, from: From, group: Option<(&[u8], &[u8])>) -> bool
     let has_after = |id| stream.last_id() > id && stream.newest().is_some_and(|newest| newest.id > id);
     match from {
         From::After(id) => has_after(id),
+        From::Newest => !stream.is_empty(),
         From::History(_) => true,
         From::New => {
             group.and_then(|(name, _)| stream.group(name)).is_some_and(|group| has_after(group.last_id))
@@ -169,7 +228,8 @@ fn read(
     reply: &mut Writer<'_>,
     is_group: bool,
 ) -> CommandResult {
-    let request = ReadRequest::parse(argv, is_group)?;
+    let (now_ms, is_latest) = (ctx.now_ms(), reply.has_latest_forms());
+    let request = ReadRequest::parse_with_forms(argv, is_group, is_latest.then_some(now_ms))?;
     let mut targets = Vec::with_capacity(request.keys.len());
     for (&key, arg) in request.keys.iter().zip(request.ids) {
         let stream = if is_group {
@@ -178,16 +238,31 @@ fn read(
         } else {
             ctx.read_stream(key)?
         };
-        targets.push((key, parse_start(stream, key, arg, request.group)?));
+        targets.push((key, parse_start(stream, key, arg, request.group, is_latest)?));
     }
     // The number of streams in the reply is only known afterwards: if a key is repeated, the first read
     // consumes its new entries.
     let (mut body, mut commands, mut served) = (Vec::new(), Vec::new(), 0);
     let mut part = Writer::new(&mut body, reply.protocol());
+    part.set_latest_forms(is_latest);
     for (key, from) in targets {
         let Some(place) = (if is_group { Some(ctx.place(key)) } else { ctx.peek(key) }) else { continue };
+        let claimed = match (from, request.claim()) {
+            (From::New, Some((name, min_idle_ms))) => {
+                ctx.change_stream(place)?.map_or(Vec::new(), |stream| {
+                    stream.claimable(name, now_ms, min_idle_ms, limit(request.count))
+                })
+            }
+            _ => Vec::new(),
+        };
         let Some(stream) = ctx.stream_at(place)? else { continue };
-        if !can_serve(stream, from, request.group) {
+        if claimed.is_empty() && !can_serve(stream, from, request.group) {
+            if let Some((name, consumer)) = request.group.filter(|_| is_latest)
+                && let Some(stream) = ctx.change_stream(place)?
+            {
+                let is_new = note_attempt(stream, [key, name, consumer], now_ms, &mut commands);
+                ctx.note_met(key, is_new);
+            }
             continue;
         }
         served += 1;
@@ -196,7 +271,9 @@ fn read(
         }
         part.bulk(key);
         match (from, request.group) {
-            (From::New, Some(group)) => deliver(ctx, key, group, &request, &mut part, &mut commands)?,
+            (From::New, Some(group)) => {
+                deliver(ctx, key, group, &request, &claimed, &mut part, &mut commands)?
+            }
             (From::History(id), Some(group)) => {
                 history(ctx, key, group, id, &request, &mut part, &mut commands)?
             }
@@ -204,6 +281,7 @@ fn read(
                 let start = id.next().unwrap_or(StreamId::ZERO);
                 reply_entries(&mut part, stream.range(start, StreamId::MAX).take(limit(request.count)));
             }
+            (From::Newest, _) => reply_entries(&mut part, stream.newest().into_iter()),
             (From::New, None) => part.array(0),
         }
     }
@@ -220,16 +298,21 @@ fn read(
     Ok(())
 }
 
-fn create_consumer_args(key: &[u8], group: &[u8], consumer: &[u8]) -> Vec<Vec<u8>> {
-    super::args::owned(&[b"XGROUP", b"CREATECONSUMER", key, group, consumer])
+/// Writes an entry for a read with CLAIM, which adds the idle time and the number of earlier deliveries.
+fn reply_with_history(reply: &mut Writer<'_>, entry: &EntryView<'_>, idle_ms: u64, deliveries: u64) {
+    reply.array(4);
+    reply_id_and_fields(reply, entry);
+    reply.integer(idle_ms as i64);
+    reply.integer(deliveries as i64);
 }
 
-/// Delivers new entries to a consumer.
+/// Delivers the `claimed` entries to a consumer, and then new ones.
 fn deliver(
     ctx: &mut CommandContext<'_>,
     key: &[u8],
     (name, consumer): (&[u8], &[u8]),
     request: &ReadRequest<'_>,
+    claimed: &[(StreamId, Pending)],
     reply: &mut Writer<'_>,
     commands: &mut Vec<Vec<Vec<u8>>>,
 ) -> CommandResult {
@@ -237,36 +320,49 @@ fn deliver(
     let place = ctx.place_again(key);
     let Some(stream) = ctx.change_stream(place)? else { return Ok(()) };
     let Some(group) = stream.group(name) else { return Ok(()) };
-    let start = group.last_id.next().unwrap_or(StreamId::ZERO);
-    let entries: Vec<_> = stream.range(start, StreamId::MAX).take(limit(request.count)).collect();
-    reply.array(entries.len());
-    let mut read = group.entries_read;
-    for entry in &entries {
-        reply_entry(reply, entry);
-        read = match read {
-            // Capped at the largest value that can be propagated.
-            Some(read) if !stream.has_holes_from(entry.id) => {
-                Some(read.saturating_add(1).min(i64::MAX as u64))
-            }
-            read if stream.entries_added() == 0 => read,
-            _ => stream.added_up_to(entry.id),
-        };
+    let unread = group.last_id.next().into_iter().flat_map(|start| stream.range(start, StreamId::MAX));
+    let entries: Vec<_> = unread.take(limit(request.count) - claimed.len()).collect();
+    reply.array(claimed.len() + entries.len());
+    for &(id, pending) in claimed {
+        for entry in stream.range(id, id).take(1) {
+            reply_with_history(
+                reply,
+                &entry,
+                now_ms.saturating_sub(pending.delivered_at_ms),
+                pending.deliveries,
+            );
+        }
     }
-    let ids: Vec<StreamId> = entries.iter().map(|entry| entry.id).collect();
+    let progress = Progress { stream, is_latest: reply.has_latest_forms() };
+    let (mut read, mut last_id) = (group.entries_read, group.last_id);
+    for entry in &entries {
+        match request.min_idle_ms {
+            Some(_) => reply_with_history(reply, entry, 0, 0),
+            None => reply_entry(reply, entry),
+        }
+        (read, last_id) = (progress.after_reading(read, last_id, entry.id), entry.id);
+    }
+    let has_new = !entries.is_empty();
+    // NOACK applies to new entries only. Claimed ones stay pending.
+    let new = entries.iter().filter(|_| !request.noack).map(|entry| (entry.id, 1));
+    let again = claimed.iter().map(|(id, pending)| (*id, one_more_delivery(pending.deliveries)));
+    let assigned: Vec<(StreamId, u64)> = again.chain(new).collect();
     let Some(group) = stream.group_mut(name) else { return Ok(()) };
-    let (id, is_new) = group.meet(consumer, now_ms);
+    let (consumer_id, is_new) = group.meet(consumer, now_ms);
     if is_new {
         commands.push(create_consumer_args(key, name, consumer));
     }
-    group.entries_read = read;
-    group.last_id = ids.last().copied().unwrap_or(group.last_id);
-    if !request.noack {
-        for entry in ids {
-            group.assign(entry, Pending { consumer: id, delivered_at_ms: now_ms, deliveries: 1 });
-            commands.push(xclaim_args(key, name, group, entry));
-        }
+    (group.entries_read, group.last_id) = (read, last_id);
+    if !assigned.is_empty() {
+        group.set_active_time(consumer_id, now_ms as i64);
     }
-    commands.push(super::stream_groups::setid_args(key, name, group));
+    for (id, deliveries) in assigned {
+        group.assign(id, Pending { consumer: consumer_id, delivered_at_ms: now_ms, deliveries });
+        commands.push(xclaim_args(key, name, group, id));
+    }
+    if has_new {
+        commands.push(setid_args(key, name, group));
+    }
     ctx.note_met(key, is_new);
     Ok(())
 }
@@ -305,7 +401,7 @@ fn history(
         if let Some(&old) = group.pending().get(&id) {
             group.assign(
                 id,
-                Pending { delivered_at_ms: now_ms, deliveries: old.deliveries.saturating_add(1), ..old },
+                Pending { delivered_at_ms: now_ms, deliveries: one_more_delivery(old.deliveries), ..old },
             );
             // Redis does not propagate this. We do, so that replicas have the same delivery counts.
             commands.push(xclaim_args(key, name, group, id));
@@ -342,7 +438,7 @@ pub(super) const ROWS: &[DataRow] = &[
         .find_keys(stream_keys)
         .docs(DocGroup::Stream, "5.0.0", "O(M)")
         .args("GROUP=group_consumer(group consumer) [COUNT=count:int] [BLOCK=milliseconds:int] \
-               [NOACK] STREAMS=streams(key:key... id...)")
+               [CLAIM=min-idle-time:int@8.4.0] [NOACK] STREAMS=streams(key:key... id...)")
         .data(xreadgroup).notify(Notify::Custom(super::stream_groups::new_consumer_events)),
 ];
 

@@ -3,9 +3,10 @@
 use super::args::{int, is, owned};
 use super::effects::Note;
 use super::notify::{Events, Notify, class};
+use super::stream_idempotence::{Message, expire_some_records};
 use super::stream_ids::{reply_id, strict};
-use super::stream_trim::{Options, exact_trim_args};
-use super::{CommandContext, CommandError, CommandResult, DataRow};
+use super::stream_trim::{EXPLICIT_ID, NO_DELETED_ID, Options, exact_trim_args, trim_and_propagate};
+use super::{CommandContext, CommandError, CommandResult, DataRow, Propagate};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 use crate::store::{Stream, StreamId};
@@ -33,6 +34,9 @@ fn choose_id(
 fn xadd(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let limits = ctx.keyspace.limits().stream_node;
     let options = Options::parse(argv, true, ctx.keep_expired, limits.entries)?;
+    if options.idempotence.is_some() && options.id.is_some() && !ctx.obeys {
+        return Err(EXPLICIT_ID.into());
+    }
     let fields = argv.get(options.id_at + 1..).unwrap_or(&[]);
     if fields.is_empty() || !fields.len().is_multiple_of(2) {
         return Err(CommandError::Arity("xadd".into()));
@@ -50,6 +54,15 @@ fn xadd(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
         }
         None => StreamId::ZERO,
     };
+    let message = options.idempotence.map(|option| option.message(fields));
+    if let Some(message) = &message {
+        let requested = options.id.and_then(|(ms, seq)| Some(StreamId::new(ms, seq?)));
+        if let Some(original) = message.original(ctx, place, requested)? {
+            message.count_duplicate(ctx, place, argv[1], original)?;
+            reply_id(reply, original);
+            return Ok(());
+        }
+    }
     if last == StreamId::MAX {
         return Err("ERR The stream has exhausted the last possible ID, unable to add more items".into());
     }
@@ -59,6 +72,10 @@ fn xadd(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
     }
     let (stream, _) = ctx.make_stream_at(place, argv[1])?;
     stream.push(id, fields, limits);
+    if message.is_some() || options.references.is_some() {
+        reply_id(reply, id);
+        return finish_extended_xadd(ctx, argv, &options, message, id);
+    }
     // Propagate the generated ID and the exact result of trimming.
     let mut command = owned(&[argv[0], argv[1]]);
     if let Some(trim) = options.trim {
@@ -78,6 +95,34 @@ fn xadd(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
     Ok(())
 }
 
+/// Records and trims after an XADD with options that Redis 7.0 lacks. Each step is propagated as its own command.
+fn finish_extended_xadd(
+    ctx: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    options: &Options<'_>,
+    message: Option<Message<'_>>,
+    id: StreamId,
+) -> CommandResult {
+    let key = argv[1];
+    let place = ctx.place_again(key);
+    let mut command = owned(&[argv[0], key, id.to_string().as_bytes()]);
+    command.extend(owned(&argv[options.id_at + 1..]));
+    let mut commands = vec![command];
+    if let Some(message) = message {
+        expire_some_records(ctx, place)?;
+        message.record(ctx, place, key, id, &mut commands)?;
+    }
+    if let (Some(trim), Some(stream)) = (options.trim, ctx.change_stream(place)?)
+        && trim_and_propagate(stream, key, trim, options.references, &mut commands) > 0
+        && ctx.effects.noting
+    {
+        ctx.effects.notes.push(Note::Trimmed(key.into()));
+    }
+    ctx.effects.dirty += 1;
+    ctx.effects.propagate = Propagate::Rewritten(commands);
+    Ok(())
+}
+
 fn xtrim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let node_entries = ctx.keyspace.limits().stream_node.entries;
     let options = Options::parse(argv, false, ctx.keep_expired, node_entries)?;
@@ -86,6 +131,14 @@ fn xtrim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
         reply.integer(0);
         return Ok(());
     };
+    if options.references.is_some() {
+        let mut commands = Vec::new();
+        let removed = trim_and_propagate(stream, argv[1], trim, options.references, &mut commands);
+        ctx.effects.dirty += removed;
+        ctx.effects.propagate = Propagate::Rewritten(commands);
+        reply.integer(removed as i64);
+        return Ok(());
+    }
     let removed = stream.trim(trim);
     if removed > 0 {
         let mut command = owned(&[argv[0], argv[1]]);
@@ -122,6 +175,7 @@ fn xlen(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
 fn xsetid(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let id = strict(argv[2])?;
     let (mut added, mut max_deleted) = (None, StreamId::ZERO);
+    let mut resets_max_deleted = false;
     for pair in argv[3..].chunks(2) {
         let &[name, value] = pair else { return Err(CommandError::Syntax) };
         if is(name, "entriesadded") {
@@ -129,6 +183,7 @@ fn xsetid(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
             added = Some(u64::try_from(count).map_err(|_| "ERR entries_added must be positive")?);
         } else if is(name, "maxdeletedid") {
             max_deleted = strict(value)?;
+            resets_max_deleted = value == NO_DELETED_ID;
             if id < max_deleted {
                 return Err(
                     "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id".into(),
@@ -141,6 +196,9 @@ fn xsetid(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
     let place = ctx.place(argv[1]);
     let stream = ctx.stream_at(place)?.ok_or(CommandError::NoSuchKey)?;
     let mut marks = stream.marks();
+    if reply.has_latest_forms() && !ctx.obeys && id < marks.max_deleted_id {
+        return Err("ERR The ID specified in XSETID is smaller than current max_deleted_entry_id".into());
+    }
     if !stream.is_empty() {
         if stream.newest().is_some_and(|newest| id < newest.id) {
             return Err("ERR The ID specified in XSETID is smaller than the target stream top item".into());
@@ -153,8 +211,12 @@ fn xsetid(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
     }
     marks.last_id = id;
     marks.entries_added = added.unwrap_or(marks.entries_added);
-    if max_deleted != StreamId::ZERO {
+    if max_deleted != StreamId::ZERO || resets_max_deleted && ctx.obeys {
         marks.max_deleted_id = max_deleted;
+    } else if resets_max_deleted {
+        // From a client it is an ordinary zero, and a replica must take it as one too.
+        let args = argv[2..].iter().map(|&arg| if arg == NO_DELETED_ID { b"0-0" } else { arg });
+        ctx.effects.rewrite(argv[..2].iter().copied().chain(args).map(<[u8]>::to_vec).collect());
     }
     if let Some(stream) = ctx.change_stream(place)? {
         stream.set_marks(marks);
@@ -165,6 +227,9 @@ fn xsetid(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
 }
 
 fn xadd_events(events: &mut Events<'_, '_>) {
+    if events.propagated().is_some_and(Message::is_duplicate_command) {
+        return;
+    }
     let key = events.write.argv[1];
     events.emit(class::STREAM, "xadd", key);
     if events.write.effects.notes.iter().any(|note| matches!(note, Note::Trimmed(_))) {
@@ -177,18 +242,22 @@ pub(super) const ROWS: &[DataRow] = &[
     Command::new("xadd", AtLeast(5), WRITE | DENYOOM | FAST, "Adds an entry to a stream.")
         .acl(acl::STREAM).keys(&[KeySpec::at(1, RW | UPDATE)])
         .docs(DocGroup::Stream, "5.0.0", "O(1)")
-        .args("key:key [NOMKSTREAM@6.2.0] [trim(strategy(MAXLEN|MINID@6.2.0) [operator(==equal:token|\
+        .args("key:key [NOMKSTREAM@6.2.0] [condition(KEEPREF|DELREF|ACKED)@8.2.0] \
+               [idmp(IDMPAUTO=pid|IDMP=idmp(pid iid))@8.6.0] [trim(strategy(MAXLEN|MINID@6.2.0) [operator(==equal:token|\
                ~=approximately:token)] threshold [LIMIT=count:int@6.2.0])] id_or_auto(*=auto_id:token|\
                id) field_value(field value)...")
         .tips("nondeterministic_output")
-        .history(&[("6.2.0", "`NOMKSTREAM`, `MINID`, `LIMIT`."), ("7.0.0", "Ids as `<ms>-*`.")])
+        .history(&[("6.2.0", "`NOMKSTREAM`, `MINID`, `LIMIT`."), ("7.0.0", "Ids as `<ms>-*`."),
+            ("8.2.0", "`KEEPREF`, `DELREF`, `ACKED`."), ("8.6.0", "`IDMP`, `IDMPAUTO`.")])
         .data(xadd).notify(Notify::Custom(xadd_events)),
     Command::new("xtrim", AtLeast(4), WRITE, "Removes the oldest entries.")
         .acl(acl::STREAM).keys(&[KeySpec::at(1, RW | DELETE)])
         .docs(DocGroup::Stream, "5.0.0", "O(N)")
         .args("key:key trim(strategy(MAXLEN|MINID@6.2.0) [operator(==equal:token|\
-               ~=approximately:token)] threshold [LIMIT=count:int@6.2.0])")
-        .tips("nondeterministic_output").history(&[("6.2.0", "`MINID`, `LIMIT`.")])
+               ~=approximately:token)] threshold [LIMIT=count:int@6.2.0] \
+               [condition(KEEPREF|DELREF|ACKED)@8.2.0])")
+        .tips("nondeterministic_output")
+        .history(&[("6.2.0", "`MINID`, `LIMIT`."), ("8.2.0", "`KEEPREF`, `DELREF`, `ACKED`.")])
         .data(xtrim).notify(Notify::Key(class::STREAM, "xtrim")),
     Command::new("xdel", AtLeast(3), WRITE | FAST, "Deletes entries.")
         .acl(acl::STREAM).keys(&[KeySpec::at(1, RW | DELETE)])

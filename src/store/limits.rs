@@ -2,8 +2,9 @@
 //! seed that is passed to growing collections, so a change applies to each collection on its next write.
 //! A list keeps the limit that it was created with.
 
+use super::stream_idempotence::IdempotenceSettings;
 use super::stream_node::NodeLimits;
-use std::sync::atomic::{AtomicI32, AtomicU32, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI32, AtomicU16, AtomicU32, AtomicUsize, Ordering::Relaxed};
 
 /// Compact encoding limits. The defaults match Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +20,8 @@ pub struct Limits {
     pub list_node: i32,
     pub stream_node: NodeLimits,
     pub hll_sparse_bytes: u32,
+    /// The settings of new streams.
+    pub stream_idempotence: IdempotenceSettings,
 }
 
 impl Default for Limits {
@@ -34,6 +37,7 @@ impl Default for Limits {
             list_node: -2,
             stream_node: NodeLimits::default(),
             hll_sparse_bytes: 3000,
+            stream_idempotence: IdempotenceSettings::DEFAULT,
         }
     }
 }
@@ -52,6 +56,8 @@ pub struct SharedLimits {
     stream_node_bytes: AtomicUsize,
     stream_node_entries: AtomicUsize,
     hll_sparse_bytes: AtomicU32,
+    idempotence_duration_s: AtomicU32,
+    idempotence_max_size: AtomicU16,
 }
 
 impl Default for SharedLimits {
@@ -69,6 +75,8 @@ impl Default for SharedLimits {
             stream_node_bytes: AtomicUsize::new(limits.stream_node.bytes),
             stream_node_entries: AtomicUsize::new(limits.stream_node.entries),
             hll_sparse_bytes: AtomicU32::new(limits.hll_sparse_bytes),
+            idempotence_duration_s: AtomicU32::new(limits.stream_idempotence.duration_s),
+            idempotence_max_size: AtomicU16::new(limits.stream_idempotence.max_size),
         }
     }
 }
@@ -86,6 +94,8 @@ impl SharedLimits {
         self.stream_node_bytes.store(limits.stream_node.bytes, Relaxed);
         self.stream_node_entries.store(limits.stream_node.entries, Relaxed);
         self.hll_sparse_bytes.store(limits.hll_sparse_bytes, Relaxed);
+        self.idempotence_duration_s.store(limits.stream_idempotence.duration_s, Relaxed);
+        self.idempotence_max_size.store(limits.stream_idempotence.max_size, Relaxed);
     }
 
     /// Has its own accessor because every new list reads it.
@@ -109,6 +119,10 @@ impl SharedLimits {
                 entries: self.stream_node_entries.load(Relaxed),
             },
             hll_sparse_bytes: self.hll_sparse_bytes.load(Relaxed),
+            stream_idempotence: IdempotenceSettings {
+                duration_s: self.idempotence_duration_s.load(Relaxed),
+                max_size: self.idempotence_max_size.load(Relaxed),
+            },
         }
     }
 }

@@ -39,6 +39,7 @@ pub mod stream_id;
 pub mod stream_idempotence;
 pub mod stream_node;
 pub mod stream_nodes;
+pub(crate) mod stream_progress;
 pub mod string;
 pub mod table;
 pub mod tree;

@@ -3,9 +3,9 @@
 
 use super::FormatNeeds;
 use super::cow::{CowView, Retained};
-use super::stream_group::Group;
+use super::stream_group::{Group, Pending};
 use super::stream_id::StreamId;
-use super::stream_idempotence::Idempotence;
+use super::stream_idempotence::{Idempotence, IdempotenceSettings};
 use super::stream_node::{EntryView, Node, NodeLimits};
 use super::stream_nodes::Nodes;
 use std::collections::BTreeMap;
@@ -26,6 +26,12 @@ pub struct Stream {
 
 #[derive(Clone, Default, PartialEq)]
 struct Groups(BTreeMap<Box<[u8]>, Group>);
+
+impl Groups {
+    fn refer_to(&self, id: StreamId) -> bool {
+        self.0.values().any(|group| group.last_id < id || group.pending().contains_key(&id))
+    }
+}
 
 static NO_GROUPS: Groups = Groups(BTreeMap::new());
 
@@ -58,6 +64,13 @@ pub struct StreamMarks {
 }
 
 impl Stream {
+    /// An empty stream that keeps the server's current idempotence settings.
+    pub(crate) fn with_settings(server: IdempotenceSettings) -> Self {
+        let mut stream = Stream::default();
+        stream.idempotence.inherit(server);
+        stream
+    }
+
     pub(super) fn lend(&mut self, retained: &Retained) -> impl Iterator<Item = CowView<Vec<Node>>> {
         self.nodes.lend(retained)
     }
@@ -235,6 +248,55 @@ impl Stream {
         gone
     }
 
+    /// Trims entry by entry and passes each removed ID to `on_removed`, in order. With `keep_referenced`, entries
+    /// that a group has pending or has not read stay, and later ones are removed in their place. As in Redis,
+    /// `trim.approximate` does not stop it at a node boundary.
+    pub(crate) fn trim_entries(
+        &mut self,
+        trim: Trim,
+        keep_referenced: bool,
+        mut on_removed: impl FnMut(StreamId),
+    ) {
+        let groups = self.groups.as_deref().filter(|_| keep_referenced).unwrap_or(&NO_GROUPS);
+        let read_by_all = groups.0.values().map(|group| group.last_id).min().unwrap_or(StreamId::MAX);
+        let (len_before, mut next) = (self.len, self.nodes.first().map(Node::id));
+        // Stopping at the first unread node keeps XADD fast while a group is far behind.
+        while let Some(node_id) = next.filter(|&id| id <= read_by_all) {
+            next = self.nodes.next_id(node_id);
+            let Some((place, node)) = self.nodes.find_mut(node_id) else { break };
+            let (len, live) = (&mut self.len, node.live() as u64);
+            let is_over_limit = trim.limit > 0 && len_before - *len + live > trim.limit;
+            if is_over_limit || matches!(trim.keep, Keep::Len(keep) if *len <= keep) {
+                break;
+            }
+            let whole = match trim.keep {
+                Keep::Len(keep) => len.saturating_sub(live) >= keep,
+                Keep::From(id) => node.last_id() < id,
+            };
+            node.mark_where(|id| {
+                let is_excess = match trim.keep {
+                    Keep::Len(keep) => *len > keep,
+                    Keep::From(first) => id < first,
+                };
+                let should_delete = is_excess && !groups.refer_to(id);
+                if should_delete {
+                    *len -= 1;
+                    on_removed(id);
+                }
+                should_delete
+            });
+            if !whole {
+                break;
+            }
+            if node.live() == 0 {
+                self.nodes.remove(place);
+            }
+        }
+        if self.len < len_before {
+            self.update_first_id();
+        }
+    }
+
     pub fn marks(&self) -> StreamMarks {
         let &Stream { last_id, max_deleted_id, entries_added, .. } = self;
         StreamMarks { last_id, max_deleted_id, entries_added }
@@ -286,6 +348,47 @@ impl Stream {
 
     pub fn groups(&self) -> &BTreeMap<Box<[u8]>, Group> {
         &self.groups.as_deref().unwrap_or(&NO_GROUPS).0
+    }
+
+    pub(crate) fn groups_mut(&mut self) -> impl Iterator<Item = (&[u8], &mut Group)> {
+        self.groups.iter_mut().flat_map(|groups| &mut groups.0).map(|(name, group)| (&**name, group))
+    }
+
+    /// Whether a group has this entry pending or has not read it yet.
+    pub(crate) fn is_referenced(&self, id: StreamId) -> bool {
+        self.groups.as_ref().is_some_and(|groups| groups.refer_to(id))
+    }
+
+    /// Up to `count` pending entries of a group that were delivered at least `min_idle_ms` ago and still exist,
+    /// in the order in which `XREADGROUP ... CLAIM` takes them.
+    pub(crate) fn claimable(
+        &mut self,
+        name: &[u8],
+        now_ms: u64,
+        min_idle_ms: u64,
+        count: usize,
+    ) -> Vec<(StreamId, Pending)> {
+        let (mut found, mut deleted) = (Vec::new(), Vec::new());
+        self.group_mut(name).into_iter().for_each(Group::index_deliveries);
+        for (id, pending) in self.group(name).into_iter().flat_map(|group| group.idle(now_ms, min_idle_ms)) {
+            if found.len() == count {
+                break;
+            } else if self.contains(id) {
+                found.push((id, pending));
+            } else {
+                deleted.push(id);
+            }
+        }
+        if let Some(group) = self.group_mut(name) {
+            deleted.into_iter().for_each(|id| group.exclude_from_index(id));
+        }
+        found
+    }
+
+    /// Whether another call of [`Self::claimable`] has work to do.
+    pub(crate) fn may_have_claimable(&self, name: &[u8], now_ms: u64, min_idle_ms: u64) -> bool {
+        let mut idle = self.group(name).into_iter().flat_map(|group| group.idle(now_ms, min_idle_ms));
+        idle.any(|(id, pending)| !pending.is_released() || self.contains(id))
     }
 
     pub fn group(&self, name: &[u8]) -> Option<&Group> {

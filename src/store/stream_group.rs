@@ -135,7 +135,7 @@ impl Group {
         self.claim_order.released().filter_map(|id| Some((id, *self.pending.get(&id)?)))
     }
 
-    /// Makes [`Self::in_claim_order`] complete. Only the first call visits the pending entries.
+    /// Makes [`Self::idle`] complete. Only the first call visits the pending entries.
     pub(crate) fn index_deliveries(&mut self) {
         if !self.claim_order.has_delivery_index() {
             let owned = self.pending.iter().filter(|(_, pending)| !pending.is_released());
@@ -143,10 +143,23 @@ impl Group {
         }
     }
 
-    /// The released entries, then the others from the oldest delivery on. Needs [`Self::index_deliveries`].
-    pub(crate) fn in_claim_order(&self) -> impl Iterator<Item = (StreamId, Pending)> + '_ {
+    /// The entries that have been idle for `min_idle_ms`: the released ones, then the others from the oldest
+    /// delivery on. Needs [`Self::index_deliveries`].
+    pub(super) fn idle(
+        &self,
+        now_ms: u64,
+        min_idle_ms: u64,
+    ) -> impl Iterator<Item = (StreamId, Pending)> + '_ {
         let ids = self.claim_order.released().chain(self.claim_order.delivered());
         ids.filter_map(|id| Some((id, *self.pending.get(&id)?)))
+            .take_while(move |(_, pending)| now_ms.saturating_sub(pending.delivered_at_ms) >= min_idle_ms)
+    }
+
+    /// Leaves out an entry that was deleted from the stream, so that not every CLAIM has to skip it again.
+    pub(super) fn exclude_from_index(&mut self, id: StreamId) {
+        if self.pending.get(&id).is_some_and(|pending| !pending.is_released()) {
+            self.claim_order.remove(id);
+        }
     }
 
     /// Assigns a pending entry to `pending.consumer` or releases it, removing it from its previous owner.

@@ -151,6 +151,11 @@ impl Idempotence {
         };
     }
 
+    /// A copy of the settings alone.
+    pub(crate) fn without_records(&self) -> Idempotence {
+        Idempotence { settings: self.settings, records: None }
+    }
+
     /// Whether there is anything that a format without idempotence would lose, apart from the counters.
     pub(crate) fn is_used(&self) -> bool {
         matches!(self.settings, Settings::Own(..)) || self.record_count() > 0

@@ -231,6 +231,15 @@ impl Node {
         places.len()
     }
 
+    /// Marks the entries for which `should_delete` holds as deleted. It is called for the live ones, in order.
+    pub(super) fn mark_where(&mut self, mut should_delete: impl FnMut(StreamId) -> bool) {
+        let chosen = self.entries().filter(|entry| !entry.deleted && should_delete(entry.id));
+        let places: Vec<(usize, i64)> = chosen.map(|entry| (entry.at, entry.flags)).collect();
+        if !places.is_empty() {
+            self.mark(&places);
+        }
+    }
+
     /// Marks the entry with this ID as deleted and returns whether it existed.
     pub fn delete(&mut self, id: StreamId) -> bool {
         let found = self.entries().find(|entry| entry.id == id && !entry.deleted);

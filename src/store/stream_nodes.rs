@@ -23,6 +23,11 @@ impl Nodes {
         self.len
     }
 
+    /// The ID of the node after the one with this ID.
+    pub(super) fn next_id(&self, id: StreamId) -> Option<StreamId> {
+        self.between(id, StreamId::MAX).map(Node::id).find(|&next| next > id)
+    }
+
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }

@@ -1,6 +1,7 @@
 //! Slot moves between real servers. Shard 0 is always the source and shard 1 the target.
 
 use super::mock_sentinel::{MockCluster, await_blocked, key_in_slot, moved, report};
+use crate::modern::streams;
 use crate::replication::offset;
 use crate::support::{Process, Wire, eventually};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -173,6 +174,23 @@ fn contents(server: &Process) -> Vec<Reply> {
         expiry.into_iter().chain([fields, format!("XPENDING {tag}stream readers")])
     });
     lines.chain(["DEBUG DIGEST".to_owned()]).map(|line| wire.line(&line)).collect()
+}
+
+#[test]
+fn streams_move_with_records_and_released_entries() {
+    let mut cluster = start(0, &["--redis-compatibility", "latest"]);
+    // A small stream moves as one payload, a large one as commands.
+    let filled = [12, 200].map(|entries| {
+        let key = format!("{}stream{entries}", tags()[0]);
+        let ids = streams::fill(cluster.master(0), &key, entries);
+        (streams::describe(cluster.master(0), &key, &[]), key, ids)
+    });
+    begin(&mut cluster);
+    commit(&mut cluster);
+    for (before, key, ids) in filled {
+        assert_eq!(streams::describe(cluster.master(1), &key, &[]), before);
+        streams::assert_behaves_as_filled(cluster.master(1), &key, &ids);
+    }
 }
 
 #[test]

@@ -8,4 +8,5 @@ mod commands;
 mod config;
 mod hash_fields;
 mod rdb;
+pub mod streams;
 mod transcript;

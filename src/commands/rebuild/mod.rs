@@ -18,6 +18,7 @@ use crate::store::tree::Scored;
 use crate::store::{SmallBytes, SnapshotSink, Value, footprint};
 use std::collections::VecDeque;
 use stream::StreamCopy;
+pub(crate) use stream::release_args;
 
 /// A command ends with the element that takes it to this size or to `COMMAND_ARGS_MAX`.
 const COMMAND_BYTES: usize = 64 * 1024;

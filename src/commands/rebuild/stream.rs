@@ -1,14 +1,23 @@
 //! Rebuilds a large stream with small commands: first its groups and consumers, then its entries and pending
-//! entries in ID order, then its last ID and counters.
+//! entries in ID order, then the order of its released entries, its idempotence records, and its last ID and
+//! counters.
 
 use super::COMMAND_BYTES;
+use crate::commands::args::owned;
+use crate::commands::stream_idempotence::record_args;
+use crate::commands::stream_trim::max_deleted_arg;
 use crate::resp::{Protocol, Writer, encode};
 use crate::store::pieces::Piece;
 use crate::store::stream::StreamMarks;
 use crate::store::stream_group::{ConsumerId, Pending};
+use crate::store::stream_idempotence::{Idempotence, IdempotenceCounters};
 use crate::store::stream_node::EntryView;
 use crate::store::{Stream, StreamId, Value};
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+/// A producer, an idempotent ID and the entry that it created.
+type Record = (Arc<[u8]>, Arc<[u8]>, StreamId);
 
 struct GroupCopy {
     name: Box<[u8]>,
@@ -18,12 +27,16 @@ struct GroupCopy {
 }
 
 pub(super) struct StreamCopy {
-    is_created: bool,
+    /// The empty stream to start from, until it is written.
+    empty: Option<Box<Stream>>,
     groups: Vec<GroupCopy>,
     /// The index of a group to create, or of the group of a consumer to create.
     setup: VecDeque<(usize, Option<ConsumerId>)>,
     /// The pending entries of all groups in ID order, each with the index of its group.
     pending: VecDeque<(StreamId, usize, Pending)>,
+    /// The released entries in the order of their release, each with the index of its group.
+    released: VecDeque<(StreamId, usize, Pending)>,
+    records: VecDeque<Record>,
     pieces: VecDeque<Piece>,
     /// The next node in the first piece, and the next entry in that node.
     next: (usize, usize),
@@ -40,6 +53,44 @@ fn counter_text(count: u64) -> String {
     count.min(i64::MAX as u64).to_string()
 }
 
+/// The XNACK that makes an entry of the stream the group's most recently released one.
+pub(crate) fn release_args(key: &[u8], group: &[u8], id: StreamId, deliveries: u64) -> Vec<Vec<u8>> {
+    let (id, count) = (id.to_string(), counter_text(deliveries));
+    owned(&[
+        b"XNACK",
+        key,
+        group,
+        b"FAIL",
+        b"IDS",
+        b"1",
+        id.as_bytes(),
+        b"RETRYCOUNT",
+        count.as_bytes(),
+        b"FORCE",
+    ])
+}
+
+/// Splits the idempotence state into an empty stream and the records that commands add to it. No command sets
+/// the counters, so they travel in the stream, which needs one record for its payload to include them.
+fn split_idempotence(idempotence: &Idempotence) -> (Box<Stream>, VecDeque<Record>) {
+    let records = idempotence.producers().flat_map(|(name, producer)| {
+        producer.records().map(move |(iid, id)| (Arc::clone(name), Arc::clone(iid), id))
+    });
+    let mut records: VecDeque<Record> = records.collect();
+    let mut empty = Box::<Stream>::default();
+    let copy = empty.idempotence_mut();
+    *copy = idempotence.without_records();
+    if let Some((producer, iid, id)) = records.pop_front() {
+        copy.record(&producer, &iid, id);
+    }
+    let counters = idempotence.counters();
+    copy.set_counters(IdempotenceCounters {
+        added: counters.added.saturating_sub(records.len() as u64),
+        ..counters
+    });
+    (empty, records)
+}
+
 fn write_entry(out: &mut Vec<u8>, key: &[u8], entry: &EntryView<'_>) {
     let mut writer = Writer::new(out, Protocol::Resp2);
     writer.array(3 + 2 * entry.fields);
@@ -54,6 +105,7 @@ impl StreamCopy {
     /// `pieces` are the stream's shared nodes. Groups cannot be shared, so they are copied.
     pub(super) fn new(stream: &Stream, pieces: VecDeque<Piece>) -> Self {
         let (mut groups, mut setup, mut pending) = (Vec::new(), VecDeque::new(), Vec::new());
+        let mut released = VecDeque::new();
         for (index, (name, group)) in stream.groups().iter().enumerate() {
             let consumers =
                 group.consumers().filter_map(|it| Some((group.consumer_id(&it.name)?, it.name.clone())));
@@ -61,13 +113,17 @@ impl StreamCopy {
             setup.push_back((index, None));
             setup.extend(consumers.keys().map(|&consumer| (index, Some(consumer))));
             pending.extend(group.pending().iter().map(|(&id, &entry)| (id, index, entry)));
+            released.extend(group.released().map(|(id, entry)| (id, index, entry)));
             let (last_id, entries_read) = (group.last_id, group.entries_read);
             groups.push(GroupCopy { name: name.clone(), last_id, entries_read, consumers });
         }
         // The stable sort only has to merge one sorted run per group.
         pending.sort_by_key(|&(id, ..)| id);
+        let (empty, records) = split_idempotence(stream.idempotence());
         StreamCopy {
-            is_created: false,
+            empty: Some(empty),
+            released,
+            records,
             groups,
             setup,
             pending: pending.into(),
@@ -83,16 +139,17 @@ impl StreamCopy {
     pub(super) fn allocated_bytes(&self) -> usize {
         let names = self.groups.iter().flat_map(|group| group.consumers.values().chain([&group.name]));
         names.map(|name| name.len() + size_of::<GroupCopy>()).sum::<usize>()
-            + self.pending.capacity() * size_of::<(StreamId, usize, Pending)>()
+            + (self.pending.capacity() + self.released.capacity()) * size_of::<(StreamId, usize, Pending)>()
+            + self.records.capacity() * size_of::<Record>()
             + self.pieces.capacity() * size_of::<Piece>()
     }
 
     /// Writes the next commands. Returns whether the stream is complete.
     pub(super) fn step(&mut self, out: &mut Vec<u8>, key: &[u8]) -> bool {
         let limit = out.len() + COMMAND_BYTES;
-        if !std::mem::replace(&mut self.is_created, true) {
+        if let Some(empty) = self.empty.take() {
             // XADD would use up an ID, and XGROUP CREATE needs a group.
-            let empty = crate::rdb::dump(&Value::Stream(Box::default()));
+            let empty = crate::rdb::dump(&Value::Stream(empty));
             encode::command(out, &[b"RESTORE", key, b"0", &empty, b"REPLACE"]);
         } else if let Some((group, consumer)) = self.setup.pop_front() {
             self.groups[group].write_setup(out, key, consumer);
@@ -100,7 +157,9 @@ impl StreamCopy {
             if !self.write_node(out, key, &piece, limit) {
                 self.pieces.push_front(piece);
             }
-        } else if self.write_pending(out, key, None, limit) {
+        } else if self.write_pending(out, key, None, limit)
+            && self.write_releases_and_records(out, key, limit)
+        {
             self.write_marks(out, key);
             return true;
         }
@@ -154,11 +213,25 @@ impl StreamCopy {
         false
     }
 
+    /// Returns false if `out` reached `limit` first. The released entries are already pending, but in ID order.
+    fn write_releases_and_records(&mut self, out: &mut Vec<u8>, key: &[u8], limit: usize) -> bool {
+        while out.len() < limit {
+            if let Some((id, group, pending)) = self.released.pop_front() {
+                self.groups[group].write_claim(out, key, id, pending);
+            } else if let Some((producer, iid, id)) = self.records.pop_front() {
+                encode::command(out, &record_args(key, &producer, &iid, id));
+            } else {
+                return true;
+            }
+        }
+        false
+    }
+
     fn delete_placeholder(&mut self, out: &mut Vec<u8>, key: &[u8]) {
         let has_placeholder = std::mem::take(&mut self.has_placeholder);
         match self.last_written.filter(|_| has_placeholder) {
             None => {}
-            // XDEL sets the maximum deleted ID, which XSETID cannot reset for a stream that was only trimmed.
+            // Unlike XDEL, this leaves the maximum deleted ID, which an older receiver cannot reset.
             Some(_) if self.entries_written == 0 => encode::command(out, &[b"XTRIM", key, b"MAXLEN", b"0"]),
             Some(id) => encode::command(out, &[b"XDEL", key, id.to_string().as_bytes()]),
         }
@@ -166,9 +239,9 @@ impl StreamCopy {
 
     fn write_marks(&self, out: &mut Vec<u8>, key: &[u8]) {
         let StreamMarks { last_id, max_deleted_id, entries_added } = self.marks;
-        let (highest, deleted) = (last_id.max(max_deleted_id).to_string(), max_deleted_id.to_string());
+        let (highest, deleted) = (last_id.max(max_deleted_id).to_string(), max_deleted_arg(max_deleted_id));
         let added = counter_text(entries_added.max(self.entries_written));
-        let (highest, added, deleted) = (highest.as_bytes(), added.as_bytes(), deleted.as_bytes());
+        let (highest, added, deleted) = (highest.as_bytes(), added.as_bytes(), &deleted[..]);
         encode::command(out, &[b"XSETID", key, highest, b"ENTRIESADDED", added, b"MAXDELETEDID", deleted]);
         // One XSETID cannot set a last ID below the maximum deleted ID.
         if last_id < max_deleted_id {
@@ -197,6 +270,9 @@ impl GroupCopy {
     }
 
     fn write_claim(&self, out: &mut Vec<u8>, key: &[u8], id: StreamId, pending: Pending) {
+        if pending.is_released() {
+            return encode::command(out, &release_args(key, &self.name, id, pending.deliveries));
+        }
         let (id, time, count) =
             (id.to_string(), counter_text(pending.delivered_at_ms), counter_text(pending.deliveries));
         let target: [&[u8]; 6] =

@@ -186,6 +186,8 @@ fn streams_keep_pending_entries_that_no_longer_exist() {
         for lines in [
             &["XTRIM {t} MAXLEN 0"][..],
             &["XTRIM {t} MAXLEN 2"],
+            &["XNACK {t} a FAIL IDS 3 0-3 0-1 0-2", "XDEL {t} 0-1"],
+            &["XACK {t} a 0-3", "XGROUP DESTROY {t} b", "XTRIM {t} MAXLEN 0 ACKED"],
             &["XDEL {t} 0-1 0-3 0-LAST"],
             &["XDEL {t} 0-LAST", "XSETID {t} 0-PREVIOUS"],
             &["XDEL {t} 0-LAST", "XSETID {t} 0-PREVIOUS", "XADD {t} 0-LAST again 1"],

@@ -51,6 +51,8 @@ pub struct Encodings {
     pub hll_sparse_bytes: u64,
     pub stream_node_bytes: u64,
     pub stream_node_entries: u64,
+    pub stream_idmp_duration_s: u64,
+    pub stream_idmp_max_size: u64,
 }
 
 /// Which operations, besides UNLINK, free large values in the background.
@@ -86,6 +88,8 @@ impl Default for MemoryConfig {
                 hll_sparse_bytes: 3000,
                 stream_node_bytes: 4096,
                 stream_node_entries: 100,
+                stream_idmp_duration_s: 100,
+                stream_idmp_max_size: 100,
             },
             lazy: LazyFreeing {
                 eviction: true,
@@ -199,6 +203,16 @@ pub(super) const ROWS: &[Directive] = &[
         |c, w| bytes(w).map(|v| c.memory.encodings.stream_node_bytes = v),
     ),
     limit!("stream-node-max-entries", stream_node_entries, 0),
+    live(
+        "stream-idmp-duration",
+        |c| c.memory.encodings.stream_idmp_duration_s.to_string(),
+        |c, w| number(w, 1, 86_400).map(|v| c.memory.encodings.stream_idmp_duration_s = v as u64),
+    ),
+    live(
+        "stream-idmp-maxsize",
+        |c| c.memory.encodings.stream_idmp_max_size.to_string(),
+        |c, w| number(w, 1, 10_000).map(|v| c.memory.encodings.stream_idmp_max_size = v as u64),
+    ),
     lazy!("lazyfree-lazy-eviction", eviction),
     lazy!("lazyfree-lazy-expire", expire),
     lazy!("lazyfree-lazy-server-del", server_del),

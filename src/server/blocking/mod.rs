@@ -131,9 +131,9 @@ impl Server {
                 reply.clear();
                 Writer::new(&mut reply, protocol).error(&error.to_string());
             }
-            Err(_) if kind == (Kind::Read { group: true }) => {
+            Err(error) if kind == (Kind::Read { group: true }) => {
                 reply.clear();
-                Writer::new(&mut reply, protocol).error(self.missing_group_error(db, key));
+                Writer::new(&mut reply, protocol).error(&self.missing_group_error(db, key, &error));
             }
             Err(_) => return true,
         }

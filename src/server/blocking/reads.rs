@@ -4,7 +4,7 @@
 use super::{Done, Kind, Server, Waiting};
 use crate::commands::CommandError;
 use crate::commands::stream_read::{self, ReadRequest};
-use crate::resp::{Protocol, Writer};
+use crate::resp::{Argv, Protocol, Writer};
 use crate::session::Session;
 use crate::stdx::time::{Duration, Now};
 use crate::store::{Entry, StreamId, Value};
@@ -29,10 +29,10 @@ impl Server {
         argv: &[&[u8]],
         out: &mut Writer<'_>,
     ) -> Done {
-        let read_request = ReadRequest::parse(argv, group)?;
         if self.attempt_read(now, session.db, group, argv, out)? {
             return Ok(());
         }
+        let read_request = ReadRequest::parse(argv, group)?;
         let Some(block_ms) = read_request.block_ms else {
             out.null_array();
             return Ok(());
@@ -41,7 +41,32 @@ impl Server {
         let timeout = (block_ms > 0).then(|| Duration::from_millis(block_ms));
         let waiting = Waiting { kind: Kind::Read { group }, argv, keys: read_request.keys, timeout };
         self.wait(session, now, waiting, out);
+        if read_request.claim().is_some() && self.blocking.waits.contains_key(&session.id) {
+            self.blocking.claimers.insert(session.id);
+        }
         Ok(())
+    }
+
+    /// Marks the keys as ready on which a pending entry has become idle enough for a blocked CLAIM.
+    pub(crate) fn signal_claimable_entries(&mut self, now: Now) {
+        // Claiming is a write.
+        if self.stream_is_held() || self.hub.is_paused(now.mono, true) {
+            return;
+        }
+        let mut ready = Vec::new();
+        for wait in self.blocking.claimers.iter().filter_map(|id| self.blocking.waits.get(id)) {
+            let argv: Argv<'_> = wait.argv.iter().map(|arg| &**arg).collect();
+            let claim = ReadRequest::parse(&argv, true).ok().and_then(|request| request.claim());
+            let Some((group, min_idle_ms)) = claim else { continue };
+            for key in &wait.keys {
+                if let Some(Value::Stream(stream)) = self.keyspace.get(wait.db, key)
+                    && stream.may_have_claimable(group, now.wall.as_millis(), min_idle_ms)
+                {
+                    ready.push((wait.db, key.clone()));
+                }
+            }
+        }
+        ready.iter().for_each(|(db, key)| self.blocking.signal(*db, key));
     }
 
     fn last_id(&self, now: Now, db: usize, key: &[u8]) -> StreamId {
@@ -55,13 +80,18 @@ impl Server {
     }
 
     /// The error for a consumer whose group or stream was deleted while it was blocked.
-    pub(super) fn missing_group_error(&self, db: usize, key: &[u8]) -> &'static str {
-        match self.keyspace.entry(db, key).map(Entry::value) {
+    /// Current Redis reports `error`, which the retried command returned.
+    pub(super) fn missing_group_error(&self, db: usize, key: &[u8], error: &CommandError) -> String {
+        if self.config.compatibility.has_latest_forms() {
+            return error.to_string();
+        }
+        let text = match self.keyspace.entry(db, key).map(Entry::value) {
             Some(Value::Stream(_)) => {
                 "NOGROUP the consumer group this client was blocked on no longer exists"
             }
             _ => "UNBLOCKED the stream key no longer exists",
-        }
+        };
+        text.to_owned()
     }
 
     /// Returns whether there was something to read. If not, no reply is written.

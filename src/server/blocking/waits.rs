@@ -14,6 +14,8 @@ pub struct Blocking {
     pub(super) waits: BTreeMap<SessionId, Wait>,
     pub(super) by_key: BTreeMap<Key, VecDeque<Waiter>>,
     pub(super) deadlines: BTreeSet<(Instant, SessionId)>,
+    /// Clients blocked in XREADGROUP with CLAIM, which the passing of time can serve.
+    pub(super) claimers: BTreeSet<SessionId>,
     /// Modified keys not yet processed, in order. `is_ready` holds the same keys for lookup.
     ready: VecDeque<Key>,
     is_ready: BTreeSet<Key>,
@@ -79,6 +81,7 @@ impl Blocking {
 
     pub fn forget(&mut self, id: SessionId) {
         let Some(wait) = self.waits.remove(&id) else { return };
+        self.claimers.remove(&id);
         if let Some(deadline) = wait.deadline {
             self.deadlines.remove(&(deadline, id));
         }

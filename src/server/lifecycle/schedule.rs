@@ -94,6 +94,8 @@ impl Server {
             );
         }
         self.expire_actively(now);
+        self.keyspace.expire_some_records(now.wall.as_millis());
+        self.signal_claimable_entries(now);
         self.disconnect_replica_readers(now);
         let timeout = Duration::from_secs(self.config.timeout_s);
         if !timeout.is_zero() {

@@ -11,6 +11,7 @@ use crate::server::{Action, Level, Server};
 use crate::stdx::time::{Duration, Instant, Now};
 use crate::store::access::{Lfu, Tracking};
 use crate::store::eviction::{Policy, Pool};
+use crate::store::stream_idempotence::IdempotenceSettings;
 use crate::store::stream_node::NodeLimits;
 use crate::store::{Lazy, Limits};
 
@@ -269,6 +270,11 @@ impl Server {
                 entries: usize::try_from(encodings.stream_node_entries).unwrap_or(usize::MAX),
             },
             hll_sparse_bytes: small(encodings.hll_sparse_bytes),
+            stream_idempotence: IdempotenceSettings::new(
+                encodings.stream_idmp_duration_s,
+                encodings.stream_idmp_max_size,
+            )
+            .unwrap_or(IdempotenceSettings::DEFAULT),
         });
         let lazy = &config.lazy;
         self.keyspace.lazy = Lazy {

@@ -32,9 +32,11 @@ impl Db {
     fn raise_bounds(&mut self, place: Place) {
         let Some(value) = self.table.at(place.spot).map(|entry| entry.value()) else { return };
         let (needs, at_ms) = (value.format_needs(), value.earliest_field_expiry().unwrap_or(NEVER));
+        let record_ms = super::record_expiry::next_expiry_ms(value);
         let mark = &mut self.table.segment_mut(place.spot.segment).mark;
         mark.needs = mark.needs | needs;
         mark.earliest_field_expire_ms = mark.earliest_field_expire_ms.min(at_ms);
+        mark.earliest_record_expire_ms = mark.earliest_record_expire_ms.min(record_ms);
     }
 }
 

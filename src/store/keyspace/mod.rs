@@ -12,6 +12,7 @@ mod expiring_hashes;
 mod expiry;
 mod field_expiry;
 mod format_needs;
+mod record_expiry;
 mod slot_copy;
 mod slots;
 mod snapshot;
@@ -48,6 +49,8 @@ pub(super) struct Mark {
     pub(super) earliest_expire_ms: u64,
     /// The same for the fields of the hashes in this segment.
     earliest_field_expire_ms: u64,
+    /// The same for the idempotence records of the streams in this segment, including hidden keys.
+    earliest_record_expire_ms: u64,
     /// An upper bound on the format needs of the values in this segment.
     needs: FormatNeeds,
     /// Progress of the running snapshot, if it has not finished this segment.
@@ -60,6 +63,7 @@ impl Default for Mark {
             generation: 0,
             earliest_expire_ms: NEVER,
             earliest_field_expire_ms: NEVER,
+            earliest_record_expire_ms: NEVER,
             needs: FormatNeeds::default(),
             skip_flags: None,
         }
@@ -113,6 +117,8 @@ pub struct Keyspace {
     expire_walk: (usize, usize),
     /// The same for hash fields.
     field_expire_walk: (usize, usize),
+    /// The same for idempotence records.
+    record_expire_walk: (usize, usize),
     /// Access time for new keys; see [`Keyspace::touch`].
     clock_s: u32,
     pub(super) tracking: Tracking,
@@ -159,6 +165,7 @@ impl Keyspace {
             generation: 0,
             expire_walk: (0, 0),
             field_expire_walk: (0, 0),
+            record_expire_walk: (0, 0),
             clock_s: 0,
             tracking: Tracking::Recency,
             tells_uses: false,

@@ -4,6 +4,8 @@
 //! The output does not depend on when it is loaded: all times are absolute. The replication ID and offset
 //! come last, so they apply only if the file is complete.
 
+use crate::commands::rebuild::release_args;
+use crate::commands::{stream_idempotence, stream_trim};
 use crate::rdb::{Part, Position, RdbWriter};
 use crate::resp::encode;
 use crate::store::access::KeyUsage;
@@ -140,24 +142,41 @@ impl CommandWriter {
             // Creates the empty stream.
             self.put(&[b"XADD", key, b"MAXLEN", b"0", b"0-1", b"x", b"y"]);
         }
+        let marks = stream.marks();
+        let (last, added) = (marks.last_id.to_string(), marks.entries_added.max(stream.len()).to_string());
+        if !stream.groups().is_empty() {
+            // A group's count of read entries may be limited to the count of added ones.
+            let added = marks.entries_added.max(stream.len() + gone.len() as u64).to_string();
+            let highest = gone.last().map_or(marks.last_id, |&id| id.max(marks.last_id)).to_string();
+            self.put(&[b"XSETID", key, highest.as_bytes(), b"ENTRIESADDED", added.as_bytes()]);
+        }
         for (name, group) in stream.groups() {
             self.group(key, name, group);
         }
         for id in &gone {
             self.put(&[b"XDEL", key, id.to_string().as_bytes()]);
         }
-        let marks = stream.marks();
-        let (last, added) = (marks.last_id.to_string(), marks.entries_added.to_string());
-        let deleted = marks.max_deleted_id.to_string();
+        let highest = marks.last_id.max(marks.max_deleted_id).to_string();
+        let deleted = match gone.is_empty() {
+            true => marks.max_deleted_id.to_string().into_bytes(),
+            false => stream_trim::max_deleted_arg(marks.max_deleted_id),
+        };
         self.put(&[
             b"XSETID",
             key,
-            last.as_bytes(),
+            highest.as_bytes(),
             b"ENTRIESADDED",
             added.as_bytes(),
             b"MAXDELETEDID",
-            deleted.as_bytes(),
+            &deleted,
         ]);
+        // One XSETID cannot set a last ID below the maximum deleted ID.
+        if marks.last_id < marks.max_deleted_id {
+            self.put(&[b"XSETID", key, last.as_bytes()]);
+        }
+        for command in stream_idempotence::rebuild_commands(key, stream.idempotence()) {
+            encode::command(&mut self.out, &command);
+        }
     }
 
     fn group(&mut self, key: &[u8], name: &[u8], group: &Group) {
@@ -167,7 +186,10 @@ impl CommandWriter {
         for consumer in group.consumers() {
             self.put(&[b"XGROUP", b"CREATECONSUMER", key, name, &consumer.name]);
         }
-        for (id, pending) in group.pending() {
+        for (id, pending) in group.released() {
+            encode::command(&mut self.out, &release_args(key, name, id, pending.deliveries));
+        }
+        for (id, pending) in group.pending().iter().filter(|(_, pending)| !pending.is_released()) {
             let (id, at) = (id.to_string(), pending.delivered_at_ms.to_string());
             let deliveries = pending.deliveries.to_string();
             let consumer = group.name_of(pending.consumer);
