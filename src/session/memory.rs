@@ -141,9 +141,8 @@ impl Hub {
                 break;
             }
             memory.scanned_total -= bytes;
-            // Closing frees the outbox's queue at once; the rest is freed with the connection.
             session.outbox.close(Close::Now);
-            memory.evicted.insert(session.id, session.memory_bytes());
+            memory.evicted.insert(session.id, bytes);
             closed.push(session.peer_text());
         }
         closed
