@@ -310,3 +310,15 @@ fn script_cache_has_no_entry_limit() {
     let whole = fixture.eval(id, "local t = {} for i = 1, 30000 do t[i] = 'v' .. i end return t");
     assert!(whole.starts_with("*30000\r\n") && whole.ends_with("$6\r\nv30000\r\n"));
 }
+
+#[test]
+fn stale_replica_refuses_scripts_without_allow_stale() {
+    let mut fixture = Fixture::new();
+    let id = fixture.connect();
+    fixture.send(id, &[b"CONFIG", b"SET", b"replica-serve-stale-data", b"no"]);
+    fixture.send(id, &[b"REPLICAOF", b"127.0.0.1", b"5"]);
+    let refusal = "-MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.\r\n";
+    assert_eq!(fixture.eval(id, "return 1"), refusal);
+    assert_eq!(fixture.eval(id, "#!lua flags=no-writes\nreturn 1"), refusal);
+    assert_eq!(fixture.eval(id, "#!lua flags=no-writes,allow-stale\nreturn 1"), ":1\r\n");
+}
