@@ -21,14 +21,15 @@ use crate::stdx::time::{Duration, Now};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 type Done = Result<(), CommandError>;
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 /// Keeps deadline arithmetic from overflowing.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Number of transfer phases. Connect, write and read may each take the full timeout.
-const PHASES: u32 = 3;
+/// Number of transfer phases. Testing an idle connection, connect, write and read may each take the full timeout.
+const PHASES: u32 = 4;
 
 /// Commands to send to the target server. Each gets a one-line reply.
 pub struct MigrateRequest {
@@ -65,9 +66,15 @@ pub struct Migrations {
     by_session: BTreeMap<SessionId, Migration>,
     /// Used inside MULTI and scripts, where the transfer must be synchronous.
     transport: Option<MigrateTransport>,
+    /// The number of connections that the transport keeps open for reuse.
+    pub(crate) idle_connections: Arc<AtomicUsize>,
 }
 
 impl Migrations {
+    pub(crate) fn idle_connection_count(&self) -> usize {
+        self.idle_connections.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn is_running(&self) -> bool {
         !self.by_session.is_empty()
     }

@@ -182,6 +182,8 @@ pub enum Action {
     StoreMap(Option<Bytes>),
     /// Remove the temporary snapshot file. Completes with `Input::SnapshotEnded`.
     SnapshotCancel,
+    /// Like `SnapshotCancel`, but nothing reports its completion, so the next snapshot may begin at once.
+    SnapshotAbandon,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -178,6 +178,7 @@ pub(super) fn flags_of(session: &Session, tracking: &str) -> String {
     match session.class {
         Class::Replica => flags.push('S'),
         Class::PubSub => flags.push('P'),
+        Class::Normal if session.is_master_link => flags.push('M'),
         Class::Normal => {}
     }
     if session.monitors {

@@ -17,7 +17,7 @@ const INVALID_ID: &str = "ERR client-id should be greater than 0";
 
 enum Condition<'a> {
     Ids(BTreeSet<SessionId>),
-    /// `None` is the link to the master, which is not a session.
+    /// `None` is the link to the master.
     Class(Option<Class>),
     Address(&'a [u8]),
     LocalAddress(&'a [u8]),
@@ -88,7 +88,7 @@ impl<'a> Condition<'a> {
         let is = |attribute: &str, value: &[u8]| !attribute.is_empty() && attribute.as_bytes() == value;
         match self {
             Condition::Ids(ids) => ids.contains(&session.id),
-            Condition::Class(class) => *class == Some(session.class),
+            Condition::Class(class) => *class == (!session.is_master_link).then_some(session.class),
             Condition::Address(value) => is(&session.peer_text(), value),
             Condition::LocalAddress(value) => is(&session.local_text(), value),
             Condition::Ip(value) => session.unix.is_none() && is(&session.peer.ip().to_string(), value),
@@ -164,8 +164,12 @@ fn parse_id(arg: &[u8]) -> Option<SessionId> {
 }
 
 pub(super) fn list(hub: &Hub, caller: &Session, now: Instant, args: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    let mut sessions: Vec<&Session> =
-        hub.others().filter(|session| !session.has_left()).chain([caller]).collect();
+    let mut sessions: Vec<&Session> = hub
+        .others()
+        .filter(|session| !session.has_left())
+        .chain(hub.master_link.as_deref())
+        .chain([caller])
+        .collect();
     sessions.sort_by_key(|session| session.id);
     let filter = Filter::parse(hub, args);
     match args {
@@ -198,7 +202,7 @@ fn is_id_list(args: &[&[u8]], filter: &Result<Filter<'_>, SessionError>) -> bool
 }
 
 pub(super) fn kill(
-    hub: &Hub,
+    hub: &mut Hub,
     caller: &mut Session,
     now: Instant,
     args: &[&[u8]],
@@ -209,6 +213,11 @@ pub(super) fn kill(
         _ => Filter::parse(hub, args)?,
     };
     let mut killed = hub.close_where(|session| filter.matches(hub, session, now));
+    let selects_link = hub.master_link.as_ref().is_some_and(|link| filter.matches(hub, link, now));
+    if let Some(link) = hub.master_link.as_mut().filter(|_| selects_link) {
+        link.close = true;
+        killed += 1;
+    }
     if filter.skips_caller == Some(false) && filter.matches(hub, caller, now) {
         // A client that kills itself still gets the reply.
         caller.close = true;

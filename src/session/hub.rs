@@ -64,6 +64,8 @@ pub struct Hub {
     pub pubsub: PubSub,
     pub tracking: tracking::Tracking,
     pub pause: Option<Pause>,
+    /// Stands for a replica's link to its master in CLIENT LIST. CLIENT KILL sets its `close`.
+    pub(crate) master_link: Option<Box<Session>>,
     /// A pause has ended and its clients must now be disconnected. See [`Hub::takes_leave`].
     pub(super) disconnect_due: bool,
     /// The entry is `None` while the caller has taken the session to run its requests.
@@ -107,6 +109,7 @@ impl Hub {
             announced: 0,
             announcing: false,
             pause: None,
+            master_link: None,
             disconnect_due: false,
             sessions: BTreeMap::new(),
             memory: ClientMemory::default(),
@@ -115,6 +118,16 @@ impl Hub {
             connections_received: 0,
             connections_rejected: 0,
         }
+    }
+
+    /// Gives a new link to the master its entry in CLIENT LIST.
+    pub(crate) fn open_master_link(&mut self, master: SocketAddr, now: Instant) {
+        let local = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
+        let mut entry = Session::new(self.next_id, master, local, Arc::default(), now);
+        self.next_id += 1;
+        entry.is_master_link = true;
+        entry.user = "(superuser)".into();
+        self.master_link = Some(Box::new(entry));
     }
 
     /// Accepts a connection, or returns the reason for rejecting it.

@@ -87,6 +87,8 @@ pub struct Session {
     pub outbox: Arc<Outbox>,
     pub protocol: Protocol,
     pub authenticated: bool,
+    /// The entry of a replica's link to its master, which has no connection of this hub.
+    pub(crate) is_master_link: bool,
     /// The ACL user.
     pub user: String,
     /// The ACL version at which the user was last found unrestricted, or 0.
@@ -158,6 +160,7 @@ impl Session {
             outbox,
             protocol: Protocol::Resp2,
             authenticated: false,
+            is_master_link: false,
             user: "default".to_owned(),
             unlimited_at: 0,
             db: 0,

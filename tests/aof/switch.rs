@@ -101,3 +101,31 @@ fn bgrewriteaof_works_without_enabling_aof() {
     assert!(wire.line("CONFIG SET appendonly yes").is_ok());
     eventually("the AOF is enabled", || info(&mut wire, "aof_enabled") == "1");
 }
+
+#[test]
+fn disabling_aof_ends_its_first_rewrite() {
+    let server = Process::vedette(&[]);
+    let mut wire = server.connect();
+    wire.line("DEBUG POPULATE 100000");
+    // One write, so that the rewrite cannot finish between the commands.
+    wire.send_raw(b"CONFIG SET appendonly yes\r\nCONFIG SET appendonly no\r\nBGSAVE\r\n");
+    let replies = [wire.next().unwrap(), wire.next().unwrap(), wire.next().unwrap()];
+    assert_eq!(replies[2].as_str(), Some("Background saving started"), "{replies:?}");
+    eventually("the snapshot is written", || server.path("dump.rdb").exists());
+    let files = std::fs::read_dir(server.path("appendonlydir")).into_iter().flatten().flatten();
+    assert_eq!(files.filter(|file| file.file_name().to_string_lossy().ends_with(".part")).count(), 0);
+}
+
+#[test]
+fn a_base_of_commands_begins_with_a_timestamp() {
+    let directives =
+        ["--appendonly", "yes", "--aof-timestamp-enabled", "yes", "--aof-use-rdb-preamble", "no"];
+    let server = Process::vedette(&directives);
+    let mut wire = server.connect();
+    wire.line("SET a 1");
+    rewrite(&mut wire);
+    let mut files = std::fs::read_dir(server.path("appendonlydir")).unwrap().map(|file| file.unwrap().path());
+    let base = files.find(|path| path.to_string_lossy().ends_with(".base.aof")).unwrap();
+    assert!(std::fs::read(base).unwrap().starts_with(b"#TS:"));
+    check_aof(&server.path("appendonlydir/appendonly.aof.manifest"));
+}

@@ -10,6 +10,7 @@ mod migrate;
 mod mixed_groups;
 pub mod mock_master;
 mod older_masters;
+mod operator_control;
 mod release;
 mod restart;
 mod supervised;

@@ -399,7 +399,7 @@ const GENERAL: &[Directive] = &[
                     }
                     [host, _] if !Address::is_valid_host(host) => return Err(INVALID_HOST.into()),
                     [host, port] => match port.parse() {
-                        Ok(port) if port != 0 => Some(Address::new(host.as_str(), port)),
+                        Ok(port) => Some(Address::new(host.as_str(), port)),
                         _ => return Err("Invalid master port".into()),
                     },
                     _ => return Err("expected <host> <port>".into()),

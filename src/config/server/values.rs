@@ -117,7 +117,8 @@ impl ClientsMemory {
     pub(super) fn parse(args: &[String]) -> Result<Self, String> {
         match single_arg(args)?.strip_suffix('%').map(str::parse) {
             Some(Ok(percent @ 0..=100)) => Ok(ClientsMemory::Percent(percent)),
-            Some(_) => Err("argument must be a memory or percent value, such as 100mb or 5%".into()),
+            Some(Ok(_)) => Err("percentage argument must be less or equal to 100".into()),
+            Some(Err(_)) => Err("argument must be a memory or percent value, such as 100mb or 5%".into()),
             None => bytes(args)
                 .map(ClientsMemory::Bytes)
                 .map_err(|_| "argument must be a memory or percent value, such as 100mb or 5%".into()),

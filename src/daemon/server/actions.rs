@@ -61,6 +61,7 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
             Action::SnapshotPart { part, in_haste } => {
                 drop(workers.snapshot_jobs.send(SnapshotJob::Part { part, in_haste }))
             }
+            Action::SnapshotAbandon => drop(workers.snapshot_jobs.send(SnapshotJob::Abandon)),
             Action::SnapshotEnd => drop(workers.snapshot_jobs.send(SnapshotJob::End)),
             Action::SnapshotCancel => drop(workers.snapshot_jobs.send(SnapshotJob::Cancel)),
             Action::Free(garbage) => {

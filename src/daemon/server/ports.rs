@@ -183,6 +183,10 @@ impl Ports {
                 error!(engine.logger, "cannot listen on the previous ports again: {error}");
             }
         }
-        Err((if old.bind == new.bind { kind.name() } else { "bind" }, why.to_string()))
+        // The texts begin as those of Redis, which tools match.
+        Err(match old.bind == new.bind {
+            true => (kind.name(), format!("Unable to listen on this port; {why}")),
+            false => ("bind", format!("Failed to bind to specified addresses; {why}")),
+        })
     }
 }

@@ -70,6 +70,10 @@ impl Follower for Engine {
         applied
     }
 
+    fn is_paused(&self) -> bool {
+        self.with(|server, now| server.is_stream_paused(now))
+    }
+
     fn offset(&self, generation: u64) -> Result<Offset, LinkFault> {
         self.with(|server, _| server.link_offset(generation))
     }

@@ -22,6 +22,7 @@ pub enum SnapshotJob {
     },
     End,
     Cancel,
+    Abandon,
 }
 
 /// Starts the thread, which writes snapshots to `path` and AOF bases to `base`. It exits when the sender is
@@ -74,6 +75,10 @@ pub fn start(
                         file.abandon();
                         notify(Input::SnapshotEnded { result: Err("cancelled".to_owned()) });
                     }
+                    Ok(())
+                }
+                SnapshotJob::Abandon => {
+                    file.take().into_iter().for_each(SnapshotFile::abandon);
                     Ok(())
                 }
                 SnapshotJob::End => match file.take() {

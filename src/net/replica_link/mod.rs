@@ -45,6 +45,10 @@ pub trait Follower: Send + Sync + 'static {
     fn install(&self, generation: u64, data: Loaded, replid: ReplId, offset: Offset)
     -> Result<(), LinkFault>;
     fn stream(&self, generation: u64, bytes: &[u8]) -> Result<Applied, LinkFault>;
+    /// Whether CLIENT PAUSE holds the replication stream.
+    fn is_paused(&self) -> bool {
+        false
+    }
     fn offset(&self, generation: u64) -> Result<Offset, LinkFault>;
     /// The offset that is synced to disk. `None` if the AOF is off.
     fn synced(&self, generation: u64) -> Result<Option<Offset>, LinkFault>;

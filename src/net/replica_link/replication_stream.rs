@@ -17,6 +17,7 @@ const FIRST_ACK_PERIOD: Duration = Duration::from_millis(100);
 /// Extra time to read before a silent link is dropped. If this process stalled, the master's data is already
 /// in the socket.
 const LAST_READ: Duration = Duration::from_millis(100);
+const PAUSE_POLL: Duration = Duration::from_millis(5);
 
 /// The backlog that the master buffered during a sync arrives in a burst, and is applied with the same
 /// cooperative yielding as the snapshot. Only for this long, because a replica must keep up.
@@ -43,6 +44,19 @@ impl<F: Follower> Link<'_, F> {
         Ok(())
     }
 
+    /// Reads nothing, so that the stream waits at the master, and keeps acknowledging the old offset.
+    async fn wait_while_paused(&self, wire: &mut Wire) -> Result<(), AttemptEnd> {
+        let mut next_ack = Instant::now();
+        while self.follower.is_paused() {
+            if Instant::now() >= next_ack {
+                next_ack += ACK_PERIOD;
+                self.acknowledge(wire).await?;
+            }
+            tokio::time::sleep(PAUSE_POLL).await;
+        }
+        Ok(())
+    }
+
     /// Processes the replication stream until an error ends it.
     pub(super) async fn stream(&self, mut wire: Wire) -> Result<std::convert::Infallible, AttemptEnd> {
         let begun = Instant::now();
@@ -58,6 +72,11 @@ impl<F: Follower> Link<'_, F> {
                 scanned = wire.buffer.len();
             } else if !wire.buffer.is_empty() {
                 let applied = self.follower.stream(self.generation, &wire.buffer)?;
+                if applied.consumed == 0 && self.follower.is_paused() {
+                    self.wait_while_paused(&mut wire).await?;
+                    (last_received, is_overdue) = (Instant::now(), false);
+                    continue;
+                }
                 wire.buffer.drain(..applied.consumed);
                 // Release the memory that a large command needed.
                 if wire.buffer.capacity() > IDLE_BYTES_MAX && wire.buffer.len() < IDLE_BYTES_MAX / 2 {

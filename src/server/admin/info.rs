@@ -200,7 +200,7 @@ fn stats(server: &Server, now: Now, out: &mut InfoWriter) {
         .field("pubsubshard_channels", server.hub.pubsub.shard_channel_count())
         .field("latest_fork_usec", 0)
         .field("total_forks", 0)
-        .field("migrate_cached_sockets", 0)
+        .field("migrate_cached_sockets", server.migrations.idle_connection_count())
         .field("slave_expires_tracked_keys", 0)
         .field("active_defrag_hits", 0)
         .field("active_defrag_misses", 0)

@@ -238,6 +238,7 @@ impl Server {
             // The only CLIENT subcommand that needs server state.
             Run::Session(_) if is_unblock(argv) => self.client_unblock(argv, out),
             Run::Session(handler) => {
+                self.describe_master_link();
                 let result = handler(&mut self.hub, session, now, argv, out);
                 if result.is_ok() {
                     self.after_session_command(now, session, argv);
@@ -344,13 +345,16 @@ impl Server {
         } else if let [client, pause, ms, ..] = argv
             && client.eq_ignore_ascii_case(b"client")
             && pause.eq_ignore_ascii_case(b"pause")
-            && self.replication.supervision.supervisors.contains(&session.id)
         {
+            if !self.replication.supervision.supervisors.contains(&session.id) {
+                return self.pause_stream();
+            }
             // A sentinel pauses writes only for a planned switchover.
             let ms = crate::stdx::number::parse_i64(ms).and_then(|ms| u64::try_from(ms).ok());
             self.hub.announce_failover(ms.unwrap_or(0).div_ceil(1000));
         } else if argv[0].eq_ignore_ascii_case(b"client") {
             self.keep_final_pause(now);
+            self.reconnect_if_link_killed(now);
         } else if argv[0].eq_ignore_ascii_case(b"reset") {
             self.forget_transaction(session.id);
             session.multi = None;

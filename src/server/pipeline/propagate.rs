@@ -106,7 +106,9 @@ impl Server {
     /// Signals that these databases were replaced entirely (FLUSHALL, SWAPDB or a full resync).
     pub(crate) fn touch_databases(&mut self, databases: &[usize]) {
         let keyspace = &self.keyspace;
-        self.transactions.touch_databases(databases, |db, key| keyspace.entry(db, key).is_some());
+        self.transactions.touch_replaced(databases, |db, key, at_ms| {
+            keyspace.entry(db, key).is_some_and(|entry| !entry.is_expired(at_ms))
+        });
         self.blocking.signal_all();
         if self.hub.tracking.is_on() {
             self.hub.all_keys_changed();

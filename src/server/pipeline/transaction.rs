@@ -42,6 +42,8 @@ struct Watched {
     /// Whether the key existed at WATCH. Flushing a database does not change a key that was and still is
     /// missing.
     existed: bool,
+    /// The time of WATCH. A key that had expired by then stays missing in whichever database it is.
+    since_ms: u64,
 }
 
 #[derive(Debug)]
@@ -84,8 +86,17 @@ impl Transactions {
 
     /// Marks watchers dirty after these databases were replaced. `exists` reports whether a key exists now.
     pub fn touch_databases(&mut self, databases: &[usize], exists: impl Fn(usize, &[u8]) -> bool) {
-        let changed = |Watched { key: (db, key), existed }: &Watched| {
-            databases.contains(db) && (*existed || exists(*db, key))
+        self.touch_replaced(databases, |db, key, _| exists(db, key));
+    }
+
+    /// Like `touch_databases`. `is_live_at` reports whether a key exists now and had not expired at a time.
+    pub(crate) fn touch_replaced(
+        &mut self,
+        databases: &[usize],
+        is_live_at: impl Fn(usize, &[u8], u64) -> bool,
+    ) {
+        let changed = |Watched { key: (db, key), existed, since_ms }: &Watched| {
+            databases.contains(db) && (*existed || is_live_at(*db, key, *since_ms))
         };
         for transaction in self.by_session.values_mut() {
             transaction.dirty |= transaction.watched.iter().any(changed);
@@ -112,10 +123,10 @@ impl Transactions {
         queue.map(|queued| (queued.command, &queued.argv[..]))
     }
 
-    fn watch(&mut self, id: SessionId, key: Key, existed: bool) -> usize {
+    fn watch(&mut self, id: SessionId, key: Key, existed: bool, since_ms: u64) -> usize {
         let transaction = self.by_session.entry(id).or_default();
         if self.watchers.entry(key.clone()).or_default().insert(id) {
-            transaction.watched.push(Watched { key, existed });
+            transaction.watched.push(Watched { key, existed, since_ms });
         }
         transaction.watched.len()
     }
@@ -199,7 +210,9 @@ impl Server {
     fn watched_key_expired(&mut self, now: Now, id: SessionId) -> bool {
         let Some(transaction) = self.transactions.by_session.get(&id) else { return false };
         let watched = &transaction.watched;
-        watched.iter().any(|Watched { key: (db, key), .. }| self.keyspace_has_expired(now, *db, key))
+        watched.iter().any(|Watched { key: (db, key), existed, .. }| {
+            *existed && self.keyspace_has_expired(now, *db, key)
+        })
     }
 }
 
@@ -282,7 +295,14 @@ impl Server {
     ) {
         let clock = self.scripting.clock().unwrap_or(|| Instant::ZERO);
         let mut lap = clock();
-        while let Some(Queued { command, argv }) = rest.queue.pop_front() {
+        loop {
+            let may_write = |queued: &Queued| {
+                self.table.entry(queued.command).spec.has(WRITE | MAY_REPLICATE | RUNS_SCRIPT)
+            };
+            if self.has_deferred_master() && !rest.queue.iter().rev().any(may_write) {
+                self.follow_deferred_master(now);
+            }
+            let Some(Queued { command, argv }) = rest.queue.pop_front() else { break };
             let argv: Argv<'_> = argv.iter().map(|arg| &**arg).collect();
             let mut writer_protocol = session.protocol;
             if let Err(refusal) = self.check_admission(Origin::Exec, now, session, command, &argv) {
@@ -325,7 +345,8 @@ fn watch(server: &mut Server, session: &mut Session, now: Now, argv: &[&[u8]], o
         server.drop_if_expired(now, session.db, key);
         let entry = server.keyspace.entry(session.db, key);
         let existed = entry.is_some_and(|entry| !entry.is_expired(now.wall.as_millis()));
-        let watching = server.transactions.watch(session.id, (session.db, key.into()), existed);
+        let watching =
+            server.transactions.watch(session.id, (session.db, key.into()), existed, now.wall.as_millis());
         if watching > session.watching {
             let earlier_bytes = if session.watching == 0 { 0 } else { session.memory.watched_keys };
             session.memory.watched_keys = earlier_bytes + watch_bytes(key);

@@ -41,7 +41,11 @@ impl Server {
     /// Applies the complete commands at the front of `buffer` and forwards their bytes to this server's
     /// replicas. A transaction is applied only once it is complete.
     pub fn link_stream(&mut self, now: Now, generation: u64, buffer: &[u8]) -> Result<Applied, LinkFault> {
+        let is_paused = self.is_stream_paused(now);
         let upstream = self.replication.current(generation)?;
+        if is_paused {
+            return Ok(Applied::default());
+        }
         upstream.last_io = Some(now.mono);
         self.replication.master_heard_at = Some(now.mono);
         if self.scripting.is_busy() {

@@ -209,6 +209,7 @@ fn replicaof(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out
         return Err("ERR REPLICAOF not allowed while failing over.".into());
     }
     if argv[1].eq_ignore_ascii_case(b"no") && argv[2].eq_ignore_ascii_case(b"one") {
+        server.replication.deferred_master = None;
         if server.replication.is_replica() {
             server.actions.push(Action::ForgetReleasedRole);
         }
@@ -216,16 +217,35 @@ fn replicaof(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out
         out.ok();
         return Ok(());
     }
-    let port = parse_i64(argv[2]).and_then(|port| u16::try_from(port).ok()).filter(|&port| port != 0);
+    let port = parse_i64(argv[2]).and_then(|port| u16::try_from(port).ok());
+    // Port 0 is the usual way to make a server a replica of nobody.
     let master = Address::new(master_host(argv[1])?, port.ok_or("ERR Invalid master port")?);
     if server.replication.upstream().is_some_and(|upstream| upstream.master == master && !upstream.stock) {
         out.simple("OK Already connected to specified master");
         return Ok(());
     }
-    server.actions.push(Action::ForgetReleasedRole);
-    server.become_replica(now, master, false);
+    server.replication.deferred_master = Some(master);
+    if !(server.propagation.in_exec && server.replication.is_master()) {
+        server.follow_deferred_master(now);
+    }
     out.ok();
     Ok(())
+}
+
+impl Server {
+    pub(crate) fn has_deferred_master(&self) -> bool {
+        self.replication.deferred_master.is_some()
+    }
+
+    /// Executes a REPLICAOF. Inside a transaction it waits for the last write, because a replica's own writes
+    /// would be in no replication stream.
+    pub(crate) fn follow_deferred_master(&mut self, now: Now) {
+        // Sentinels may have taken over while a script of the transaction was suspended.
+        if let Some(master) = self.replication.deferred_master.take().filter(|_| !self.is_supervised()) {
+            self.actions.push(Action::ForgetReleasedRole);
+            self.become_replica(now, master, false);
+        }
+    }
 }
 
 /// WAIT numreplicas timeout.

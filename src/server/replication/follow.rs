@@ -287,6 +287,8 @@ impl Server {
         upstream.down_since = None;
         upstream.last_logged = None;
         upstream.last_io = Some(now.mono);
+        let peer = upstream.session.peer;
+        self.hub.open_master_link(peer, now.mono);
         Ok(())
     }
 

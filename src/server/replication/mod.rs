@@ -11,6 +11,7 @@
 pub mod apply;
 mod apply_error;
 pub mod backlog;
+mod client_control;
 pub mod commands;
 mod dialects;
 pub mod divergent;
@@ -39,7 +40,7 @@ use super::supervised::{self, AssignedRole, Supervision};
 use super::{Gate, Server};
 use crate::commands::CommandError;
 use crate::config::server::ServerConfig;
-use crate::model::{Offset, ReplId};
+use crate::model::{Address, Offset, ReplId};
 #[doc(hidden)]
 pub use crate::server::compat::in_replication::*;
 use crate::session::SessionId;
@@ -150,6 +151,10 @@ pub struct Replication {
     pacer: Pacer,
     /// Send GETACK at the end of this batch, for example after WAIT.
     getack_wanted: bool,
+    /// The end of a CLIENT PAUSE that this server got as a replica.
+    stream_paused_until: Instant,
+    /// The argument of a REPLICAOF that waits for the remaining writes of its transaction.
+    deferred_master: Option<Address>,
 }
 
 impl Replication {
@@ -187,6 +192,8 @@ impl Replication {
             next_check: Instant::ZERO,
             pacer: Pacer::default(),
             getack_wanted: false,
+            stream_paused_until: Instant::ZERO,
+            deferred_master: None,
         }
     }
 
@@ -413,6 +420,8 @@ impl Server {
         if now.mono >= replication.next_check {
             replication.next_check = now.mono + CHECK_PERIOD;
             let Settings { limit, timeout, ping_period, .. } = replication.settings;
+            // CONFIG SET may have shortened the period.
+            replication.next_ping = replication.next_ping.min(now.mono + ping_period);
             if now.mono >= replication.next_ping {
                 replication.next_ping = now.mono + ping_period;
                 if master && !replication.replicas.is_empty() {

@@ -104,6 +104,8 @@ impl Server {
         };
         match declared {
             Some(flags) if flags.no_writes => spec.flags & !MAY_REPLICATE,
+            // A script with a `#!lua` line is refused where it could not write, and so is its transaction.
+            Some(flags) if !flags.compatible => spec.flags | crate::resp::spec::WRITE,
             _ => spec.flags,
         }
     }

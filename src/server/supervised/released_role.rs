@@ -51,10 +51,16 @@ impl ReleasedRole {
         let mut lines = text.strip_prefix(HEAD)?.strip_suffix("end\n")?.lines();
         let mut field = |name: &str| match lines.next()?.strip_prefix(name)? {
             NO_MASTER => Some(None),
-            address => {
-                address.parse::<Address>().ok().filter(|at| Address::is_valid_host(&at.host)).map(Some)
-            }
+            address => parse_master(address).filter(|at| Address::is_valid_host(&at.host)).map(Some),
         };
         Some(ReleasedRole { configured: field("configured ")?, master: field("master ")? })
+    }
+}
+
+/// Unlike other addresses, that of `replicaof` may have port 0.
+fn parse_master(text: &str) -> Option<Address> {
+    match text.strip_suffix(":0") {
+        Some(host) => Some(Address::new(host.trim_matches(['[', ']']), 0)),
+        None => text.parse().ok(),
     }
 }

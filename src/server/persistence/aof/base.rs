@@ -95,6 +95,14 @@ impl CommandWriter {
         CommandWriter { out, db: None, position }
     }
 
+    /// Starts the file with the annotation by which `redis-check-aof` truncates to a time.
+    pub(super) fn with_timestamp(mut self, time_s: Option<u64>) -> Self {
+        if let Some(time_s) = time_s {
+            self.out.splice(..0, format!("#TS:{time_s}\r\n").into_bytes());
+        }
+        self
+    }
+
     fn finish(mut self) -> Vec<u8> {
         if let Some(Position { replid, offset, stream_db }) = self.position {
             self.out.extend_from_slice(format!("#H:{replid}\r\n#P:{offset}:{stream_db}\r\n").as_bytes());

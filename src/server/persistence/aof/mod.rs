@@ -201,6 +201,7 @@ impl Server {
                 self.flush_log(now);
                 self.aof.state = State::Off;
                 self.aof.rewrite.void();
+                self.abandon_base();
                 self.aof.rewrite.scheduled = false;
                 self.aof.error = None;
                 self.aof.queue.close();

@@ -114,7 +114,9 @@ impl Server {
                 RdbWriter::base_with_dialect(dialect, self.rdb_write_options(), position.as_ref(), created_s);
             FileWriter::Image(Box::new(self.rdb_with_functions(image)))
         } else {
-            FileWriter::Commands(Box::new(CommandWriter::new(position, self.functions.texts())))
+            let commands = CommandWriter::new(position, self.functions.texts());
+            let time_s = self.config.aof.timestamps.then(|| now.wall.as_millis() / 1000);
+            FileWriter::Commands(Box::new(commands.with_timestamp(time_s)))
         };
         if !self.begin_base_snapshot(now, Box::new(sink)) {
             return false;

@@ -389,6 +389,20 @@ impl Server {
         }
     }
 
+    /// Stops serializing an AOF base that is no longer needed.
+    pub(crate) fn abandon_base(&mut self) {
+        if self
+            .admin
+            .snapshot
+            .running
+            .as_ref()
+            .is_some_and(|running| running.is_base && !running.is_serialized)
+        {
+            self.abandon_unfinished();
+            self.actions.push(Action::SnapshotAbandon);
+        }
+    }
+
     /// Abandons a snapshot or AOF base that is still being serialized: a base is not worth waiting for, and a
     /// snapshot lacks the latest writes. One that is fully serialized finishes soon and is kept. Returns the
     /// sessions that were waiting for it.

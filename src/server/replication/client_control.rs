@@ -1,0 +1,43 @@
+//! How the CLIENT command applies to a replica's link to its master, which is not a client connection.
+
+use super::Role;
+use crate::server::{Action, Server};
+use crate::stdx::time::Now;
+
+impl Server {
+    /// Updates the entry that CLIENT LIST and CLIENT KILL see for the link.
+    pub(crate) fn describe_master_link(&mut self) {
+        match (self.replication.upstream().filter(|upstream| upstream.is_up()), &mut self.hub.master_link) {
+            (Some(upstream), Some(entry)) => {
+                entry.db = upstream.db();
+                entry.last_interaction = upstream.last_io.unwrap_or(entry.created);
+            }
+            _ => self.hub.master_link = None,
+        }
+    }
+
+    /// Reconnects to the master if CLIENT KILL has selected the link.
+    pub(crate) fn reconnect_if_link_killed(&mut self, now: Now) {
+        let is_killed = self.hub.master_link.take_if(|entry| entry.close).is_some();
+        if is_killed && matches!(self.replication.role, Role::Replica(_)) {
+            self.replication.generation += 1;
+            let generation = self.replication.generation;
+            if self.link_down(now, generation, "closed by CLIENT KILL").is_ok() {
+                self.actions.push(Action::Follow { generation });
+            }
+        }
+    }
+
+    /// Extends a CLIENT PAUSE to the master's stream. A pause that a master has when it is demoted does not
+    /// count, because it ends only after the server has followed the new master.
+    pub(crate) fn pause_stream(&mut self) {
+        if let Some(pause) = self.hub.pause.as_ref().filter(|_| self.replication.upstream().is_some()) {
+            self.replication.stream_paused_until = pause.until;
+        }
+    }
+
+    /// Whether the link must stop reading, because the data set must not change during a pause.
+    pub(crate) fn is_stream_paused(&self, now: Now) -> bool {
+        now.mono < self.replication.stream_paused_until && self.hub.is_paused(now.mono, true)
+    }
+}
