@@ -3,6 +3,7 @@
 use super::invoke::{Callee, Invocation};
 use super::machine::Machine;
 use super::run::{Kind, ScriptCall};
+use super::sandbox::MEMORY_BYTES_MAX;
 use super::{Scripting, lua, shebang};
 use crate::commands::CommandError;
 use crate::resp::Writer;
@@ -36,6 +37,10 @@ const DIGEST_BYTES: usize = 40;
 impl Machine {
     fn compile_program(&self, text: &[u8]) -> Result<Program, CommandError> {
         let (flags, code) = shebang::parse(text).map_err(CommandError::Text)?;
+        // Sources are stored outside Lua, and a long one can compile to almost nothing.
+        if self.source_bytes + text.len() > MEMORY_BYTES_MAX {
+            return Err("ERR Error compiling script (new function): not enough memory".into());
+        }
         let function = self.compile("@user_script", code).map_err(|reason| {
             CommandError::Text(format!("ERR Error compiling script (new function): {reason}"))
         })?;
@@ -67,6 +72,7 @@ impl Server {
         let text = text.ok_or(NO_SCRIPT_TEXT)?;
         let program = machine.compile_program(text)?;
         let found = describe(&program);
+        machine.source_bytes += program.text_bytes;
         machine.programs.insert(digest.into(), program);
         if self.config.cluster.enabled {
             self.cluster.moves.on_script_cached(text);
@@ -223,10 +229,8 @@ impl Scripting {
 
     /// Number of cached scripts, bytes of their source, and bytes used by Lua.
     pub fn sizes(&self) -> (usize, usize, usize) {
-        self.machine.as_ref().map_or((0, 0, 0), |machine| {
-            let texts = machine.programs.values().map(|program| program.text_bytes).sum();
-            (machine.programs.len(), texts, machine.used_bytes())
-        })
+        let Some(machine) = &self.machine else { return (0, 0, 0) };
+        (machine.programs.len(), machine.source_bytes, machine.used_bytes())
     }
 }
 

@@ -67,6 +67,8 @@ pub struct Machine {
     running: Option<Running>,
     /// Cached EVAL scripts, by digest.
     pub programs: BTreeMap<Box<str>, super::eval::Program>,
+    /// Total size of the sources in `programs`.
+    pub(super) source_bytes: usize,
 }
 
 // SAFETY: the engine lock admits one thread at a time, and nothing in a machine is tied to a thread. Lua
@@ -85,6 +87,7 @@ impl Machine {
             stack: Some(stack),
             running: None,
             programs: BTreeMap::new(),
+            source_bytes: 0,
         })
     }
 
