@@ -180,6 +180,21 @@ fn long_script_is_suspended_and_others_get_busy() {
 }
 
 #[test]
+fn killed_script_cannot_continue_in_new_coroutines() {
+    for run in ["coroutine.resume(coroutine.create(spin))", "pcall(coroutine.wrap(spin))"] {
+        let mut fixture = Fixture::new();
+        fixture.server.config.scripts.busy_reply_threshold_ms = 5;
+        let (caller, other) = (fixture.connect(), fixture.connect());
+        let script = format!("local function spin() while true do end end for i = 1, 2000 do {run} end");
+        assert_eq!(fixture.send(caller, &[b"EVAL", script.as_bytes(), b"0"]).1, Stop::Blocked);
+        assert_eq!(fixture.send(other, &[b"SCRIPT", b"KILL"]).0, "+OK\r\n");
+        fixture.tick();
+        let end = fixture.received(caller);
+        assert!(end.starts_with("-ERR Script killed by user"), "{run}: {end}");
+    }
+}
+
+#[test]
 fn script_that_wrote_is_unkillable_and_completes() {
     let mut fixture = Fixture::new();
     fixture.server.config.scripts.busy_reply_threshold_ms = 5;

@@ -3,6 +3,7 @@
 //!
 //! Invariant: a killed script makes no further progress, even if it catches the error.
 
+use super::stock;
 use crate::server::script::channel::{Link, ScriptRequest, ScriptResponse};
 use mlua::Lua;
 use mlua::ffi::*;
@@ -50,7 +51,8 @@ pub fn reset_hook(lua: &Lua) -> mlua::Result<()> {
     }
 }
 
-unsafe extern "C-unwind" fn hook(state: *mut lua_State, _: *mut lua_Debug) {
+/// `None` before [`set_hook`] is called.
+unsafe fn link_of<'a>(state: *mut lua_State) -> Option<&'a Link> {
     // SAFETY: the registry entry is the link pointer stored by `set_hook`, and the link lives as long as the
     // state.
     unsafe {
@@ -58,10 +60,26 @@ unsafe extern "C-unwind" fn hook(state: *mut lua_State, _: *mut lua_Debug) {
         lua_rawget(state, LUA_REGISTRYINDEX);
         let link = lua_touserdata(state, -1).cast::<Link>();
         lua_pop(state, 1);
-        if link.is_null() {
-            return;
+        link.as_ref()
+    }
+}
+
+/// Wraps `coroutine.create` and `coroutine.wrap`. Each coroutine counts its own instructions, so a killed
+/// script that keeps creating coroutines would otherwise run a full hook interval in each of them.
+pub(super) unsafe extern "C-unwind" fn create_coroutine(state: *mut lua_State) -> c_int {
+    // SAFETY: upvalue 1 is the stock function, and the stack is unchanged when it is called.
+    unsafe {
+        if link_of(state).is_some_and(Link::is_dying) {
+            lua_sethook(state, Some(hook), LUA_MASKCOUNT, 1);
         }
-        if is_killed(&*link) {
+        stock(state)
+    }
+}
+
+unsafe extern "C-unwind" fn hook(state: *mut lua_State, _: *mut lua_Debug) {
+    // SAFETY: Lua gives a hook 20 free stack slots, and this frame owns nothing.
+    unsafe {
+        if link_of(state).is_some_and(is_killed) {
             lua_sethook(state, Some(hook), LUA_MASKCOUNT, 1);
             lua_createtable(state, 0, 1);
             lua_pushstring(state, c"err".as_ptr());

@@ -3,6 +3,7 @@
 //! Invariants: a script cannot load bytecode, crash the process through these functions, or change the
 //! garbage collector's settings for later scripts.
 
+use super::interrupt::create_coroutine;
 use super::{closure, fail, stock};
 use mlua::ffi::*;
 use mlua::{Function, Lua, Table};
@@ -20,6 +21,11 @@ pub fn patch(lua: &Lua, base: &Table) -> mlua::Result<()> {
     for name in ["find", "match", "gmatch", "gfind", "gsub"] {
         let stock: Function = string.raw_get(name)?;
         string.raw_set(name, closure(lua, checked_match, (stock, name == "find"))?)?;
+    }
+    let coroutine: Table = base.raw_get("coroutine")?;
+    for name in ["create", "wrap"] {
+        let stock: Function = coroutine.raw_get(name)?;
+        coroutine.raw_set(name, closure(lua, create_coroutine, stock)?)?;
     }
     base.raw_set("collectgarbage", closure(lua, collectgarbage, ())?)
 }
