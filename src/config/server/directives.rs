@@ -277,7 +277,10 @@ const GENERAL: &[Directive] = &[
         |c| c.dbfilename.clone(),
         |c, w| {
             let name = single_arg(w)?;
-            if name.is_empty() || name.contains('/') {
+            if name.is_empty() {
+                return Err("expected a file name; `save \"\"` turns snapshots off".into());
+            }
+            if name.contains('/') {
                 return Err("dbfilename can't be a path, just a filename".into());
             }
             c.dbfilename = name.to_owned();
