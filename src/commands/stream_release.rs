@@ -1,6 +1,6 @@
 //! XNACK: returns pending entries to their group, so that another consumer can claim them at once.
 
-use super::args::{at_least, int, is};
+use super::args::{int, int32, is};
 use super::notify::{Events, Notify};
 use super::stream_claims::DELIVERIES_MAX;
 use super::stream_ids::{no_group, strict};
@@ -41,7 +41,8 @@ impl Release {
                     rest
                 }
                 [count, rest @ ..] if is(arg, "ids") => {
-                    let count = at_least(count, 1, "ERR numids must be a positive integer")?;
+                    let count = int32(count).ok().filter(|count| *count > 0);
+                    let count = count.ok_or("ERR numids must be a positive integer")? as usize;
                     let (listed, rest) =
                         rest.split_at_checked(count).ok_or("ERR number of IDs doesn't match numids")?;
                     ids = Some(listed);

@@ -156,6 +156,7 @@ impl Generator {
         let may_corrupt = !self.templates.contains(&"EXEC");
         if self.rng.u32(..30) == 0 && may_corrupt {
             self.corrupt_args(&mut args);
+            repair_digest(&mut args);
         }
         if self.rng.u32(..8) == 0 {
             args[0].make_ascii_lowercase();
@@ -407,6 +408,14 @@ impl Generator {
                 unknown => panic!("unknown template placeholder: {unknown}"),
             }
         }
+    }
+}
+
+/// Redis 8.8 sends two replies to SET with GET and a malformed digest, which would misalign all later replies.
+fn repair_digest(args: &mut [Vec<u8>]) {
+    let Some(at) = args.iter().position(|arg| arg.starts_with(b"IFD")) else { return };
+    if args.iter().skip(at + 2).any(|arg| arg.as_slice() == b"GET") && args[at + 1].len() != 16 {
+        args[at + 1] = vec![b'0'; 16];
     }
 }
 

@@ -162,6 +162,12 @@ const RULES: &[Rule] = &[
         case.is(FIELD_COMMANDS) && case.our_error_has("invalid expire time in")
     })
     .changing_data(),
+    rule("hsetex-checks-key-first", VALKEY, |case| {
+        case.is("hsetex")
+            && (case.has("nx") || case.has("xx"))
+            && case.theirs == Reply::Integer(0)
+            && (case.our_error_has("invalid expire time") || case.our_error_has("not an integer"))
+    }),
     rule("getex-checks-time-first", VALKEY, |case| {
         case.is("getex")
             && (case.ours == Reply::Null || case.our_error_has("WRONGTYPE"))
