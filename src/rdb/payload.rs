@@ -16,7 +16,7 @@ pub(crate) const NEWER_PAYLOAD: &str =
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum VersionCheck {
     Strict,
-    /// Read it if it contains only known types.
+    /// Read it if it contains only known types. A payload may also lack its checksum.
     Relaxed,
 }
 
@@ -41,7 +41,9 @@ pub(super) fn open(payload: &[u8], check: VersionCheck) -> Result<(&[u8], Versio
     // The checksum comes first, so that a damaged version is not reported as a newer one.
     let (found, computed) =
         (u64::from_le_bytes(*found), crc_fast::checksum(CrcAlgorithm::Crc64Redis, summed));
-    if found != computed {
+    // Redis 8 writes no checksum for the keys of a slot migration.
+    let is_omitted = found == 0 && check == VersionCheck::Relaxed;
+    if found != computed && !is_omitted {
         return Err(RdbError::Checksum { found, computed });
     }
     let version = Version::of_footer(u16::from_le_bytes(*version));

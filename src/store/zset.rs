@@ -301,7 +301,7 @@ impl ZSet {
                 self.visit(0..self.len(), &mut visit);
                 0
             }
-            Repr::Large(large) => large.scores.scan(cursor, count, |e| visit(e)),
+            Repr::Large(large) => large.scores.scan(cursor, count, visit),
         }
     }
 

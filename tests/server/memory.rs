@@ -240,7 +240,8 @@ fn access_stats_survive_restart_and_replicate() {
 
 #[test]
 fn no_touch_client_does_not_update_access_counts() {
-    let server = Process::vedette(&["--maxmemory-policy", "allkeys-lfu"]);
+    // Otherwise the counter decays when a new minute begins.
+    let server = Process::vedette(&["--maxmemory-policy", "allkeys-lfu", "--lfu-decay-time", "0"]);
     let mut wire = server.connect();
     assert!(wire.line("SET key 1").is_ok() && wire.line("CLIENT NO-TOUCH ON").is_ok());
     (0..300).for_each(|_| drop(wire.line("GET key")));

@@ -26,7 +26,7 @@ fn redis_cli_sets_and_gets() {
     assert_eq!(cli(&["SET", "greeting", "hello"]), "OK");
     assert_eq!(cli(&["GET", "greeting"]), "hello");
     assert_eq!(cli(&["CONFIG", "GET", "save"]), "save");
-    assert!(cli(&["INFO", "server"]).contains("redis_version:7.0.15"));
+    assert!(cli(&["INFO", "server"]).contains("redis_version:7.4.7"));
     assert!(cli(&["COMMAND", "COUNT"]).parse::<u32>().unwrap() > 100);
 }
 

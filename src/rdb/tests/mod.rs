@@ -167,7 +167,9 @@ proptest! {
         flips in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..20),
         cut in any::<Option<prop::sample::Index>>(),
     ) {
-        let mut bytes = without_checksum(write_rdb(&mut sample(), None));
+        static FILE: std::sync::LazyLock<Vec<u8>> =
+            std::sync::LazyLock::new(|| without_checksum(write_rdb(&mut sample(), None)));
+        let mut bytes = FILE.clone();
         for (at, value) in flips {
             let at = at.index(bytes.len());
             bytes[at] = value;

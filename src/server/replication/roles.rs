@@ -69,9 +69,13 @@ impl Server {
         if !supervised && !self.config.cluster.enabled && self.replication.is_master() {
             self.redirect_blocked(&master);
         }
+        // Without sentinels, the new master may lack this server's last writes.
+        let delivers_last_writes = !supervised && self.replication.is_master();
         self.leave_master_role(now, supervised);
-        // Replicas that have not read the end of the old stream by now will get it from the new master.
-        self.replication.replicas.close_where(|replica| replica.is_closed);
+        if !delivers_last_writes {
+            // Replicas that have not read the end of the old stream by now will get it from the new master.
+            self.replication.replicas.close_where(|replica| replica.is_closed);
+        }
         self.stop_following();
         // Data without a replication stream does not count as synced.
         if !self.replication.stream.is_active() {

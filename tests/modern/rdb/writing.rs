@@ -120,7 +120,8 @@ fn newer_payloads_are_propagated_in_a_version_that_redis_7_0_loads() {
     assert!(ask_bytes(&mut wire, &[b"FUNCTION", b"RESTORE", &functions]).is_ok());
     assert_eq!(wire.line("WAIT 2 0"), Reply::Integer(2));
     assert_replicated(&master, &bundled);
-    assert_eq!(replica.connect().line("DBSIZE"), Reply::Integer(keys.len() as i64));
+    // Redis 7.0 discards the transactions that contain HPEXPIREAT.
+    assert_eq!(words(&replica.connect().line("KEYS *")), ["redis8_stream"]);
     assert_eq!(words(&replica.connect().line("FUNCTION LIST"))[1], "lib");
 }
 
