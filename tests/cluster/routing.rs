@@ -326,7 +326,8 @@ fn a_stopping_master_waits_for_the_map_that_redirects_its_held_clients() {
     cluster.choose_master(0, 0);
     cluster.order(0, cluster.replica(0, 0), "FENCE", "");
     let mut writer = send(cluster.replica(0, 0), &format!("INCR {key}"));
-    await_blocked(cluster.replica(0, 0), 1);
+    // The client that sent SHUTDOWN counts too.
+    await_blocked(cluster.replica(0, 0), 2);
     cluster.assign_roles(0);
     assert!(writer.is_silent_for(std::time::Duration::from_millis(300)));
     cluster.map.version.revision += 1;

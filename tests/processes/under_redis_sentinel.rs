@@ -77,7 +77,7 @@ fn failover_updates_replicaof_in_config_files() {
 }
 
 #[test]
-fn transaction_cannot_write_after_replicaof() {
+fn transaction_runs_all_its_writes_despite_replicaof() {
     let server = crate::support::Process::vedette(&[]);
     let mut wire = server.connect();
     for line in
@@ -87,9 +87,9 @@ fn transaction_cannot_write_after_replicaof() {
     }
     let reply = wire.line("EXEC");
     let replies: Vec<String> = reply.as_array().unwrap().iter().map(|reply| format!("{reply:?}")).collect();
-    assert!(replies[2].contains("READONLY"), "{replies:?}");
-    assert_eq!(replies.iter().filter(|reply| reply.contains("READONLY")).count(), 1, "{replies:?}");
+    assert_eq!(replies.iter().filter(|reply| reply.contains("READONLY")).count(), 0, "{replies:?}");
     let kept = wire.line("MGET a b c");
     let kept: Vec<Option<&str>> = kept.as_array().unwrap().iter().map(|reply| reply.as_str()).collect();
-    assert_eq!(kept, [Some("1"), None, Some("3")]);
+    assert_eq!(kept, [Some("1"), Some("2"), Some("3")]);
+    assert_eq!(wire.line("ROLE").as_array().unwrap()[0].as_str(), Some("master"));
 }
