@@ -315,7 +315,7 @@ fn import_field_expiry_from(peer: Peer) {
     ok(&setup.old[1], "HSETEX b PXAT 4102444800000 FIELDS 1 f v");
     if peer == Peer::Redis8 {
         ok(&setup.old[1], "ARSET c 0 x");
-        setup.assert_unchanged(&setup.import(""), "the key 'c' on the old master");
+        setup.assert_unchanged(&setup.import(""), "the key 'c' in database 0 on the old master");
         ok(&setup.old[1], "DEL c");
     }
     let ended = setup.import("");

@@ -60,6 +60,12 @@ fn migrate_there_and_back_and_there(data: Data) {
     }
     let new = [Process::vedette(&[]), Process::vedette(&[])];
     let servers = format!("{},{}", new[0].address(), new[1].address());
+    if data == Data::Peer(Peer::Redis8) {
+        run(&mut old, &["ARSET array 0 x"]);
+        let error = migrate(&fleet, &["--servers", &servers]).unwrap_err();
+        assert!(error.contains("called ARSET") && error.contains("the key 'array' in database 0"), "{error}");
+        run(&mut old, &["DEL array", "CONFIG RESETSTAT"]);
+    }
     let writer = Writer::start(fleet.sentinels.iter().map(|sentinel| sentinel.port).collect());
     let await_writes_at =
         |fleet: &Fleet, port| fleet.wait("a write", PATIENCE, || writer.last_port() == port);

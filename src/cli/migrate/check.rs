@@ -1,14 +1,13 @@
 //! The compatibility checks that run before anything is changed.
 
-use super::compare::KeyScan;
 use super::group::{Group, replica_with_run_id};
 use crate::cli::transfer::connection::{Connection, NodeInfo};
 use crate::cli::transfer::operator::Operator;
+use crate::cli::transfer::types;
 use crate::model::status::GroupStatus;
 use crate::resp::Reply;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-const SUPPORTED_TYPES: [&str; 7] = ["none", "string", "list", "set", "zset", "hash", "stream"];
 /// Directives that applications notice, and that replication does not carry.
 const VISIBLE_DIRECTIVES: [&str; 8] = [
     "appendonly",
@@ -71,7 +70,11 @@ pub(super) fn run(
         }
     }
     findings.check_old_servers(group, status, &old)?;
-    findings.check_types(&mut old, operator)?;
+    let progress = |checked| {
+        operator.status(&format!("checking types: {checked} of {} keys", old.info.keys()));
+        operator.check_interrupt()
+    };
+    findings.problems.extend(types::find_unsupported(&mut old.connection, progress)?);
     findings.check_sync_quorum(status, joining);
     Ok(findings)
 }
@@ -186,37 +189,6 @@ impl Findings {
                 join(missing)
             ));
         }
-        Ok(())
-    }
-
-    fn check_types(&mut self, old: &mut OldMaster, operator: &mut Operator) -> Result<(), String> {
-        // For each unsupported type: the first key, and the number of keys.
-        let mut unsupported: BTreeMap<String, (String, u64)> = BTreeMap::new();
-        let (mut scan, mut checked) = (KeyScan::new(&old.info), 0);
-        while let Some((db, keys)) = scan.next(&mut old.connection)? {
-            operator.check_interrupt()?;
-            let commands: Vec<_> = keys.iter().map(|key| vec![b"TYPE".to_vec(), key.clone()]).collect();
-            let mut refusal = None;
-            old.connection.pipeline(&commands, |index, reply| match reply.as_str() {
-                Some(name) if SUPPORTED_TYPES.contains(&name) => {}
-                Some(name) => {
-                    let example = || (format!("'{}' in database {db}", keys[index].escape_ascii()), 0);
-                    unsupported.entry(name.escape_default().to_string()).or_insert_with(example).1 += 1;
-                }
-                None => refusal = reply.error().map(str::to_owned),
-            })?;
-            if let Some(error) = refusal {
-                return Err(old.connection.describe_refusal(&["TYPE"], &error));
-            }
-            checked += keys.len();
-            operator.status(&format!("checking types: {checked} of {} keys", old.info.keys()));
-        }
-        self.problems.extend(unsupported.into_iter().map(|(name, (example, count))| {
-            format!(
-                "Vedette does not have the type {name} (keys: {count}, such as {example}); delete those keys or move \
-                 them to another server"
-            )
-        }));
         Ok(())
     }
 

@@ -3,3 +3,5 @@
 pub(super) mod access;
 pub(super) mod connection;
 pub(super) mod operator;
+pub(super) mod scan;
+pub(super) mod types;

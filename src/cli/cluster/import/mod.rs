@@ -12,7 +12,6 @@ mod report;
 mod sentinels;
 mod shard;
 mod source;
-mod types;
 
 use crate::cli::transfer::connection::{Access, Connection, in_parallel};
 use crate::cli::transfer::operator::Operator;

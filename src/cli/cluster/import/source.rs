@@ -1,7 +1,7 @@
 //! The old cluster: reads and cross-checks its state, pauses and resumes its writes, and shuts it down.
 
-use super::types;
 use crate::cli::transfer::connection::{Access, Connection, NodeInfo, in_parallel};
+use crate::cli::transfer::types;
 use crate::model::Address;
 use crate::model::cluster::SlotSet;
 use crate::model::cluster::nodes::{ListedNode, parse_nodes};
@@ -151,8 +151,7 @@ impl Source {
     pub(super) fn check_types(&mut self, state: &SourceState) -> Result<(), String> {
         let masters = self.select(state.masters.iter().map(|master| &master.address));
         let results = in_parallel(masters, |master| {
-            let (major, _) = version_of(&master.info()?);
-            types::check(master, major)
+            types::find_unsupported(master, |_| Ok(()))?.into_iter().next().map_or(Ok(()), Err)
         });
         results.into_iter().collect()
     }

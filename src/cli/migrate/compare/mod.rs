@@ -5,13 +5,12 @@
 //! the end during short write pauses.
 
 mod reader;
-mod scan;
 
 use crate::cli::transfer::connection::Connection;
 use crate::cli::transfer::operator::Operator;
+use crate::cli::transfer::scan::KeyScan;
 use crate::resp::Reply;
 use reader::Reader;
-pub(super) use scan::KeyScan;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
