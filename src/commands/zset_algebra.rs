@@ -175,7 +175,10 @@ impl<'a> Query<'a> {
             inputs.into_iter().filter_map(|(input, weight)| Some((input?, weight))).collect();
         // Start with the smallest input, as Redis does, because floating-point sums depend on the order.
         inputs.sort_by_key(|(input, _)| input.len());
+        // The packed encoding turns -0 into 0. Which members that affected would depend on the hash order of
+        // the inputs, which differs on a replica.
         let mut result = ZSet::default();
+        result.grow(seed);
         for (input, weight) in inputs {
             input.visit(&mut |member, score| {
                 // A NaN product counts as 0.
@@ -185,6 +188,7 @@ impl<'a> Query<'a> {
                 true
             });
         }
+        result.shrink(seed);
         let mut entries: Vec<Scored> = Vec::with_capacity(result.len());
         result.visit(0..result.len(), &mut |entry| entries.push(entry.clone()));
         entries

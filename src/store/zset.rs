@@ -211,7 +211,8 @@ impl ZSet {
         }
     }
 
-    fn grow(&mut self, seed: &HashSeed) {
+    /// Converts to the large encoding.
+    pub(crate) fn grow(&mut self, seed: &HashSeed) {
         if let Repr::Small(small) = &self.0 {
             let mut scores = Table::new(seed.clone());
             let mut tree = Tree::default();

@@ -135,7 +135,7 @@ fn shape(reply: &Reply, into: &mut Vec<&'static str>) {
 }
 
 /// Zeroes the idle times and delivery times in the replies of XPENDING, XINFO and XREADGROUP CLAIM.
-fn without_clocks(reply: &Reply) -> Reply {
+pub fn without_clocks(reply: &Reply) -> Reply {
     let is_time = |reply: &Reply| matches!(reply, Reply::Integer(time) if *time >= 0);
     let mut parts = match (children(reply), reply) {
         (Some(parts), _) => parts.iter().map(without_clocks).collect::<Vec<_>>(),

@@ -97,8 +97,24 @@ fn equal_as_numbers(ours: &Reply, theirs: &Reply) -> bool {
     }
 }
 
+fn collect_leaves(reply: &Reply, leaves: &mut Vec<String>) {
+    match compare::children(reply) {
+        Some(children) => children.iter().for_each(|child| collect_leaves(child, leaves)),
+        None => leaves.push(format!("{reply:?}")),
+    }
+}
+
 /// docs/testing.md gives the reason for each rule.
 const RULES: &[Rule] = &[
+    rule("claim-order", REDIS, |case| {
+        let sorted = |reply: &Reply| {
+            let mut leaves = Vec::new();
+            collect_leaves(&compare::without_clocks(reply), &mut leaves);
+            leaves.sort_unstable();
+            leaves
+        };
+        case.is("xreadgroup") && case.has("claim") && sorted(&case.ours) == sorted(&case.theirs)
+    }),
     // Syntax that only the other peer has.
     rule("bitcount-without-end", REDIS, |case| {
         case.is("bitcount") && case.argv.len() == 3 && case.their_error_has("syntax error")

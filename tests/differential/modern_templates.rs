@@ -75,7 +75,8 @@ pub const REDIS: &[&str] = &[
     "XNACK {r} {grp} (SILENT|FAIL|FATAL) {ids} [RETRYCOUNT {c}] [FORCE]",
     "XNACK {r} {grp} (SILENT|FAIL) {ids} FORCE",
     "XNACK {any} {grp} (FAIL|foo) IDS (1|{n}) {id} [RETRYCOUNT {c}] [foo]",
-    "XREADGROUP GROUP {grp} {w} [COUNT {c}] CLAIM {idle} [NOACK] STREAMS {r} (>|>|>|0)",
+    // No COUNT: which entries it selects depends on the millisecond of each delivery.
+    "XREADGROUP GROUP {grp} {w} CLAIM {idle} [NOACK] STREAMS {r} (>|>|>|0)",
     "(XREAD|XREADGROUP GROUP {grp} {w}) CLAIM {nt} STREAMS {any} >",
     "XADD {u} 9999999999999-* {f} {v}",
     "XADD {u} NOMKSTREAM IDMP {w} {f} [MAXLEN {len}] * {f} {v}",

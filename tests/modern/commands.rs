@@ -62,3 +62,15 @@ fn blocked_clients_and_scripts_get_the_configured_form_of_scores() {
         assert_eq!(other.ask(&["EVAL", "return redis.call('ZSCORE', 'z', 'b')", "0"]).as_str(), Some(score));
     }
 }
+
+#[test]
+fn a_large_union_keeps_the_sign_of_every_zero() {
+    for server in [Process::vedette(&[]), Process::redis(&[])] {
+        let mut wire = server.connect();
+        let members: Vec<String> = (0..300).map(|n| format!("m{n}")).collect();
+        wire.line(&format!("SADD set {}", members.join(" ")));
+        let reply = wire.line("ZUNION 1 set WEIGHTS -0 WITHSCORES");
+        let words = reply.as_array().unwrap().iter();
+        assert_eq!(words.filter(|word| word.as_str() == Some("-0")).count(), members.len());
+    }
+}
