@@ -135,6 +135,10 @@ lease-milliseconds: 500
 # value; change it with SENTINEL CONFIG SET.
 blast-radius-percent: 0
 
+# Run beside another supervisor, change nothing, and report what this fleet would have done.
+# See docs/drop-in.md.
+observe: no
+
 # ---- Monitored groups ---------------------------------------------------------------------------
 
 # A group is one master and its replicas. The fleet stores a group's settings when it first sees the

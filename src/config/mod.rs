@@ -16,6 +16,7 @@ pub mod hooks;
 pub mod http_users;
 mod includes;
 pub(crate) mod limits;
+mod observe;
 pub mod policy;
 pub mod renames;
 pub mod secret;

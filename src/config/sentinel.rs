@@ -147,6 +147,9 @@ pub struct SentinelConfig {
     /// Default hooks for groups that do not define their own.
     #[serde(default)]
     pub hooks: HooksConfig,
+    /// Change nothing, and report what the fleet would have done.
+    #[serde(default, with = "yes_no")]
+    pub observe: bool,
     /// Passwords given inline in a sentinel.conf.
     #[serde(skip)]
     pub inline: super::sentinel_conf::InlineSecrets,
@@ -298,6 +301,9 @@ impl SentinelConfig {
     pub fn read(text: &str, adjust: impl FnOnce(&mut Self)) -> Result<Self, Vec<ConfigError>> {
         let mut config: SentinelConfig = super::yaml::read(text, "sentinel.yaml")?;
         adjust(&mut config);
+        if config.observe {
+            super::observe::restrict(&mut config);
+        }
         let errors = validate(&config);
         if errors.is_empty() { Ok(config) } else { Err(super::placed(text, errors)) }
     }

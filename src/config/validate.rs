@@ -47,7 +47,13 @@ pub fn warnings(config: &SentinelConfig) -> Vec<String> {
     }
     warnings.extend(config.tls_verify_name.warning());
     let voters = config.peers.len();
-    if config.joins() || config.founds() {
+    if config.observe {
+        warnings.push(
+            "observe: this sentinel changes no server, runs no script, hook or drill, and accepts only observers \
+             as peers"
+                .to_owned(),
+        );
+    } else if config.joins() || config.founds() {
         // The file does not list the members of a joined or bootstrapped fleet.
     } else if voters == 1 {
         warnings.push("peers: a single sentinel is a single point of failure; three are usual".to_owned());

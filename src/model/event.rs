@@ -141,6 +141,10 @@ catalogue! {
     MoveAborted        "+move-aborted"                  Warning "an attempt to move slots was aborted and will be repeated; the text says why";
     MoveFailed         "+move-failed"                   Warning "a slot move was given up; the text says why";
     MoveCancelled      "+move-cancelled"                Notice  "an operator cancelled a slot move";
+    WouldFailover      "+would-failover"                Warning "an observing fleet would have started a failover";
+    WouldRefuse        "+would-refuse-failover"         Warning "an observing fleet would have refused a failover";
+    WouldReconfigure   "+would-reconfigure"             Notice  "an observing fleet would have reconfigured a server";
+    ObservedOutcome    "+observed-outcome"              Warning "an observing fleet saw what the other supervisor did";
 }
 
 impl EventKind {
@@ -150,6 +154,12 @@ impl EventKind {
 
     pub fn name(self) -> &'static str {
         self.row().name
+    }
+
+    /// Whether only a fleet in observe mode emits this event.
+    pub(crate) fn is_observation(self) -> bool {
+        use EventKind::{ObservedOutcome, WouldFailover, WouldReconfigure, WouldRefuse};
+        matches!(self, WouldFailover | WouldRefuse | WouldReconfigure | ObservedOutcome)
     }
 
     /// Whether this event ends a failover attempt without changing the master.

@@ -31,6 +31,7 @@ const CHAT_EVENTS: &[EventKind] = &[
     EventKind::DivergentWrites,
     EventKind::DrillFailed,
     EventKind::DrillSloMissed,
+    EventKind::ObservedOutcome,
     EventKind::Pause,
     EventKind::PauseEnd,
     EventKind::RebalanceDone,
@@ -45,6 +46,8 @@ const CHAT_EVENTS: &[EventKind] = &[
     EventKind::ShardAdded,
     EventKind::ShardRemoved,
     EventKind::SyncQuorumRaised,
+    EventKind::WouldFailover,
+    EventKind::WouldRefuse,
 ];
 
 /// Problems that a master switch also resolves, because the failed server is no longer the master.

@@ -37,6 +37,9 @@ pub struct Status {
     /// This sentinel was removed from the fleet, so `fresh` is always false.
     #[serde(default)]
     pub removed: bool,
+    /// The fleet is in observe mode: it changes nothing, so it protects no group.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub observing: bool,
     pub peers: Vec<PeerStatus>,
     pub groups: Vec<GroupStatus>,
     /// The newest events, oldest first.

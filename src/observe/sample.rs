@@ -96,6 +96,7 @@ pub(crate) fn healthy() -> Status {
         situations: &["ok", "master_dead"],
         fresh: true,
         removed: false,
+        observing: false,
         peers: vec![peer(2), peer(3)],
         groups: vec![group("mymaster", "10.0.0"), group("sessions", "10.0.1")],
         events: vec![

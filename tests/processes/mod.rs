@@ -15,6 +15,7 @@ mod members;
 mod migration;
 mod newest_copy;
 mod notifications_and_slow_scripts;
+mod observe;
 mod rebuilt;
 mod recover;
 mod refusals;

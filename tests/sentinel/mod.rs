@@ -38,6 +38,10 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
             let each: Vec<String> = named.split(',').map(|port| format!("\"127.0.0.1:{port}\"")).collect();
             group.push_str(&format!("\n    replicas: [{}]", each.join(", ")));
         }
+        // The group's settings end the list of masters, so a top-level key may follow.
+        if options.contains(&"observe") {
+            group.push_str("\nobserve: yes");
+        }
         *world = Some(World::new(
             option("sentinels", "3").parse().unwrap(),
             option("replicas", "2").parse().unwrap(),

@@ -87,6 +87,10 @@ pub(super) struct SentinelStart {
     /// File with the shared secret that sentinels use to authenticate each other
     #[arg(long, value_name = "FILE")]
     cluster_secret_file: Option<PathBuf>,
+    /// Run beside Redis Sentinel: change nothing, and report what Vedette would have done and when. Needs no
+    /// --id or --peers
+    #[arg(long, conflicts_with_all = ["bootstrap_expect", "join"])]
+    observe: bool,
 }
 
 /// Returns the configuration and what there is to say about a sentinel.conf. Errors are prefixed with the file
@@ -104,11 +108,12 @@ pub(super) fn read_sentinel(options: &SentinelStart) -> Result<(SentinelConfig, 
     let FleetOptions { id, peers, join, bootstrap_expect } = &options.fleet;
     let secret = options.cluster_secret_file.as_deref();
     let (mut config, remarks) = if is_conf(&file, &text) {
-        sentinel_conf::read_with(&text, &options.fleet.as_fleet(), secret, &files_on_disk())
-            .map_err(report)?
+        let read = if options.observe { sentinel_conf::read_for_observer } else { sentinel_conf::read_with };
+        read(&text, &options.fleet.as_fleet(), secret, &files_on_disk()).map_err(report)?
     } else {
         let adjust = |config: &mut SentinelConfig| {
             config.id = id.unwrap_or(config.id);
+            config.observe |= options.observe;
             if !peers.is_empty() {
                 let named = peers.iter().cloned();
                 config.peers = named.map(|(id, address)| PeerConfig { id, address }).collect();

@@ -2,6 +2,7 @@
 
 use super::summary::{self, Naming};
 use super::{cluster, events};
+use crate::model::event::EventKind;
 use crate::model::incident::Outcome;
 use crate::model::recovery::REMEDY;
 use crate::model::status::{GroupStatus, InstanceStatus, Status, Vouched};
@@ -19,6 +20,9 @@ pub(in crate::cli) fn status(status: &Status, verbose: bool) -> String {
         text.push_str("This sentinel receives no updates. Stop it and query another one.\n\n");
     } else if !status.fresh {
         text.push_str(&format!("The details below may be stale. Start the missing sentinels; {REMEDY}.\n\n"));
+    }
+    if status.observing {
+        text.push_str(&observations(status));
     }
     if let Some(lost) = status.lost_sentinels() {
         text.push_str(&format!("{lost}\n\n"));
@@ -66,6 +70,18 @@ pub(in crate::cli) fn status(status: &Status, verbose: bool) -> String {
         }
     }
     text
+}
+
+/// The report of a fleet in observe mode.
+fn observations(status: &Status) -> String {
+    let mut text = "This fleet only observes; it changes nothing and will not fail over.\n".to_owned();
+    for event in status.events.iter().filter(|event| event.kind.is_observation()) {
+        let instance = event.instance.as_ref().map(ToString::to_string).unwrap_or_default();
+        let refused = if event.kind == EventKind::WouldRefuse { "a failover would be refused: " } else { "" };
+        let (time, reason) = (events::clock(event.at_ms), event.detail("reason").unwrap_or_default());
+        text.push_str(&format!("  {time}  {} {instance}: {refused}{reason}\n", event.group));
+    }
+    text + "\n"
 }
 
 /// Aborted attempts are skipped, because the remedy in their reason may no longer apply.

@@ -202,15 +202,38 @@ pub(crate) fn read_with(
     cluster_secret_file: Option<&Path>,
     files: &Files<'_>,
 ) -> Result<(SentinelConfig, Remarks), Vec<ConfigError>> {
-    let import = import_with(text, fleet, files)?;
-    let with_secret = |config: &mut SentinelConfig| {
+    validate_import(import_with(text, fleet, files)?, |config| {
         config.cluster_secret_file = cluster_secret_file.map(Path::to_owned);
-    };
+    })
+}
+
+/// Like [`read_with`], for a sentinel that observes beside the Redis Sentinel that owns the file.
+pub(crate) fn read_for_observer(
+    text: &str,
+    fleet: &Fleet,
+    cluster_secret_file: Option<&Path>,
+    files: &Files<'_>,
+) -> Result<(SentinelConfig, Remarks), Vec<ConfigError>> {
+    let is_alone = fleet.peers.is_empty();
+    let alone = Fleet { id: Some(1), ..Fleet::default() };
+    let mut import = import_with(text, if is_alone { &alone } else { fleet }, files)?;
+    import.notes.retain(|note| !is_alone || note != whole_file::NO_BIND);
+    validate_import(import, |config| {
+        config.cluster_secret_file = cluster_secret_file.map(Path::to_owned);
+        config.observe = true;
+        super::observe::move_listener(config);
+    })
+}
+
+fn validate_import(
+    import: Import,
+    adjust: impl FnOnce(&mut SentinelConfig),
+) -> Result<(SentinelConfig, Remarks), Vec<ConfigError>> {
     // The user never sees the generated YAML, so its line numbers would mislead.
     let without_positions = |errors: Vec<ConfigError>| {
         errors.into_iter().map(|error| ConfigError { at: None, ..error }).collect::<Vec<_>>()
     };
-    let mut config = SentinelConfig::read(&import.yaml, with_secret).map_err(without_positions)?;
+    let mut config = SentinelConfig::read(&import.yaml, adjust).map_err(without_positions)?;
     for master in &mut config.masters {
         if let Some((user, _)) = import.secrets.masters.get(&master.name) {
             master.auth_user.clone_from(user);

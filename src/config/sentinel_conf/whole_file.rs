@@ -6,7 +6,7 @@ use crate::config::{ConfigError, limits};
 use crate::model::{Address, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
-const NO_BIND: &str = "there is no bind directive, so the sentinel listens on all addresses, as Redis Sentinel \
+pub(super) const NO_BIND: &str = "there is no bind directive, so the sentinel listens on all addresses, as Redis Sentinel \
                        does; add `bind ADDRESS` to restrict that, or `bind * -::*` to silence this note";
 
 impl ConfParser {

@@ -292,7 +292,7 @@ impl Proofs<'_> {
         for part in [label.as_bytes(), self.dialler, self.acceptor, payload] {
             text.put_bytes(part);
         }
-        hmac(&self.secret.0, &[&text])
+        hmac(&self.secret.key, &[&text])
     }
 
     fn encode_verdict(&self, label: &str, verdict: Result<(), Refusal>) -> Vec<u8> {

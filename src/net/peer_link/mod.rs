@@ -35,7 +35,10 @@ pub const HANDSHAKE: Duration = Duration::from_secs(2);
 
 /// The cluster secret. Never printed: it has neither `Debug` nor `Display`.
 #[derive(Clone)]
-pub struct Secret(Vec<u8>);
+pub struct Secret {
+    key: Vec<u8>,
+    is_set: bool,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the cluster secret has {bytes} bytes; use at least 16, such as `head -c 32 /dev/urandom | base64`")]
@@ -46,7 +49,7 @@ pub struct SecretTooShort {
 impl Secret {
     /// No secret. Only peers on loopback are allowed without one.
     pub fn none() -> Self {
-        Secret(Vec::new())
+        Secret { key: Vec::new(), is_set: false }
     }
 
     /// Parses the contents of a secret file. Surrounding whitespace is ignored.
@@ -55,19 +58,24 @@ impl Secret {
         if trimmed.len() < 16 {
             return Err(SecretTooShort { bytes: trimmed.len() });
         }
-        Ok(Secret(trimmed.to_vec()))
+        Ok(Secret { key: trimmed.to_vec(), is_set: true })
     }
 
     pub fn is_set(&self) -> bool {
-        !self.0.is_empty()
+        self.is_set
+    }
+
+    /// A key that only sentinels in observe mode derive. A fleet with one acting member could fail over.
+    pub(crate) fn for_observers(&self) -> Self {
+        Secret { key: handshake::hmac(&self.key, &[b"vedette observe mode"]).to_vec(), is_set: self.is_set }
     }
 }
 
 impl Drop for Secret {
     fn drop(&mut self) {
-        self.0.fill(0);
+        self.key.fill(0);
         // Prevents the compiler from removing the zeroing as a dead store.
-        std::hint::black_box(&self.0);
+        std::hint::black_box(&self.key);
     }
 }
 

@@ -43,6 +43,7 @@ pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStat
         situations: Situation::NAMES,
         fresh: node.is_fresh(mono),
         removed: node.local.is_removed(),
+        observing: node.config.observe,
         peers: node
             .peers
             .iter()

@@ -25,6 +25,7 @@
 //! | `after_recovery` | adopts failovers that a recovered ledger has missed |
 //! | `events/` | reports changes of health and role |
 //! | `evidence` | adds observations to the incident records |
+//! | `observe` | the rules that replace `run_leader_rules` in observe mode |
 //! | `precheck` | rejects a `SENTINEL FAILOVER` that cannot succeed |
 
 mod adopt;
@@ -34,6 +35,7 @@ mod events;
 pub(crate) mod evidence;
 mod health;
 mod identity;
+mod observe;
 pub(crate) mod precheck;
 mod recover_master;
 mod replies;
@@ -62,7 +64,9 @@ impl GroupRuntime {
         self.maintenance.note(view.now, view.wall_ms, view.group);
         self.offsets.observe(view);
         self.master_sample.observe(view);
-        if view.authority.is_some() {
+        if view.authority.is_some() && view.observes {
+            self.run_observer_rules(view, &mut out, verdict);
+        } else if view.authority.is_some() {
             self.run_leader_rules(view, &mut out, verdict);
         }
         self.health.schedule_next_check(view, &mut out, self.leader.failover.attempt().is_some());

@@ -97,6 +97,9 @@ pub struct Group {
     /// How its servers in cluster mode present themselves to clients.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub announced: BTreeMap<Address, Announcement>,
+    /// In observe mode: what the fleet would do now.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) planned: Vec<super::PlannedAction>,
 }
 
 /// The `min-replicas` settings of one stock server process: the operator's (`own`) and the fleet's (`value`).
@@ -351,6 +354,7 @@ impl Group {
             recovered: None,
             cluster: None,
             announced: BTreeMap::new(),
+            planned: Vec::new(),
         }
     }
 

@@ -51,6 +51,8 @@ pub struct PendingRequest {
 #[derive(Clone, Debug)]
 pub struct Instance {
     pub group: String,
+    /// Another supervisor manages this server, so it gets only probes.
+    pub(crate) read_only: bool,
     pub link: Link,
     /// Incremented per connection. Everything learned on one connection is about one process.
     pub generation: u64,
@@ -118,6 +120,7 @@ impl Instance {
     pub fn new(group: &str, now: Instant) -> Self {
         Instance {
             group: group.to_owned(),
+            read_only: false,
             link: Link::Down,
             generation: 0,
             link_since: now,

@@ -36,16 +36,18 @@ pub(crate) struct Monitor {
     schedule: Schedule<Timer>,
     next_request: RequestId,
     credentials: Credentials,
+    read_only: bool,
 }
 
 impl Monitor {
-    /// `auth` gives the credentials read from files, by group.
-    pub(crate) fn new(auth: BTreeMap<String, Auth>) -> Self {
+    /// `auth` gives the credentials read from files, by group. With `read_only`, servers get only probes.
+    pub(crate) fn new(auth: BTreeMap<String, Auth>, read_only: bool) -> Self {
         Monitor {
             registry: Registry::default(),
             schedule: Schedule::default(),
             next_request: 1,
             credentials: Credentials::new(auth),
+            read_only,
         }
     }
 
@@ -140,7 +142,8 @@ impl Monitor {
         for address in group.instances() {
             if self.registry.get(address).is_none() {
                 actions.push(Action::Watch { instance: address.clone(), auth: auth.clone() });
-                self.registry.insert(address.clone(), Instance::new(name, now));
+                let instance = Instance { read_only: self.read_only, ..Instance::new(name, now) };
+                self.registry.insert(address.clone(), instance);
                 self.schedule.set(&Timer::Instance(address.clone()), now);
             }
         }

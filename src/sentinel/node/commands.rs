@@ -9,6 +9,9 @@ use crate::sentinel::ledger::decision::{Decision, WebhookRequest};
 use crate::sentinel::{Action, Command, SessionId};
 use crate::stdx::time::Now;
 
+const OBSERVING: &str =
+    "ERR this fleet only observes and changes no server; use the fleet that supervises the group";
+
 impl Sentinel {
     /// Executes a client's command here or forwards it to the leader. The reply comes once, as
     /// [`Action::Respond`], when the command is committed or refused.
@@ -90,6 +93,11 @@ impl Sentinel {
 
     /// As leader, validates a command and proposes its decisions.
     fn decide(&mut self, now: Now, reply_to: ReplyTo, command: &Command, actions: &mut Vec<Action>) {
+        if self.config.observe
+            && matches!(command, Command::Failover { .. } | Command::Drill(_) | Command::Cluster(_))
+        {
+            return reply_to.answer(Some(OBSERVING), actions);
+        }
         if let Command::Peer(change) = command
             && let Some(error) = majority_loss_error(&view!(self), change)
         {

@@ -46,6 +46,7 @@ impl Sentinel {
             registry: self.monitor.registry(),
             peers: &self.peers,
             authority,
+            observes: self.config.observe,
             feature_level,
             fleet: &fleet,
             voter_count: self.consensus.members().voters.len(),

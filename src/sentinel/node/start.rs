@@ -87,7 +87,7 @@ impl Sentinel {
             peers: Peers::new(config),
             membership: MembershipManager::default(),
             proposals: Proposals::default(),
-            monitor: Monitor::new(auth),
+            monitor: Monitor::new(auth, config.observe),
             groups: BTreeMap::new(),
             guard: FleetGuard::default(),
             releases: Releases::default(),

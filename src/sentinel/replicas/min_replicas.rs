@@ -199,7 +199,7 @@ impl MinReplicasManager {
 
 /// The sync quorum, capped by the number of streaming members, and the maximum lag. Lowering it is safe:
 /// the leader reaches the master and has quorum contact, so no other server can be promoted meanwhile.
-fn wanted_min_replicas(view: &GroupView) -> (usize, u64) {
+pub(crate) fn wanted_min_replicas(view: &GroupView) -> (usize, u64) {
     let set = view.group.sync_set();
     let streams = |address: &Address| {
         let replica = view.registry.get(address).filter(|i| !sdown::suspect(i, view.group, view.now));

@@ -38,6 +38,8 @@ pub(crate) struct GroupView<'a> {
     pub peers: &'a BTreeMap<NodeId, Peer>,
     /// `None` unless this sentinel is the leader and has quorum contact.
     pub authority: Option<LeaderAuthority>,
+    /// The fleet is in observe mode.
+    pub observes: bool,
     /// The ledger's feature level. Decisions that need a higher one are dropped after the check.
     pub feature_level: u16,
     pub fleet: &'a FleetView,

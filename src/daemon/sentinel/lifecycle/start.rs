@@ -157,6 +157,8 @@ pub(crate) async fn start(
     let cache = Cache::new(tls_context.ways.names.clone(), now.mono);
     let fresh_secrets = tls_context.watch(logger.clone())?;
     let peer_search = bootstrap::PeerSearch::start_if_moved(&core, &tls_context, &secrets);
+    // Another fleet must not count an observer's connections as those of a rival.
+    let link_name = format!("{}{}", if config.observe { "observer-" } else { "" }, &run_id[..8]);
     let shell = Shell {
         http_commands: HttpCommands::new(asks),
         clients,
@@ -165,7 +167,7 @@ pub(crate) async fn start(
         core,
         log: crate::daemon::sentinel::LogWriter::start(log).map_err(Fatal::from_error)?,
         cluster,
-        links: Links::new(&run_id[..8]),
+        links: Links::new(&link_name),
         tls: tls_context,
         reloaded_secrets: fresh_secrets,
         secrets,
@@ -263,11 +265,12 @@ async fn open_log(
 }
 
 pub(crate) fn cluster_secret(secrets: &Secrets) -> Result<peer_link::Secret, Fatal> {
-    match &secrets.cluster {
-        None => Ok(peer_link::Secret::none()),
+    let secret = match &secrets.cluster {
+        None => peer_link::Secret::none(),
         Some(secret) => peer_link::Secret::new(secret.expose().as_bytes())
-            .map_err(|error| Fatal::Failed(format!("cluster-secret-file: {error}"))),
-    }
+            .map_err(|error| Fatal::Failed(format!("cluster-secret-file: {error}")))?,
+    };
+    Ok(if secrets.observes { secret.for_observers() } else { secret })
 }
 
 fn listen(key: &str, hosts: &[String], port: u16, logger: &Logger) -> Result<Vec<TcpListener>, Fatal> {

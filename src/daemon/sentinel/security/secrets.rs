@@ -17,6 +17,8 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Secrets {
     pub cluster: Option<Secret>,
+    /// The peer handshake uses the key for observe mode.
+    pub observes: bool,
     pub requirepass: Option<Secret>,
     /// The password that this sentinel uses as a client of other sentinels.
     pub sentinel_pass: Option<Secret>,
@@ -71,6 +73,7 @@ impl Secrets {
             http_users,
             users: users.transpose().map_err(|why| format!("aclfile: {why}"))?.map(Secret::new),
             cluster: cluster.transpose()?,
+            observes: config.observe,
             sentinel_pass: optional("sentinel-pass-file", &config.sentinel_pass_file)?
                 .or_else(|| config.inline.sentinel_pass.clone()),
             requirepass: optional("requirepass-file", &config.requirepass_file)?

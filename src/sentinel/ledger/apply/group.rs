@@ -52,6 +52,11 @@ impl Group {
                 }
             }
             Decision::Relocate { to, .. } => self.relocate(epoch, to, writer),
+            Decision::Observe { epoch: of, observation, .. } => {
+                if self.epoch == *of {
+                    self.apply_observation(epoch, observation, writer);
+                }
+            }
             Decision::Flag { instance, kind, text, reason, .. } => {
                 self.flag(instance, *kind, text, reason.as_deref(), writer);
             }

@@ -224,6 +224,7 @@ impl Ledger {
             | Decision::Server { group, .. }
             | Decision::Branch { group, .. }
             | Decision::Uncounted { group }
+            | Decision::Observe { group, .. }
             | Decision::Reconfirm { group, .. } => {
                 self.apply_to_group(group, epoch, decision, writer);
             }

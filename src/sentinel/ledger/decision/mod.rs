@@ -19,7 +19,7 @@ use crate::model::{Address, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
 use crate::sentinel::ledger::Ancestor;
 use crate::sentinel::ledger::Managed;
 use crate::sentinel::ledger::MemberDecision;
-use crate::sentinel::ledger::{ClusterDecision, DrillDecision, Purpose};
+use crate::sentinel::ledger::{ClusterDecision, DrillDecision, Observation, Purpose};
 use crate::sentinel::ledger::{IDENTITY_LEVEL, ServerRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -339,6 +339,12 @@ pub enum Decision {
     },
     /// Slot maps and slot moves.
     Cluster(ClusterDecision),
+    /// A record of observe mode. Ignored if the group has another epoch by now.
+    Observe {
+        group: String,
+        epoch: Epoch,
+        observation: Observation,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

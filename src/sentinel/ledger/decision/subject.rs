@@ -12,6 +12,7 @@ impl Decision {
             | Decision::Server { .. }
             | Decision::Branch { .. }
             | Decision::Uncounted { .. }
+            | Decision::Observe { .. }
             | Decision::Cluster(_) => IDENTITY_LEVEL,
             Decision::Member(MemberDecision::Admit { .. } | MemberDecision::Expire { .. }) => IDENTITY_LEVEL,
             Decision::Set { options, .. } | Decision::Own { options, .. } => {
@@ -80,6 +81,7 @@ impl Decision {
             | Decision::Server { group, .. }
             | Decision::Branch { group, .. }
             | Decision::Uncounted { group }
+            | Decision::Observe { group, .. }
             | Decision::Reconfirm { group, .. } => Some(group),
         }
     }

@@ -142,7 +142,11 @@ fn truncate_info(text: &str) -> Arc<str> {
 /// Records an INFO reply. Returns whether it shows a change that needs an immediate check.
 fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply, now: Instant) -> bool {
     let facts = reply.as_str().and_then(|text| InstanceInfo::read(text, asked.at, instance.generation));
-    let Some(facts) = facts else { return false };
+    let Some(mut facts) = facts else { return false };
+    if instance.read_only {
+        // An observer issues no epochs or leases, so it treats a bundled server like a stock one.
+        facts.bundled = None;
+    }
     let before = instance.facts.take();
     if instance.whole_info.is_some_and(|(id, _)| id == asked.id) {
         instance.info = reply.as_str().map(truncate_info);

@@ -21,7 +21,7 @@ pub(crate) fn can_send(instance: &Instance, request: &Request, queued: usize) ->
 }
 
 /// Writes one request to an instance whose link is up. Every request passes here, so this is where foreign
-/// servers are protected from commands.
+/// and observed servers are protected from commands.
 pub(crate) fn send(
     instance: &mut Instance,
     address: &Address,
@@ -31,7 +31,7 @@ pub(crate) fn send(
     next_request: &mut u64,
     actions: &mut Vec<Action>,
 ) -> bool {
-    if !can_send(instance, &request, 0) {
+    if !can_send(instance, &request, 0) || (instance.read_only && !request.is_probe()) {
         return false;
     }
     let id = *next_request;

@@ -269,7 +269,7 @@ impl Rules<'_> {
         facts: &InstanceInfo,
         verdict: Verdict,
     ) -> Classification {
-        if self.group.other_sentinels {
+        if self.group.other_sentinels || instance.read_only {
             // Other sentinels monitor this group's servers too, so their presence proves nothing.
             return verdict.into();
         }
