@@ -21,8 +21,8 @@ mod transfer;
 mod up;
 
 use crate::daemon::process::logging::{LogFormat, LogLevel};
-use crate::model::Address;
 use clap::{CommandFactory, Parser, Subcommand};
+use connection::options::SentinelOptions;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -57,30 +57,6 @@ struct ProcessOptions {
     /// Exit when this parent process exits, for any reason
     #[arg(long, hide = true, value_name = "PID")]
     parent: Option<i32>,
-}
-
-/// Connection options of operator commands. They are global so that they are also accepted after a
-/// subcommand.
-#[derive(clap::Args, Clone, Debug)]
-struct SentinelOptions {
-    /// Address of any sentinel of the fleet
-    #[arg(
-        long,
-        short,
-        global = true,
-        default_value = "127.0.0.1:26379",
-        env = "VEDETTE_SENTINEL",
-        value_name = "HOST:PORT"
-    )]
-    sentinel: Address,
-    /// File with the sentinel's password (requirepass-file)
-    #[arg(long, global = true, env = "VEDETTE_PASSWORD_FILE", value_name = "FILE")]
-    password_file: Option<PathBuf>,
-    /// Log in as this user instead of the default one
-    #[arg(long, global = true, env = "VEDETTE_USER", value_name = "NAME")]
-    user: Option<String>,
-    #[command(flatten)]
-    tls: connection::transport::TlsOptions,
 }
 
 #[derive(Subcommand)]
@@ -367,7 +343,7 @@ mod tests {
         for args in ["webhooks list -s 10.0.0.1:1 --tls", "webhooks -s 10.0.0.1:1 --tls list"] {
             let cli = Cli::try_parse_from(["vedette"].into_iter().chain(args.split(' '))).unwrap();
             let Command::Webhooks { to, .. } = cli.command else { panic!("{args}") };
-            assert_eq!(to.sentinel.to_string(), "10.0.0.1:1", "{args}");
+            assert_eq!(to.resolve().unwrap().current().to_string(), "10.0.0.1:1", "{args}");
         }
     }
 }

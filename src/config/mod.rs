@@ -7,6 +7,7 @@ pub mod agent;
 pub mod agent_tls;
 pub mod bind;
 pub mod bootstrap;
+pub mod cli;
 pub mod clusters;
 mod compat;
 pub(crate) mod conf_line;

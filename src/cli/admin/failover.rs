@@ -1,6 +1,7 @@
 //! `vedette failover NAME`: requests a switchover, waits until it ends and prints the outcome in one line.
 
 use crate::cli::connection::client::Client;
+use crate::cli::connection::options::Target;
 use crate::cli::output::events::{self, EventCursor};
 use crate::cli::output::summary::{self, Naming};
 use crate::cli::{Failure, SentinelOptions, print};
@@ -26,6 +27,12 @@ pub(in crate::cli) struct FailoverOptions {
     name: String,
     #[command(flatten)]
     sentinel: SentinelOptions,
+    #[command(flatten)]
+    request: Request,
+}
+
+#[derive(clap::Args, Clone, Debug, Default)]
+struct Request {
     /// The replica to promote; by default the best one is chosen
     #[arg(long = "to", value_name = "HOST:PORT")]
     successor: Option<Address>,
@@ -53,33 +60,24 @@ pub(in crate::cli) struct FailoverOptions {
 }
 
 pub(in crate::cli) fn run(options: &FailoverOptions) -> Result<(), Failure> {
-    print(execute(options)?)
+    print(execute(options.sentinel.resolve()?, &options.name, &options.request)?)
 }
 
 /// Runs a planned switchover to `successor` and returns the line that describes its outcome.
 pub(in crate::cli) fn switch_over(
-    sentinel: &SentinelOptions,
+    target: &Target,
     name: &str,
     successor: &Address,
 ) -> Result<String, Failure> {
-    execute(&FailoverOptions {
-        name: name.to_owned(),
-        sentinel: sentinel.clone(),
-        successor: Some(successor.clone()),
-        timeout: None,
-        at: None,
-        cancel: false,
-        scheduled: false,
-        force: false,
-        follow: FOLLOW_SECONDS,
-        verbose: false,
-    })
+    let request =
+        Request { successor: Some(successor.clone()), follow: FOLLOW_SECONDS, ..Request::default() };
+    execute(target.clone(), name, &request)
 }
 
-fn execute(options: &FailoverOptions) -> Result<String, Failure> {
-    let name = options.name.as_str();
-    let mut client = Client::connect(&options.sentinel)?;
+fn execute(mut target: Target, name: &str, options: &Request) -> Result<String, Failure> {
+    let mut client = Client::connect_any(&target)?;
     let before = client.status()?;
+    target.learn_peers(&before);
     let group = find(&before, name)?;
     if options.scheduled {
         return Ok(format!("{}\n", scheduled(group)));
@@ -154,7 +152,7 @@ fn execute(options: &FailoverOptions) -> Result<String, Failure> {
             if switched && group.failover.is_none() {
                 return Ok(outcome_line(&status, group));
             }
-        } else if let Ok(again) = Client::connect(&options.sentinel) {
+        } else if let Ok(again) = Client::connect_any(&target) {
             client = again;
         }
         if started.elapsed() > timeout {
@@ -162,7 +160,7 @@ fn execute(options: &FailoverOptions) -> Result<String, Failure> {
                 "{name}: not finished after {} s; the failover continues, follow it with: vedette watch \
                  --sentinel {}",
                 timeout.as_secs(),
-                options.sentinel.sentinel
+                client.address()
             )));
         }
         std::thread::sleep(POLL);
@@ -189,7 +187,7 @@ fn parse_time(text: &str) -> Result<String, String> {
     Err("expected Unix seconds, or a time with Z or an offset, for example 2026-11-22T03:00:00Z".to_owned())
 }
 
-fn check_successor(options: &FailoverOptions, group: &GroupStatus) -> Result<(), Failure> {
+fn check_successor(options: &Request, group: &GroupStatus) -> Result<(), Failure> {
     let (name, old_master) = (&group.name, &group.master.address);
     let Some(wanted) = &options.successor else { return Ok(()) };
     if wanted == old_master {

@@ -4,6 +4,7 @@
 //! contact and is not behind one that was returned earlier.
 
 use crate::cli::connection::client::Client;
+use crate::cli::connection::options::Target;
 use crate::cli::interrupt::Interrupt;
 use crate::cli::output::cluster::with_shell_commands;
 use crate::cli::{Failure, SentinelOptions};
@@ -21,9 +22,7 @@ const UNAVAILABLE_MAX: Duration = Duration::from_secs(30);
 const INTERRUPTED: u8 = 130;
 
 pub(in crate::cli) struct Session {
-    /// `options.sentinel` is the sentinel in use.
-    options: SentinelOptions,
-    addresses: Vec<Address>,
+    target: Target,
     client: Option<Client>,
     /// The highest log index that a returned status has applied.
     applied: u64,
@@ -43,7 +42,7 @@ pub(in crate::cli) enum Sent {
 }
 
 impl Session {
-    /// Fails at once if the given sentinel does not answer, since no other is known yet. All waits of the
+    /// Fails at once if none of the given sentinels answers, since no other is known yet. All waits of the
     /// session end after `timeout`, or when `interrupt` is set.
     pub(in crate::cli) fn open(
         options: &SentinelOptions,
@@ -51,24 +50,21 @@ impl Session {
         interrupt: Interrupt,
     ) -> Result<Self, Failure> {
         let started = Instant::now();
-        let mut client = Client::connect(options)?;
-        let status = client.status()?;
-        let mut session = Session {
-            options: options.clone(),
-            addresses: vec![options.sentinel.clone()],
-            client: Some(client),
-            applied: 0,
-            started,
-            timeout,
-            interrupt,
-        };
-        session.learn_peers(&status);
-        Ok(session)
+        let mut target = options.resolve()?;
+        let mut client = Client::connect_any(&target)?;
+        target.set_current(client.address());
+        target.learn_peers(&client.status()?);
+        Ok(Session { target, client: Some(client), applied: 0, started, timeout, interrupt })
     }
 
     /// The sentinel in use.
     pub(in crate::cli) fn address(&self) -> &Address {
-        &self.options.sentinel
+        self.target.current()
+    }
+
+    /// All known sentinels, starting with the one in use.
+    pub(in crate::cli) fn target(&self) -> &Target {
+        &self.target
     }
 
     /// The current status of the fleet, from any sentinel.
@@ -78,7 +74,7 @@ impl Session {
             let problem = match self.client().and_then(Client::status) {
                 Ok(status) if status.fresh && status.raft_applied >= self.applied => {
                     self.applied = status.raft_applied;
-                    self.learn_peers(&status);
+                    self.target.learn_peers(&status);
                     return Ok(status);
                 }
                 Ok(_) => format!("the sentinel at {} has no contact with a majority", self.address()),
@@ -161,23 +157,14 @@ impl Session {
     fn client(&mut self) -> Result<&mut Client, Failure> {
         let client = match self.client.take() {
             Some(client) => client,
-            None => Client::connect(&self.options)?,
+            None => Client::connect_to(&self.target, self.target.current())?,
         };
         Ok(self.client.insert(client))
     }
 
     fn use_next_sentinel(&mut self) {
         self.client = None;
-        let current = self.addresses.iter().position(|address| address == self.address()).unwrap_or(0);
-        self.options.sentinel = self.addresses[(current + 1) % self.addresses.len()].clone();
-    }
-
-    fn learn_peers(&mut self, status: &Status) {
-        for peer in &status.peers {
-            if peer.id != status.node && !self.addresses.contains(&peer.address) {
-                self.addresses.push(peer.address.clone());
-            }
-        }
+        self.target.advance();
     }
 }
 

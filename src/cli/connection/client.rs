@@ -3,6 +3,7 @@
 //! Errors are written for users: they name the sentinel, the problem and a remedy. That needs the TLS and
 //! I/O errors that the async `net::client` reduces to short texts, so the two share only the reply framing.
 
+use super::options::Target;
 use super::transport::{TlsOptions, Transport};
 use crate::cli::{Failure, SentinelOptions};
 use crate::model::Address;
@@ -16,6 +17,8 @@ use std::time::{Duration, Instant};
 const DEADLINE: Duration = Duration::from_secs(2);
 /// First byte of the alert that a TLS port sends to a plaintext client.
 const TLS_ALERT: u8 = 0x15;
+const TRY_ANOTHER: &str = "; try another with --sentinel HOST:PORT";
+const START_IT: &str = "; start it, or choose another with --sentinel HOST:PORT";
 
 pub(in crate::cli) struct Client {
     address: Address,
@@ -23,20 +26,71 @@ pub(in crate::cli) struct Client {
     input: Vec<u8>,
     /// True once a valid reply has arrived, which rules out a TLS mismatch.
     has_replied: bool,
+    skipped_defaults: Option<String>,
 }
 
 impl Client {
-    /// Connects, and authenticates when the options name a password file.
+    /// Connects to one of the sentinels that the options or `cli.yaml` name.
     pub(in crate::cli) fn connect(options: &SentinelOptions) -> Result<Self, Failure> {
-        let mut client = Self::open(&options.sentinel, DEADLINE, Some(&options.tls))?;
-        if let Some(file) = &options.password_file {
+        Self::connect_any(&options.resolve()?)
+    }
+
+    /// Connects to the first sentinel that has quorum contact, or else to the first one that answers. The
+    /// choice is made before any command is sent, so no change is ever sent twice.
+    pub(in crate::cli) fn connect_any(target: &Target) -> Result<Self, Failure> {
+        let mut without_quorum = None;
+        let mut errors = Vec::new();
+        for address in &target.sentinels {
+            let attempt = Self::connect_to(target, address).and_then(|mut client| {
+                Ok((target.sentinels.len() == 1 || client.has_quorum_contact()?, client))
+            });
+            match attempt {
+                Ok((true, client)) => return Ok(client),
+                Ok((false, client)) => without_quorum = without_quorum.or(Some(client)),
+                // An unreadable password or certificate file fails in the same way for every sentinel.
+                Err(failure) if failure.status == 2 || target.sentinels.len() == 1 => return Err(failure),
+                Err(failure) => errors.push(failure.message.replace(TRY_ANOTHER, "").replace(START_IT, "")),
+            }
+        }
+        without_quorum.ok_or_else(|| {
+            Failure::new(format!(
+                "none of the {} sentinels can be used:\n  {}",
+                errors.len(),
+                errors.join("\n  ")
+            ))
+        })
+    }
+
+    /// Connects to one sentinel, and authenticates if the target has a password file.
+    pub(in crate::cli) fn connect_to(target: &Target, address: &Address) -> Result<Self, Failure> {
+        let mut client = Self::open(address, DEADLINE, Some(&target.tls))?;
+        client.skipped_defaults.clone_from(&target.skipped_defaults);
+        if let Some(file) = &target.password_file {
             let password = super::read_password(file)?;
-            match &options.user {
+            match &target.user {
                 Some(user) => client.call(&["AUTH", user, &password])?,
                 None => client.call(&["AUTH", &password])?,
             };
         }
         Ok(client)
+    }
+
+    fn has_quorum_contact(&mut self) -> Result<bool, Failure> {
+        match self.call_raw(&["INFO"])? {
+            // A user who may not run INFO may still run the actual command.
+            Reply::Error(error) if error.starts_with("NOPERM") => Ok(false),
+            Reply::Error(error) => Err(self.error_reply(&error, &["INFO"])),
+            reply => Ok(reply.as_str().is_some_and(|info| info.contains("vedette_fresh:yes"))),
+        }
+    }
+
+    pub(in crate::cli) fn address(&self) -> &Address {
+        &self.address
+    }
+
+    /// Explains missing credentials, if `cli.yaml` could have supplied them.
+    fn defaults_note(&self) -> String {
+        self.skipped_defaults.as_ref().map(|reason| format!(" ({reason})")).unwrap_or_default()
     }
 
     pub(in crate::cli) fn connect_plain(address: &Address, deadline: Duration) -> Result<Self, Failure> {
@@ -45,9 +99,7 @@ impl Client {
 
     fn open(address: &Address, deadline: Duration, tls: Option<&TlsOptions>) -> Result<Self, Failure> {
         let cannot_connect = |error: std::io::Error| {
-            Failure::new(format!(
-                "no sentinel answers at {address} ({error}); start it, or choose another with --sentinel HOST:PORT"
-            ))
+            Failure::new(format!("no sentinel answers at {address} ({error}){START_IT}"))
         };
         let mut targets = (address.host.as_str(), address.port).to_socket_addrs().map_err(cannot_connect)?;
         let target = targets.next().ok_or_else(|| cannot_connect(ErrorKind::NotFound.into()))?;
@@ -61,7 +113,13 @@ impl Client {
             None => Transport::Plain(stream),
             Some(tls) => tls.wrap(stream, address)?,
         };
-        Ok(Client { address: address.clone(), stream, input: Vec::new(), has_replied: false })
+        Ok(Client {
+            address: address.clone(),
+            stream,
+            input: Vec::new(),
+            has_replied: false,
+            skipped_defaults: None,
+        })
     }
 
     /// Sends one command and waits for its reply; an error reply is a failure.
@@ -150,8 +208,9 @@ impl Client {
         if was_closed && !self.has_replied && matches!(self.stream, Transport::Plain(_)) {
             return Failure::new(format!(
                 "{} closed the connection without replying; if that is a TLS port, add --tls --cacert \
-                 FILE, otherwise try another sentinel with --sentinel HOST:PORT",
-                self.address
+                 FILE, otherwise try another sentinel with --sentinel HOST:PORT{}",
+                self.address,
+                self.defaults_note()
             ));
         }
         let what = match error.kind() {
@@ -159,16 +218,21 @@ impl Client {
             ErrorKind::UnexpectedEof => "closed the connection".to_owned(),
             _ => format!("cannot be reached ({error})"),
         };
-        Failure::new(format!(
-            "the sentinel at {} {what}; try another with --sentinel HOST:PORT",
-            self.address
-        ))
+        Failure::new(format!("the sentinel at {} {what}{TRY_ANOTHER}", self.address))
     }
 
     /// Turns the error reply to `args` into a message for the user.
     pub(in crate::cli) fn error_reply(&self, error: &str, args: &[&str]) -> Failure {
+        let needs_password = format!("; give its password with --password-file FILE{}", self.defaults_note());
         let remedy = match error.split(' ').next().unwrap_or("") {
-            "NOAUTH" => "; give its password with --password-file FILE",
+            "DENIED" => {
+                return Failure::new(format!(
+                    "the sentinel at {} has no password, so it accepts only clients on its own host; set \
+                     requirepass-file in its configuration and restart it",
+                    self.address
+                ));
+            }
+            "NOAUTH" => needs_password.as_str(),
             "WRONGPASS" => "; the password in --password-file is wrong",
             "ERR" if error.contains("unknown command") || error.contains("nknown sentinel subcommand") => {
                 "; is a Vedette sentinel listening there?"

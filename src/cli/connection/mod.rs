@@ -1,6 +1,8 @@
-//! Connections from operator commands to a sentinel: the client, TLS and passwords.
+//! Connections from operator commands to a sentinel: the options, the client, TLS and passwords.
 
 pub(super) mod client;
+pub(super) mod defaults;
+pub(super) mod options;
 pub(super) mod transport;
 
 use super::Failure;

@@ -1,6 +1,8 @@
 //! Transport for operator commands: plain TCP, or TLS with the same flags as redis-cli.
 
+use super::defaults::readable;
 use crate::cli::Failure;
+use crate::config::cli::CliConfig;
 use crate::config::tls::VerifyName;
 use crate::config::tls_rules::TlsRules;
 use crate::daemon::secrets::tls_files;
@@ -40,6 +42,23 @@ pub(in crate::cli) enum Transport {
 }
 
 impl TlsOptions {
+    /// Takes the options that flags and variables leave open from `cli.yaml`.
+    pub(super) fn fill_from(&mut self, file: &CliConfig) -> Result<(), Failure> {
+        // If the variable is set, clap has already applied it, and `VEDETTE_TLS=0` must win over the file.
+        self.tls |= file.tls && std::env::var_os("VEDETTE_TLS").is_none();
+        if !self.tls {
+            return Ok(());
+        }
+        if self.cacert.is_none() {
+            self.cacert = readable(&file.cacert)?;
+        }
+        if self.cert.is_none() {
+            (self.cert, self.key) = (readable(&file.cert)?, readable(&file.key)?);
+        }
+        self.tls_verify_name = self.tls_verify_name.or(file.tls_verify_name);
+        Ok(())
+    }
+
     /// Returns the TLS connector, or `None` without `--tls`.
     pub(in crate::cli) fn connector(&self) -> Result<Option<Connector>, Failure> {
         if self.tls { self.build_connector().map(Some) } else { Ok(None) }

@@ -93,7 +93,7 @@ fn start(
 fn confirm(options: &DrillOptions, status: &Status, group: &str, scenario: Scenario) -> Result<(), Failure> {
     let master = status.groups.iter().find(|known| known.name == group).map(|known| &known.master.address);
     if !std::io::stdin().is_terminal()
-        && options.to.password_file.is_none()
+        && options.to.resolve()?.password_file.is_none()
         && std::env::var_os("CI").is_some()
     {
         return Err(Failure::usage(

@@ -1,24 +1,24 @@
-//! A client that fails over between sentinels. It starts with the one given on the command line and moves to
+//! A client that fails over between sentinels. It starts with one given on the command line and moves to
 //! the next known peer after a failure. Its only state about the fleet is the list of addresses.
 
 use crate::cli::connection::client::Client;
+use crate::cli::connection::options::Target;
 use crate::cli::{Failure, SentinelOptions};
-use crate::model::Address;
 use crate::model::status::Status;
 use crate::resp::Reply;
 
 pub(super) struct Sentinels {
-    /// Credentials, and the address of the current sentinel.
-    to: SentinelOptions,
-    known: Vec<Address>,
+    target: Target,
     client: Option<Client>,
 }
 
 impl Sentinels {
-    /// The sentinel given on the command line must be reachable.
+    /// One of the given sentinels must be reachable.
     pub(super) fn open(to: &SentinelOptions) -> Result<Self, Failure> {
-        let client = Some(Client::connect(to)?);
-        Ok(Sentinels { to: to.clone(), known: vec![to.sentinel.clone()], client })
+        let mut target = to.resolve()?;
+        let client = Client::connect_any(&target)?;
+        target.set_current(client.address());
+        Ok(Sentinels { target, client: Some(client) })
     }
 
     /// After a failure, the next call goes to the next sentinel.
@@ -28,11 +28,7 @@ impl Sentinels {
 
     pub(super) fn status(&mut self) -> Result<Status, Failure> {
         let status = self.with_client(Client::status)?;
-        for peer in &status.peers {
-            if !self.known.contains(&peer.address) {
-                self.known.push(peer.address.clone());
-            }
-        }
+        self.target.learn_peers(&status);
         if !status.fresh {
             // A sentinel without quorum contact may never learn that the drill ended.
             self.switch_to_next();
@@ -46,7 +42,7 @@ impl Sentinels {
     ) -> Result<T, Failure> {
         let connection = match self.client.take() {
             Some(client) => Ok(client),
-            None => Client::connect(&self.to),
+            None => Client::connect_to(&self.target, self.target.current()),
         };
         let result = connection.and_then(|mut client| Ok((request(&mut client)?, client)));
         match result {
@@ -62,10 +58,7 @@ impl Sentinels {
     }
 
     fn switch_to_next(&mut self) {
-        let at = self.known.iter().position(|known| *known == self.to.sentinel).unwrap_or(0);
-        if let Some(next) = self.known.iter().cycle().nth(at + 1) {
-            self.to.sentinel = next.clone();
-        }
+        self.target.advance();
         self.client = None;
     }
 }
@@ -73,6 +66,7 @@ impl Sentinels {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::Address;
     use std::io::{Read, Write};
     use std::net::TcpListener;
 

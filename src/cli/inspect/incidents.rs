@@ -40,12 +40,13 @@ pub(in crate::cli) fn show(options: &SentinelOptions, id: &str, json: bool) -> R
 }
 
 fn fetch<T: serde::de::DeserializeOwned>(options: &SentinelOptions, args: &[&str]) -> Result<T, Failure> {
-    let reply = Client::connect(options)?.call(args)?;
+    let mut client = Client::connect(options)?;
+    let reply = client.call(args)?;
     serde_json::from_slice(reply.as_bytes().unwrap_or_default()).map_err(|error| {
         Failure::new(format!(
             "{} sent a record that this version cannot read ({error}); use the same vedette version as \
              that sentinel",
-            options.sentinel
+            client.address()
         ))
     })
 }

@@ -1,10 +1,12 @@
 //! `vedette watch`: the fleet live on a terminal; without one, a line per event until it is stopped.
 
 use crate::cli::connection::client::Client;
+use crate::cli::connection::options::Target;
 use crate::cli::interrupt::Interrupt;
 use crate::cli::output::events::{self, EventCursor};
 use crate::cli::output::screen::{self, Screen, View};
 use crate::cli::{Failure, SentinelOptions, print};
+use crate::model::status::Status;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use std::io::IsTerminal;
@@ -13,22 +15,21 @@ use std::time::Duration;
 const POLL: Duration = Duration::from_millis(500);
 
 pub(in crate::cli) fn run(options: &SentinelOptions) -> Result<(), Failure> {
-    let client = Client::connect(options)?;
-    if std::io::stdout().is_terminal() { on_screen(options, client) } else { as_lines(options, client) }
+    let source = Source::open(options)?;
+    if std::io::stdout().is_terminal() { on_screen(source) } else { as_lines(source) }
 }
 
-fn on_screen(options: &SentinelOptions, client: Client) -> Result<(), Failure> {
+fn on_screen(mut source: Source) -> Result<(), Failure> {
     let interrupt = Interrupt::listen()?;
     let mut screen = Screen::open()?;
-    let mut client = Some(client);
-    let mut view =
-        View { title: format!("sentinel {}", options.sentinel), raw_events: true, ..View::default() };
+    let mut view = View { raw_events: true, ..View::default() };
     loop {
         view.error = None;
-        match fetch(options, &mut client) {
+        match source.fetch() {
             Ok(status) => view.status = Some(status),
             Err(failure) => view.error = Some(failure.message),
         }
+        view.title = format!("sentinel {}", source.target.current());
         screen.draw(&view)?;
         // Exit from the loop rather than in the signal handler, so that the terminal is restored.
         if screen::quit_requested(POLL)? || interrupt.is_set() {
@@ -37,12 +38,11 @@ fn on_screen(options: &SentinelOptions, client: Client) -> Result<(), Failure> {
     }
 }
 
-fn as_lines(options: &SentinelOptions, client: Client) -> Result<(), Failure> {
-    let mut client = Some(client);
+fn as_lines(mut source: Source) -> Result<(), Failure> {
     let mut cursor = EventCursor::default();
     let mut connected = true;
     loop {
-        match fetch(options, &mut client) {
+        match source.fetch() {
             Ok(status) => {
                 connected = true;
                 for event in cursor.take_new(&status) {
@@ -73,16 +73,27 @@ fn stdout_closes_within(wait: Duration) -> Result<bool, Failure> {
     }
 }
 
-/// Fetches the status, reconnecting if the previous connection failed.
-fn fetch(
-    options: &SentinelOptions,
-    client: &mut Option<Client>,
-) -> Result<crate::model::status::Status, Failure> {
-    let mut connection = match client.take() {
-        Some(open) => open,
-        None => Client::connect(options)?,
-    };
-    let status = connection.status()?;
-    *client = Some(connection);
-    Ok(status)
+/// The sentinel being watched. It changes only to another of the given sentinels, so that watching a single
+/// one keeps showing that sentinel's view.
+struct Source {
+    target: Target,
+    client: Option<Client>,
+}
+
+impl Source {
+    fn open(options: &SentinelOptions) -> Result<Self, Failure> {
+        let target = options.resolve()?;
+        Ok(Source { client: Some(Client::connect_any(&target)?), target })
+    }
+
+    /// Fetches the status. Chooses a sentinel again if the previous one failed or had no quorum contact.
+    fn fetch(&mut self) -> Result<Status, Failure> {
+        let mut client = self.client.take().map_or_else(|| Client::connect_any(&self.target), Ok)?;
+        self.target.set_current(client.address());
+        let status = client.status().inspect_err(|_| self.target.advance())?;
+        if status.fresh || self.target.sentinels.len() == 1 {
+            self.client = Some(client);
+        }
+        Ok(status)
+    }
 }

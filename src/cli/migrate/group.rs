@@ -30,7 +30,6 @@ impl Kind {
 
 pub(super) struct Group {
     name: String,
-    sentinel: SentinelOptions,
     session: Session,
     access: Arc<Access>,
 }
@@ -43,7 +42,7 @@ impl Group {
         interrupt: Interrupt,
     ) -> Result<Self, Failure> {
         let session = Session::open(sentinel, None, interrupt)?;
-        Ok(Group { name: name.to_owned(), sentinel: sentinel.clone(), session, access })
+        Ok(Group { name: name.to_owned(), session, access })
     }
 
     pub(super) fn status(&mut self) -> Result<GroupStatus, Failure> {
@@ -85,8 +84,7 @@ impl Group {
     /// Makes a planned switchover, and gives the other servers time to follow the new master.
     pub(super) fn switch_to(&mut self, successor: &Address, operator: &Operator) -> Result<(), Failure> {
         operator.check_interrupt().map_err(Failure::new)?;
-        let sentinel = SentinelOptions { sentinel: self.session.address().clone(), ..self.sentinel.clone() };
-        operator.note(failover::switch_over(&sentinel, &self.name, successor)?.trim_end());
+        operator.note(failover::switch_over(self.session.target(), &self.name, successor)?.trim_end());
         let has_followed = |replica: &InstanceStatus| replica.sdown || is_following(replica, successor);
         // The report shows any replica that has not.
         self.wait(FOLLOW_TIMEOUT, |status| {

@@ -27,7 +27,7 @@ const QUESTION: &str = "The new servers have the data and keep replicating. The 
 
 pub(super) fn run(options: &MigrateOptions) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    let access = options.access.load(runtime.handle())?;
+    let access = options.access.load(&options.sentinel, runtime.handle())?;
     let mut operator = Operator::new(options.yes)?;
     let mut group = Group::open(&options.sentinel, &options.name, access, operator.interrupt())?;
     let mut report = Report::default();

@@ -1,8 +1,10 @@
 //! The flags that say how to reach data servers, and the credentials that they name.
 
 use super::connection::Access;
-use crate::cli::Failure;
+use crate::cli::connection::defaults::readable;
 use crate::cli::connection::read_password;
+use crate::cli::{Failure, SentinelOptions};
+use crate::config::cli::CliConfig;
 use crate::config::tls::VerifyName;
 use crate::config::tls_rules::TlsRules;
 use crate::daemon::secrets::tls_files;
@@ -11,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::runtime::Handle;
 
+const PASSWORD_VARIABLE: &str = "VEDETTE_SERVER_PASSWORD";
 const SERVERS: &str = "Access to the data servers that the sentinels monitor";
 
 #[derive(clap::Args, Clone, Debug)]
@@ -50,12 +53,39 @@ pub(in crate::cli) struct AccessFlags<'a> {
 }
 
 impl ServerAccessOptions {
-    pub(in crate::cli) fn load(&self, runtime: &Handle) -> Result<Arc<Access>, Failure> {
+    /// Takes what the flags leave open from `cli.yaml`, if it applies to the sentinels `to`.
+    pub(in crate::cli) fn load(
+        &self,
+        to: &SentinelOptions,
+        runtime: &Handle,
+    ) -> Result<Arc<Access>, Failure> {
+        let mut options = self.clone();
+        if let Some(file) = to.defaults()? {
+            options.fill_from(file)?;
+        }
+        options.load_flags(runtime)
+    }
+
+    fn fill_from(&mut self, file: CliConfig) -> Result<(), Failure> {
+        let has_variable = std::env::var_os(PASSWORD_VARIABLE).is_some_and(|password| !password.is_empty());
+        if self.server_password_file.is_none() && !has_variable {
+            self.server_password_file = readable(&file.server_password_file)?;
+        }
+        if file.tls && !self.server_tls {
+            self.server_cacert = readable(&file.cacert)?;
+            (self.server_cert, self.server_key) = (readable(&file.cert)?, readable(&file.key)?);
+            self.server_tls_verify_name = file.tls_verify_name;
+        }
+        self.server_user = self.server_user.take().or(file.server_user);
+        Ok(())
+    }
+
+    fn load_flags(&self, runtime: &Handle) -> Result<Arc<Access>, Failure> {
         let flags = AccessFlags {
             prefix: "--server-",
             user: &self.server_user,
             password_file: &self.server_password_file,
-            password_variable: "VEDETTE_SERVER_PASSWORD",
+            password_variable: PASSWORD_VARIABLE,
             cacert: &self.server_cacert,
             identity: self.server_cert.as_ref().zip(self.server_key.as_ref()),
             verify_name: self.server_tls_verify_name,

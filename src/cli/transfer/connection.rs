@@ -139,6 +139,13 @@ impl Connection {
     pub(in crate::cli) fn describe_refusal(&self, args: &[&str], error: &str) -> String {
         let is_keyword = |word: &&str| word.bytes().all(|byte| byte.is_ascii_uppercase());
         let command: Vec<&str> = args.iter().copied().take(3).take_while(is_keyword).collect();
+        if error.starts_with("DENIED") {
+            return format!(
+                "{} has no password, so it accepts only clients on its own host; set requirepass-file in its \
+                 configuration and restart it",
+                self.address
+            );
+        }
         let error = error.split(", with args beginning").next().unwrap_or_default();
         let error: String = error.chars().filter(|c| !c.is_control()).take(400).collect();
         let remedy = match error.starts_with("NOAUTH") {

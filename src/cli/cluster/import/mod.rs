@@ -91,7 +91,7 @@ impl<'a> Import<'a> {
         {
             return Err(Failure::usage("--name must be a short name of letters, digits, '.', '-' and '_'"));
         }
-        let server_access = options.server_access.load(runtime)?;
+        let server_access = options.server_access.load(to, runtime)?;
         let mut source = Source::new(&options.seed, options.source_access(runtime)?);
         let state = source.read_state().map_err(Failure::new)?;
         let shards = plan_shards(options, &server_access, &state)?;

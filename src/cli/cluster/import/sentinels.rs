@@ -22,10 +22,11 @@ pub(super) struct Sentinels {
 
 impl Sentinels {
     pub(super) fn open(to: &SentinelOptions) -> Result<Self, Failure> {
-        Session::open(to, Some(MAJORITY_TIMEOUT), Interrupt::default())?.status().map_err(|_| {
+        let mut probe = Session::open(to, Some(MAJORITY_TIMEOUT), Interrupt::default())?;
+        let address = probe.address().clone();
+        probe.status().map_err(|_| {
             Failure::new(format!(
-                "the sentinel at {} has no contact with a majority; vedette status shows which sentinels are missing",
-                to.sentinel
+                "the sentinel at {address} has no contact with a majority; vedette status shows which sentinels are missing"
             ))
         })?;
         // Signals do not end this session, because the undo needs it.
