@@ -80,6 +80,9 @@ dir: /var/lib/vedette/sentinel-1
 # Password of the default user. It overrides a password for that user in `users`. Default: none.
 #requirepass-file: /etc/vedette/sentinel.pass
 
+# Further passwords of the default user, one per line, for rotation. The file may be empty. Default: none.
+#requirepass-extra-file: /etc/vedette/sentinel.extra
+
 # Login for the test client of a live drill, which connects to the sentinels as an ordinary client.
 # Default: the default user with `requirepass-file`.
 #sentinel-user: drill

@@ -104,6 +104,9 @@ pub struct SentinelConfig {
     /// Clients' password (Redis' directive).
     #[serde(default)]
     pub requirepass_file: Option<PathBuf>,
+    /// Further passwords that the default user accepts, one per line.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requirepass_extra_file: Option<PathBuf>,
     /// ACL users of the sentinel port, in ACL LIST format without the leading `user`.
     #[serde(default)]
     pub users: Vec<UserLine>,

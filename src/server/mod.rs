@@ -87,11 +87,12 @@ pub enum Input {
 pub struct NewSecrets {
     pub requirepass: Option<Secret>,
     pub masterauth: Option<Secret>,
+    pub requirepass_extra: Option<Vec<Secret>>,
 }
 
 impl NewSecrets {
     pub fn is_empty(&self) -> bool {
-        self.requirepass.is_none() && self.masterauth.is_none()
+        self.requirepass.is_none() && self.masterauth.is_none() && self.requirepass_extra.is_none()
     }
 }
 

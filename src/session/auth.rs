@@ -1,8 +1,9 @@
 //! Authentication. Passwords are compared in constant time, and failed attempts are rate-limited by
 //! [`AuthThrottle`]. `requirepass` is the password of the default user.
 
-use super::acl::Acl;
+use super::acl::{Acl, User};
 use super::auth_throttle::AuthThrottle;
+use crate::config::Secret;
 #[doc(hidden)]
 pub use crate::session::compat::in_auth::*;
 use crate::stdx::time::Instant;
@@ -11,6 +12,9 @@ use std::net::IpAddr;
 #[derive(Default)]
 pub struct Auth {
     pub acl: Acl,
+    /// Holds the passwords of `requirepass-extra-file`. They are not part of the ACL, so ACL SAVE and CONFIG
+    /// REWRITE cannot make them permanent, and ACL LOAD cannot drop them.
+    extra: Option<User>,
     throttle: AuthThrottle,
 }
 
@@ -35,6 +39,17 @@ impl Auth {
         self.acl.set_default_password(password);
     }
 
+    /// Sets the passwords that the default user accepts in addition to its own.
+    pub(crate) fn set_extra_passwords(&mut self, passwords: &[Secret]) {
+        self.extra = Some(User::with_passwords(passwords.iter().map(Secret::expose_bytes)));
+    }
+
+    /// Extra passwords do not unlock a default user that is disabled or has had all passwords removed.
+    fn accepts_extra(&self, user: &User, password: &[u8]) -> bool {
+        let matches = self.extra.as_ref().is_some_and(|extra| extra.accepts(password));
+        matches && user.name == "default" && user.enabled && user.has_password()
+    }
+
     /// Whether new connections must authenticate.
     pub fn is_required(&self) -> bool {
         self.acl.default_needs_password()
@@ -55,9 +70,10 @@ impl Auth {
         let known = std::str::from_utf8(user).ok().and_then(|name| self.acl.user(name));
         // An unknown user must take as long as a wrong password.
         let right = match known {
-            Some(user) => user.accepts(password),
+            Some(user) => user.accepts(password) | self.accepts_extra(user, password),
             None => {
-                std::hint::black_box(super::acl::User::new("").accepts(password));
+                let nobody = User::new("");
+                std::hint::black_box(nobody.accepts(password) | self.accepts_extra(&nobody, password));
                 false
             }
         };

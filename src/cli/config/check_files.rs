@@ -55,6 +55,7 @@ pub(super) fn errors(config: &SentinelConfig) -> Vec<ConfigError> {
         ("tls-ca-cert-file", &config.tls_ca_cert_file, Kind::Ca),
         ("cluster-secret-file", &config.cluster_secret_file, Kind::Secret),
         ("requirepass-file", &config.requirepass_file, Kind::Secret),
+        ("requirepass-extra-file", &config.requirepass_extra_file, Kind::Text(SECRET_BYTES_MAX)),
         ("sentinel-pass-file", &config.sentinel_pass_file, Kind::Secret),
         ("aclfile", &config.aclfile, Kind::Text(ACL_BYTES_MAX)),
     ];

@@ -37,9 +37,10 @@ const SKIPPED: &[(&[&str], &str)] = &[
 ];
 
 /// Directives that name a file and have the same name in `sentinel.yaml`.
-const FILE_KEYS: [&str; 7] = [
+const FILE_KEYS: [&str; 8] = [
     "aclfile",
     "requirepass-file",
+    "requirepass-extra-file",
     "tls-cert-file",
     "tls-key-file",
     "tls-client-cert-file",

@@ -4,7 +4,7 @@ use super::ServerConfig;
 use super::aof::{Fsync, plain_name};
 use super::values::*;
 use super::{cluster, compatibility, ignored, memory, notify, oom, shutdown, stock, tls, unix};
-use super::{commandlog, slot_stats};
+use super::{commandlog, password_files, slot_stats};
 use crate::config::{Secret, conf_line};
 use crate::model::Address;
 use crate::stdx::byte_text;
@@ -151,7 +151,7 @@ fn secret_text(secret: &Option<Secret>) -> String {
     secret.as_ref().map(|secret| secret.expose().to_owned()).unwrap_or_default()
 }
 
-fn path_text(path: &Option<PathBuf>) -> String {
+pub(super) fn path_text(path: &Option<PathBuf>) -> String {
     path.as_ref().map_or_else(String::new, |path| path.display().to_string())
 }
 
@@ -171,6 +171,7 @@ pub(super) const STRING_BYTES_MAX: u64 = (4 << 30) - (1 << 20);
 pub const DIRECTIVES: &[Directive] = &concat_tables::<
     {
         GENERAL.len()
+            + password_files::ROWS.len()
             + tls::ROWS.len()
             + memory::ROWS.len()
             + unix::ROWS.len()
@@ -185,6 +186,7 @@ pub const DIRECTIVES: &[Directive] = &concat_tables::<
     },
 >(&[
     GENERAL,
+    password_files::ROWS,
     tls::ROWS,
     memory::ROWS,
     unix::ROWS,
@@ -358,16 +360,6 @@ const GENERAL: &[Directive] = &[
         "requirepass",
         |c| secret_text(&c.requirepass),
         |c, w| maybe(w).map(|v| c.requirepass = v.map(Secret::new)),
-    ),
-    start(
-        "requirepass-file",
-        |c| path_text(&c.requirepass_file),
-        |c, w| maybe(w).map(|v| c.requirepass_file = v.map(PathBuf::from)),
-    ),
-    start(
-        "masterauth-file",
-        |c| path_text(&c.masterauth_file),
-        |c, w| maybe(w).map(|v| c.masterauth_file = v.map(PathBuf::from)),
     ),
     live("protected-mode", |c| yes_no_text(c.protected_mode), |c, w| yes_no(w).map(|v| c.protected_mode = v)),
     live(

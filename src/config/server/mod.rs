@@ -13,6 +13,7 @@ pub mod memory;
 mod notes;
 pub mod notify;
 pub mod oom;
+mod password_files;
 pub mod rewrite;
 mod scripts;
 pub mod shutdown;
@@ -85,6 +86,10 @@ pub struct ServerConfig {
     pub requirepass: Option<Secret>,
     /// File that supplies `requirepass`. It is read at startup and whenever it changes.
     pub requirepass_file: Option<PathBuf>,
+    /// File with further passwords that the default user accepts, one per line.
+    pub requirepass_extra_file: Option<PathBuf>,
+    /// The content of `requirepass_extra_file`.
+    pub requirepass_extra: Vec<Secret>,
     /// The file that ACL LOAD and ACL SAVE use.
     pub aclfile: Option<PathBuf>,
     /// The `user` directives. They may contain passwords.
@@ -174,6 +179,8 @@ impl Default for ServerConfig {
             compatibility: compatibility::Compatibility::default(),
             requirepass: None,
             requirepass_file: None,
+            requirepass_extra_file: None,
+            requirepass_extra: Vec::new(),
             aclfile: None,
             users: Vec::new(),
             protected_mode: true,

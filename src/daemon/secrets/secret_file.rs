@@ -1,4 +1,5 @@
-//! Reads one secret from a file. A file that other users can read is accepted with a warning.
+//! Reads a secret or a list of passwords from a file. A file that every user can read is accepted with a
+//! warning.
 //!
 //! Errors name the setting and the path, and never include the file's content.
 
@@ -11,6 +12,28 @@ use std::path::Path;
 
 const FILE_BYTES_MAX: u64 = 4096;
 
+/// The content of `requirepass-extra-file`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PasswordList {
+    pub(crate) passwords: Vec<Secret>,
+    /// Set if the last line has no line end. That line is not in `passwords`, because it may be the first
+    /// characters of a password, which would be easy to guess.
+    pub(crate) incomplete: Option<String>,
+}
+
+/// Fails if `password` is only the beginning of one of the `extra` passwords. During a rotation that means
+/// that its file is half-written.
+pub(crate) fn check_complete(key: &str, password: &Secret, extra: &[Secret]) -> Result<(), String> {
+    let is_prefix = extra.iter().any(|known| known.expose_bytes().starts_with(&password.expose_bytes()));
+    if is_prefix && !extra.contains(password) {
+        return Err(format!(
+            "{key}: the file holds only the beginning of a password in requirepass-extra-file; write the whole \
+             password into it"
+        ));
+    }
+    Ok(())
+}
+
 /// Reads a secret that must be UTF-8. `key` is the setting that names the file.
 pub(crate) fn read(key: &str, path: &Path, logger: &Logger) -> Result<Secret, String> {
     let secret = read_password(key, path, logger)?;
@@ -22,6 +45,20 @@ pub(crate) fn read(key: &str, path: &Path, logger: &Logger) -> Result<Secret, St
 
 /// Reads a password for AUTH, which may hold any bytes.
 pub(crate) fn read_password(key: &str, path: &Path, logger: &Logger) -> Result<Secret, String> {
+    Secret::from_file_text(&read_text(key, path, logger)?)
+        .ok_or_else(|| format!("{key}: {} is empty; write the secret into it", path.display()))
+}
+
+/// Reads one password per line. Blank lines are skipped.
+pub(crate) fn read_password_list(key: &str, path: &Path, logger: &Logger) -> Result<PasswordList, String> {
+    let text = read_text(key, path, logger)?;
+    let (lines, rest) = text.rsplit_once('\n').unwrap_or(("", &text));
+    let incomplete = Secret::from_file_text(rest)
+        .map(|_| format!("{key}: the last line of {} is incomplete; end it with a newline", path.display()));
+    Ok(PasswordList { passwords: lines.split('\n').filter_map(Secret::from_file_text).collect(), incomplete })
+}
+
+fn read_text(key: &str, path: &Path, logger: &Logger) -> Result<String, String> {
     let shown = path.display();
     let failed = |error: std::io::Error| format!("{key}: cannot read {shown}: {error}");
     let file = std::fs::File::open(path).map_err(failed)?;
@@ -34,8 +71,7 @@ pub(crate) fn read_password(key: &str, path: &Path, logger: &Logger) -> Result<S
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(format!("{key}: {shown} is longer than {FILE_BYTES_MAX} bytes; is it the right file?"));
     }
-    Secret::from_file_text(&byte_text::encode(&bytes))
-        .ok_or_else(|| format!("{key}: {shown} is empty; write the secret into it"))
+    Ok(byte_text::encode(&bytes))
 }
 
 #[cfg(test)]

@@ -151,10 +151,12 @@ impl Credentials {
             error!(log, "{why}");
         }
         if !changed.is_empty() {
-            let names =
-                [("requirepass-file", &changed.requirepass), ("masterauth-file", &changed.masterauth)];
-            let new: Vec<&str> =
-                names.iter().filter(|(_, secret)| secret.is_some()).map(|(name, _)| *name).collect();
+            let names = [
+                ("requirepass-file", changed.requirepass.is_some()),
+                ("requirepass-extra-file", changed.requirepass_extra.is_some()),
+                ("masterauth-file", changed.masterauth.is_some()),
+            ];
+            let new: Vec<&str> = names.iter().filter(|(_, is_new)| *is_new).map(|(name, _)| *name).collect();
             info!(log, "new secrets loaded: {}", new.join(", "));
             engine.send_input(Input::Secrets(changed));
         }

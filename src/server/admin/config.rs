@@ -166,6 +166,10 @@ impl Server {
         if secrets.masterauth.is_some() {
             next.masterauth = secrets.masterauth;
         }
+        if let Some(passwords) = secrets.requirepass_extra {
+            self.hub.auth.set_extra_passwords(&passwords);
+            next.requirepass_extra = passwords;
+        }
         self.apply_config(now, next);
     }
 

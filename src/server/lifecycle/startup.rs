@@ -40,6 +40,7 @@ impl Server {
         let functions = function::Functions::new(config.compatibility);
         let gate = Arc::new(Gate::default());
         let mut hub = Hub::new(settings, password);
+        hub.auth.set_extra_passwords(&config.requirepass_extra);
         hub.availability_zone.clone_from(&config.stock.availability_zone);
         hub.tracking.keys_max = config.tracking_keys_max;
         hub.auth.acl.log.entries_max = config.stock.acl_log_max;

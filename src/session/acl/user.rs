@@ -59,6 +59,16 @@ impl User {
         self.passwords.extend(password.map(hash));
     }
 
+    /// An enabled user without permissions that accepts exactly these passwords.
+    pub(crate) fn with_passwords(passwords: impl Iterator<Item = impl AsRef<[u8]>>) -> Self {
+        let passwords = passwords.map(|password| hash(password.as_ref())).collect();
+        User { enabled: true, passwords, ..User::new("") }
+    }
+
+    pub(crate) fn has_password(&self) -> bool {
+        !self.passwords.is_empty()
+    }
+
     /// Checks a password in constant time, regardless of which stored password matches.
     pub fn accepts(&self, password: &[u8]) -> bool {
         let given = hash(password);

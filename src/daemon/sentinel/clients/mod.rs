@@ -134,6 +134,10 @@ impl Clients {
         self.hub.auth.set_password(password.map(Secret::expose_bytes).as_deref());
     }
 
+    pub(super) fn set_extra_passwords(&mut self, passwords: &[Secret]) {
+        self.hub.auth.set_extra_passwords(passwords);
+    }
+
     /// Closes clients that have not authenticated in time. Call it periodically.
     pub(super) fn close_unauthenticated(&self, now: Now) {
         let late = |session: &Session| now.mono.since(session.created) > AUTH_TIMEOUT;

@@ -154,6 +154,10 @@ pub(crate) async fn start(
     clients
         .load_users(secrets.users.as_ref(), &config.users, secrets.requirepass.as_ref())
         .map_err(|why| Fatal::Unfit(format!("users: {why}")))?;
+    if let Some(why) = &secrets.requirepass_extra.incomplete {
+        warn!(logger, "{}; ignoring that line", why);
+    }
+    clients.set_extra_passwords(&secrets.requirepass_extra.passwords);
     let cache = Cache::new(tls_context.ways.names.clone(), now.mono);
     let fresh_secrets = tls_context.watch(logger.clone())?;
     let peer_search = bootstrap::PeerSearch::start_if_moved(&core, &tls_context, &secrets);

@@ -7,7 +7,9 @@ use crate::config::sentinel::SentinelConfig;
 use crate::daemon::delivery::alert_sender::WebhookSecrets;
 use crate::daemon::process::clock;
 use crate::daemon::secrets::acl_file;
-use crate::daemon::secrets::secret_file::{read, read_password};
+use crate::daemon::secrets::secret_file::{
+    PasswordList, check_complete, read, read_password, read_password_list,
+};
 use crate::daemon::sentinel::lifecycle::start;
 use crate::daemon::sentinel::{Fatal, Shell};
 use crate::sentinel::{Auth, Input};
@@ -20,6 +22,7 @@ pub(crate) struct Secrets {
     /// The peer handshake uses the key for observe mode.
     pub observes: bool,
     pub requirepass: Option<Secret>,
+    pub requirepass_extra: PasswordList,
     /// The password that this sentinel uses as a client of other sentinels.
     pub sentinel_pass: Option<Secret>,
     /// By group name.
@@ -68,7 +71,15 @@ impl Secrets {
             webhooks.insert(webhook.name.clone(), secrets?);
         }
         let users = config.aclfile.as_deref().map(acl_file::read);
+        let extra = config.requirepass_extra_file.as_deref();
+        let extra = extra.map(|path| read_password_list("requirepass-extra-file", path, logger));
+        let requirepass_extra = extra.transpose()?.unwrap_or_default();
+        let requirepass = optional("requirepass-file", &config.requirepass_file)?;
+        if let Some(password) = &requirepass {
+            check_complete("requirepass-file", password, &requirepass_extra.passwords)?;
+        }
         Ok(Secrets {
+            requirepass_extra,
             webhooks,
             http_users,
             users: users.transpose().map_err(|why| format!("aclfile: {why}"))?.map(Secret::new),
@@ -76,8 +87,7 @@ impl Secrets {
             observes: config.observe,
             sentinel_pass: optional("sentinel-pass-file", &config.sentinel_pass_file)?
                 .or_else(|| config.inline.sentinel_pass.clone()),
-            requirepass: optional("requirepass-file", &config.requirepass_file)?
-                .or_else(|| config.inline.requirepass.clone()),
+            requirepass: requirepass.or_else(|| config.inline.requirepass.clone()),
             masters,
         })
     }
@@ -92,6 +102,7 @@ impl Secrets {
         let own = [
             &config.cluster_secret_file,
             &config.requirepass_file,
+            &config.requirepass_extra_file,
             &config.sentinel_pass_file,
             &config.aclfile,
         ];
@@ -129,6 +140,13 @@ impl Shell {
         if reloaded.requirepass != self.secrets.requirepass {
             self.clients.set_password(reloaded.requirepass.as_ref());
             changed_keys.push("requirepass-file");
+        }
+        if let Some(why) = &reloaded.requirepass_extra.incomplete {
+            error!(self.logger, "{}; keeping the previous passwords", why);
+            reloaded.requirepass_extra = self.secrets.requirepass_extra.clone();
+        } else if reloaded.requirepass_extra != self.secrets.requirepass_extra {
+            self.clients.set_extra_passwords(&reloaded.requirepass_extra.passwords);
+            changed_keys.push("requirepass-extra-file");
         }
         if reloaded.sentinel_pass != self.secrets.sentinel_pass {
             changed_keys.push("sentinel-pass-file");
