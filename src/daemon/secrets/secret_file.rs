@@ -63,7 +63,8 @@ fn read_text(key: &str, path: &Path, logger: &Logger) -> Result<String, String> 
     let failed = |error: std::io::Error| format!("{key}: cannot read {shown}: {error}");
     let file = std::fs::File::open(path).map_err(failed)?;
     let mode = file.metadata().map_err(failed)?.permissions().mode();
-    if mode & 0o077 != 0 {
+    // Group read access is deliberate: it is how a systemd unit with a dynamic user reads the file.
+    if mode & 0o027 != 0 {
         warn!(logger, "{key}: {shown} can be read by others (mode {:o}); make it 0600", mode & 0o777);
     }
     let mut bytes = Vec::new();

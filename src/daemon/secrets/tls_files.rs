@@ -191,7 +191,8 @@ fn describe_error(path: &Path, error: &crate::net::tls::TlsContextError) -> Stri
 
 fn warn_if_key_readable(path: &Path, logger: &Logger) {
     let mode = std::fs::metadata(path).map_or(0, |meta| meta.permissions().mode());
-    if mode & 0o077 != 0 {
+    // Group read access is deliberate: it is how a systemd unit with a dynamic user reads the file.
+    if mode & 0o027 != 0 {
         warn!(
             logger,
             "{} holds a private key and can be read by others (mode {:o}); make it 0600",
