@@ -17,6 +17,7 @@ mod differential;
 mod drill;
 mod functions;
 mod fuzz;
+mod install;
 mod layers;
 mod limits;
 mod local_fleet;

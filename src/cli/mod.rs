@@ -11,6 +11,7 @@ mod config;
 mod connection;
 mod daemons;
 mod drill;
+mod init;
 mod inspect;
 mod interrupt;
 mod lock;
@@ -63,6 +64,11 @@ struct ProcessOptions {
 enum Command {
     /// Start a local fleet (a master, replicas and sentinels as real processes) or cluster, and show it live
     Up(up::UpOptions),
+    /// Write a folder per host with configuration, passwords, certificates and an install script
+    #[command(after_help = "Example: vedette init --hosts 10.0.0.1,10.0.0.2,10.0.0.3 --tls")]
+    Init(init::InitOptions),
+    /// Issue or renew the hosts' TLS certificates, and create a CA if there is none
+    Certs(init::certs::CertsOptions),
     /// Run a data server, configured by a redis.conf or by directives on the command line
     ///
     /// FILE is a redis.conf, or `-` for standard input. Directives are those of Redis: --port 6379 --bind 127.0.0.1 --dir DIR --save "" --replicaof "HOST PORT"
@@ -251,6 +257,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
     }
     match cli.command {
         Command::Up(options) => up::run(&options),
+        Command::Init(options) => init::run(&options),
+        Command::Certs(options) => init::certs::run(&options),
         Command::Server { args } => daemons::server(&cli.process, &args),
         Command::Sentinel { options } => daemons::sentinel(&cli.process, &options),
         Command::Peer { action } => admin::peer::run(&action),

@@ -1,0 +1,163 @@
+//! Decides which sentinels vote, and on which hosts and ports the data servers run.
+
+use super::host::{self, Host};
+use crate::model::Address;
+use serde::Serialize;
+
+const HOSTS_MIN: usize = 3;
+/// Further voters would slow every commit, and seven already tolerate three failures.
+const VOTERS_MAX: usize = 7;
+/// `VOTERS_MAX` plus the 16 non-voters that a fleet accepts.
+const HOSTS_MAX: usize = 23;
+pub(super) const SHARDS_MAX: i64 = 64;
+/// With three servers, a shard can still confirm writes with `WAIT 1` after it loses one.
+const SERVERS_PER_SHARD: usize = 3;
+const FIRST_DATA_PORT: u16 = 6379;
+const SENTINEL_PORT: u16 = 26379;
+const HTTP_PORT: u16 = 26380;
+
+/// The templates read these fields by name.
+#[derive(Serialize)]
+pub(super) struct Layout {
+    /// Name of the group, or of the cluster.
+    pub(super) name: String,
+    pub(super) is_cluster: bool,
+    pub(super) tls: bool,
+    quorum: usize,
+    pub(super) hosts: Vec<HostLayout>,
+    pub(super) groups: Vec<GroupLayout>,
+}
+
+#[derive(Serialize)]
+pub(super) struct HostLayout {
+    pub(super) host: String,
+    pub(super) id: usize,
+    pub(super) voter: bool,
+    pub(super) sentinel: Address,
+    sentinel_port: u16,
+    pub(super) http: Address,
+    http_listener: Address,
+    pub(super) servers: Vec<ServerLayout>,
+    /// Every TCP port that the host listens on.
+    pub(super) ports: Vec<u16>,
+    pub(super) units: Vec<String>,
+}
+
+#[derive(Serialize)]
+pub(super) struct ServerLayout {
+    pub(super) port: u16,
+    group: String,
+    /// Host of the initial master, or `None` on that host.
+    master_host: Option<String>,
+}
+
+#[derive(Serialize)]
+pub(super) struct GroupLayout {
+    name: String,
+    master: Address,
+    replicas: Vec<Address>,
+    /// The `n` of `WAIT n` that the default sync quorum needs.
+    wait: usize,
+}
+
+impl Layout {
+    pub(super) fn new(hosts: &[Host], name: &str, shards: Option<u16>, tls: bool) -> Result<Self, String> {
+        check_hosts(hosts)?;
+        let groups = match shards {
+            None => vec![GroupLayout::new(name.to_owned(), FIRST_DATA_PORT, hosts.iter().collect(), 0)],
+            Some(shards) => place_shards(hosts, shards),
+        };
+        // An even number of voters tolerates no more failures than the odd number below it.
+        let voters = (hosts.len() - usize::from(hosts.len().is_multiple_of(2))).min(VOTERS_MAX);
+        let hosts = (1..).zip(hosts).map(|(id, host)| HostLayout::new(host, id, id <= voters, &groups));
+        Ok(Layout {
+            name: name.to_owned(),
+            is_cluster: shards.is_some(),
+            tls,
+            quorum: voters / 2 + 1,
+            hosts: hosts.collect(),
+            groups,
+        })
+    }
+}
+
+fn check_hosts(hosts: &[Host]) -> Result<(), String> {
+    host::check_folders(hosts)?;
+    if let Some(host) = hosts.iter().find(|host| host.is_loopback()) {
+        return Err(format!(
+            "{host} is a loopback address, which other hosts cannot reach; for a fleet on one machine, use \
+             `vedette up`"
+        ));
+    }
+    match hosts.len() {
+        count if count < HOSTS_MIN => Err(format!(
+            "--hosts needs at least {HOSTS_MIN} hosts, so that a majority is left when one fails, but lists \
+             {count}; for a fleet on one machine, use `vedette up`"
+        )),
+        count if count > HOSTS_MAX => Err(format!(
+            "--hosts lists {count} hosts, and the limit is {HOSTS_MAX}; add data servers on the others later"
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Assigns servers to hosts round-robin. Each shard's master goes to the one of its hosts that has the fewest.
+fn place_shards(hosts: &[Host], shards: u16) -> Vec<GroupLayout> {
+    let mut next_hosts = hosts.iter().cycle();
+    let mut groups: Vec<GroupLayout> = Vec::new();
+    for shard in 0..shards {
+        let members: Vec<&Host> = next_hosts.by_ref().take(SERVERS_PER_SHARD).collect();
+        let masters_on =
+            |host: &Host| groups.iter().filter(|group| group.master.host == host.as_str()).count();
+        let master = (0..members.len()).min_by_key(|&index| masters_on(members[index])).unwrap_or(0);
+        groups.push(GroupLayout::new(
+            format!("shard-{}", shard + 1),
+            FIRST_DATA_PORT + shard,
+            members,
+            master,
+        ));
+    }
+    groups
+}
+
+impl GroupLayout {
+    fn new(name: String, port: u16, mut members: Vec<&Host>, master: usize) -> Self {
+        let wait = members.len() / 2;
+        let master = members.remove(master).with_port(port);
+        GroupLayout {
+            name,
+            master,
+            replicas: members.iter().map(|host| host.with_port(port)).collect(),
+            wait,
+        }
+    }
+
+    fn server_on(&self, host: &Host) -> Option<ServerLayout> {
+        let address = host.with_port(self.master.port);
+        let is_master = self.master == address;
+        (is_master || self.replicas.contains(&address)).then(|| ServerLayout {
+            port: address.port,
+            group: self.name.clone(),
+            master_host: (!is_master).then(|| self.master.host.clone()),
+        })
+    }
+}
+
+impl HostLayout {
+    fn new(host: &Host, id: usize, voter: bool, groups: &[GroupLayout]) -> Self {
+        let servers: Vec<ServerLayout> = groups.iter().filter_map(|group| group.server_on(host)).collect();
+        let server_units = servers.iter().map(|server| format!("vedette-server@{}", server.port));
+        HostLayout {
+            host: host.to_string(),
+            id,
+            voter,
+            sentinel: host.with_port(SENTINEL_PORT),
+            sentinel_port: SENTINEL_PORT,
+            http: host.with_port(HTTP_PORT),
+            http_listener: Address::new(if host.is_ipv6() { "::" } else { "0.0.0.0" }, HTTP_PORT),
+            ports: servers.iter().map(|server| server.port).chain([SENTINEL_PORT, HTTP_PORT]).collect(),
+            units: server_units.chain([format!("vedette-sentinel@{id}")]).collect(),
+            servers,
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! The folders that `vedette init` and `vedette certs` write. The scenarios in this directory install them.
+
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+use vedette::config::sentinel::{self, SentinelConfig};
+
+const HOSTS: &str = "10.0.0.1,db2.example,fd00::3";
+
+/// A working directory for the commands.
+struct Workspace(tempfile::TempDir);
+
+impl Workspace {
+    fn new() -> Self {
+        Workspace(tempfile::tempdir().unwrap())
+    }
+
+    fn run(&self, args: &[&str]) -> Output {
+        Command::new(env!("CARGO_BIN_EXE_vedette")).args(args).current_dir(self.0.path()).output().unwrap()
+    }
+
+    #[track_caller]
+    fn succeed(&self, args: &[&str]) -> String {
+        let output = self.run(args);
+        assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    #[track_caller]
+    fn json(&self, args: &[&str]) -> Value {
+        serde_json::from_str(&self.succeed(&[args, &["--json"]].concat())).unwrap()
+    }
+
+    #[track_caller]
+    fn assert_refused(&self, args: &[&str], reason: &str) {
+        let before = self.files();
+        let output = self.run(args);
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{args:?}: {error}");
+        assert!(error.contains(reason), "{args:?}: {error}");
+        assert!(self.files() == before, "{args:?} changed files");
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join("vedette-fleet").join(name)
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    fn sentinel(&self, host: &str, id: usize) -> SentinelConfig {
+        let text = self.read(&format!("{host}/sentinel-{id}.yaml"));
+        sentinel::parse(&text).unwrap_or_else(|errors| panic!("{errors:?}\n{text}"))
+    }
+
+    fn files(&self) -> BTreeMap<PathBuf, String> {
+        let mut files = BTreeMap::new();
+        let mut pending = vec![self.0.path().to_owned()];
+        while let Some(path) = pending.pop() {
+            if path.is_dir() {
+                pending.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
+            } else {
+                files.insert(path.clone(), fs::read_to_string(&path).unwrap());
+            }
+        }
+        files
+    }
+}
+
+fn addresses(count: usize) -> Vec<String> {
+    (1..=count).map(|number| format!("10.0.0.{number}")).collect()
+}
+
+fn openssl_accepts(ca: &Path, certificate: &Path, args: &[&str]) -> bool {
+    let mut command = Command::new("openssl");
+    command.args(["verify", "-x509_strict", "-CAfile"]).arg(ca).args(args).arg(certificate);
+    command.output().unwrap().status.success()
+}
+
+#[test]
+fn secrets_are_private_shared_by_hosts_and_never_printed() {
+    let workspace = Workspace::new();
+    let output = workspace.succeed(&["init", "--hosts", HOSTS, "--tls"]);
+    let mut secrets = Vec::new();
+    for name in ["cluster.secret", "data.pass", "sentinel.pass", "http-admin.pass", "http-metrics.pass"] {
+        let secret = workspace.read(&format!("10.0.0.1/secrets/{name}"));
+        assert!(secret.len() > 32 && !secrets.contains(&secret) && !output.contains(secret.trim()), "{name}");
+        assert_eq!(secret, workspace.read(&format!("fd00::3/secrets/{name}")));
+        secrets.push(secret);
+    }
+    let ca_key = workspace.read("ca/ca.key");
+    for (path, text) in workspace.files() {
+        for owned in [path.as_path(), path.parent().unwrap()] {
+            assert_eq!(fs::metadata(owned).unwrap().permissions().mode() & 0o077, 0, "{owned:?}");
+        }
+        assert_eq!(text == ca_key, path == workspace.path("ca/ca.key"), "{path:?}");
+    }
+    assert!(output.contains("scp -r vedette-fleet/fd00::3 '[fd00::3]:'"), "{output}");
+    let other = Workspace::new();
+    other.succeed(&["init", "--hosts", HOSTS]);
+    assert!(!secrets.contains(&other.read("10.0.0.1/secrets/data.pass")));
+}
+
+#[test]
+fn invalid_input_is_refused_and_writes_nothing() {
+    let workspace = Workspace::new();
+    let too_many = addresses(24).join(",");
+    for (hosts, reason) in [
+        ("a,b", "at least 3"),
+        ("a,b,A.", "twice"),
+        ("a,fd00::1,[FD00:0::1]", "twice"),
+        ("a,b,localhost", "loopback"),
+        ("a,b,::ffff:127.0.0.2", "loopback"),
+        ("a,b,0.0.0.0", "address of one host"),
+        ("a,b,fe80::1", "link-local"),
+        ("a,b,c:6379", "without a port"),
+        ("a,b,ca", "reserved"),
+        ("a,b,", "expected a host name"),
+        ("a,b,../c", "expected a host name"),
+        ("a,b,10.0.0.300", "expected a host name"),
+        (&too_many, "limit is 23"),
+    ] {
+        workspace.assert_refused(&["init", "--hosts", hosts], reason);
+    }
+    workspace.assert_refused(&["init", "--hosts", HOSTS, "--name", "my master"], "letters");
+    workspace.assert_refused(&["init", "--hosts", HOSTS, "--shards", "0"], "--shards");
+    workspace.assert_refused(&["init", "--hosts", HOSTS, "--days", "9"], "add --tls");
+    workspace.assert_refused(&["init", "--hosts", HOSTS, "--tls", "--alt-name", "x=y"], "not in --hosts");
+    workspace.succeed(&["init", "--hosts", HOSTS]);
+    workspace.assert_refused(&["init", "--hosts", HOSTS], "is not empty");
+}
+
+#[test]
+fn any_host_is_refused_or_gives_a_valid_configuration() {
+    const PIECES: [&str; 20] = [
+        "a", "B", "no", "null", "1", "0x1f", "1e3", ".", ".", "-", "_", ":", "::", "fd00", "[", "]", "'",
+        "$", " ", "é",
+    ];
+    let mut random = fastrand::Rng::with_seed(1);
+    let mut accepted = 0;
+    for _ in 0..60 {
+        let host: String = (0..random.usize(1..4)).map(|_| PIECES[random.usize(..PIECES.len())]).collect();
+        let workspace = Workspace::new();
+        let output = workspace.run(&["init", "--json", &format!("--hosts={host},host2,host3")]);
+        if output.status.code() == Some(2) {
+            continue;
+        }
+        let summary: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let host = summary["hosts"][0]["host"].as_str().unwrap();
+        assert_eq!(workspace.sentinel(host, 1).masters[0].address.host, host);
+        accepted += 1;
+    }
+    assert!(accepted > 0);
+}
+
+#[test]
+fn voters_are_odd_and_shards_are_spread_evenly() {
+    for (count, shards, voters) in [(3, 1, 3), (3, 4, 3), (4, 4, 3), (5, 3, 5), (6, 6, 5), (10, 2, 7)] {
+        let workspace = Workspace::new();
+        let hosts = addresses(count);
+        let summary = workspace.json(&["init", "--hosts", &hosts.join(","), "--shards", &shards.to_string()]);
+        let (mut masters, mut servers) = (vec![0; count], vec![0; count]);
+        for (index, host) in hosts.iter().enumerate() {
+            let config = workspace.sentinel(host, index + 1);
+            assert_eq!(config.peers.len(), if index < voters { voters } else { 0 });
+            assert_eq!(config.masters.len(), shards);
+            for group in summary["groups"].as_array().unwrap() {
+                let (master_host, port) = group["master"].as_str().unwrap().split_once(':').unwrap();
+                let Ok(text) = fs::read_to_string(workspace.path(&format!("{host}/server-{port}.conf")))
+                else {
+                    continue;
+                };
+                assert_eq!(
+                    text.contains(&format!("\nreplicaof {master_host} {port}\n")),
+                    host != master_host
+                );
+                masters[index] += usize::from(host == master_host);
+                servers[index] += 1;
+            }
+        }
+        for (per_host, total) in [(masters, shards), (servers, 3 * shards)] {
+            assert_eq!(per_host.iter().sum::<usize>(), total);
+            assert!(per_host.iter().max().unwrap() - per_host.iter().min().unwrap() <= 1, "{per_host:?}");
+        }
+    }
+}
+
+#[test]
+fn renewed_certificates_pass_strict_verification_under_the_first_ca() {
+    let workspace = Workspace::new();
+    workspace.succeed(&["init", "--hosts", HOSTS, "--tls"]);
+    let before = workspace.files();
+    let summary =
+        workspace.json(&["certs", "--hosts", HOSTS, "--days", "10", "--alt-name", "db2.example=10.0.0.2"]);
+    assert_eq!(summary["ca_created"], false);
+    for (path, text) in workspace.files() {
+        let is_renewed = path.ends_with("host.crt") || path.ends_with("host.key");
+        assert_eq!(before[&path] != text, is_renewed, "{path:?}");
+    }
+    let accepts = |host: &str, args: &[&str]| {
+        openssl_accepts(&workspace.path("ca/ca.crt"), &workspace.path(&format!("{host}/tls/host.crt")), args)
+    };
+    assert!(accepts("10.0.0.1", &["-purpose", "sslserver", "-verify_ip", "10.0.0.1"]));
+    assert!(accepts("fd00::3", &["-purpose", "sslclient", "-verify_ip", "fd00::3"]));
+    assert!(accepts("db2.example", &["-verify_hostname", "db2.example", "-verify_ip", "10.0.0.2"]));
+    assert!(accepts("db2.example", &["-verify_hostname", "localhost", "-verify_ip", "127.0.0.1"]));
+    assert!(!accepts("10.0.0.1", &["-verify_ip", "10.0.0.2"]));
+    let in_11_days = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 11 * 86_400;
+    assert!(!accepts("10.0.0.1", &["-attime", &in_11_days.to_string()]));
+}
+
+#[test]
+fn certs_creates_a_ca_but_never_replaces_a_damaged_one() {
+    let (workspace, other) = (Workspace::new(), Workspace::new());
+    let args = ["certs", "--hosts", HOSTS];
+    assert_eq!(workspace.json(&args)["ca_created"], true);
+    assert!(other.succeed(&args).contains("vedette-fleet/db2.example/tls"));
+    fs::write(workspace.path("ca/ca.key"), other.read("ca/ca.key")).unwrap();
+    workspace.assert_refused(&args, "is not the certificate");
+    fs::write(workspace.path("ca/ca.key"), "damaged").unwrap();
+    workspace.assert_refused(&args, "is not a PKCS #8 key");
+    fs::remove_file(workspace.path("ca/ca.key")).unwrap();
+    workspace.assert_refused(&args, "ca.key is missing");
+}
