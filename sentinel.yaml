@@ -2,6 +2,7 @@
 #
 # Start:    vedette sentinel --config sentinel.yaml
 # Validate: vedette check sentinel.yaml
+# For a fleet under systemd, `vedette init` writes this file and the secrets; see docs/install.md.
 #
 # Active keys show their defaults, apart from the required ones. Commented-out keys show examples.
 # Unknown keys are errors. Vedette reads this file at startup and never rewrites it; runtime changes
@@ -71,11 +72,13 @@ http-users: []
 #    may: act
 
 # Directory of the Raft log. Each sentinel needs its own. See docs/operations.md if it is lost.
+# The unit vedette-sentinel@N can write only to /var/lib/vedette/sentinel-N.
 dir: /var/lib/vedette/sentinel-1
 
 # Secret with which sentinels authenticate each other. It must be the same on all of them, and is
-# required if any peer is not on loopback. Give the file mode 0600.
-#cluster-secret-file: /etc/vedette/cluster.secret
+# required if any peer is not on loopback. The systemd unit copies /etc/credstore/vedette.cluster-secret
+# (owner root, mode 0600) to the path below, in which 1 is the unit's instance.
+#cluster-secret-file: /run/credentials/vedette-sentinel@1.service/vedette.cluster-secret
 
 # Password of the default user. It overrides a password for that user in `users`. Default: none.
 #requirepass-file: /etc/vedette/sentinel.pass

@@ -1,7 +1,7 @@
 //! Tests that the units in `systemd/` are hardened and that they work under a real systemd.
 //!
-//! The second test boots systemd in temporary namespaces (`tests/systemd/sandbox`), so it needs root and the
-//! packages that `tests/run` installs. Without them it fails with an explanation.
+//! All but the first boot systemd in temporary namespaces (`tests/systemd/sandbox`), so they need root and the
+//! packages that `tests/run` installs. Without them they fail with an explanation.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -66,4 +66,15 @@ fn units_run_a_fleet_and_replace_what_dies_or_hangs() {
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{}\n{stdout}\n{stderr}", output.status);
     assert!(stdout.contains("ok: every unit stopped cleanly"), "{stdout}");
+}
+
+#[test]
+fn documented_installation_with_tls_survives_the_loss_of_the_master() {
+    let output = Command::new(root().join("tests/install/run"))
+        .arg("first_install")
+        .env("VEDETTE_BIN", env!("CARGO_BIN_EXE_vedette"))
+        .output()
+        .expect("tests/install/run runs");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{stdout}\n{}", String::from_utf8_lossy(&output.stderr));
 }

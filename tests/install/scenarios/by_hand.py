@@ -1,0 +1,14 @@
+"""Follows "Installing by hand" in docs/install.md."""
+
+from harness import Fleet, blocks
+
+with Fleet(binary=False) as fleet:
+    secrets, install = blocks("docs/install.md", "Installing by hand")
+    first = fleet.hosts[0]
+    first.run(secrets)
+    for host in fleet.hosts:
+        if host is not first:
+            first.run(f"scp cluster.secret *.pass {host.address}:", quiet=True)
+        host.run("mkdir -p target/release; ln -s /mnt/shared/vedette target/release; ln -s /mnt/checkout/systemd")
+        host.run(install.replace("id=1\n", f"id={host.number}\n"), quiet=True)
+    fleet.wait_until_healthy()
