@@ -15,6 +15,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("store", "stdx model"),
     ("rdb", "stdx model store"),
     ("commands", "stdx model config resp store rdb"),
+    ("backup", "stdx model resp store rdb commands"),
     ("session", "stdx model config resp"),
     ("server", "stdx model config resp store rdb commands session"),
     ("consensus", "stdx model"),
@@ -30,7 +31,7 @@ const LAYERS: &[(&str, &str)] = &[
         "stdx model config resp store rdb commands session server consensus sentinel agent redlock alerts observe net disk drill",
     ),
     ("lock", "stdx model resp sentinel redlock net daemon"),
-    ("cli", "stdx model config resp redlock alerts observe net disk daemon lock drill"),
+    ("cli", "stdx model config resp backup redlock alerts observe net disk daemon lock drill"),
 ];
 
 /// The modules inside the three largest folders, lowest first. A module may import those before it, and the

@@ -9,6 +9,7 @@
 
 mod alerting;
 mod aof;
+mod backup;
 mod chaos;
 mod cluster;
 mod command_line;

@@ -6,6 +6,7 @@
 //! status of its command.
 
 mod admin;
+mod backup;
 mod cluster;
 mod config;
 mod connection;
@@ -115,6 +116,16 @@ enum Command {
     /// With --servers it checks compatibility, attaches the new servers as replicas, compares the data and switches over
     /// without losing writes. The old servers then follow the new master until --confirm or --rollback.
     Migrate(Box<migrate::MigrateOptions>),
+    /// Take a verified snapshot of a group or cluster from its replicas, or verify a backup
+    ///
+    /// The backup has every write that was acknowledged before the command began. A group's backup is an RDB file, and
+    /// a cluster's is a tar archive with one RDB file for each shard.
+    Backup(Box<backup::BackupOptions>),
+    /// Replace the data of a serving group or cluster with a backup
+    ///
+    /// It verifies the backup, checks the servers and asks. It then deletes all keys and writes those of the backup
+    /// through the masters. Clients stay connected and see the partial data meanwhile.
+    Restore(Box<backup::restore::RestoreOptions>),
     /// Create, inspect and reshape clusters: shards, slot moves and rebalancing
     Cluster {
         #[command(flatten, next_help_heading = "Connection options")]
@@ -267,6 +278,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Watch { to } => inspect::watch::run(&to),
         Command::Failover(options) => admin::failover::run(&options),
         Command::Migrate(options) => migrate::run(&options),
+        Command::Backup(options) => backup::run(&options),
+        Command::Restore(options) => backup::restore::run(&options),
         Command::Cluster { to, action } => cluster::run(&to, action),
         Command::Incidents { name, to, json } => inspect::incidents::list(&to, name.as_deref(), json),
         Command::Incident { id, to, json } => inspect::incidents::show(&to, &id, json),

@@ -113,8 +113,22 @@ impl Client {
     ) -> Result<(), ClientError> {
         let mut bytes = Vec::new();
         commands.iter().for_each(|args| encode::command(&mut bytes, args));
-        timeout(deadline, self.stream.write_all(&bytes)).await.map_err(|_| ClientError::Late)??;
-        Ok(self.stream.flush().await?)
+        self.send_bytes(&bytes, deadline).await
+    }
+
+    /// Sends commands that are already encoded.
+    pub(crate) async fn send_bytes(&mut self, bytes: &[u8], deadline: Duration) -> Result<(), ClientError> {
+        let write = async {
+            self.stream.write_all(bytes).await?;
+            self.stream.flush().await
+        };
+        Ok(timeout(deadline, write).await.map_err(|_| ClientError::Late)??)
+    }
+
+    /// Gives up the connection, for a reply that is not RESP.
+    pub(crate) fn into_stream(mut self) -> Stream {
+        self.stream.unread(&self.input);
+        self.stream
     }
 
     /// Reads the next reply. After a timeout in the middle of a reply, the next call resumes it.

@@ -145,7 +145,7 @@ fn read_payload_body(body: &[u8], version: Version, key: &[u8]) -> Result<Decode
     Ok(decoded)
 }
 
-fn to_store(decoded: Decoded, seed: &HashSeed) -> Value {
+pub(crate) fn to_store(decoded: Decoded, seed: &HashSeed) -> Value {
     match decoded {
         Decoded::String(bytes) => Value::Str(Str::new(&bytes)),
         Decoded::List(items) => {

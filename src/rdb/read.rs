@@ -60,6 +60,11 @@ impl<R: Read> Reader<R> {
         self.source.offset()
     }
 
+    /// Whether this version ends with a checksum field.
+    pub(crate) fn has_checksum(&self) -> bool {
+        self.version.has_checksum()
+    }
+
     pub fn next_item(&mut self) -> Result<Item, RdbError> {
         self.read_item().map_err(|error| self.version.explain(error))
     }

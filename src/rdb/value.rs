@@ -42,7 +42,7 @@ impl Decoded {
     }
 
     /// Removes the hash fields whose time is before `now_ms`.
-    pub(super) fn remove_expired_fields(&mut self, now_ms: u64) {
+    pub(crate) fn remove_expired_fields(&mut self, now_ms: u64) {
         if let Decoded::ExpiringHash(fields) | Decoded::PackedExpiringHash(fields) = self {
             fields.retain(|(_, _, at_ms)| at_ms.is_none_or(|at_ms| at_ms >= now_ms));
         }

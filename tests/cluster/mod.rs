@@ -3,7 +3,7 @@
 mod clients;
 mod commands;
 mod drill;
-mod fleet;
+pub mod fleet;
 mod import;
 mod interrupted_moves;
 mod mock_sentinel;

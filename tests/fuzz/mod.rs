@@ -4,6 +4,7 @@
 //! Checks for panics, excess memory, empty errors and target-specific properties. `VEDETTE_FUZZ_SECONDS=600
 //! cargo test --test tests fuzz::` runs each target longer.
 
+mod backups;
 pub mod bench;
 mod certificates;
 mod cluster_commands;

@@ -7,6 +7,7 @@ use crate::model::info::Info;
 use crate::net::client::{Client, ClientError};
 use crate::net::dial::Dialer;
 use crate::net::link::Route;
+use crate::net::stream::Stream;
 use crate::net::tls::Connector;
 use crate::resp::Reply;
 use std::collections::BTreeMap;
@@ -108,7 +109,14 @@ impl Connection {
         self.access.runtime.block_on(Client::connect(&self.address, None, &route, CONNECT_DEADLINE)).is_ok()
     }
 
-    fn take_client(&mut self) -> Result<Client, String> {
+    /// Sends a command whose reply is not RESP, and returns the socket to read that reply from.
+    pub(in crate::cli) fn detach(&mut self, args: &[&str]) -> Result<Stream, String> {
+        let mut client = self.take_client()?;
+        self.access.runtime.block_on(client.send(args)).map_err(|error| self.describe_outage(&error))?;
+        Ok(client.into_stream())
+    }
+
+    pub(in crate::cli) fn take_client(&mut self) -> Result<Client, String> {
         self.client.take().map_or_else(|| self.connect(), Ok)
     }
 

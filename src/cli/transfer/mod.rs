@@ -1,4 +1,4 @@
-//! Shared by the commands that move data from stock servers: `vedette migrate` and `vedette cluster import`.
+//! Shared by the commands that move data: `vedette migrate`, `cluster import`, `backup` and `restore`.
 
 pub(super) mod access;
 pub(super) mod connection;

@@ -1,0 +1,206 @@
+//! Takes a backup: chooses the servers, fetches their snapshots, and repeats after a failover or a slot move.
+
+use super::dataset::{Dataset, Shard};
+use super::files::Output;
+use super::progress::{self, Progress};
+use super::report::BackupReport;
+use super::source::{Problem, Source};
+use super::{BackupOptions, now_ms};
+use crate::backup::{self, Contents, Manifest, Snapshot};
+use crate::cli::Failure;
+use crate::cli::cluster::session::Session;
+use crate::cli::interrupt::Interrupt;
+use crate::cli::transfer::connection::{Access, in_parallel};
+use crate::model::Address;
+use std::fs::File;
+use std::io::{BufWriter, Seek};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+/// Transient problems are retried for this long after the first one, which covers a failover.
+const RETRY_PERIOD: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// Shards are fetched together, so that their snapshots are close in time. Each needs a thread.
+const PARALLEL_SHARDS_MAX: usize = 64;
+
+struct Backup<'a> {
+    from: &'a [Address],
+    access: Arc<Access>,
+    interrupt: Interrupt,
+    output: Output,
+    /// The number of failed attempts.
+    failures: usize,
+}
+
+pub(super) fn run(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
+    // A signal must not leave the temporary file behind.
+    let interrupt = Interrupt::listen()?;
+    let output = Output::create(path, options.force)?;
+    let runtime = super::runtime()?;
+    let access = options.access.load(&options.sentinel, runtime.handle())?;
+    let mut session = Session::open(&options.sentinel, None, interrupt.clone())?;
+    let mut backup = Backup { from: &options.from, access, interrupt, output, failures: 0 };
+    let (mut first_failure, mut last_reason) = (None, String::new());
+    let (dataset, (contents, sources)) = loop {
+        let dataset = Dataset::find(&session.status()?, options.name.as_deref())?;
+        check_from(&dataset, &options.from)?;
+        let reason = match backup.attempt(&dataset) {
+            Ok(taken) => break (dataset, taken),
+            Err(Problem::Transient(reason)) => reason,
+            Err(Problem::Permanent(reason)) => {
+                return Err(Failure::new(format!("{reason}; no backup was made")));
+            }
+            Err(Problem::Cancelled) => return Err(Failure::new("interrupted; no backup was made")),
+        };
+        if !backup.output.reset() {
+            return Err(Failure::new(format!("{reason}; the output is incomplete, so repeat the backup")));
+        }
+        if first_failure.get_or_insert_with(Instant::now).elapsed() > RETRY_PERIOD {
+            return Err(Failure::new(format!("{reason}; no backup was made")));
+        }
+        if reason != last_reason {
+            progress::note(&format!("retrying: {reason}"));
+        }
+        (last_reason, backup.failures) = (reason, backup.failures + 1);
+        std::thread::sleep(RETRY_DELAY);
+    };
+    let mut report = BackupReport::new(path, &contents, &sources);
+    for shard in dataset.shards.iter().filter(|shard| sources.contains(&shard.group.master.address)) {
+        if !options.from.contains(&shard.group.master.address) {
+            report
+                .warnings
+                .push(format!("{} has no replica, so its master sent the snapshot", shard.group.name));
+        }
+    }
+    let text =
+        report.render(&format!("Backed up {} to {}", dataset.name, backup.output.name), options.json)?;
+    let is_standard_output = backup.output.is_standard_output();
+    backup.output.commit()?;
+    if !(is_standard_output && options.json) {
+        report.warnings.iter().for_each(|warning| progress::warn(warning));
+    }
+    if is_standard_output {
+        progress::note(text.trim_end());
+        return Ok(());
+    }
+    crate::cli::print(text)
+}
+
+fn is_member(shard: &Shard, address: &Address) -> bool {
+    shard.group.master.address == *address || shard.group.replicas.iter().any(|it| it.address == *address)
+}
+
+fn check_from(dataset: &Dataset, from: &[Address]) -> Result<(), Failure> {
+    if let Some(address) = from.iter().find(|from| !dataset.shards.iter().any(|shard| is_member(shard, from)))
+    {
+        let name = &dataset.name;
+        return Err(Failure::usage(format!(
+            "{address} is not a server of {name}; vedette status lists them"
+        )));
+    }
+    match dataset.shards.iter().find(|shard| from.iter().filter(|from| is_member(shard, from)).count() > 1) {
+        Some(shard) => Err(Failure::usage(format!("--from names several servers of {}", shard.group.name))),
+        None => Ok(()),
+    }
+}
+
+impl Backup<'_> {
+    /// Returns what was written, and the servers that sent it.
+    fn attempt(&mut self, dataset: &Dataset) -> Result<(Contents, Vec<Address>), Problem> {
+        if self.interrupt.is_set() {
+            return Err(Problem::Cancelled);
+        }
+        let created_ms = now_ms();
+        let mut sources = self.open_sources(dataset)?;
+        let addresses = sources.iter().map(|(_, source)| source.address.clone()).collect();
+        let progress = Progress::of_keys("backing up", sources.iter().map(|(_, source)| source.keys).sum());
+        if let (None, [(_, source)]) = (&dataset.cluster, sources.as_mut_slice()) {
+            let interrupt = &self.interrupt;
+            let snapshot =
+                source.fetch(None, &mut self.output, || progress.advance(1), &|| interrupt.is_set())?;
+            return Ok((Contents { manifest: None, snapshots: vec![snapshot] }, addresses));
+        }
+        let mut fetched = Vec::new();
+        for sources in sources.chunks_mut(PARALLEL_SHARDS_MAX) {
+            fetched.extend(self.fetch_together(sources, &progress)?);
+        }
+        drop(progress);
+        let (snapshots, files): (Vec<Snapshot>, Vec<File>) = fetched.into_iter().unzip();
+        let mut manifest = Manifest::new(&dataset.name, created_ms);
+        for ((shard, _), snapshot) in sources.iter().zip(&snapshots) {
+            manifest.add_shard(&shard.group.name, &shard.slots, snapshot);
+        }
+        let progress = Progress::of_bytes("writing", Some(snapshots.iter().map(|it| it.bytes).sum()));
+        // Each file is closed once it is copied, which frees its disk space.
+        let files = files.into_iter().map(|file| progress.track(file));
+        backup::write_archive(&mut BufWriter::new(&mut self.output), &manifest, files)
+            .map_err(|error| Problem::Permanent(format!("cannot write the backup: {error}")))?;
+        Ok((Contents { manifest: Some(manifest), snapshots }, addresses))
+    }
+
+    /// Returns a source for each shard that has slots. All their masters have the same slot map as the sentinel.
+    fn open_sources<'a>(&self, dataset: &'a Dataset) -> Result<Vec<(&'a Shard, Source)>, Problem> {
+        let moves =
+            || dataset.cluster.iter().flat_map(|cluster| &cluster.moves).filter(|it| it.state.is_open());
+        let mut sources = Vec::new();
+        for shard in &dataset.shards {
+            // The target of a move may already own slots that this sentinel does not know about.
+            let has_slots = !shard.slots.is_empty();
+            if !has_slots && !moves().any(|it| it.target == shard.group.name) {
+                continue;
+            }
+            shard.check_serving().map_err(Problem::Transient)?;
+            let address = if has_slots { self.choose(shard)? } else { &shard.group.master.address };
+            let source = Source::open(shard, address, &self.access)?;
+            if let (Some(cluster), Some(version)) = (&dataset.cluster, source.map_version)
+                && cluster.revision != version.revision
+            {
+                return Err(Problem::Transient("the slot map is changing".to_owned()));
+            }
+            if has_slots {
+                sources.push((shard, source));
+            }
+        }
+        Ok(sources)
+    }
+
+    /// Each attempt uses the next replica, in case the previous one caused the failure.
+    fn choose<'a>(&'a self, shard: &'a Shard) -> Result<&'a Address, Problem> {
+        let (group, replicas) = (&shard.group, shard.replicas_in_sync());
+        match self.from.iter().find(|from| is_member(shard, from)) {
+            Some(address) => Ok(address),
+            None if group.replicas.is_empty() => Ok(&group.master.address),
+            None if replicas.is_empty() => Err(Problem::Transient(format!(
+                "no replica of {} is in sync (--from {} uses its master)",
+                group.name, group.master.address
+            ))),
+            None => Ok(&replicas[self.failures % replicas.len()].address),
+        }
+    }
+
+    /// A tar header holds the size of its file, so each snapshot first goes to a temporary file.
+    fn fetch_together(
+        &self,
+        sources: &mut [(&Shard, Source)],
+        progress: &Progress,
+    ) -> Result<Vec<(Snapshot, File)>, Problem> {
+        let has_failed = AtomicBool::new(false);
+        let is_cancelled = || has_failed.load(Ordering::Relaxed) || self.interrupt.is_set();
+        let fetch = |shard: &Shard, source: &mut Source| -> Result<(Snapshot, File), Problem> {
+            let mut file = self.output.create_spool().map_err(Problem::Permanent)?;
+            let snapshot =
+                source.fetch(Some(&shard.slots), &mut file, || progress.advance(1), &is_cancelled)?;
+            file.rewind()
+                .map_err(|error| Problem::Permanent(format!("cannot read a temporary file: {error}")))?;
+            Ok((snapshot, file))
+        };
+        let mut results = in_parallel(sources.iter_mut(), |(shard, source)| {
+            fetch(shard, source).inspect_err(|_| has_failed.store(true, Ordering::Relaxed))
+        });
+        // Report the cause, not the cancellations that it led to. The sort is stable, so shards keep their order.
+        results.sort_by_key(|result| matches!(result, Err(Problem::Cancelled)));
+        results.into_iter().collect()
+    }
+}

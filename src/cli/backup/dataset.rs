@@ -1,0 +1,74 @@
+//! The group or cluster that a command names, as the sentinels see it. A group counts as one shard with all slots.
+
+use crate::cli::Failure;
+use crate::cli::admin::failover;
+use crate::model::cluster::SlotSet;
+use crate::model::cluster::status::ClusterStatus;
+use crate::model::status::{GroupStatus, InstanceStatus, Status};
+
+pub(super) struct Dataset {
+    pub(super) name: String,
+    pub(super) cluster: Option<ClusterStatus>,
+    pub(super) shards: Vec<Shard>,
+}
+
+pub(super) struct Shard {
+    pub(super) group: GroupStatus,
+    pub(super) slots: SlotSet,
+}
+
+impl Dataset {
+    /// Without a name, finds the only group or cluster.
+    pub(super) fn find(status: &Status, name: Option<&str>) -> Result<Self, Failure> {
+        let cluster_of = |group: &str| {
+            status.clusters.iter().find(|cluster| cluster.shards.iter().any(|shard| shard.name == group))
+        };
+        let groups =
+            status.groups.iter().map(|group| group.name.as_str()).filter(|name| cluster_of(name).is_none());
+        let names: Vec<&str> =
+            status.clusters.iter().map(|cluster| cluster.name.as_str()).chain(groups).collect();
+        let name = match (name, names.as_slice()) {
+            (Some(name), _) => name,
+            (None, [only]) => *only,
+            (None, []) => return Err(Failure::usage("the sentinels monitor no group")),
+            (None, _) => return Err(Failure::usage(format!("name one of: {}", names.join(", ")))),
+        };
+        if !names.contains(&name) {
+            return Err(Failure::usage(match cluster_of(name) {
+                Some(cluster) => format!("{name} is a shard; name its cluster, {}", cluster.name),
+                None if names.is_empty() => "the sentinels monitor no group".to_owned(),
+                None => format!("no group or cluster is named '{name}'; name one of: {}", names.join(", ")),
+            }));
+        }
+        let shard = |name: &str, slots: SlotSet| {
+            failover::find(status, name).map(|group| Shard { group: group.clone(), slots })
+        };
+        let cluster = status.clusters.iter().find(|cluster| cluster.name == name);
+        let shards = match cluster {
+            Some(cluster) => {
+                cluster.shards.iter().map(|it| shard(&it.name, it.slots.clone())).collect::<Result<_, _>>()?
+            }
+            None => vec![shard(name, SlotSet::all())?],
+        };
+        Ok(Dataset { name: name.to_owned(), cluster: cluster.cloned(), shards })
+    }
+}
+
+impl Shard {
+    /// The replicas of the sync set that are streaming from the master now.
+    pub(super) fn replicas_in_sync(&self) -> Vec<&InstanceStatus> {
+        let is_in_sync = |replica: &&InstanceStatus| {
+            replica.in_sync_set && replica.reachable && !replica.sdown && replica.link_up == Some(true)
+        };
+        self.group.replicas.iter().filter(is_in_sync).collect()
+    }
+
+    pub(super) fn check_serving(&self) -> Result<(), String> {
+        let GroupStatus { name, master, failover, .. } = &self.group;
+        match self.group.why_not_served() {
+            _ if failover.is_some() => Err(format!("a failover of {name} is running")),
+            Some(reason) => Err(format!("the master {} of {name} is not serving: {reason}", master.address)),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! The input, the output and temporary files. All files that are created have mode 0600.
+
+use super::progress::Progress;
+use crate::cli::Failure;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, IsTerminal, Seek, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+pub(super) fn is_standard_stream(path: &Path) -> bool {
+    path.as_os_str() == "-"
+}
+
+/// The default is not /tmp, which is often in memory.
+fn temporary_directory() -> PathBuf {
+    std::env::var_os("TMPDIR")
+        .filter(|path| !path.is_empty())
+        .map_or_else(|| "/var/tmp".into(), PathBuf::from)
+}
+
+fn create_temporary(directory: &Path) -> io::Result<(File, PathBuf)> {
+    let path = directory.join(format!(".vedette-backup-{:016x}.tmp", fastrand::u64(..)));
+    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+    Ok((file, path))
+}
+
+/// A file without a name, which disappears however the process ends.
+fn create_spool(directory: &Path) -> io::Result<File> {
+    let (file, path) = create_temporary(directory)?;
+    fs::remove_file(path).map(|()| file)
+}
+
+pub(super) struct Input {
+    /// For messages.
+    pub(super) name: String,
+    pub(super) file: File,
+    /// `None` if the input is a stream, which can be read only once.
+    pub(super) bytes: Option<u64>,
+}
+
+impl Input {
+    pub(super) fn open(path: &Path) -> Result<Self, Failure> {
+        let is_stream = is_standard_stream(path);
+        let name = if is_stream { "standard input".to_owned() } else { path.display().to_string() };
+        let unreadable = |error: io::Error| Failure::usage(format!("cannot read {name}: {error}"));
+        let file = if is_stream {
+            io::stdin().as_fd().try_clone_to_owned().map(File::from)
+        } else {
+            File::open(path)
+        };
+        let file = file.map_err(unreadable)?;
+        let metadata = file.metadata().map_err(unreadable)?;
+        if file.is_terminal() || metadata.is_dir() {
+            return Err(Failure::usage(format!("{name} is not a file or a pipe; give the backup file")));
+        }
+        Ok(Input { name, file, bytes: (metadata.is_file() && !is_stream).then_some(metadata.len()) })
+    }
+
+    /// Moves to the start. A stream is first copied to a temporary file, so that it can be read again.
+    pub(super) fn rewind(&mut self) -> Result<(), Failure> {
+        if self.bytes.is_none() {
+            let directory = temporary_directory();
+            let failed = |error: io::Error| {
+                Failure::new(format!(
+                    "cannot copy {} to {}: {error}; set TMPDIR to a directory with room for the backup",
+                    self.name,
+                    directory.display()
+                ))
+            };
+            let mut spool = create_spool(&directory).map_err(failed)?;
+            let progress = Progress::of_bytes("receiving", None);
+            let bytes = io::copy(&mut progress.track(&self.file), &mut spool).map_err(failed)?;
+            (self.file, self.bytes) = (spool, Some(bytes));
+        }
+        Ok(self.file.rewind()?)
+    }
+}
+
+/// A regular file gets its name only in [`Output::commit`]. A pipe or device is written directly.
+pub(super) struct Output {
+    /// For messages.
+    pub(super) name: String,
+    file: File,
+    pending: Option<Pending>,
+    has_data: bool,
+}
+
+struct Pending {
+    temporary: PathBuf,
+    target: PathBuf,
+    directory: PathBuf,
+    may_replace: bool,
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.temporary);
+    }
+}
+
+impl Output {
+    pub(super) fn create(path: &Path, may_replace: bool) -> Result<Self, Failure> {
+        let is_stream = is_standard_stream(path);
+        let name = if is_stream { "standard output".to_owned() } else { path.display().to_string() };
+        let unwritable = |error: io::Error| Failure::usage(format!("cannot write {name}: {error}"));
+        let (file, pending) = match fs::metadata(path) {
+            _ if is_stream => (io::stdout().as_fd().try_clone_to_owned().map_err(unwritable)?.into(), None),
+            Ok(metadata) if !metadata.is_file() => {
+                (File::options().write(true).open(path).map_err(unwritable)?, None)
+            }
+            Ok(_) if !may_replace => return Err(Failure::usage(exists(&name))),
+            _ if path.as_os_str().as_encoded_bytes().ends_with(b"/") => {
+                return Err(Failure::usage(format!("{name} names a directory; give a file name")));
+            }
+            _ => {
+                // A symbolic link is kept, and the file that it leads to is replaced.
+                let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+                let parent = target.parent().filter(|parent| !parent.as_os_str().is_empty());
+                let directory = parent.unwrap_or(Path::new(".")).to_owned();
+                let (file, temporary) = create_temporary(&directory).map_err(unwritable)?;
+                (file, Some(Pending { temporary, target, directory, may_replace }))
+            }
+        };
+        if file.is_terminal() {
+            return Err(Failure::usage(format!("{name} is a terminal; redirect it, or give --output FILE")));
+        }
+        Ok(Output { name, file, pending, has_data: false })
+    }
+
+    /// Whether the backup goes where the result would be printed, under any name such as /dev/stdout.
+    pub(super) fn is_standard_output(&self) -> bool {
+        let identity = |stat: rustix::fs::Stat| (stat.st_dev, stat.st_ino);
+        rustix::fs::fstat(&self.file).map(identity) == rustix::fs::fstat(io::stdout()).map(identity)
+    }
+
+    /// A temporary file, beside the output if that is a file.
+    pub(super) fn create_spool(&self) -> Result<File, String> {
+        let directory = self.pending.as_ref().map_or_else(temporary_directory, |it| it.directory.clone());
+        create_spool(&directory).map_err(|error| {
+            let remedy = if self.pending.is_none() { "; set TMPDIR to another directory" } else { "" };
+            format!("cannot create a temporary file in {}: {error}{remedy}", directory.display())
+        })
+    }
+
+    /// Discards what was written. Returns false if that is impossible.
+    pub(super) fn reset(&mut self) -> bool {
+        !self.has_data
+            || (self.pending.is_some() && self.file.set_len(0).and_then(|()| self.file.rewind()).is_ok())
+    }
+
+    /// Makes the file durable and gives it its name.
+    pub(super) fn commit(self) -> Result<(), Failure> {
+        let failed = |error: io::Error| match error.kind() {
+            ErrorKind::AlreadyExists => Failure::new(exists(&self.name)),
+            _ => Failure::new(format!("cannot write {}: {error}", self.name)),
+        };
+        if self.file.metadata().map_err(failed)?.is_file() {
+            self.file.sync_all().map_err(failed)?;
+        }
+        let Some(Pending { temporary, target, directory, may_replace }) = &self.pending else {
+            return Ok(());
+        };
+        // Unlike a rename, a link fails if another process has created the file meanwhile.
+        if *may_replace || fs::hard_link(temporary, target).is_err() {
+            // Some file systems have no hard links.
+            if !may_replace && fs::symlink_metadata(target).is_ok() {
+                return Err(failed(ErrorKind::AlreadyExists.into()));
+            }
+            fs::rename(temporary, target).map_err(failed)?;
+        }
+        let _ = fs::remove_file(temporary);
+        File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)
+    }
+}
+
+impl Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.has_data = true;
+        self.file.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+fn exists(name: &str) -> String {
+    format!("{name} exists; choose another name, or add --force to replace it")
+}

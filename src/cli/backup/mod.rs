@@ -1,0 +1,79 @@
+//! `vedette backup` and `vedette restore`. The formats and their verification are in `crate::backup`.
+
+mod create;
+mod dataset;
+mod files;
+mod progress;
+mod report;
+pub(super) mod restore;
+mod source;
+
+use super::transfer::access::ServerAccessOptions;
+use super::{Failure, SentinelOptions};
+use crate::backup::{self, BackupError, Contents, Item};
+use crate::model::Address;
+use files::Input;
+use progress::Progress;
+use report::BackupReport;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+#[derive(clap::Args, Clone, Debug)]
+pub(super) struct BackupOptions {
+    /// Name of a group or cluster; optional if the fleet has only one
+    name: Option<String>,
+    /// Write the backup to this file, or to standard output if it is -
+    #[arg(long, short, value_name = "FILE", required_unless_present = "verify")]
+    output: Option<PathBuf>,
+    /// Replace the file if it exists
+    #[arg(long)]
+    force: bool,
+    /// Take the snapshot from these servers, which may be masters; at most one for each shard
+    #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,...")]
+    from: Vec<Address>,
+    /// Check this backup (- for standard input) without contacting any server
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "output", "force", "from"])]
+    verify: Option<PathBuf>,
+    /// Print the result as JSON; it goes to stderr if the backup goes to standard output
+    #[arg(long)]
+    json: bool,
+    #[command(flatten, next_help_heading = "Access to the sentinels")]
+    sentinel: SentinelOptions,
+    #[command(flatten)]
+    access: ServerAccessOptions,
+}
+
+pub(super) fn run(options: &BackupOptions) -> Result<(), Failure> {
+    match (&options.verify, &options.output) {
+        (Some(path), _) => verify(path, options.json),
+        (None, Some(path)) => create::run(options, path),
+        (None, None) => Err(Failure::usage("give --output FILE or --verify FILE")),
+    }
+}
+
+fn verify(path: &Path, json: bool) -> Result<(), Failure> {
+    let mut input = Input::open(path)?;
+    let contents = read(&mut input, "verifying", &mut |_| Ok(()))
+        .map_err(|error| Failure::new(format!("{} is not a usable backup: {error}", input.name)))?;
+    let report = BackupReport::new(path, &contents, &[]);
+    report.warnings.iter().for_each(|warning| progress::warn(warning));
+    super::print(report.render(&format!("{} is a valid backup", input.name), json)?)
+}
+
+/// Reads a whole backup with a progress bar.
+fn read(
+    input: &mut Input,
+    activity: &str,
+    visit: &mut dyn FnMut(Item) -> Result<(), String>,
+) -> Result<Contents, BackupError> {
+    let progress = Progress::of_bytes(activity, input.bytes);
+    backup::read(progress.track(&mut input.file), visit)
+}
+
+fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
+    Ok(tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?)
+}
+
+fn now_ms() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64)
+}

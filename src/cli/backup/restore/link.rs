@@ -1,0 +1,71 @@
+//! A connection to a master that never reconnects. A restore is complete only if one process received all of it.
+
+use crate::cli::transfer::connection::{Access, Connection, NodeInfo};
+use crate::model::Address;
+use crate::net::client::{Client, ClientError};
+use crate::resp::{Reply, encode};
+use crate::stdx::text::one_line;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Handle;
+
+/// Covers writes that are held while the master renews its lease, and a slow disk.
+const DEADLINE: Duration = Duration::from_secs(60);
+
+pub(super) struct Link {
+    pub(super) address: Address,
+    client: Client,
+    runtime: Handle,
+}
+
+impl Link {
+    pub(super) fn open(address: &Address, access: &Arc<Access>) -> Result<Self, String> {
+        let client = Connection::new(address, access).take_client()?;
+        Ok(Link { address: address.clone(), client, runtime: access.runtime.clone() })
+    }
+
+    /// Sends encoded commands without waiting for their replies.
+    pub(super) fn send(&mut self, commands: &[u8]) -> Result<(), String> {
+        let sent = self.runtime.block_on(self.client.send_bytes(commands, DEADLINE));
+        sent.map_err(|error| self.describe_outage(&error))
+    }
+
+    pub(super) fn read(&mut self) -> Result<Reply, String> {
+        let reply = self.runtime.block_on(self.client.read(DEADLINE));
+        reply.map_err(|error| self.describe_outage(&error))
+    }
+
+    /// An error reply is returned as a reply.
+    pub(super) fn exchange(&mut self, args: &[impl AsRef<[u8]>]) -> Result<Reply, String> {
+        let mut command = Vec::new();
+        encode::command(&mut command, args);
+        self.send(&command)?;
+        self.read()
+    }
+
+    /// An error reply is an error.
+    pub(super) fn call(&mut self, args: &[impl AsRef<[u8]>]) -> Result<Reply, String> {
+        match self.exchange(args)? {
+            Reply::Error(error) => {
+                let name =
+                    args.first().map(|name| String::from_utf8_lossy(name.as_ref())).unwrap_or_default();
+                Err(self.describe_refusal(&name, &error))
+            }
+            reply => Ok(reply),
+        }
+    }
+
+    pub(super) fn info(&mut self) -> Result<NodeInfo, String> {
+        Ok(NodeInfo::parse(self.call(&["INFO"])?.as_str().unwrap_or_default()))
+    }
+
+    pub(super) fn describe_refusal(&self, what: &str, error: &str) -> String {
+        // The arguments would be the user's data.
+        let error = error.split(", with args beginning").next().unwrap_or_default();
+        format!("{} refused {what}: {}", self.address, one_line(error).trim_end_matches('.'))
+    }
+
+    fn describe_outage(&self, error: &ClientError) -> String {
+        format!("the connection to the master {} failed ({error})", self.address)
+    }
+}

@@ -1,0 +1,164 @@
+//! Backups and restores of one group, with bundled and stock servers.
+
+use super::Operator;
+use super::data::{KEYS, contents, fill, run};
+use crate::cluster::fleet::{Ended, info_field};
+use crate::processes::fleet::{Data, Fleet, PATIENCE, PATIENT_RAFT, Plan};
+use crate::support::{Peer, Wire, eventually};
+use std::os::unix::fs::PermissionsExt;
+use vedette::resp::Reply;
+
+const DATABASES: &[u32] = &[0, 3];
+
+fn start(data: Data, nodes: usize) -> Fleet {
+    let fleet = Fleet::launch(&Plan { data, nodes, extra: PATIENT_RAFT.to_owned(), ..Plan::default() });
+    for server in &fleet.data {
+        fleet.write(server.port, &["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
+    }
+    fleet.await_ready(nodes - 1);
+    fleet.write(fleet.data[0].port, &["DEL", "ready"]);
+    fleet
+}
+
+fn operator(fleet: &Fleet) -> Operator<'_> {
+    Operator { dir: fleet.dir.path(), sentinel: fleet.sentinels[0].port }
+}
+
+/// Fills the group, backs it up to `all.rdb`, changes it and restores it.
+fn round_trip(fleet: &Fleet, has_field_expiry: bool) {
+    let (operator, master) = (operator(fleet), fleet.data[0].port);
+    fill(master, has_field_expiry);
+    let mut wire = Wire::connect(master);
+    run(&mut wire, &["SELECT 3", "SET elsewhere 1"]);
+    let expected = contents(&[master], DATABASES);
+    let report = operator.ok("backup -o all.rdb --json").json();
+    assert_eq!(report["keys_by_db"], serde_json::json!({"0": KEYS, "3": 1}));
+    assert_ne!(report["sources"][0], format!("127.0.0.1:{master}"));
+
+    run(
+        &mut wire,
+        &["SET later 1", "SELECT 0", "DEL {small}set", "RPUSH {large}list more", "FUNCTION FLUSH"],
+    );
+    let report = operator.ok("restore mymaster all.rdb --yes --json").json();
+    assert_eq!(report["shards"][0]["keys_after"], KEYS + 1);
+    assert_eq!(report["shards"][0]["confirmed_by_replicas"], fleet.data.len() - 1);
+    assert_eq!(report["warnings"], serde_json::json!([]));
+    for server in &fleet.data {
+        assert_eq!(contents(&[server.port], DATABASES), expected, "{}", server.name);
+    }
+}
+
+#[test]
+fn bundled_group_is_restored_and_survives_a_failover() {
+    let mut fleet = start(Data::Bundled, 3);
+    round_trip(&fleet, true);
+    let (operator, master) = (operator(&fleet), fleet.data[0].port);
+    let (mut wire, expected) = (Wire::connect(master), contents(&[master], DATABASES));
+    let path = fleet.dir.path().join("all.rdb");
+    assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+
+    // None of these may change anything.
+    let file = operator.stdout("backup mymaster -o -");
+    let mut damaged = file.clone();
+    damaged[file.len() - 20] ^= 1;
+    for bad in [&file[..file.len() - 1], &damaged[..]] {
+        let ended = operator.run("restore mymaster - --yes", bad);
+        assert!(ended.code == Some(1) && ended.stderr.contains("nothing was changed"), "{ended:?}");
+    }
+    operator.fails("restore other all.rdb --yes", 2, "name one of: mymaster");
+    operator.fails("restore mymaster all.rdb --yes --match nothing*", 1, "no key in the backup matches");
+    for (limit, undo, message) in [
+        ("CONFIG SET maxmemory 1mb", "CONFIG SET maxmemory 0", "raise maxmemory"),
+        (
+            "CONFIG SET proto-max-bulk-len 1mb",
+            "CONFIG SET proto-max-bulk-len 2mb",
+            "raise proto-max-bulk-len",
+        ),
+        ("ACL SETUSER default -restore", "ACL SETUSER default +@all", "refused RESTORE"),
+        ("ACL SETUSER default -flushall", "ACL SETUSER default +@all", "nothing was changed"),
+    ] {
+        run(&mut wire, &[limit]);
+        operator.fails("restore mymaster all.rdb --yes", 1, message);
+        run(&mut wire, &[undo]);
+    }
+    assert_eq!(contents(&[master], DATABASES), expected);
+
+    run(&mut wire, &["DEL {small}hash", "SET {large}list wrong", "SET kept 1"]);
+    assert!(operator.ok("restore mymaster all.rdb --dry-run").stdout.contains("DELETES ALL keys"));
+    assert_eq!(operator.run("restore mymaster - --yes --match *[hl][ai]s[ht]", &file).code, Some(0));
+    assert_eq!(wire.line("DEL kept"), Reply::Integer(1));
+
+    fleet.data[0].kill();
+    let (successor, _) = fleet.await_switch(master, PATIENCE);
+    assert_eq!(contents(&[successor], DATABASES), expected);
+}
+
+#[test]
+fn stock_group_is_restored_and_refuses_data_that_it_cannot_hold() {
+    let fleet = start(Data::Stock, 2);
+    round_trip(&fleet, false);
+    let (operator, master, replica) = (operator(&fleet), fleet.data[0].port, fleet.data[1].port);
+
+    // The replica lags, and sends its snapshot from disk.
+    let mut wire = Wire::connect(replica);
+    run(&mut wire, &["CONFIG SET repl-diskless-sync no", "CLIENT PAUSE 300 WRITE"]);
+    run(&mut Wire::connect(master), &["SET latest 1"]);
+    assert_eq!(operator.ok("backup -o all.rdb --force --json").json()["keys"], KEYS + 2);
+
+    let bundled = crate::support::Process::vedette(&["--databases", "32"]);
+    let lines = ["SELECT 20", "HSET h f v", "HPEXPIREAT h 4102444800000 FIELDS 1 f", "SAVE"];
+    run(&mut bundled.connect(), &lines);
+    let line = format!("restore mymaster {} --yes", bundled.path("dump.rdb").display());
+    operator.fails(&line, 1, "cannot hold hash fields with an expiry time");
+    operator.fails(&line, 1, "restart it with `databases 21`");
+    assert_eq!(wire.line("EXISTS latest"), Reply::Integer(1));
+
+    let ended = operator.run("restore mymaster - --yes", super::files::ARCHIVE);
+    assert!(ended.stdout.contains("Restored 6 keys"), "{ended:?}");
+    assert_eq!((wire.line("DBSIZE"), wire.line("LLEN queue")), (Reply::Integer(6), Reply::Integer(3)));
+}
+
+#[test]
+fn current_peers_keep_field_expiry() {
+    std::thread::scope(|scope| {
+        for peer in Peer::ALL.into_iter().filter(|peer| peer.server_program().is_some()) {
+            scope.spawn(move || round_trip(&start(Data::Peer(peer), 2), true));
+        }
+    });
+}
+
+#[test]
+fn backup_is_no_replica_and_a_failover_cannot_go_unnoticed() {
+    let mut fleet = start(Data::Bundled, 3);
+    let (dir, master) = (tempfile::tempdir().unwrap(), fleet.data[0].port);
+    let operator = Operator { dir: dir.path(), sentinel: fleet.sentinels[0].port };
+    let mut wire = Wire::connect(master);
+    run(&mut wire, &["MSET a 1 b 2", "CONFIG SET repl-diskless-sync-delay 1000"]);
+
+    let backup = operator.spawn(&format!("backup -o all.rdb --from 127.0.0.1:{master}"));
+    // Sentinels ignore port 0.
+    eventually("the backup waits", || {
+        info_field(master, "slave2").is_some_and(|line| line.contains("port=0,"))
+    });
+    assert!(wire.line("WAIT 3 100").as_integer() < Some(3));
+    assert!(!dir.path().join("all.rdb").exists());
+    run(&mut wire, &["CONFIG SET repl-diskless-sync-delay 0"]);
+    assert_eq!(Ended::of(backup).code, Some(0));
+    assert_eq!(fleet.group_status().replicas.len(), 2);
+
+    run(&mut wire, &["SET c 3", "WAIT 2 0"]);
+    // Without MULTI the restore skips its permission check, so its first write is the flush.
+    run(&mut wire, &["ACL SETUSER default -multi", "CLIENT PAUSE 600000 WRITE"]);
+    let restore = operator.spawn("restore mymaster all.rdb --yes");
+    eventually("the flush waits", || info_field(master, "blocked_clients").as_deref() == Some("1"));
+    fleet.data[0].kill();
+    let ended = Ended::of(restore);
+    assert!(ended.code == Some(1) && ended.stderr.contains("INCOMPLETE"), "{ended:?}");
+
+    // A backup waits for the failover by itself.
+    assert_eq!(operator.ok("backup -o during.rdb --json").json()["keys"], 3);
+    operator.ok("restore mymaster all.rdb --yes");
+    for server in &fleet.data[1..] {
+        assert_eq!(Wire::connect(server.port).line("DBSIZE"), Reply::Integer(2));
+    }
+}
