@@ -1,4 +1,5 @@
-# The part of a prometheus.yml that watches a fleet: the `http` address of every sentinel.
+# Scrapes a fleet from `vedette init --hosts 10.0.0.1,10.0.0.2,10.0.0.3 --tls`.
+# Paths are relative to this file. See "Prometheus" in docs/monitoring.md for the files to copy.
 global:
   scrape_interval: 5s
   evaluation_interval: 5s
@@ -6,5 +7,10 @@ rule_files:
   - vedette.rules.yml
 scrape_configs:
   - job_name: vedette
+    basic_auth: { username: metrics, password_file: vedette-metrics.pass }
+    # Remove these two lines for a fleet without TLS.
+    scheme: https
+    tls_config: { ca_file: vedette-ca.crt }
     static_configs:
-      - targets: ["127.0.0.1:26380", "127.0.0.1:26480", "127.0.0.1:26580"]
+      # The `http` address of every sentinel.
+      - targets: ["10.0.0.1:26380", "10.0.0.2:26380", "10.0.0.3:26380"]

@@ -1,6 +1,7 @@
 //! Data types shared by the sentinel and the data server. No I/O, failover logic or clock access.
 
 pub mod address;
+pub mod certificate;
 pub mod cluster;
 mod compat;
 pub mod drill;
@@ -14,6 +15,7 @@ pub mod policy;
 pub mod problem;
 pub(crate) mod problem_id;
 pub(crate) mod recovery;
+pub mod server_stats;
 pub mod status;
 pub mod tls_fault;
 pub mod webhook;

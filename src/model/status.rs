@@ -1,11 +1,13 @@
 //! The status snapshot: the only input of the status page, metrics, health checks and `vedette status`. Plain
 //! data, produced by the sentinel.
 
+use crate::model::certificate::{CertificateFile, ServerCertificate};
 use crate::model::cluster::status::ClusterStatus;
 use crate::model::drill::DrillsStatus;
 use crate::model::event::{Event, EventKind};
 use crate::model::incident::Incident;
 use crate::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
+use crate::model::server_stats::ServerStats;
 use crate::model::{Address, Epoch, NodeId, Offset};
 use crate::stdx::tally;
 use serde::{Deserialize, Serialize, Serializer};
@@ -18,6 +20,12 @@ pub struct Status {
     pub node: NodeId,
     pub run_id: String,
     pub uptime_ms: u64,
+    /// The sentinel's clock, in milliseconds since the Unix epoch; 0 from a sentinel that does not report it.
+    #[serde(default)]
+    pub time_ms: u64,
+    /// This sentinel's certificate files and CA files.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub certificates: Vec<CertificateFile>,
     /// `leader`, `follower` or `candidate`.
     pub raft_role: String,
     pub raft_term: u64,
@@ -215,6 +223,12 @@ pub struct InstanceStatus {
     pub zone: Option<String>,
     #[serde(default)]
     pub probe: ProbeStatus,
+    /// `None` while the server does not answer. Shared, so that a snapshot does not copy it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stats: Option<Arc<ServerStats>>,
+    /// `None` without TLS, and while the server is unreachable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<ServerCertificate>,
 }
 
 /// The source of a bundled master's permission to acknowledge writes, as far as this sentinel knows.

@@ -40,6 +40,14 @@ impl Stream {
         matches!(self.wire, Wire::Tls(_))
     }
 
+    /// The certificates that the other side presented, if this is a TLS connection.
+    pub(crate) fn peer_certificates(&self) -> Option<&[rustls::pki_types::CertificateDer<'static>]> {
+        match &self.wire {
+            Wire::Plain(_) => None,
+            Wire::Tls(stream) => stream.get_ref().1.peer_certificates(),
+        }
+    }
+
     fn socket(&self) -> &TcpStream {
         match &self.wire {
             Wire::Plain(stream) => stream,

@@ -5,7 +5,9 @@ pub mod health;
 pub mod json;
 pub mod prometheus;
 pub mod status_page;
+pub(crate) mod usage;
 pub mod view;
+pub(crate) mod warnings;
 
 use crate::model::status::Status;
 

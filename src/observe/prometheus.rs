@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 mod cluster;
 #[path = "prometheus_more.rs"]
 mod more;
+#[path = "prometheus_servers.rs"]
+mod servers;
 
 /// Counts events across snapshots, because each snapshot holds only the newest events.
 #[derive(Clone, Default)]
@@ -47,6 +49,8 @@ pub fn text(
     groups(&metrics, status)?;
     policy(&metrics, status)?;
     instances(&metrics, status)?;
+    servers::stats(&metrics, status)?;
+    servers::certificates(&metrics, status)?;
     event_metrics(&metrics, events)?;
     more::raft_commits(&metrics, status)?;
     more::probes(&metrics, status)?;

@@ -147,3 +147,39 @@ fn cluster_metrics_in_the_alert_rules_exist_only_with_a_cluster() {
     }
     assert!(!prefixes.iter().any(|prefix| without.contains(prefix)));
 }
+
+#[test]
+fn server_figures_have_series_only_while_they_are_known() {
+    let mut status = sample::healthy();
+    status.groups[0].replicas[0].stats = None;
+    let samples = samples(&scrape(&status));
+    let of = |name: &str, address: &str| {
+        samples.get(&format!(r#"vedette_instance_{name}{{address="{address}",group="mymaster"}}"#)).copied()
+    };
+    for (name, value) in [
+        ("memory_limit_bytes", 4_294_967_296.0),
+        ("clients_blocked", 3.0),
+        ("error_replies_total", 17.0),
+        ("keys_with_expiry", 40.0),
+        ("rdb_last_save_timestamp_seconds", 1_795_299_000.0),
+        ("aof_last_write_ok", 1.0),
+    ] {
+        assert_eq!((of(name, "10.0.0.1:6379"), of(name, "10.0.0.2:6379")), (Some(value), None), "{name}");
+    }
+    assert_eq!(of("certificate_expiry_timestamp_seconds", "10.0.0.1:6379"), Some(1_850_000_000.0));
+    let ca = r#"vedette_certificate_expiry_timestamp_seconds{file="/etc/vedette/tls/ca.crt",kind="ca"}"#;
+    assert_eq!(samples.get(ca), Some(&1_850_000_000.0));
+}
+
+#[test]
+fn server_and_certificate_metrics_in_the_rules_and_the_dashboard_exist() {
+    let rules = include_str!("../../docs/monitoring/vedette.rules.yml");
+    let dashboard = include_str!("../../docs/monitoring/grafana.json");
+    let metrics = scrape(&sample::healthy());
+    let words = [rules, dashboard].map(|text| text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'));
+    for name in words.into_iter().flatten() {
+        if name.starts_with("vedette_instance_") || name.starts_with("vedette_certificate_") {
+            assert!(metrics.contains(&format!("\n{name}{{")), "{name}");
+        }
+    }
+}

@@ -1,11 +1,30 @@
 //! Sample status snapshots for tests: a healthy fleet, and one during a failover.
 
 use crate::model::Address;
+use crate::model::certificate::{CertificateFile, ServerCertificate, Validity};
 use crate::model::drill::{
     Check, DrillResult, DrillSchedule, DrillsStatus, Scenario, Step, Verdict, WriteCounts,
 };
 use crate::model::event::{Event, EventKind};
+use crate::model::info::Info;
+use crate::model::server_stats::ServerStats;
 use crate::model::status::*;
+
+const VALIDITY: Validity = Validity { not_before_ms: 1_790_000_000_000, not_after_ms: 1_850_000_000_000 };
+
+pub(crate) fn stats() -> ServerStats {
+    let fields = "used_memory:1610612736 used_memory_rss:1700000000 maxmemory:4294967296 \
+        maxmemory_policy:allkeys-lru connected_clients:212 blocked_clients:3 maxclients:10000 \
+        rejected_connections:0 total_commands_processed:91000000 instantaneous_ops_per_sec:8400 \
+        total_error_replies:17 keyspace_hits:900 keyspace_misses:100 evicted_keys:5 expired_keys:6 \
+        db0:keys=1200000,expires=40 loading:0 rdb_last_save_time:1795299000 rdb_last_bgsave_status:ok \
+        rdb_changes_since_last_save:77 aof_enabled:1 aof_last_write_status:ok aof_last_bgrewrite_status:ok";
+    ServerStats::read(&Info::parse(&fields.replace(' ', "\r\n")))
+}
+
+fn certificate_file(kind: &str, file: &str) -> CertificateFile {
+    CertificateFile { kind: kind.into(), file: file.into(), validity: VALIDITY }
+}
 
 pub(crate) fn instance(address: &str, role: &str, offset: u64) -> InstanceStatus {
     InstanceStatus {
@@ -28,6 +47,8 @@ pub(crate) fn instance(address: &str, role: &str, offset: u64) -> InstanceStatus
         paused: None,
         zone: None,
         probe: ProbeStatus { linked: true, ..ProbeStatus::default() },
+        stats: Some(stats().into()),
+        certificate: Some(ServerCertificate::new(VALIDITY, None)),
     }
 }
 
@@ -88,6 +109,11 @@ pub(crate) fn healthy() -> Status {
         node: 1,
         run_id: "aa".into(),
         uptime_ms: 3 * 86_400_000 + 7_300_000,
+        time_ms: at,
+        certificates: vec![
+            certificate_file(CertificateFile::CERTIFICATE, "/etc/vedette/tls/host.crt"),
+            certificate_file(CertificateFile::CA, "/etc/vedette/tls/ca.crt"),
+        ],
         raft_role: "leader".into(),
         raft_term: 12,
         raft_leader: Some(1),

@@ -8,6 +8,7 @@ mod haproxy;
 mod held;
 mod prometheus;
 mod receiver;
+mod servers;
 mod settings;
 mod tools;
 mod webhooks;

@@ -16,7 +16,7 @@ fn the_rules_pass_their_own_tests() {
     let tests = folder.join("vedette.rules.test.yml").display().to_string();
     succeeded(&run("promtool", PACKAGE, &["test", "rules", &tests], ""));
     let config = folder.join("prometheus.yml").display().to_string();
-    succeeded(&run("promtool", PACKAGE, &["check", "config", &config], ""));
+    succeeded(&run("promtool", PACKAGE, &["check", "config", "--syntax-only", &config], ""));
 }
 
 /// Every expression of every panel and annotation, as Grafana would send it.
@@ -58,10 +58,17 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
         (0..3).map(|index| format!("\"127.0.0.1:{}\"", http_port(&fleet, index))).collect();
     let documented = std::fs::read_to_string(repository("docs/monitoring/prometheus.yml")).unwrap();
     let rules = repository("docs/monitoring/vedette.rules.yml");
+    // This fleet has no password and no TLS.
+    let is_needed =
+        |line: &&str| !["basic_auth:", "scheme:", "tls_config:"].iter().any(|key| line.contains(key));
     let config = documented
+        .lines()
+        .filter(is_needed)
+        .collect::<Vec<_>>()
+        .join("\n")
         .replace("5s", "1s")
         .replace("vedette.rules.yml", &rules.display().to_string())
-        .replace("\"127.0.0.1:26380\", \"127.0.0.1:26480\", \"127.0.0.1:26580\"", &targets.join(", "));
+        .replace("\"10.0.0.1:26380\", \"10.0.0.2:26380\", \"10.0.0.3:26380\"", &targets.join(", "));
     assert!(config.contains(&targets[0]));
     let path = fleet.dir.path().join("prometheus.yml");
     std::fs::write(&path, config).unwrap();
@@ -100,6 +107,9 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
         used.iter().flat_map(|expr| metrics(expr)).chain(metrics(&rules)).collect();
     // This fleet has no cluster. A unit test checks the names of the cluster metrics.
     names.retain(|name| !matches!(name.split('_').nth(1), Some("cluster" | "shard" | "move")));
+    // It has no TLS, memory limit or AOF either. The same unit test checks these names.
+    let optional = ["certificate", "_tls_", "_memory_limit_", "_aof_last_"];
+    names.retain(|name| !optional.iter().any(|part| name.contains(part)));
     // Some metrics come only from the leader, and there may briefly be no leader.
     let missing = || -> Vec<&str> {
         let all: String =

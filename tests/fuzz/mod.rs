@@ -11,6 +11,7 @@ mod cluster_commands;
 mod cluster_nodes;
 mod mutate;
 pub mod peak;
+mod server_stats;
 mod slot_map;
 mod slot_moves;
 mod supervision;

@@ -3,6 +3,7 @@
 use super::bench::{Bench, now};
 use super::certificates::certificate;
 use super::cluster_commands::cluster_command;
+use super::server_stats::server_stats;
 use super::{Target, Verdict, corpus};
 use crc_fast::CrcAlgorithm;
 use vedette::config::sentinel_conf::{self, Fleet};
@@ -443,6 +444,7 @@ targets! {
     versioned_records: versioned, 300, 8;
     join_messages: join_message, 500, 4;
     certificates: certificate, 1500, 4;
+    server_infos: server_stats, 1000, 4;
     manifests: manifest, 1500, 4;
     hostile_masters: master, 60, 32;
     hostile_replicas: replica, 60, 32;

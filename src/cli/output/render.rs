@@ -6,6 +6,7 @@ use crate::model::event::EventKind;
 use crate::model::incident::Outcome;
 use crate::model::recovery::REMEDY;
 use crate::model::status::{GroupStatus, InstanceStatus, Status, Vouched};
+use crate::observe::{usage, warnings};
 use comfy_table::{Table, presets};
 
 const EVENTS_SHOWN: usize = 8;
@@ -27,6 +28,11 @@ pub(in crate::cli) fn status(status: &Status, verbose: bool) -> String {
     if let Some(lost) = status.lost_sentinels() {
         text.push_str(&format!("{lost}\n\n"));
     }
+    let warnings = warnings::of(status);
+    if !warnings.is_empty() {
+        text.extend(warnings.iter().map(|warning| format!("Warning: {warning}\n")));
+        text.push('\n');
+    }
     if let Some(held) = &status.held {
         text.push_str(&format!(
             "All automatic failovers have been on hold since {}: {}. Release them with: vedette acknowledge --fleet\n\n",
@@ -47,6 +53,10 @@ pub(in crate::cli) fn status(status: &Status, verbose: bool) -> String {
             table.add_row(instance_row(group, instance));
         }
         text.push_str(&indent(&table));
+        // A line of its own, because more columns would not fit in a terminal of 80.
+        if let Some(usage) = group.master.stats.as_deref().and_then(usage::summary) {
+            text.push_str(&format!("  Master: {usage}\n"));
+        }
         text.push('\n');
     }
     // A sentinel without quorum contact, or one that has not joined yet, does not know the fleet's groups.
@@ -234,6 +244,8 @@ pub(in crate::cli) mod tests {
             paused: None,
             zone: None,
             probe: Default::default(),
+            stats: None,
+            certificate: None,
         }
     }
 

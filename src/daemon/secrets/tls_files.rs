@@ -112,6 +112,12 @@ impl TlsServerFiles {
         Ok(true)
     }
 
+    /// The path and PEM text of the certificate in use, and of the CA.
+    pub(crate) fn loaded(&self) -> [Option<(&Path, &[u8])>; 2] {
+        let certificate = (self.files.certificate.as_path(), self.current.certificate.as_slice());
+        [Some(certificate), self.files.ca.as_deref().zip(self.current.ca.as_deref())]
+    }
+
     pub fn paths(&self) -> Vec<PathBuf> {
         let files = &self.files;
         [Some(&files.certificate), Some(&files.key), files.ca.as_ref()]
@@ -157,6 +163,13 @@ impl TlsClientFiles {
         self.connector.replace(&pems).map_err(|error| describe_error(at, &error))?;
         self.current = pems;
         Ok(true)
+    }
+
+    /// The path and PEM text of the certificate in use, and of the CA.
+    pub(crate) fn loaded(&self) -> [Option<(&Path, &[u8])>; 2] {
+        let identity = self.files.identity.as_ref().zip(self.current.identity.as_ref());
+        let certificate = identity.map(|((path, _), (pem, _))| (path.as_path(), pem.as_slice()));
+        [certificate, Some((self.files.ca.as_path(), self.current.ca.as_slice()))]
     }
 
     pub fn paths(&self) -> Vec<PathBuf> {

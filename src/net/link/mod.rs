@@ -8,6 +8,7 @@
 //! closes the link. No reply to an earlier request arrives after `Down`. An idle link holds no buffer. Does
 //! not depend on masters, failovers or schedules.
 
+mod certificate_check;
 mod connection;
 mod credential_check;
 mod login;
@@ -19,6 +20,7 @@ use crate::model::Address;
 use crate::resp::{Reply, encode};
 use crate::sentinel::monitor::request::RequestId;
 use crate::sentinel::{Auth, LinkError};
+pub(crate) use certificate_check::check_certificate;
 use connection::{Incoming, LinkConnection};
 use credential_check::CredentialCheck;
 use login::{Wire, open};

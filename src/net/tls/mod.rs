@@ -5,6 +5,7 @@
 //! within [`HANDSHAKE`], failures are reported as a `TlsFault`, and there is no fallback to plaintext. Does
 //! not depend on the application protocol.
 
+pub(crate) mod chain;
 mod context;
 pub mod dates;
 mod fault;

@@ -80,7 +80,7 @@ impl<'a> Version1<'a> {
     }
 }
 
-fn is_signed<'a>(
+pub(super) fn is_signed<'a>(
     algorithms: impl Iterator<Item = &'a &'static dyn SignatureVerificationAlgorithm>,
     key: &PublicKey<'_>,
     message: &[u8],

@@ -87,7 +87,7 @@ pub(super) struct Certificate<'a> {
     pub issuer: &'a [u8],
     /// notBefore and notAfter.
     pub validity: [AnyRef<'a>; 2],
-    subject: &'a [u8],
+    pub subject: &'a [u8],
     /// The whole SubjectPublicKeyInfo.
     pub key_info: &'a [u8],
     pub public_key: PublicKey<'a>,

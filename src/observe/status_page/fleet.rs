@@ -13,7 +13,7 @@ const EVENTS_SHOWN: usize = 24;
 const LAST_SEEN_SHOWN_MS: u64 = 3_000;
 
 pub(super) fn side(status: &Status) -> Element {
-    let mut side = el("div", "side").child(sentinels(status));
+    let mut side = el("div", "side").child(sentinels(status)).children(super::usage::certificates(status));
     if let Some(card) = super::drills::card(status) {
         side = side.child(card);
     }

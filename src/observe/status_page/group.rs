@@ -6,6 +6,7 @@ use super::policy;
 use super::topology;
 use super::{ago_or_none, bytes, plural};
 use crate::model::status::{FailoverStatus, GroupStatus, REPLICA_AWAY, Status};
+use crate::observe::usage;
 use crate::observe::view::{Element, el};
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;
@@ -53,8 +54,11 @@ pub(super) fn card(group: &GroupStatus, status: &Status, key: usize) -> Element 
 
 /// The topology drawing, with a card for each server beside it.
 fn servers(group: &GroupStatus, status: &Status, key: usize) -> Element {
-    let replicas = group.replicas.iter().map(|replica| instance::card(replica, "replica", group));
-    let nodes = el("div", "nodes").child(instance::card(&group.master, "master", group)).children(replicas);
+    let replicas =
+        group.replicas.iter().map(|replica| instance::card(replica, "replica", group, status.time_ms));
+    let nodes = el("div", "nodes")
+        .child(instance::card(&group.master, "master", group, status.time_ms))
+        .children(replicas);
     el("div", "servers").child(el("div", "picture").child(topology::drawing(group, status, key))).child(nodes)
 }
 
@@ -62,6 +66,7 @@ fn servers(group: &GroupStatus, status: &Status, key: usize) -> Element {
 pub(super) fn line(group: &GroupStatus, key: usize) -> Element {
     let worst = group.replicas.iter().filter_map(|replica| replica.lag_bytes).max();
     let replicas = group.replicas.len();
+    let master_usage = group.master.stats.as_deref().and_then(usage::summary);
     el("li", &format!("dot {} groupline", tone(group)))
         .attr("data-key", format!("g{key}"))
         .child(el("strong", "").text(&*group.name))
@@ -71,6 +76,7 @@ pub(super) fn line(group: &GroupStatus, key: usize) -> Element {
             el("span", "dim")
                 .text(worst.map_or("lag unknown".to_owned(), |lag| format!("lag {}", bytes(lag)))),
         )
+        .children(master_usage.map(|text| el("span", "dim").text(text)))
         .child(el("span", "epoch").text(format!("epoch {}", group.epoch)))
 }
 

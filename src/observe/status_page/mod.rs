@@ -12,6 +12,7 @@ mod instance;
 mod policy;
 mod slot_bar;
 mod topology;
+mod usage;
 
 pub use actions::Viewer;
 
@@ -77,7 +78,9 @@ pub fn tree(status: &Status) -> Element {
         !group::is_healthy(group) && *at < UNHEALTHY_DRAWN_MAX || status.groups.len() <= DRAWN_MAX
     });
     let drawn = drawn.into_iter().map(|(_, (key, group))| group::card(group, status, key));
-    let mut page = el("div", "page").attr("id", "page").child(header(status)).child(verdict(status));
+    let warnings = crate::observe::warnings::of(status);
+    let mut page = el("div", "page").attr("id", "page").child(header(status));
+    page = page.child(verdict(status, !warnings.is_empty())).children(usage::warnings(&warnings));
     page = page.children(policy::fleet(status)).children(cluster::cards(status));
     if status.groups.is_empty() {
         let hint =
@@ -119,7 +122,7 @@ fn header(status: &Status) -> Element {
 }
 
 /// The headline that summarizes the state of the fleet.
-fn verdict(status: &Status) -> Element {
+fn verdict(status: &Status, has_warnings: bool) -> Element {
     let unhealthy =
         status.groups.iter().filter(|group| !group::is_healthy(group) && !group::lacks_a_replica(group));
     let unhealthy: Vec<&str> = unhealthy.map(|group| group.name.as_str()).collect();
@@ -183,6 +186,7 @@ fn verdict(status: &Status) -> Element {
     let (class, title) = match (class, down) {
         ("ok", 1) => ("warn", "All masters are up, but 1 sentinel is down".to_owned()),
         ("ok", 2..) => ("warn", format!("All masters are up, but {down} sentinels are down")),
+        ("ok", 0) if has_warnings => ("warn", "All masters are up, but there are warnings".to_owned()),
         _ => (class, title),
     };
     el("section", &format!("verdict {class}"))

@@ -169,3 +169,20 @@ fn page_size_is_bounded_with_many_events() {
     assert_eq!(event.kind, EventKind::Monitor);
     assert!(html(&status, &Viewer::default()).len() < 64 * 1024);
 }
+
+#[test]
+fn server_figures_and_warnings_are_shown() {
+    let assert_shows = |status: &Status, text: &str| {
+        assert!(html(status, &Viewer::default()).contains(text), "missing: {text}");
+    };
+    let mut status = sample::healthy();
+    for text in
+        ["1.5 GiB of 4.0 GiB", "allkeys-lru", "3 blocked", "90% hits", "5 evicted", "AOF on", "2028-08-16"]
+    {
+        assert_shows(&status, text);
+    }
+    let stats = std::sync::Arc::make_mut(status.groups[0].master.stats.as_mut().unwrap());
+    stats.persistence.aof_write_ok = Some(false);
+    assert_shows(&status, "All masters are up, but there are warnings");
+    assert_shows(&status, "The last AOF write of 10.0.0.1:6379 failed");
+}

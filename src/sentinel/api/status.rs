@@ -34,6 +34,8 @@ pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStat
         node: node.config.id,
         run_id: node.local.identity().run_id.clone(),
         uptime_ms: ms(mono.since(node.local.started_at())),
+        time_ms: now.wall.as_millis(),
+        certificates: Vec::new(),
         raft_role: node.consensus.role().name().to_owned(),
         raft_term: node.consensus.term(),
         raft_leader: node.consensus.leader(),
@@ -144,6 +146,9 @@ fn instance_status(
     let facts = ours.and_then(|instance| instance.facts.as_ref());
     let is_master = *address == group.master;
     let runtime = state.groups.get(&group.name);
+    let reachable = instance.is_some_and(|i| i.up() && !sdown::suspect(i, group, now));
+    // A master that loads its data counts as unreachable, but it answers INFO.
+    let answering = ours.filter(|i| i.latest_info().is_some() && (reachable || i.loads()));
     InstanceStatus {
         address: address.clone(),
         run_id: facts.and_then(|facts| facts.run_id.as_ref()).map(RunId::to_string),
@@ -154,7 +159,7 @@ fn instance_status(
         }
         .to_owned(),
         bundled: facts.is_some_and(|facts| facts.bundled.is_some()),
-        reachable: instance.is_some_and(|i| i.up() && !sdown::suspect(i, group, now)),
+        reachable,
         sdown: instance.is_some_and(|i| sdown::down(i, group, now)),
         odown: is_master && group.odown,
         last_reply_ms: instance.and_then(|i| i.answered_at).map(|at| ms(now.since(at))),
@@ -176,6 +181,8 @@ fn instance_status(
         paused: group.policy.instances.get(address).map(pause_status),
         zone: group.settings.policy.zone(address).map(str::to_owned),
         probe: instance.map(|i| ProbeStatus { linked: i.up(), ..i.probe }).unwrap_or_default(),
+        stats: answering.and_then(|i| i.stats.clone()),
+        certificate: None,
     }
 }
 

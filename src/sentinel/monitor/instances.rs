@@ -7,6 +7,7 @@ use super::known_data::KnownData;
 use super::latency::Latency;
 use super::request::{Request, RequestId};
 use super::servers::Ownership;
+use crate::model::server_stats::ServerStats;
 use crate::model::status::ProbeStatus;
 use crate::model::{Address, TlsFault};
 use crate::sentinel::Rejection;
@@ -86,6 +87,8 @@ pub struct Instance {
     pub own: Option<KnownData>,
     /// The text of the last full INFO, for SENTINEL INFO-CACHE.
     pub info: Option<Arc<str>>,
+    /// The figures of the last full INFO. Informational only.
+    pub(crate) stats: Option<Arc<ServerStats>>,
     /// When the reported role last changed.
     pub role_since: Instant,
     /// The run id changed, and the event is not committed yet.
@@ -140,6 +143,7 @@ impl Instance {
             whole_info: None,
             own: None,
             info: None,
+            stats: None,
             role_since: now,
             rebooted: false,
             streamed_at: None,

@@ -9,6 +9,7 @@ use super::{Clients, Source};
 use crate::daemon::delivery::alert_sender::merge_status;
 use crate::daemon::delivery::hook_runner::HookRunner;
 use crate::daemon::process::clock;
+use crate::daemon::sentinel::security::certificates::CertificateTracker;
 use crate::model::Address;
 use crate::model::status::{Status, WebhookStatus};
 use crate::net::names::Names;
@@ -38,6 +39,7 @@ pub(crate) struct Cache {
     pub(crate) last_quorum_contact: Instant,
     /// Resolved host names, for `announce-hostnames: no`.
     names: Option<Arc<Names>>,
+    certificates: CertificateTracker,
 }
 
 struct CachedSnapshot {
@@ -48,8 +50,8 @@ struct CachedSnapshot {
 }
 
 impl Cache {
-    pub(crate) fn new(names: Arc<Names>, now: Instant) -> Self {
-        Cache { snapshot: None, last_quorum_contact: now, names: Some(names) }
+    pub(crate) fn new(names: Arc<Names>, certificates: CertificateTracker, now: Instant) -> Self {
+        Cache { snapshot: None, last_quorum_contact: now, names: Some(names), certificates }
     }
 
     /// The resolved host names, if clients must get addresses instead of names.
@@ -198,10 +200,12 @@ impl ReplySource<'_> {
         self.cache.snapshot.insert(snapshot)
     }
 
-    /// The status for operators, including this node's webhook deliveries.
+    /// The status for operators, including this node's webhook deliveries and certificates.
     fn status(&self) -> Status {
         let mut status = self.core.status(self.now);
         merge_status(&mut status.webhooks, &self.webhooks.borrow());
+        self.cache.certificates.add_to_groups(&mut status.groups);
+        status.certificates = self.cache.certificates.files();
         status
     }
 }

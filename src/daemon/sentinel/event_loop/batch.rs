@@ -50,6 +50,7 @@ impl Shell {
     /// Removes the link and its collected events, which a new link to the same address must not receive.
     pub(crate) fn unwatch(&mut self, instance: &Address) {
         self.links.remove(instance);
+        self.tls.certificates.disconnected(instance);
         self.batch.links.retain(|event| event.whom() != instance);
     }
 

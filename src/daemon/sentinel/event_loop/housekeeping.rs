@@ -82,6 +82,7 @@ impl Shell {
             self.status_due = now.mono + STATUS_EVERY;
             self.clients.close_unauthenticated(now);
             self.served.cut_off_the_stuck();
+            self.tls.certificates.check_next_server(now);
             for (peer, silence) in self.peers.silences() {
                 self.core.peer_lives(peer, now.mono.earlier_by(silence));
             }
@@ -90,7 +91,10 @@ impl Shell {
             if status_due {
                 self.publisher.request();
             }
-            if let Some(status) = self.publisher.advance(now.mono, &self.core, &self.alert_status) {
+            let certificates = &self.tls.certificates;
+            if let Some(status) =
+                self.publisher.advance(now.mono, &self.core, &self.alert_status, certificates)
+            {
                 self.notifier.status(&summary(&status));
             }
         }

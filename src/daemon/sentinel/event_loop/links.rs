@@ -92,11 +92,15 @@ impl Shell {
             LinkEvent::Up { whom: instance } => {
                 debug!(self.logger, "link up"; "instance" => %instance);
                 self.link_faults_logged.remove(&instance);
+                if let Some((chain, route)) = self.links.presented_chain(&instance) {
+                    self.tls.certificates.connected(now.mono, instance.clone(), &chain, route);
+                }
                 Input::LinkUp { instance }
             }
             LinkEvent::Down { whom: instance, why } => {
                 debug!(self.logger, "link down"; "instance" => %instance, "why" => ?why);
                 self.log_link_fault(&instance, why);
+                self.tls.certificates.disconnected(&instance);
                 Input::LinkDown { instance, why }
             }
             LinkEvent::Replied { whom: instance, request, reply } => {

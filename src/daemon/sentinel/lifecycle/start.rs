@@ -158,7 +158,7 @@ pub(crate) async fn start(
         warn!(logger, "{}; ignoring that line", why);
     }
     clients.set_extra_passwords(&secrets.requirepass_extra.passwords);
-    let cache = Cache::new(tls_context.ways.names.clone(), now.mono);
+    let cache = Cache::new(tls_context.ways.names.clone(), tls_context.certificates.clone(), now.mono);
     let fresh_secrets = tls_context.watch(logger.clone())?;
     let peer_search = bootstrap::PeerSearch::start_if_moved(&core, &tls_context, &secrets);
     // Another fleet must not count an observer's connections as those of a rival.

@@ -1,6 +1,7 @@
 //! The TLS certificates, routes and name resolution for a sentinel's connections. Certificates and secrets
 //! are reloaded when their files change.
 
+use super::certificates::{CertificateTracker, LoadedFiles};
 use super::secrets::Secrets;
 use crate::config::sentinel::SentinelConfig;
 use crate::config::tls::ClientFiles;
@@ -54,12 +55,29 @@ pub(crate) struct TlsContext {
     pub ways: Dialer,
     pub acceptor: Option<Arc<Acceptor>>,
     pub https: Option<Arc<Acceptor>>,
+    pub certificates: CertificateTracker,
 }
 
 struct Files {
     serving: Vec<TlsServerFiles>,
     peers: Option<TlsClientFiles>,
     groups: BTreeMap<ClientFiles, TlsClientFiles>,
+}
+
+impl Files {
+    fn loaded(&self) -> LoadedFiles {
+        let clients = self.peers.iter().chain(self.groups.values()).map(TlsClientFiles::loaded);
+        let mut loaded = LoadedFiles::default();
+        for [certificate, ca] in self.serving.iter().map(TlsServerFiles::loaded).chain(clients) {
+            if let Some((path, pem)) = certificate {
+                loaded.add_certificate(path, pem);
+            }
+            if let Some((path, pem)) = ca {
+                loaded.add_ca(path, pem);
+            }
+        }
+        loaded
+    }
 }
 
 impl TlsContext {
@@ -99,7 +117,8 @@ impl TlsContext {
         }));
         let acceptor =
             |serving: &Option<TlsServerFiles>| serving.as_ref().map(|serving| serving.acceptor.clone());
-        Ok(TlsContext {
+        let context = TlsContext {
+            certificates: CertificateTracker::default(),
             acceptor: acceptor(&port),
             https: acceptor(&page),
             ways: Dialer { names, nat: Arc::new(nat_map(config)), source: None },
@@ -109,7 +128,9 @@ impl TlsContext {
                 peers: peers.transpose().map_err(Fatal::Failed)?,
                 groups,
             })),
-        })
+        };
+        context.certificates.set_files(context.files.lock().loaded());
+        Ok(context)
     }
 
     pub(crate) fn peer_transport(&self) -> PeerTransport {
@@ -141,6 +162,7 @@ impl TlsContext {
             .map(|serving| serving.reload(logger))
             .chain(peers.iter_mut().chain(groups.values_mut()).map(TlsClientFiles::reload));
         tls_files::log_reload_results(results.collect(), logger);
+        self.certificates.set_files(files.loaded());
     }
 
     fn paths(&self) -> Vec<PathBuf> {

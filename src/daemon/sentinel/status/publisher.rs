@@ -5,6 +5,7 @@
 
 use crate::daemon::delivery::alert_sender::merge_status;
 use crate::daemon::process::clock;
+use crate::daemon::sentinel::security::certificates::CertificateTracker;
 use crate::model::status::{GroupStatus, Status, WebhookStatus};
 use crate::net::http::Freshness;
 use crate::sentinel::Sentinel;
@@ -72,6 +73,7 @@ impl Publisher {
         turn_began: Instant,
         core: &Sentinel,
         webhooks: &watch::Receiver<Vec<WebhookStatus>>,
+        certificates: &CertificateTracker,
     ) -> Option<Arc<Status>> {
         let now = clock::now();
         let fresh = core.is_fresh(now.mono);
@@ -92,7 +94,8 @@ impl Publisher {
             let deadline = now.mono + now.mono.since(turn_began) / TURN_FRACTION;
             let complete = loop {
                 let after = draft.groups.last().map(|group| group.name.as_str());
-                let slice = core.group_statuses(now.mono, after, GROUPS_PER_SLICE);
+                let mut slice = core.group_statuses(now.mono, after, GROUPS_PER_SLICE);
+                certificates.add_to_groups(&mut slice);
                 let complete = slice.len() < GROUPS_PER_SLICE;
                 draft.groups.extend(slice);
                 if complete || deadline <= clock::mono() {
@@ -104,6 +107,7 @@ impl Publisher {
                 let mut status = core.status_with(now, draft.groups);
                 status.fresh &= draft.fresh_throughout;
                 merge_status(&mut status.webhooks, &webhooks.borrow());
+                status.certificates = certificates.files();
                 self.published_is_fresh = status.fresh;
                 self.paused_until = now.mono + (draft.cost * PAUSE_PER_COST).min(PAUSE_MAX);
                 let status = Arc::new(status);

@@ -19,7 +19,11 @@ const AOF_WITH_A_KEY_BYTES_MIN: u64 = 110;
 impl InstanceInfo {
     /// `None` if the text has no data server role.
     pub fn read(text: &str, asked_at: Instant, generation: u64) -> Option<Self> {
-        let info = Info::parse(text);
+        Self::from_fields(&Info::parse(text), asked_at, generation)
+    }
+
+    /// Like [`Self::read`], for a caller that needs the parsed fields too.
+    pub(crate) fn from_fields(info: &Info<'_>, asked_at: Instant, generation: u64) -> Option<Self> {
         let role = match info.get("role")? {
             "master" => Role::Master,
             "slave" | "replica" => Role::Replica,
@@ -30,7 +34,7 @@ impl InstanceInfo {
         let own_offset = info.offset("master_repl_offset").unwrap_or(0);
         let offset = match role {
             // Redis 8 restores the offset from the AOF manifest, but not the replication ID that it belongs to.
-            Role::Master if has_aof_without_backlog(&info) && replid("master_replid2").is_none() => 0,
+            Role::Master if has_aof_without_backlog(info) && replid("master_replid2").is_none() => 0,
             Role::Master => own_offset,
             Role::Replica => info.offset("slave_repl_offset").unwrap_or(own_offset),
         };
@@ -40,8 +44,8 @@ impl InstanceInfo {
             }
             _ => None,
         };
-        let bundled = bundled(&info);
-        let (history2, keys) = (replid("master_replid2"), keys(&info));
+        let bundled = bundled(info);
+        let (history2, keys) = (replid("master_replid2"), keys(info));
         let link_up = info.get("master_link_status") == Some("up");
         let never_synced = history2.is_none() && !link_up;
         let seconds = info.number("master_last_io_seconds_ago").and_then(|s| u64::try_from(s).ok());
@@ -50,7 +54,7 @@ impl InstanceInfo {
             // Redis rounds down to whole seconds.
             None => seconds.map(|seconds| Duration::from_secs(seconds + 1)),
         };
-        let listed = listed(&info);
+        let listed = listed(info);
         let replica_lags = listed.iter().filter(|(replica, _)| replica.online).map(|(_, lag)| *lag).collect();
         Some(InstanceInfo {
             asked_at,
@@ -84,7 +88,7 @@ impl InstanceInfo {
                 || info.get("redis_version").is_some_and(is_before_redis_7),
             untouched: info.number("rdb_changes_since_last_save") == Some(0)
                 && info.number("rdb_saves") == Some(0),
-            began_empty: never_synced.then(|| began_empty(&info, keys, bundled.is_some())).flatten(),
+            began_empty: never_synced.then(|| began_empty(info, keys, bundled.is_some())).flatten(),
             connected_clients: info.offset("connected_clients"),
             takes_sections: bundled.is_some()
                 || info.get("redis_version").is_some_and(|version| !is_before_redis_7(version)),

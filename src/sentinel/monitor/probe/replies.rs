@@ -4,6 +4,8 @@
 //! during a failover.
 
 use crate::model::cluster::MapVersion;
+use crate::model::info::Info;
+use crate::model::server_stats::{PersistenceStats, ServerStats};
 use crate::model::{Address, GroupId};
 use crate::resp::Reply;
 use crate::sentinel::ledger::{Group, Ledger};
@@ -141,8 +143,11 @@ fn truncate_info(text: &str) -> Arc<str> {
 
 /// Records an INFO reply. Returns whether it shows a change that needs an immediate check.
 fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply, now: Instant) -> bool {
-    let facts = reply.as_str().and_then(|text| InstanceInfo::read(text, asked.at, instance.generation));
-    let Some(mut facts) = facts else { return false };
+    let info = Info::parse(reply.as_str().unwrap_or_default());
+    let Some(mut facts) = InstanceInfo::from_fields(&info, asked.at, instance.generation) else {
+        instance.stats = None;
+        return false;
+    };
     if instance.read_only {
         // An observer issues no epochs or leases, so it treats a bundled server like a stock one.
         facts.bundled = None;
@@ -150,6 +155,12 @@ fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply,
     let before = instance.facts.take();
     if instance.whole_info.is_some_and(|(id, _)| id == asked.id) {
         instance.info = reply.as_str().map(truncate_info);
+        instance.stats = Some(Arc::new(ServerStats::read(&info)));
+    } else if let (Some(stats), Some(old)) = (&mut instance.stats, &before)
+        && (old.loading, old.cannot_persist) != (facts.loading, facts.cannot_persist)
+    {
+        // Otherwise the figures would contradict the group's situation until the next full INFO.
+        Arc::make_mut(stats).persistence = PersistenceStats::read(&info);
     }
     if before.as_ref().is_some_and(|old| old.run_id.is_some() && old.run_id != facts.run_id) {
         instance.rebooted = true;

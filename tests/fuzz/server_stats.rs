@@ -1,0 +1,20 @@
+//! Fuzzes the reader of a data server's figures, which takes any INFO that a server sends.
+
+use super::Verdict;
+use vedette::model::info::Info;
+use vedette::model::server_stats::ServerStats;
+use vedette::stdx::Rng;
+
+pub(super) fn server_stats(bytes: &[u8], _: &mut Rng) -> Verdict {
+    let stats = ServerStats::read(&Info::parse(&String::from_utf8_lossy(bytes)));
+    let is_label =
+        |policy: &str| policy.len() < 16 && policy.bytes().all(|b| b.is_ascii_lowercase() || b == b'-');
+    if !stats.memory.policy.as_deref().is_none_or(is_label) {
+        return Err(format!("the server's text became a label: {:?}", stats.memory.policy));
+    }
+    let json = serde_json::to_string(&stats).map_err(|error| error.to_string())?;
+    match serde_json::from_str::<ServerStats>(&json) {
+        Ok(decoded) if decoded == stats => Ok(()),
+        other => Err(format!("{json} is decoded as {other:?}")),
+    }
+}
