@@ -231,3 +231,177 @@ tests:
           - exp_labels: { cluster: shop, severity: info }
             exp_annotations:
               summary: "cluster shop: a rebalance would move 4096 slots"
+
+  # Only a server that cannot evict is too full. A cache at maxmemory and a server without a limit are normal.
+  - interval: 1m
+    input_series:
+      - series: 'vedette_instance_memory_used_bytes{group="g",address="full:1",instance="s1",job="vedette"}'
+        values: "95x10"
+      - series: 'vedette_instance_memory_limit_bytes{group="g",address="full:1",instance="s1",job="vedette"}'
+        values: "100x10"
+      - series: 'vedette_instance_memory_policy{group="g",address="full:1",policy="noeviction",instance="s1",job="vedette"}'
+        values: "1x10"
+      - series: 'vedette_instance_memory_used_bytes{group="g",address="cache:1",instance="s1",job="vedette"}'
+        values: "95x10"
+      - series: 'vedette_instance_memory_limit_bytes{group="g",address="cache:1",instance="s1",job="vedette"}'
+        values: "100x10"
+      - series: 'vedette_instance_memory_policy{group="g",address="cache:1",policy="allkeys-lru",instance="s1",job="vedette"}'
+        values: "1x10"
+      - series: 'vedette_instance_memory_used_bytes{group="g",address="ttl:1",instance="s1",job="vedette"}'
+        values: "95x10"
+      - series: 'vedette_instance_memory_limit_bytes{group="g",address="ttl:1",instance="s1",job="vedette"}'
+        values: "100x10"
+      - series: 'vedette_instance_memory_policy{group="g",address="ttl:1",policy="volatile-lru",instance="s1",job="vedette"}'
+        values: "1x10"
+      - series: 'vedette_instance_keys_with_expiry{group="g",address="ttl:1",instance="s1",job="vedette"}'
+        values: "9x10"
+      - series: 'vedette_instance_memory_used_bytes{group="g",address="no-ttl:1",instance="s1",job="vedette"}'
+        values: "95x10"
+      - series: 'vedette_instance_memory_limit_bytes{group="g",address="no-ttl:1",instance="s1",job="vedette"}'
+        values: "100x10"
+      - series: 'vedette_instance_memory_policy{group="g",address="no-ttl:1",policy="volatile-lru",instance="s1",job="vedette"}'
+        values: "1x10"
+      - series: 'vedette_instance_keys_with_expiry{group="g",address="no-ttl:1",instance="s1",job="vedette"}'
+        values: "0x10"
+      - series: 'vedette_instance_memory_used_bytes{group="g",address="unlimited:1",instance="s1",job="vedette"}'
+        values: "95x10"
+      - series: 'vedette_instance_memory_policy{group="g",address="unlimited:1",policy="noeviction",instance="s1",job="vedette"}'
+        values: "1x10"
+    alert_rule_test:
+      - { alertname: VedetteMemoryNearLimit, eval_time: 4m, exp_alerts: [] }
+      - alertname: VedetteMemoryNearLimit
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { group: g, address: "full:1", severity: warning }
+            exp_annotations:
+              summary: "g: full:1 uses 95% of maxmemory and cannot evict keys"
+              description: "At the limit a master refuses writes. Raise maxmemory, delete keys or change maxmemory-policy."
+          - exp_labels: { group: g, address: "no-ttl:1", severity: warning }
+            exp_annotations:
+              summary: "g: no-ttl:1 uses 95% of maxmemory and cannot evict keys"
+              description: "At the limit a master refuses writes. Raise maxmemory, delete keys or change maxmemory-policy."
+
+  # Rejections count while they increase. A restart resets the counter and raises no alert.
+  - interval: 1m
+    input_series:
+      - series: 'vedette_instance_clients_connected{group="g",address="busy:1",instance="s1",job="vedette"}'
+        values: "95x20"
+      - series: 'vedette_instance_clients_limit{group="g",address="busy:1",instance="s1",job="vedette"}'
+        values: "100x20"
+      - series: 'vedette_instance_clients_rejected_total{group="g",address="busy:1",instance="s1",job="vedette"}'
+        values: "0 0 0 4x17"
+      - series: 'vedette_instance_clients_connected{group="g",address="restarted:1",instance="s1",job="vedette"}'
+        values: "5x20"
+      - series: 'vedette_instance_clients_limit{group="g",address="restarted:1",instance="s1",job="vedette"}'
+        values: "100x20"
+      - series: 'vedette_instance_clients_rejected_total{group="g",address="restarted:1",instance="s1",job="vedette"}'
+        values: "7 7 7 _ 0x16"
+    alert_rule_test:
+      - alertname: VedetteClientsNearLimit
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { group: g, address: "busy:1", severity: warning }
+            exp_annotations:
+              summary: "g: busy:1 uses 95% of maxclients"
+      - alertname: VedetteClientsRejected
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { group: g, address: "busy:1", severity: warning }
+            exp_annotations:
+              summary: "g: busy:1 rejected connections in the last 5 minutes"
+      - { alertname: VedetteClientsRejected, eval_time: 10m, exp_alerts: [] }
+
+  # A full disk fails all persistence. A server without persistence that has never saved is normal.
+  - interval: 1m
+    input_series:
+      - series: 'vedette_instance_rdb_last_save_ok{group="g",address="disk:1",instance="s1",job="vedette"}'
+        values: "1 0x7 1 1"
+      - series: 'vedette_instance_aof_last_write_ok{group="g",address="disk:1",instance="s1",job="vedette"}'
+        values: "1 0x7 1 1"
+      - series: 'vedette_instance_aof_last_rewrite_ok{group="g",address="disk:1",instance="s1",job="vedette"}'
+        values: "1 0x7 1 1"
+      - series: 'vedette_instance_rdb_last_save_ok{group="g",address="cache:1",instance="s1",job="vedette"}'
+        values: "1x10"
+      - series: 'vedette_instance_aof_enabled{group="g",address="cache:1",instance="s1",job="vedette"}'
+        values: "0x10"
+      - series: 'vedette_instance_rdb_last_save_timestamp_seconds{group="g",address="cache:1",instance="s1",job="vedette"}'
+        values: "-9000000x10"
+      - series: 'vedette_instance_rdb_changes_since_save{group="g",address="cache:1",instance="s1",job="vedette"}'
+        values: "0+1000x10"
+    alert_rule_test:
+      - alertname: VedetteSaveFailed
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { group: g, address: "disk:1", severity: warning }
+            exp_annotations:
+              summary: "g: the last RDB save of disk:1 failed"
+              description: "Check the server's log and disk. A successful BGSAVE resolves the alert."
+      - alertname: VedetteAofWriteFailed
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { group: g, address: "disk:1", severity: critical }
+            exp_annotations:
+              summary: "g: disk:1 cannot write its AOF"
+      - alertname: VedetteAofRewriteFailed
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { group: g, address: "disk:1", severity: warning }
+            exp_annotations:
+              summary: "g: the last AOF rewrite of disk:1 failed, so its AOF keeps growing"
+      - { alertname: VedetteSaveFailed, eval_time: 10m, exp_alerts: [] }
+
+  # The CA has 20 days left and one server's certificate has expired. A certificate for 24 hours with 8 left is
+  # normal, and so is a renewal that only one sentinel has seen so far.
+  - interval: 1m
+    input_series:
+      - series: 'vedette_certificate_expiry_timestamp_seconds{kind="ca",file="ca.crt",instance="s1",job="vedette"}'
+        values: "1728360x10"
+      - series: 'vedette_certificate_start_timestamp_seconds{kind="ca",file="ca.crt",instance="s1",job="vedette"}'
+        values: "-259200000x10"
+      - series: 'vedette_certificate_expiry_timestamp_seconds{kind="certificate",file="host.crt",instance="s1",job="vedette"}'
+        values: "3456000x10"
+      - series: 'vedette_certificate_start_timestamp_seconds{kind="certificate",file="host.crt",instance="s1",job="vedette"}'
+        values: "-25920000x10"
+      - series: 'vedette_instance_certificate_expiry_timestamp_seconds{group="g",address="expired:1",instance="s1",job="vedette"}'
+        values: "0x10"
+      - series: 'vedette_instance_certificate_start_timestamp_seconds{group="g",address="expired:1",instance="s1",job="vedette"}'
+        values: "-31536000x10"
+      - series: 'vedette_instance_certificate_expiry_timestamp_seconds{group="g",address="daily:1",instance="s1",job="vedette"}'
+        values: "28800x10"
+      - series: 'vedette_instance_certificate_start_timestamp_seconds{group="g",address="daily:1",instance="s1",job="vedette"}'
+        values: "-57600x10"
+      - series: 'vedette_instance_certificate_expiry_timestamp_seconds{group="g",address="renewed:1",instance="s1",job="vedette"}'
+        values: "172800x10"
+      - series: 'vedette_instance_certificate_start_timestamp_seconds{group="g",address="renewed:1",instance="s1",job="vedette"}'
+        values: "-31363200x10"
+      - series: 'vedette_instance_certificate_expiry_timestamp_seconds{group="g",address="renewed:1",instance="s2",job="vedette"}'
+        values: "31536000x10"
+      - series: 'vedette_instance_certificate_start_timestamp_seconds{group="g",address="renewed:1",instance="s2",job="vedette"}'
+        values: "0x10"
+      - series: 'vedette_instance_tls_handshake_ok{group="g",address="expired:1",instance="s1",job="vedette"}'
+        values: "0x10"
+      - series: 'vedette_instance_tls_handshake_ok{group="g",address="daily:1",instance="s1",job="vedette"}'
+        values: "1x10"
+    alert_rule_test:
+      - alertname: VedetteCertificateExpiring
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { instance: s1, kind: ca, file: ca.crt, severity: warning }
+            exp_annotations:
+              summary: "ca.crt of the sentinel s1 expires in 20d 0h 0m 0s"
+          - exp_labels: { group: g, address: "expired:1", severity: warning }
+            exp_annotations:
+              summary: "the certificate of expired:1 has expired"
+      - alertname: VedetteCertificateExpiryImminent
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { group: g, address: "expired:1", severity: critical }
+            exp_annotations:
+              summary: "the certificate of expired:1 has expired"
+      - alertname: VedetteTlsHandshakeFailing
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { group: g, address: "expired:1", severity: critical }
+            exp_annotations:
+              summary: "g: a sentinel cannot make new TLS connections to expired:1"
+              description: "Established connections still work. `vedette status` on that sentinel shows the reason."

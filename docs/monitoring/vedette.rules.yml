@@ -133,6 +133,87 @@ groups:
           summary: "the receiver of the webhook {{ $labels.webhook }} answered 410 Gone"
           description: "`vedette webhooks enable {{ $labels.webhook }}` resumes delivery."
 
+  - name: vedette.servers
+    rules:
+      # A cache is normally full. Writes fail only if the policy leaves nothing to evict.
+      - alert: VedetteMemoryNearLimit
+        expr: >-
+          max by (group, address) (vedette_instance_memory_used_bytes / vedette_instance_memory_limit_bytes) > 0.9
+          and on (group, address) (
+            vedette_instance_memory_policy{policy="noeviction"}
+            or (vedette_instance_memory_policy{policy=~"volatile-.*"} and ignoring (policy) vedette_instance_keys_with_expiry == 0)
+          )
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.group }}: {{ $labels.address }} uses {{ $value | humanizePercentage }} of maxmemory and cannot evict keys"
+          description: "At the limit a master refuses writes. Raise maxmemory, delete keys or change maxmemory-policy."
+      - alert: VedetteClientsNearLimit
+        expr: max by (group, address) (vedette_instance_clients_connected / vedette_instance_clients_limit) > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.group }}: {{ $labels.address }} uses {{ $value | humanizePercentage }} of maxclients"
+      - alert: VedetteClientsRejected
+        expr: max by (group, address) (increase(vedette_instance_clients_rejected_total[5m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.group }}: {{ $labels.address }} rejected connections in the last 5 minutes"
+      # The age of the last save raises no alert: an idle server, or one without save points, does not save.
+      - alert: VedetteSaveFailed
+        expr: max by (group, address) (vedette_instance_rdb_last_save_ok) == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.group }}: the last RDB save of {{ $labels.address }} failed"
+          description: "Check the server's log and disk. A successful BGSAVE resolves the alert."
+      - alert: VedetteAofWriteFailed
+        expr: max by (group, address) (vedette_instance_aof_last_write_ok) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.group }}: {{ $labels.address }} cannot write its AOF"
+      - alert: VedetteAofRewriteFailed
+        expr: max by (group, address) (vedette_instance_aof_last_rewrite_ok) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.group }}: the last AOF rewrite of {{ $labels.address }} failed, so its AOF keeps growing"
+
+  # The thresholds shrink with the lifetime, so that short-lived certificates that are renewed on
+  # time raise no alert.
+  - name: vedette.certificates
+    rules:
+      - record: vedette:certificate_left_seconds:max
+        expr: >-
+          max by (instance, kind, file) (vedette_certificate_expiry_timestamp_seconds - time())
+          or max by (group, address) (vedette_instance_certificate_expiry_timestamp_seconds - time())
+      - record: vedette:certificate_lifetime_seconds:max
+        expr: >-
+          max by (instance, kind, file) (vedette_certificate_expiry_timestamp_seconds - vedette_certificate_start_timestamp_seconds)
+          or max by (group, address) (vedette_instance_certificate_expiry_timestamp_seconds - vedette_instance_certificate_start_timestamp_seconds)
+      - alert: VedetteCertificateExpiring
+        expr: vedette:certificate_left_seconds:max <= clamp_max(vedette:certificate_lifetime_seconds:max / 4, 30 * 86400)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: &expiry >-
+            {{ if $labels.address }}the certificate of {{ $labels.address }}{{ else }}{{ $labels.file }} of the sentinel {{ $labels.instance }}{{ end }}
+            {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}
+      - alert: VedetteCertificateExpiryImminent
+        expr: vedette:certificate_left_seconds:max <= clamp_max(vedette:certificate_lifetime_seconds:max / 10, 7 * 86400)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: *expiry
+      - alert: VedetteTlsHandshakeFailing
+        expr: min by (group, address) (vedette_instance_tls_handshake_ok) == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.group }}: a sentinel cannot make new TLS connections to {{ $labels.address }}"
+          description: "Established connections still work. `vedette status` on that sentinel shows the reason."
+
   - name: vedette.clusters
     rules:
       - alert: VedetteShardNotServing
