@@ -4,9 +4,9 @@ use super::actions;
 use super::instance;
 use super::policy;
 use super::topology;
+use super::usage;
 use super::{ago_or_none, bytes, plural};
 use crate::model::status::{FailoverStatus, GroupStatus, REPLICA_AWAY, Status};
-use crate::observe::usage;
 use crate::observe::view::{Element, el};
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;
@@ -49,16 +49,13 @@ pub(super) fn card(group: &GroupStatus, status: &Status, key: usize) -> Element 
     if let Some(failover) = &group.failover {
         card = card.child(progress(failover));
     }
-    card.child(servers(group, status, key)).child(facts(group))
+    card.child(servers(group, status, key)).children(usage::rows(group, status.time_ms)).child(facts(group))
 }
 
 /// The topology drawing, with a card for each server beside it.
 fn servers(group: &GroupStatus, status: &Status, key: usize) -> Element {
-    let replicas =
-        group.replicas.iter().map(|replica| instance::card(replica, "replica", group, status.time_ms));
-    let nodes = el("div", "nodes")
-        .child(instance::card(&group.master, "master", group, status.time_ms))
-        .children(replicas);
+    let replicas = group.replicas.iter().map(|replica| instance::card(replica, "replica", group));
+    let nodes = el("div", "nodes").child(instance::card(&group.master, "master", group)).children(replicas);
     el("div", "servers").child(el("div", "picture").child(topology::drawing(group, status, key))).child(nodes)
 }
 
@@ -66,7 +63,7 @@ fn servers(group: &GroupStatus, status: &Status, key: usize) -> Element {
 pub(super) fn line(group: &GroupStatus, key: usize) -> Element {
     let worst = group.replicas.iter().filter_map(|replica| replica.lag_bytes).max();
     let replicas = group.replicas.len();
-    let master_usage = group.master.stats.as_deref().and_then(usage::summary);
+    let master_usage = group.master.stats.as_deref().and_then(crate::observe::usage::summary);
     el("li", &format!("dot {} groupline", tone(group)))
         .attr("data-key", format!("g{key}"))
         .child(el("strong", "").text(&*group.name))

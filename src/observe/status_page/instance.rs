@@ -1,6 +1,6 @@
 //! One data server, as master or replica.
 
-use super::{ago_or_none, bytes, thousands, usage};
+use super::{ago_or_none, bytes, thousands};
 use crate::model::status::{GroupStatus, InstanceStatus, Vouched};
 use crate::observe::view::{Element, el};
 
@@ -13,12 +13,7 @@ pub(super) fn link_class(replica: &InstanceStatus) -> &'static str {
     }
 }
 
-pub(super) fn card(
-    instance: &InstanceStatus,
-    role: &'static str,
-    group: &GroupStatus,
-    now_ms: u64,
-) -> Element {
+pub(super) fn card(instance: &InstanceStatus, role: &'static str, group: &GroupStatus) -> Element {
     let (tone, state) = state(instance, role);
     let successor = group.failover.as_ref().and_then(|failover| failover.successor.as_ref());
     let chosen = role == "replica" && successor == Some(&instance.address);
@@ -90,12 +85,7 @@ pub(super) fn card(
     if let Some(priority) = instance.priority.filter(|&priority| priority != 100) {
         tag("tag", if priority == 0 { "never promoted".to_owned() } else { format!("priority {priority}") });
     }
-    el("article", &format!("node {role} {tone}"))
-        .child(head)
-        .child(address)
-        .child(values)
-        .child(tags)
-        .children(usage::figures(instance, now_ms))
+    el("article", &format!("node {role} {tone}")).child(head).child(address).child(values).child(tags)
 }
 
 pub(super) fn state(instance: &InstanceStatus, role: &str) -> (&'static str, &'static str) {

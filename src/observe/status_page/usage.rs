@@ -3,14 +3,25 @@
 use super::{ago, thousands};
 use crate::model::certificate::{CertificateFile, Validity};
 use crate::model::server_stats::{PersistenceStats, ServerStats};
-use crate::model::status::{InstanceStatus, Status};
+use crate::model::status::{GroupStatus, InstanceStatus, Status};
 use crate::observe::usage;
 use crate::observe::view::{Element, el};
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;
 
-/// `None` if nothing is known, as for an unreachable server.
-pub(super) fn figures(server: &InstanceStatus, now_ms: u64) -> Option<Element> {
+/// One row for each server whose figures are known.
+pub(super) fn rows(group: &GroupStatus, now_ms: u64) -> Vec<Element> {
+    let replicas = group.replicas.iter().map(|replica| (replica, "replica"));
+    let rows = std::iter::once((&group.master, "master")).chain(replicas).filter_map(|(server, role)| {
+        let name = el("div", "server")
+            .child(el("span", &format!("role {role}")).text(role))
+            .child(el("span", "mono").text(server.address.to_string()));
+        Some(el("div", "usagerow").child(name).child(figures(server, now_ms)?))
+    });
+    rows.collect()
+}
+
+fn figures(server: &InstanceStatus, now_ms: u64) -> Option<Element> {
     let mut figures = server.stats.as_deref().map_or_else(Vec::new, |stats| resources(stats, now_ms));
     if let Some(certificate) = &server.certificate {
         let (class, details) = match &certificate.handshake_error {
@@ -77,9 +88,8 @@ fn persistence_figure(persistence: &PersistenceStats, now_ms: u64) -> Option<Ele
     // INFO does not tell a save from the server's start, so the text does not claim that there was a save.
     let unsaved = persistence.changes_since_save.filter(|changes| *changes > 0);
     let age = persistence.last_save_ms.filter(|_| unsaved.is_some());
-    let age = age.map(|at_ms| format!("over the last {}", ago(now_ms.saturating_sub(at_ms))));
-    let unsaved =
-        nonzero(unsaved, if unsaved == Some(1) { "change not in RDB" } else { "changes not in RDB" });
+    let age = age.map(|at_ms| format!("no RDB for {}", ago(now_ms.saturating_sub(at_ms))));
+    let unsaved = nonzero(unsaved, if unsaved == Some(1) { "change" } else { "changes" });
     Some(figure("persistence", class, state, [unsaved, age]))
 }
 
