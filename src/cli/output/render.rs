@@ -88,7 +88,8 @@ fn observations(status: &Status) -> String {
     for event in status.events.iter().filter(|event| event.kind.is_observation()) {
         let instance = event.instance.as_ref().map(ToString::to_string).unwrap_or_default();
         let refused = if event.kind == EventKind::WouldRefuse { "a failover would be refused: " } else { "" };
-        let (time, reason) = (events::clock(event.at_ms), event.detail("reason").unwrap_or_default());
+        let (time, reason) =
+            (events::clock(event.at_ms), event.payload.split_once('#').unwrap_or_default().1);
         text.push_str(&format!("  {time}  {} {instance}: {refused}{reason}\n", event.group));
     }
     text + "\n"

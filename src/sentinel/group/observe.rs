@@ -11,7 +11,7 @@ use crate::sentinel::failover::preview::preview_failover;
 use crate::sentinel::failover::retry::RetryState;
 use crate::sentinel::failover::successor::Choice;
 use crate::sentinel::ledger::decision::{Cause, Decision};
-use crate::sentinel::ledger::{Observation, PlannedAction};
+use crate::sentinel::ledger::{Observation, PlannedAction, refusal_summary};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::request::Request;
@@ -46,8 +46,11 @@ impl GroupRuntime {
         let committed = &view.group.planned;
         let is_open = |action: &&PlannedAction| action.is_about_failover() && !view.master_matches_ledger();
         let mut planned: Vec<PlannedAction> = committed.iter().filter(is_open).cloned().collect();
+        // It would be over by now, so a later refusal would only reflect the other supervisor's changes.
+        let has_failed_over = planned.iter().any(|action| action.kind == EventKind::WouldFailover);
         for action in self.plan(view, out, verdict) {
-            if !planned.iter().any(|known| known.is_same(&action)) {
+            let is_moot = has_failed_over && action.is_about_failover();
+            if !is_moot && !planned.iter().any(|known| known.is_same(&action)) {
                 planned.push(action);
             }
         }
@@ -76,7 +79,7 @@ impl GroupRuntime {
             match decision {
                 Decision::Begin { cause, .. } => planned.push(self.planned_failover(view, cause)),
                 Decision::Refused { reason, .. } => {
-                    planned.push(action(EventKind::WouldRefuse, master, reason))
+                    planned.push(action(EventKind::WouldRefuse, master, refusal_summary(&reason).to_owned()))
                 }
                 decision @ Decision::AddReplica { .. } => out.propose(decision),
                 _ => {}

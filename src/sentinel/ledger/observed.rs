@@ -80,7 +80,6 @@ impl Group {
             if known.is_none() {
                 let event =
                     writer.instance(action.kind, self, &action.instance, &format!("#{}", action.text));
-                detail(event, "reason", &action.text);
                 if let Some(successor) = &action.successor {
                     detail(event, "successor", successor);
                 }
@@ -111,7 +110,6 @@ impl Group {
         };
         let text = format!("{outcome}; {comparison}");
         let event = writer.master(EventKind::ObservedOutcome, self, &self.master, &format!("#{text}"));
-        detail(event, "reason", text);
         if planned.is_some() {
             detail(event, "earlier_ms", earlier_ms);
         }
