@@ -188,10 +188,14 @@ enum Command {
     },
     /// Run next to a stock Redis server and pause its writes while it is not confirmed as master
     Agent {
-        /// Path of the agent.yaml
+        /// Path of the agent.yaml. Optional if the settings are in VEDETTE_AGENT_* variables
         #[arg(long, short, value_name = "FILE")]
-        config: PathBuf,
+        config: Option<PathBuf>,
     },
+    /// Probe a server, sentinel or proxy on this machine; exit status 0 if it is healthy, otherwise 1
+    Health(daemons::health::HealthOptions),
+    /// Forward TCP connections to a group's current master, for clients without Sentinel support
+    Proxy(daemons::proxy::ProxyOptions),
     /// Convert a Redis sentinel.conf to a sentinel.yaml, and report what was left out
     Import {
         /// Path of the sentinel.conf; the file is not modified
@@ -291,7 +295,9 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Drill(options) => drill::run(&options),
         Command::Lock(options) => lock::run(&options),
         Command::LockChild { args } => Err(lock::child::exec_command(&args)),
-        Command::Agent { config } => daemons::agent(&cli.process, &config),
+        Command::Agent { config } => daemons::agent(&cli.process, config.as_deref()),
+        Command::Health(options) => daemons::health::run(&cli.process, &options),
+        Command::Proxy(options) => daemons::proxy::run(&cli.process, &options),
         Command::Import { file, fleet, output } => config::import::run(&file, &fleet, output.as_ref()),
         Command::Check { file } => config::check::run(&file),
         Command::Completions { shell } => {

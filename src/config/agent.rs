@@ -1,6 +1,8 @@
 //! `agent.yaml`: the local server that the agent guards and the sentinels that it queries.
 
-use super::ConfigError;
+use super::environment::{AGENT_PREFIX, Environment};
+use super::yaml::Sources;
+use super::{ConfigError, Origins};
 use crate::model::Address;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -61,6 +63,22 @@ const SENTINELS_MAX: usize = 64;
 
 pub fn parse(text: &str) -> Result<AgentConfig, Vec<ConfigError>> {
     let config: AgentConfig = super::yaml::read(text, "agent.yaml")?;
+    let errors = validate(&config);
+    if errors.is_empty() { Ok(config) } else { Err(super::placed(text, errors)) }
+}
+
+/// Like `parse`, with the `VEDETTE_AGENT_*` variables and `${NAME}` references applied. `text` is empty if
+/// there is no file.
+pub fn parse_in(text: &str, environment: &Environment) -> Result<(AgentConfig, Origins), Vec<ConfigError>> {
+    let mut origins = Origins::new(AGENT_PREFIX);
+    let sources = Sources { environment, prefix: AGENT_PREFIX, has_references: true };
+    let read = super::yaml::read_with(text, "agent.yaml", sources, &mut origins);
+    let config: AgentConfig = read.map_err(|errors| origins.report(text, errors))?;
+    let errors = validate(&config);
+    if errors.is_empty() { Ok((config, origins)) } else { Err(origins.report(text, errors)) }
+}
+
+fn validate(config: &AgentConfig) -> Vec<ConfigError> {
     let mut errors = Vec::new();
     if config.group.is_empty() {
         errors.push(ConfigError::key("group", "is empty; give the group name that the sentinels monitor"));
@@ -79,9 +97,9 @@ pub fn parse(text: &str) -> Result<AgentConfig, Vec<ConfigError>> {
     if config.sentinel_user.is_some() && config.sentinel_pass_file.is_none() {
         errors.push(ConfigError::key("sentinel-user", "needs a password: set sentinel-pass-file"));
     }
-    super::agent_tls::validate(&config, &mut errors);
+    super::agent_tls::validate(config, &mut errors);
     super::renames::validate("rename-commands".to_owned(), &config.rename_commands, &mut errors);
-    if errors.is_empty() { Ok(config) } else { Err(super::placed(text, errors)) }
+    errors
 }
 
 #[cfg(test)]

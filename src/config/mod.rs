@@ -12,6 +12,7 @@ pub mod clusters;
 mod compat;
 pub(crate) mod conf_line;
 pub mod drills;
+pub mod environment;
 pub mod error;
 pub mod hooks;
 pub mod http_users;
@@ -33,4 +34,4 @@ pub mod yes_no;
 
 pub use error::ConfigError;
 pub use secret::Secret;
-pub use yaml::placed;
+pub use yaml::{Origins, placed};

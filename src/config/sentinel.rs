@@ -2,19 +2,21 @@
 //!
 //! A configuration returned by `parse` has passed every check of `validate`.
 
-use super::ConfigError;
 use super::acl_users::UserLine;
 use super::addresses::NatRule;
 use super::bind::Bind;
 use super::clusters::ClusterConfig;
 use super::drills::DrillConfig;
+use super::environment::{Environment, SENTINEL_PREFIX};
 use super::hooks::HooksConfig;
 use super::http_users::{HttpUser, HttpView};
 use super::policy::Policy;
 use super::tls::{AuthClients, VerifyName};
 use super::validate::validate;
 pub use super::webhook::WebhookConfig;
+use super::yaml::Sources;
 use super::yes_no;
+use super::{ConfigError, Origins};
 use crate::model::{Address, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -309,6 +311,32 @@ impl SentinelConfig {
         }
         let errors = validate(&config);
         if errors.is_empty() { Ok(config) } else { Err(super::placed(text, errors)) }
+    }
+
+    /// Like `read`, with the `VEDETTE_SENTINEL_*` variables and `${NAME}` references applied before `adjust`.
+    /// `text` is empty if there is no file.
+    pub fn read_in(
+        text: &str,
+        environment: &Environment,
+        adjust: impl FnOnce(&mut Self),
+    ) -> Result<(Self, Origins), Vec<ConfigError>> {
+        Self::read_from(text, Sources { environment, prefix: SENTINEL_PREFIX, has_references: true }, adjust)
+    }
+
+    pub(super) fn read_from(
+        text: &str,
+        sources: Sources<'_>,
+        adjust: impl FnOnce(&mut Self),
+    ) -> Result<(Self, Origins), Vec<ConfigError>> {
+        let mut origins = Origins::new(sources.prefix);
+        let read = super::yaml::read_with(text, "sentinel.yaml", sources, &mut origins);
+        let mut config: SentinelConfig = read.map_err(|errors| origins.report(text, errors))?;
+        adjust(&mut config);
+        if config.observe {
+            super::observe::restrict(&mut config);
+        }
+        let errors = validate(&config);
+        if errors.is_empty() { Ok((config, origins)) } else { Err(origins.report(text, errors)) }
     }
 
     /// The directory against which relative script paths are resolved. For a sentinel.conf that is its `dir`,

@@ -6,6 +6,7 @@ mod compat;
 pub mod delivery;
 pub mod drill;
 pub mod process;
+pub(crate) mod proxy;
 pub mod secrets;
 pub mod sentinel;
 pub mod server;

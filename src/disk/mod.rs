@@ -12,3 +12,4 @@ mod role_file;
 pub mod snapshot;
 pub mod state_file;
 pub(crate) mod text_file;
+pub(crate) mod variable;

@@ -22,7 +22,7 @@ pub(crate) fn read_from(source: impl Read, bytes_max: usize) -> io::Result<Strin
 
 /// Reads a file with any content, such as a password.
 pub(crate) fn read_bytes(path: &Path, bytes_max: usize) -> io::Result<String> {
-    Ok(byte_text::encode(&read_bounded(File::open(path)?, bytes_max)?))
+    Ok(byte_text::encode(&read_bounded(super::variable::open(path)?, bytes_max)?))
 }
 
 /// Refuses files whose lines would not be recognized. With carriage returns alone, a leading comment would

@@ -6,8 +6,8 @@ use crate::model::{Address, NodeId};
 /// Fleet membership flags. They override the configuration file.
 #[derive(clap::Args, Clone, Debug)]
 pub(in crate::cli) struct FleetOptions {
-    /// ID of this sentinel
-    #[arg(long, value_name = "N")]
+    /// ID of this sentinel, or `ordinal` for the number that ends the host name plus 1
+    #[arg(long, value_name = "N", value_parser = id)]
     pub(in crate::cli) id: Option<NodeId>,
     /// All initial members of the fleet; use the same list on every sentinel
     #[arg(long, value_name = "N=HOST:PORT,...", value_delimiter = ',', value_parser = peer)]
@@ -19,6 +19,13 @@ pub(in crate::cli) struct FleetOptions {
     /// on every sentinel (instead of --peers)
     #[arg(long, value_name = "N", conflicts_with = "peers")]
     pub(in crate::cli) bootstrap_expect: Option<usize>,
+}
+
+fn id(text: &str) -> Result<NodeId, String> {
+    match text {
+        "ordinal" => crate::config::environment::ordinal_id(&super::load::host_name()),
+        _ => text.parse().map_err(|_| "expected a number, or `ordinal`".to_owned()),
+    }
 }
 
 fn peer(text: &str) -> Result<(NodeId, Address), String> {

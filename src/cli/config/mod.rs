@@ -7,6 +7,7 @@ mod check_server;
 pub(super) mod check_startup;
 pub(super) mod fleet_options;
 pub(super) mod import;
+pub(super) mod load;
 
 use crate::config::sentinel_conf::{self, Files, Fleet};
 use crate::disk::config_files;

@@ -1,16 +1,20 @@
 //! `vedette server`, `sentinel` and `agent`: read the configuration, start logging and run the daemon.
 
+pub(super) mod health;
 mod hide_passwords;
+pub(super) mod proxy;
 pub(super) mod recover;
 
+use super::config::check_startup;
 use super::config::fleet_options::FleetOptions;
-use super::config::{check_startup, files_on_disk, is_conf};
+use super::config::load::{self, Loaded};
 use super::{Failure, ProcessOptions, small_heap};
+use crate::config::ConfigError;
+use crate::config::environment::{AGENT_PREFIX, Environment, SENTINEL_PREFIX};
 use crate::config::limits::{FILE_BYTES_MAX, SERVER_FILES_BYTES_MAX};
-use crate::config::sentinel::{PeerConfig, SentinelConfig};
-use crate::config::sentinel_conf::{self, Remarks};
+use crate::config::sentinel::SentinelConfig;
+use crate::config::sentinel_conf::Flags;
 use crate::config::server::{ConfigFile, STANDARD_INPUT, ServerConfig};
-use crate::config::{ConfigError, placed};
 use crate::daemon::process::logging::{self, LogFormat, LogLevel};
 use crate::daemon::{agent, sentinel, server};
 use crate::disk::config_files;
@@ -30,16 +34,24 @@ fn read_source(path: &Path) -> std::io::Result<Vec<ConfigFile>> {
     Ok(vec![ConfigFile { name: "standard input".to_owned(), text }])
 }
 
-/// `[redis.conf] [--directive value ...]`, as redis-server takes them.
-pub(super) fn server(process: &ProcessOptions, args: &[OsString]) -> Result<(), Failure> {
+/// Reads `[redis.conf] [--directive value ...]`, as redis-server takes them, and the variables.
+fn read_server(
+    process: &ProcessOptions,
+    args: &[OsString],
+) -> Result<(ProcessOptions, ServerConfig), Failure> {
     let args: Vec<String> = args.iter().map(|arg| byte_text::encode(arg.as_bytes())).collect();
-    let (mut process, args) = take_process_options(process, &args)?;
-    let mut config = ServerConfig::from_arguments(&args, read_source)
+    let (process, args) = take_process_options(process, &args)?;
+    let mut config = ServerConfig::from_sources(&args, &load::process_environment(), read_source)
         .map_err(|error| Failure::usage(error.to_string()))?;
     let dir = config.dir.clone();
     for path in config.tls_paths_mut() {
         *path = config_files::locate(&dir, path);
     }
+    Ok((process, config))
+}
+
+pub(super) fn server(process: &ProcessOptions, args: &[OsString]) -> Result<(), Failure> {
+    let (mut process, mut config) = read_server(process, args)?;
     if process.log_format == LogFormat::Auto && config.stock.log_format == "json" {
         process.log_format = LogFormat::Json;
     }
@@ -76,8 +88,8 @@ pub(super) fn server(process: &ProcessOptions, args: &[OsString]) -> Result<(), 
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct SentinelStart {
     /// The sentinel.yaml, or an unmodified Redis sentinel.conf (which needs --id and --peers, or
-    /// --bootstrap-expect)
-    #[arg(value_name = "FILE", required_unless_present = "config", conflicts_with = "config")]
+    /// --bootstrap-expect). Optional if the settings are in VEDETTE_SENTINEL_* variables
+    #[arg(value_name = "FILE", conflicts_with = "config")]
     file: Option<PathBuf>,
     /// Same as the FILE argument
     #[arg(long, short, value_name = "FILE")]
@@ -93,64 +105,66 @@ pub(super) struct SentinelStart {
     observe: bool,
 }
 
-/// Returns the configuration and what there is to say about a sentinel.conf. Errors are prefixed with the file
-/// name.
-pub(super) fn read_sentinel(options: &SentinelStart) -> Result<(SentinelConfig, Remarks), Failure> {
-    // clap guarantees that one of the two is set.
-    let file = options.file.as_ref().or(options.config.as_ref()).cloned().unwrap_or_default();
-    let shown = file.display();
-    let text = text_file::read(&file, FILE_BYTES_MAX)
-        .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))?;
-    let report = |errors: Vec<ConfigError>| {
-        errors.iter().for_each(|error| eprintln!("{shown}: {error}"));
-        Failure::silent(2)
-    };
-    let FleetOptions { id, peers, join, bootstrap_expect } = &options.fleet;
-    let secret = options.cluster_secret_file.as_deref();
-    let (mut config, remarks) = if is_conf(&file, &text) {
-        let read = if options.observe { sentinel_conf::read_for_observer } else { sentinel_conf::read_with };
-        read(&text, &options.fleet.as_fleet(), secret, &files_on_disk()).map_err(report)?
-    } else {
-        let adjust = |config: &mut SentinelConfig| {
-            config.id = id.unwrap_or(config.id);
-            config.observe |= options.observe;
-            if !peers.is_empty() {
-                let named = peers.iter().cloned();
-                config.peers = named.map(|(id, address)| PeerConfig { id, address }).collect();
-            }
-            if bootstrap_expect.is_some() {
-                config.bootstrap_expect = *bootstrap_expect;
-            }
-            if !join.is_empty() {
-                config.join.clone_from(join);
-            }
-            if let Some(secret) = secret {
-                config.cluster_secret_file = Some(secret.to_owned());
-            }
-        };
-        (SentinelConfig::read(&text, adjust).map_err(report)?, Remarks::default())
-    };
-    let refused = check_startup::errors(&config);
-    if !refused.is_empty() {
-        return Err(report(placed(&text, refused)));
-    }
-    config.file = file;
-    // Relative script paths are resolved against it.
-    config.dir = std::path::absolute(&config.dir).unwrap_or(config.dir);
-    Ok((config, remarks))
+/// The YAML file or sentinel.conf of a daemon. Both fields are empty if it is configured by variables alone.
+#[derive(Default)]
+struct Source {
+    file: PathBuf,
+    text: String,
 }
 
-/// Runs a sentinel from its `sentinel.yaml`. All configuration errors are reported at once.
+impl Source {
+    fn read(file: Option<&Path>, environment: &Environment, prefix: &str) -> Result<Self, Failure> {
+        let Some(file) = file else {
+            return environment.has_settings(prefix).then(Source::default).ok_or_else(|| {
+                Failure::usage(format!("no configuration; pass --config FILE, or set {prefix}* variables"))
+            });
+        };
+        let text = text_file::read(file, FILE_BYTES_MAX)
+            .map_err(|error| Failure::usage(format!("cannot read {}: {error}", file.display())))?;
+        Ok(Source { file: file.to_owned(), text })
+    }
+
+    fn report(&self, errors: &[ConfigError]) -> Failure {
+        errors.iter().for_each(|error| eprintln!("{}: {error}", source_name(&self.file)));
+        Failure::silent(2)
+    }
+}
+
+fn source_name(file: &Path) -> String {
+    if file.as_os_str().is_empty() { "environment".to_owned() } else { file.display().to_string() }
+}
+
+fn load_sentinel(options: &SentinelStart) -> Result<(Loaded<SentinelConfig>, Source), Failure> {
+    let environment = load::process_environment();
+    let file = options.file.as_deref().or(options.config.as_deref());
+    let source = Source::read(file, &environment, SENTINEL_PREFIX)?;
+    let (fleet, secret) = (options.fleet.as_fleet(), options.cluster_secret_file.as_deref());
+    let flags = Flags { fleet: &fleet, cluster_secret_file: secret, observe: options.observe };
+    let loaded = load::sentinel_with_flags(&source.file, &source.text, flags, &environment);
+    Ok((loaded.map_err(|errors| source.report(&errors))?, source))
+}
+
+/// Returns the configuration and the warnings about it. Errors are printed, prefixed with the file name.
+pub(super) fn read_sentinel(options: &SentinelStart) -> Result<(SentinelConfig, Vec<String>), Failure> {
+    let (Loaded { mut config, left_out, notes, origins }, source) = load_sentinel(options)?;
+    let refused = check_startup::errors(&config);
+    if !refused.is_empty() {
+        return Err(source.report(&origins.locate(&source.text, refused)));
+    }
+    config.file = source.file;
+    // Relative script paths are resolved against it.
+    config.dir = std::path::absolute(&config.dir).unwrap_or(config.dir);
+    Ok((config, left_out.iter().map(|line| format!("left out: {line}")).chain(notes).collect()))
+}
+
+/// Runs a sentinel. All configuration errors are reported at once.
 pub(super) fn sentinel(process: &ProcessOptions, options: &SentinelStart) -> Result<(), Failure> {
     small_heap::ensure();
-    let (config, remarks) = read_sentinel(options)?;
+    let (config, warnings) = read_sentinel(options)?;
     let level = process.log_level.unwrap_or(LogLevel(Level::Info));
     let (logger, _guard) = logging::start(process.log_format, level);
-    for line in remarks.left_out {
-        warn!(logger, "{}: left out: {line}", config.file.display());
-    }
-    for line in remarks.notes {
-        warn!(logger, "{}: {line}", config.file.display());
+    for line in warnings {
+        warn!(logger, "{}: {line}", source_name(&config.file));
     }
     sentinel::run(config, logger.clone()).map_err(|error| {
         crit!(logger, "{error}");
@@ -159,17 +173,17 @@ pub(super) fn sentinel(process: &ProcessOptions, options: &SentinelStart) -> Res
     })
 }
 
-/// Runs a host agent from its `agent.yaml`.
-pub(super) fn agent(process: &ProcessOptions, file: &std::path::Path) -> Result<(), Failure> {
-    let shown = file.display();
-    let text = text_file::read(file, FILE_BYTES_MAX)
-        .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))?;
-    let config = crate::config::agent::parse(&text).map_err(|errors| {
-        errors.iter().for_each(|error| eprintln!("{shown}: {error}"));
-        Failure::silent(2)
-    })?;
+/// Runs a host agent.
+pub(super) fn agent(process: &ProcessOptions, file: Option<&Path>) -> Result<(), Failure> {
+    let environment = load::process_environment();
+    let source = Source::read(file, &environment, AGENT_PREFIX)?;
+    let Loaded { config, notes, .. } =
+        load::agent(&source.text, &environment).map_err(|errors| source.report(&errors))?;
     let level = process.log_level.unwrap_or(LogLevel(Level::Info));
     let (logger, _guard) = logging::start(process.log_format, level);
+    for line in notes {
+        warn!(logger, "{}: {line}", source_name(&source.file));
+    }
     agent::run(config, logger.clone()).map_err(|error| {
         crit!(logger, "{error}");
         Failure::silent(1)

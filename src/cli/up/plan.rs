@@ -288,7 +288,7 @@ fn to_args(args: &[&str]) -> Vec<String> {
 
 /// A JSON string is also a valid YAML string.
 fn quoted(path: &Path) -> String {
-    serde_json::Value::String(path.to_string_lossy().into_owned()).to_string()
+    serde_json::Value::String(crate::config::environment::escape(&path.to_string_lossy())).to_string()
 }
 
 #[cfg(test)]

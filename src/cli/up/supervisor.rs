@@ -94,6 +94,12 @@ impl Supervisor {
         let log = std::fs::OpenOptions::new().create(true).append(true).open(&self.log)?;
         let mut command = Command::new(&self.program);
         command.arg("--parent").arg(std::process::id().to_string()).args(&self.node.argv);
+        // Settings meant for a real daemon would change this fleet's ports, directories and masters.
+        for (name, _) in std::env::vars_os() {
+            if crate::config::environment::is_setting(&name.to_string_lossy()) {
+                command.env_remove(name);
+            }
+        }
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         // A separate process group keeps Ctrl-C from reaching the child, so that this process can stop the
         // fleet in order.

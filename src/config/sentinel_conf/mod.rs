@@ -5,15 +5,18 @@
 //! formats pass the same validation. Inline passwords are returned separately and never appear in that text.
 
 mod directives;
+mod membership;
 mod sentinel_yaml;
 mod server_directives;
 mod whole_file;
 
 use super::bind::Bind;
+use super::environment::{Environment, SENTINEL_PREFIX};
 use super::renames::Renames;
-use super::sentinel::SentinelConfig;
+use super::sentinel::{PeerConfig, SentinelConfig};
 use super::server::Reader;
-use super::{ConfigError, Secret, conf_line, includes, limits};
+use super::yaml::Sources;
+use super::{ConfigError, Origins, Secret, conf_line, includes, limits};
 #[doc(hidden)]
 pub use crate::config::compat::in_sentinel_conf::*;
 use crate::model::{Address, NodeId};
@@ -69,6 +72,32 @@ pub struct Fleet {
     pub join: Vec<Address>,
     /// Bootstrap the fleet once this many sentinels have discovered each other.
     pub bootstrap_expect: Option<usize>,
+}
+
+/// The flags of `vedette sentinel`, which override its file and its variables.
+#[derive(Clone, Copy)]
+pub(crate) struct Flags<'a> {
+    pub(crate) fleet: &'a Fleet,
+    pub(crate) cluster_secret_file: Option<&'a Path>,
+    pub(crate) observe: bool,
+}
+
+impl Flags<'_> {
+    pub(crate) fn apply(self, config: &mut SentinelConfig) {
+        let Fleet { id, peers, join, bootstrap_expect } = self.fleet;
+        config.id = id.unwrap_or(config.id);
+        if !peers.is_empty() {
+            config.peers = peers.iter().cloned().map(|(id, address)| PeerConfig { id, address }).collect();
+        }
+        config.bootstrap_expect = bootstrap_expect.or(config.bootstrap_expect);
+        if !join.is_empty() {
+            config.join.clone_from(join);
+        }
+        if let Some(path) = self.cluster_secret_file {
+            config.cluster_secret_file = Some(path.to_owned());
+        }
+        config.observe |= self.observe;
+    }
 }
 
 #[derive(Debug)]
@@ -202,45 +231,43 @@ pub(crate) fn read_with(
     cluster_secret_file: Option<&Path>,
     files: &Files<'_>,
 ) -> Result<(SentinelConfig, Remarks), Vec<ConfigError>> {
-    validate_import(import_with(text, fleet, files)?, |config| {
-        config.cluster_secret_file = cluster_secret_file.map(Path::to_owned);
-    })
+    let flags = Flags { fleet, cluster_secret_file, observe: false };
+    read_in(text, flags, files, &Environment::default()).map(|(config, remarks, _)| (config, remarks))
 }
 
-/// Like [`read_with`], for a sentinel that observes beside the Redis Sentinel that owns the file.
-pub(crate) fn read_for_observer(
+/// Like `read_with`, with the `VEDETTE_SENTINEL_*` variables applied. An observer runs beside the Redis Sentinel
+/// that owns the file, so it listens elsewhere.
+pub(crate) fn read_in(
     text: &str,
-    fleet: &Fleet,
-    cluster_secret_file: Option<&Path>,
+    flags: Flags<'_>,
     files: &Files<'_>,
-) -> Result<(SentinelConfig, Remarks), Vec<ConfigError>> {
-    let is_alone = fleet.peers.is_empty();
-    let alone = Fleet { id: Some(1), ..Fleet::default() };
-    let mut import = import_with(text, if is_alone { &alone } else { fleet }, files)?;
+    environment: &Environment,
+) -> Result<(SentinelConfig, Remarks, Origins), Vec<ConfigError>> {
+    let sources = Sources { environment, prefix: SENTINEL_PREFIX, has_references: false };
+    let (fleet, observe) = membership::complete(flags, sources)?;
+    let is_alone = observe && fleet.peers.is_empty();
+    let fleet = if is_alone { Fleet { id: Some(1), ..Fleet::default() } } else { fleet };
+    let mut import = import_with(text, &fleet, files)?;
     import.notes.retain(|note| !is_alone || note != whole_file::NO_BIND);
-    validate_import(import, |config| {
-        config.cluster_secret_file = cluster_secret_file.map(Path::to_owned);
-        config.observe = true;
-        super::observe::move_listener(config);
-    })
-}
-
-fn validate_import(
-    import: Import,
-    adjust: impl FnOnce(&mut SentinelConfig),
-) -> Result<(SentinelConfig, Remarks), Vec<ConfigError>> {
+    let with_flags = |config: &mut SentinelConfig| {
+        Flags { fleet: &fleet, ..flags }.apply(config);
+        if observe {
+            super::observe::move_listener(config);
+        }
+    };
     // The user never sees the generated YAML, so its line numbers would mislead.
     let without_positions = |errors: Vec<ConfigError>| {
         errors.into_iter().map(|error| ConfigError { at: None, ..error }).collect::<Vec<_>>()
     };
-    let mut config = SentinelConfig::read(&import.yaml, adjust).map_err(without_positions)?;
+    let (mut config, origins) =
+        SentinelConfig::read_from(&import.yaml, sources, with_flags).map_err(without_positions)?;
     for master in &mut config.masters {
         if let Some((user, _)) = import.secrets.masters.get(&master.name) {
-            master.auth_user.clone_from(user);
+            master.auth_user = master.auth_user.take().or_else(|| user.clone());
         }
     }
     config.inline = import.secrets;
-    Ok((config, Remarks { left_out: import.left_out, notes: import.notes }))
+    Ok((config, Remarks { left_out: import.left_out, notes: import.notes }, origins))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::model::Address;
 use crate::stdx::byte_text;
 use std::path::PathBuf;
 
-const INVALID_HOST: &str = "expected a host name or an IP address, without port or brackets";
+pub(super) const INVALID_HOST: &str = "expected a host name or an IP address, without port or brackets";
 
 #[derive(Clone, Copy)]
 pub struct Directive {
@@ -46,8 +46,9 @@ pub fn is_secret(name: &[u8]) -> bool {
 }
 
 /// Directives that take several arguments in a file, although CONFIG GET returns one string.
-const LISTS: [&str; 11] = [
+const LISTS: [&str; 12] = [
     "bind",
+    "initial-master",
     "save",
     "replicaof",
     "client-output-buffer-limit",
@@ -382,28 +383,8 @@ const GENERAL: &[Directive] = &[
         |c| c.query_buffer_bytes_max.to_string(),
         |c, w| size(w, 1 << 20, i64::MAX as u64).map(|v| c.query_buffer_bytes_max = v),
     ),
-    renamed(
-        start(
-            "replicaof",
-            |c| c.replicaof.as_ref().map_or(String::new(), |a| format!("{} {}", a.host, a.port)),
-            |c, w| {
-                c.replicaof = match w {
-                    [word] if word.is_empty() => None,
-                    [host, port] if host.eq_ignore_ascii_case("no") && port.eq_ignore_ascii_case("one") => {
-                        None
-                    }
-                    [host, _] if !Address::is_valid_host(host) => return Err(INVALID_HOST.into()),
-                    [host, port] => match port.parse() {
-                        Ok(port) => Some(Address::new(host.as_str(), port)),
-                        _ => return Err("Invalid master port".into()),
-                    },
-                    _ => return Err("expected <host> <port>".into()),
-                };
-                Ok(())
-            },
-        ),
-        "slaveof",
-    ),
+    super::role::REPLICAOF,
+    super::role::INITIAL_MASTER,
     renamed(
         live(
             "masterauth",

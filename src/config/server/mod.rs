@@ -6,6 +6,7 @@ pub mod cluster;
 pub mod commandlog;
 pub mod compatibility;
 pub mod directives;
+mod environment;
 pub(crate) mod flags;
 mod ignored;
 pub mod latency;
@@ -15,6 +16,7 @@ pub mod notify;
 pub mod oom;
 mod password_files;
 pub mod rewrite;
+mod role;
 mod scripts;
 pub mod shutdown;
 pub mod slot_stats;
@@ -141,6 +143,8 @@ pub struct ServerConfig {
     pub logfile: String,
     /// The main configuration file.
     pub file: Option<PathBuf>,
+    pub role: role::RoleConfig,
+    pub environment: environment::FromEnvironment,
 }
 
 impl Default for ServerConfig {
@@ -220,6 +224,8 @@ impl Default for ServerConfig {
             loglevel: "notice".into(),
             logfile: String::new(),
             file: None,
+            role: role::RoleConfig::default(),
+            environment: environment::FromEnvironment::default(),
         }
     }
 }

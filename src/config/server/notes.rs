@@ -36,6 +36,7 @@ impl ServerConfig {
             .filter(|(name, _)| ignored::changed_value(self, name).is_some())
             .map(|(name, consequence)| format!("{name} has no effect: {consequence}"))
             .collect();
+        warnings.extend_from_slice(self.environment.warnings());
         let mut warn_if = |applies: bool, text: &str| warnings.extend(applies.then(|| text.to_owned()));
         warn_if(self.lacks_bind(), NO_BIND);
         warn_if(

@@ -2,7 +2,7 @@
 //!
 //! Directives that already match, comments and unparsable lines are preserved byte for byte. The rewrite
 //! fails unless the result parses back to the running configuration. A password that comes from its own file
-//! is never written.
+//! is never written, and neither is a value that comes from a variable.
 
 use super::{DIRECTIVES, Directive, Reader, ServerConfig, directives};
 #[doc(hidden)]
@@ -36,7 +36,7 @@ impl ServerConfig {
         if text.is_empty() {
             lines.clear();
         }
-        let changed = self.differing_directives(&ServerConfig::said_by(text, read));
+        let changed = self.differing_directives(&self.at_next_start(text, read));
         let mut added: Vec<String> = Vec::new();
         for row in changed {
             added.extend(replace_directive(&mut lines, row.name, format_directive(row, &(row.get)(self))));
@@ -46,7 +46,7 @@ impl ServerConfig {
         }
         add(&mut lines, added);
         // An included file may override the line that was changed.
-        let still = self.differing_directives(&ServerConfig::said_by(&join_lines(&lines), read));
+        let still = self.differing_directives(&self.at_next_start(&join_lines(&lines), read));
         let again = still.into_iter().map(|row| match format_directive(row, &(row.get)(self)) {
             // Redis accepts no other way to unset it.
             _ if row.name == "replicaof" && self.replicaof.is_none() => vec!["replicaof no one".to_owned()],
@@ -58,7 +58,7 @@ impl ServerConfig {
         let again: Vec<String> = again.flatten().collect();
         add(&mut lines, again);
         let new = join_lines(&lines);
-        if let Some(row) = self.differing_directives(&ServerConfig::said_by(&new, read)).first() {
+        if let Some(row) = self.differing_directives(&self.at_next_start(&new, read)).first() {
             return Err(format!(
                 "the current value of '{}' cannot be expressed in a configuration file",
                 row.name
@@ -70,6 +70,15 @@ impl ServerConfig {
         }
     }
 
+    /// Like `said_by`, with the role that `initial-master` gives this server.
+    fn at_next_start(&self, text: &str, read: &Reader<'_>) -> Self {
+        let mut config = ServerConfig::said_by(text, read);
+        if !config.role.has_replicaof {
+            config.replicaof = self.initial_replicaof();
+        }
+        config
+    }
+
     /// The directives whose values differ between the two configurations.
     fn differing_directives(&self, other: &ServerConfig) -> Vec<&'static Directive> {
         let has_own_file = |row: &Directive| match row.name {
@@ -77,7 +86,8 @@ impl ServerConfig {
             "masterauth" => self.masterauth_file.is_some(),
             _ => false,
         };
-        DIRECTIVES.iter().filter(|row| !has_own_file(row) && (row.get)(self) != (row.get)(other)).collect()
+        let rows = DIRECTIVES.iter().filter(|row| !has_own_file(row) && !self.is_from_environment(row));
+        rows.filter(|row| (row.get)(self) != (row.get)(other)).collect()
     }
 }
 

@@ -1,11 +1,12 @@
-//! Loads the server configuration from a `redis.conf` with its includes, standard input, and command-line
-//! flags.
+//! Loads the server configuration from a `redis.conf` with its includes, standard input, variables and
+//! command-line flags.
 //!
 //! Later settings override earlier ones, except that `save` lines accumulate. An unknown directive or a
 //! missing value is rejected with its location. The caller supplies the function that reads files.
 
 use super::{ServerConfig, directives, flags};
 use crate::config::conf_line::{self, INCLUDE_DEPTH_MAX};
+use crate::config::environment::Environment;
 use crate::config::includes;
 use std::path::{Path, PathBuf};
 
@@ -59,6 +60,16 @@ impl ServerConfig {
         arguments: &[String],
         read: impl Fn(&Path) -> std::io::Result<Vec<ConfigFile>>,
     ) -> Result<Self, ConfigError> {
+        Self::from_sources(arguments, &Environment::default(), read)
+    }
+
+    /// Like `from_arguments`, with the `VEDETTE_SERVER_*` variables applied after the files and before the
+    /// flags.
+    pub fn from_sources(
+        arguments: &[String],
+        environment: &Environment,
+        read: impl Fn(&Path) -> std::io::Result<Vec<ConfigFile>>,
+    ) -> Result<Self, ConfigError> {
         let mut config = ServerConfig::default();
         let read = includes::bounded(&read);
         let mut rest = arguments;
@@ -94,6 +105,7 @@ impl ServerConfig {
                 config.apply_file(&text, &name, &read, 0, &mut fresh)?;
             }
         }
+        config.apply_environment(environment, &read, &mut fresh)?;
         while let Some((first, more)) = rest.split_first() {
             let (flag, more) = flags::split_first(first, more)?;
             config.apply_words(
@@ -105,6 +117,8 @@ impl ServerConfig {
             )?;
             rest = more;
         }
+        config.drop_overridden_passwords();
+        config.apply_initial_master()?;
         config.check_passwords()?;
         config.check_writable_replica()?;
         config
@@ -177,7 +191,7 @@ impl ServerConfig {
         self.apply_words((directive, values), &place, read, depth, fresh)
     }
 
-    fn apply_words(
+    pub(super) fn apply_words(
         &mut self,
         (directive, values): (&str, &[String]),
         place: &str,
@@ -231,6 +245,7 @@ impl ServerConfig {
                 self.stock.wants_writable_replica = !is_read_only;
                 return Ok(());
             }
+            ("replicaof", _) => self.role.has_replicaof = true,
             ("tls-key-file-pass" | "tls-client-key-file-pass", [passphrase]) => {
                 self.stock.has_key_passphrase |= !passphrase.is_empty();
                 return Ok(());

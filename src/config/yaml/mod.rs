@@ -1,7 +1,13 @@
 //! Deserializes YAML and reports all errors at once, each with its key path, position and a readable message.
 
+mod events;
+mod origins;
+mod overlay;
 mod place;
+mod shape;
 mod size;
+mod substitution;
+mod tree;
 mod watch;
 
 use super::conf_line::BYTE_ORDER_MARK;
@@ -10,18 +16,82 @@ use crate::stdx::byte_text;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use watch::Watch;
 
+use super::environment::Environment;
+pub use origins::Origins;
+
 /// Keys in milliseconds whose names do not include the unit.
 const IN_MILLISECONDS: &[&str] =
     &["failover-timeout", "failovers-window", "forget-replicas-after", "master-reboot-down-after-period"];
 
+/// How the environment applies to one kind of file.
+#[derive(Clone, Copy)]
+pub(super) struct Sources<'a> {
+    pub(super) environment: &'a Environment,
+    pub(super) prefix: &'static str,
+    /// False for text that was converted from a format without `${NAME}`.
+    pub(super) has_references: bool,
+}
+
 /// `file` is the usual name of this kind of file. It appears in the error if the text is of another kind.
 pub(super) fn read<T: DeserializeOwned>(text: &str, file: &str) -> Result<T, Vec<ConfigError>> {
     let text = text.trim_start_matches(BYTE_ORDER_MARK);
+    deserialize(text, text, file, passes(text)?)
+}
+
+/// Like `read`, with variables applied. `origins` records what came from them, and any warnings.
+///
+/// The variables change a parsed tree, which is then written as new text with all values escaped. A value
+/// therefore cannot add keys, and errors are still located in the user's text.
+pub(super) fn read_with<T: DeserializeOwned>(
+    text: &str,
+    file: &str,
+    sources: Sources<'_>,
+    origins: &mut Origins,
+) -> Result<T, Vec<ConfigError>> {
+    let text = text.trim_start_matches(BYTE_ORDER_MARK);
+    let passes = passes(text)?;
+    let settings = sources.environment.settings(sources.prefix, &mut origins.warnings);
+    let may_change = !settings.is_empty() || text.contains("${") || text.contains(substitution::ORDINAL);
+    // Text that is not a YAML map takes the direct path, which explains what is wrong with it.
+    let root = may_change.then(|| tree::parse(text).ok()?.into_map()).flatten();
+    let Some(mut root) = root else { return deserialize(text, text, file, passes) };
+    let mut errors = overlay::apply::<T>(&mut root, &settings, sources.prefix, origins);
+    errors.extend(substitution::apply(&mut root, sources, origins));
+    if !errors.is_empty() {
+        errors.truncate(passes);
+        return Err(errors);
+    }
+    let merged = root.to_yaml();
+    let passes = passes.min(size::EXPANDED_BYTES_MAX / merged.len().max(1)).max(2);
+    deserialize(&merged, text, file, passes)
+}
+
+/// Whether the value of a variable is a YAML list. An IPv6 address such as `[::1]:6379` is not.
+pub(super) fn is_flow_list(value: &str) -> bool {
+    value.trim().starts_with('[') && value.trim().ends_with(']')
+}
+
+/// Parses a list of texts. The error does not quote the value.
+pub(super) fn read_texts(value: &str) -> Result<Vec<String>, String> {
+    tree::parse(value)?.into_texts().ok_or_else(|| "expected a list of texts, as [\"a b\", c]".to_owned())
+}
+
+/// Checks encoding and size, and returns how many errors to look for.
+fn passes(text: &str) -> Result<usize, Vec<ConfigError>> {
     if let Some(index) = text.lines().position(|line| !byte_text::is_plain(line)) {
         let message = "the line is not valid UTF-8; save the file as UTF-8".to_owned();
         return Err(vec![ConfigError { at: Some((index + 1, 1)), key: String::new(), message }]);
     }
-    let passes = size::measure(text).map_err(|error| vec![error])?.passes();
+    Ok(size::measure(text).map_err(|error| vec![error])?.passes())
+}
+
+/// Errors are located in `written`, the user's text from which `text` was derived.
+fn deserialize<T: DeserializeOwned>(
+    text: &str,
+    written: &str,
+    file: &str,
+    passes: usize,
+) -> Result<T, Vec<ConfigError>> {
     let mut watch = Watch::default();
     let mut errors = Vec::new();
     loop {
@@ -47,7 +117,8 @@ pub(super) fn read<T: DeserializeOwned>(text: &str, file: &str) -> Result<T, Vec
         let already_reported =
             key_after_prefix(&message, "missing field `").is_some_and(|key| watch.is_skipped(&path, key));
         if !already_reported {
-            errors.push(to_config_error(text, &path, &error, &message, file));
+            let reported_at = position(&error).filter(|_| text == written);
+            errors.push(to_config_error(written, &path, reported_at, &message, file));
         }
         if path.is_empty() {
             break;
@@ -112,7 +183,7 @@ fn unknown_field_message(message: &str, key: &str) -> String {
 fn to_config_error(
     text: &str,
     path: &str,
-    error: &serde_yaml::Error,
+    reported_at: Option<(usize, usize)>,
     message: &str,
     file: &str,
 ) -> ConfigError {
@@ -128,7 +199,7 @@ fn to_config_error(
     }
     let whole = if path.is_empty() { format!("; is it a {file}?") } else { String::new() };
     // A missing top-level key has no meaningful position.
-    let at = at.or_else(|| position(error).filter(|_| !message.starts_with("missing field")));
+    let at = at.or_else(|| reported_at.filter(|_| !message.starts_with("missing field")));
     ConfigError {
         at,
         key: path.to_owned(),

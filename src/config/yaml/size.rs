@@ -3,21 +3,16 @@
 //! serde_yaml first loads the whole document, which takes quadratic time for nested brackets, and then copies the
 //! target of every alias. This pass reads the same parser's events one at a time and stops at the first limit.
 
-#![allow(unsafe_code, reason = "libyaml's event parser has only an unsafe API")]
-
+use super::events::{Anchor, Event, Parser};
 use crate::config::{ConfigError, limits};
-use libyaml_rs as yaml;
 use std::collections::BTreeMap;
-use std::ffi::CStr;
-use std::marker::PhantomData;
-use std::mem::MaybeUninit;
 
 /// The deepest valid key is at level six.
 const DEPTH_MAX: usize = 32;
 /// Keys, values, lists and maps, with aliases expanded.
 const NODES_MAX: usize = 300_000;
 /// Text in keys, values and tags, with aliases expanded.
-const EXPANDED_BYTES_MAX: usize = 16 << 20;
+pub(super) const EXPANDED_BYTES_MAX: usize = 16 << 20;
 
 /// The size of a node and everything below it, with aliases expanded.
 #[derive(Clone, Copy, Default)]
@@ -45,16 +40,6 @@ pub(super) fn measure(text: &str) -> Result<Size, ConfigError> {
     Ok(Size { bytes: meter.total.bytes.max(text.len()), ..meter.total })
 }
 
-type Anchor = Vec<u8>;
-
-enum Event {
-    Scalar { anchor: Option<Anchor>, bytes: usize },
-    CollectionStart { anchor: Option<Anchor>, bytes: usize },
-    CollectionEnd,
-    Alias(Anchor),
-    Other,
-}
-
 #[derive(Default)]
 struct Meter {
     total: Size,
@@ -68,12 +53,12 @@ struct Meter {
 impl Meter {
     fn add(&mut self, event: Event) -> Result<(), String> {
         let added = match event {
-            Event::Scalar { anchor, bytes } => {
+            Event::Scalar { anchor, bytes, .. } => {
                 let size = Size { nodes: 1, bytes };
                 self.define(anchor, Some(size))?;
                 size
             }
-            Event::CollectionStart { anchor, bytes } => {
+            Event::CollectionStart { anchor, bytes, .. } => {
                 if self.open.len() >= DEPTH_MAX {
                     return Err(format!(
                         "lists and maps are nested deeper than the limit of {DEPTH_MAX} levels; check the brackets"
@@ -128,82 +113,5 @@ impl Meter {
         }
         self.anchor_redefined = self.anchors.insert(anchor, size).is_some();
         Ok(())
-    }
-}
-
-/// libyaml's event parser over a borrowed text. Yields each event with its line and column, counted from 1.
-struct Parser<'text> {
-    /// Initialized. It points to itself, so it lives on the heap and is accessed only through this pointer.
-    raw: *mut yaml::yaml_parser_t,
-    text: PhantomData<&'text str>,
-}
-
-impl<'text> Parser<'text> {
-    fn new(text: &'text str) -> Option<Self> {
-        let raw = Box::into_raw(Box::<yaml::yaml_parser_t>::new_uninit());
-        // SAFETY: `raw` is a live allocation of the right type, and it is freed here only if no `Parser` owns it.
-        // The text outlives the parser by the lifetime parameter.
-        unsafe {
-            if yaml::yaml_parser_initialize(raw.cast()).fail {
-                drop(Box::from_raw(raw));
-                return None;
-            }
-            yaml::yaml_parser_set_encoding(raw.cast(), yaml::YAML_UTF8_ENCODING);
-            yaml::yaml_parser_set_input_string(raw.cast(), text.as_ptr(), text.len() as u64);
-        }
-        Some(Parser { raw: raw.cast(), text: PhantomData })
-    }
-}
-
-impl Iterator for Parser<'_> {
-    type Item = (Event, (usize, usize));
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let mut raw = MaybeUninit::<yaml::yaml_event_t>::uninit();
-        // SAFETY: the parser is initialized. A successful call initializes the event, whose type selects the union
-        // field that is read. Its strings are null or NUL-terminated, and are copied before the event is deleted.
-        unsafe {
-            if yaml::yaml_parser_parse(self.raw, raw.as_mut_ptr()).fail {
-                return None;
-            }
-            let raw = raw.assume_init_mut();
-            let string =
-                |start: *mut u8| (!start.is_null()).then(|| CStr::from_ptr(start.cast()).to_bytes().to_vec());
-            let length = |start: *mut u8| string(start).map_or(0, |bytes| bytes.len());
-            let event = match raw.type_ {
-                yaml::YAML_NO_EVENT | yaml::YAML_STREAM_END_EVENT => None,
-                yaml::YAML_SCALAR_EVENT => {
-                    let scalar = raw.data.scalar;
-                    let bytes = scalar.length as usize + length(scalar.tag);
-                    Some(Event::Scalar { anchor: string(scalar.anchor), bytes })
-                }
-                yaml::YAML_SEQUENCE_START_EVENT => {
-                    let start = raw.data.sequence_start;
-                    Some(Event::CollectionStart { anchor: string(start.anchor), bytes: length(start.tag) })
-                }
-                yaml::YAML_MAPPING_START_EVENT => {
-                    let start = raw.data.mapping_start;
-                    Some(Event::CollectionStart { anchor: string(start.anchor), bytes: length(start.tag) })
-                }
-                yaml::YAML_SEQUENCE_END_EVENT | yaml::YAML_MAPPING_END_EVENT => Some(Event::CollectionEnd),
-                yaml::YAML_ALIAS_EVENT => {
-                    Some(Event::Alias(string(raw.data.alias.anchor).unwrap_or_default()))
-                }
-                _ => Some(Event::Other),
-            };
-            let at = (raw.start_mark.line as usize + 1, raw.start_mark.column as usize + 1);
-            yaml::yaml_event_delete(raw);
-            Some((event?, at))
-        }
-    }
-}
-
-impl Drop for Parser<'_> {
-    fn drop(&mut self) {
-        // SAFETY: `new` allocated the parser as this box and initialized it; nothing uses it afterwards.
-        unsafe {
-            yaml::yaml_parser_delete(self.raw);
-            drop(Box::from_raw(self.raw.cast::<MaybeUninit<yaml::yaml_parser_t>>()));
-        }
     }
 }

@@ -388,7 +388,7 @@ pub fn check(webhook: &WebhookConfig) -> Result<(), StartError> {
     match tried {
         Err(StartError::File(..)) => Ok(()),
         other => other.and_then(|()| match read_ca_certificates(webhook) {
-            Err(StartError::File(_, _, path, _)) if std::fs::File::open(&path).is_err() => Ok(()),
+            Err(StartError::File(_, _, path, _)) if crate::disk::variable::open(&path).is_err() => Ok(()),
             other => other.map(drop),
         }),
     }
@@ -428,7 +428,7 @@ fn read(
 ) -> Result<String, StartError> {
     let refuse = |why: String| StartError::File(webhook.name.clone(), key, path.to_owned(), why);
     let mut bytes = Vec::new();
-    let file = std::fs::File::open(path).map_err(|error| refuse(error.to_string()))?;
+    let file = crate::disk::variable::open(path).map_err(|error| refuse(error.to_string()))?;
     file.take(max_bytes as u64 + 1).read_to_end(&mut bytes).map_err(|error| refuse(error.to_string()))?;
     if bytes.len() > max_bytes {
         return Err(refuse(format!("larger than {max_bytes} bytes")));

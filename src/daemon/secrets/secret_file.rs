@@ -61,8 +61,8 @@ pub(crate) fn read_password_list(key: &str, path: &Path, logger: &Logger) -> Res
 fn read_text(key: &str, path: &Path, logger: &Logger) -> Result<String, String> {
     let shown = path.display();
     let failed = |error: std::io::Error| format!("{key}: cannot read {shown}: {error}");
-    let file = std::fs::File::open(path).map_err(failed)?;
-    let mode = file.metadata().map_err(failed)?.permissions().mode();
+    let file = crate::disk::variable::open(path).map_err(failed)?;
+    let mode = std::fs::metadata(path).map_or(0, |metadata| metadata.permissions().mode());
     // Group read access is deliberate: it is how a systemd unit with a dynamic user reads the file.
     if mode & 0o027 != 0 {
         warn!(logger, "{key}: {shown} can be read by others (mode {:o}); make it 0600", mode & 0o777);

@@ -18,7 +18,7 @@ const EXPIRY_WARNING_MS: u64 = 30 * 24 * 3600 * 1000;
 pub fn read(key: &str, path: &Path) -> Result<Vec<u8>, String> {
     let shown = path.display();
     let failed = |error: std::io::Error| format!("{key}: cannot read {shown}: {error}");
-    let file = std::fs::File::open(path).map_err(failed)?;
+    let file = crate::disk::variable::open(path).map_err(failed)?;
     let mut bytes = Vec::new();
     file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(failed)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {

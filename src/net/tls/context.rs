@@ -62,7 +62,7 @@ pub enum TlsContextError {
 }
 
 /// A crypto provider with the allowed cipher suites, in the configured order.
-fn provider(rules: &TlsRules) -> Arc<CryptoProvider> {
+pub(super) fn provider(rules: &TlsRules) -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     let known = std::mem::take(&mut provider.cipher_suites);
     let is_tls13 = |suite: &SupportedCipherSuite| suite.tls13().is_some();
@@ -182,11 +182,18 @@ pub(super) fn server(pems: &ServerPems) -> Result<Arc<ServerConfig>, TlsContextE
 
 pub(super) fn client(pems: &ClientPems, names: NameRule) -> Result<Arc<ClientConfig>, TlsContextError> {
     let verifier = ServerVerifier { trust: trust(&pems.ca, &pems.rules)?, names };
+    client_with(pems, Arc::new(verifier))
+}
+
+pub(super) fn client_with(
+    pems: &ClientPems,
+    verifier: Arc<dyn rustls::client::danger::ServerCertVerifier>,
+) -> Result<Arc<ClientConfig>, TlsContextError> {
     let builder = ClientConfig::builder_with_provider(provider(&pems.rules))
         .with_protocol_versions(&versions(&pems.rules))
         .map_err(unusable)?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier));
+        .with_custom_certificate_verifier(verifier);
     let config = match &pems.identity {
         None => builder.with_no_client_auth(),
         Some((certificate, private)) => {

@@ -9,12 +9,14 @@ pub(crate) mod chain;
 mod context;
 pub mod dates;
 mod fault;
+mod pinned;
 mod verify;
 mod version_1;
 mod x509;
 
 pub use context::{ClientAuth, ClientPems, ServerPems, TlsContextError, common_name_only};
 pub use fault::{TlsError, fault_of};
+pub(crate) use pinned::pinned_client;
 
 use crate::config::tls::VerifyName;
 #[doc(hidden)]

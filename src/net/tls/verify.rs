@@ -33,7 +33,7 @@ pub(super) struct Trust {
 }
 
 impl Trust {
-    fn tls12_signature(
+    pub(super) fn tls12_signature(
         &self,
         message: &[u8],
         certificate: &CertificateDer<'_>,
@@ -45,7 +45,7 @@ impl Trust {
         }
     }
 
-    fn tls13_signature(
+    pub(super) fn tls13_signature(
         &self,
         message: &[u8],
         certificate: &CertificateDer<'_>,

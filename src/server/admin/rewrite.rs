@@ -43,11 +43,21 @@ impl Server {
         let mut from_file = ServerConfig::said_by(text, read);
         from_file.requirepass.clone_from(&config.requirepass);
         from_file.compatibility = config.compatibility;
+        if config.environment.has_users() {
+            from_file.users.clone_from(&config.users);
+        }
         let acl = &self.hub.auth.acl;
         let effective_acl = acl.text();
         let users: Option<Vec<String>> = match acl_texts(&from_file) {
             _ if config.aclfile.is_some() => None,
             Ok((text, _)) if text == effective_acl => None,
+            _ if config.environment.has_users() => {
+                return Err(
+                    "the users have changed, but VEDETTE_SERVER_USER would replace them at the next start; \
+                            change that variable, or use an aclfile"
+                        .to_owned(),
+                );
+            }
             known => {
                 let plain = known.map_or_else(|_| String::new(), |(_, plain)| plain);
                 let lines = effective_acl.lines().filter(|line| !plain.lines().any(|known| known == *line));

@@ -164,6 +164,7 @@ impl Replication {
         }
         if matches!(self.role, Role::Master) {
             out.field("vedette_wrote", self.stream.wrote());
+            out.field("vedette_sync_set", list(&supervision.set));
         }
         if supervision.is_forgetful {
             out.field("vedette_state", "cannot be kept");

@@ -87,13 +87,16 @@ fn remedy(config: &SentinelConfig, next: NodeId, answered: Option<&Address>) -> 
     let other = config.peers.iter().find(|peer| peer.id != config.id).map(|peer| &peer.address);
     let member = answered.or(other).or(config.join.first());
     let member = member.map_or_else(|| "HOST:PORT".to_owned(), ToString::to_string);
-    let file = config.file.display();
+    let (file, flag) = match config.file.display().to_string() {
+        file if file.is_empty() => ("its variables".to_owned(), String::new()),
+        file => (file.clone(), format!(" --config {file}")),
+    };
     format!(
         "It must not vote again from this directory. If every member of its fleet runs this version, empty {dir} and \
          start it again: it rejoins under the id {old}. Otherwise, to rejoin as a new member (from then on with {new} in place \
          of {old} in {file}, both as `id` and in its own line of `peers`; the old log is kept beside the new one): \
          vedette peer replace {old} {new} {own} --sentinel {member} --no-wait && \
-         vedette sentinel --config {file} --id {new} --join {member}",
+         vedette sentinel{flag} --id {new} --join {member}",
         old = config.id,
         dir = config.dir.display(),
     )

@@ -34,14 +34,15 @@ pub fn check_tls_and_cluster_secret(config: &SentinelConfig) -> Option<String> {
         &config.cluster_secret_file,
     ];
     let mut all = own.into_iter().cloned().chain(tls).flatten();
-    if !all.all(|path| std::fs::File::open(path).is_ok()) {
+    if !all.all(|path| crate::disk::variable::open(&path).is_ok()) {
         return None;
     }
     let quiet = Logger::root(slog::Discard, slog::o!());
-    let secret = config
-        .cluster_secret_file
-        .as_ref()
-        .and_then(|path| crate::disk::atomic_file::read(path, 4096).ok()?);
+    let secret =
+        config.cluster_secret_file.as_ref().and_then(|path| match crate::disk::variable::read(path) {
+            Some(value) => value.ok(),
+            None => crate::disk::atomic_file::read(path, 4096).ok()?,
+        });
     let secret = secret.and_then(|text| crate::net::peer_link::Secret::new(&text).err());
     let secret = secret.map(|error| format!("cluster-secret-file: {error}"));
     secret.or_else(|| TlsContext::read(config, &quiet).err().map(|error| error.to_string()))

@@ -1,0 +1,117 @@
+//! `vedette health`: the probe for containers, which have no shell. It reads the same configuration as the
+//! daemon, so it needs no address or password of its own.
+//!
+//! Without `--ready`, any reply counts, even an error: restarting a process that loads its data or refuses a
+//! password would not help.
+
+mod connection;
+mod sentinel;
+mod server;
+
+use super::{SentinelStart, load_sentinel, read_server};
+use crate::cli::{Failure, ProcessOptions, print};
+use crate::daemon::proxy::HEALTH_REQUEST;
+use crate::model::Address;
+use crate::resp::Reply;
+use connection::{Connection, Endpoint};
+use std::ffi::OsString;
+use std::sync::mpsc;
+use std::time::Duration;
+
+#[derive(clap::Args, Clone, Debug)]
+pub(in crate::cli) struct HealthOptions {
+    /// Give up after this many seconds
+    #[arg(long, default_value_t = 3, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    timeout: u64,
+    #[command(subcommand)]
+    target: Target,
+}
+
+#[derive(clap::Subcommand, Clone, Debug)]
+enum Target {
+    /// Probe the data server that the same file, directives and variables start
+    #[command(override_usage = "vedette health server [--ready] [FILE] [--DIRECTIVE VALUE ...]")]
+    Server {
+        /// Also require that it is the master and may write, or a replica that is caught up and in the sync set
+        #[arg(long)]
+        ready: bool,
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
+        args: Vec<OsString>,
+    },
+    /// Probe the sentinel that the same file, flags and variables start
+    Sentinel {
+        /// Also require that it is a voter and in contact with the majority
+        #[arg(long)]
+        ready: bool,
+        #[command(flatten)]
+        options: SentinelStart,
+    },
+    /// Probe a `vedette proxy`
+    Proxy {
+        /// Also require that it knows a master
+        #[arg(long)]
+        ready: bool,
+        #[arg(value_name = "HOST:PORT")]
+        address: Address,
+    },
+}
+
+/// What was found, or why the process is not healthy.
+type Verdict = Result<String, String>;
+
+pub(in crate::cli) fn run(process: &ProcessOptions, options: &HealthOptions) -> Result<(), Failure> {
+    let timeout = Duration::from_secs(options.timeout);
+    let verdict = match &options.target {
+        Target::Server { ready, args } => {
+            // After the first directive, clap no longer looks for its own flags.
+            let directives: Vec<OsString> = args.iter().filter(|arg| *arg != "--ready").cloned().collect();
+            let ready = *ready || directives.len() < args.len();
+            let (_, config) = read_server(process, &directives)?;
+            let endpoint = server::endpoint(&config).map_err(Failure::usage)?;
+            within(timeout, move || if ready { server::ready(&config, &endpoint) } else { alive(&endpoint) })
+        }
+        Target::Sentinel { ready, options } => {
+            let (ready, config) = (*ready, load_sentinel(options)?.0.config);
+            let endpoint = sentinel::endpoint(&config).map_err(Failure::usage)?;
+            within(
+                timeout,
+                move || if ready { sentinel::ready(&config, &endpoint) } else { alive(&endpoint) },
+            )
+        }
+        Target::Proxy { ready, address } => {
+            let (ready, endpoint) = (*ready, Endpoint::Tcp(address.clone()));
+            within(timeout, move || proxy(&endpoint, ready))
+        }
+    };
+    print(format!("{}\n", verdict.map_err(Failure::new)?))
+}
+
+/// One deadline covers name lookups, handshakes and replies. The thread ends with the process.
+fn within(timeout: Duration, probe: impl FnOnce() -> Verdict + Send + 'static) -> Verdict {
+    let (sender, receiver) = mpsc::channel();
+    let thread = std::thread::Builder::new().spawn(move || sender.send(probe()));
+    thread.map_err(|error| format!("cannot start the probe: {error}"))?;
+    receiver
+        .recv_timeout(timeout)
+        .unwrap_or_else(|_| Err(format!("no answer within {} s", timeout.as_secs())))
+}
+
+fn alive(endpoint: &Endpoint) -> Verdict {
+    match Connection::open(endpoint)?.call(&["PING"]) {
+        Ok(_) => Ok(format!("alive: {endpoint} answers")),
+        // A restart does not renew a certificate.
+        Err(error) if crate::net::tls::fault_of(&error).is_some() => {
+            Ok(format!("alive: {endpoint} answers, but the TLS handshake fails ({error})"))
+        }
+        Err(error) => Err(format!("{endpoint} does not answer ({error})")),
+    }
+}
+
+fn proxy(endpoint: &Endpoint, ready: bool) -> Verdict {
+    let reply = Connection::open(endpoint)?.exchange(HEALTH_REQUEST);
+    match reply.map_err(|error| format!("{endpoint} does not answer ({error})"))? {
+        _ if !ready => Ok(format!("alive: {endpoint} answers")),
+        Reply::Simple(_) => Ok("ready: the proxy knows the master".to_owned()),
+        reply => Err(format!("not ready: {}", reply.error().unwrap_or("this is not a proxy").escape_debug())),
+    }
+}
