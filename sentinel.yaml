@@ -7,10 +7,12 @@
 # Active keys show their defaults, apart from the required ones. Commented-out keys show examples.
 # Unknown keys are errors. Vedette reads this file at startup and never rewrites it; runtime changes
 # are stored in the Raft log. Certificate and secret files are reloaded when they change, or on SIGHUP.
+# Values may contain ${NAME} or ${NAME:-default}, and VEDETTE_SENTINEL_* variables override any key.
 
 # ---- This sentinel ------------------------------------------------------------------------------
 
 # Raft member id, 1 or higher. It must be unique in the fleet (the sentinels that share one Raft log).
+# `ordinal` is the number that ends the host name, plus 1.
 id: 1
 
 # Listener for clients and other sentinels. `bind` takes one address or a list, as in Redis:
