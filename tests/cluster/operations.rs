@@ -30,6 +30,7 @@ fn shards_are_added_drained_and_removed_under_writes() {
     assert_eq!(slot_counts(&fleet), [5461, 5461, 5462]);
     assert_eq!(fleet.shard("shard-3").slots, planned);
     assert!(fleet.ok("rebalance mycluster").stdout.contains("already balanced"));
+    assert!(fleet.ok("add-shard mycluster shard-3 --if-absent").stdout.contains("already a shard"));
 
     fleet.ok("rebalance mycluster shard-3=200");
     assert_eq!(slot_counts(&fleet), [4096, 4096, 8192]);
@@ -42,7 +43,7 @@ fn shards_are_added_drained_and_removed_under_writes() {
     assert_eq!(slot_counts(&fleet).len(), 2);
     Client::new(&fleet.servers[2..]).assert_filled(&keys);
 
-    fleet.ok("add-shard mycluster shard-1");
+    fleet.ok("add-shard mycluster shard-1 --if-absent");
     assert_eq!(slot_counts(&fleet), [4096, 4096, 8192]);
     Client::new(&fleet.servers).assert_filled(&keys);
 }

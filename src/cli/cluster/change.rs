@@ -16,6 +16,8 @@ pub(in crate::cli) enum Change {
     AddShard {
         shard: String,
         weight: Option<u32>,
+        /// Makes the command repeatable, for automation. The sentinels refuse an existing shard.
+        if_absent: bool,
     },
     DrainShard {
         shard: String,
@@ -51,7 +53,7 @@ impl Change {
                 let mode = option("REBALANCE", rebalance.map(|mode| mode_name(mode).to_owned()));
                 ("CREATE", shards.chain(mode.into_iter().flatten()).collect())
             }
-            Change::AddShard { shard, weight } => {
+            Change::AddShard { shard, weight, .. } => {
                 let weight = option("WEIGHT", weight.map(|weight| weight.to_string()));
                 ("ADD-SHARD", [shard.clone()].into_iter().chain(weight.into_iter().flatten()).collect())
             }

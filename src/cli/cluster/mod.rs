@@ -55,6 +55,9 @@ pub(super) enum ClusterAction {
         /// Its share of the slots, relative to the other shards [default: 100]
         #[arg(long, value_name = "N")]
         weight: Option<u32>,
+        /// Succeed without a change if the group is already a shard of this cluster
+        #[arg(long, conflicts_with = "dry_run")]
+        if_absent: bool,
         #[command(flatten)]
         options: WaitOptions,
     },
@@ -155,8 +158,8 @@ pub(super) fn run(to: &SentinelOptions, action: ClusterAction) -> Result<(), Fai
         ClusterAction::Create { cluster, shards, rebalance, options } => {
             (cluster, Change::Create { shards, rebalance }, options)
         }
-        ClusterAction::AddShard { cluster, shard, weight, options } => {
-            (cluster, Change::AddShard { shard, weight }, options)
+        ClusterAction::AddShard { cluster, shard, weight, if_absent, options } => {
+            (cluster, Change::AddShard { shard, weight, if_absent }, options)
         }
         ClusterAction::DrainShard { cluster, shard, options } => {
             (cluster, Change::DrainShard { shard }, options)

@@ -37,6 +37,15 @@ pub(super) fn run(
         }
         return print(wrap::to_terminal(render::plan(&plan, matches!(change, Change::Cancel { .. }))));
     }
+    if let Change::AddShard { shard, if_absent: true, .. } = change {
+        let cluster = session.cluster(name)?;
+        if find_shard(&cluster, shard).is_some() {
+            if options.json {
+                return print_json(&Outcome { cluster: Some(cluster), moves: Vec::new() });
+            }
+            return print(format!("{name}: {shard} is already a shard\n"));
+        }
+    }
     let (submitted, moves) = submit(&mut session, name, change)?;
     render::warnings(&submitted.plan.warnings).lines().for_each(note);
     let mut outcome = Outcome { cluster: submitted.after, moves };
@@ -149,7 +158,7 @@ fn describe(name: &str, change: &Change, outcome: &Outcome) -> String {
     let moved = format!("{slots} {}", if is_running { "will move" } else { "moved" });
     let line = match change {
         Change::Create { .. } => format!("created with {}", counted(cluster.shards.len(), "shard")),
-        Change::AddShard { shard, weight: Some(0) } => format!("added {shard} without slots"),
+        Change::AddShard { shard, weight: Some(0), .. } => format!("added {shard} without slots"),
         Change::AddShard { shard, .. } if moves.is_empty() && cluster.rebalance == RebalanceMode::Auto => {
             format!("added {shard}; it gets its slots when the open moves have ended")
         }
