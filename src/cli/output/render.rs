@@ -348,6 +348,19 @@ pub(in crate::cli) mod tests {
     }
 
     #[test]
+    fn failed_persistence_is_a_warning_in_a_healthy_fleet() {
+        let mut stats = crate::observe::sample::stats();
+        stats.persistence.last_save_ok = Some(false);
+        let mut fleet = healthy();
+        fleet.groups[0].master.stats = Some(stats.into());
+        let text = status(&fleet);
+        assert!(
+            is_healthy(&fleet) && text.contains("Warning: The last RDB save of 127.0.0.1:6380"),
+            "{text}"
+        );
+    }
+
+    #[test]
     fn maintenance_is_shown_in_status() {
         let mut group = healthy().groups.remove(0);
         assert!(policy_lines(&group).is_empty());
