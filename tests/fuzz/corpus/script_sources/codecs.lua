@@ -1,0 +1,1 @@
+local t = cjson.decode('{"a":[1,2.5e3,null,"\\u00e9"],"b":{}}') local p = cmsgpack.pack(t, -70000) return {cjson.encode(cmsgpack.unpack(p)), cmsgpack.unpack('\146\205\1\2\163abc'), bit.tohex(bit.rol(5, 33))}
