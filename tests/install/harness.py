@@ -157,9 +157,12 @@ class Host:
         _ip(f"link set {self.name} down")
         self.run("systemctl kill --signal KILL 'vedette-*' || true; systemctl stop 'vedette-*'", quiet=True)
 
+    def reconnect(self):
+        _ip(f"link set {self.name} up")
+
     def power_on(self):
         """Reconnects the host and starts the Vedette units that are enabled, as a boot does."""
-        _ip(f"link set {self.name} up")
+        self.reconnect()
         self.run("cd /etc/systemd/system/multi-user.target.wants; systemctl start vedette-*", quiet=True)
 
     def journal(self, lines=60):

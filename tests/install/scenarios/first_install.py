@@ -1,4 +1,4 @@
-"""Follows docs/install.md as written, then cuts the power of the master's host."""
+"""Follows docs/install.md as written, then kills the master."""
 
 import socket
 import ssl
@@ -38,7 +38,8 @@ with Fleet(binary=False) as fleet:
     for host in fleet.hosts:
         assert host.run("journalctl -q -p warning -u 'vedette-*' | grep 'read by' || true", quiet=True) == ""
 
-    first.power_off()
+    # The stop keeps systemd from restarting the server.
+    first.run("systemctl kill --signal KILL vedette-server@6379; systemctl stop vedette-server@6379")
     ask = f"REDISCLI_AUTH=$(cat /etc/vedette/secrets/sentinel.pass) {cli} -p 26379"
 
     def new_master():

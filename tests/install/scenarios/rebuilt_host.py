@@ -1,0 +1,26 @@
+"""The initial master's host loses its power and its disk, and is installed again from its folder."""
+
+from harness import Fleet, wait_until
+
+CLI = "REDISCLI_AUTH=$(cat /etc/vedette/secrets/data.pass) redis-cli"
+
+
+def role(host):
+    return host.run(f"{CLI} ROLE", quiet=True).split()[0]
+
+
+with Fleet() as fleet:
+    fleet.install()
+    first, *others = fleet.hosts
+    assert first.run(f"printf 'SET greeting hello\\nWAIT 2 30000\\n' | {CLI}").split() == ["OK", "2"]
+
+    first.power_off()
+    wait_until("a replica is promoted", lambda: any(role(host) == "master" for host in others))
+    first.run("rm -r /etc/vedette /etc/credstore /var/lib/vedette /var/lib/private/vedette")
+    first.reconnect()
+    first.run(f"./{first.address}/install")
+    fleet.wait_until_healthy()
+    assert role(first) == "slave"
+    for host in fleet.hosts:
+        assert host.run(f"{CLI} GET greeting") == "hello\n"
+    wait_until("every sentinel votes", lambda: first.run("vedette peer list", quiet=True).count(" voter ") == 2)
