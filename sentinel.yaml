@@ -56,7 +56,7 @@ nat-map: []
 #nat-map:
 #  - { announced: "10.0.0.5:6379", dial: "203.0.113.7:7001" }
 #  - { announced: 10.0.0.6, dial: 203.0.113.8 }
-# Allow host names in addresses. This is the fleet's initial value; change it with SENTINEL CONFIG SET.
+# Allow host names in addresses. This is the fleet's initial value; change it with `vedette config`.
 resolve-hostnames: yes
 # yes: give clients host names as configured. no: give them the resolved IP addresses.
 announce-hostnames: yes
@@ -140,7 +140,7 @@ lease-milliseconds: 500
 # Hold all automatic failovers if more than this share of the groups lose their master within 30 s,
 # because a network fault is then the likely cause. Needs at least 3 groups; 0 disables it. The hold
 # ends when the masters return, or with `vedette acknowledge --fleet`. This is the fleet's initial
-# value; change it with SENTINEL CONFIG SET.
+# value; change it with `vedette config`.
 blast-radius-percent: 0
 
 # Run beside another supervisor, change nothing, and report what this fleet would have done.
@@ -149,9 +149,15 @@ observe: no
 
 # ---- Monitored groups ---------------------------------------------------------------------------
 
+# Login for the data servers of every group that has none of its own, including groups that are added
+# with `vedette group add`. Default: none.
+#auth-user: sentinel
+#auth-pass-file: /etc/vedette/data.pass
+
 # A group is one master and its replicas. The fleet stores a group's settings when it first sees the
-# name. After that, change them with SENTINEL SET. Credentials, TLS settings, scripts and hooks are
-# the exception: each sentinel takes them from its own file. docs/limits.md lists the size limits.
+# name. After that, change them with `vedette config set` or `apply`. Credentials, TLS settings, scripts
+# and hooks are the exception: each sentinel takes them from its own file. docs/limits.md lists the
+# size limits.
 masters:
   - name: mymaster
     # Initial address of the master.

@@ -265,6 +265,7 @@ fn no_request_causes_a_panic() {
                     | Outcome::Explain { .. }
                     | Outcome::Drill(_)
                     | Outcome::Cluster(_)
+                    | Outcome::Settings(_)
                     | Outcome::Shutdown => true,
                 };
                 assert_eq!(out.is_empty(), silent, "{argv:?}: {outcome:?}");

@@ -9,6 +9,7 @@ mod admin;
 mod backup;
 mod cluster;
 mod config;
+mod confirm;
 mod connection;
 mod daemons;
 mod drill;
@@ -88,6 +89,15 @@ enum Command {
         #[command(subcommand)]
         action: admin::peer::PeerAction,
     },
+    /// Show and change the replicated settings, and compare them with the configuration files
+    Config(admin::config::ConfigOptions),
+    /// List, add and remove monitored groups
+    Group(admin::group::GroupOptions),
+    /// Remove a replica that is gone
+    Replica {
+        #[command(subcommand)]
+        action: admin::replica::ReplicaAction,
+    },
     /// Rebuild the fleet from one stopped sentinel, after a majority of the sentinels is permanently lost
     ///
     /// Pass the same file and flags that this sentinel is started with. Groups, settings and incidents are
@@ -108,6 +118,9 @@ enum Command {
     Watch {
         #[command(flatten)]
         to: SentinelOptions,
+        /// Print each event as one line of JSON
+        #[arg(long)]
+        json: bool,
     },
     /// Promote a replica of a group without losing writes, and print the outcome
     Failover(admin::failover::FailoverOptions),
@@ -206,6 +219,9 @@ enum Command {
         /// Write to this file instead of stdout, and write passwords to files next to it (mode 0600)
         #[arg(long, short, value_name = "FILE")]
         output: Option<PathBuf>,
+        /// Print the result as JSON, with the sentinel.yaml as a string
+        #[arg(long)]
+        json: bool,
     },
     /// Validate a sentinel.yaml, sentinel.conf or redis.conf and report errors with their lines
     Check {
@@ -277,9 +293,12 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Server { args } => daemons::server(&cli.process, &args),
         Command::Sentinel { options } => daemons::sentinel(&cli.process, &options),
         Command::Peer { action } => admin::peer::run(&action),
+        Command::Config(options) => admin::config::run(&options),
+        Command::Group(options) => admin::group::run(&options),
+        Command::Replica { action } => admin::replica::run(&action),
         Command::Recover(options) => daemons::recover::run(&options),
         Command::Status { to, json, verbose } => inspect::status::run(&to, json, verbose),
-        Command::Watch { to } => inspect::watch::run(&to),
+        Command::Watch { to, json } => inspect::watch::run(&to, json),
         Command::Failover(options) => admin::failover::run(&options),
         Command::Migrate(options) => migrate::run(&options),
         Command::Backup(options) => backup::run(&options),
@@ -298,7 +317,9 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Agent { config } => daemons::agent(&cli.process, config.as_deref()),
         Command::Health(options) => daemons::health::run(&cli.process, &options),
         Command::Proxy(options) => daemons::proxy::run(&cli.process, &options),
-        Command::Import { file, fleet, output } => config::import::run(&file, &fleet, output.as_ref()),
+        Command::Import { file, fleet, output, json } => {
+            config::import::run(&file, &fleet, output.as_ref(), json)
+        }
         Command::Check { file } => config::check::run(&file),
         Command::Completions { shell } => {
             let mut script = Vec::new();
@@ -356,6 +377,11 @@ fn print_json(value: &impl serde::Serialize) -> Result<(), Failure> {
     print(text)
 }
 
+/// Prints the result of a command: `value` with `--json`, and otherwise `text`.
+fn print_result(json: bool, value: &impl serde::Serialize, text: impl AsRef<[u8]>) -> Result<(), Failure> {
+    if json { print_json(value) } else { print(text) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -363,6 +389,32 @@ mod tests {
     #[test]
     fn the_command_line_is_well_formed() {
         Cli::command().debug_assert();
+    }
+
+    /// Long-running processes, a probe whose result is its exit status, and a wrapper of other commands.
+    const WITHOUT_JSON: [&str; 6] = ["server", "sentinel", "agent", "proxy", "health", "lock"];
+
+    #[test]
+    fn every_operator_command_takes_json() {
+        fn collect_missing(command: &clap::Command, path: &str, missing: &mut Vec<String>) {
+            let has_json = command.get_arguments().any(|arg| arg.get_long() == Some("json"));
+            if !command.has_subcommands() && !has_json {
+                missing.push(path.to_owned());
+            }
+            for child in command.get_subcommands() {
+                let name = child.get_name();
+                let is_exempt = name == "help" || (path == "vedette" && WITHOUT_JSON.contains(&name));
+                if !child.is_hide_set() && !is_exempt {
+                    collect_missing(child, &format!("{path} {name}"), missing);
+                }
+            }
+        }
+        let mut cli = Cli::command();
+        // Propagates global flags to the subcommands.
+        cli.build();
+        let mut missing = Vec::new();
+        collect_missing(&cli, "vedette", &mut missing);
+        assert!(missing.is_empty(), "no --json: {missing:?}");
     }
 
     #[test]

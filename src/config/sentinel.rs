@@ -129,6 +129,12 @@ pub struct SentinelConfig {
     pub bootstrap_expect: Option<usize>,
     #[serde(default)]
     pub masters: Vec<MasterConfig>,
+    /// This and the next key are the login for every group that has none of its own, including groups that
+    /// are added at run time.
+    #[serde(default)]
+    pub auth_user: Option<String>,
+    #[serde(default)]
+    pub auth_pass_file: Option<PathBuf>,
     /// Groups that form clusters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clusters: Vec<ClusterConfig>,

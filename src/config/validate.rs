@@ -15,6 +15,12 @@ pub fn validate(config: &SentinelConfig) -> Vec<ConfigError> {
         return errors;
     }
     fleet(config, &mut errors);
+    if config.auth_user.is_some() && config.auth_pass_file.is_none() {
+        errors.push(ConfigError::key(
+            "auth-user",
+            "a user needs a password; add auth-pass-file with the file that holds it",
+        ));
+    }
     masters(config, &mut errors);
     replicas(config, &mut errors);
     let mut names = BTreeSet::new();

@@ -16,6 +16,7 @@ pub mod problem;
 pub(crate) mod problem_id;
 pub(crate) mod recovery;
 pub mod server_stats;
+pub mod settings;
 pub mod status;
 pub mod tls_fault;
 pub mod webhook;

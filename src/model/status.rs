@@ -8,6 +8,7 @@ use crate::model::event::{Event, EventKind};
 use crate::model::incident::Incident;
 use crate::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
 use crate::model::server_stats::ServerStats;
+use crate::model::settings::FileReport;
 use crate::model::{Address, Epoch, NodeId, Offset};
 use crate::stdx::tally;
 use serde::{Deserialize, Serialize, Serializer};
@@ -61,6 +62,10 @@ pub struct Status {
     pub drills: DrillsStatus,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clusters: Vec<ClusterStatus>,
+    /// How configuration files compare with the replicated settings. A sentinel reports its own file, and
+    /// `vedette status` adds those of the other sentinels that it was given.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub config_files: Vec<FileReport>,
     /// Newest first. Only the newest [`INCIDENTS_WRITTEN`] are serialized.
     #[serde(default, serialize_with = "newest")]
     pub incidents: Vec<Arc<Incident>>,

@@ -161,6 +161,7 @@ pub(crate) fn healthy() -> Status {
         }],
         drills: drills(at),
         clusters: Vec::new(),
+        config_files: Vec::new(),
         incidents: super::sample_incidents::incidents(at),
     }
 }

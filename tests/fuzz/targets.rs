@@ -354,6 +354,15 @@ fn sentinel_yaml(input: &[u8], _: &mut Rng) -> Verdict {
     }
 }
 
+fn cli_yaml(input: &[u8], _: &mut Rng) -> Verdict {
+    match vedette::config::cli::CliConfig::parse(&String::from_utf8_lossy(input)) {
+        Err(errors) if errors.is_empty() => Err("rejected without an error message".into()),
+        Err(errors) => errors.iter().try_for_each(|error| check_error(error, &[])),
+        Ok(config) if config.sentinels.is_empty() => Err("accepted without a sentinel".into()),
+        Ok(_) => Ok(()),
+    }
+}
+
 fn template(input: &[u8], _: &mut Rng) -> Verdict {
     let mut config = vedette::config::webhook::WebhookConfig::new("ops", "http://127.0.0.1/");
     (config.format, config.template) = ("template".into(), Some(String::from_utf8_lossy(input).into_owned()));
@@ -454,6 +463,7 @@ targets! {
     cluster_commands: cluster_command, 500, 4;
     globs: pattern, 2000, 4;
     sentinel_confs: sentinel_conf, 300, 8;
+    cli_yamls: cli_yaml, 150, 8;
     sentinel_yamls: sentinel_yaml, 150, 8;
     templates: template, 300, 100;
     webhook_errors: webhook_error, 500, 4;

@@ -1,6 +1,7 @@
 //! End-to-end tests of the documented guarantees, with real processes, sockets and signals.
 
 mod addresses;
+mod administration;
 mod bootstrap;
 mod clients;
 mod configuration_errors;

@@ -376,6 +376,8 @@ fn draw_one(plan: &Plan, rng: &mut Rng, at_ms: u64, kind: Kind, persistent: bool
         }
     };
     let for_ms = if kind == Kind::Bounce { for_ms % 400 + 1 } else { for_ms };
+    // Size 1 is SENTINEL FORGET for each server. It is derived, not drawn, so that seeds keep their other faults.
+    let size = if kind == Kind::Reset { (at_ms % 2) as i64 } else { size };
     Fault { when: When::At, at_ms, for_ms, kind, who, with, size }
 }
 

@@ -4,13 +4,14 @@ use crate::cli::connection::client::Client;
 use crate::cli::connection::options::Target;
 use crate::cli::output::events::{self, EventCursor};
 use crate::cli::output::summary::{self, Naming};
-use crate::cli::{Failure, SentinelOptions, print};
+use crate::cli::{Failure, SentinelOptions, print, print_result};
 use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::model::status::FAILOVER_GIVEN_UP;
 use crate::model::status::{GroupStatus, Status};
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
+use serde_json::json;
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(100);
@@ -29,6 +30,9 @@ pub(in crate::cli) struct FailoverOptions {
     sentinel: SentinelOptions,
     #[command(flatten)]
     request: Request,
+    /// Print the result as JSON
+    #[arg(long, conflicts_with = "verbose")]
+    json: bool,
 }
 
 #[derive(clap::Args, Clone, Debug, Default)]
@@ -59,8 +63,12 @@ struct Request {
     verbose: bool,
 }
 
+/// The result as a line of text and as JSON.
+type Output = (String, serde_json::Value);
+
 pub(in crate::cli) fn run(options: &FailoverOptions) -> Result<(), Failure> {
-    print(execute(options.sentinel.resolve()?, &options.name, &options.request)?)
+    let (text, result) = execute(options.sentinel.resolve()?, &options.name, &options.request)?;
+    print_result(options.json, &result, text)
 }
 
 /// Runs a planned switchover to `successor` and returns the line that describes its outcome.
@@ -71,20 +79,26 @@ pub(in crate::cli) fn switch_over(
 ) -> Result<String, Failure> {
     let request =
         Request { successor: Some(successor.clone()), follow: FOLLOW_SECONDS, ..Request::default() };
-    execute(target.clone(), name, &request)
+    Ok(execute(target.clone(), name, &request)?.0)
 }
 
-fn execute(mut target: Target, name: &str, options: &Request) -> Result<String, Failure> {
+fn execute(mut target: Target, name: &str, options: &Request) -> Result<Output, Failure> {
     let mut client = Client::connect_any(&target)?;
     let before = client.status()?;
     target.learn_peers(&before);
     let group = find(&before, name)?;
     if options.scheduled {
-        return Ok(format!("{}\n", scheduled(group)));
+        return Ok((
+            format!("{}\n", scheduled(group)),
+            json!({ "group": name, "scheduled_ms": group.scheduled_ms }),
+        ));
     }
     if options.cancel {
         client.call(&["SENTINEL", "FAILOVER", name, "CANCEL"])?;
-        return Ok(format!("{name}: cancelled {}\n", scheduled(group)));
+        return Ok((
+            format!("{name}: cancelled {}\n", scheduled(group)),
+            json!({ "group": name, "cancelled_ms": group.scheduled_ms }),
+        ));
     }
     let old_master = group.master.address.clone();
     check_successor(options, group)?;
@@ -109,8 +123,9 @@ fn execute(mut target: Target, name: &str, options: &Request) -> Result<String, 
     {
         return Err(failure);
     }
-    if options.at.is_some() {
-        return Ok(format!("{name}: scheduled; cancel it with: vedette failover {name} --cancel\n"));
+    if let Some(at) = &options.at {
+        let text = format!("{name}: scheduled; cancel it with: vedette failover {name} --cancel\n");
+        return Ok((text, json!({ "group": name, "scheduled_ms": unix_ms(at) })));
     }
     let timeout = Duration::from_secs(options.follow);
 
@@ -127,7 +142,7 @@ fn execute(mut target: Target, name: &str, options: &Request) -> Result<String, 
                 }
                 switched |= event.kind == EventKind::SwitchMaster;
                 if event.kind == EventKind::Reconfirmed {
-                    return Ok(outcome_line(&status, find(&status, name)?));
+                    return Ok(outcome(&status, find(&status, name)?));
                 }
                 if event.kind == EventKind::TryFailover {
                     aborted = None;
@@ -150,7 +165,7 @@ fn execute(mut target: Target, name: &str, options: &Request) -> Result<String, 
             // The status holds only the newest events, so a large group can displace `+switch-master`.
             switched |= group.master.address != old_master;
             if switched && group.failover.is_none() {
-                return Ok(outcome_line(&status, group));
+                return Ok(outcome(&status, group));
             }
         } else if let Ok(again) = Client::connect_any(&target) {
             client = again;
@@ -168,14 +183,22 @@ fn execute(mut target: Target, name: &str, options: &Request) -> Result<String, 
 }
 
 /// Falls back to naming the master if newer incidents have displaced this one from the status.
-fn outcome_line(status: &Status, group: &GroupStatus) -> String {
+fn outcome(status: &Status, group: &GroupStatus) -> Output {
     let incident = status
         .incidents
         .iter()
         .find(|incident| incident.group == group.name && incident.epoch == group.epoch);
     let outcome = incident.and_then(|incident| summary::outcome(incident, status, Naming::HostAndPort));
     let outcome = outcome.unwrap_or_else(|| format!("{} is the master", group.master.address));
-    format!("{}: {outcome} (epoch {})\n", group.name, group.epoch)
+    let result = json!({ "group": group.name, "master": group.master.address, "epoch": group.epoch, "incident": incident });
+    (format!("{}: {outcome} (epoch {})\n", group.name, group.epoch), result)
+}
+
+fn unix_ms(time: &str) -> Option<i64> {
+    match time.parse::<f64>() {
+        Ok(seconds) => Some((seconds * 1000.0).round() as i64),
+        Err(_) => chrono::DateTime::parse_from_rfc3339(time).ok().map(|time| time.timestamp_millis()),
+    }
 }
 
 /// Accepts the same time formats as the sentinels.

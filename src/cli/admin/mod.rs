@@ -1,6 +1,9 @@
 //! Commands that change a running fleet.
 
+pub(super) mod config;
 pub(super) mod failover;
+pub(super) mod group;
 pub(super) mod peer;
 pub(super) mod policy;
+pub(super) mod replica;
 pub(super) mod webhooks;

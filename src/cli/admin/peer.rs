@@ -2,7 +2,7 @@
 //! completes.
 
 use crate::cli::connection::client::Client;
-use crate::cli::{Failure, SentinelOptions, print, print_json};
+use crate::cli::{Failure, SentinelOptions, print, print_json, print_result};
 use crate::model::{Address, NodeId};
 use crate::resp::Reply;
 use clap::Subcommand;
@@ -69,6 +69,9 @@ pub(in crate::cli) struct ChangeOptions {
     /// Stop waiting after this long (the change itself continues)
     #[arg(long, default_value_t = 120, value_name = "SECONDS")]
     timeout: u64,
+    /// Print the resulting membership as JSON
+    #[arg(long)]
+    json: bool,
 }
 
 /// One line of SENTINEL PEERS.
@@ -103,6 +106,9 @@ pub(in crate::cli) fn run(action: &PeerAction) -> Result<(), Failure> {
     request.extend(args.iter().map(String::as_str));
     request_change(&mut client, options, &request)?;
     if options.no_wait {
+        if options.json {
+            return print_json(&peers(&mut client)?);
+        }
         return print("accepted; follow it with: vedette peer list\n");
     }
     follow(client, options, &wanted)
@@ -148,7 +154,7 @@ fn follow(mut client: Client, options: &ChangeOptions, wanted: &[(NodeId, bool)]
                 false => state(*id).is_none(),
             };
             if wanted.iter().all(done) {
-                return print(table(&peers));
+                return print_result(options.json, &peers, table(&peers));
             }
             let describe =
                 |(id, _): &(NodeId, bool)| format!("{id}: {}", state(*id).unwrap_or("not a member"));
@@ -187,7 +193,7 @@ fn follow(mut client: Client, options: &ChangeOptions, wanted: &[(NodeId, bool)]
 
 fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
     let peers = peers(&mut Client::connect(to)?)?;
-    if json { print_json(&peers) } else { print(table(&peers)) }
+    print_result(json, &peers, table(&peers))
 }
 
 fn table(peers: &[Peer]) -> String {

@@ -2,8 +2,9 @@
 
 use crate::cli::connection::client::Client;
 use crate::cli::inspect::explain;
-use crate::cli::{Failure, SentinelOptions, print};
+use crate::cli::{Failure, SentinelOptions, print_result};
 use crate::model::Address;
+use serde_json::json;
 use std::time::{Duration, Instant};
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,6 +30,9 @@ pub(in crate::cli) struct PauseOptions {
     /// Reason for the maintenance, shown to other operators
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
 }
 
 #[derive(clap::Args, Clone, Debug)]
@@ -40,6 +44,9 @@ pub(in crate::cli) struct ResumeOptions {
     /// Resume only this replica
     #[arg(long, value_name = "HOST:PORT")]
     instance: Option<Address>,
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
 }
 
 #[derive(clap::Args, Clone, Debug)]
@@ -52,6 +59,9 @@ pub(in crate::cli) struct AcknowledgeOptions {
     /// Release the fleet-wide hold that starts when too many groups lose their master at once
     #[arg(long)]
     fleet: bool,
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
 }
 
 pub(in crate::cli) fn pause(options: &PauseOptions) -> Result<(), Failure> {
@@ -78,7 +88,9 @@ pub(in crate::cli) fn pause(options: &PauseOptions) -> Result<(), Failure> {
             format!("until you run: vedette resume {} --instance {instance}", options.name)
         }
     };
-    print(format!("{about} is in maintenance {end}\n"))
+    let result =
+        json!({ "group": options.name, "instance": instance, "paused": true, "for_seconds": options.length });
+    print_result(options.json, &result, format!("{about} is in maintenance {end}\n"))
 }
 
 pub(in crate::cli) fn resume(options: &ResumeOptions) -> Result<(), Failure> {
@@ -89,13 +101,21 @@ pub(in crate::cli) fn resume(options: &ResumeOptions) -> Result<(), Failure> {
     let mut client = Client::connect(&options.to)?;
     call(&mut client, &args)?;
     if let Some(instance) = &options.instance {
-        return print(format!(
-            "{instance} of {}: maintenance is over, it can be promoted again\n",
-            options.name
-        ));
+        let result = json!({ "group": options.name, "instance": instance, "paused": false });
+        return print_result(
+            options.json,
+            &result,
+            format!("{instance} of {}: maintenance is over, it can be promoted again\n", options.name),
+        );
     }
     let left = remaining_blockers(&mut client, &options.name, "pause");
-    print(format!("{}: maintenance is over{}\n", options.name, describe_blockers(&options.name, left)))
+    let result =
+        json!({ "group": options.name, "instance": null, "paused": false, "blockers": left.as_ref().ok() });
+    print_result(
+        options.json,
+        &result,
+        format!("{}: maintenance is over{}\n", options.name, describe_blockers(&options.name, left)),
+    )
 }
 
 pub(in crate::cli) fn acknowledge(options: &AcknowledgeOptions) -> Result<(), Failure> {
@@ -107,7 +127,12 @@ pub(in crate::cli) fn acknowledge(options: &AcknowledgeOptions) -> Result<(), Fa
         Some(name) => remaining_blockers(&mut client, name, "anti-flap"),
         None => held_groups(&mut client),
     };
-    print(format!("acknowledged{}\n", describe_blockers(name.as_deref().unwrap_or("NAME"), left)))
+    let result = json!({ "group": name, "acknowledged": true, "blockers": left.as_ref().ok() });
+    print_result(
+        options.json,
+        &result,
+        format!("acknowledged{}\n", describe_blockers(name.as_deref().unwrap_or("NAME"), left)),
+    )
 }
 
 fn call(client: &mut Client, args: &[String]) -> Result<(), Failure> {

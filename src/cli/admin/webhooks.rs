@@ -2,12 +2,13 @@
 
 use crate::cli::connection::client::Client;
 use crate::cli::output::render;
-use crate::cli::{Failure, SentinelOptions, print, print_json};
+use crate::cli::{Failure, SentinelOptions, print, print_json, print_result};
 use crate::model::NodeId;
 use crate::model::event::EventKind;
 use crate::model::status::{Status, WebhookStatus};
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
+use serde_json::json;
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(100);
@@ -29,6 +30,9 @@ pub(in crate::cli) enum WebhookAction {
         /// Stop waiting after this long
         #[arg(long, default_value_t = 30, value_name = "SECONDS")]
         timeout: u64,
+        /// Print the result as JSON
+        #[arg(long)]
+        json: bool,
     },
     /// List the events whose delivery failed permanently, with the reasons
     Dead {
@@ -45,11 +49,17 @@ pub(in crate::cli) enum WebhookAction {
         /// Resend all retained events from this ID on, including delivered ones
         #[arg(long, value_name = "EVENT-ID")]
         from: Option<u64>,
+        /// Print the result as JSON
+        #[arg(long)]
+        json: bool,
     },
     /// Re-enable a webhook whose receiver answered 410 Gone (Discord: 404)
     Enable {
         /// Webhook name
         name: String,
+        /// Print the result as JSON
+        #[arg(long)]
+        json: bool,
     },
 }
 
@@ -59,12 +69,18 @@ pub(in crate::cli) fn run(options: &SentinelOptions, action: &WebhookAction) -> 
         WebhookAction::List { json: true } => print_json(&client.status()?.webhooks),
         WebhookAction::List { json: false } => list(&client.status()?),
         WebhookAction::Dead { name, json } => dead(&client.status()?, name.as_deref(), *json),
-        WebhookAction::Test { name, timeout } => test(&mut client, name, Duration::from_secs(*timeout)),
-        WebhookAction::Enable { name } => {
-            client.call(&["SENTINEL", "WEBHOOKS", "ENABLE", name])?;
-            print(format!("{name}: enabled; delivery resumes with the oldest pending event\n"))
+        WebhookAction::Test { name, timeout, json } => {
+            test(&mut client, name, Duration::from_secs(*timeout), *json)
         }
-        WebhookAction::Replay { name, from } => {
+        WebhookAction::Enable { name, json } => {
+            client.call(&["SENTINEL", "WEBHOOKS", "ENABLE", name])?;
+            print_result(
+                *json,
+                &json!({ "webhook": name, "enabled": true }),
+                format!("{name}: enabled; delivery resumes with the oldest pending event\n"),
+            )
+        }
+        WebhookAction::Replay { name, from, json } => {
             let before = find(&client.status()?, name)?.pending;
             let from = from.map(|id| id.to_string());
             let mut args = vec!["SENTINEL", "WEBHOOKS", "REPLAY", name];
@@ -73,10 +89,9 @@ pub(in crate::cli) fn run(options: &SentinelOptions, action: &WebhookAction) -> 
             }
             client.call(&args)?;
             let after = find(&client.status()?, name)?.pending;
-            print(format!(
-                "{name}: {} events queued again, {after} pending in total\n",
-                after.saturating_sub(before)
-            ))
+            let queued = after.saturating_sub(before);
+            let text = format!("{name}: {queued} events queued again, {after} pending in total\n");
+            print_result(*json, &json!({ "webhook": name, "queued": queued, "pending": after }), text)
         }
     }
 }
@@ -156,7 +171,7 @@ fn dead(status: &Status, name: Option<&str>, json: bool) -> Result<(), Failure> 
 
 /// The test event takes the normal path, so it also exercises the Raft log, the delivering sentinel and
 /// ordering.
-fn test(client: &mut Client, name: &str, timeout: Duration) -> Result<(), Failure> {
+fn test(client: &mut Client, name: &str, timeout: Duration, json: bool) -> Result<(), Failure> {
     let before = client.status()?;
     find(&before, name)?;
     let known = before.events.last().map_or(0, |event| event.id);
@@ -186,7 +201,8 @@ fn test(client: &mut Client, name: &str, timeout: Duration) -> Result<(), Failur
                 )));
             }
             if webhook.delivered_up_to >= test.id {
-                return print(format!("{name}: delivered (event {})\n", test.id));
+                let result = json!({ "webhook": name, "delivered_event": test.id });
+                return print_result(json, &result, format!("{name}: delivered (event {})\n", test.id));
             }
         }
         if webhook.disabled.is_some() || started.elapsed() > timeout {

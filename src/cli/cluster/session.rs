@@ -18,6 +18,8 @@ const POLL_MIN: Duration = Duration::from_millis(20);
 const POLL_MAX: Duration = Duration::from_millis(250);
 /// How long to go on when no sentinel has quorum contact. This covers several elections and a restart.
 const UNAVAILABLE_MAX: Duration = Duration::from_secs(30);
+/// Covers several leader elections.
+const REQUEST_RETRY_MAX: Duration = Duration::from_secs(15);
 /// The conventional exit status after SIGINT.
 const INTERRUPTED: u8 = 130;
 
@@ -154,6 +156,26 @@ impl Session {
         sent
     }
 
+    /// Sends a command that is safe to repeat, until it is accepted or refused.
+    pub(in crate::cli) fn request(&mut self, args: &[&str]) -> Result<(), Failure> {
+        let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
+        let began = Instant::now();
+        let mut is_in_doubt = false;
+        loop {
+            let sent = self.send(&args);
+            is_in_doubt |= matches!(sent, Sent::Unknown(_));
+            match sent {
+                Sent::Accepted(_) => return Ok(()),
+                Sent::Refused(failure) => return Err(failure),
+                _ if began.elapsed() < REQUEST_RETRY_MAX => self.pause(began)?,
+                Sent::Retry(failure) if !is_in_doubt => return Err(failure),
+                Sent::Retry(failure) | Sent::Unknown(failure) => {
+                    return Err(with_note(failure, "the change may still take effect"));
+                }
+            }
+        }
+    }
+
     fn client(&mut self) -> Result<&mut Client, Failure> {
         let client = match self.client.take() {
             Some(client) => client,
@@ -193,7 +215,7 @@ pub(in crate::cli) fn find_cluster<'a>(status: &'a Status, name: &str) -> Result
 }
 
 /// Names for an error message, shortened if there are many.
-pub(super) fn list<'a>(names: impl Iterator<Item = &'a str>) -> String {
+pub(in crate::cli) fn list<'a>(names: impl Iterator<Item = &'a str>) -> String {
     const NAMES_MAX: usize = 12;
     let names: Vec<&str> = names.collect();
     match names.len() {

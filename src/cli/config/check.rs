@@ -43,7 +43,7 @@ pub(in crate::cli) fn run(file: &Path) -> Result<(), Failure> {
                 "{shown}: valid: {}, {}\n",
                 if is_conf { MEMBERSHIP_FROM_FLAGS.to_owned() } else { describe_membership(&config) },
                 match config.masters.as_slice() {
-                    [] => "no groups yet (add them with SENTINEL MONITOR)".to_owned(),
+                    [] => "no groups yet (add them with vedette group add)".to_owned(),
                     [one] => format!("monitoring {}", one.name),
                     many => format!("monitoring {} groups", many.len()),
                 }

@@ -57,6 +57,7 @@ pub(super) fn errors(config: &SentinelConfig) -> Vec<ConfigError> {
         ("requirepass-file", &config.requirepass_file, Kind::Secret),
         ("requirepass-extra-file", &config.requirepass_extra_file, Kind::Text(SECRET_BYTES_MAX)),
         ("sentinel-pass-file", &config.sentinel_pass_file, Kind::Secret),
+        ("auth-pass-file", &config.auth_pass_file, Kind::Secret),
         ("aclfile", &config.aclfile, Kind::Text(ACL_BYTES_MAX)),
     ];
     for (key, path, kind) in own {

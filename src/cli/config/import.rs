@@ -2,7 +2,7 @@
 //! input file is not modified.
 
 use super::fleet_options::FleetOptions;
-use crate::cli::{Failure, print};
+use crate::cli::{Failure, print_result};
 use crate::config::ConfigError;
 use crate::config::limits::FILE_BYTES_MAX;
 use crate::config::sentinel_conf::{self, Import};
@@ -12,7 +12,12 @@ use std::io::{Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-pub(in crate::cli) fn run(file: &Path, fleet: &FleetOptions, out: Option<&PathBuf>) -> Result<(), Failure> {
+pub(in crate::cli) fn run(
+    file: &Path,
+    fleet: &FleetOptions,
+    out: Option<&PathBuf>,
+    json: bool,
+) -> Result<(), Failure> {
     let shown = file.display();
     let text = text_file::read(file, FILE_BYTES_MAX)
         .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))?;
@@ -37,11 +42,18 @@ pub(in crate::cli) fn run(file: &Path, fleet: &FleetOptions, out: Option<&PathBu
     }
     let secrets = passwords(&import);
     let yaml = with_password_files(&import, out.map(PathBuf::as_path));
+    let result = serde_json::json!({
+        "yaml": yaml,
+        "output": out.map(|out| out.display().to_string()),
+        "password_files": secrets.iter().map(|(name, _)| name).collect::<Vec<_>>(),
+        "left_out": import.left_out,
+        "notes": import.notes,
+    });
     let Some(out) = out else {
         for (name, _) in &secrets {
             eprintln!("{shown}: a password was left out: write it into the file {name} (mode 0600)");
         }
-        return print(yaml);
+        return print_result(json, &result, yaml);
     };
     let folder = out.parent().unwrap_or(Path::new("."));
     let mut missing = Vec::new();
@@ -64,7 +76,11 @@ pub(in crate::cli) fn run(file: &Path, fleet: &FleetOptions, out: Option<&PathBu
             folder.join(name).display()
         );
     }
-    print(format!("{}: written; check it with: vedette check {}\n", out.display(), out.display()))
+    print_result(
+        json,
+        &result,
+        format!("{}: written; check it with: vedette check {}\n", out.display(), out.display()),
+    )
 }
 
 /// Returns the name and content of each password file.
@@ -148,7 +164,7 @@ mod tests {
             std::fs::write(&conf, text).unwrap();
             let peers = vec![(1, "127.0.0.1:26379".parse().unwrap())];
             let fleet = FleetOptions { id: Some(1), peers, join: Vec::new(), bootstrap_expect: None };
-            run(&conf, &fleet, Some(&dir.path().join(out)))
+            run(&conf, &fleet, Some(&dir.path().join(out)), false)
         };
         import("one.yaml", "first").unwrap();
         import("one.yaml", "first").unwrap();

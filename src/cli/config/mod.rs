@@ -27,6 +27,6 @@ pub(super) fn files_on_disk() -> Files<'static> {
 }
 
 /// A sentinel.conf does not define its fleet, so it is validated with this one.
-fn placeholder_fleet() -> Fleet {
+pub(super) fn placeholder_fleet() -> Fleet {
     Fleet { id: Some(1), join: vec![Address::new("127.0.0.1", 26379)], ..Fleet::default() }
 }

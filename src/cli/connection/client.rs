@@ -232,6 +232,17 @@ impl Client {
                     self.address
                 ));
             }
+            "ERR"
+                if error.starts_with("ERR unknown subcommand")
+                    && args.first() == Some(&"SENTINEL")
+                    && args.get(1) != Some(&"STATUS") =>
+            {
+                return Failure::new(format!(
+                    "the sentinel at {} has no SENTINEL {} command; upgrade it to this version of vedette",
+                    self.address,
+                    args.get(1).unwrap_or(&"")
+                ));
+            }
             "NOAUTH" => needs_password.as_str(),
             "WRONGPASS" => "; the password in --password-file is wrong",
             "ERR" if error.contains("unknown command") || error.contains("nknown sentinel subcommand") => {
@@ -284,7 +295,7 @@ mod tests {
         for reason in [
             "there is no sentinel 9; the fleet is 1, 2, 3",
             "10.0.0.9:1 is not a known replica of 'm'",
-            "10.0.0.1:1 is the master; pause the whole group, or move the master away first with SENTINEL FAILOVER m",
+            "10.0.0.1:1 is the master; pause the whole group, or move the master away first with vedette failover m",
             "2020-01-01T00:00:00.000Z is over, it is 2026-12-23T00:00:00.000Z; omit AT to start the switchover now",
         ] {
             assert!(is_usage_error(reason), "{reason}");

@@ -157,6 +157,16 @@ pub(super) fn read_sentinel(options: &SentinelStart) -> Result<(SentinelConfig, 
     Ok((config, left_out.iter().map(|line| format!("left out: {line}")).chain(notes).collect()))
 }
 
+/// Loads the edited file of a running sentinel. It prints nothing: `vedette check` shows the errors.
+fn reload_sentinel(options: &SentinelStart, file: &Path) -> Option<SentinelConfig> {
+    let text = text_file::read(file, FILE_BYTES_MAX).ok()?;
+    let (fleet, secret) = (options.fleet.as_fleet(), options.cluster_secret_file.as_deref());
+    let flags = Flags { fleet: &fleet, cluster_secret_file: secret, observe: options.observe };
+    let config = load::sentinel_with_flags(file, &text, flags, &load::process_environment()).ok()?.config;
+    let dir = std::path::absolute(&config.dir).ok()?;
+    Some(SentinelConfig { file: file.to_owned(), dir, ..config })
+}
+
 /// Runs a sentinel. All configuration errors are reported at once.
 pub(super) fn sentinel(process: &ProcessOptions, options: &SentinelStart) -> Result<(), Failure> {
     small_heap::ensure();
@@ -166,7 +176,9 @@ pub(super) fn sentinel(process: &ProcessOptions, options: &SentinelStart) -> Res
     for line in warnings {
         warn!(logger, "{}: {line}", source_name(&config.file));
     }
-    sentinel::run(config, logger.clone()).map_err(|error| {
+    let (options, file) = (options.clone(), config.file.clone());
+    let loader = Box::new(move || reload_sentinel(&options, &file));
+    sentinel::run_with_loader(config, Some(loader), logger.clone()).map_err(|error| {
         crit!(logger, "{error}");
         // A service manager restarts the process after status 1, but not after status 2.
         Failure::silent(if matches!(error, sentinel::Fatal::Failed(_)) { 1 } else { 2 })

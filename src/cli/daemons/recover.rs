@@ -1,17 +1,17 @@
 //! `vedette recover`: states what a recovery does and risks, asks for confirmation, and prints the next steps.
 
 use super::{SentinelStart, read_sentinel};
-use crate::cli::{Failure, print};
+use crate::cli::{Failure, confirm, print, print_result};
 use crate::config::sentinel::SentinelConfig;
 use crate::daemon::sentinel::Fatal;
 use crate::daemon::sentinel::recover::{GroupSummary, OtherVoter, Presence, Recovery};
 use crate::model::Address;
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;
-use std::io::{BufRead, IsTerminal, Read};
+use serde_json::json;
+use std::io::Write;
 
 const GROUPS_SHOWN: usize = 10;
-const ANSWER_BYTES_MAX: u64 = 64;
 
 const RISK: &str = "\
 Risk:
@@ -29,6 +29,9 @@ pub(in crate::cli) struct RecoverOptions {
     /// Accept the risk without a confirmation prompt
     #[arg(long, short)]
     yes: bool,
+    /// Print the result as JSON; the summary and the risk go to stderr
+    #[arg(long)]
+    json: bool,
 }
 
 pub(in crate::cli) fn run(options: &RecoverOptions) -> Result<(), Failure> {
@@ -37,26 +40,44 @@ pub(in crate::cli) fn run(options: &RecoverOptions) -> Result<(), Failure> {
     let recovery = Recovery::prepare(config).map_err(failure)?;
     let id = recovery.id();
     if recovery.is_only_voter() {
-        return print(format!(
-            "Sentinel {id} is already the only voter of its fleet; nothing was changed. Start it.\n"
-        ));
+        let result = json!({ "sentinel": id, "recovered": false });
+        return print_result(
+            options.json,
+            &result,
+            format!("Sentinel {id} is already the only voter of its fleet; nothing was changed. Start it.\n"),
+        );
     }
     let others = recovery.check_others().map_err(failure)?;
     let groups = recovery.groups();
     // A closed stdout must not end the command with status 0 before anything is done.
-    print(summary(&recovery, &others, &groups))
-        .map_err(|_| Failure::new("cannot print; nothing was changed"))?;
+    let text = summary(&recovery, &others, &groups);
+    let printed = match options.json {
+        true => std::io::stderr().write_all(text.as_bytes()).map_err(Failure::from),
+        false => print(text),
+    };
+    printed.map_err(|_| Failure::new("cannot print; nothing was changed"))?;
     if !options.yes {
-        confirm()?;
+        confirm::ask("recover", "accept the risk")?;
         // The others may have come back while the question was open.
         recovery.check_others().map_err(failure)?;
     }
     let backup = recovery.store().map_err(failure)?;
-    print(format!(
-        "Recovered. The old log is kept as {}.\n\n{}",
-        backup.display(),
-        next_steps(&groups, &connect)
-    ))
+    let result = json!({
+        "sentinel": id,
+        "recovered": true,
+        "old_log": backup.display().to_string(),
+        "dropped": others.iter().map(|other| other.id).collect::<Vec<_>>(),
+        "groups": groups.iter().map(|group| &group.name).collect::<Vec<_>>(),
+    });
+    print_result(
+        options.json,
+        &result,
+        format!(
+            "Recovered. The old log is kept as {}.\n\n{}",
+            backup.display(),
+            next_steps(&groups, &connect)
+        ),
+    )
 }
 
 fn failure(error: Fatal) -> Failure {
@@ -98,22 +119,6 @@ fn summary(recovery: &Recovery, others: &[OtherVoter], groups: &[GroupSummary]) 
         text.push_str(&format!("  and {} more\n", groups.len() - GROUPS_SHOWN));
     }
     format!("{text}\n{RISK}\n")
-}
-
-fn confirm() -> Result<(), Failure> {
-    let stdin = std::io::stdin();
-    if !stdin.is_terminal() {
-        return Err(Failure::usage(
-            "there is no terminal to ask for confirmation; add --yes to accept the risk. Nothing was changed",
-        ));
-    }
-    eprint!("Type yes to recover: ");
-    let mut answer = String::new();
-    stdin.lock().take(ANSWER_BYTES_MAX).read_line(&mut answer)?;
-    match answer.trim().eq_ignore_ascii_case("yes") {
-        true => Ok(()),
-        false => Err(Failure::new("not confirmed; nothing was changed")),
-    }
 }
 
 /// The flags that other commands need to reach this sentinel from its own machine.

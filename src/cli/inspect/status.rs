@@ -1,11 +1,14 @@
 //! `vedette status`: prints the fleet's status once, as text or JSON.
 
+use crate::cli::admin::config::fetch::refresh_file_reports;
 use crate::cli::connection::client::Client;
 use crate::cli::output::{render, summary, wrap};
 use crate::cli::{Failure, SentinelOptions, print, print_json};
 
 pub(in crate::cli) fn run(options: &SentinelOptions, json: bool, verbose: bool) -> Result<(), Failure> {
-    let status = Client::connect(options)?.status()?;
+    let target = options.resolve()?;
+    let mut status = Client::connect_any(&target)?.status()?;
+    refresh_file_reports(&target, &mut status);
     if json {
         print_json(&status)?;
     } else {

@@ -14,9 +14,9 @@ use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(500);
 
-pub(in crate::cli) fn run(options: &SentinelOptions) -> Result<(), Failure> {
+pub(in crate::cli) fn run(options: &SentinelOptions, json: bool) -> Result<(), Failure> {
     let source = Source::open(options)?;
-    if std::io::stdout().is_terminal() { on_screen(source) } else { as_lines(source) }
+    if std::io::stdout().is_terminal() && !json { on_screen(source) } else { as_lines(source, json) }
 }
 
 fn on_screen(mut source: Source) -> Result<(), Failure> {
@@ -38,7 +38,7 @@ fn on_screen(mut source: Source) -> Result<(), Failure> {
     }
 }
 
-fn as_lines(mut source: Source) -> Result<(), Failure> {
+fn as_lines(mut source: Source, json: bool) -> Result<(), Failure> {
     let mut cursor = EventCursor::default();
     let mut connected = true;
     loop {
@@ -46,7 +46,8 @@ fn as_lines(mut source: Source) -> Result<(), Failure> {
             Ok(status) => {
                 connected = true;
                 for event in cursor.take_new(&status) {
-                    print(events::line(event) + "\n")?;
+                    let line = if json { serde_json::json!(event).to_string() } else { events::line(event) };
+                    print(line + "\n")?;
                 }
             }
             Err(failure) if connected => {

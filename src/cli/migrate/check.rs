@@ -199,7 +199,7 @@ impl Findings {
         if joining > 0 && raised > now.max(1) {
             self.warnings.push(format!(
                 "until the old servers leave, a write needs WAIT {raised} instead of WAIT {now} to be sure to survive a \
-                 failover, unless the sync quorum is fixed (SENTINEL SET {name} sync-quorum {})",
+                 failover, unless the sync quorum is fixed (vedette config set {name} sync-quorum {})",
                 now.max(1)
             ));
         }

@@ -1,7 +1,7 @@
 //! The group that is being migrated: its status, its sentinels, and connections to its servers.
 
 use crate::cli::admin::failover;
-use crate::cli::cluster::session::{Sent, Session};
+use crate::cli::cluster::session::Session;
 use crate::cli::interrupt::Interrupt;
 use crate::cli::transfer::connection::{Access, Connection};
 use crate::cli::transfer::operator::Operator;
@@ -9,10 +9,8 @@ use crate::cli::{Failure, SentinelOptions};
 use crate::model::Address;
 use crate::model::status::{GroupStatus, InstanceStatus, Status};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// Covers several leader elections.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Replicas continue with a partial resync after a switchover, so this need not cover a full sync.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -65,20 +63,7 @@ impl Group {
 
     /// Sends `SENTINEL subcommand NAME args...`, which must be safe to repeat.
     pub(super) fn request(&mut self, subcommand: &str, args: &[&str]) -> Result<(), Failure> {
-        let command = ["SENTINEL", subcommand, &self.name].into_iter().chain(args.iter().copied());
-        let command: Vec<String> = command.map(str::to_owned).collect();
-        let began = Instant::now();
-        loop {
-            match self.session.send(&command) {
-                Sent::Accepted(_) => return Ok(()),
-                Sent::Retry(_) | Sent::Unknown(_) if began.elapsed() < RETRY_TIMEOUT => {
-                    self.session.pause(began)?;
-                }
-                Sent::Retry(failure) | Sent::Unknown(failure) | Sent::Refused(failure) => {
-                    return Err(failure);
-                }
-            }
-        }
+        self.session.request(&[&["SENTINEL", subcommand, self.name.as_str()], args].concat())
     }
 
     /// Makes a planned switchover, and gives the other servers time to follow the new master.

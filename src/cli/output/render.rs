@@ -10,6 +10,8 @@ use crate::observe::{usage, warnings};
 use comfy_table::{Table, presets};
 
 const EVENTS_SHOWN: usize = 8;
+pub(in crate::cli) const NO_GROUPS: &str =
+    "No group is monitored yet; add one with: vedette group add NAME HOST:PORT";
 
 pub(in crate::cli) const INSTANCE_COLUMNS: [&str; 7] =
     ["role", "address", "kind", "state", "offset", "lag", "lease from"];
@@ -61,7 +63,7 @@ pub(in crate::cli) fn status(status: &Status, verbose: bool) -> String {
     }
     // A sentinel without quorum contact, or one that has not joined yet, does not know the fleet's groups.
     if status.groups.is_empty() && status.fresh {
-        text.push_str("No group is monitored yet; add one with SENTINEL MONITOR name host port quorum.\n\n");
+        text.push_str(&format!("{NO_GROUPS}\n\n"));
     }
     for entry in &status.clusters {
         text.push_str(&format!("{}  (details: vedette cluster status)\n", cluster::headline(entry)));
@@ -72,6 +74,9 @@ pub(in crate::cli) fn status(status: &Status, verbose: bool) -> String {
     {
         let why = webhook.last_error.as_deref().unwrap_or("waiting");
         text.push_str(&format!("webhook    {}: {} pending, {why}\n", webhook.name, webhook.pending));
+    }
+    for warning in file_warnings(status) {
+        text.push_str(&format!("warning    {warning}\n"));
     }
     if verbose {
         let skip = status.events.len().saturating_sub(EVENTS_SHOWN);
@@ -93,6 +98,19 @@ fn observations(status: &Status) -> String {
         text.push_str(&format!("  {time}  {} {instance}: {refused}{reason}\n", event.group));
     }
     text + "\n"
+}
+
+/// One warning for each run of files that differ from the replicated settings in the same way.
+fn file_warnings(status: &Status) -> impl Iterator<Item = String> {
+    let runs =
+        status.config_files.chunk_by(|a, b| (a.invalid, &a.differences) == (b.invalid, &b.differences));
+    runs.filter_map(|run| match run {
+        [only] => only.warning(),
+        _ => {
+            let ids: Vec<String> = run.iter().map(|report| report.sentinel.to_string()).collect();
+            run.first()?.warning_about(&format!("the files of sentinels {}", ids.join(", ")))
+        }
+    })
 }
 
 /// Aborted attempts are skipped, because the remedy in their reason may no longer apply.
@@ -330,9 +348,9 @@ pub(in crate::cli) mod tests {
 
         let mut empty = healthy();
         empty.groups.clear();
-        assert!(status(&empty).contains("SENTINEL MONITOR"));
+        assert!(status(&empty).contains("vedette group add"));
         empty.fresh = false;
-        assert!(!status(&empty).contains("SENTINEL MONITOR"), "the fleet may watch some");
+        assert!(!status(&empty).contains("vedette group add"), "the fleet may watch some");
 
         let mut stale = healthy();
         stale.fresh = false;

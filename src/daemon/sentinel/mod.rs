@@ -43,6 +43,8 @@ pub use security::transport::check_tls_and_cluster_secret;
 pub use security::users::check_users;
 use security::voters::Voters;
 use slog::Logger;
+use status::config_file::{ConfigFile, Loader, Reader};
+pub(crate) use status::config_file::{check_group_setting, file_values, group_setting_keys};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
@@ -73,15 +75,27 @@ const EXIT_FLUSH_TIME: Duration = Duration::from_millis(100);
 
 /// Runs a sentinel until it is asked to stop (`Ok`) or cannot go on.
 pub fn run(config: SentinelConfig, logger: Logger) -> Result<(), Fatal> {
+    run_with_loader(config, None, logger)
+}
+
+/// Like `run`. With a `loader`, the sentinel notices edits of its configuration file and reports them.
+pub(crate) fn run_with_loader(
+    config: SentinelConfig,
+    loader: Option<Loader>,
+    logger: Logger,
+) -> Result<(), Fatal> {
+    let reader = loader.and_then(|loader| Reader::new(&config, loader));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| Fatal::Failed(format!("cannot start: {error}")))?;
     let ended = runtime.block_on(async {
         let shutdown = Shutdown::on_signals().map_err(Fatal::from_error)?;
-        let Some((shell, first)) = lifecycle::start::start(config, logger.clone(), shutdown).await? else {
+        let Some((mut shell, first)) = lifecycle::start::start(config, logger.clone(), shutdown).await?
+        else {
             return Ok(());
         };
+        shell.config_file = ConfigFile::new(reader);
         // Installed after start-up, where a database panic caused by a corrupt log is converted to an error.
         panics::abort_on_panic(&logger);
         // Spawned as a task because waking the `block_on` future costs the runtime a write syscall each time.
@@ -123,6 +137,7 @@ struct Shell {
     hook_events: mpsc::UnboundedReceiver<HookEvent>,
     hook_reports: Vec<Report>,
     publisher: status::publisher::Publisher,
+    config_file: ConfigFile,
     cache: Cache,
     drills: event_loop::drills::DrillRunner,
     notifier: Notifier,
@@ -204,6 +219,7 @@ impl Shell {
             LoopInput::Hook(event) => self.handle_hook_event(event)?,
             LoopInput::Stop(name) => self.stopping = Some(name.to_owned()),
             LoopInput::Log(progress) => self.log_progress(progress)?,
+            LoopInput::FileChecked(check) => self.on_file_checked(check)?,
             LoopInput::Timer => {}
         }
         Ok(())

@@ -83,10 +83,11 @@ pub fn tree(status: &Status) -> Element {
     page = page.child(verdict(status, !warnings.is_empty())).children(usage::warnings(&warnings));
     page = page.children(policy::fleet(status)).children(cluster::cards(status));
     if status.groups.is_empty() {
-        let hint =
-            "No group is monitored yet. Add one under masters: in sentinel.yaml, or send SENTINEL MONITOR.";
+        let hint = "No group is monitored yet. Add one with: vedette group add NAME HOST:PORT";
         page = page.child(el("section", "card empty").text(hint));
     }
+    let warnings = status.config_files.iter().filter_map(|file| file.warning());
+    page = page.children(warnings.map(|text| el("section", "card group warn").child(el("p", "").text(text))));
     let mut main = el("main", "groups").children(drawn);
     if !lines.is_empty() {
         let lines = lines.into_iter().map(|(_, (key, group))| group::line(group, key));

@@ -212,6 +212,13 @@ const TABLE: &[Row] = &[
         &["FLUSHCONFIG", "    No effect: all state is already on disk."],
     ),
     row(
+        &["FORGET"],
+        Exactly(4),
+        Admin,
+        change::forget,
+        &["FORGET <master-name> <host:port>", "    Forget one replica that is gone."],
+    ),
+    row(
         &["INCIDENTS"],
         AtLeast(2),
         Open,
@@ -356,6 +363,16 @@ const TABLE: &[Row] = &[
         Admin,
         change::set,
         &["SET <master-name> <option> <value> [<option> <value> ...]", "    Change the group's settings."],
+    ),
+    row(
+        &["SETTINGS"],
+        AtLeast(2),
+        Admin,
+        settings::report,
+        &[
+            "SETTINGS [FILE]",
+            "    Return the replicated settings and how this sentinel's file differs (FILE: only that), as JSON.",
+        ],
     ),
     row(
         &["SIMULATE-FAILURE"],

@@ -57,6 +57,15 @@ pub enum DrillQuery {
     Report { id: u64 },
 }
 
+/// A query about the replicated settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SettingsQuery {
+    /// All settings, and the values in this sentinel's file.
+    All,
+    /// Only how this sentinel's file differs.
+    File,
+}
+
 /// The result of a command, and any action that the caller must take.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -87,6 +96,8 @@ pub enum Outcome {
     Close,
     /// One bulk string of JSON about clusters, or an error.
     Cluster(ClusterQuery),
+    /// One bulk string of JSON about settings, after the configuration file was checked for edits.
+    Settings(SettingsQuery),
 }
 
 /// Executes one command of the sentinel port. The session layer has already handled its own commands (HELLO,

@@ -3,7 +3,7 @@
 
 use super::facts::ApiSnapshot;
 use super::family::Call;
-use super::{Outcome, quoted};
+use super::{Outcome, SettingsQuery, quoted};
 use crate::sentinel::fleet::command::Command;
 use crate::sentinel::ledger::settings::fleet::{BLAST_RADIUS, percent, yes_no};
 use crate::sentinel::ledger::settings::node;
@@ -75,6 +75,14 @@ const SETTINGS: &[Setting] = &[
 
 fn yes_or_no(value: bool) -> String {
     if value { "yes" } else { "no" }.to_owned()
+}
+
+pub(super) fn report(call: &mut Call<'_, '_>) -> Outcome {
+    match call.argv[2..] {
+        [] => Outcome::Settings(SettingsQuery::All),
+        [word] if word.eq_ignore_ascii_case(b"FILE") => Outcome::Settings(SettingsQuery::File),
+        _ => call.error("ERR syntax error: expected SENTINEL SETTINGS [FILE]"),
+    }
 }
 
 pub(super) fn config(call: &mut Call<'_, '_>) -> Outcome {

@@ -75,6 +75,7 @@ pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStat
         groups,
         events: node.ledger.events.iter().skip(newest).cloned().collect(),
         clusters: Vec::new(),
+        config_files: Vec::new(),
         incidents: node.ledger.incidents.iter().cloned().collect(),
         held: node.ledger.held.as_ref().filter(|held| !held.acknowledged).map(|held| HeldStatus {
             guard: Guard::BlastRadius.name().to_owned(),
@@ -225,7 +226,7 @@ fn group_summary(group: &Group, registry: &Registry, situation: &Situation) -> S
     if registry.get(&group.master).is_some_and(|master| master.ownership.foreign().is_some()) {
         let name = &group.name;
         text.push_str(&format!(
-            " If it is the right server, run SENTINEL REMOVE {name} and SENTINEL MONITOR {name} again."
+            " If it is the right server, run vedette group remove {name}, and add the group again."
         ));
     }
     for address in &group.replicas {

@@ -50,7 +50,7 @@ pub(super) fn check_cluster_id(view: ClusterView<'_>, group: &Group, id: &GroupI
     };
     match group.instances().find(is_foreign) {
         Some(address) => Err(format!(
-            "ERR {address} of '{0}' belongs to another cluster; to reuse it, run SENTINEL REMOVE {0}, which makes its \
+            "ERR {address} of '{0}' belongs to another cluster; to reuse it, run vedette group remove {0}, which makes its \
              servers forget their slot map, and monitor the group again",
             group.name
         )),

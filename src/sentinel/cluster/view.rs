@@ -70,7 +70,7 @@ impl<'a> ClusterView<'a> {
         if in_sync < needed {
             return Some(format!(
                 "waiting for replicas of '{name}': {in_sync} in sync, {needed} needed; if they are gone for good, \
-                 run SENTINEL RESET {name}"
+                 run vedette replica forget {name} HOST:PORT"
             ));
         }
         // A new shard is often added before its replicas have started.

@@ -81,8 +81,8 @@ pub(super) fn unknown_master_reason(view: &GroupView) -> Option<String> {
             unknown.then(|| {
                 format!(
                     "{master} was never seen as the master of {name}, so it is unknown what data its replicas should have; \
-                     make one of them master (REPLICAOF NO ONE), then SENTINEL REMOVE {name} and SENTINEL MONITOR \
-                     {name} with its address"
+                     make one of them master (REPLICAOF NO ONE), then run vedette group remove {name} and vedette \
+                     group add {name} with its address"
                 )
             })
         })
@@ -98,9 +98,8 @@ pub(crate) fn displaced_master_reason(view: &GroupView) -> Option<String> {
     let (name, master, quorum) = (&view.group.name, &view.group.master, view.group.settings.quorum);
     Some(match &info.master {
         Some(other) => format!(
-            "{master} should be the master of {name} and is a replica of {other}: if that is the master, SENTINEL \
-                 REMOVE {name}, then SENTINEL MONITOR {name} {} {} {quorum}",
-            other.host, other.port
+            "{master} should be the master of {name} and is a replica of {other}: if that is the master, run \
+             vedette group remove {name}, then vedette group add {name} {other} --quorum {quorum}"
         ),
         None => format!(
             "{master} should be the master of {name} and is a replica with no master: run REPLICAOF NO ONE on \

@@ -75,7 +75,7 @@ impl EpochRaiser {
         if yields {
             let reason = format!(
                 "another fleet of sentinels supervises this group too and has raised its epoch above this \
-                 fleet's: this fleet no longer manages the group; run SENTINEL REMOVE {} in one of the two fleets",
+                 fleet's: this fleet no longer manages the group; run vedette group remove {} in one of the two fleets",
                 view.group.name
             );
             out.set_hold(Hold { guard: Guard::RivalFleet, reason, until_ms: None });

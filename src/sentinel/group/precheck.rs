@@ -55,9 +55,9 @@ pub(crate) fn switchover_error(
         let gone = match group.run_id {
             Some(_) => String::new(),
             None => format!(
-                "; if it is permanently lost, run SENTINEL REMOVE {name}, then REPLICAOF NO ONE on a server \
+                "; if it is permanently lost, run vedette group remove {name}, then REPLICAOF NO ONE on a server \
                  that has its data, \
-                     and SENTINEL MONITOR {name} with its address"
+                     and vedette group add {name} with its address"
             ),
         };
         return refuse(&format!("no replica answers; start {}{gone}", all.join(" or ")));

@@ -33,7 +33,7 @@ impl Ledger {
         let remedy = if max < GROUPS_MAX {
             format!("upgrade every sentinel to raise the limit to {GROUPS_MAX}")
         } else {
-            "remove a group with SENTINEL REMOVE, or use another fleet of sentinels".to_owned()
+            "remove a group with vedette group remove, or use another fleet of sentinels".to_owned()
         };
         (self.groups.len() >= max).then(|| format!("No more than {max} groups can be monitored; {remedy}"))
     }
@@ -59,13 +59,13 @@ impl Ledger {
             }
             let reason = match owners.get(&master.address) {
                 Some(owner) => Some(format!(
-                    "{} belongs to the group '{owner}'; correct the file, and add it with SENTINEL MONITOR",
+                    "{} belongs to the group '{owner}'; correct the file, and add it with vedette config apply",
                     master.address
                 )),
                 None if self.was_removed(name) => None,
                 // The ledger does not record which of the two happened.
                 None if full.is_none() && self.configured.contains(name) => Some(
-                    "it was removed, or did not fit when it was first read; add it with SENTINEL MONITOR, or delete it from the file"
+                    "it was removed, or did not fit when it was first read; add it with vedette group add, or delete it from the file"
                         .to_owned(),
                 ),
                 None => full.clone(),
@@ -76,7 +76,7 @@ impl Ledger {
         }
         for group in self.groups.values().filter(|group| group.replicas.len() >= REPLICAS_MAX) {
             warnings.push(format!(
-                "'{0}' has reached the limit of {REPLICAS_MAX} replicas, and further ones are not monitored; SENTINEL RESET {0} forgets those that are gone",
+                "'{0}' has reached the limit of {REPLICAS_MAX} replicas, and further ones are not monitored; vedette replica forget removes those that are gone",
                 group.name
             ));
         }

@@ -202,7 +202,7 @@ impl PolicyCommand {
                 if let Some(instance) = instance {
                     if *instance == group.master {
                         return Err(format!(
-                            "ERR {instance} is the master; pause the whole group, or move the master away first with SENTINEL FAILOVER {name}"
+                            "ERR {instance} is the master; pause the whole group, or move the master away first with vedette failover {name}"
                         ));
                     }
                     if !group.replicas.contains(instance) {

@@ -166,6 +166,11 @@ impl Group {
         }
     }
 
+    /// The operator's quorum. A lower one may be in force after a recovery.
+    pub(crate) fn configured_quorum(&self) -> usize {
+        self.recovered.as_ref().and_then(|recovered| recovered.quorum).unwrap_or(self.settings.quorum)
+    }
+
     /// A quorum that the operator sets after a recovery stays as it is.
     pub(super) fn keep_quorum(&mut self) {
         if let Some(recovered) = &mut self.recovered {

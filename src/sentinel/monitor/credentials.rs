@@ -40,7 +40,7 @@ impl Credentials {
                 Some(error) => format!("the password that was set for '{name}' {error}"),
                 None => format!(
                     "the password that was set for '{name}' cannot be decrypted with this cluster secret: \
-                     set it again with SENTINEL SET {name} auth-pass"
+                     set it again with vedette config set {name} --auth-pass-file FILE"
                 ),
             }
         };
@@ -60,7 +60,8 @@ impl Credentials {
 
     /// The credentials that this sentinel uses for the servers of a group.
     pub(crate) fn auth_of(&self, ledger: &Ledger, group: &str) -> Option<Auth> {
-        let by_file = self.by_file.get(group);
+        // The empty name stands for groups that are not in the configuration file.
+        let by_file = self.by_file.get(group).or_else(|| self.by_file.get(""));
         let settings = ledger.group(group).map(|group| &group.settings);
         let sealed = settings.and_then(|settings| settings.sealed_pass.as_deref());
         let password = sealed.and_then(|sealed| self.open(group, sealed));

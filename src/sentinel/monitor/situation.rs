@@ -194,7 +194,7 @@ impl Situation {
             }
             Situation::QuorumTooLarge { quorum, sentinels } => format!(
                 "The master is up, but its quorum is {quorum} and the number of sentinels is {sentinels}: no automatic failover is \
-                 possible. Lower the quorum with SENTINEL SET."
+                 possible. Lower the quorum with vedette config set."
             ),
             Situation::ForeignData(addresses) => {
                 let who: Vec<String> = addresses.iter().map(Address::to_string).collect();
@@ -231,7 +231,7 @@ impl Situation {
             }
             Situation::MasterRefusesUs => {
                 "The master rejects the sentinel's credentials; set auth-pass-file (and auth-user) for this group, or use \
-                 SENTINEL SET auth-pass."
+                 vedette config set GROUP --auth-pass-file FILE."
                     .into()
             }
             Situation::MasterOfOtherGroup(other) => format!(

@@ -120,8 +120,10 @@ impl Sentinel {
         let decisions = match command {
             Command::Drill(command) => self.drill_decisions(now, command),
             other => {
-                let refused =
-                    self.switchover_error(now.mono, other).or_else(|| self.past_schedule_error(now, other));
+                let refused = self
+                    .switchover_error(now.mono, other)
+                    .or_else(|| self.past_schedule_error(now, other))
+                    .or_else(|| self.forget_error(now.mono, other));
                 refused.map_or_else(|| other.decisions(&self.ledger), Err)
             }
         };
@@ -134,6 +136,7 @@ impl Sentinel {
                 };
                 self.attach_request_evidence(now, through, &mut decisions);
                 self.protect_replicas_from_reset(now.mono, &mut decisions);
+                self.prevent_import_after_removal(&mut decisions);
                 self.restore_min_replicas_on_remove(now.mono, &decisions, actions);
                 decisions
             }

@@ -30,6 +30,13 @@ impl Sentinel {
         scheduled::past_schedule_error(now.wall.as_millis(), *at_ms)
     }
 
+    /// The error if it is not safe to forget the replica now.
+    pub(super) fn forget_error(&self, now: Instant, command: &Command) -> Option<String> {
+        let Command::Forget { name, replica } = command else { return None };
+        let group = self.ledger.group(name).filter(|group| group.replicas.contains(replica))?;
+        reset::forget_error(&self.ledger, self.monitor.registry(), now, group, replica)
+    }
+
     /// Handles FAILOVER with FORCE in a group without a known master. Returns whether it applied.
     pub(super) fn accept_data_loss(&mut self, command: &Command) -> bool {
         let Command::Failover { name, wish: FailoverRequest::Now(how) } = command else { return false };

@@ -35,6 +35,7 @@ mod peers;
 mod propose;
 mod queries;
 pub mod recovery;
+mod settings;
 mod start;
 
 use super::cluster::Clusters;
@@ -50,6 +51,7 @@ use super::group::GroupRuntime;
 use super::hooks::Hooks;
 use super::injected_bugs::InjectedBugs;
 use super::ledger::Ledger;
+use super::ledger::settings::file::FileSettings;
 use super::monitor::Monitor;
 use super::monitor::timers::Timer;
 use super::replicas::release::Releases;
@@ -69,6 +71,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 /// The state machine of one sentinel.
 pub struct Sentinel {
     config: SentinelConfig,
+    /// The configuration file as it was last read, which may be later than `config`.
+    file: FileSettings,
     local: LocalNode,
     consensus: Consensus,
     ledger: Ledger,

@@ -159,6 +159,7 @@ impl Sentinel {
     pub(crate) fn status_with(&self, now: Now, groups: Vec<GroupStatus>) -> Status {
         Status {
             clusters: self.cluster_statuses(now.mono),
+            config_files: vec![self.file_report(now.mono)],
             ..status::status_with(&self.state_view(), now, groups)
         }
     }

@@ -18,6 +18,7 @@ use crate::sentinel::fleet::peers::Peers;
 use crate::sentinel::fleet::proposals::Proposals;
 use crate::sentinel::hooks::Hooks;
 use crate::sentinel::injected_bugs::InjectedBugs;
+use crate::sentinel::ledger::settings::file::FileSettings;
 use crate::sentinel::ledger::{BadSnapshot, Ledger};
 use crate::sentinel::monitor::Monitor;
 use crate::sentinel::replicas::release::Releases;
@@ -79,6 +80,7 @@ impl Sentinel {
         let (consensus, first) = Consensus::new(settings, stored, seed, now)?;
         let mut this = Sentinel {
             config: config.clone(),
+            file: FileSettings::new(config),
             local: LocalNode::new(identity, address, now.mono),
             consensus,
             ledger: Ledger::default(),

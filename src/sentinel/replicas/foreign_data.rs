@@ -103,7 +103,7 @@ pub(crate) fn report_foreign_data(view: &GroupView, out: &mut Output) {
             let (name, master) = (&view.group.name, &view.group.master);
             let text = format!(
                 "#keys {keys} not of {name}: not reconfigured; to discard the keys, run REPLICAOF {} {} on it; \
-                 to keep them, run SENTINEL RESET {name}",
+                 to keep them, run vedette replica forget {name} {address}",
                 master.host, master.port
             );
             out.propose_event(view, address, EventKind::ForeignData, text);

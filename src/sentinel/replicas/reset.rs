@@ -1,11 +1,11 @@
-//! Protects replicas from SENTINEL RESET. If the master's state differs from the ledger, an unreachable
-//! replica may hold the last copy of writes that WAIT acknowledged. A replica that answers as a member of the
-//! group is not stale either.
+//! Protects replicas from SENTINEL RESET and SENTINEL FORGET. If the master's state differs from the ledger, an
+//! unreachable replica may hold the last copy of writes that WAIT acknowledged. A replica that answers as a
+//! member of the group is not stale either.
 
 use crate::model::Address;
 use crate::model::event::EventKind;
-use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::info::Bundled;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
@@ -37,6 +37,37 @@ pub(crate) fn protect_replicas(
         }
         _ => true,
     });
+}
+
+/// The error reply to SENTINEL FORGET if RESET would keep this replica, or if discovery would add it back.
+pub(crate) fn forget_error(
+    ledger: &Ledger,
+    registry: &Registry,
+    now: Instant,
+    group: &Group,
+    replica: &Address,
+) -> Option<String> {
+    let name = &group.name;
+    let master_info = registry.get(&group.master).and_then(Instance::current);
+    Some(if group.failover.is_some() {
+        format!("TRYAGAIN a failover of '{name}' is in progress")
+    } else if !has_serving_master(ledger, registry, name, now) {
+        format!(
+            "ERR '{name}' has no working master, so {replica} may hold the only copy of a confirmed write"
+        )
+    } else if answers_as_member(ledger, registry, name, replica) {
+        format!("ERR {replica} still runs as a replica of '{name}'; stop it first")
+    } else if master_info.is_some_and(|info| info.lists(replica)) {
+        format!("TRYAGAIN the master still lists {replica} as a replica; stop that server if it is running")
+    } else if group.in_open_set(replica) {
+        format!(
+            "TRYAGAIN {replica} still counts for WAIT, until the other replicas are known to have its writes"
+        )
+    } else if group.unheard.contains(replica) {
+        format!("ERR {replica} may still follow an old master after a forced failover; it must return first")
+    } else {
+        return None;
+    })
 }
 
 /// The replicas among `forgotten` that returned while their removal was being committed. They are added back at once.

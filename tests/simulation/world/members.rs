@@ -75,6 +75,13 @@ impl World {
                 ][fault.size as usize % 4];
                 Command::Set { name, options: vec![(option.to_owned(), value.to_owned())] }
             }
+            Kind::Reset if fault.size == 1 => {
+                for node in 0..self.nodes.len() {
+                    let replica = self.nodes[node].node.address.clone();
+                    self.schedule_operator_command(&Command::Forget { name: name.clone(), replica }, 1);
+                }
+                return;
+            }
             Kind::Reset => Command::Reset { pattern: "*".to_owned() },
             _ => {
                 let (owner, reason) = ("simulator".to_owned(), "as scheduled".to_owned());
@@ -82,6 +89,10 @@ impl World {
                 Command::Policy(PolicyCommand::Pause { name, instance, for_s, owner, reason })
             }
         };
+        self.schedule_operator_command(&command, attempts);
+    }
+
+    fn schedule_operator_command(&mut self, command: &Command, attempts: u32) {
         let words: Vec<String> =
             command.words().iter().map(|w| String::from_utf8_lossy(w).into_owned()).collect();
         self.note(format!("operator: {}", words.join(" ")));

@@ -145,8 +145,8 @@ impl<'a> Import<'a> {
         {
             return Failure::new(format!(
                 "{reason}\nIt is unknown whether the cluster was created ({error}), so the old cluster stays paused.\n\
-                 If vedette cluster status lists '{}', use it and stop the old nodes. Otherwise send SENTINEL REMOVE \
-                 for its groups, and then CLIENT UNPAUSE to every old node.",
+                 If vedette cluster status lists '{}', use it and stop the old nodes. Otherwise run vedette group \
+                 remove for its groups, and then send CLIENT UNPAUSE to every old node.",
                 self.options.name
             ));
         }
@@ -154,7 +154,7 @@ impl<'a> Import<'a> {
         match self.remove_groups() {
             Ok(()) => problems.extend(in_parallel(&mut self.shards, NewShard::reset).into_iter().flatten()),
             Err(error) => problems.push(format!(
-                "send SENTINEL REMOVE for the groups {}-*, and restart the new servers in empty directories ({error})",
+                "run vedette group remove for the groups {}-*, and restart the new servers in empty directories ({error})",
                 self.options.name
             )),
         }

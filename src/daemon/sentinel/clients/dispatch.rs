@@ -10,6 +10,7 @@ use crate::daemon::process::logging;
 use crate::daemon::secrets::acl_file;
 use crate::daemon::sentinel::{Fatal, Shell};
 use crate::net::served::Arrived;
+use crate::sentinel::SessionId;
 use crate::session::{Outbox, acl};
 use crate::stdx::time::Now;
 use std::sync::Arc;
@@ -30,6 +31,14 @@ impl Shell {
             reply_cache::reply_source(core, cache, now, self.started, clients, hooks, alert_status);
         clients.feed(now, id, served.bytes(count), &mut source, &mut requests);
         served.answer(id);
+        self.execute_client_requests(now, requests)
+    }
+
+    /// Sends the reply that a client waits for, and runs its next requests.
+    pub(crate) fn answer_client(&mut self, now: Now, session: SessionId, answer: &[u8]) -> Result<(), Fatal> {
+        let mut requests = Vec::new();
+        let (mut source, clients) = self.source_and_clients(now);
+        clients.respond(now, session, answer, &mut source, &mut requests);
         self.execute_client_requests(now, requests)
     }
 
@@ -92,11 +101,9 @@ impl Shell {
                     if let Some(text) = text.filter(|_| answer.starts_with(b"+")) {
                         self.secrets.users = Some(Secret::new(text));
                     }
-                    let mut more = Vec::new();
-                    let (mut source, clients) = self.source_and_clients(now);
-                    clients.respond(now, session, &answer, &mut source, &mut more);
-                    self.execute_client_requests(now, more)?;
+                    self.answer_client(now, session, &answer)?;
                 }
+                ClientRequest::Settings { session, query } => self.request_settings(session, query)?,
                 ClientRequest::Simulate { flags } => {
                     self.cache.invalidate();
                     self.core.simulate_failure(flags);

@@ -36,6 +36,7 @@ pub(super) enum ClientRequest {
     Submit { session: SessionId, command: Command },
     Shutdown { session: SessionId },
     AclFile { session: SessionId, order: Order },
+    Settings { session: SessionId, query: crate::sentinel::api::SettingsQuery },
     Simulate { flags: u8 },
     LogLevel(String),
 }

@@ -14,7 +14,7 @@ use crate::stdx::time::Now;
 
 /// What a client waits for.
 pub(super) enum Waiting {
-    /// The leader's reply, or ACL file I/O. `count` is the integer reply of SENTINEL RESET.
+    /// The leader's reply, or file I/O. `count` is the integer reply of SENTINEL RESET.
     Answer { count: Option<i64> },
     /// The leader's reply to one command of a sequence. The remaining commands are submitted only if it
     /// succeeds.
@@ -145,6 +145,10 @@ impl Request<'_> {
                     Err(error) => reply.error(&error),
                 }
                 None
+            }
+            Outcome::Settings(query) => {
+                self.requests.push(ClientRequest::Settings { session: self.session.id, query });
+                Some(Waiting::Answer { count: None })
             }
             Outcome::Shutdown => {
                 self.requests.push(ClientRequest::Shutdown { session: self.session.id });

@@ -66,7 +66,7 @@ impl Shell {
             for (group, differences) in self.core.unlike_file() {
                 info!(
                     self.logger,
-                    "group '{}': the replicated settings override this file: {}; change them with SENTINEL SET",
+                    "group '{}': the replicated settings override this file: {}; see vedette config diff",
                     group,
                     differences
                 );
@@ -86,6 +86,9 @@ impl Shell {
             for (peer, silence) in self.peers.silences() {
                 self.core.peer_lives(peer, now.mono.earlier_by(silence));
             }
+        }
+        if self.core.config().http.is_some() {
+            self.config_file.check_if_due(now.mono);
         }
         if self.core.config().http.is_some() || self.notifier.is_heard() {
             if status_due {

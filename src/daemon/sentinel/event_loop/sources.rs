@@ -10,6 +10,7 @@ use crate::daemon::sentinel::Shell;
 use crate::daemon::sentinel::clients::accept::NewClient;
 use crate::daemon::sentinel::clients::reply_cache::QUORUM_WAIT_MAX;
 use crate::daemon::sentinel::security::secrets::Secrets;
+use crate::daemon::sentinel::status::config_file::Check;
 use crate::model::Address;
 use crate::model::webhook::Progress;
 use crate::net::http::ActionRequest;
@@ -38,6 +39,7 @@ pub(crate) enum LoopInput {
     Drill(Box<Input>),
     Hook(HookEvent),
     Log(super::log_writer::Progress),
+    FileChecked(Check),
     Stop(&'static str),
     /// A timer is due.
     Timer,
@@ -57,9 +59,10 @@ enum Source {
     Stop,
     Alarm,
     Log,
+    ConfigFile,
 }
 
-const SOURCES: [Source; 11] = [
+const SOURCES: [Source; 12] = [
     Source::Peers,
     Source::PeerConnections,
     Source::NewClients,
@@ -71,6 +74,7 @@ const SOURCES: [Source; 11] = [
     Source::Stop,
     Source::Alarm,
     Source::Log,
+    Source::ConfigFile,
 ];
 
 pub(crate) struct Sources {
@@ -191,6 +195,7 @@ impl Shell {
             }
             Source::Hooks => some(self.hook_events.poll_recv(context), LoopInput::Hook),
             Source::Log => some(self.log.poll_progress(context), LoopInput::Log),
+            Source::ConfigFile => self.config_file.poll(context).map(LoopInput::FileChecked),
             Source::Stop => {
                 let Poll::Ready(name) = self.sources.stop.as_mut().poll(context) else {
                     return Poll::Pending;

@@ -192,6 +192,7 @@ pub(crate) async fn start(
         hook_events,
         hook_reports: Vec::new(),
         publisher: Publisher::new(status, freshness),
+        config_file: Default::default(),
         cache,
         notifier,
         sources: Sources::new(shutdown).map_err(Fatal::from_error)?,

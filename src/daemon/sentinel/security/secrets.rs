@@ -25,7 +25,7 @@ pub(crate) struct Secrets {
     pub requirepass_extra: PasswordList,
     /// The password that this sentinel uses as a client of other sentinels.
     pub sentinel_pass: Option<Secret>,
-    /// By group name.
+    /// By group name. The empty name stands for groups that are not in the configuration file.
     pub masters: BTreeMap<String, Auth>,
     /// By webhook name.
     pub webhooks: BTreeMap<String, WebhookSecrets>,
@@ -56,6 +56,16 @@ impl Secrets {
                     command: None,
                 };
                 masters.insert(master.name.clone(), auth);
+            }
+        }
+        if let Some(password) = optional("auth-pass-file", &config.auth_pass_file)? {
+            let auth = Auth {
+                user: config.auth_user.clone(),
+                password: password.expose().to_owned(),
+                command: None,
+            };
+            for name in config.masters.iter().map(|master| master.name.as_str()).chain([""]) {
+                masters.entry(name.to_owned()).or_insert_with(|| auth.clone());
             }
         }
         let mut http_users = Vec::new();
@@ -104,6 +114,7 @@ impl Secrets {
             &config.requirepass_file,
             &config.requirepass_extra_file,
             &config.sentinel_pass_file,
+            &config.auth_pass_file,
             &config.aclfile,
         ];
         own.into_iter().flatten().cloned().chain(masters).chain(users).chain(webhooks).collect()

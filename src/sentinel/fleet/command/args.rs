@@ -30,6 +30,9 @@ impl Command {
                 args.extend(wish.words());
             }
             Command::Reset { pattern } => args.extend(["RESET".into(), pattern.clone()]),
+            Command::Forget { name, replica } => {
+                args.extend(["FORGET".into(), name.clone(), replica.to_string()])
+            }
             Command::Configure { options } => {
                 args.push("CONFIGURE".into());
                 args.extend(options.iter().flat_map(|(name, value)| [name.clone(), value.clone()]));
@@ -90,6 +93,9 @@ impl Command {
             ["DRILL", args @ ..] => Command::Drill(DrillCommand::parse(args)?),
             ["CLUSTER", args @ ..] => Command::Cluster(ClusterCommand::parse(args)?),
             ["PEER", args @ ..] => Command::Peer(PeerCommand::parse(args)?),
+            ["FORGET", name, replica] => {
+                Command::Forget { name: (*name).to_owned(), replica: replica.parse().ok()? }
+            }
             ["RESET", pattern] => Command::Reset { pattern: (*pattern).to_owned() },
             ["WEBHOOKS", args @ ..] => webhook(args)?,
             other => Command::Policy(PolicyCommand::parse(other)?),
@@ -118,6 +124,9 @@ impl Command {
             ("CLUSTER", args) => Command::Cluster(ClusterCommand::without_dry_run(args)?),
             ("REMOVE", [name]) => Command::Remove { name: (*name).to_owned() },
             ("PEER", args) => Command::Peer(PeerCommand::parse(args)?),
+            ("FORGET", [name, replica]) => {
+                Command::Forget { name: (*name).to_owned(), replica: replica.parse().ok()? }
+            }
             ("RESET", [pattern]) => Command::Reset { pattern: (*pattern).to_owned() },
             ("WEBHOOKS", args) => webhook(args)?,
             ("FAILOVER", [name, ..]) => {
@@ -185,6 +194,7 @@ mod tests {
             },
             Command::Failover { name: "m".into(), wish: FailoverRequest::Cancel },
             Command::Reset { pattern: "*".into() },
+            Command::Forget { name: "m".into(), replica: Address::new("::1", 7) },
             Command::Configure { options: vec![("ping-period".into(), "70".into())] },
             Command::Own {
                 node: 2,

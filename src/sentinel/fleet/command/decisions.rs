@@ -68,8 +68,9 @@ impl Command {
                     trial.set(name, value).map_err(|error| format!("ERR {error}"))?;
                 }
                 // Automation sends the same command to every sentinel, so a repeat must not create a log
-                // entry.
-                if trial == group.settings {
+                // entry. Setting the quorum that a recovery has lowered makes it permanent, so that is a change.
+                let sets_quorum = options.iter().any(|(name, _)| name.eq_ignore_ascii_case("quorum"));
+                if trial == group.settings && (!sets_quorum || trial.quorum == group.configured_quorum()) {
                     return Ok(Vec::new());
                 }
                 Ok(vec![Decision::Set { group: name.clone(), options: options.clone() }])
@@ -88,8 +89,8 @@ impl Command {
                 // After the removal, no sentinel would assign a master to the frozen replicas.
                 if !group.bundled && group.policy.held.as_ref().is_some_and(|h| h.guard == Guard::AntiFlap) {
                     return Err(format!(
-                        "INPROG the replicas of '{name}' are frozen until it has a master; SENTINEL \
-                         ACKNOWLEDGE {name} promotes one, SENTINEL PAUSE {name} reconnects them to the old \
+                        "INPROG the replicas of '{name}' are frozen until it has a master; vedette \
+                         acknowledge {name} promotes one, vedette pause {name} reconnects them to the old \
                          master"
                     ));
                 }
@@ -133,6 +134,17 @@ impl Command {
             Command::Drill(_) => Err("ERR drills are decided by the leader".to_owned()),
             Command::Cluster(_) => Err("ERR cluster commands are decided by the leader".to_owned()),
             Command::Peer(command) => command.decisions(ledger),
+            Command::Forget { name, replica } => {
+                let group = ledger.group(name).ok_or_else(unknown)?;
+                if *replica == group.master {
+                    return Err(format!("ERR {replica} is the master of '{name}'; switch over first"));
+                }
+                if !group.replicas.contains(replica) {
+                    return Err(format!("ERR {replica} is not a known replica of '{name}'"));
+                }
+                // `Reset` also handles a replica that returns while the entry is being committed.
+                Ok(vec![Decision::Reset { group: name.clone(), forget: vec![replica.clone()] }])
+            }
             Command::Reset { pattern } => Ok(ledger
                 .groups
                 .values()

@@ -58,4 +58,9 @@ pub enum Command {
     /// Adds, replaces or removes a sentinel.
     Peer(PeerCommand),
     Cluster(ClusterCommand),
+    /// Removes one replica from its group.
+    Forget {
+        name: String,
+        replica: Address,
+    },
 }

@@ -114,7 +114,7 @@ fn job_error(ledger: &Ledger, job: &Job) -> Option<String> {
     let undoes = |open: &Job| matches!(job, Job::Remove { id } if open.adds(*id));
     if let Some(open) = membership.job.as_ref().filter(|open| !undoes(open)) {
         return Some(format!(
-            "one change at a time: {}; wait for it, or undo an addition with SENTINEL PEER REMOVE",
+            "one change at a time: {}; wait for it, or undo an addition with vedette peer remove",
             open.describe()
         ));
     }
@@ -170,8 +170,8 @@ fn job_error(ledger: &Ledger, job: &Job) -> Option<String> {
     let blocking_group = ledger.groups.values().find(|group| group.settings.quorum > left);
     blocking_group.map(|group| {
         format!(
-            "the quorum of '{}' is {}, which {left} sentinels cannot reach; lower it first with SENTINEL \
-             SET {} quorum {left}",
+            "the quorum of '{}' is {}, which {left} sentinels cannot reach; lower it first with vedette \
+             config set {} quorum {left}",
             group.name, group.settings.quorum, group.name
         )
     })

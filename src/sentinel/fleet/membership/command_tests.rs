@@ -64,7 +64,7 @@ fn refusals_give_reason_and_remedy() {
     let settings = crate::sentinel::ledger::settings::group::Settings::with_quorum(3);
     let monitor = Decision::Monitor { group: "m".into(), address: at(99), settings, configured: false };
     decide(&mut ledger, monitor);
-    assert!(refusal(&ledger, "REMOVE 3").contains("SENTINEL SET m quorum 2"));
+    assert!(refusal(&ledger, "REMOVE 3").contains("vedette config set m quorum 2"));
 
     let begin = Decision::Begin {
         group: "m".into(),

@@ -118,9 +118,9 @@ impl Ledger {
 
     /// Checks that the group is monitored and is not a shard yet.
     pub(crate) fn check_new_shard(&self, name: &str) -> Result<(), String> {
-        let group = self.group(name).ok_or_else(|| {
-            format!("ERR no group is named '{name}'; add it first, with SENTINEL MONITOR or under `masters`")
-        })?;
+        let group = self
+            .group(name)
+            .ok_or_else(|| format!("ERR no group is named '{name}'; add it first, with vedette group add"))?;
         match group.shard_of() {
             Some(cluster) => {
                 Err(format!("ERR '{name}' is already a shard of the cluster '{cluster}'; use another group"))

@@ -124,7 +124,7 @@ impl Refusals {
             let reason = match instance.and_then(|instance| instance.complaint) {
                 _ if instance.is_some_and(Instance::refuses_login) => Some(
                     "refused: it rejects the sentinel's credentials; set auth-pass-file (and auth-user) for this group, or \
-                     SENTINEL SET auth-pass".to_owned(),
+                     run vedette config set GROUP --auth-pass-file FILE".to_owned(),
                 ),
                 Some(PingError::Rejected(reason)) => Some(format!("not sent: it rejects connections: {reason}")),
                 Some(PingError::Tls(fault)) => Some(format!("not sent: there is no TLS session with it: {fault}")),

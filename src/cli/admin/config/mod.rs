@@ -1,0 +1,79 @@
+//! `vedette config`: shows and changes the replicated settings, and compares them with configuration files.
+
+mod apply;
+pub(super) mod change;
+pub(in crate::cli) mod fetch;
+mod set;
+mod show;
+
+use crate::cli::cluster::session::Session;
+use crate::cli::interrupt::Interrupt;
+use crate::cli::{Failure, SentinelOptions};
+use std::path::PathBuf;
+
+#[derive(clap::Args)]
+pub(in crate::cli) struct ConfigOptions {
+    #[command(subcommand)]
+    action: Action,
+    /// Print the result as JSON
+    #[arg(long, global = true)]
+    json: bool,
+    #[command(flatten, next_help_heading = "Connection options")]
+    to: SentinelOptions,
+}
+
+#[derive(clap::Subcommand)]
+enum Action {
+    /// Show the replicated settings, and the values of the configuration files where they differ
+    Show {
+        /// Show only this group or cluster
+        name: Option<String>,
+        /// Compare with this file instead of the sentinels' own files
+        #[arg(long, value_name = "FILE")]
+        file: Option<PathBuf>,
+    },
+    /// List the settings that differ from the configuration files; exit status 1 if there are any
+    Diff {
+        /// Compare with this file instead of the sentinels' own files
+        #[arg(value_name = "FILE")]
+        file: Option<PathBuf>,
+    },
+    /// Change replicated settings of a group, a cluster or the fleet
+    #[command(override_usage = "vedette config set [OPTIONS] [GROUP | CLUSTER] KEY VALUE [KEY VALUE ...]")]
+    Set {
+        /// The group or cluster (omitted for settings of the fleet), then keys and values
+        #[arg(required = true, value_name = "WORD", allow_negative_numbers = true)]
+        words: Vec<String>,
+        /// Also store the password in this file as the group's password for its data servers
+        #[arg(long, value_name = "FILE")]
+        auth_pass_file: Option<PathBuf>,
+    },
+    /// Commit the values of a configuration file, and add its groups that are not monitored
+    ///
+    /// It never changes the address of a master and never removes a group.
+    Apply {
+        /// A sentinel.yaml or sentinel.conf [default: the sentinels' own files, which must agree]
+        #[arg(value_name = "FILE")]
+        file: Option<PathBuf>,
+        /// Print the changes, but make none
+        #[arg(long)]
+        dry_run: bool,
+        /// Also add the groups that were removed from the fleet but are still in the file
+        #[arg(long)]
+        restore_removed: bool,
+    },
+}
+
+pub(in crate::cli) fn run(ConfigOptions { action, json, to }: &ConfigOptions) -> Result<(), Failure> {
+    let session = &mut Session::open(to, None, Interrupt::default())?;
+    match action {
+        Action::Show { name, file } => show::show(session, name.as_deref(), file.as_deref(), *json),
+        Action::Diff { file } => show::diff(session, file.as_deref(), *json),
+        Action::Set { words, auth_pass_file } => set::run(session, words, auth_pass_file.as_deref(), *json),
+        Action::Apply { file, dry_run, restore_removed } => {
+            let options =
+                apply::Options { dry_run: *dry_run, restore_removed: *restore_removed, json: *json };
+            apply::run(session, file.as_deref(), &options)
+        }
+    }
+}

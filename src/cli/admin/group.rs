@@ -1,0 +1,233 @@
+//! `vedette group`: lists, adds and removes monitored groups.
+
+use super::config::change::{self, Assignment};
+use super::config::fetch::Comparison;
+use super::failover::find;
+use crate::cli::cluster::session::Session;
+use crate::cli::connection::client::Client;
+use crate::cli::interrupt::Interrupt;
+use crate::cli::output::{render, summary};
+use crate::cli::{Failure, SentinelOptions, confirm, print_result};
+use crate::config::validate::is_group_name;
+use crate::model::Address;
+use crate::model::settings::Scope;
+use crate::model::status::{GroupStatus, Status};
+use crate::stdx::tally;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// How long a follower may take to apply a committed entry.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(clap::Args)]
+pub(in crate::cli) struct GroupOptions {
+    #[command(subcommand)]
+    action: Action,
+    /// Print the result as JSON
+    #[arg(long, global = true)]
+    json: bool,
+    #[command(flatten, next_help_heading = "Connection options")]
+    to: SentinelOptions,
+}
+
+#[derive(clap::Subcommand)]
+enum Action {
+    /// List the monitored groups
+    List,
+    /// Monitor a master and its replicas, and wait until the master is seen
+    Add(AddOptions),
+    /// Stop monitoring a group; its servers keep running, with their data and roles
+    Remove {
+        /// Group name, for example `mymaster`
+        name: String,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
+}
+
+#[derive(clap::Args)]
+struct AddOptions {
+    /// Name of the new group
+    name: String,
+    /// Address of its master; the replicas are discovered
+    #[arg(value_name = "HOST:PORT")]
+    address: Address,
+    /// Sentinels that must agree that the master is down [default: a majority]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    quorum: Option<u16>,
+    /// A setting of the group, such as down-after-milliseconds=2000; may be repeated
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    /// File with the servers' password, which is stored encrypted [default: the sentinels' auth-pass-file]
+    #[arg(long, value_name = "FILE")]
+    auth_pass_file: Option<PathBuf>,
+    /// Return as soon as the group is committed
+    #[arg(long)]
+    no_wait: bool,
+    /// Stop waiting for the master after this long; the group stays
+    #[arg(long, default_value_t = 15, value_name = "SECONDS")]
+    timeout: u64,
+}
+
+pub(in crate::cli) fn run(GroupOptions { action, json, to }: &GroupOptions) -> Result<(), Failure> {
+    match action {
+        Action::List => list(to, *json),
+        Action::Add(options) => add(to, options, *json),
+        Action::Remove { name, yes } => remove(to, name, *yes, *json),
+    }
+}
+
+fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
+    let status = Client::connect(to)?.status()?;
+    if !status.fresh {
+        return Err(Failure::new(summary::fleet(&status)));
+    }
+    let mut table = render::table(&["name", "master", "replicas", "quorum", "state", "cluster"]);
+    for group in &status.groups {
+        table.add_row([
+            group.name.clone(),
+            group.master.address.to_string(),
+            format!("{} of {} in sync", group.sync_set.len(), group.replicas.len()),
+            group.quorum.to_string(),
+            group.situation.clone(),
+            cluster_of(&status, &group.name).unwrap_or("-").to_owned(),
+        ]);
+    }
+    let text = match status.groups.is_empty() {
+        true => format!("{}\n", render::NO_GROUPS),
+        false => render::indent(&table),
+    };
+    print_result(json, &status.groups, text)
+}
+
+fn cluster_of<'a>(status: &'a Status, group: &str) -> Option<&'a str> {
+    let cluster =
+        status.clusters.iter().find(|cluster| cluster.shards.iter().any(|shard| shard.name == group));
+    cluster.map(|cluster| cluster.name.as_str())
+}
+
+fn add(to: &SentinelOptions, options: &AddOptions, json: bool) -> Result<(), Failure> {
+    let AddOptions { name, address, .. } = options;
+    let assignments = assignments(options)?;
+    let mut session = Session::open(to, None, Interrupt::default())?;
+    let status = session.status()?;
+    let voters = 1 + status.peers.iter().filter(|peer| peer.id != status.node && !peer.learner).count();
+    change::check_quorum(&assignments, voters)?;
+    let is_new = match find(&status, name) {
+        // Repeating the command is not an error, even after a failover.
+        Ok(group) if render::instances(group).any(|server| server.address == *address) => false,
+        Ok(group) => {
+            let master = &group.master.address;
+            return Err(Failure::usage(format!("the group {name} already exists, with master {master}")));
+        }
+        Err(_) => true,
+    };
+    if is_new {
+        let quorum = options.quorum.map_or(tally::majority(voters), usize::from);
+        change::monitor(&mut session, name, address, &quorum.to_string())?;
+        session.poll(APPLY_TIMEOUT, |status| find(status, name).is_ok())?;
+    }
+    change::commit(&mut session, Scope::Group, name, &assignments).map_err(|failure| {
+        Failure::new(format!(
+            "{name} is monitored, but its settings were not stored: {}. Repeat the command, or run: vedette \
+             group remove {name}",
+            failure.message
+        ))
+    })?;
+
+    let limit = Duration::from_secs(if options.no_wait { 0 } else { options.timeout });
+    let (status, is_seen) = session.poll(limit, |status| find(status, name).is_ok_and(has_working_master))?;
+    let group = find(&status, name)?;
+    if !is_seen && !options.no_wait {
+        return Err(Failure::new(not_seen(group, options.timeout)));
+    }
+    let verb = if is_new { "added" } else { "already monitored" };
+    let mut text =
+        format!("{name}: {verb}, with master {} and quorum {}\n", group.master.address, group.quorum);
+    if is_seen {
+        text.push_str("The master is up. Its replicas appear in vedette status as they are discovered.\n");
+    }
+    print_result(json, group, text)
+}
+
+fn assignments(options: &AddOptions) -> Result<Vec<Assignment>, Failure> {
+    if !is_group_name(&options.name) {
+        return Err(Failure::usage("a group name has up to 128 letters, digits, '.', '-' and '_'"));
+    }
+    let mut assignments = Vec::new();
+    for setting in &options.set {
+        let (key, value) = setting.split_once('=').ok_or_else(|| Failure::usage("--set takes KEY=VALUE"))?;
+        assignments.push(change::group_assignment(key, value)?);
+    }
+    assignments.extend(options.quorum.map(|quorum| ("quorum".to_owned(), quorum.to_string())));
+    assignments.extend(options.auth_pass_file.as_deref().map(change::password_assignment).transpose()?);
+    Ok(assignments)
+}
+
+fn has_working_master(group: &GroupStatus) -> bool {
+    let situation = group.situation.as_str();
+    group.master.reachable
+        && group.master.role == "master"
+        && group.why_not_served().is_none()
+        && !situation.starts_with("master-")
+        && !matches!(situation, "unknown" | "confirming")
+}
+
+fn not_seen(group: &GroupStatus, seconds: u64) -> String {
+    let GroupStatus { name, master, summary, .. } = group;
+    let hint = match group.situation.as_str() {
+        "master-refuses-us" => {
+            "Repeat the command with --auth-pass-file FILE, if the server has its own password."
+        }
+        _ if !master.reachable => {
+            "Check that the server runs and that the sentinels can connect to it. They use TLS for it if their \
+             files say tls-replication: yes."
+        }
+        _ => "See vedette status.",
+    };
+    format!(
+        "{name} is monitored, but {} is not a working master after {seconds} s. {summary}\n{hint}\nThe sentinels \
+         keep trying. To give up, run: vedette group remove {name}",
+        master.address
+    )
+}
+
+fn remove(to: &SentinelOptions, name: &str, is_confirmed: bool, json: bool) -> Result<(), Failure> {
+    let mut session = Session::open(to, None, Interrupt::default())?;
+    let status = session.status()?;
+    let group = find(&status, name)?;
+    if let Some(cluster) = cluster_of(&status, name) {
+        return Err(Failure::new(format!(
+            "{name} is a shard of {cluster}; first run vedette cluster drain-shard {cluster} {name}, then vedette \
+             cluster remove-shard {cluster} {name}"
+        )));
+    }
+    let servers: Vec<String> = render::instances(group).map(|server| server.address.to_string()).collect();
+    if !is_confirmed {
+        eprintln!(
+            "Clients will no longer find {name} through the sentinels, and it will not fail over. Its servers keep \
+             running: {}",
+            servers.join(", ")
+        );
+        confirm::ask(&format!("remove {name}"), "remove the group")?;
+    }
+    session.request(&["SENTINEL", "REMOVE", name])?;
+    if !session.poll(APPLY_TIMEOUT, |status| find(status, name).is_err())?.1 {
+        return Err(Failure::new(format!(
+            "{name} changed while it was being removed, and is still monitored; try again"
+        )));
+    }
+    let mut text = format!("{name}: removed. Its servers are no longer supervised: {}\n", servers.join(", "));
+    // The group is removed, so a sentinel that cannot report its file is no reason to fail.
+    let comparison = Comparison::fetch(session.target()).ok();
+    let files = comparison.and_then(|found| found.labels(|file| file.values.groups.contains_key(name)));
+    if let Some(files) = &files {
+        text.push_str(&format!("Also delete it from {files}. No restart is needed.\n"));
+    }
+    print_result(
+        json,
+        &serde_json::json!({ "removed": name, "servers": servers, "in_files": files.is_some() }),
+        text,
+    )
+}

@@ -1,0 +1,186 @@
+//! The replicated settings as text, and how a configuration file differs from them. Contains no passwords.
+
+use super::{Address, NodeId};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Its value lists `COMMAND:DIGEST` pairs, because the new name of a command is a secret.
+pub(crate) const RENAME_COMMAND: &str = "rename-command";
+/// The key of the difference for a group that is in the file but is not monitored.
+const ADDRESS: &str = "address";
+const KEYS_NAMED_MAX: usize = 6;
+
+/// Values by key, in the form in which they are set.
+pub type Values = BTreeMap<String, String>;
+
+/// The settings of the fleet, or the values that a file gives for them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SettingValues {
+    pub fleet: Values,
+    pub groups: BTreeMap<String, GroupValues>,
+    pub clusters: BTreeMap<String, Values>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupValues {
+    /// The master. It is never compared, because every failover changes it.
+    pub address: Address,
+    pub values: Values,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Scope {
+    Fleet,
+    Group,
+    Cluster,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Difference {
+    pub scope: Scope,
+    /// The group or cluster. Empty for the fleet.
+    pub name: String,
+    pub key: String,
+    /// `None` if the group is not monitored. `file` is then its address.
+    pub replicated: Option<String>,
+    pub file: String,
+}
+
+/// How one sentinel's configuration file compares with the replicated settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FileReport {
+    pub sentinel: NodeId,
+    /// Empty if the sentinel was configured without a file.
+    pub path: String,
+    /// The file was edited and no longer loads. The other fields describe its last valid content.
+    pub invalid: bool,
+    pub differences: Vec<Difference>,
+    /// Further groups may differ.
+    pub truncated: bool,
+    /// Per-sentinel keys that were edited after the sentinel started.
+    pub restart_keys: Vec<String>,
+}
+
+/// The reply to SENTINEL SETTINGS.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SettingsReport {
+    pub fresh: bool,
+    pub raft_applied: u64,
+    pub voters: usize,
+    pub replicated: SettingValues,
+    /// Quorums that are in force after `vedette recover`. `replicated` has the ones that will be restored.
+    pub lowered_quorums: BTreeMap<String, usize>,
+    /// Groups of a configuration file that were removed, and are therefore not imported again.
+    pub removed_groups: BTreeSet<String>,
+    pub file: FileReport,
+    pub file_values: SettingValues,
+}
+
+impl SettingValues {
+    pub(crate) fn of(&self, scope: Scope, name: &str) -> Option<&Values> {
+        match scope {
+            Scope::Fleet => Some(&self.fleet),
+            Scope::Group => self.groups.get(name).map(|group| &group.values),
+            Scope::Cluster => self.clusters.get(name),
+        }
+    }
+
+    /// The fleet, then each group, then each cluster.
+    pub(crate) fn sections(&self) -> impl Iterator<Item = (Scope, &str, &Values)> {
+        let groups = self.groups.iter().map(|(name, group)| (Scope::Group, name.as_str(), &group.values));
+        let clusters = self.clusters.iter().map(|(name, values)| (Scope::Cluster, name.as_str(), values));
+        std::iter::once((Scope::Fleet, "", &self.fleet)).chain(groups).chain(clusters)
+    }
+
+    /// Compares these replicated settings with a file. Groups and clusters that the file omits do not count,
+    /// because they may be managed by commands alone. Neither does a cluster that is not created yet.
+    pub(crate) fn differences_from(&self, file: &SettingValues) -> Vec<Difference> {
+        let mut found = Vec::new();
+        for (scope, name, in_file) in file.sections() {
+            let mut add = |key: &str, replicated: Option<&str>, file: &str| {
+                found.push(Difference {
+                    scope,
+                    name: name.to_owned(),
+                    key: key.to_owned(),
+                    replicated: replicated.map(|value| displayed(key, value)),
+                    file: displayed(key, file),
+                });
+            };
+            match self.of(scope, name) {
+                Some(replicated) => {
+                    for (key, value) in in_file {
+                        if let Some(current) = replicated.get(key).filter(|current| *current != value) {
+                            add(key, Some(current), value);
+                        }
+                    }
+                }
+                None => {
+                    if let Some(group) = file.groups.get(name).filter(|_| scope == Scope::Group) {
+                        add(ADDRESS, None, &group.address.to_string());
+                    }
+                }
+            }
+        }
+        found
+    }
+}
+
+/// The commands in a value of [`RENAME_COMMAND`].
+pub(crate) fn renamed_commands(value: &str) -> impl Iterator<Item = &str> {
+    value.split_ascii_whitespace().map(|pair| pair.rsplit_once(':').map_or(pair, |(command, _)| command))
+}
+
+/// A value as it may be shown.
+pub(crate) fn displayed(key: &str, value: &str) -> String {
+    if key != RENAME_COMMAND || value.is_empty() {
+        return value.to_owned();
+    }
+    format!("{} (new names hidden)", renamed_commands(value).collect::<Vec<_>>().join(", "))
+}
+
+impl Difference {
+    /// Such as `mymaster quorum`.
+    pub(crate) fn label(&self) -> String {
+        match (self.scope, &self.replicated) {
+            (Scope::Fleet, _) => self.key.clone(),
+            (_, Some(_)) => format!("{} {}", self.name, self.key),
+            (_, None) => format!("{} (not monitored)", self.name),
+        }
+    }
+}
+
+impl FileReport {
+    /// Such as `/etc/vedette/sentinel-1.yaml of sentinel 1`.
+    pub(crate) fn label(&self) -> String {
+        let path = if self.path.is_empty() { "the configuration" } else { &self.path };
+        format!("{path} of sentinel {}", self.sentinel)
+    }
+
+    /// The warning of `vedette status` and the status page, if there is reason for one.
+    pub fn warning(&self) -> Option<String> {
+        self.warning_about(&self.label())
+    }
+
+    /// Like [`Self::warning`], for several files that differ in the same way.
+    pub(crate) fn warning_about(&self, files: &str) -> Option<String> {
+        if self.invalid {
+            return Some(format!(
+                "A restart would fail with {files}. See the errors with: vedette check FILE"
+            ));
+        }
+        let mut keys: Vec<String> =
+            self.differences.iter().take(KEYS_NAMED_MAX).map(Difference::label).collect();
+        if self.truncated || self.differences.len() > KEYS_NAMED_MAX {
+            keys.push("and more".to_owned());
+        }
+        (!keys.is_empty()).then(|| {
+            format!(
+                "The replicated settings differ from {files}: {}. Compare them with: vedette config diff",
+                keys.join(", ")
+            )
+        })
+    }
+}
