@@ -1,0 +1,48 @@
+"""Follows the recipes of docs/administration.md on a fleet with TLS and passwords."""
+
+import json
+
+from harness import Fleet, wait_until
+
+PAGE = "docs/administration.md"
+
+with Fleet() as fleet:
+    fleet.install("--tls")
+    first, second, third = fleet.hosts
+
+    def groups():
+        listed = json.loads(second.run("vedette group list --json", quiet=True))
+        return {group["name"]: group for group in listed}
+
+    def in_sync(name):
+        return len(groups()[name]["sync_set"])
+
+    for host in fleet.hosts:
+        host.recipe(PAGE, "Change a setting", index=0)
+    assert second.attempt("vedette config diff").returncode == 1
+    second.recipe(PAGE, "Change a setting", index=1)
+    second.run("vedette config diff")
+    assert groups()["mymaster"]["down_after_ms"] == 3000
+
+    third.recipe(PAGE, "Change a setting without editing the files")
+    assert "mymaster parallel-syncs" in third.run("vedette status")
+    third.run("vedette config apply && vedette config diff")
+
+    for host in fleet.hosts:
+        host.recipe(PAGE, "Add a group", index=0)
+    second.recipe(PAGE, "Add a group", index=1)
+    third.recipe(PAGE, "Add a replica")
+    wait_until("the new servers are in sync", lambda: (in_sync("sessions"), in_sync("mymaster")) == (2, 3))
+
+    first.recipe(PAGE, "Remove a group", index=0)
+    for host in fleet.hosts:
+        host.recipe(PAGE, "Remove a group", index=1)
+    third.recipe(PAGE, "Retire a replica")
+    wait_until(
+        "only the original servers are left",
+        lambda: {name: len(group["replicas"]) for name, group in groups().items()} == {"mymaster": 2},
+    )
+    fleet.wait_until_healthy()
+
+    refused = first.attempt("setpriv --reuid 65534 --regid 65534 --clear-groups vedette status")
+    assert "use sudo or join the group vedette" in refused.stdout + (refused.stderr or ""), refused
