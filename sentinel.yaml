@@ -39,6 +39,8 @@ tls-auth-clients: yes
 # Name check for the certificates of data servers and peers. yes: always. optional: only if the
 # certificate has a subjectAltName. no: verify the CA only, as Redis does.
 tls-verify-name: yes
+# The TLS port and HTTPS also accept plaintext. Use it only while you turn TLS on.
+tls-allow-plaintext: no
 # Require TLS between sentinels. `peers` must then list TLS ports. The cluster secret is still needed.
 tls-peers: no
 # Name to expect in peer certificates. Default: the host in `peers`.

@@ -60,6 +60,9 @@ pub struct SentinelConfig {
     /// Applies to data servers and peers.
     #[serde(default)]
     pub tls_verify_name: VerifyName,
+    /// The TLS port and HTTPS also accept plaintext, from clients and from peers.
+    #[serde(default, with = "yes_no", skip_serializing_if = "std::ops::Not::not")]
+    pub tls_allow_plaintext: bool,
     /// Require TLS between peers.
     #[serde(default, with = "yes_no")]
     pub tls_peers: bool,

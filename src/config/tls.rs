@@ -7,6 +7,10 @@ use super::tls_rules::{TlsRules, Versions, parse_tls12_suites, parse_tls13_suite
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
+pub(super) const PLAINTEXT_WARNING: &str = "tls-allow-plaintext is on: the TLS port also accepts clients without \
+                                            encryption or a certificate; turn it off when `vedette rotate \
+                                            status` shows no plaintext connection";
+
 /// `tls-auth-clients`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -210,7 +214,12 @@ pub fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         refuse("tls-peers", "peers will connect over TLS, so this sentinel needs a `tls-port`");
     }
     let has_peers = config.peers.len() > 1 || config.joins() || config.founds();
-    if config.port == 0 && config.tls_port != 0 && !config.tls_peers && has_peers {
+    if config.port == 0
+        && config.tls_port != 0
+        && !config.tls_peers
+        && !config.tls_allow_plaintext
+        && has_peers
+    {
         refuse(
             "tls-peers",
             "`port: 0` disables the plaintext port that peers connect to: set `tls-peers: yes` on every \

@@ -52,6 +52,7 @@ pub fn warnings(config: &SentinelConfig) -> Vec<String> {
         warnings.push("users: not used, because `aclfile` is set; keep users in one place".to_owned());
     }
     warnings.extend(config.tls_verify_name.warning());
+    warnings.extend(config.tls_allow_plaintext.then(|| super::tls::PLAINTEXT_WARNING.to_owned()));
     let voters = config.peers.len();
     if config.observe {
         warnings.push(

@@ -15,6 +15,7 @@ pub mod policy;
 pub mod problem;
 pub(crate) mod problem_id;
 pub(crate) mod recovery;
+pub(crate) mod rotation;
 pub mod server_stats;
 pub mod settings;
 pub mod status;

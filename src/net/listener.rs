@@ -138,9 +138,18 @@ impl TlsHandshaker {
         threads: Arc<IoThreads>,
         service: Arc<impl Service>,
     ) {
-        let Ok(permit) = self.slots.clone().try_acquire_owned() else { return };
+        let Ok(permit) = self.slots.clone().try_acquire_owned() else {
+            // A plaintext port would not have refused this client, and a TLS client fails either way.
+            if self.acceptor.allows_plaintext() {
+                serve_plaintext(stream, peer, &threads);
+            }
+            return;
+        };
         let acceptor = self.acceptor.clone();
         tokio::spawn(async move {
+            if acceptor.is_allowed_plaintext(&stream).await {
+                return serve_plaintext(stream, peer, &threads);
+            }
             let handshake = acceptor.handshake(stream).await;
             drop(permit);
             match handshake.map(tokio_rustls::server::TlsStream::into_inner) {
@@ -197,9 +206,15 @@ pub async fn accept(
         }
         if let Some(handshaker) = &tls {
             handshaker.begin(stream, peer, threads.clone(), service.clone());
-        } else if let Ok(stream) = stream.into_std() {
-            threads.serve(Accepted::Tcp(stream, peer, None));
+        } else {
+            serve_plaintext(stream, peer, &threads);
         }
+    }
+}
+
+fn serve_plaintext(stream: TcpStream, peer: SocketAddr, threads: &IoThreads) {
+    if let Ok(stream) = stream.into_std() {
+        threads.serve(Accepted::Tcp(stream, peer, None));
     }
 }
 

@@ -22,6 +22,16 @@ pub trait Service: Send + Sync + 'static {
         outbox: Arc<Outbox>,
     ) -> Result<(SessionId, bool), Refusal>;
 
+    /// Like `open`, for a TCP connection without TLS.
+    fn open_plaintext(
+        &self,
+        peer: SocketAddr,
+        local: SocketAddr,
+        outbox: Arc<Outbox>,
+    ) -> Result<(SessionId, bool), Refusal> {
+        self.open(peer, local, outbox)
+    }
+
     /// Like `open`, for a connection to the Unix socket at `path`.
     fn open_unix(&self, _path: &Arc<str>, _outbox: Arc<Outbox>) -> Result<(SessionId, bool), Refusal> {
         Err(Refusal::Protected)

@@ -15,6 +15,8 @@ pub struct Stream {
     wire: Wire,
     /// Bytes that were put back. The next read returns them first.
     head: Vec<u8>,
+    /// Accepted on a TLS port because of `tls-allow-plaintext`.
+    is_allowed_plaintext: bool,
 }
 
 #[derive(Debug)]
@@ -25,17 +27,26 @@ enum Wire {
 
 impl From<TcpStream> for Stream {
     fn from(stream: TcpStream) -> Self {
-        Stream { wire: Wire::Plain(stream), head: Vec::new() }
+        Stream { wire: Wire::Plain(stream), head: Vec::new(), is_allowed_plaintext: false }
     }
 }
 
 impl From<TlsStream<TcpStream>> for Stream {
     fn from(stream: TlsStream<TcpStream>) -> Self {
-        Stream { wire: Wire::Tls(Box::new(stream)), head: Vec::new() }
+        Stream { wire: Wire::Tls(Box::new(stream)), head: Vec::new(), is_allowed_plaintext: false }
     }
 }
 
 impl Stream {
+    pub(crate) fn allowed_plaintext(stream: TcpStream) -> Self {
+        Stream { is_allowed_plaintext: true, ..Stream::from(stream) }
+    }
+
+    /// Whether the connection was accepted on a TLS port, with or without TLS.
+    pub(crate) fn is_from_tls_port(&self) -> bool {
+        self.is_tls() || self.is_allowed_plaintext
+    }
+
     pub fn is_tls(&self) -> bool {
         matches!(self.wire, Wire::Tls(_))
     }

@@ -15,6 +15,8 @@ pub struct Auth {
     /// Holds the passwords of `requirepass-extra-file`. They are not part of the ACL, so ACL SAVE and CONFIG
     /// REWRITE cannot make them permanent, and ACL LOAD cannot drop them.
     extra: Option<User>,
+    /// Time and source of the last login with an extra password.
+    last_extra_login: Option<(Instant, Option<IpAddr>)>,
     throttle: AuthThrottle,
 }
 
@@ -37,11 +39,21 @@ impl Auth {
 
     pub fn set_password(&mut self, password: Option<&[u8]>) {
         self.acl.set_default_password(password);
+        // Earlier logins may have used the password that is now the main one.
+        self.last_extra_login = None;
     }
 
     /// Sets the passwords that the default user accepts in addition to its own.
     pub(crate) fn set_extra_passwords(&mut self, passwords: &[Secret]) {
         self.extra = Some(User::with_passwords(passwords.iter().map(Secret::expose_bytes)));
+    }
+
+    pub(super) fn extra_passwords(&self) -> Option<&User> {
+        self.extra.as_ref()
+    }
+
+    pub(super) fn last_extra_login(&self) -> Option<(Instant, Option<IpAddr>)> {
+        self.last_extra_login
     }
 
     /// Extra passwords do not unlock a default user that is disabled or has had all passwords removed.
@@ -69,15 +81,13 @@ impl Auth {
         }
         let known = std::str::from_utf8(user).ok().and_then(|name| self.acl.user(name));
         // An unknown user must take as long as a wrong password.
-        let right = match known {
-            Some(user) => user.accepts(password) | self.accepts_extra(user, password),
-            None => {
-                let nobody = User::new("");
-                std::hint::black_box(nobody.accepts(password) | self.accepts_extra(&nobody, password));
-                false
-            }
-        };
-        if right {
+        let nobody = User::new("");
+        let user = std::hint::black_box(known.unwrap_or(&nobody));
+        let (is_own, is_extra) = (user.accepts(password), self.accepts_extra(user, password));
+        if is_extra && !is_own {
+            self.last_extra_login = Some((now, source));
+        }
+        if is_own || is_extra {
             return AuthResult::Right;
         }
         self.throttle.was_wrong(now, source);

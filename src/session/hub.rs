@@ -76,6 +76,8 @@ pub struct Hub {
     pub(super) announced: u64,
     pub(super) announcing: bool,
     pub(super) memory: ClientMemory,
+    /// When and from where the last plaintext connection was opened.
+    pub(super) last_plaintext: Option<(Instant, SocketAddr)>,
     next_id: SessionId,
     /// Unauthenticated sessions. Pruned lazily, so it may include some that have since authenticated.
     unauthenticated: BTreeSet<SessionId>,
@@ -113,6 +115,7 @@ impl Hub {
             disconnect_due: false,
             sessions: BTreeMap::new(),
             memory: ClientMemory::default(),
+            last_plaintext: None,
             next_id: 1,
             unauthenticated: BTreeSet::new(),
             connections_received: 0,

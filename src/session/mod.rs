@@ -18,6 +18,7 @@ pub(crate) mod memory;
 pub mod outbox;
 pub mod pause;
 pub mod pubsub;
+mod rotation;
 pub mod subscribe;
 pub mod tracking;
 pub mod turn;
@@ -89,6 +90,8 @@ pub struct Session {
     pub authenticated: bool,
     /// The entry of a replica's link to its master, which has no connection of this hub.
     pub(crate) is_master_link: bool,
+    /// A TCP connection without TLS.
+    pub(crate) is_plaintext: bool,
     /// The ACL user.
     pub user: String,
     /// The ACL version at which the user was last found unrestricted, or 0.
@@ -161,6 +164,7 @@ impl Session {
             protocol: Protocol::Resp2,
             authenticated: false,
             is_master_link: false,
+            is_plaintext: false,
             user: "default".to_owned(),
             unlimited_at: 0,
             db: 0,

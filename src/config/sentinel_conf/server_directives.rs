@@ -48,8 +48,14 @@ const FILE_KEYS: [&str; 8] = [
     "tls-ca-cert-file",
 ];
 /// Directives that have the same name in `sentinel.yaml`, and whose values are keywords or numbers.
-const KEYWORD_KEYS: [&str; 5] =
-    ["tls-port", "tls-auth-clients", "tls-replication", "tls-verify-name", "tls-prefer-server-ciphers"];
+const KEYWORD_KEYS: [&str; 6] = [
+    "tls-port",
+    "tls-allow-plaintext",
+    "tls-auth-clients",
+    "tls-replication",
+    "tls-verify-name",
+    "tls-prefer-server-ciphers",
+];
 const LIST_KEYS: [&str; 3] = ["tls-protocols", "tls-ciphers", "tls-ciphersuites"];
 
 impl ConfParser {

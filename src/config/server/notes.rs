@@ -61,6 +61,7 @@ impl ServerConfig {
             self.proto_max_bulk_bytes == STRING_BYTES_MAX,
             "proto-max-bulk-len: longer strings than 4095mb are always refused",
         );
+        warn_if(self.tls.allow_plaintext, crate::config::tls::PLAINTEXT_WARNING);
         warn_if(
             Versions::names_obsolete(&self.tls.protocols),
             "tls-protocols: versions before TLSv1.2 are never offered",

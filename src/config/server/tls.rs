@@ -17,6 +17,8 @@ pub struct TlsConfig {
     /// A directory of CA certificates, as an alternative to a single file.
     pub ca_dir: Option<PathBuf>,
     pub(crate) verify_name: VerifyName,
+    /// The TLS port also accepts plaintext.
+    pub(crate) allow_plaintext: bool,
 }
 
 macro_rules! file {
@@ -126,6 +128,11 @@ pub(super) const ROWS: &[Directive] = &[
         "tls-replication",
         |c| yes_no_text(c.tls_replication),
         |c, w| yes_no(w).map(|v| c.tls_replication = v),
+    ),
+    live(
+        "tls-allow-plaintext",
+        |c| yes_no_text(c.tls.allow_plaintext),
+        |c, w| yes_no(w).map(|v| c.tls.allow_plaintext = v),
     ),
     live("tls-cluster", |c| yes_no_text(c.tls_cluster), |c, w| yes_no(w).map(|v| c.tls_cluster = v)),
     start(

@@ -110,6 +110,15 @@ impl Service for Engine {
         self.with_server(|server, now| server.open(now, peer, local, outbox))
     }
 
+    fn open_plaintext(
+        &self,
+        peer: SocketAddr,
+        local: SocketAddr,
+        outbox: Arc<Outbox>,
+    ) -> Result<(SessionId, bool), Refusal> {
+        self.with_server(|server, now| server.open_plaintext(now, peer, local, outbox))
+    }
+
     fn open_unix(&self, path: &Arc<str>, outbox: Arc<Outbox>) -> Result<(SessionId, bool), Refusal> {
         self.with_server(|server, now| server.open_unix(now, path, outbox))
     }

@@ -137,6 +137,26 @@ impl Ports {
         }
     }
 
+    /// Turns plaintext listeners into TLS listeners and vice versa. The sockets stay open, so no connection
+    /// attempt is refused. Returns false, with nothing changed, if a socket is not available.
+    fn swap_kinds(&self, tls: Option<&Arc<Acceptor>>) -> bool {
+        let mut open = self.open.lock();
+        if open.iter().any(|listener| listener.socket.is_none()) {
+            return false;
+        }
+        let (mut to_tls, mut to_plain) = (Vec::new(), Vec::new());
+        for mut listener in open.drain(..) {
+            match listener.kind {
+                Kind::Plain => to_tls.extend(listener.socket.take()),
+                Kind::Tls => to_plain.extend(listener.socket.take()),
+            }
+        }
+        drop(open);
+        self.serve(Kind::Plain, to_plain, None);
+        self.serve(Kind::Tls, to_tls, tls);
+        true
+    }
+
     /// Switches to the listeners of `new`. An error holds the failing directive and the reason.
     pub(crate) fn change(
         &self,
@@ -147,6 +167,10 @@ impl Ports {
         let moved = |kind: &Kind| old.bind != new.bind || kind.port(old) != kind.port(new);
         let moved: Vec<Kind> = Kind::ALL.into_iter().filter(moved).collect();
         if moved.is_empty() {
+            return Ok(());
+        }
+        let is_swap = old.bind == new.bind && (old.port, old.tls_port) == (new.tls_port, new.port);
+        if is_swap && self.swap_kinds(tls) {
             return Ok(());
         }
         let Some(engine) = self.engine.upgrade() else { return Ok(()) };

@@ -40,11 +40,15 @@ impl Tls {
         let serving = config.tls_server()?;
         let serving =
             serving.map(|files| TlsServerFiles::start(files, config.tls_auth_clients, None, logger));
+        let server_files = serving.transpose()?;
+        if let Some(files) = &server_files {
+            files.acceptor.allow_plaintext(config.tls.allow_plaintext);
+        }
         let dialling = config
             .tls_dialling()?
             .map(|files| TlsClientFiles::verifying(files, config.tls.verify_name, logger));
         Ok(Tls {
-            server_files: serving.transpose()?,
+            server_files,
             client_files: dialling.transpose()?,
             to_master: config.tls_replication,
             to_target: config.tls_cluster,
@@ -88,6 +92,7 @@ impl Credentials {
         let same = old.tls_server() == new.tls_server()
             && old.tls_dialling() == new.tls_dialling()
             && old.tls_auth_clients == new.tls_auth_clients
+            && old.tls.allow_plaintext == new.tls.allow_plaintext
             && (old.tls_replication, old.tls_cluster) == (new.tls_replication, new.tls_cluster);
         if same { Ok(None) } else { Tls::read(new, &self.logger).map(Some) }
     }

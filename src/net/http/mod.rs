@@ -8,6 +8,7 @@ pub mod access;
 mod actions;
 mod checks;
 mod freshness;
+mod plaintext;
 mod routes;
 mod snapshots;
 mod stream;
@@ -24,6 +25,7 @@ pub use actions::{ACTION_REQUESTS_MAX, ActionRequest};
 pub(crate) use freshness::Freshness;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+pub(crate) use plaintext::PlaintextClients;
 use snapshots::Snapshots;
 use std::future::Future;
 use std::net::SocketAddr;
@@ -57,7 +59,10 @@ pub async fn serve(
     tls: Option<Arc<Acceptor>>,
     shutdown: impl Future<Output = ()>,
 ) {
-    Service { status, auth, action_requests: asks, tls, live: None }.serve(listener, shutdown).await;
+    let plaintext = PlaintextClients::default();
+    Service { status, auth, action_requests: asks, tls, plaintext, live: None }
+        .serve(listener, shutdown)
+        .await;
 }
 
 #[derive(Clone)]
@@ -66,6 +71,7 @@ pub(crate) struct Service {
     pub(crate) auth: Arc<HttpAuth>,
     pub(crate) action_requests: mpsc::Sender<ActionRequest>,
     pub(crate) tls: Option<Arc<Acceptor>>,
+    pub(crate) plaintext: PlaintextClients,
     /// If `None`, health checks are answered immediately and from the snapshot alone.
     pub(crate) live: Option<Live>,
 }
@@ -79,7 +85,7 @@ pub(crate) struct Live {
 
 impl Service {
     async fn serve(self, listener: TcpListener, shutdown: impl Future<Output = ()>) {
-        let Service { status, auth, action_requests: asks, tls, live } = self;
+        let Service { status, auth, action_requests: asks, tls, plaintext, live } = self;
         let stop = CancellationToken::new();
         let snapshots = Arc::new(Snapshots::new(status));
         let mut follower = tokio::spawn(snapshots::follow(snapshots.clone()));
@@ -96,7 +102,7 @@ impl Service {
             };
             let Some((stream, from, slot)) = accepted else { break };
             let service = TowerToHyperService::new(router.clone().layer(axum::Extension(access::Peer(from))));
-            let (stop, tls) = (stop.clone(), tls.clone());
+            let (stop, tls, plaintext) = (stop.clone(), tls.clone(), plaintext.clone());
             connections.spawn(async move {
                 let stream = match tls {
                     None => Stream::from(stream),
@@ -105,6 +111,8 @@ impl Service {
                         Err(_) => return,
                     },
                 };
+                let will_be_refused = stream.is_from_tls_port() && !stream.is_tls();
+                let _counted = will_be_refused.then(|| plaintext.open(from));
                 serve_connection(stream, service, stop).await;
                 drop(slot);
             });

@@ -113,7 +113,11 @@ impl<S: Service> Thread<S> {
         let (mut socket, peer, opened) = match accepted {
             Accepted::Tcp(stream, peer, tls) => {
                 let Ok(local) = stream.local_addr() else { return };
-                (Socket::new(stream.into(), tls), peer, self.service.open(peer, local, outbox.clone()))
+                let opened = match tls {
+                    Some(_) => self.service.open(peer, local, outbox.clone()),
+                    None => self.service.open_plaintext(peer, local, outbox.clone()),
+                };
+                (Socket::new(stream.into(), tls), peer, opened)
             }
             Accepted::Unix(stream, path) => {
                 let opened = self.service.open_unix(&path, outbox.clone());

@@ -57,7 +57,7 @@ pub struct PeerConnection {
 #[derive(Clone, Debug)]
 pub struct PeerTransport {
     pub ways: Dialer,
-    /// If set, all peer traffic in both directions must use TLS.
+    /// If set, peers are dialled with TLS and must connect to the TLS port.
     pub tls: Option<Arc<Connector>>,
 }
 

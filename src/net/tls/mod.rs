@@ -2,8 +2,8 @@
 //!
 //! The caller reads the files and passes PEM text. A replacement ([`Acceptor::replace`],
 //! [`Connector::replace`]) applies to new connections, and an invalid one changes nothing. A handshake ends
-//! within [`HANDSHAKE`], failures are reported as a `TlsFault`, and there is no fallback to plaintext. Does
-//! not depend on the application protocol.
+//! within [`HANDSHAKE`], failures are reported as a `TlsFault`, and a client never falls back to plaintext.
+//! Does not depend on the application protocol, except that it must not start with the byte of a TLS handshake.
 
 pub(crate) mod chain;
 mod context;
@@ -26,6 +26,8 @@ use parking_lot::RwLock;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ServerConfig};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -34,14 +36,38 @@ use verify::NameRule;
 /// Timeout for the TLS handshake.
 pub const HANDSHAKE: Duration = Duration::from_secs(5);
 
+/// The first byte that a TLS client sends. No RESP, HTTP or peer connection starts with it.
+const HANDSHAKE_RECORD: u8 = 0x16;
+
 /// The server side of TLS.
 pub struct Acceptor {
     config: RwLock<Arc<ServerConfig>>,
+    allows_plaintext: AtomicBool,
 }
 
 impl Acceptor {
     pub fn new(pems: &ServerPems) -> Result<Self, TlsContextError> {
-        Ok(Acceptor { config: RwLock::new(context::server(pems)?) })
+        Ok(Acceptor { config: RwLock::new(context::server(pems)?), allows_plaintext: AtomicBool::new(false) })
+    }
+
+    /// Applies `tls-allow-plaintext` to new connections.
+    pub(crate) fn allow_plaintext(&self, is_allowed: bool) {
+        self.allows_plaintext.store(is_allowed, Relaxed);
+    }
+
+    pub(crate) fn allows_plaintext(&self) -> bool {
+        self.allows_plaintext.load(Relaxed)
+    }
+
+    /// Whether the connection is to be served without TLS. Consumes no input. A TLS client speaks at once, so
+    /// a silent one, such as an idle member of a connection pool, counts as plaintext.
+    pub(crate) async fn is_allowed_plaintext(&self, stream: &TcpStream) -> bool {
+        if !self.allows_plaintext() {
+            return false;
+        }
+        let mut first = [0];
+        let peeked = timeout(HANDSHAKE, stream.peek(&mut first)).await;
+        !matches!(peeked, Ok(Ok(1))) || first[0] != HANDSHAKE_RECORD
     }
 
     /// Replaces the configuration for new connections.
@@ -55,13 +81,17 @@ impl Acceptor {
     pub fn take_over(&self, other: &Acceptor) {
         let config = other.config.read().clone();
         *self.config.write() = config;
+        self.allow_plaintext(other.allows_plaintext());
     }
 
     pub async fn accept(&self, stream: TcpStream) -> Result<Stream, TlsError> {
+        if self.is_allowed_plaintext(&stream).await {
+            return Ok(Stream::allowed_plaintext(stream));
+        }
         Ok(Stream::from(tokio_rustls::TlsStream::from(self.handshake(stream).await?)))
     }
 
-    /// Like `accept`, but returns the rustls stream for callers that do their own I/O.
+    /// Like `accept`, but always expects TLS and returns the rustls stream, for callers that do their own I/O.
     pub async fn handshake(
         &self,
         stream: TcpStream,

@@ -196,6 +196,12 @@ impl Server {
             self.latency.drop_histograms();
         }
         self.replication.config_changed(config);
+        // Only while the port serves both transports: with separate ports, as in Redis, the master's address
+        // has to change too.
+        if config.tls.allow_plaintext && config.tls_replication != old.tls_replication {
+            self.reconnect_to_master(now, "tls-replication has changed");
+            self.cluster.bus.reconnect();
+        }
         self.trim_command_logs();
         self.log_switched(now);
         self.memory_config_changed();

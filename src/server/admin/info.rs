@@ -3,6 +3,7 @@
 use super::super::Server;
 use crate::commands::CommandError;
 use crate::model::info::InfoWriter;
+use crate::model::rotation::{self, RotationInfo};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 use crate::server::ServerRow;
@@ -34,7 +35,7 @@ const TTL_SAMPLES: usize = 200;
 
 fn info(
     server: &mut Server,
-    _: &mut Session,
+    session: &mut Session,
     now: Now,
     argv: &[&[u8]],
     out: &mut Writer<'_>,
@@ -53,8 +54,26 @@ fn info(
             section(server, now, &mut text);
         }
     }
+    if asked(rotation::SECTION) {
+        rotation_info(server, session, now).write(&mut text);
+    }
     out.verbatim("txt", text.finish());
     Ok(())
+}
+
+fn rotation_info(server: &Server, asking: &Session, now: Now) -> RotationInfo {
+    let config = &server.config;
+    let mut info = RotationInfo {
+        accepts_tls: config.tls_port != 0,
+        accepts_plaintext: config.port != 0 || config.tls.allow_plaintext,
+        connects_with_tls: config.tls_replication,
+        ..RotationInfo::default()
+    };
+    if let Some(password) = &config.masterauth {
+        info.add_login(config.masteruser.as_deref(), &password.expose_bytes());
+    }
+    server.hub.complete_rotation_info(&mut info, asking, now.mono);
+    info
 }
 
 impl Server {

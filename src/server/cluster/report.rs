@@ -32,12 +32,15 @@ impl Server {
                 if is_tls == replicates_over_tls { config.replica_announce_port } else { 0 };
             [announced, for_replication, listening].into_iter().find(|&port| port != 0)
         };
+        let tls_port = port(cluster.announce_tls_port, config.tls_port, true);
+        // Plaintext clients look for their port under its own name in CLUSTER SHARDS.
+        let shared_port = tls_port.filter(|_| config.tls.allow_plaintext);
         Announcement {
             id: self.node_id(),
             ip: cluster.announce_ip.clone(),
             hostname: cluster.announce_hostname.clone(),
-            port: port(cluster.announce_port, config.port, false),
-            tls_port: port(cluster.announce_tls_port, config.tls_port, true),
+            port: port(cluster.announce_port, config.port, false).or(shared_port),
+            tls_port,
             bus_port: Some(cluster.announce_bus_port).filter(|&port| port != 0),
         }
     }

@@ -104,7 +104,7 @@ impl Server {
     }
 
     pub(super) fn uses_tls(&self, session: &Session) -> bool {
-        self.config.tls_port != 0 && session.local.port() == self.config.tls_port
+        !session.is_plaintext && self.config.tls_port != 0 && session.local.port() == self.config.tls_port
     }
 }
 

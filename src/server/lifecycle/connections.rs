@@ -27,6 +27,17 @@ impl Server {
         }
     }
 
+    /// Like `open`, for a TCP connection without TLS.
+    pub(crate) fn open_plaintext(
+        &mut self,
+        now: Now,
+        peer: SocketAddr,
+        local: SocketAddr,
+        outbox: Arc<Outbox>,
+    ) -> Result<(SessionId, bool), Refusal> {
+        self.open(now, peer, local, outbox).inspect(|&(id, _)| self.hub.note_plaintext(id))
+    }
+
     /// Like `open`, for a connection on the Unix socket at `path`.
     pub fn open_unix(
         &mut self,

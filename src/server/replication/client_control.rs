@@ -18,11 +18,18 @@ impl Server {
 
     /// Reconnects to the master if CLIENT KILL has selected the link.
     pub(crate) fn reconnect_if_link_killed(&mut self, now: Now) {
-        let is_killed = self.hub.master_link.take_if(|entry| entry.close).is_some();
-        if is_killed && matches!(self.replication.role, Role::Replica(_)) {
+        if self.hub.master_link.as_ref().is_some_and(|entry| entry.close) {
+            self.reconnect_to_master(now, "closed by CLIENT KILL");
+        }
+    }
+
+    /// Replaces a replica's link to its master. The new link resumes the stream.
+    pub(crate) fn reconnect_to_master(&mut self, now: Now, reason: &str) {
+        self.hub.master_link = None;
+        if matches!(self.replication.role, Role::Replica(_)) {
             self.replication.generation += 1;
             let generation = self.replication.generation;
-            if self.link_down(now, generation, "closed by CLIENT KILL").is_ok() {
+            if self.link_down(now, generation, reason).is_ok() {
                 self.actions.push(Action::Follow { generation });
             }
         }

@@ -388,7 +388,7 @@ impl BootstrapPhase {
     /// completes.
     fn answer_query(&mut self, stream: Stream) {
         let Ok(permit) = Arc::clone(&self.query_permits).try_acquire_owned() else { return };
-        if self.core.is_none() || (self.transport.tls.is_some() && !stream.is_tls()) {
+        if self.core.is_none() || (self.transport.tls.is_some() && !stream.is_from_tls_port()) {
             return;
         }
         let (identity, secret) = (self.identity.clone(), self.secret.clone());

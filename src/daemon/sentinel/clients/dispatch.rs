@@ -71,7 +71,12 @@ impl Shell {
         let local = stream.local_addr().unwrap_or(from);
         let outbox = Arc::new(Outbox::default());
         match self.clients.open(clock::now(), from, local, outbox.clone()) {
-            Ok(id) => self.served.add(id, stream, outbox),
+            Ok(id) => {
+                if !stream.is_tls() {
+                    self.clients.hub.note_plaintext(id);
+                }
+                self.served.add(id, stream, outbox);
+            }
             Err(refusal) => accept::refuse(stream, refusal),
         }
     }

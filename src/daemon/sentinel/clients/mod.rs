@@ -15,6 +15,7 @@ use crate::config::Secret;
 use crate::config::acl_users::UserLine;
 use crate::model::Address;
 use crate::model::event::EventKind;
+use crate::model::rotation::RotationInfo;
 use crate::resp::{Limits, Parser, Protocol, Writer};
 use crate::sentinel::api::ClusterQuery;
 use crate::sentinel::api::{self, ApiSnapshot, DrillQuery, ProcessFacts};
@@ -52,6 +53,8 @@ pub(super) trait Source {
     /// soon.
     fn awaits_majority(&self, group: Option<&[u8]>) -> bool;
     fn status_json(&mut self) -> Vec<u8>;
+    /// `INFO rotation`, without the fields that describe the sentinel port.
+    fn rotation_info(&self) -> RotationInfo;
     fn ledger(&self) -> &Ledger;
     /// `None` if the group does not exist or this sentinel has been removed.
     fn explain_json(&mut self, group: &str) -> Option<Vec<u8>>;

@@ -11,7 +11,9 @@ use crate::daemon::delivery::hook_runner::HookRunner;
 use crate::daemon::process::clock;
 use crate::daemon::sentinel::security::certificates::CertificateTracker;
 use crate::model::Address;
+use crate::model::rotation::RotationInfo;
 use crate::model::status::{Status, WebhookStatus};
+use crate::net::http::PlaintextClients;
 use crate::net::names::Names;
 use crate::resp::{Protocol, Writer};
 use crate::sentinel::Sentinel;
@@ -19,6 +21,7 @@ use crate::sentinel::api::ClusterQuery;
 use crate::sentinel::api::{self, ApiSnapshot, DrillQuery};
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::cluster::no_such_cluster;
+use crate::stdx::byte_text;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -40,6 +43,7 @@ pub(crate) struct Cache {
     /// Resolved host names, for `announce-hostnames: no`.
     names: Option<Arc<Names>>,
     certificates: CertificateTracker,
+    http_plaintext: PlaintextClients,
 }
 
 struct CachedSnapshot {
@@ -50,8 +54,13 @@ struct CachedSnapshot {
 }
 
 impl Cache {
-    pub(crate) fn new(names: Arc<Names>, certificates: CertificateTracker, now: Instant) -> Self {
-        Cache { snapshot: None, last_quorum_contact: now, names: Some(names), certificates }
+    pub(crate) fn new(
+        names: Arc<Names>,
+        certificates: CertificateTracker,
+        http_plaintext: PlaintextClients,
+        now: Instant,
+    ) -> Self {
+        Cache { snapshot: None, last_quorum_contact: now, names: Some(names), certificates, http_plaintext }
     }
 
     /// The resolved host names, if clients must get addresses instead of names.
@@ -164,6 +173,22 @@ impl Source for ReplySource<'_> {
             }
         };
         json.map_err(|error| format!("ERR {error}"))
+    }
+
+    fn rotation_info(&self) -> RotationInfo {
+        let (config, groups) = (self.core.config(), &self.core.ledger().groups);
+        let mut info = RotationInfo {
+            accepts_tls: config.tls_port != 0,
+            accepts_plaintext: config.port != 0 || config.tls_allow_plaintext,
+            connects_with_tls: config.tls_peers
+                && groups.keys().all(|name| config.tls_to_group(name).is_some()),
+            ..RotationInfo::default()
+        };
+        for auth in groups.keys().filter_map(|name| self.core.auth_of(name)) {
+            info.add_login(auth.user.as_deref(), &byte_text::decode(&auth.password));
+        }
+        self.cache.http_plaintext.add_to(&mut info);
+        info
     }
 
     fn status_json(&mut self) -> Vec<u8> {

@@ -4,6 +4,8 @@
 //! snapshot. Does not depend on sockets or on other requests.
 
 use super::{ClientRequest, PUBSUB_BYTES_MAX, Source};
+use crate::model::info::InfoWriter;
+use crate::model::rotation;
 use crate::resp::Writer;
 use crate::resp::spec::NO_AUTH;
 use crate::sentinel::REMOVED;
@@ -77,6 +79,17 @@ impl Request<'_> {
             return Some(Waiting::Majority);
         }
         if answer_frequent(argv, source, &mut reply) {
+            return None;
+        }
+        if let [command, section] = argv
+            && command.eq_ignore_ascii_case(b"INFO")
+            && section.eq_ignore_ascii_case(rotation::SECTION.as_bytes())
+        {
+            // Not part of the cached facts, because it visits every session.
+            let (mut info, mut text) = (source.rotation_info(), InfoWriter::default());
+            self.hub.complete_rotation_info(&mut info, self.session, self.now.mono);
+            info.write(&mut text);
+            reply.verbatim("txt", text.finish());
             return None;
         }
         let facts = source.facts();

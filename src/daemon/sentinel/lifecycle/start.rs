@@ -137,6 +137,7 @@ pub(crate) async fn start(
     let (status, status_reader) = watch::channel(Arc::new(Status::default()));
     let http_auth = Arc::new(http::HttpAuth::new(secrets.http_users(), config.http_view));
     let freshness = Arc::new(http::Freshness::new(QUORUM_WAIT_MAX));
+    let http_plaintext = http::PlaintextClients::default();
     if let Some(http) = &config.http {
         let listeners = listen("http", std::slice::from_ref(&http.host), http.port, &logger)?;
         let service = http::Service {
@@ -144,6 +145,7 @@ pub(crate) async fn start(
             auth: http_auth.clone(),
             action_requests: action_sender,
             tls: tls_context.https.clone(),
+            plaintext: http_plaintext.clone(),
             live: Some(http::Live { freshness: freshness.clone(), names: tls_context.ways.names.clone() }),
         };
         let started = http::spawn(listeners, service).await;
@@ -158,7 +160,12 @@ pub(crate) async fn start(
         warn!(logger, "{}; ignoring that line", why);
     }
     clients.set_extra_passwords(&secrets.requirepass_extra.passwords);
-    let cache = Cache::new(tls_context.ways.names.clone(), tls_context.certificates.clone(), now.mono);
+    let cache = Cache::new(
+        tls_context.ways.names.clone(),
+        tls_context.certificates.clone(),
+        http_plaintext,
+        now.mono,
+    );
     let fresh_secrets = tls_context.watch(logger.clone())?;
     let peer_search = bootstrap::PeerSearch::start_if_moved(&core, &tls_context, &secrets);
     // Another fleet must not count an observer's connections as those of a rival.

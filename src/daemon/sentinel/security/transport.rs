@@ -92,7 +92,9 @@ impl TlsContext {
                     // Browsers rarely have a client certificate. `http-users` controls access instead.
                     Some(_) => crate::config::tls::AuthClients::No,
                 };
-                TlsServerFiles::start(files, clients, alpn, logger).map(Some)
+                TlsServerFiles::start(files, clients, alpn, logger)
+                    .inspect(|files| files.acceptor.allow_plaintext(config.tls_allow_plaintext))
+                    .map(Some)
             }
         };
         let port = serve(config.tls_port != 0, None).map_err(Fatal::Failed)?;

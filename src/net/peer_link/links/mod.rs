@@ -233,7 +233,7 @@ impl PeerLinks {
             let identity = shared.identity.lock().clone();
             let check = |peer: &Hello| shared.check_peer(peer);
             let secret = shared.secret.lock().clone();
-            let accepted = if shared.transport.tls.is_some() && !stream.is_tls() {
+            let accepted = if shared.transport.tls.is_some() && !stream.is_from_tls_port() {
                 Err(HandshakeError::PlainText)
             } else {
                 handshake::accept(stream, &identity, &secret, &check).await

@@ -64,6 +64,11 @@ impl Bus {
         }
     }
 
+    /// Replaces the outgoing links without dropping a message.
+    pub(crate) fn reconnect(&mut self) {
+        self.outbound.mark_links_outdated();
+    }
+
     pub(crate) fn is_link(&self, session: SessionId) -> bool {
         self.inbound.contains_key(&session)
     }

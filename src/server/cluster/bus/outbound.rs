@@ -86,6 +86,8 @@ struct Link {
     /// Written bytes of the first batch in the queue.
     written_bytes: usize,
     reply: Vec<u8>,
+    /// Opened with settings that have changed since. It is closed as soon as its queue is empty.
+    is_outdated: bool,
 }
 
 #[derive(Default)]
@@ -182,15 +184,33 @@ impl Outbound {
         }
     }
 
-    /// Opens a link to each server that has messages waiting, unless its backoff is still running.
+    pub(super) fn mark_links_outdated(&mut self) {
+        self.peers
+            .values_mut()
+            .filter_map(|peer| peer.link.as_mut())
+            .for_each(|link| link.is_outdated = true);
+    }
+
+    /// Opens a link to each server that has messages waiting, unless its backoff is still running. Closes
+    /// outdated links that are idle.
     pub(super) fn retry(&mut self, context: &mut Context<'_>) {
         for (address, peer) in &mut self.peers {
+            if let Some(link) = peer.take_outdated_link() {
+                self.addresses.remove(&link);
+                context.link(LinkAction::Close { link });
+            }
             if peer.link.is_some() || peer.queue.is_empty() || context.now < peer.retry_at {
                 continue;
             }
             let (id, handshake_bytes) = (context.link_ids.next(), self.handshake.len());
-            peer.link =
-                Some(Link { id, is_accepted: false, handshake_bytes, written_bytes: 0, reply: Vec::new() });
+            peer.link = Some(Link {
+                id,
+                is_accepted: false,
+                handshake_bytes,
+                written_bytes: 0,
+                reply: Vec::new(),
+                is_outdated: false,
+            });
             self.addresses.insert(id, address.clone());
             context.link(LinkAction::Open { link: id, address: address.clone() });
             context.link(LinkAction::Send { link: id, bytes: self.handshake.clone() });
@@ -203,6 +223,10 @@ impl Outbound {
         let failure = match event {
             LinkEvent::Written { bytes, .. } => {
                 self.counters.sent += peer.on_written(*bytes);
+                if let Some(link) = peer.take_outdated_link() {
+                    self.addresses.remove(&link);
+                    context.link(LinkAction::Close { link });
+                }
                 return;
             }
             LinkEvent::Received { bytes, .. } => match peer.on_received(context, address, bytes) {
@@ -236,6 +260,11 @@ impl Outbound {
 }
 
 impl Peer {
+    fn take_outdated_link(&mut self) -> Option<LinkId> {
+        let is_idle = self.queue.is_empty();
+        self.link.take_if(|link| link.is_outdated && is_idle).map(|link| link.id)
+    }
+
     /// Returns the number of messages that are now completely written.
     fn on_written(&mut self, bytes: usize) -> u64 {
         let Some(link) = &mut self.link else { return 0 };
