@@ -19,6 +19,7 @@ mod interrupt;
 mod lock;
 mod migrate;
 mod output;
+mod rotate;
 mod small_heap;
 mod transfer;
 mod up;
@@ -189,6 +190,11 @@ enum Command {
         #[command(subcommand)]
         action: admin::webhooks::WebhookAction,
     },
+    /// Change a password, turn on TLS or renew certificates while the fleet keeps serving
+    ///
+    /// Run each step on every host before the next step. A step changes only this host, and waits until all daemons
+    /// are ready for it.
+    Rotate(rotate::RotateOptions),
     /// Run a failover drill on a temporary or live fleet and print a scorecard
     Drill(drill::DrillOptions),
     /// Run a command while holding a lock on a majority of independent servers; like flock(1), for many machines
@@ -311,6 +317,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Resume(options) => admin::policy::resume(&options),
         Command::Acknowledge(options) => admin::policy::acknowledge(&options),
         Command::Webhooks { to, action } => admin::webhooks::run(&to, &action),
+        Command::Rotate(options) => rotate::run(&options),
         Command::Drill(options) => drill::run(&options),
         Command::Lock(options) => lock::run(&options),
         Command::LockChild { args } => Err(lock::child::exec_command(&args)),

@@ -8,6 +8,7 @@ pub mod certificates;
 mod metadata;
 mod one;
 mod own_settings;
+mod rotation;
 mod secrets;
 mod server_secrets;
 mod slow_handshake;

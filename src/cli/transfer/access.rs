@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 const PASSWORD_VARIABLE: &str = "VEDETTE_SERVER_PASSWORD";
 const SERVERS: &str = "Access to the data servers that the sentinels monitor";
 
-#[derive(clap::Args, Clone, Debug)]
+#[derive(clap::Args, Clone, Debug, Default)]
 pub(in crate::cli) struct ServerAccessOptions {
     /// Log in to the data servers as this user
     #[arg(long, value_name = "NAME", help_heading = SERVERS)]

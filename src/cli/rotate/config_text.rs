@@ -1,0 +1,69 @@
+//! Reads and replaces one-line, top-level settings of a redis.conf or a YAML file. All other lines, including
+//! comments, stay as they are.
+
+use crate::config::server::rewrite::quote_argument;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Syntax {
+    RedisConf,
+    Yaml,
+}
+
+pub(super) struct ConfigText {
+    syntax: Syntax,
+    text: String,
+}
+
+impl ConfigText {
+    pub(super) fn new(syntax: Syntax, text: String) -> Self {
+        ConfigText { syntax, text }
+    }
+
+    pub(super) fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// The value on the last line that sets `key`, without quotes.
+    pub(super) fn get(&self, key: &str) -> Option<&str> {
+        let value = self.text.lines().rev().find_map(|line| self.value_on(line, key))?;
+        let quote = value.chars().next().filter(|first| matches!(first, '"' | '\''));
+        match quote {
+            Some(quote) => value.split(quote).nth(1),
+            None => value.split(" #").next().map(str::trim_end),
+        }
+    }
+
+    /// The text with `settings` in place of the first line that sets one of their keys, or at the end. The
+    /// other lines with these keys are removed, and a key without a value is left out.
+    pub(super) fn with(&self, settings: &[(&str, Option<String>)]) -> String {
+        let line_of = |(key, value): &(&str, Option<String>)| Some(self.line(key, value.as_deref()?));
+        let mut block = Some(settings.iter().filter_map(line_of).collect::<String>());
+        let mut text = String::new();
+        for line in self.text.lines() {
+            if settings.iter().any(|(key, _)| self.value_on(line, key).is_some()) {
+                text.extend(block.take());
+            } else {
+                text.extend([line, "\n"]);
+            }
+        }
+        text.extend(block);
+        text
+    }
+
+    fn value_on<'a>(&self, line: &'a str, key: &str) -> Option<&'a str> {
+        let (name, value) = match self.syntax {
+            Syntax::RedisConf => line.trim_start().split_once([' ', '\t'])?,
+            Syntax::Yaml => line.split_once(':')?,
+        };
+        name.eq_ignore_ascii_case(key).then(|| value.trim())
+    }
+
+    fn line(&self, key: &str, value: &str) -> String {
+        let is_plain = value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte));
+        match self.syntax {
+            Syntax::RedisConf => format!("{key} {}\n", quote_argument(value)),
+            Syntax::Yaml if is_plain => format!("{key}: {value}\n"),
+            Syntax::Yaml => format!("{key}: {}\n", serde_json::Value::from(value)),
+        }
+    }
+}
