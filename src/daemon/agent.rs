@@ -16,31 +16,45 @@ use crate::net::dial::Dialer;
 use crate::net::link::{LinkEvent, Links, Route};
 use crate::sentinel::{Auth, LinkError};
 use crate::stdx::time::Duration;
-use slog::{Logger, info, warn};
+use slog::{Logger, error, info, warn};
 use std::path::PathBuf;
+use tokio::sync::mpsc;
 
 /// An error that ends the process with status 1. The message includes the remedy.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Fatal(String);
 
+#[derive(Clone, PartialEq)]
+struct Logins {
+    server: Option<Auth>,
+    sentinels: Option<Auth>,
+}
+
+impl Logins {
+    fn read(config: &AgentConfig, logger: &Logger) -> Result<Self, String> {
+        let password = |key: &str, file: &Option<PathBuf>| {
+            file.as_ref().map(|path| secret_file::read_password(key, path, logger)).transpose()
+        };
+        let server = password("auth-pass-file", &config.auth_pass_file)?.map(|password| Auth {
+            user: config.auth_user.clone(),
+            password: password.expose().to_owned(),
+            command: Some(Renames::from_file(&config.rename_commands).of("AUTH").to_owned()),
+        });
+        let sentinels = password("sentinel-pass-file", &config.sentinel_pass_file)?.map(|password| Auth {
+            user: config.sentinel_user.clone(),
+            password: password.expose().to_owned(),
+            command: None,
+        });
+        Ok(Logins { server, sentinels })
+    }
+}
+
 /// Runs until shutdown is requested. A fenced server stays fenced until the fence expires: stopping the agent
 /// does not grant a write lease.
 pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
     let renames = Renames::from_file(&config.rename_commands);
-    let password = |key: &str, file: &Option<PathBuf>| {
-        file.as_ref().map(|path| secret_file::read_password(key, path, &logger)).transpose().map_err(Fatal)
-    };
-    let server_auth = password("auth-pass-file", &config.auth_pass_file)?.map(|password| Auth {
-        user: config.auth_user.clone(),
-        password: password.expose().to_owned(),
-        command: Some(renames.of("AUTH").to_owned()),
-    });
-    let sentinel_auth = password("sentinel-pass-file", &config.sentinel_pass_file)?.map(|password| Auth {
-        user: config.sentinel_user.clone(),
-        password: password.expose().to_owned(),
-        command: None,
-    });
+    let logins = Logins::read(&config, &logger).map_err(Fatal)?;
     let client_tls = |files: Option<ClientFiles>| {
         files
             .map(|files| TlsClientFiles::verifying(files, config.tls_verify_name, &logger))
@@ -62,12 +76,13 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
             ways: dialer.clone(),
             tls: client_tls.as_ref().map(|client_tls| client_tls.connector.clone()),
         };
-        links.add(Peer::Server, config.server.clone(), server_auth.clone(), route(&to_server));
+        links.add(Peer::Server, config.server.clone(), logins.server.clone(), route(&to_server));
         for (index, address) in config.sentinels.iter().enumerate() {
             let peer = Peer::Sentinel(index);
-            links.add(peer, address.clone(), sentinel_auth.clone(), route(&to_sentinels));
+            links.add(peer, address.clone(), logins.sentinels.clone(), route(&to_sentinels));
         }
-        watch_certificates(to_server.into_iter().chain(to_sentinels).collect(), &logger)?;
+        let clients = to_server.into_iter().chain(to_sentinels).collect();
+        let mut new_logins = watch_files(config.clone(), logins, clients, &logger)?;
         let plan = Plan {
             group: config.group.clone(),
             server: config.server.clone(),
@@ -110,6 +125,14 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
                     // The agent does not subscribe to push messages.
                     LinkEvent::Called { .. } | LinkEvent::Tried { .. } => Input::Tick,
                 },
+                Some(logins) = new_logins.recv() => {
+                    links.log_in_with(&Peer::Server, logins.server);
+                    for index in 0..config.sentinels.len() {
+                        links.log_in_with(&Peer::Sentinel(index), logins.sentinels.clone());
+                    }
+                    info!(logger, "new secrets loaded");
+                    Input::Tick
+                }
                 name = shutdown.requested() => {
                     info!(logger, "stopping"; "reason" => name);
                     if let Some(text) = agent.last_words(clock::mono()) {
@@ -143,27 +166,40 @@ fn describe_link_error(why: LinkError) -> LinkProblem {
     LinkProblem { text: text.to_owned(), refuses, hangs_up: why == LinkError::Reset }
 }
 
-/// Reloads certificates when their files change. Only new connections use the new certificates.
-fn watch_certificates(mut clients: Vec<TlsClientFiles>, logger: &Logger) -> Result<(), Fatal> {
-    if clients.is_empty() {
-        return Ok(());
-    }
-    let paths: Vec<_> = clients.iter().flat_map(TlsClientFiles::paths).collect();
+/// Reloads certificates and passwords when their files change. Only new connections use them. The receiver gets
+/// each change of the passwords.
+fn watch_files(
+    config: AgentConfig,
+    mut known: Logins,
+    mut clients: Vec<TlsClientFiles>,
+    logger: &Logger,
+) -> Result<mpsc::Receiver<Logins>, Fatal> {
+    let passwords = config.auth_pass_file.iter().chain(&config.sentinel_pass_file).cloned();
+    let paths: Vec<_> = clients.iter().flat_map(TlsClientFiles::paths).chain(passwords).collect();
     let mut due = reload::watch(move || paths.clone())
         .map_err(|error| Fatal(format!("cannot install signal handlers: {error}")))?;
+    let (sender, receiver) = mpsc::channel(1);
     let logger = logger.clone();
     tokio::spawn(async move {
         while due.recv().await.is_some() {
-            let log = logger.clone();
+            let (config, log) = (config.clone(), logger.clone());
             let read = move || {
                 tls_files::log_reload_results(clients.iter_mut().map(TlsClientFiles::reload).collect(), &log);
-                clients
+                (clients, Logins::read(&config, &log))
             };
-            match tokio::task::spawn_blocking(read).await {
-                Ok(read) => clients = read,
-                Err(_) => return,
+            let Ok((reloaded, logins)) = tokio::task::spawn_blocking(read).await else { return };
+            clients = reloaded;
+            match logins {
+                Ok(logins) if logins == known => {}
+                Ok(logins) => {
+                    known = logins.clone();
+                    if sender.send(logins).await.is_err() {
+                        return;
+                    }
+                }
+                Err(why) => error!(logger, "{why}; keeping the previous passwords"),
             }
         }
     });
-    Ok(())
+    Ok(receiver)
 }

@@ -225,10 +225,34 @@ fn sentinel_serves_tls_and_plaintext_on_its_ports() {
     let mut client = Wire::connect(tls_port);
     assert_eq!(ask(&mut client, "PING"), "PONG");
     let mut browser = Wire::connect(http_port);
-    browser.send_raw(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n");
-    assert!(browser.bytes_until(b"\r\n").starts_with(b"HTTP/1.1 "));
+    browser.send_raw(b"HEAD /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    assert!(browser.bytes_until(b"\r\n\r\n").starts_with(b"HTTP/1.1 "));
     assert!(info().contains("plaintext_connections:2\r"), "{}", info());
     drop((client, browser));
     eventually("both have left", || info().contains("plaintext_connections:0\r"));
     super::tls_peers::assert_tls_peer_accepted(tls_port, &ca, &own);
+}
+
+#[test]
+fn agent_reloads_its_password() {
+    let dir = tempfile::tempdir().unwrap();
+    let (pass, _) = password_files(dir.path(), "");
+    let ports = free_ports(2);
+    let data = server(dir.path(), "data", ports[0], "requirepass new-secret\n");
+    let config = dir.path().join("agent.yaml");
+    let text = format!(
+        "group: g\nserver: 127.0.0.1:{}\nsentinels: [\"127.0.0.1:{}\"]\nauth-pass-file: {}\n",
+        ports[0],
+        ports[1],
+        pass.display()
+    );
+    fs::write(&config, text).unwrap();
+    let args = vec!["agent".into(), "--config".into(), config.display().to_string()];
+    let mut agent = Process::new("agent".into(), 0, vedette(), args, dir.path().join("agent.log"));
+    agent.start();
+    let mut admin = login(&data, "new-secret");
+    eventually("the old password is tried", || ask(&mut admin, "ACL LOG").contains("auth"));
+    assert!(!ask(&mut admin, "CLIENT LIST").contains("agent"));
+    reload(&agent, &pass, "new-secret\n", "new secrets loaded");
+    eventually("the agent logs in", || ask(&mut admin, "CLIENT LIST").contains("agent"));
 }

@@ -126,8 +126,9 @@ pub(in crate::cli) fn run(options: &CertsOptions) -> Result<(), Failure> {
     }
     text.push_str(
         "\nCopy each tls folder to its host, and run there:\n  \
-         sudo install -D -m 640 -g vedette -t /etc/vedette/tls tls/*\n\
-         Daemons that already use TLS load the new files within 2 s.\n",
+         sudo vedette rotate certificate tls   # to renew\n  \
+         sudo vedette rotate tls add tls       # to start turning on TLS\n  \
+         sudo vedette rotate ca add tls        # to start replacing the CA\n",
     );
     print(text)
 }
