@@ -1,0 +1,56 @@
+"""Turns on TLS, renews the certificates and replaces the CA as docs/rotation.md says, while an application writes."""
+
+import ssl
+from contextlib import closing
+from dataclasses import replace
+
+from harness import Fleet, wait_until
+from rotation import PAGE, Application, addresses, assert_refused, turn_on_tls
+
+
+def presents_newest_certificate(settings, host, port):
+    with closing(settings.connect(host, port)) as connection:
+        presented = connection.socket.getpeercert(binary_form=True)
+    return presented == ssl.PEM_cert_to_DER_cert(first.read(f"vedette-fleet/{host}/tls/host.crt"))
+
+
+def accepts_client_certificate(folder):
+    login = "REDISCLI_AUTH=$(cat /etc/vedette/secrets/data.pass)"
+    tls = f"--tls --cacert /etc/vedette/tls/ca.crt --cert {folder}/host.crt --key {folder}/host.key"
+    return first.attempt(f"{login} redis-cli {tls} -h 10.0.0.3 PING").stdout == "PONG\n"
+
+
+with Fleet() as fleet:
+    fleet.install()
+    first = fleet.hosts[0]
+    with Application(fleet) as application:
+        turn_on_tls(fleet, application, halfway=application.kill_master)
+        daemons = addresses(fleet)
+
+        heading = "Renewing certificates"
+        first.recipe(PAGE, heading, 0)
+        assert not presents_newest_certificate(application.settings, *daemons[0])
+        application.on_each_host(heading, 1)
+        wait_until(
+            "all present the new certificates",
+            lambda: all(presents_newest_certificate(application.settings, *daemon) for daemon in daemons),
+        )
+
+        heading, old_ca = "Replacing the CA", application.settings.ca
+        first.run("cp -r /etc/vedette/tls old-tls")
+        first.recipe(PAGE, heading, 0)
+        new_ca = first.read("vedette-fleet/ca/ca.crt")
+        application.on_each_host(heading, 1, lambda: assert_refused(first, "ca use tls", "10.0.0.2:6379"))
+        application.configure(ca=old_ca + new_ca)
+
+        def fail_over_with_mixed_certificates():
+            assert_refused(first, "ca finish tls", "10.0.0.2:6379")
+            application.kill_master()
+
+        application.on_each_host(heading, 2, fail_over_with_mixed_certificates)
+        assert accepts_client_certificate("old-tls")
+        application.on_each_host(heading, 3)
+        application.configure(ca=new_ca)
+        wait_until("the old CA is not trusted", lambda: not accepts_client_certificate("old-tls"))
+        assert not any(replace(application.settings, ca=old_ca).works(*daemon) for daemon in daemons)
+        application.kill_master()
