@@ -116,10 +116,28 @@ impl Key {
             let out = sink.take_bytes();
             send(&self.name, &out, count_commands(&out))?;
             if !sink.is_behind() {
-                return Ok(());
+                break;
             }
             sink.catch_up();
         }
+        self.read_counter_commands().try_for_each(|command| send(&self.name, &command, 1))
+    }
+
+    /// The sink creates a stream's groups before its entries, and Redis then drops or lowers their read counters.
+    fn read_counter_commands(&self) -> impl Iterator<Item = Vec<u8>> {
+        let groups = match &self.value {
+            Value::Stream(stream) => Some(stream.groups()),
+            _ => None,
+        };
+        groups.into_iter().flatten().filter_map(|(name, group)| {
+            let (id, read) =
+                (group.last_id.to_string(), i64::try_from(group.entries_read?).ok()?.to_string());
+            let args: [&[u8]; 7] =
+                [b"XGROUP", b"SETID", &self.name, name, id.as_bytes(), b"ENTRIESREAD", read.as_bytes()];
+            let mut out = Vec::new();
+            encode::command(&mut out, &args);
+            Some(out)
+        })
     }
 
     /// Field expiry is left out, because no payload with it suits both Redis and Valkey.

@@ -3,7 +3,7 @@
 use super::Operator;
 use super::data::{KEYS, contents, fill, run};
 use crate::cluster::fleet::{Ended, info_field};
-use crate::processes::fleet::{Data, Fleet, PATIENCE, PATIENT_RAFT, Plan};
+use crate::processes::fleet::{Data, Fleet, PATIENCE, Plan};
 use crate::support::{Peer, Wire, eventually};
 use std::os::unix::fs::PermissionsExt;
 use vedette::resp::Reply;
@@ -11,7 +11,7 @@ use vedette::resp::Reply;
 const DATABASES: &[u32] = &[0, 3];
 
 fn start(data: Data, nodes: usize) -> Fleet {
-    let fleet = Fleet::launch(&Plan { data, nodes, extra: PATIENT_RAFT.to_owned(), ..Plan::default() });
+    let fleet = Fleet::launch(&Plan { data, nodes, ..Plan::default() });
     for server in &fleet.data {
         fleet.write(server.port, &["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
     }

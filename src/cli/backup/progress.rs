@@ -1,5 +1,6 @@
 //! Progress on stderr: a bar on a terminal, and otherwise a line every few seconds. Threads can share it.
 
+use crate::cli::output::summary::counted;
 use indicatif::{BinaryBytes, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use parking_lot::Mutex;
 use std::io::{self, IsTerminal, Read, Write};
@@ -23,7 +24,9 @@ pub(super) struct Tracked<'a, R> {
 
 impl Progress {
     pub(super) fn of_keys(activity: &str, total: u64) -> Self {
-        Progress::new(activity, Some(total), "{human_pos} of {human_len} keys", |keys| format!("{keys} keys"))
+        Progress::new(activity, Some(total), "{human_pos} of {human_len} keys", |keys| {
+            counted(keys as usize, "key")
+        })
     }
 
     pub(super) fn of_bytes(activity: &str, total: Option<u64>) -> Self {
