@@ -14,6 +14,7 @@ mod chaos;
 mod cluster;
 mod command_line;
 mod consensus;
+mod containers;
 mod differential;
 mod drill;
 mod functions;

@@ -16,6 +16,7 @@ mod slot_map;
 mod slot_moves;
 mod supervision;
 mod targets;
+mod variables;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};

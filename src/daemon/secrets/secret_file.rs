@@ -51,7 +51,11 @@ pub(crate) fn read_password(key: &str, path: &Path, logger: &Logger) -> Result<S
 
 /// Reads one password per line. Blank lines are skipped.
 pub(crate) fn read_password_list(key: &str, path: &Path, logger: &Logger) -> Result<PasswordList, String> {
-    let text = read_text(key, path, logger)?;
+    let mut text = read_text(key, path, logger)?;
+    // A variable cannot be half written.
+    if crate::disk::variable::read(path).is_some() {
+        text.push('\n');
+    }
     let (lines, rest) = text.rsplit_once('\n').unwrap_or(("", &text));
     let incomplete = Secret::from_file_text(rest)
         .map(|_| format!("{key}: the last line of {} is incomplete; end it with a newline", path.display()));
