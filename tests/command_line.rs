@@ -120,6 +120,12 @@ fn completions_and_manual_are_printed() {
     assert!(String::from_utf8_lossy(&completions.stdout).contains("_vedette"));
     let manual = vedette(&["man"]);
     assert!(String::from_utf8_lossy(&manual.stdout).contains(".TH vedette"));
+    let dir = tempfile::tempdir().unwrap();
+    assert!(vedette(&["man", "--dir", dir.path().to_str().unwrap()]).status.success());
+    let page = |name: &str| std::fs::read_to_string(dir.path().join(name));
+    assert!(page("vedette.1").unwrap().contains("vedette\\-check(1)"));
+    assert!(page("vedette-peer-replace.1").unwrap().contains("no\\-wait"));
+    assert!(page("vedette-lock-child.1").is_err(), "internal commands have no page");
 }
 
 #[test]

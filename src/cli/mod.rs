@@ -17,6 +17,7 @@ mod init;
 mod inspect;
 mod interrupt;
 mod lock;
+mod man;
 mod migrate;
 mod output;
 mod rotate;
@@ -229,18 +230,21 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Validate a sentinel.yaml, sentinel.conf or redis.conf and report errors with their lines
-    Check {
-        /// Path of the file to validate
-        #[arg(value_name = "FILE")]
-        file: PathBuf,
-    },
+    /// Validate sentinel, server and agent files, and report what would fail at start on this host
+    ///
+    /// A file that an installed systemd unit reads is judged with that unit's user, credentials and
+    /// directories. The exit status is 2 if any file has an error; warnings leave it at 0.
+    Check(config::check::CheckOptions),
     /// Print shell completions
     #[command(hide = true)]
     Completions { shell: clap_complete::Shell },
     /// Print the manual page (roff)
     #[command(hide = true)]
-    Man,
+    Man {
+        /// Instead, write the pages of vedette and of every subcommand to this directory
+        #[arg(long, value_name = "DIR")]
+        dir: Option<PathBuf>,
+    },
 }
 
 /// An early exit of a command: its status and error message.
@@ -327,32 +331,14 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Import { file, fleet, output, json } => {
             config::import::run(&file, &fleet, output.as_ref(), json)
         }
-        Command::Check { file } => config::check::run(&file),
+        Command::Check(options) => config::check::run(&options),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "vedette", &mut script);
             print(&script)
         }
-        Command::Man => {
-            let mut page = Vec::new();
-            clap_mangen::Man::new(with_nested_commands(Cli::command())).render(&mut page)?;
-            print(&page)
-        }
+        Command::Man { dir } => man::run(Cli::command(), dir.as_deref()),
     }
-}
-
-/// Lists nested commands such as `cluster move` in the footer, because a manual page shows only one level.
-fn with_nested_commands(cli: clap::Command) -> clap::Command {
-    let nested: Vec<String> = cli
-        .get_subcommands()
-        .flat_map(|parent| parent.get_subcommands().map(move |child| (parent.get_name(), child)))
-        .map(|(parent, child)| {
-            let about = child.get_about().map(ToString::to_string).unwrap_or_default();
-            format!("vedette {parent} {}: {about}", child.get_name())
-        })
-        .collect();
-    let footer = cli.get_after_help().map(ToString::to_string).unwrap_or_default();
-    cli.after_long_help(format!("{}\n\n{footer}", nested.join("\n\n")))
 }
 
 /// Asks the kernel to kill this process when its parent exits, even by SIGKILL. A parent that has already

@@ -27,6 +27,7 @@ pub mod sentinel_conf;
 pub mod server;
 pub mod tls;
 pub mod tls_rules;
+pub mod unit_file;
 pub mod validate;
 pub mod webhook;
 mod yaml;

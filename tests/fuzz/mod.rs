@@ -17,6 +17,7 @@ mod slot_moves;
 mod supervision;
 mod targets;
 mod variables;
+mod unit_files;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};

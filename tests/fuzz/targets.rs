@@ -4,6 +4,7 @@ use super::bench::{Bench, now};
 use super::certificates::certificate;
 use super::cluster_commands::cluster_command;
 use super::server_stats::server_stats;
+use super::unit_files::unit_file;
 use super::{Target, Verdict, corpus};
 use crc_fast::CrcAlgorithm;
 use vedette::config::sentinel_conf::{self, Fleet};
@@ -469,6 +470,7 @@ targets! {
     webhook_errors: webhook_error, 500, 4;
     server_confs: server_conf, 300, 8;
     peer_frames: peers, 1500, 16;
+    unit_files: unit_file, 300, 4;
 }
 
 /// Mutations of invalid corpus files would only exercise the first validity check.

@@ -10,15 +10,19 @@ use std::net::ToSocketAddrs;
 pub(in crate::cli) fn errors(config: &SentinelConfig) -> Vec<ConfigError> {
     let mut found = sentinel::check_users(config);
     let http = config.http.as_ref().map(|http| Bind::from(http.host.as_str()));
-    for (key, bind) in [("bind", Some(&config.bind)), ("http", http.as_ref())] {
-        let names = bind.into_iter().flat_map(Bind::names);
-        found.extend(names.filter(|name| is_unknown(name)).map(|name| {
-            let message =
-                format!("cannot resolve the name '{name}'; correct it, or use an address such as 127.0.0.1");
-            ConfigError::key(key, message)
-        }));
-    }
+    found.extend(unknown_names("bind", &config.bind));
+    found.extend(http.iter().flat_map(|http| unknown_names("http", http)));
     found
+}
+
+/// One error for each host name in `bind` that does not resolve.
+pub(super) fn unknown_names(key: &str, bind: &Bind) -> Vec<ConfigError> {
+    let error = |name: &str| {
+        let message =
+            format!("cannot resolve the name '{name}'; correct it, or use an address such as 127.0.0.1");
+        ConfigError::key(key, message)
+    };
+    bind.names().filter(|name| is_unknown(name)).map(error).collect()
 }
 
 /// Whether the name definitely does not resolve. A temporary resolver failure, as early in boot, does not

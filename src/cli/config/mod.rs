@@ -1,9 +1,6 @@
 //! Commands that validate and convert configuration files.
 
 pub(super) mod check;
-mod check_certificates;
-mod check_files;
-mod check_server;
 pub(super) mod check_startup;
 pub(super) mod fleet_options;
 pub(super) mod import;

@@ -105,6 +105,20 @@ pub(super) struct SentinelStart {
     observe: bool,
 }
 
+impl SentinelStart {
+    /// Reads `text`, the content of `file`, and applies the variables and these flags.
+    pub(super) fn load(
+        &self,
+        file: &Path,
+        text: &str,
+        environment: &Environment,
+    ) -> Result<Loaded<SentinelConfig>, Vec<ConfigError>> {
+        let (fleet, secret) = (self.fleet.as_fleet(), self.cluster_secret_file.as_deref());
+        let flags = Flags { fleet: &fleet, cluster_secret_file: secret, observe: self.observe };
+        load::sentinel_with_flags(file, text, flags, environment)
+    }
+}
+
 /// The YAML file or sentinel.conf of a daemon. Both fields are empty if it is configured by variables alone.
 #[derive(Default)]
 struct Source {
@@ -138,9 +152,7 @@ fn load_sentinel(options: &SentinelStart) -> Result<(Loaded<SentinelConfig>, Sou
     let environment = load::process_environment();
     let file = options.file.as_deref().or(options.config.as_deref());
     let source = Source::read(file, &environment, SENTINEL_PREFIX)?;
-    let (fleet, secret) = (options.fleet.as_fleet(), options.cluster_secret_file.as_deref());
-    let flags = Flags { fleet: &fleet, cluster_secret_file: secret, observe: options.observe };
-    let loaded = load::sentinel_with_flags(&source.file, &source.text, flags, &environment);
+    let loaded = options.load(&source.file, &source.text, &environment);
     Ok((loaded.map_err(|errors| source.report(&errors))?, source))
 }
 

@@ -41,6 +41,7 @@ use security::secrets::Secrets;
 use security::transport::TlsContext;
 pub use security::transport::check_tls_and_cluster_secret;
 pub use security::users::check_users;
+pub(crate) use security::users::requires_password;
 use security::voters::Voters;
 use slog::Logger;
 use status::config_file::{ConfigFile, Loader, Reader};

@@ -70,13 +70,15 @@ fn load_users(server: &mut Server, config: &ServerConfig) -> Result<(), ServerEr
 }
 
 /// Returns the error that a start would report for the users, the renamed commands or the TLS settings.
-/// Nothing is written, and no port is opened.
-pub(crate) fn check(config: &ServerConfig) -> Result<(), ServerError> {
+/// Otherwise returns whether `requirepass` or the users make clients log in. Nothing is written, and no port
+/// is opened.
+pub(crate) fn check(config: &ServerConfig) -> Result<bool, ServerError> {
     config.tls_server().map_err(ServerError)?;
     config.tls_dialling().map_err(ServerError)?;
     let mut server = Server::new(config.clone(), 0, clock::now());
     server.rename_commands().map_err(ServerError)?;
-    load_users(&mut server, config)
+    load_users(&mut server, config)?;
+    Ok(server.hub.auth.is_required())
 }
 
 /// Opens the state file. It is named after the configured port, because an OS-assigned port changes on

@@ -150,6 +150,12 @@ pub fn common_name_only(pem: &[u8]) -> Option<String> {
     Some(certificate.common_name().unwrap_or_default().to_owned())
 }
 
+/// The DNS names and IP addresses in the subjectAltName of the first certificate in `pem`.
+pub fn alt_names(pem: &[u8]) -> Vec<String> {
+    let chain = certificates(pem).unwrap_or_default();
+    chain.first().and_then(|first| Certificate::parse(first)?.alt_names()).unwrap_or_default()
+}
+
 pub(super) fn server_name(text: &str) -> Result<ServerName<'static>, TlsContextError> {
     ServerName::try_from(text.to_owned()).map_err(|_| TlsContextError::Name(text.to_owned()))
 }

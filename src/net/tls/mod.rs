@@ -14,7 +14,7 @@ mod verify;
 mod version_1;
 mod x509;
 
-pub use context::{ClientAuth, ClientPems, ServerPems, TlsContextError, common_name_only};
+pub use context::{ClientAuth, ClientPems, ServerPems, TlsContextError, alt_names, common_name_only};
 pub use fault::{TlsError, fault_of};
 pub(crate) use pinned::pinned_client;
 

@@ -5,6 +5,7 @@
 //! `x509_cert::Certificate` is not used: it copies the fields, and it refuses certificates that OpenSSL, and
 //! therefore Redis, accepts, such as those with a long serial number or a UniversalString in a name.
 
+use std::net::IpAddr;
 use x509_cert::der::asn1::{AnyRef, BitStringRef};
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
 use x509_cert::der::oid::db::rfc5280::{ID_CE_NAME_CONSTRAINTS, ID_CE_SUBJECT_ALT_NAME};
@@ -12,6 +13,8 @@ use x509_cert::der::{Decode, Length, Reader, SliceReader, Tag, TagNumber, Tagged
 
 const VERSION: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
 const EXTENSIONS: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(3) };
+const DNS_NAME: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(2) };
+const IP_ADDRESS: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(7) };
 /// The string types in which ASCII text has the same bytes.
 const STRINGS: [Tag; 4] = [Tag::Utf8String, Tag::PrintableString, Tag::TeletexString, Tag::Ia5String];
 
@@ -77,6 +80,9 @@ impl<'a> PublicKey<'a> {
     }
 }
 
+/// An extension's OID and its remaining elements.
+type Extension<'a> = (&'a [u8], Elements<'a>);
+
 pub(super) struct Certificate<'a> {
     /// The certificate has no version field, and therefore no extensions.
     pub is_version_1: bool,
@@ -93,6 +99,7 @@ pub(super) struct Certificate<'a> {
     pub public_key: PublicKey<'a>,
     pub has_alt_name: bool,
     pub has_name_constraints: bool,
+    extensions: Vec<Extension<'a>>,
 }
 
 impl<'a> Certificate<'a> {
@@ -118,8 +125,8 @@ impl<'a> Certificate<'a> {
         let validity = [dates.any()?, dates.any()?];
         let subject = fields.take(Tag::Sequence)?;
         let (key_info, key) = fields.sequence_with_header()?;
-        let extensions =
-            if is_version_1 { fields.end().map(|()| Vec::new())? } else { extension_ids(fields)? };
+        let extensions = if is_version_1 { fields.end().map(|()| Vec::new())? } else { extensions(fields)? };
+        let has = |wanted: &[u8]| extensions.iter().any(|(id, _)| *id == wanted);
         Some(Certificate {
             is_version_1,
             signed,
@@ -130,9 +137,32 @@ impl<'a> Certificate<'a> {
             subject,
             key_info,
             public_key: PublicKey::parse(key)?,
-            has_alt_name: extensions.contains(&ID_CE_SUBJECT_ALT_NAME.as_bytes()),
-            has_name_constraints: extensions.contains(&ID_CE_NAME_CONSTRAINTS.as_bytes()),
+            has_alt_name: has(ID_CE_SUBJECT_ALT_NAME.as_bytes()),
+            has_name_constraints: has(ID_CE_NAME_CONSTRAINTS.as_bytes()),
+            extensions,
         })
+    }
+
+    /// The DNS names and IP addresses in the subjectAltName.
+    pub(super) fn alt_names(&self) -> Option<Vec<String>> {
+        let &(_, mut rest) =
+            self.extensions.iter().find(|(id, _)| *id == ID_CE_SUBJECT_ALT_NAME.as_bytes())?;
+        if rest.next_is(Tag::Boolean) {
+            rest.any()?;
+        }
+        let mut list = Elements(Elements(rest.take(Tag::OctetString)?).take(Tag::Sequence)?);
+        let mut names = Vec::new();
+        while let Some(name) = list.any() {
+            let bytes = name.value();
+            if name.tag() == DNS_NAME {
+                names.push(String::from_utf8_lossy(bytes).into_owned());
+            } else if name.tag() == IP_ADDRESS {
+                let version_4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+                let ip = version_4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+                names.extend(ip.ok().map(|ip| ip.to_string()));
+            }
+        }
+        Some(names)
     }
 
     /// The subject's common name, if it has exactly one.
@@ -155,9 +185,9 @@ impl<'a> Certificate<'a> {
     }
 }
 
-/// Extension OIDs, read from the fields after the public key.
-fn extension_ids(mut fields: Elements<'_>) -> Option<Vec<&[u8]>> {
-    let mut ids = Vec::new();
+/// The extensions, read from the fields after the public key.
+fn extensions(mut fields: Elements<'_>) -> Option<Vec<Extension<'_>>> {
+    let mut found = Vec::new();
     while fields.end().is_none() {
         let field = fields.any()?;
         if field.tag() != EXTENSIONS {
@@ -165,10 +195,12 @@ fn extension_ids(mut fields: Elements<'_>) -> Option<Vec<&[u8]>> {
         }
         let mut list = Elements(Elements(field.value()).take(Tag::Sequence)?);
         while list.end().is_none() {
-            ids.push(Elements(list.take(Tag::Sequence)?).take(Tag::ObjectIdentifier)?);
+            let mut extension = Elements(list.take(Tag::Sequence)?);
+            let id = extension.take(Tag::ObjectIdentifier)?;
+            found.push((id, extension));
         }
     }
-    Some(ids)
+    Some(found)
 }
 
 #[cfg(test)]

@@ -26,6 +26,17 @@ pub fn check_users(config: &SentinelConfig) -> Vec<ConfigError> {
     together.into_iter().map(|why| ConfigError::key("users", why)).collect()
 }
 
+/// Whether clients must log in. True if the users cannot be read, which is reported elsewhere.
+pub(crate) fn requires_password(config: &SentinelConfig) -> bool {
+    let mut acl = Acl::default();
+    let loaded = match &config.aclfile {
+        Some(path) => acl_file::read(path).and_then(|text| acl.load(&text, "aclfile")),
+        None => acl.define(config.users.iter().map(|line| line.0.as_str())),
+    };
+    let has_password = config.requirepass_file.is_some() || config.inline.requirepass.is_some();
+    has_password || loaded.is_err() || acl.default_needs_password()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
