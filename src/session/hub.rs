@@ -92,7 +92,7 @@ pub enum Refusal {
     TooMany,
     #[error(
         "-DENIED Protected mode is on and the default user has no password, so only loopback connections are \
-         accepted. Set a password (requirepass, or an ACL rule for the default user). If the network is \
+         accepted. Set a password (requirepass-file, requirepass or an ACL rule for the default user). If the network is \
          trusted, you can instead set protected-mode to no in the configuration file and restart.\r\n"
     )]
     Protected,

@@ -185,6 +185,21 @@ fn live_kill_passes_and_restores_master() {
     assert!(stderr.contains("cool-down"), "{stderr}");
 }
 
+#[test]
+fn a_master_that_refuses_faults_blocks_only_the_drills_that_need_them() {
+    let fleet = Fleet::start(&Plan::default());
+    let denied = Wire::once(fleet.master().unwrap(), &["ACL", "SETUSER", "default", "-vedette|drill"]);
+    assert!(denied.unwrap().error().is_none());
+    let refusal = |scenario: &str| {
+        let asked = ["SENTINEL", "DRILL", "START", GROUP, scenario, "COOL-DOWN-SECONDS", "0", "DRYRUN"];
+        Wire::once(fleet.sentinels[0].port, &asked).unwrap().error().map(str::to_owned)
+    };
+    fleet.wait("a planned drill is allowed", PATIENCE, || refusal("planned").is_none());
+    fleet.wait("a kill drill is refused", PATIENCE, || {
+        refusal("kill").is_some_and(|why| why.contains("would not crash or hang") && why.contains("NOPERM"))
+    });
+}
+
 /// Deleting writes that WAIT acknowledged must fail the drill and emit an event.
 #[test]
 fn a_lost_write_fails_a_live_drill() {

@@ -62,7 +62,7 @@ async fn run_with_retries(
     abort_reason: &watch::Receiver<Option<String>>,
 ) -> Scorecard {
     let mut why = String::new();
-    for _ in 0..TRIES {
+    for attempt in 1..=TRIES {
         match run_once(options, drill, abort_reason).await {
             Ok(card) => return card,
             Err(failure) => why = failure.message,
@@ -70,7 +70,8 @@ async fn run_with_retries(
         if abort_reason.borrow().is_some() {
             break;
         }
-        progress::note(&format!("{}: {why}", drill.scenario.name()));
+        let next = if attempt < TRIES { "; trying again with a new fleet" } else { "" };
+        progress::note(&format!("{}: {why}{next}", drill.scenario.name()));
     }
     Scorecard::aborted(GROUP, drill.scenario, drill.id, &why)
 }
@@ -287,6 +288,16 @@ impl Processes {
     }
 }
 
+fn log_path(dir: &Path, name: &str) -> PathBuf {
+    dir.join("log").join(format!("{name}.log"))
+}
+
+/// The reason for an exit is in the process's log, which is deleted with the temporary fleet.
+fn last_log_line(dir: &Path, name: &str) -> String {
+    let log = std::fs::read_to_string(log_path(dir, name)).unwrap_or_default();
+    log.lines().next_back().map(|line| format!(" (its log ends with: {line})")).unwrap_or_default()
+}
+
 struct Fleet {
     processes: Processes,
     supervisors: JoinSet<()>,
@@ -307,7 +318,7 @@ impl Fleet {
             processes.restart_now.insert(node.name.clone(), restart.clone());
             let process = Process { name: node.name.clone(), pid: None, ended: None };
             processes.with(|known| known.insert(node.port, process));
-            let log = dir.join("log").join(format!("{}.log", node.name));
+            let log = log_path(dir, &node.name);
             let supervisor = Supervisor {
                 index,
                 node,
@@ -328,7 +339,8 @@ impl Fleet {
                         ProcessEventKind::Started { pid } => process.pid = Some(pid),
                         ProcessEventKind::Ended { how, .. } => {
                             process.pid = None;
-                            process.ended = Some(format!("{} {how}", process.name));
+                            let reason = last_log_line(&shared.dir, &process.name);
+                            process.ended = Some(format!("{} {how}{reason}", process.name));
                         }
                         ProcessEventKind::CannotStart { why, .. } => {
                             process.ended = Some(format!("{} cannot be started: {why}", process.name));
@@ -345,5 +357,19 @@ impl Fleet {
         self.stop.send_replace(true);
         while self.supervisors.join_next().await.is_some() {}
         self.listener.abort();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reason_for_an_exit_is_taken_from_the_log() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(last_log_line(dir.path(), "sentinel-3"), "");
+        std::fs::create_dir(dir.path().join("log")).unwrap();
+        std::fs::write(log_path(dir.path(), "sentinel-3"), "starting\nport in use\n").unwrap();
+        assert_eq!(last_log_line(dir.path(), "sentinel-3"), " (its log ends with: port in use)");
     }
 }

@@ -36,7 +36,15 @@ fn text(explanation: &Explanation) -> String {
     };
     match &explanation.successor {
         Some(successor) => {
-            text.push_str(&format!("If the master failed now, {successor} would be promoted.\n"));
+            let blockers: Vec<&str> =
+                explanation.blockers.iter().map(|blocker| blocker.what.as_str()).collect();
+            text.push_str(&match blockers.is_empty() {
+                true => format!("If the master failed now, {successor} would be promoted.\n"),
+                false => format!(
+                    "If the master failed now, the failover would be blocked ({}). Otherwise {successor} would be promoted.\n",
+                    blockers.join(", ")
+                ),
+            });
             text.push_str(&format!("  expected loss   {loss}\n"));
             if let Some(ms) = explanation.estimated_ms {
                 text.push_str(&format!(
@@ -114,7 +122,7 @@ mod tests {
         };
         let text = text(&explanation);
         for part in [
-            "10.0.0.1:2 would be promoted",
+            "would be blocked (pause). Otherwise 10.0.0.1:2 would be promoted",
             "10 bytes, 0.5 s",
             "priority 0",
             "in maintenance by ops",

@@ -167,7 +167,13 @@ pub(in crate::cli) fn instance_row(group: &GroupStatus, instance: &InstanceStatu
     [
         if is_master { "master" } else { "replica" }.to_owned(),
         instance.address.to_string(),
-        if instance.bundled { "vedette" } else { "redis" }.to_owned(),
+        match (instance.bundled, instance.offset) {
+            (true, _) => "vedette",
+            (false, Some(_)) => "redis",
+            // It has not answered INFO, for example because it rejects the password.
+            (false, None) => "unknown",
+        }
+        .to_owned(),
         state(instance, is_master),
         number(instance.offset, ""),
         if is_master { String::new() } else { number(instance.lag_bytes, " B") },
@@ -175,6 +181,7 @@ pub(in crate::cli) fn instance_row(group: &GroupStatus, instance: &InstanceStatu
             Vouched::ByReplicas => "replicas".to_owned(),
             Vouched::ByLease { .. } => "sentinels".to_owned(),
             Vouched::ByNobody => "no lease".to_owned(),
+            Vouched::Unknown if is_master && instance.bundled => "ask leader".to_owned(),
             Vouched::Unknown => String::new(),
         },
     ]
@@ -320,6 +327,15 @@ pub(in crate::cli) mod tests {
             assert!(text.contains(expected), "{expected} is missing in:\n{text}");
         }
         assert!(is_healthy(&healthy()));
+    }
+
+    #[test]
+    fn unknown_kind_and_lease_are_not_guessed() {
+        let group = &healthy().groups[0];
+        let on_follower = InstanceStatus { lease_ms: None, ..group.master.clone() };
+        assert_eq!(instance_row(group, &on_follower)[6], "ask leader");
+        let without_info = InstanceStatus { bundled: false, offset: None, ..on_follower };
+        assert_eq!(instance_row(group, &without_info)[2], "unknown");
     }
 
     #[test]

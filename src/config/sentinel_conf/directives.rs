@@ -135,6 +135,10 @@ impl ConfParser {
             }
             ("sentinel-user", [user]) => self.set_key("sentinel-user", Some(user)),
             ("announce-port", ["0"]) => self.set_key("announce-port", None),
+            ("known-sentinel", [_, host, port, ..]) => {
+                self.known_sentinels.extend(address(host, port));
+                self.skip("sentinel known-sentinel", STATE);
+            }
             (
                 "myid" | "current-epoch" | "config-epoch" | "leader-epoch" | "known-sentinel"
                 | "state-config-file",

@@ -141,6 +141,8 @@ struct ConfParser {
     /// The name of that other file and the line in it.
     included: Option<(String, usize)>,
     ca_dir: Option<String>,
+    /// The addresses in `sentinel known-sentinel` lines.
+    known_sentinels: std::collections::BTreeSet<Address>,
     /// `acl-pubsub-default allchannels`.
     channels_open: bool,
 }

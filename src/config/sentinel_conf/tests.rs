@@ -213,3 +213,12 @@ fn file_format_is_detected_from_content() {
         assert!(!is_sentinel_conf(text), "{text}");
     }
 }
+
+#[test]
+fn known_sentinels_are_suggested_when_the_fleet_is_not_given() {
+    let text = "sentinel monitor m 10.0.0.1 6379 2\nsentinel known-sentinel m 10.0.0.2 26379 a\n\
+                sentinel known-sentinel m 10.0.0.3 26379 b\n";
+    let message = import(text, &Fleet::default()).unwrap_err()[0].to_string();
+    assert!(message.contains("10.0.0.2:26379, 10.0.0.3:26379"), "{message}");
+    assert!(message.ends_with("--bootstrap-expect 3"), "{message}");
+}

@@ -99,10 +99,24 @@ impl ConfParser {
                 let message = "a sentinel.conf does not identify this sentinel or its peers: give --id N and --peers \
                      1=HOST:PORT,2=HOST:PORT,... with the same list on every sentinel; or give \
                      --bootstrap-expect N so that N sentinels of the same masters discover each other";
-                self.errors.push(ConfigError::key("", message));
+                self.errors.push(ConfigError::key("", format!("{message}{}", self.suggest_fleet())));
                 Err(self.errors)
             }
         }
+    }
+
+    /// The known sentinels are only a suggestion: Redis Sentinel never forgets one, and each file omits its own.
+    fn suggest_fleet(&self) -> String {
+        let count = self.known_sentinels.len();
+        if count == 0 || limits::SENTINELS.exceeded_by(count + 1).is_some() {
+            return String::new();
+        }
+        let known: Vec<String> = self.known_sentinels.iter().map(ToString::to_string).collect();
+        format!(
+            ". This file knows the other sentinels {}; if that list is current, use --bootstrap-expect {}",
+            known.join(", "),
+            count + 1
+        )
     }
 
     /// Redis does not verify host names, so certificates used with a sentinel.conf often contain none.

@@ -1,7 +1,9 @@
-//! Preflight check for a live drill: every sentinel must accept the canary's commands. Changes nothing.
+//! Preflight check for a live drill: every sentinel must accept the canary's commands, and a bundled master
+//! must accept `VEDETTE DRILL`. Changes nothing.
 
 use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget};
-use crate::model::Address;
+use crate::model::drill::FAULT_REFUSED;
+use crate::model::{Address, Epoch};
 use crate::resp::Reply;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -34,6 +36,19 @@ pub async fn preflight_check(target: DrillTarget) -> Option<String> {
             refusals.join(", ")
         )
     })
+}
+
+/// Returns the master's refusal of `VEDETTE DRILL`, if any. A server checks the permission before the
+/// arguments, so an invalid action tests it without causing a fault.
+pub(crate) async fn fault_refusal(target: &DrillTarget, master: &Address, epoch: Epoch) -> Option<String> {
+    let mut client = target.to_server(master, CONNECT_DEADLINE).await.ok()?;
+    let command = ["VEDETTE", "DRILL", target.group.as_str(), &epoch.to_string(), "CHECK"];
+    match client.call(&command, CALL_DEADLINE).await.ok()? {
+        Reply::Error(text) if text.contains("enable-drill-command") || text.starts_with("NOPERM") => {
+            Some(format!("{FAULT_REFUSED} ('planned' works without that); {master} replies: {text}"))
+        }
+        _ => None,
+    }
 }
 
 async fn ask(target: &DrillTarget, sentinel: &Address) -> Result<(), String> {

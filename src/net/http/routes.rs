@@ -67,6 +67,8 @@ pub(super) fn router(
         .route("/api/v1/status", with_method_fallbacks(get(status)))
         .route("/api/v1/clusters", with_method_fallbacks(get(clusters)))
         .route("/api/v1/clusters/{name}", with_method_fallbacks(get(cluster)))
+        .route("/api/v1/incidents", with_method_fallbacks(get(incidents)))
+        .route("/api/v1/incidents/{id}", with_method_fallbacks(get(incident)))
         .route("/api/incidents", with_method_fallbacks(get(incidents)))
         .route("/api/incidents/{id}", with_method_fallbacks(get(incident)))
         .route("/metrics", with_method_fallbacks(get(metrics)))

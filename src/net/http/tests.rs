@@ -103,6 +103,8 @@ async fn every_route_responds_with_security_headers() {
         ("GET /api/v1/clusters", 200, "[]"),
         ("GET /api/v1/clusters/shop", 404, "No cluster has this name"),
         ("GET /api/incidents", 200, "\"id\":\"mymaster-1917\""),
+        ("GET /api/v1/incidents", 200, "\"id\":\"mymaster-1917\""),
+        ("GET /api/v1/incidents/mymaster-1402", 200, "\"cause\":\"manual\""),
         ("GET /api/incidents?group=nobody", 404, "No group with this name"),
         ("GET /api/incidents?group=sessions", 200, "[]"),
         ("GET /api/incidents/mymaster-1402", 200, "\"cause\":\"manual\""),

@@ -2,7 +2,7 @@
 
 use super::{ago, ago_or_none, plural};
 use crate::model::NodeId;
-use crate::model::event::{Event, Severity};
+use crate::model::event::{Event, EventKind, Severity};
 use crate::model::status::{PeerStatus, Status, WebhookStatus};
 use crate::observe::view::{Element, el};
 use crate::stdx::calendar;
@@ -143,9 +143,23 @@ pub(super) fn events(status: &Status) -> Element {
     card.child(el("ol", "events").children(list))
 }
 
+/// In the names of these events, `+` begins a problem and `-` ends it. In most others, `-` marks a failure.
+const FAILURES: [EventKind; 3] = [EventKind::SDown, EventKind::ODown, EventKind::Unreachable];
+const RECOVERIES: [EventKind; 7] = [
+    EventKind::SDownEnd,
+    EventKind::ODownEnd,
+    EventKind::UnreachableEnd,
+    EventKind::PauseEnd,
+    EventKind::FailoverReleased,
+    EventKind::FailoversReleased,
+    EventKind::WebhookEnabled,
+];
+
 fn entry(event: &Event) -> Element {
     let row = event.kind.row();
     let tone = match (row.severity, row.name.as_bytes().first()) {
+        _ if RECOVERIES.contains(&event.kind) => "good",
+        _ if FAILURES.contains(&event.kind) => "warn",
         (Severity::Warning, Some(b'-')) => "warn",
         (Severity::Warning, _) => "loud",
         _ => "quiet",

@@ -37,7 +37,7 @@ pub(super) fn card(group: &GroupStatus, status: &Status, key: usize) -> Element 
         .child(el("span", &format!("pill {tone}")).text(situation))
         .child(
             el("span", "epoch")
-                .attr("title", "increases with every failover")
+                .attr("title", "increases with every failover, usually by more than 1")
                 .text(format!("epoch {}", group.epoch)),
         );
     let mut card = el("section", &format!("card group {tone}{}", if status.fresh { "" } else { " old" }))

@@ -81,7 +81,10 @@ pub(super) fn card(instance: &InstanceStatus, role: &'static str, group: &GroupS
     if instance.role != expected && instance.role != "unknown" {
         tag("tag warn", format!("reports role {}", instance.role));
     }
-    tag("tag", if instance.bundled { "bundled" } else { "stock" }.to_owned());
+    // The kind is known only once the server has answered INFO.
+    if instance.bundled || instance.offset.is_some() {
+        tag("tag", if instance.bundled { "bundled" } else { "stock" }.to_owned());
+    }
     if let Some(priority) = instance.priority.filter(|&priority| priority != 100) {
         tag("tag", if priority == 0 { "never promoted".to_owned() } else { format!("priority {priority}") });
     }

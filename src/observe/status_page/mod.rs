@@ -16,7 +16,7 @@ mod usage;
 
 pub use actions::Viewer;
 
-use crate::model::status::{InstanceStatus, Status};
+use crate::model::status::{GroupStatus, InstanceStatus, Status, Vouched};
 use crate::observe::view::{Element, el};
 use crate::stdx::markup::escape;
 use base64::Engine;
@@ -166,7 +166,11 @@ fn verdict(status: &Status, has_warnings: bool) -> Element {
             plural(replicas),
             fleet::connectivity_summary(status)
         );
+        let lacks_lease = |group: &GroupStatus| group.master.vouched() == Vouched::ByNobody;
         match (down, behind) {
+            _ if status.groups.iter().any(lacks_lease) => {
+                ("warn", "A master has no write lease".to_owned(), text)
+            }
             (0, 0) => ("ok", "The fleet is healthy".to_owned(), text),
             (0, 1) => ("warn", "All masters are up, but 1 replica is not in sync".to_owned(), text),
             (0, _) => ("warn", format!("All masters are up, but {behind} replicas are not in sync"), text),

@@ -121,6 +121,23 @@ fn headline_names_the_worst_problem() {
     assert_shows(&Status { fresh: true, ..Status::default() }, "No groups to monitor");
 }
 
+#[test]
+fn headline_reports_a_master_without_a_lease_before_it_is_down() {
+    let mut status = sample::healthy();
+    status.groups[0].master.lease_ms = Some(0);
+    assert!(html(&status, &Viewer::default()).contains("<h1>A master has no write lease</h1>"));
+}
+
+#[test]
+fn failures_and_recoveries_have_different_colours() {
+    use crate::model::event::EventKind;
+    for (kind, class) in [(EventKind::SDown, "event warn"), (EventKind::SDownEnd, "event good")] {
+        let mut status = sample::healthy();
+        status.events.iter_mut().for_each(|event| event.kind = kind);
+        assert!(html(&status, &Viewer::default()).contains(class), "{class}");
+    }
+}
+
 /// A master that refuses every write must be shown as failed.
 #[test]
 fn master_with_replica_role_is_shown_as_failed() {

@@ -103,8 +103,8 @@ fn blockers(state: &StateView<'_>, now: Now, group: &Group, preview: &FailoverPr
     let fleet = state.guard.view(now.mono, node.ledger, state.blast_radius_percent);
     if let Some(hold) = active_hold(group, &fleet, now.wall.as_millis()) {
         let remedy = match hold.guard {
-            Guard::Pause => format!("; SENTINEL RESUME {} ends it", group.name),
-            Guard::BlastRadius => "; SENTINEL ACKNOWLEDGE * releases the hold".to_owned(),
+            Guard::Pause => format!("; `vedette resume {}` ends it", group.name),
+            Guard::BlastRadius => "; `vedette acknowledge` releases the hold".to_owned(),
             Guard::AntiFlap | Guard::RogueMaster | Guard::RivalFleet => String::new(),
         };
         block(hold.guard.name(), hold.reason + &remedy);

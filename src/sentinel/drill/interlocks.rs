@@ -3,7 +3,7 @@
 
 use super::{DrillCoordinator, DrillView};
 use crate::config::drills::DrillConfig;
-use crate::model::drill::Scenario;
+use crate::model::drill::{FAULT_REFUSED, Scenario};
 use crate::sentinel::ledger::Rule;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::situation::Situation;
@@ -59,12 +59,12 @@ impl DrillCoordinator {
         }
         if group.policy.pause.is_some() || !group.policy.instances.is_empty() {
             refuse(
-                "the group or one of its replicas is in maintenance; end the maintenance first (SENTINEL RESUME)"
+                "the group or one of its replicas is in maintenance; end the maintenance first (`vedette resume`)"
                     .to_owned(),
             );
         }
         if group.policy.held.is_some() || node.ledger.held.is_some() {
-            refuse("automatic failovers are held; release the hold first (SENTINEL ACKNOWLEDGE)".to_owned());
+            refuse("automatic failovers are held; release the hold first (`vedette acknowledge`)".to_owned());
         }
         if group.policy.flapping {
             refuse("the group has failed over too often recently".to_owned());
@@ -124,6 +124,7 @@ impl DrillCoordinator {
         }
         if let Some(error) =
             self.preflight.result(now.mono, request.group).and_then(|known| known.error.as_ref())
+            && !(request.scenario == Scenario::Planned && error.starts_with(FAULT_REFUSED))
         {
             refuse(error.clone());
         }

@@ -111,7 +111,7 @@ fn promotion_rule_covers_every_open_sync_set() {
     assert_eq!(group.promotion_rule(&have(&[2])), missing);
     assert_eq!(
         format!("{}; {}", missing.explain(), missing.remedy("m", Some(&address(1)), true).unwrap()),
-        "only 1 of the in-sync replicas can be frozen and 2 are needed to be sure of every WAIT; missing: h:3; \
+        "1 in-sync replica(s) available, 2 needed to keep every write confirmed by WAIT; missing: h:3; \
          start h:3 and h:1, or take the loss with `vedette failover m --force`"
     );
     // A member that restarted may have lost the writes that it acknowledged.

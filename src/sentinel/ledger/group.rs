@@ -238,7 +238,7 @@ impl Rule {
             Rule::Met => "the promotion rule is met".to_owned(),
             Rule::Short { frozen, needed, missing, restarted } => {
                 let mut text = format!(
-                    "only {frozen} of the in-sync replicas can be frozen and {needed} are needed to be sure of every WAIT"
+                    "{frozen} in-sync replica(s) available, {needed} needed to keep every write confirmed by WAIT"
                 );
                 if !missing.is_empty() {
                     text.push_str(&format!("; missing: {}", list(missing, ", ")));

@@ -36,11 +36,19 @@ impl DrillRunner {
         self.sentinel_pass = secrets.sentinel_pass.clone().or_else(|| secrets.requirepass.clone());
     }
 
-    /// Checks that the sentinels accept the canary's commands.
+    /// Checks that the sentinels accept the canary's commands, and that a bundled master accepts a fault.
     pub(crate) fn preflight_check(&self, group: String, core: &Sentinel) {
         let (drill_target, sender) = (self.target(&group, core), self.sender.clone());
+        let bundled = core.ledger().group(&group).filter(|group| group.bundled);
+        let master = bundled.map(|group| (group.master.clone(), group.epoch));
         tokio::spawn(async move {
-            let error = drill::preflight_check(drill_target).await;
+            let of_master = async {
+                let (address, epoch) = master?;
+                drill::fault_refusal(&drill_target, &address, epoch).await
+            };
+            let (of_sentinels, of_master) =
+                tokio::join!(drill::preflight_check(drill_target.clone()), of_master);
+            let error = of_sentinels.or(of_master);
             // The receiver is dropped only when the process exits.
             let _ = sender.send(Input::Rehearsed { group, trouble: error });
         });

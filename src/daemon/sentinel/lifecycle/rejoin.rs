@@ -1,5 +1,5 @@
 //! Builds the exit message of a sentinel whose Raft log is missing, corrupt or from another node. It ends
-//! with a one-line command for rejoining as a new member, ready to paste.
+//! with the steps for rejoining as a new member: a command, or under systemd the edits to the file.
 //!
 //! The local log cannot tell which IDs are in use, so the other members are queried without a node ID.
 
@@ -44,7 +44,10 @@ pub(crate) async fn advise(
 ) -> Fatal {
     let answers = ask_all(config, transport, secret).await;
     let next = answers.iter().map(|(_, next)| *next).max().unwrap_or(0).max(next);
-    Fatal::Unfit(format!("{why}. {}", remedy(config, next, answers.first().map(|(member, _)| member))))
+    // systemd sets this for the main process of a unit. Unlike INVOCATION_ID, an inherited value does not match.
+    let is_unit = std::env::var("SYSTEMD_EXEC_PID").is_ok_and(|pid| pid == std::process::id().to_string());
+    let remedy = remedy(config, next, answers.first().map(|(member, _)| member), is_unit);
+    Fatal::Unfit(format!("{why}. {remedy}"))
 }
 
 /// The members that answer, fastest first, each with the next unused ID that it knows.
@@ -78,7 +81,7 @@ async fn ask_all(
     answers
 }
 
-fn remedy(config: &SentinelConfig, next: NodeId, answered: Option<&Address>) -> String {
+fn remedy(config: &SentinelConfig, next: NodeId, answered: Option<&Address>, is_unit: bool) -> String {
     let own = config
         .own_peer()
         .map_or_else(|| Address::new(config.bind.first(), config.port), |own| own.address.clone());
@@ -91,14 +94,20 @@ fn remedy(config: &SentinelConfig, next: NodeId, answered: Option<&Address>) -> 
         file if file.is_empty() => ("its variables".to_owned(), String::new()),
         file => (file.clone(), format!(" --config {file}")),
     };
+    let (old, dir) = (config.id, config.dir.display());
+    let replace = format!("vedette peer replace {old} {new} {own} --sentinel {member} --no-wait");
+    let edits = format!("replace {old} with {new} in {file}, both as `id` and in its own line of `peers`");
+    // Only the unit has the credentials and the user that this sentinel needs.
+    let steps = match is_unit {
+        true => format!("{edits}, and add `join: [\"{member}\"]`; run `{replace}`; then restart this unit"),
+        false => format!(
+            "for later starts, {edits}; now run: {replace} && vedette sentinel{flag} --id {new} --join {member}"
+        ),
+    };
     format!(
-        "It must not vote again from this directory. If every member of its fleet runs this version, empty {dir} and \
-         start it again: it rejoins under the id {old}. Otherwise, to rejoin as a new member (from then on with {new} in place \
-         of {old} in {file}, both as `id` and in its own line of `peers`; the old log is kept beside the new one): \
-         vedette peer replace {old} {new} {own} --sentinel {member} --no-wait && \
-         vedette sentinel{flag} --id {new} --join {member}",
-        old = config.id,
-        dir = config.dir.display(),
+        "This directory cannot be used for voting again. If every sentinel of the fleet runs this version, empty {dir} \
+         and start this one again: it rejoins under the id {old}. Otherwise, to rejoin as a new member and keep the \
+         old log beside the new one: {steps}"
     )
 }
 
@@ -111,11 +120,13 @@ mod tests {
         let yaml = "id: 2\ndir: x\npeers:\n  - { id: 1, address: \"127.0.0.1:1\" }\n  \
                     - { id: 2, address: \"127.0.0.1:2\" }\n  - { id: 3, address: \"127.0.0.1:3\" }\n";
         let config = SentinelConfig::read(yaml, |_| ()).unwrap();
-        let text = remedy(&config, 0, None);
+        let text = remedy(&config, 0, None, false);
         assert!(text.contains("peer replace 2 4 127.0.0.1:2 --sentinel 127.0.0.1:1 "), "{text}");
         assert!(text.contains("`peers`"), "{text}");
-        let text = remedy(&config, 7, Some(&Address::new("127.0.0.1", 3)));
+        let text = remedy(&config, 7, Some(&Address::new("127.0.0.1", 3)), false);
         assert!(text.contains("peer replace 2 7 127.0.0.1:2 --sentinel 127.0.0.1:3 "), "{text}");
         assert!(text.ends_with("--id 7 --join 127.0.0.1:3"), "{text}");
+        let text = remedy(&config, 0, None, true);
+        assert!(text.contains("`join: [\"127.0.0.1:1\"]`") && !text.contains("vedette sentinel"), "{text}");
     }
 }
