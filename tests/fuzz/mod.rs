@@ -16,8 +16,8 @@ mod slot_map;
 mod slot_moves;
 mod supervision;
 mod targets;
-mod variables;
 mod unit_files;
+mod variables;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};

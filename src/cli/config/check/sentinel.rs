@@ -89,7 +89,9 @@ pub(super) fn check(input: &Input<'_>, report: &mut Report, logins: &mut Logins)
     }
     report.name_variables(input.text, &origins);
     let without_password = config.masters.iter().enumerate().filter(|(_, master)| {
-        master.auth_pass_file.is_none() && !config.inline.masters.contains_key(&master.name)
+        master.auth_pass_file.is_none()
+            && config.auth_pass_file.is_none()
+            && !config.inline.masters.contains_key(&master.name)
     });
     logins
         .groups_without_password
@@ -127,6 +129,7 @@ fn check_own_files(unit: Option<&Unit>, config: &mut SentinelConfig, report: &mu
         ("requirepass-file", &mut config.requirepass_file, Kind::Secret),
         ("requirepass-extra-file", &mut config.requirepass_extra_file, Kind::PASSWORD_LIST),
         ("sentinel-pass-file", &mut config.sentinel_pass_file, Kind::Secret),
+        ("auth-pass-file", &mut config.auth_pass_file, Kind::Secret),
         ("aclfile", &mut config.aclfile, Kind::ACL),
     ] {
         files::check(report, unit, key, path.as_mut(), kind);
@@ -197,7 +200,7 @@ fn check_certificates(config: &SentinelConfig, report: &mut Report) {
         return;
     }
     let own = config.tls_cert_file.as_deref();
-    certificates::check_expiry(report, "tls-cert-file", own, config.port == 0);
+    certificates::check_expiry(report, "tls-cert-file", own, config.port == 0 && !config.tls_allow_plaintext);
     certificates::check_expiry(report, "tls-client-cert-file", config.tls_client_cert_file.as_deref(), false);
     certificates::check_expiry(report, "tls-ca-cert-file", config.tls_ca_cert_file.as_deref(), false);
     for (index, master) in config.masters.iter().enumerate() {
@@ -219,7 +222,9 @@ fn check_listeners(config: &SentinelConfig, report: &mut Report) {
     let exposure = Exposure {
         requires_password: requires_password(config),
         protected_mode: config.protected_mode,
-        requires_certificate: config.port == 0 && config.tls_auth_clients == AuthClients::Yes,
+        requires_certificate: config.port == 0
+            && !config.tls_allow_plaintext
+            && config.tls_auth_clients == AuthClients::Yes,
         has_other_listener: config.http.is_some(),
     };
     network::check_exposure(report, &config.bind, &exposure);

@@ -98,7 +98,9 @@ pub(super) fn check(input: &Input<'_>, report: &mut Report, logins: &mut Logins)
         let exposure = Exposure {
             requires_password: requires_password != Some(false),
             protected_mode: config.protected_mode,
-            requires_certificate: config.port == 0 && config.tls_auth_clients == AuthClients::Yes,
+            requires_certificate: config.port == 0
+                && !config.tls.allow_plaintext
+                && config.tls_auth_clients == AuthClients::Yes,
             has_other_listener: config.unix.path.is_some(),
         };
         network::check_exposure(report, &bind, &exposure);
@@ -176,7 +178,7 @@ fn check_tls(unit: Option<&Unit>, config: &mut ServerConfig, report: &mut Report
         let mut path = path.as_mut().filter(|path| used.contains(&**path));
         is_readable &= files::check(report, unit, key, path.as_deref_mut(), kind);
         if key.contains("-cert-") {
-            let is_required = key == "tls-cert-file" && config.port == 0;
+            let is_required = key == "tls-cert-file" && config.port == 0 && !config.tls.allow_plaintext;
             certificates::check_expiry(report, key, path.map(|path| path.as_path()), is_required);
         }
     }
