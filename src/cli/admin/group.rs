@@ -176,19 +176,21 @@ fn has_working_master(group: &GroupStatus) -> bool {
 
 fn not_seen(group: &GroupStatus, seconds: u64) -> String {
     let GroupStatus { name, master, summary, .. } = group;
-    let hint = match group.situation.as_str() {
+    let reason = match group.situation.as_str() {
         "master-refuses-us" => {
-            "Repeat the command with --auth-pass-file FILE, if the server has its own password."
+            format!("{summary}\nIf it has its own password, repeat the command with --auth-pass-file FILE.")
         }
-        _ if !master.reachable => {
-            "Check that the server runs and that the sentinels can connect to it. They use TLS for it if their \
-             files say tls-replication: yes."
+        // The summary would be about a failover, which means nothing for a master that was never seen.
+        situation if !master.reachable && situation != "master-tls" => {
+            "It does not answer. Check that it runs and that the sentinels can connect to it; they use TLS if \
+             their files say tls-replication: yes."
+                .to_owned()
         }
-        _ => "See vedette status.",
+        _ => summary.clone(),
     };
     format!(
-        "{name} is monitored, but {} is not a working master after {seconds} s. {summary}\n{hint}\nThe sentinels \
-         keep trying. To give up, run: vedette group remove {name}",
+        "{name} is monitored, but {} is not a working master after {seconds} s.\n{reason}\nThe sentinels keep \
+         trying. To give up, run: vedette group remove {name}",
         master.address
     )
 }

@@ -132,19 +132,18 @@ fn assignments(
             continue;
         }
         let master = local.and_then(|config| config.masters.iter().find(|master| master.name == *name));
-        let master = master.ok_or_else(|| {
-            Failure::new(
+        if master.is_none() && !file.is_empty() {
+            return Err(Failure::new(
                 "sentinels do not reveal the names in rename-commands; run: vedette config apply FILE",
-            )
-        })?;
+            ));
+        }
+        let wanted = || master.into_iter().flat_map(|master| &master.rename_commands);
         let current = replicated.of(*scope, name).and_then(|values| values.get(key));
-        let is_dropped =
-            |command: &&str| !master.rename_commands.keys().any(|kept| kept.eq_ignore_ascii_case(command));
+        let is_dropped = |command: &&str| !wanted().any(|(kept, _)| kept.eq_ignore_ascii_case(command));
         // Renaming a command to itself removes its entry.
         let dropped = renamed_commands(current.map_or("", String::as_str)).filter(is_dropped);
         assignments.extend(dropped.map(|command| (key.clone(), format!("{command} {command}"))));
-        assignments
-            .extend(master.rename_commands.iter().map(|(old, new)| (key.clone(), format!("{old} {new}"))));
+        assignments.extend(wanted().map(|(old, new)| (key.clone(), format!("{old} {new}"))));
     }
     Ok(assignments)
 }
