@@ -27,6 +27,9 @@ fn follows_a_failover_and_outlasts_the_sentinels() {
     let replica = Setup::server(master.port).start("server");
     let sentinel = Setup::sentinel(master.port);
     let proxy = start_proxy(sentinel.port, "--wait 60");
+    let mut impatient = proxy.connect();
+    impatient.send(&["SET", "abandoned", "1"]).unwrap();
+    impatient.close();
     let probe = format!("health --timeout 60 proxy 127.0.0.1:{}", proxy.port);
     proxy.expect(&probe, 0, "alive");
     proxy.expect(&format!("{probe} --ready"), 1, "no master is known");
@@ -39,6 +42,7 @@ fn follows_a_failover_and_outlasts_the_sentinels() {
     assert!(first.next().unwrap().is_ok());
     assert_eq!(server_port(&mut first), Some(master.port));
     replica.until_ready("server");
+    assert_eq!(first.line("EXISTS abandoned").as_integer(), Some(0));
 
     drop(master);
     assert_eq!(first.try_ask(&["PING"]), None);

@@ -101,6 +101,7 @@ fn errors_name_the_variable_and_hide_its_value() {
     }
     let errors = read("", "VEDETTE_SENTINEL_DIRR=/d").unwrap_err();
     assert!(errors.contains("set VEDETTE_SENTINEL_DIR") && errors.contains("did you mean"), "{errors}");
+    assert!(read("", "VEDETTE_SENTINEL_DIR=/d").unwrap_err().contains("set VEDETTE_SENTINEL_ID\n"));
     let error = server("", "VEDETTE_SERVER_USER=a on \">canary", "").unwrap_err();
     assert_eq!(error, "VEDETTE_SERVER_USER: a quote is not closed");
 }

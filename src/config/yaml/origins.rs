@@ -70,8 +70,10 @@ impl Origins {
         if let Some(key) = super::key_after_prefix(&error.message, "missing field `")
             && (has_no_file || (error.at.is_none() && !error.key.is_empty()))
         {
-            let variable = variable_name(self.prefix, &child_path(&error.key, key));
-            error.message = format!("missing field `{key}`; set {variable}");
+            // The parser reports a missing key at its parent, and validation at the key itself.
+            let path = if error.key == key { key.to_owned() } else { child_path(&error.key, key) };
+            let variable = variable_name(self.prefix, &path);
+            error.message = format!("{}; set {variable}", error.message);
             return error;
         }
         let related =

@@ -7,7 +7,7 @@ use crate::net::listener::keep_alive;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
@@ -32,10 +32,14 @@ pub(super) async fn serve(mut client: TcpStream, peer: SocketAddr, shared: Arc<S
     }
     let mut problem = "no sentinel has named one".to_owned();
     let connected = timeout(shared.settings.wait, connect(&shared, &mut problem)).await;
-    let Ok((mut server, master)) = connected else {
+    let Ok(Connected { mut server, master, was_held }) = connected else {
         shared.log_refusal(&format!("no master is reachable: {problem}"));
         return reply_and_close(client, "-MASTERDOWN the proxy cannot reach a master").await;
     };
+    // A client that gave up may have retried on another connection, and its old request could overwrite the new.
+    if was_held && has_closed(&client).await {
+        return;
+    }
     if !protection::allows(peer, &server, &master, &shared.settings).await {
         shared.log_refusal(protection::REASON);
         return reply_and_close(client, &format!("-DENIED {}", protection::REASON)).await;
@@ -57,9 +61,22 @@ pub(super) async fn serve(mut client: TcpStream, peer: SocketAddr, shared: Arc<S
     relay::close(client).await;
 }
 
+async fn has_closed(client: &TcpStream) -> bool {
+    let ready = timeout(Duration::ZERO, client.ready(Interest::READABLE)).await;
+    matches!(ready, Ok(Ok(ready)) if ready.is_read_closed())
+}
+
+struct Connected {
+    server: TcpStream,
+    master: Address,
+    /// The first attempt did not succeed.
+    was_held: bool,
+}
+
 /// Retries until a master accepts. `problem` keeps the last reason for a failure.
-async fn connect(shared: &Shared, problem: &mut String) -> (TcpStream, Address) {
+async fn connect(shared: &Shared, problem: &mut String) -> Connected {
     let mut route = shared.route.clone();
+    let mut was_held = false;
     loop {
         let master = route.borrow_and_update().for_new_connections().cloned();
         let attempt = async {
@@ -79,11 +96,12 @@ async fn connect(shared: &Shared, problem: &mut String) -> (TcpStream, Address) 
             biased;
             Ok(()) = route.changed() => {}
             connected = attempt => {
-                if let Some(connected) = connected {
-                    return connected;
+                if let Some((server, master)) = connected {
+                    return Connected { server, master, was_held };
                 }
             }
         }
+        was_held = true;
     }
 }
 
