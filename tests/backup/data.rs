@@ -27,6 +27,8 @@ pub fn fill(port: u16, has_field_expiry: bool) {
         let mut lines = vec![
             "XGROUP CREATE #stream g 0",
             "XREADGROUP GROUP g c COUNT 3 STREAMS #stream >",
+            // Redis 7.0 does not replicate the counter that XREADGROUP changes.
+            "XGROUP SETID #stream g 3-1 ENTRIESREAD 3",
             "XGROUP CREATECONSUMER #stream g idle",
             "XDEL #stream 2-1",
             "PEXPIREAT #text 4102444800123",

@@ -87,6 +87,7 @@ fn bundled_group_is_restored_and_survives_a_failover() {
     assert!(operator.ok("restore mymaster all.rdb --dry-run").stdout.contains("DELETES ALL keys"));
     assert_eq!(operator.run("restore mymaster - --yes --match *[hl][ai]s[ht]", &file).code, Some(0));
     assert_eq!(wire.line("DEL kept"), Reply::Integer(1));
+    run(&mut wire, &["WAIT 2 0"]);
 
     fleet.data[0].kill();
     let (successor, _) = fleet.await_switch(master, PATIENCE);

@@ -39,6 +39,9 @@ def recipe_on_terminal(host, heading):
 with Fleet() as fleet:
     fleet.install("--tls")
     a = fleet.hosts[0]
+    for host in fleet.hosts:
+        # This directory is read-only in the sandbox.
+        host.run("mount -t tmpfs none /var/backups", quiet=True)
     read = "MGET customer:1 order:1 later"
     change = "MSET customer:1 changed order:1 changed later 1"
     on_master(a, "MSET customer:1 Ada order:1 book")
