@@ -44,6 +44,10 @@ pub enum ClientError {
 
 impl From<std::io::Error> for ClientError {
     fn from(error: std::io::Error) -> Self {
+        // With TLS 1.3, a server rejects our certificate only after the handshake.
+        if let Some(fault) = super::tls::fault_of(&error) {
+            return DialError::Tls(fault).into();
+        }
         match error.kind() {
             std::io::ErrorKind::ConnectionRefused => ClientError::Broken("connection refused".to_owned()),
             std::io::ErrorKind::ConnectionReset | std::io::ErrorKind::BrokenPipe => ClientError::Closed,

@@ -69,9 +69,11 @@ impl Pems {
         for name in names {
             context.fleet.runtime().block_on(pems.try_handshake(&name)).map_err(|why| {
                 Failure::usage(format!(
-                    "the files in {} do not work for this host, {name}: {why}; use the tls folder that `vedette \
+                    "the files in {} do not work for this host, {name}: {}; use the tls folder that `vedette \
                      certs` wrote for it",
-                    dir.display()
+                    dir.display(),
+                    // The rest is advice for a daemon's configuration.
+                    why.to_string().split("; ").next().unwrap_or_default()
                 ))
             })?;
         }

@@ -130,7 +130,10 @@ impl Fleet {
 
     fn ask(&self, kind: Kind, address: &Address) -> Result<Daemon, String> {
         let mut connection = self.connect(kind, address);
-        let reply = connection.call(&["INFO", rotation::SECTION]).map_err(|why| format!("{kind} {why}"))?;
+        let reply = connection.call(&["INFO", rotation::SECTION]).map_err(|why| {
+            // That advice names flags, but the steps take their credentials from this host's files.
+            format!("{kind} {}", why.split("; check ").next().unwrap_or_default())
+        })?;
         let info = RotationInfo::from_info(&Info::parse(reply.as_str().unwrap_or_default())).ok_or_else(|| {
             format!(
                 "{kind} {address} is a stock server or an older release and cannot be checked; upgrade it, or \

@@ -108,7 +108,7 @@ impl Rotation<'_> {
             let has_old_login = daemon.info.login_passwords.iter().any(|login| *login != wanted);
             (self.kind == Kind::Server && has_old_login).then(|| {
                 let stored = match daemon.kind {
-                    Kind::Sentinel => ", and set any group's `auth-pass` that was set at run time again",
+                    Kind::Sentinel => " (a password stored with `vedette config set` must be set again)",
                     Kind::Server => "",
                 };
                 format!("logs in with another password; on its host, run: {command}{stored}")

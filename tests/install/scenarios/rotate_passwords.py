@@ -43,7 +43,7 @@ with Fleet() as fleet:
         first.recipe(PAGE, heading, 0)
         application.on_each_host(heading, 1)
         fleet.wait_until_healthy()
-        assert "cannot be decrypted" in first.journal(lines=200)
+        wait_until("the stored password is reported", lambda: "cannot be decrypted" in first.journal(lines=200))
         first.run(store)
         for host in fleet.hosts:
             assert host.read("/etc/credstore/vedette.cluster-secret") == first.read("cluster.new")

@@ -63,6 +63,10 @@ impl Shell {
         }
         if !self.logged_config_differences && self.core.is_fresh(now.mono) {
             self.logged_config_differences = true;
+            // Not at start-up, because the entries that store passwords may not have been applied by then.
+            for problem in self.core.password_problems() {
+                warn!(self.logger, "{}", problem);
+            }
             for (group, differences) in self.core.unlike_file() {
                 info!(
                     self.logger,

@@ -97,9 +97,6 @@ pub(crate) async fn start(
     core.write_in_background();
     core.enable_joining(now.mono);
     core.take_credentials(secrets.masters.clone(), secrets.cluster.as_ref(), &mut first);
-    for problem in core.password_problems() {
-        warn!(logger, "{}", problem);
-    }
     let cluster = core.ledger().cluster_id.clone();
     if !cluster.is_empty() {
         log.bind_cluster(&core.ledger().cluster_name()).map_err(Fatal::from_error)?;
