@@ -75,11 +75,19 @@ impl Dialer {
     ) -> Result<Stream, DialError> {
         let target = self.nat.map(address);
         let found = self.names.find(&target.host).await;
-        let found = found.map_err(|error| DialError::Name { host: target.host.clone(), error })?;
-        if !found.iter().all(|ip| allow(*ip)) {
-            return Err(DialError::NotAllowed);
-        }
-        let stream = connect_to_first(&found, target.port, self.source).await.map_err(DialError::Io)?;
+        let mut found = found.map_err(|error| DialError::Name { host: target.host.clone(), error })?;
+        // The old address of a replaced container often drops packets. Without following the name, the attempt
+        // would last until the caller's timeout.
+        let stream = loop {
+            if !found.iter().all(|ip| allow(*ip)) {
+                return Err(DialError::NotAllowed);
+            }
+            found = tokio::select! {
+                biased;
+                result = connect_to_first(&found, target.port, self.source) => break result.map_err(DialError::Io)?,
+                moved = self.names.wait_for_move(&target.host, &found) => moved,
+            };
+        };
         // A failure only adds latency.
         let _ = stream.set_nodelay(true);
         match tls {

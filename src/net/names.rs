@@ -18,6 +18,8 @@ use tokio::time::Instant;
 const FRESH: Duration = Duration::from_secs(1);
 /// How long a caller with a cached result waits for a new one.
 const GRACE: Duration = Duration::from_millis(100);
+/// Interval of the lookups in `wait_for_move`. The cache limits how many reach the resolver.
+const MOVE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Cache size limit, far above the size of any fleet.
 const NAMES_MAX: usize = 16_384;
 
@@ -95,6 +97,18 @@ impl Names {
         match (answer, now.map(|(good, _)| good).or(good)) {
             (_, Some(good)) => Ok(good),
             (answer, None) => Err(answer.err().unwrap_or(io::ErrorKind::NotFound).into()),
+        }
+    }
+
+    /// Returns the new addresses of `host` once it resolves to none of `old`.
+    pub(super) async fn wait_for_move(self: &Arc<Self>, host: &str, old: &[IpAddr]) -> Vec<IpAddr> {
+        loop {
+            tokio::time::sleep(MOVE_CHECK_INTERVAL).await;
+            if let Ok(found) = self.find(host).await
+                && !found.iter().any(|ip| old.contains(ip))
+            {
+                return found;
+            }
         }
     }
 

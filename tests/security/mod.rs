@@ -6,6 +6,7 @@ mod addresses;
 mod categories;
 pub mod certificates;
 mod metadata;
+mod moved_name;
 mod one;
 mod own_settings;
 mod rotation;

@@ -1,0 +1,42 @@
+//! A host name that moves while a connection attempt to its old address is unanswered, as when a pod is replaced.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use vedette::model::Address;
+use vedette::net::dial::{DialError, Dialer};
+use vedette::net::names::{Found, Names};
+
+const OLD: [u8; 4] = [127, 0, 0, 2];
+const NEW: [u8; 4] = [127, 0, 0, 3];
+
+/// Resolves every name to the old address once, and then to the new one.
+fn dialer() -> Dialer {
+    let has_moved = AtomicBool::new(false);
+    let lookup = move |_: String| -> Found {
+        let ip = IpAddr::from(if has_moved.swap(true, Ordering::Relaxed) { NEW } else { OLD });
+        Box::pin(async move { Ok(vec![ip]) })
+    };
+    Dialer { names: Names::new(Box::new(lookup), Box::new(|_, _, _| {}), Duration::ZERO), ..Dialer::plain() }
+}
+
+#[tokio::test]
+async fn pending_connection_follows_the_name() {
+    // A listener with a full backlog drops further connection requests.
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(SocketAddr::from((OLD, 0))).unwrap();
+    let silent = socket.listen(0).unwrap();
+    let port = silent.local_addr().unwrap().port();
+    let _queued = TcpStream::connect(silent.local_addr().unwrap()).await.unwrap();
+    let moved = TcpListener::bind(SocketAddr::from((NEW, port))).await.unwrap();
+    let address = Address::new("pod", port);
+
+    let attempts = async {
+        let refused = dialer().dial_if(&address, None, |ip| ip == IpAddr::from(OLD)).await;
+        assert!(matches!(refused, Err(DialError::NotAllowed)), "the new address is checked too");
+        let _stream = dialer().dial(&address, None).await.unwrap();
+        moved.accept().await.unwrap();
+    };
+    tokio::time::timeout(Duration::from_secs(30), attempts).await.unwrap();
+}
