@@ -1,0 +1,94 @@
+{{- define "vedette.serverConfig" -}}
+bind * -::*
+dir /data
+appendonly yes
+requirepass-file /etc/vedette/secrets/data.pass
+requirepass-extra-file /etc/vedette/secrets/data.extra
+masterauth-file /etc/vedette/secrets/data.pass
+{{- if .Values.tls.enabled }}
+port 0
+tls-port 6379
+tls-cert-file /etc/vedette/tls/tls.crt
+tls-key-file /etc/vedette/tls/tls.key
+tls-ca-cert-file /etc/vedette/tls/ca.crt
+tls-auth-clients {{ ternary "yes" "no" .Values.tls.requireClientCertificate }}
+tls-replication yes
+{{- else }}
+port 6379
+{{- end }}
+{{- if .Values.shards }}
+cluster-enabled yes
+cluster-preferred-endpoint-type hostname
+{{- end }}
+{{- with .Values.server.config }}
+{{ . }}
+{{- end }}
+{{- end }}
+
+{{/* Takes (list ROOT ID). */}}
+{{- define "vedette.sentinelConfig" -}}
+{{- $root := first . }}
+{{- $values := $root.Values }}
+{{- $masters := list }}
+{{- $names := list }}
+{{- range include "vedette.groups" $root | fromJsonArray }}
+  {{- $replicas := list }}
+  {{- range rest .hosts }}
+    {{- $replicas = append $replicas (printf "%s:6379" .) }}
+  {{- end }}
+  {{- $group := dict "quorum" (min 2 $values.sentinel.replicas) }}
+  {{- $fixed := dict "name" .name "address" (printf "%s:6379" (first .hosts)) "replicas" $replicas }}
+  {{- $masters = append $masters (mergeOverwrite $group (deepCopy $values.group.settings) $fixed) }}
+  {{- $names = append $names .name }}
+{{- end }}
+{{- $config := dict
+  "id" (last .)
+  "dir" "/data/sentinel"
+  "bind" (list "*" "-::*")
+  "port" 26379
+  "peers" (include "vedette.peers" $root | fromJsonArray)
+  "cluster-secret-file" "/etc/vedette/secrets/cluster.secret"
+  "requirepass-file" "/etc/vedette/secrets/sentinel.pass"
+  "requirepass-extra-file" "/etc/vedette/secrets/sentinel.extra"
+  "auth-pass-file" "/etc/vedette/secrets/data.pass"
+  "masters" $masters
+}}
+{{- if $values.shards }}
+  {{- $_ := set $config "clusters" (list (dict "name" $values.cluster.name "shards" $names "rebalance" "auto")) }}
+{{- end }}
+{{- if $values.metrics.enabled }}
+  {{- $_ := set $config "http" "0.0.0.0:26380" }}
+{{- end }}
+{{- if $values.tls.enabled }}
+  {{- $_ := set $config "port" 0 }}
+  {{- $config = merge $config (dict
+    "tls-port" 26379
+    "tls-cert-file" "/etc/vedette/tls/tls.crt"
+    "tls-key-file" "/etc/vedette/tls/tls.key"
+    "tls-ca-cert-file" "/etc/vedette/tls/ca.crt"
+    "tls-auth-clients" (ternary "yes" "optional" $values.tls.requireClientCertificate)
+    "tls-peers" true
+    "tls-replication" true
+  ) }}
+{{- end }}
+{{- mergeOverwrite $config (deepCopy $values.sentinel.config) | toYaml }}
+{{- end }}
+
+{{/*
+Defaults for the proxy and for operator commands. The list does not grow beyond three pods, so that adding sentinels
+does not restart the proxies. The Service leads to the others.
+*/}}
+{{- define "vedette.cliConfig" -}}
+sentinels:
+  {{- range include "vedette.peers" . | fromJsonArray | chunk 3 | first }}
+  - {{ .address }}
+  {{- end }}
+  - {{ include "vedette.fullname" . }}-sentinel.{{ include "vedette.domain" . }}:26379
+password-file: /etc/vedette/secrets/sentinel.pass
+{{- if .Values.tls.enabled }}
+tls: yes
+cacert: /etc/vedette/tls/ca.crt
+cert: /etc/vedette/tls/tls.crt
+key: /etc/vedette/tls/tls.key
+{{- end }}
+{{- end }}

@@ -1,0 +1,21 @@
+{{- if .Values.metrics.serviceMonitor.enabled }}
+{{- if not .Values.metrics.enabled }}
+  {{- fail "metrics.serviceMonitor.enabled needs metrics.enabled" }}
+{{- end }}
+{{- $labels := include "vedette.labels" (list . "sentinel") | fromYaml }}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ include "vedette.fullname" . }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- merge $labels .Values.metrics.serviceMonitor.labels | toYaml | nindent 4 }}
+spec:
+  # Gives the targets job="vedette", which the dashboard expects.
+  jobLabel: app.kubernetes.io/name
+  selector:
+    matchLabels: {{- include "vedette.selector" (list . "sentinel") | nindent 6 }}
+  endpoints:
+    # Only the headless Service has a port of this name, so each sentinel is scraped once.
+    - port: metrics
+      interval: {{ quote .Values.metrics.serviceMonitor.interval }}
+{{- end }}

@@ -1,0 +1,164 @@
+# docs/kubernetes.md explains these values and the operations that change them.
+
+# Prefix of all resource names. Default: the release name, with "-vedette" unless it contains that word.
+fullnameOverride: ""
+clusterDomain: cluster.local
+
+image:
+  # No image is published. Build one from the Containerfile and push it to your registry.
+  repository: vedette
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets with registry credentials.
+  pullSecrets: []
+
+# 0: one group. 1 or more: a cluster with the shards shard-1 to shard-N. A release cannot change between the two.
+shards: 0
+
+# Allows an upgrade to lower `shards` or a number of replicas. Read "Scaling down" in docs/kubernetes.md first.
+confirmScaleDown: false
+
+group:
+  # The name that Sentinel clients ask for. Not used in a cluster.
+  name: mymaster
+  # Group keys of sentinel.yaml, for the group or for every shard. For example:
+  #   down-after-milliseconds: 3000
+  #   sync-quorum: 1
+  settings: {}
+
+cluster:
+  name: mycluster
+
+auth:
+  # A Secret with the keys data.pass, sentinel.pass and cluster.secret, and the possibly empty keys data.extra and
+  # sentinel.extra. Default: the chart generates one. Required with `helm template`, Argo CD and similar tools.
+  existingSecret: ""
+
+tls:
+  # Makes the data and sentinel ports TLS-only. Set it at installation.
+  enabled: false
+  # A Secret with the keys tls.crt, tls.key and ca.crt, as cert-manager writes it. Default: the chart generates a CA
+  # and a certificate.
+  existingSecret: ""
+  requireClientCertificate: false
+  # Validity of the generated certificate.
+  days: 365
+  # Raise this number to renew the generated certificate.
+  generation: 1
+  # Further DNS names in the generated certificate, such as that of a load balancer.
+  extraNames: []
+
+server:
+  # Data servers in the group or in each shard, including the master.
+  replicas: 3
+  # Lines for redis.conf, which override the chart's own. For example:
+  #   maxmemory 1gb
+  config: ""
+  persistence:
+    enabled: true
+    size: 8Gi
+    # Default: the cluster's default class.
+    storageClass: ""
+  # Must cover a switchover and the final snapshot.
+  terminationGracePeriodSeconds: 60
+  resources:
+    requests: { cpu: 100m, memory: 256Mi }
+  # soft: prefer different nodes for the pods of one group. hard: require them. none: no rule.
+  antiAffinity: soft
+  # Replaces the anti-affinity rule.
+  affinity: {}
+  nodeSelector: {}
+  tolerations: []
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podAnnotations: {}
+  podLabels: {}
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
+sentinel:
+  replicas: 3
+  # One id per pod. Default: the ordinal plus 1. Needed only to scale up after a scale-down, because the id of a
+  # removed sentinel is never reused.
+  ids: []
+  # Top-level keys for sentinel.yaml, which override the chart's own. For example `webhooks`.
+  config: {}
+  persistence:
+    enabled: true
+    size: 1Gi
+    storageClass: ""
+  terminationGracePeriodSeconds: 30
+  resources:
+    requests: { cpu: 50m, memory: 64Mi }
+  antiAffinity: soft
+  affinity: {}
+  nodeSelector: {}
+  tolerations: []
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podAnnotations: {}
+  podLabels: {}
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
+# The pods behind the master Service. Not used in a cluster.
+proxy:
+  enabled: true
+  replicas: 2
+  service:
+    type: ClusterIP
+    annotations: {}
+  terminationGracePeriodSeconds: 30
+  resources:
+    requests: { cpu: 50m, memory: 32Mi }
+  antiAffinity: soft
+  affinity: {}
+  nodeSelector: {}
+  tolerations: []
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podAnnotations: {}
+  podLabels: {}
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
+# Node label that anti-affinity spreads the pods over, for example topology.kubernetes.io/zone.
+topologyKey: kubernetes.io/hostname
+
+# Allows one pod of each group, one sentinel and one proxy to be evicted at a time.
+podDisruptionBudget:
+  enabled: true
+
+metrics:
+  # Serves /metrics and the read-only status page on port 26380 of the sentinels, without a login.
+  enabled: true
+  # Adds the prometheus.io/* annotations to the sentinel pods.
+  annotations: true
+  # Needs the Prometheus Operator.
+  serviceMonitor:
+    enabled: false
+    interval: 15s
+    labels: {}
+
+probes:
+  startup: { periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 150 }
+  readiness: { periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 2 }
+  # Generous, because the sentinels replace a hung master much sooner, and a restart would end a long command.
+  liveness: { periodSeconds: 20, timeoutSeconds: 10, failureThreshold: 6 }
+
+# These two meet the "restricted" Pod Security Standard.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }

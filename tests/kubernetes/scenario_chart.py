@@ -1,0 +1,93 @@
+"""Checks the values that the other scenarios do not use, against the real API server but without running pods."""
+
+import control_plane
+import network
+import yaml
+from support import CHART, attempt, refused, run, step
+
+OPTIONS = """
+fullnameOverride: a-name-that-is-much-too-long-for-a-stateful-set-and-its-pods
+image: { pullSecrets: [registry] }
+shards: 10
+topologyKey: topology.kubernetes.io/zone
+group: { settings: { quorum: 3, failovers-max: 0, forget-replicas-after: 86400000 } }
+tls: { enabled: true, existingSecret: from-cert-manager }
+server:
+  config: |
+    maxmemory 1gb
+    appendfsync always
+  antiAffinity: hard
+  persistence: { storageClass: fast }
+  nodeSelector: { disk: ssd }
+  tolerations: [{ key: dedicated, operator: Exists }]
+  podLabels: { team: data }
+  extraEnv: [{ name: VEDETTE_LOG_FORMAT, value: json }]
+sentinel:
+  antiAffinity: none
+  config: { tls-peers: false }
+  extraVolumes: [{ name: hook, secret: { secretName: hook } }]
+  extraVolumeMounts: [{ name: hook, mountPath: /etc/vedette/hook }]
+"""
+
+
+def render(*values, stdin=""):
+    text = run("helm", "template", "db", CHART, "--values=-", *(f"--set={value}" for value in values), stdin=stdin)
+    return text, [resource for resource in yaml.safe_load_all(text) if resource]
+
+
+def of_kind(resources, kind):
+    return [resource for resource in resources if resource["kind"] == kind]
+
+
+def main():
+    run("helm", "lint", "--strict", CHART)
+    for value, reason in {
+        "sever.replicas=3": "sever",
+        "sentinel.replicas=2": "sentinel",
+        "sentinel.ids={1,2}": "one id for each",
+        "group.name=a b": "name",
+    }.items():
+        refused(reason, "helm", "template", CHART, f"--set={value}")
+
+    _, resources = render("metrics.serviceMonitor.enabled=true")
+    (monitor,) = of_kind(resources, "ServiceMonitor")
+    scraped = [
+        service["metadata"]["name"]
+        for service in of_kind(resources, "Service")
+        if monitor["spec"]["selector"]["matchLabels"].items() <= service["metadata"]["labels"].items()
+        and monitor["spec"]["endpoints"][0]["port"] in [port["name"] for port in service["spec"]["ports"]]
+    ]
+    assert scraped == ["db-vedette-sentinel-headless"], scraped
+
+    manifests, resources = render(stdin=OPTIONS)
+    assert len(of_kind(resources, "Secret")) == 1 and len(of_kind(resources, "StatefulSet")) == 11
+    assert max(len(resource["metadata"]["name"]) for resource in of_kind(resources, "StatefulSet")) <= 52
+    files = {name: text for resource in of_kind(resources, "ConfigMap") for name, text in resource["data"].items()}
+    config = yaml.safe_load(files["sentinel.yaml"])
+    assert config["tls-peers"] is False and files["server.conf"].endswith("appendfsync always\n")
+    assert config["masters"][9].items() >= yaml.safe_load(OPTIONS)["group"]["settings"].items()
+
+    network.create(control_plane.NAMESPACE)
+    control_plane.start_api_server()
+    step("validating manifests")
+    minimal = ("server.persistence.enabled=false", "metrics.enabled=false", "podDisruptionBudget.enabled=false")
+    for text in (manifests, render(*minimal, "sentinel.replicas=1", "proxy.service.type=LoadBalancer")[0]):
+        result = attempt("kubectl", "create", "--dry-run=server", "--warnings-as-errors", "-f", "-", stdin=text)
+        assert result.returncode == 0, result.stderr
+
+    step("refusing unsafe upgrades")
+    run("helm", "install", "db", CHART)
+    for value, reason in {
+        "shards=2": "cannot change between one group",
+        "group.name=other": "group.name cannot change",
+        "tls.enabled=true": "tls.enabled cannot change",
+        "server.replicas=2": "confirmScaleDown",
+    }.items():
+        refused(reason, "helm", "upgrade", "db", CHART, f"--set={value}")
+
+    step("reinstalling")
+    passwords = ("kubectl", "get", "secret", "db-vedette-auth", "-o", "jsonpath={.data}")
+    before = run(*passwords)
+    run("helm", "uninstall", "db")
+    run("helm", "install", "db", CHART)
+    assert run(*passwords) == before

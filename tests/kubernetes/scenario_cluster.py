@@ -1,0 +1,49 @@
+"""A cluster with an existing Secret, under a cluster client that starts from the seed Service."""
+
+import secrets
+
+from control_plane import NAMESPACE
+from release import DOMAIN, Release
+from support import run, wait_for
+from writer import Writer
+
+
+def main():
+    release = Release("shards=2", "server.replicas=2", "auth.existingSecret=own")
+    files = {name: secrets.token_hex(16) for name in ("data.pass", "sentinel.pass", "cluster.secret")}
+    secret = {"metadata": {"name": "own"}, "stringData": files | {"data.extra": "", "sentinel.extra": ""}}
+    release.api.call("POST", f"/api/v1/namespaces/{NAMESPACE}/secrets", secret)
+    release.apply()
+    writer = Writer(f"vedette-cluster.{DOMAIN}", cluster=True, password=files["data.pass"])
+    writer.verify()
+
+    def slot_counts():
+        with writer.connect() as client:
+            counts = {}
+            for (first, last), nodes in client.cluster_slots().items():
+                counts[nodes["primary"]] = counts.get(nodes["primary"], 0) + last - first + 1
+            return sorted(counts.values())
+
+    assert slot_counts() == [8192, 8192]
+    release.roll()
+    writer.verify()
+
+    release.apply("shards=3")
+    wait_for("the new shard's slots", lambda: slot_counts() == [5461, 5461, 5462])
+    writer.verify()
+
+    release.lose(list(release.pods("server", "sentinel")))
+    writer.verify()
+
+    # "Scaling down" in docs/kubernetes.md.
+    release.vedette("cluster", "drain-shard", "mycluster", "shard-3")
+    release.vedette("cluster", "remove-shard", "mycluster", "shard-3")
+    release.vedette("group", "remove", "shard-3", "--yes")
+    release.apply("shards=2", "confirmScaleDown=true")
+    run("kubectl", "delete", "pvc", "--selector=vedette/group=shard-3")
+    writer.verify()
+    assert slot_counts() == [8192, 8192]
+
+    release.apply("shards=3")
+    wait_for("the returned shard's slots", lambda: slot_counts() == [5461, 5461, 5462])
+    writer.verify()
