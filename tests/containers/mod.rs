@@ -3,6 +3,7 @@
 mod daemons;
 mod health;
 mod proxy;
+mod scale_up;
 mod settings;
 
 use crate::support::{Wire, eventually_with_logs, free_port};

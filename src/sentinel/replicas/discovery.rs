@@ -58,7 +58,14 @@ pub(crate) fn discover_replicas(
     // restarted with it at new addresses, so its list is used too.
     let keeps_serving = !view.group.bundled && view.master_restarted() && view.group.refused.is_some();
     let master = view.master_info().filter(|_| keeps_serving || view.master_matches_ledger());
-    let new = undiscovered(view, master.iter().flat_map(|info| &info.replicas));
+    // A new server with `initial-master` follows a replica once the master has changed. Only the configuration
+    // file tells it from a chained replica that is meant to stay outside the group.
+    let replicas = view.group.replicas.iter().filter_map(|address| view.registry.get(address)?.current());
+    let chained = replicas
+        .filter(|_| master.is_some())
+        .flat_map(|info| &info.replicas)
+        .filter(|listed| listed.online && configured.contains(&listed.address));
+    let new = undiscovered(view, master.iter().flat_map(|info| &info.replicas).chain(chained));
     add_replicas(view, out, lease, configured, new);
     discover_waiting(view, out, lease, configured);
     try_configured_addresses(view, out, configured);
