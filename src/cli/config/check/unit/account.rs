@@ -120,13 +120,22 @@ fn number(entry: &str, field: usize) -> Option<u32> {
     entry.split(':').nth(field)?.parse().ok()
 }
 
+/// The name of a user or group, or else its number.
+fn name(database: &str, id: u32) -> String {
+    let entry = getent(database, &id.to_string());
+    entry.split_once(':').map_or_else(|| id.to_string(), |(name, _)| name.to_owned())
+}
+
+/// The group of `path`, if it is not root's and may read that file or enter that directory.
+pub(super) fn reading_group(path: &Path) -> Option<String> {
+    let metadata = fs::metadata(path).ok()?;
+    let wanted = if metadata.is_dir() { EXECUTE } else { READ };
+    (metadata.gid() != 0 && (metadata.mode() >> 3) & wanted != 0).then(|| name("group", metadata.gid()))
+}
+
 /// For example `owner root:root, mode 0600`.
 pub(super) fn describe_ownership(path: &Path) -> String {
     let Ok(metadata) = fs::metadata(path) else { return "an unknown owner".to_owned() };
-    let name = |database: &str, id: u32| {
-        let entry = getent(database, &id.to_string());
-        entry.split_once(':').map_or_else(|| id.to_string(), |(name, _)| name.to_owned())
-    };
     let (user, group) = (name("passwd", metadata.uid()), name("group", metadata.gid()));
     format!("owner {user}:{group}, mode {:04o}", metadata.mode() & 0o7777)
 }

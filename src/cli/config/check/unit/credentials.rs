@@ -87,8 +87,9 @@ pub(super) fn missing_sources(service: &Service) -> Vec<String> {
 }
 
 /// Advice for a file that the unit's user may not read. `grant` is the way to give it access in place.
-pub(super) fn remedy_for_unreadable(service: &Service, path: &Path, file_name: &str, grant: &str) -> String {
+pub(super) fn remedy_for_unreadable(service: &Service, path: &Path, grant: &str) -> String {
     let dir = service.credentials_dir();
+    let file_name = path.file_name().unwrap_or_default().to_string_lossy();
     match loaded(service).find(|(_, source)| in_store(source) == path) {
         Some((id, _)) => format!("the unit loads it as a credential, so use {dir}/{id}"),
         None => format!(

@@ -149,20 +149,29 @@ impl Unit {
                 "cannot be executed by {name} ({shown} has {ownership}); run `chmod a+rx {shown}`"
             ));
         }
-        let group = self.service.words("SupplementaryGroups").into_iter().next();
-        let join = match group {
-            Some(_) => String::new(),
-            None => format!(" and add `SupplementaryGroups=vedette` with `systemctl edit {name}`"),
-        };
-        let group = group.unwrap_or_else(|| "vedette".to_owned());
-        let file_name = path.file_name().unwrap_or_default().to_string_lossy();
-        let grant = format!("run `chgrp {group} {shown} && chmod g+rX {shown}`{join}");
+        let grant = self.describe_grant(&denied);
         let remedy = match self.command_line().iter().any(|word| Path::new(word) == path) {
             // The unit's command line names the configuration file, so a credential cannot replace it.
             true => grant,
-            false => credentials::remedy_for_unreadable(&self.service, &path, &file_name, &grant),
+            false => credentials::remedy_for_unreadable(&self.service, &path, &grant),
         };
         Err(format!("cannot be read by {name} ({shown} has {ownership}); {remedy}"))
+    }
+
+    /// The commands that let the process read the file or enter the directory `denied`.
+    fn describe_grant(&self, denied: &Path) -> String {
+        let join =
+            |group: &str| format!("add `SupplementaryGroups={group}` with `systemctl edit {}`", self.name());
+        // Other services may depend on the file's present group, such as ssl-cert.
+        if let Some(group) = account::reading_group(denied) {
+            return join(&group);
+        }
+        let shown = denied.display();
+        let share = |group: &str| format!("chgrp {group} {shown} && chmod g+rX {shown}");
+        match self.service.words("SupplementaryGroups").first() {
+            Some(group) => format!("run `{}`", share(group)),
+            None => format!("run `groupadd -rf vedette && {}` and {}", share("vedette"), join("vedette")),
+        }
     }
 
     /// Says why the process cannot create files in `dir`. The text is printed after the path.
