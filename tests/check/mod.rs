@@ -35,7 +35,7 @@ fn assert_finds(dir: &Path, text: &str, status: i32, expected: &[&str]) {
     for part in expected {
         assert!(output.contains(part), "'{part}' is missing:\n{text}\n{output}");
     }
-    assert!(!expected.is_empty() || !output.contains("warning"), "{text}\n{output}");
+    assert!(!expected.is_empty() || !output.contains(": warning: "), "{text}\n{output}");
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn unusable_files_and_directories_are_reported_with_their_keys() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     write(dir, "empty", "\n");
-    write(dir, "pass", "secret\n");
+    write(dir, "pass", "a long secret\n");
     fs::set_permissions(write(dir, "run", "#!/bin/sh\n"), fs::Permissions::from_mode(0o700)).unwrap();
     let text = format!(
         "{SENTINEL}cluster-secret-file: DIR/none\nrequirepass-file: DIR/empty\n\
