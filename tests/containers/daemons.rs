@@ -77,7 +77,7 @@ fn check_and_recover_see_the_variables() {
     for command in ["check s.yaml", "recover s.yaml", "sentinel s.yaml"] {
         setup.expect(command, 2, "line 1 column 1: id: the variable ID is empty or not set");
     }
-    setup.set("ID", 1).expect("check s.yaml", 0, "sentinel 1 of 1");
+    setup.set("ID", 1).expect("check s.yaml", 0, "valid: sentinel 1 ");
 }
 
 #[test]
