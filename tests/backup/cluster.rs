@@ -27,6 +27,7 @@ fn backups_fit_any_layout_and_have_each_key_once_while_slots_move() {
     run(&mut wire, &["SAVE"]);
     let expected = contents(&[standalone.port], &[0]);
     let restore_dump = format!("restore mycluster {} --yes", standalone.path("dump.rdb").display());
+    fleet.wait_until_healthy();
     operator.ok(&restore_dump);
     assert_eq!(contents(&masters(&fleet), &[0]), expected);
     run(&mut wire, &["SELECT 1", "SET elsewhere 1", "SAVE"]);

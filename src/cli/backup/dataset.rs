@@ -55,11 +55,10 @@ impl Dataset {
 }
 
 impl Shard {
-    /// The replicas of the sync set that are streaming from the master now.
+    /// The reachable members of the sync set. `link_up` is not used, because a sentinel's last INFO may be old.
     pub(super) fn replicas_in_sync(&self) -> Vec<&InstanceStatus> {
-        let is_in_sync = |replica: &&InstanceStatus| {
-            replica.in_sync_set && replica.reachable && !replica.sdown && replica.link_up == Some(true)
-        };
+        let is_in_sync =
+            |replica: &&InstanceStatus| replica.in_sync_set && replica.reachable && !replica.sdown;
         self.group.replicas.iter().filter(is_in_sync).collect()
     }
 
