@@ -28,7 +28,7 @@ pub(crate) fn check_complete(key: &str, password: &Secret, extra: &[Secret]) -> 
     if is_prefix && !extra.contains(password) {
         return Err(format!(
             "{key}: the file holds only the beginning of a password in requirepass-extra-file; write the whole \
-             password into it"
+             password into it. If it is complete, add it to requirepass-extra-file too"
         ));
     }
     Ok(())
