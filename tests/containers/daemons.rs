@@ -54,6 +54,27 @@ fn variables_supply_the_fleet_and_password_of_a_sentinel_conf() {
     );
 }
 
+/// Without a file, SENTINEL SETTINGS is answered at once, as is a SET that changes nothing.
+#[test]
+fn sentinel_answers_a_long_pipeline_of_immediate_replies() {
+    const COUNT: usize = 20_000;
+    let sentinel = Setup::sentinel(free_port()).start("sentinel");
+    sentinel.until_ready("sentinel");
+    let mut wire = sentinel.connect();
+    sentinel.until("the group is monitored", || wire.line("SENTINEL SET m quorum 1").is_ok());
+    for (timeout, request) in
+        [(70_000, "SENTINEL SETTINGS FILE\r\n"), (80_000, "SENTINEL SET m quorum 1\r\n")]
+    {
+        // The other requests are buffered while the first one is committed.
+        let first = format!("SENTINEL SET m failover-timeout {timeout}\r\n");
+        wire.send_raw((first + &request.repeat(COUNT)).as_bytes());
+        for _ in 0..=COUNT {
+            let reply = wire.next().unwrap_or_else(|| panic!("{}", sentinel.read("log")));
+            assert!(reply.error().is_none(), "{reply:?}");
+        }
+    }
+}
+
 #[test]
 fn agent_starts_without_a_file() {
     let server = Process::redis(&["--requirepass", "secret"]);

@@ -42,9 +42,11 @@ fn observer_reports_a_failover_of_redis_sentinel_and_sends_only_probes() {
     );
     let own = format!(
         "{conf}sentinel auth-user {GROUP} watcher\nsentinel auth-pass {GROUP} pw\n\
-         sentinel client-reconfig-script {GROUP} {}\n",
-        path("script")
+         sentinel client-reconfig-script {GROUP} {}\naclfile {}\n",
+        path("script"),
+        path("users.acl")
     );
+    fs::write(path("users.acl"), "").unwrap();
     fs::write(path("observer.conf"), &own).unwrap();
     let peers = format!("1=127.0.0.1:{observer_port}");
     let args = ["sentinel", &path("observer.conf"), "--observe", "--id", "1", "--peers", &peers];
@@ -63,6 +65,9 @@ fn observer_reports_a_failover_of_redis_sentinel_and_sends_only_probes() {
     };
     eventually_with_logs("Redis Sentinel knows the replica", logs, || ask_redis("REPLICAS").contains("ok"));
     assert!(run(observer_port, &["failover", GROUP]).contains("only observes"));
+    let migrate = ["migrate", GROUP, "--servers", &format!("127.0.0.1:{}", free_port()), "--yes"];
+    assert!(run(observer_port, &migrate).contains("only observes"));
+    assert!(flat(&Wire::connect(observer_port).line("ACL SAVE")).contains("only observes"));
     assert_eq!(master.connect().line("ACL LOG").as_array().unwrap().len(), 0);
 
     master.kill();
@@ -82,6 +87,9 @@ fn observer_reports_a_failover_of_redis_sentinel_and_sends_only_probes() {
     assert!(!ask_redis("SENTINELS").contains("runid"), "Redis Sentinel has discovered the observer");
     assert!(!dir.path().join("ran").exists(), "the observer has run a script");
     assert_eq!(fs::read_to_string(path("observer.conf")).unwrap(), own);
+    assert_eq!(fs::read_to_string(path("users.acl")).unwrap(), "");
+    let removed = run(observer_port, &["group", "remove", GROUP, "--yes"]);
+    assert!(removed.contains("removed") && !removed.contains("observer.conf"), "{removed}");
 }
 
 #[test]

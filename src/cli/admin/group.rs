@@ -222,7 +222,8 @@ fn remove(to: &SentinelOptions, name: &str, is_confirmed: bool, json: bool) -> R
     }
     let mut text = format!("{name}: removed. Its servers are no longer supervised: {}\n", servers.join(", "));
     // The group is removed, so a sentinel that cannot report its file is no reason to fail.
-    let comparison = Comparison::fetch(session.target()).ok();
+    // An observer's file may be that of the Redis Sentinel that still supervises the group.
+    let comparison = Comparison::fetch(session.target()).ok().filter(|_| !status.observing);
     let files = comparison.and_then(|found| found.labels(|file| file.values.groups.contains_key(name)));
     if let Some(files) = &files {
         text.push_str(&format!("Also delete it from {files}. No restart is needed.\n"));

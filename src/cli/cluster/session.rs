@@ -214,6 +214,16 @@ pub(in crate::cli) fn find_cluster<'a>(status: &'a Status, name: &str) -> Result
     })
 }
 
+/// For commands that first change data servers and then need the fleet to act.
+pub(in crate::cli) fn refuse_observers(status: &Status) -> Result<(), Failure> {
+    match status.observing {
+        true => Err(Failure::usage(
+            "this fleet only observes; use a fleet that supervises the servers. Nothing was changed",
+        )),
+        false => Ok(()),
+    }
+}
+
 /// Names for an error message, shortened if there are many.
 pub(in crate::cli) fn list<'a>(names: impl Iterator<Item = &'a str>) -> String {
     const NAMES_MAX: usize = 12;

@@ -1,7 +1,7 @@
 //! The group that is being migrated: its status, its sentinels, and connections to its servers.
 
 use crate::cli::admin::failover;
-use crate::cli::cluster::session::Session;
+use crate::cli::cluster::session::{Session, refuse_observers};
 use crate::cli::interrupt::Interrupt;
 use crate::cli::transfer::connection::{Access, Connection};
 use crate::cli::transfer::operator::Operator;
@@ -41,6 +41,10 @@ impl Group {
     ) -> Result<Self, Failure> {
         let session = Session::open(sentinel, None, interrupt)?;
         Ok(Group { name: name.to_owned(), session, access })
+    }
+
+    pub(super) fn refuse_observers(&mut self) -> Result<(), Failure> {
+        refuse_observers(&self.session.status()?)
     }
 
     pub(super) fn status(&mut self) -> Result<GroupStatus, Failure> {

@@ -30,6 +30,9 @@ pub(super) fn run(options: &MigrateOptions) -> Result<(), Failure> {
     let access = options.access.load(&options.sentinel, runtime.handle())?;
     let mut operator = Operator::new(options.yes)?;
     let mut group = Group::open(&options.sentinel, &options.name, access, operator.interrupt())?;
+    if !options.dry_run {
+        group.refuse_observers()?;
+    }
     let mut report = Report::default();
     if options.confirm {
         report.stopped = retire::stop_all(&mut group, Kind::Stock, &operator)?;

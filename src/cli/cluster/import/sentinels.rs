@@ -2,7 +2,7 @@
 
 use super::shard::NewShard;
 use crate::cli::cluster::change::Change;
-use crate::cli::cluster::session::{Sent, Session};
+use crate::cli::cluster::session::{Sent, Session, refuse_observers};
 use crate::cli::interrupt::Interrupt;
 use crate::cli::{Failure, SentinelOptions};
 use crate::model::status::Status;
@@ -24,11 +24,12 @@ impl Sentinels {
     pub(super) fn open(to: &SentinelOptions) -> Result<Self, Failure> {
         let mut probe = Session::open(to, Some(MAJORITY_TIMEOUT), Interrupt::default())?;
         let address = probe.address().clone();
-        probe.status().map_err(|_| {
+        let status = probe.status().map_err(|_| {
             Failure::new(format!(
                 "the sentinel at {address} has no contact with a majority; vedette status shows which sentinels are missing"
             ))
         })?;
+        refuse_observers(&status)?;
         // Signals do not end this session, because the undo needs it.
         Ok(Sentinels { session: Session::open(to, None, Interrupt::default())? })
     }

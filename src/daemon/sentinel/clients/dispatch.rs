@@ -13,6 +13,7 @@ use crate::net::served::Arrived;
 use crate::sentinel::SessionId;
 use crate::session::{Outbox, acl};
 use crate::stdx::time::Now;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 impl Shell {
@@ -81,49 +82,69 @@ impl Shell {
         }
     }
 
-    /// Executes the actions that client requests need.
+    /// Executes the actions that client requests need. An immediate reply runs the client's next request, which
+    /// leads back here. That request is queued, because recursion would overflow the stack on a long pipeline.
     pub(crate) fn execute_client_requests(
         &mut self,
         now: Now,
         requests: Vec<ClientRequest>,
     ) -> Result<(), Fatal> {
-        for request in requests {
-            match request {
-                ClientRequest::Shutdown { session } => {
-                    self.stopping = Some(format!("SHUTDOWN of session {session}"))
-                }
-                ClientRequest::AclFile { session, order } => {
-                    let result = acl_file::execute(self.core.config().aclfile.as_deref(), &order);
-                    let text = match (&order, &result) {
-                        (acl::Order::Save { text }, Ok(_)) | (acl::Order::Load, Ok(text)) => {
-                            Some(text.clone())
-                        }
-                        _ => None,
-                    };
-                    let answer = self.clients.acl_file_done(&order, result);
-                    // Remember this content so that the file watcher does not reload it, which would drop
-                    // users set in the meantime.
-                    if let Some(text) = text.filter(|_| answer.starts_with(b"+")) {
-                        self.secrets.users = Some(Secret::new(text));
+        if let Some(pending) = &mut self.clients.pending {
+            pending.extend(requests);
+            return Ok(());
+        }
+        self.clients.pending = Some(requests.into());
+        let mut result = Ok(());
+        while result.is_ok()
+            && let Some(request) = self.clients.pending.as_mut().and_then(VecDeque::pop_front)
+        {
+            result = self.execute_client_request(now, request);
+        }
+        self.clients.pending = None;
+        result
+    }
+
+    fn execute_client_request(&mut self, now: Now, request: ClientRequest) -> Result<(), Fatal> {
+        match request {
+            ClientRequest::Shutdown { session } => {
+                self.stopping = Some(format!("SHUTDOWN of session {session}"))
+            }
+            ClientRequest::AclFile { session, order } => {
+                let config = self.core.config();
+                let result = match order {
+                    // The file may belong to the Redis Sentinel that is being observed.
+                    acl::Order::Save { .. } if config.observe => {
+                        Err("this sentinel only observes and does not write its aclfile".to_owned())
                     }
-                    self.answer_client(now, session, &answer)?;
+                    _ => acl_file::execute(config.aclfile.as_deref(), &order),
+                };
+                let text = match (&order, &result) {
+                    (acl::Order::Save { text }, Ok(_)) | (acl::Order::Load, Ok(text)) => Some(text.clone()),
+                    _ => None,
+                };
+                let answer = self.clients.acl_file_done(&order, result);
+                // Remember this content so that the file watcher does not reload it, which would drop
+                // users set in the meantime.
+                if let Some(text) = text.filter(|_| answer.starts_with(b"+")) {
+                    self.secrets.users = Some(Secret::new(text));
                 }
-                ClientRequest::Settings { session, query } => self.request_settings(session, query)?,
-                ClientRequest::Simulate { flags } => {
-                    self.cache.invalidate();
-                    self.core.simulate_failure(flags);
+                self.answer_client(now, session, &answer)?;
+            }
+            ClientRequest::Settings { session, query } => self.request_settings(session, query)?,
+            ClientRequest::Simulate { flags } => {
+                self.cache.invalidate();
+                self.core.simulate_failure(flags);
+            }
+            ClientRequest::LogLevel(name) => {
+                self.cache.invalidate();
+                if let Some(level) = logging::level_named(&name) {
+                    logging::set_level(level);
                 }
-                ClientRequest::LogLevel(name) => {
-                    self.cache.invalidate();
-                    if let Some(level) = logging::level_named(&name) {
-                        logging::set_level(level);
-                    }
-                }
-                ClientRequest::Submit { session, command } => {
-                    let mut actions = Vec::new();
-                    self.core.propose_command(now, session, &command, &mut actions);
-                    self.execute(now, actions)?;
-                }
+            }
+            ClientRequest::Submit { session, command } => {
+                let mut actions = Vec::new();
+                self.core.propose_command(now, session, &command, &mut actions);
+                self.execute(now, actions)?;
             }
         }
         Ok(())

@@ -27,7 +27,7 @@ use crate::stdx::time::{Duration, Now};
 use request::{Request, Waiting};
 use smallvec::SmallVec;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -92,6 +92,8 @@ pub(super) struct Clients {
     waiting: usize,
     /// The waiting clients that are blocked until quorum contact returns.
     held: Vec<SessionId>,
+    /// The requests that the shell has yet to execute. `Some` only while it executes one.
+    pending: Option<VecDeque<ClientRequest>>,
 }
 
 #[derive(Default)]
@@ -130,6 +132,7 @@ impl Clients {
             errors_total: 0,
             waiting: 0,
             held: Vec::new(),
+            pending: None,
         }
     }
 
