@@ -107,7 +107,7 @@ fn unusable_files_and_directories_are_reported_with_their_keys() {
          masters: [{{ name: m, address: \"127.0.0.1:2\", quorum: 1, auth-pass-file: DIR/pass, \
          notification-script: DIR/none, client-reconfig-script: DIR/run }}]\n\
          webhooks: [{{ name: w, url: \"http://127.0.0.1/\", secret-file: DIR/pass, ca-file: DIR/none, \
-         header-files: {{ X-Key: DIR/empty }} }}]\n"
+         header-files: {{ X-Key: DIR/none }} }}]\n"
     );
     let (_, output) = check(&["--json", &write(dir, "file", &text)]);
     let reports: Value = serde_json::from_str(&output).unwrap();
@@ -118,7 +118,7 @@ fn unusable_files_and_directories_are_reported_with_their_keys() {
         ("hooks.pre-failover.program", "chmod"),
         ("masters[0].notification-script", "does not exist"),
         ("webhooks[0].ca-file", "does not exist"),
-        ("webhooks[0].header-files.X-Key", "empty"),
+        ("webhooks[0].header-files.X-Key", "does not exist"),
     ];
     assert_eq!(errors.len(), expected.len(), "{output}");
     for (error, (key, part)) in errors.iter().zip(expected) {
