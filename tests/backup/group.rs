@@ -75,6 +75,7 @@ fn bundled_group_is_restored_and_survives_a_failover() {
             "raise proto-max-bulk-len",
         ),
         ("ACL SETUSER default -restore", "ACL SETUSER default +@all", "refused RESTORE"),
+        ("ACL SETUSER default resetkeys ~app:*", "ACL SETUSER default allkeys", "refused RESTORE"),
         ("ACL SETUSER default -flushall", "ACL SETUSER default +@all", "nothing was changed"),
     ] {
         run(&mut wire, &[limit]);

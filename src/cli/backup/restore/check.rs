@@ -129,13 +129,19 @@ impl Findings {
         if !master.exchange(&["MULTI"])?.is_ok() {
             return Ok(());
         }
-        let mut commands = vec![&["RESTORE", "key", "0", ""][..], &["WAIT", "0", "0"]];
+        // Key patterns do not restrict FLUSHALL, so it would delete keys that this user cannot restore.
+        let is_fatal = |error: &str| {
+            error.contains("permissions to run")
+                || error.starts_with("ERR unknown command")
+                || (job.replaces_all && error.starts_with("NOPERM"))
+        };
+        let mut commands = vec![&["RESTORE", "vedette-permission-check", "0", ""][..], &["WAIT", "0", "0"]];
         if job.replaces_all {
             commands.push(&["FUNCTION", "RESTORE", ""]);
         }
         for command in commands {
             if let Reply::Error(error) = master.exchange(command)?
-                && (error.contains("permissions to run") || error.starts_with("ERR unknown command"))
+                && is_fatal(&error)
             {
                 self.problems.push(master.describe_refusal(command[0], &error));
             }
