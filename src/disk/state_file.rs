@@ -160,8 +160,8 @@ fn read(path: &Path) -> Result<Option<Stored>, String> {
     Record::decode_with_id(text).map(|(record, group_id)| Some(Stored { record, group_id })).ok_or_else(|| {
         format!(
             "{} is damaged. It records the latest epoch that this server has seen. If its sentinels report \
-             another master, move the whole directory away and start again: the server then syncs from the \
-             master",
+             another master, move all files out of its directory and start again: the server then syncs from \
+             the master",
             path.display()
         )
     })

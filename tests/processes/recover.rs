@@ -156,7 +156,7 @@ fn recovery_keeps_state_and_rejects_old_sentinels() {
     for old in [1, 2] {
         crate::support::eventually("the old sentinel exits", || fleet.sentinels[old].ended().is_some());
         assert_eq!(fleet.sentinels[old].ended().unwrap().code(), Some(2));
-        assert!(fleet.sentinels[old].log().contains("with an empty one"), "{}", fleet.logs());
+        assert!(fleet.sentinels[old].log().contains("Move all files out"), "{}", fleet.logs());
         fleet.sentinels[old].kill();
     }
     fleet.wait("both replicas are in sync", PATIENCE, || fleet.group_status().sync_set.len() == 2);

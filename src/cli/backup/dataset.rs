@@ -31,7 +31,12 @@ impl Dataset {
             (Some(name), _) => name,
             (None, [only]) => *only,
             (None, []) => return Err(Failure::usage("the sentinels monitor no group")),
-            (None, _) => return Err(Failure::usage(format!("name one of: {}", names.join(", ")))),
+            (None, _) => {
+                let names = names.join(", ");
+                return Err(Failure::usage(format!(
+                    "there are several groups or clusters; name one of: {names}"
+                )));
+            }
         };
         if !names.contains(&name) {
             return Err(Failure::usage(match cluster_of(name) {

@@ -49,6 +49,11 @@ pub(super) fn load(requested: &[Address]) -> Result<Defaults, Failure> {
     Ok(Defaults::Found(Box::new(config)))
 }
 
+/// Whether `cli.yaml` supplies the credentials for a command that names this sentinel.
+pub(in crate::cli) fn apply_to(sentinel: &Address) -> bool {
+    matches!(load(std::slice::from_ref(sentinel)), Ok(Defaults::Found(_)))
+}
+
 /// Checks that a file named by `cli.yaml` can be opened, so that the error has the right remedy.
 pub(in crate::cli) fn readable(file: &Option<PathBuf>) -> Result<Option<PathBuf>, Failure> {
     if let Some(path) = file {

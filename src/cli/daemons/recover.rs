@@ -1,6 +1,7 @@
 //! `vedette recover`: states what a recovery does and risks, asks for confirmation, and prints the next steps.
 
 use super::{SentinelStart, read_sentinel};
+use crate::cli::connection::defaults;
 use crate::cli::{Failure, confirm, print, print_result};
 use crate::config::sentinel::SentinelConfig;
 use crate::daemon::sentinel::Fatal;
@@ -124,9 +125,14 @@ fn summary(recovery: &Recovery, others: &[OtherVoter], groups: &[GroupSummary]) 
 /// The flags that other commands need to reach this sentinel from its own machine.
 fn connection_flags(config: &SentinelConfig) -> String {
     let host = config.bind.only().unwrap_or("127.0.0.1");
-    match config.port {
-        0 => format!("--sentinel {} --tls --cacert FILE", Address::new(host, config.tls_port)),
-        port => format!("--sentinel {}", Address::new(host, port)),
+    let local = Address::new(host, if config.port == 0 { config.tls_port } else { config.port });
+    // cli.yaml supplies the password and the TLS files only for the addresses that it lists.
+    let own = config.peers.iter().filter(|peer| peer.id == config.id).map(|peer| &peer.address);
+    let listed = own.chain([&local]).find(|address| defaults::apply_to(address));
+    match listed {
+        Some(listed) => format!("--sentinel {listed}"),
+        None if config.port == 0 => format!("--sentinel {local} --tls --cacert FILE"),
+        None => format!("--sentinel {local}"),
     }
 }
 

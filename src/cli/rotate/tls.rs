@@ -53,7 +53,7 @@ pub(super) fn run(context: &Context, step: &Step) -> Result<Outcome, Failure> {
             context.require(&over_tls, "every daemon has a certificate from the same CA", |_| None)?;
             apply(context, &over_tls, step)?;
             (
-                "This host connects with TLS and still accepts plaintext.",
+                "This host connects with TLS, and accepts plaintext until the step `finish`.",
                 "After this step on every host and in every application: sudo vedette rotate tls finish",
             )
         }

@@ -24,9 +24,10 @@ use std::path::PathBuf;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-/// The remedy for a sentinel whose fleet was recovered without it.
-pub(super) const SUPERSEDED_REMEDY: &str = "Move this directory away and start the sentinel again with an empty one; \
-    it then rejoins the recovered fleet";
+/// The remedy for a sentinel whose fleet was recovered without it. It names the files because the directory of
+/// a systemd unit is a symbolic link, which systemd creates again if it is moved.
+pub(super) const SUPERSEDED_REMEDY: &str = "Move all files out of the sentinel's directory and start it again; \
+    with an empty directory, it rejoins the recovered fleet";
 
 /// The result of probing another voter's address. Later variants are stronger evidence against a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

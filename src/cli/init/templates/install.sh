@@ -128,6 +128,8 @@ report() {
     until /usr/bin/vedette status >/dev/null 2>&1; do
         if [ "$SECONDS" -ge "$deadline" ]; then
             echo "The fleet is not healthy yet. For the reason, run: sudo vedette status"
+            echo "If this host replaces a lost one, its folder needs the fleet's current secrets"
+            echo "and certificates. See: sudo journalctl -u vedette-sentinel@$id"
             return
         fi
         sleep 0.2

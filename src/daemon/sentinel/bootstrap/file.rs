@@ -66,7 +66,7 @@ pub(in super::super) fn read(dir: &Path) -> Result<Option<BootstrapState>, Fatal
     serde_json::from_slice(&bytes).map(Some).map_err(|error| {
         Fatal::Failed(format!(
             "{} is damaged ({error}). It lists the sentinels that this one bootstraps with. If the fleet \
-             already exists, move the directory away and start this sentinel with --join; if not, copy the \
+             already exists, empty the directory and start this sentinel with --join; if not, copy the \
              `promised` list from another bootstrapping sentinel",
             path.display()
         ))

@@ -34,7 +34,7 @@ impl Shell {
             if self.core.is_removed() && !std::mem::replace(&mut self.logged_removed, true) {
                 self.cache.invalidate();
                 warn!(self.logger, "this sentinel was removed from the fleet: it no longer votes or reports a master; \
-                     stop it and remove its directory"; "id" => self.core.id());
+                     stop it and empty its directory"; "id" => self.core.id());
             }
         }
         self.poll_join(now);
