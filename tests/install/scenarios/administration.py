@@ -31,6 +31,8 @@ with Fleet() as fleet:
     for host in fleet.hosts:
         host.recipe(PAGE, "Add a group", index=0)
     second.recipe(PAGE, "Add a group", index=1)
+    # The copied file then names a replica as its master.
+    second.run("vedette failover mymaster")
     third.recipe(PAGE, "Add a replica")
     wait_until("the new servers are in sync", lambda: (in_sync("sessions"), in_sync("mymaster")) == (2, 3))
 

@@ -1,4 +1,4 @@
-"""The initial master's host loses its power and its disk, and is installed again from its folder."""
+"""The initial master's host loses its power and its disk, and is rebuilt after a password change."""
 
 from harness import Fleet, wait_until
 
@@ -14,11 +14,17 @@ with Fleet() as fleet:
     first, *others = fleet.hosts
     assert first.run(f"printf 'SET greeting hello\\nWAIT 2 30000\\n' | {CLI}").split() == ["OK", "2"]
 
+    first.recipe("docs/rotation.md", "Changing the data password", 0)
+    for step in (1, 2, 3):
+        for host in fleet.hosts:
+            host.recipe("docs/rotation.md", "Changing the data password", step)
+
     first.power_off()
     wait_until("a replica is promoted", lambda: any(role(host) == "master" for host in others))
     first.run("rm -r /etc/vedette /etc/credstore /var/lib/vedette /var/lib/private/vedette")
     first.reconnect()
-    first.run(f"./{first.address}/install")
+    others[0].recipe("docs/install.md", "Rebuilding a host", 0)
+    first.recipe("docs/install.md", "Rebuilding a host", 1)
     fleet.wait_until_healthy()
     assert role(first) == "slave"
     for host in fleet.hosts:

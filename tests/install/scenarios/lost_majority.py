@@ -1,0 +1,23 @@
+"""Two of three sentinels are lost. The steps in docs/operations.md and those that Vedette prints restore the fleet."""
+
+import re
+
+from harness import Fleet, blocks, wait_until
+
+PAGE = "docs/operations.md"
+
+with Fleet() as fleet:
+    fleet.install("--tls")
+    first, *others = fleet.hosts
+    for host in others:
+        host.run(f"systemctl stop vedette-sentinel@{host.number}")
+
+    stop, recover, start, _ = blocks(PAGE, "Recovering from the loss of a majority")[0].splitlines()
+    output = first.run(f"{stop}\n{recover} --yes\n{start}")
+    status = re.search(r"vedette status .*", output)[0]
+    wait_until("the printed status command succeeds", lambda: first.succeeds(status))
+
+    for host in others:
+        host.run(blocks(PAGE, "A lost directory")[0].replace("3", str(host.number)))
+    wait_until("every sentinel votes", lambda: first.attempt("vedette peer list").stdout.count(" voter ") == 2)
+    fleet.wait_until_healthy()
