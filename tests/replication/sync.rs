@@ -12,6 +12,17 @@ fn fill(master: &Process) {
     }
 }
 
+#[test]
+fn reader_that_announces_no_port_is_listed_with_port_0() {
+    for master in [Process::vedette(&[]), Process::redis(&[])] {
+        let mut reader = master.connect();
+        reader.send(&["PSYNC", "?", "-1"]).unwrap();
+        let listed = || info(&mut master.connect(), "slave0");
+        crate::support::eventually("the reader is listed", || listed().is_some());
+        assert!(listed().unwrap().contains(",port=0,"), "{:?}", listed());
+    }
+}
+
 /// Cuts the links of all replicas at the master's side.
 fn cut(master: &Process) {
     let killed = master.connect().line("CLIENT KILL TYPE replica");

@@ -53,8 +53,10 @@ fn exchange_groups(
     Ok(())
 }
 
+/// A replica's address until it announces one. The port is 0, as in Redis, so that sentinels do not discover a
+/// tool such as `redis-cli --rdb` as a replica at its ephemeral port.
 fn peer_address(session: &Session) -> Address {
-    Address::new(session.peer.ip().to_canonical().to_string(), session.peer.port())
+    Address::new(session.peer.ip().to_canonical().to_string(), 0)
 }
 
 /// REPLCONF: replica options and acknowledgements. Acknowledgements get no reply.

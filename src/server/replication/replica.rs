@@ -71,7 +71,7 @@ pub(super) struct Progress {
 pub struct Replica {
     pub session: SessionId,
     outbox: Arc<Outbox>,
-    /// The address it announced, or else the peer address of its connection.
+    /// The address it announced, or else its connection's IP address and port 0.
     pub address: Address,
     pub takes_eof_mark: bool,
     pub takes_new_id: bool,
