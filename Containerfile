@@ -13,6 +13,7 @@ WORKDIR /src
 COPY Cargo.toml Cargo.lock ./
 COPY benches benches
 COPY src src
+COPY systemd systemd
 RUN cargo build --release --locked --bin vedette && cp target/release/vedette /vedette
 
 FROM scratch AS prebuilt

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import secrets
 import shutil
 import urllib.request
@@ -25,6 +26,7 @@ COMPOSE = ("docker-compose", "--project-directory", WORK / "compose")
 
 
 def main():
+    check_source_stage()
     image.build()
     check_image()
     start_podman()
@@ -52,6 +54,19 @@ def main():
     finally:
         save_logs()
         attempt(*COMPOSE, "down", "--volumes", "--timeout=0")
+
+
+def check_source_stage():
+    """The stage is not built here, so at least check that it gets the files that the code embeds."""
+    copied = (ROOT / "Containerfile").read_text().partition("RUN cargo build")[0].split()
+    allowed = (ROOT / ".dockerignore").read_text().split()
+    for source in (ROOT / "src").rglob("*.rs"):
+        if source.name.endswith("tests.rs"):
+            continue
+        code = re.split(r"#\[cfg\(test\)\]\s+mod \w+ \{", source.read_text())[0]
+        for path in re.findall(r'include_(?:str|bytes)!\(\s*"([^"]+)"', code):
+            top = (source.parent / path).resolve().relative_to(ROOT).parts[0]
+            assert top in copied and f"!{top}" in allowed, f"{source} embeds {path}, which the build stage lacks"
 
 
 def check_image():
