@@ -64,7 +64,11 @@ fn migrate_there_and_back_and_there(data: Data) {
         run(&mut old, &["ARSET array 0 x"]);
         let error = migrate(&fleet, &["--servers", &servers]).unwrap_err();
         assert!(error.contains("called ARSET") && error.contains("the key 'array' in database 0"), "{error}");
-        run(&mut old, &["DEL array", "CONFIG RESETSTAT"]);
+        // The replica has counted the command too, and may be the master after the rollback.
+        run(&mut old, &["DEL array", "WAIT 1 0"]);
+        for server in &fleet.data {
+            run(&mut Wire::connect(server.port), &["CONFIG RESETSTAT"]);
+        }
     }
     let writer = Writer::start(fleet.sentinels.iter().map(|sentinel| sentinel.port).collect());
     let await_writes_at =

@@ -77,9 +77,9 @@ fn replicas_that_cannot_hold_the_data_are_refused_with_the_remedy() {
     for _ in 0..3 {
         assert!(answer(&["listening-port 1", "version 0.1.0"]).contains("upgrade the replica"));
     }
-    assert!(answer(&["version 8.1.0"]).contains("upgrade the replica to Valkey 9"));
+    assert!(answer(&["listening-port 2", "version 8.1.0"]).contains("upgrade the replica to Valkey 9"));
     run(&master, &[IDEMPOTENT_ENTRY]);
-    assert!(answer(&["version 9.1.0"]).contains("XCFGSET), which Valkey cannot hold"));
+    assert!(answer(&["listening-port 3", "version 9.1.0"]).contains("XCFGSET), which Valkey cannot hold"));
     assert!(words(&master.connect().line("INFO stats"))[0].contains("sync_full:0"));
     let logged = || std::fs::read_to_string(log.path()).unwrap();
     eventually("the refusals are logged", || logged().contains("Valkey cannot hold"));
