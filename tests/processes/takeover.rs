@@ -114,7 +114,7 @@ fn stale_sentinel_conf_leads_to_the_current_master() {
 fn configured_master_that_is_a_replica_is_marked_down_and_suggested_fix_works() {
     let (mut fleet, old, new) = returned();
     take_over(&mut fleet, old, &[], false);
-    let remedy = ["SENTINEL", "MONITOR", GROUP, "127.0.0.1", &new.to_string(), "2"];
+    let remedy = ["group", "add", GROUP, &format!("127.0.0.1:{new}"), "--quorum", "2"];
     fleet.wait("all sentinels mark the master down and suggest the fix", PATIENCE, || {
         fleet.sentinels.iter().all(|sentinel| {
             let master = Wire::once(sentinel.port, &["SENTINEL", "MASTER", GROUP]);
@@ -126,9 +126,12 @@ fn configured_master_that_is_a_replica_is_marked_down_and_suggested_fix_works() 
         })
     });
     assert_eq!(role(old).as_deref(), Some("slave"), "its role is unchanged");
-    let asked = fleet.sentinels[0].port;
-    fleet.sentinel_command(asked, &["SENTINEL", "REMOVE", GROUP]);
-    fleet.sentinel_command(asked, &remedy);
+    let asked = format!("127.0.0.1:{}", fleet.sentinels[0].port);
+    for args in [&["group", "remove", GROUP, "--yes"][..], &remedy[..]] {
+        let mut command = std::process::Command::new(super::fleet::vedette());
+        let output = command.args(args).args(["--sentinel", &asked]).output().unwrap();
+        assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    }
     fleet.await_ready(2);
     assert_eq!(fleet.master(), Some(new));
 }

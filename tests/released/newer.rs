@@ -219,7 +219,8 @@ fn sealed_passwords() {
     fs::set_permissions(&secret, fs::Permissions::from_mode(0o600)).unwrap();
     let run =
         Run::sentinel(dir.path(), &format!("{}\ncluster-secret-file: {}", as_member(), secret.display()));
-    eventually_with_logs("it starts", || run.log(), || run.log().contains("sentinel starts"));
+    let warnings = || run.log().matches("is sealed in version").count();
+    eventually_with_logs("both passwords are reported", || run.log(), || warnings() >= 2);
     assert_asks_for_upgrade(&run.log(), "'cache' is sealed in version 3");
     assert_asks_for_upgrade(&run.log(), "sentinel-pass is sealed in version 4");
     assert!(!run.log().contains("set it again"), "{}", run.log());
