@@ -458,8 +458,7 @@ targets! {
     manifests: manifest, 1500, 4;
     hostile_masters: master, 60, 32;
     hostile_replicas: replica, 60, 32;
-    // A valid script may allocate up to the Lua memory limit of 512 MiB.
-    script_sources: scripts, 20, 640;
+    script_sources: scripts, 20, 32;
     acl_rules: acl, 500, 4;
     cluster_commands: cluster_command, 500, 4;
     globs: pattern, 2000, 4;

@@ -227,10 +227,10 @@ fn cli_yaml_credentials_go_only_to_its_sentinels() {
     let (code, _, error) = run_with(&defaults, &format!("group add added 127.0.0.1:{}", server.port));
     assert_eq!(code, 0, "{error}");
 
-    let stranger = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = stranger.local_addr().unwrap();
+    let other_service = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = other_service.local_addr().unwrap();
     let received = std::thread::spawn(move || {
-        let (mut stream, _) = stranger.accept().unwrap();
+        let (mut stream, _) = other_service.accept().unwrap();
         let mut request = [0; 256];
         let length = stream.read(&mut request).unwrap();
         stream.write_all(b"-DENIED Protected mode is on and so on.\r\n").unwrap();
