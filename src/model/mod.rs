@@ -5,6 +5,7 @@ pub mod certificate;
 pub mod cluster;
 mod compat;
 pub mod drill;
+pub mod durability;
 pub mod event;
 pub mod explain;
 pub mod ids;
@@ -26,5 +27,6 @@ pub use address::Address;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use compat::*;
+pub use durability::{Durability, WhenDegraded};
 pub use ids::{EPOCH_MAX, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
 pub use tls_fault::TlsFault;
