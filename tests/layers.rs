@@ -43,7 +43,7 @@ const INNER_LAYERS: &[(&str, &str)] = &[
     ),
     (
         "server",
-        "shared memory metrics supervised replication persistence cluster pipeline blocking migrate script function admin lifecycle",
+        "injected_bugs shared memory metrics supervised replication persistence durability cluster pipeline blocking migrate script function admin lifecycle",
     ),
     ("daemon", "process secrets delivery drill agent proxy server sentinel"),
 ];

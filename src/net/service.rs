@@ -87,6 +87,11 @@ pub trait Service: Send + Sync + 'static {
     /// Registers a waker for when the result of [`Service::passage`] may have changed.
     fn on_passage(&self, _: &Waker) {}
 
+    /// Like [`Service::on_passage`], for this hold only.
+    fn on_passage_of(&self, _: Hold, waker: &Waker) {
+        self.on_passage(waker);
+    }
+
     /// Logs suspicious behaviour that no normal client shows.
     fn suspect(&self, peer: SocketAddr, what: &str);
 }

@@ -7,14 +7,16 @@
 //! reply persists it first. This module does not depend on sockets, files, system clocks or threads.
 //!
 //! A folder may import only this file and the folders before it: `shared`, `memory`, `metrics`, `supervised`,
-//! `replication`, `persistence`, `cluster`, `pipeline`, `blocking`, `migrate`, `script`, `function`, `admin`,
-//! `lifecycle`.
+//! `replication`, `persistence`, `durability`, `cluster`, `pipeline`, `blocking`, `migrate`, `script`, `function`,
+//! `admin`, `lifecycle`.
 
 pub mod admin;
 pub mod blocking;
 pub mod cluster;
 mod compat;
+mod durability;
 pub mod function;
+mod injected_bugs;
 mod lifecycle;
 pub mod memory;
 pub mod metrics;
@@ -45,6 +47,7 @@ use bytes::Bytes;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use compat::*;
+pub use injected_bugs::InjectedBugs;
 pub(crate) use lifecycle::command_list::all_commands;
 use replication::divergent::{Content, Diverged};
 pub use shared::gate::Gate;
@@ -209,6 +212,7 @@ pub struct Server {
     pub(crate) replication: replication::Replication,
     pub(crate) gate: Arc<Gate>,
     pub(crate) aof: persistence::aof::Aof,
+    pub(crate) commits: durability::Commits,
     pub(crate) cluster: cluster::Cluster,
     pub(crate) table: shared::table::Table,
     pub(crate) renames: pipeline::renames::Renames,
@@ -319,6 +323,7 @@ impl Server {
         self.hub.broadcast_changes();
         self.flush_log(now);
         self.replication.flush(now);
+        self.end_commit_turn(now);
         self.save_after_flush(now);
         if self.keyspace.has_garbage() {
             let garbage = self.keyspace.take_garbage();

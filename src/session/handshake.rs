@@ -192,6 +192,7 @@ fn reset(hub: &mut Hub, session: &mut Session, _: Now, _: &[&[u8]], out: &mut Wr
     session.no_evict = false;
     session.no_touch = false;
     session.is_readonly = false;
+    session.skips_commit = false;
     session.authenticated = !hub.auth.is_required();
     session.user = "default".to_owned();
     session.unlimited_at = 0;

@@ -1,6 +1,7 @@
 //! State shared by all sessions of one port: admission, the session table, and output limits.
 
 use super::memory::ClientMemory;
+use super::open_batch::OpenBatch;
 use super::{Auth, Class, Close, Outbox, Pause, PubSub, Session, SessionId, is_loopback, tracking};
 use crate::resp::Protocol;
 #[doc(hidden)]
@@ -76,6 +77,7 @@ pub struct Hub {
     pub(super) announced: u64,
     pub(super) announcing: bool,
     pub(super) memory: ClientMemory,
+    pub(crate) open_batch: Arc<OpenBatch>,
     /// When and from where the last plaintext connection was opened.
     pub(super) last_plaintext: Option<(Instant, SocketAddr)>,
     next_id: SessionId,
@@ -115,6 +117,7 @@ impl Hub {
             disconnect_due: false,
             sessions: BTreeMap::new(),
             memory: ClientMemory::default(),
+            open_batch: Arc::default(),
             last_plaintext: None,
             next_id: 1,
             unauthenticated: BTreeSet::new(),
@@ -171,6 +174,7 @@ impl Hub {
         let id = self.next_id;
         self.next_id += 1;
         outbox.report_growth_to(self.memory.growth.clone());
+        outbox.follow_batches(self.open_batch.clone());
         let mut session = Session::new(id, peer, local, outbox, now.mono);
         session.authenticated = !self.auth.is_required();
         if !session.authenticated {

@@ -70,6 +70,6 @@ impl Hub {
         write(&mut Writer::new(&mut bytes, Protocol::Resp3));
         let bytes = Bytes::from(bytes);
         let asked = |session: &&Session| session.maintenance && session.protocol == Protocol::Resp3;
-        self.others().filter(asked).for_each(|session| session.outbox.push(bytes.clone(), bytes_max));
+        self.others().filter(asked).for_each(|session| session.outbox.push_at_once(bytes.clone(), bytes_max));
     }
 }

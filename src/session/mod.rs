@@ -15,6 +15,7 @@ pub mod handshake;
 pub mod hub;
 pub mod maintenance;
 pub(crate) mod memory;
+pub mod open_batch;
 pub mod outbox;
 pub mod pause;
 pub mod pubsub;
@@ -140,6 +141,8 @@ pub struct Session {
     pub is_readonly: bool,
     /// CLIENT CAPA redirect: a standalone replica sends this client to its master.
     pub(crate) follows_redirects: bool,
+    /// DURABILITY ASYNC: on a synchronous master, replies do not wait for commits.
+    pub(crate) skips_commit: bool,
     pub(crate) memory: memory::SessionMemory,
     /// A pseudo-session that runs a script's commands.
     pub in_script: bool,
@@ -196,6 +199,7 @@ impl Session {
             reads_replica: false,
             is_readonly: false,
             follows_redirects: false,
+            skips_commit: false,
             memory: memory::SessionMemory::default(),
             in_script: false,
             in_exec: false,

@@ -5,11 +5,13 @@
 //! order, and no wakeup is lost between a push and a wait.
 
 use super::memory::Growth;
+use super::open_batch::{BatchNumber, OpenBatch};
 use crate::stdx::queue::Queue;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use std::sync::OnceLock;
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 
 /// Bytes drained per call. Copying and writing more would delay other connections.
@@ -20,24 +22,32 @@ const QUEUE_KEPT: usize = 16;
 /// The generation of the reply gate under which a reply was produced.
 pub type Generation = u64;
 
-/// The conditions that a reply to a write must wait for.
+/// The conditions that a reply to a write must wait for. On a synchronous master, reads and messages wait too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Hold {
     pub generation: Generation,
     /// The AOF position that must be written or fsynced, if the fsync policy requires it.
     pub logged: u64,
+    /// The batch that must be committed, or 0.
+    pub batch: BatchNumber,
 }
 
 impl Hold {
     /// Combines the holds of replies that are sent together. It keeps the generation of `one`, which must be
-    /// the earlier reply, and the higher AOF position.
+    /// the earlier reply, and the higher AOF position and batch.
     pub fn join(one: Option<Hold>, other: Option<Hold>) -> Option<Hold> {
         match (one, other) {
             (Some(one), Some(other)) => {
-                Some(Hold { generation: one.generation, logged: one.logged.max(other.logged) })
+                let (logged, batch) = (one.logged.max(other.logged), one.batch.max(other.batch));
+                Some(Hold { generation: one.generation, logged, batch })
             }
             (one, other) => one.or(other),
         }
+    }
+
+    /// The hold of a connection that has opted out of synchronous durability.
+    pub(crate) fn without_batch(self) -> Hold {
+        Hold { batch: 0, ..self }
     }
 }
 
@@ -54,6 +64,7 @@ pub struct Outbox {
     /// Size of the connection's reply buffer, if it is large.
     output_capacity: AtomicUsize,
     growth: OnceLock<Growth>,
+    open_batch: OnceLock<Arc<OpenBatch>>,
     inner: Mutex<Inner>,
 }
 
@@ -65,6 +76,11 @@ struct Inner {
     due_bytes: usize,
     /// The conditions that the gated bytes in the queue wait for.
     gated: Option<Hold>,
+    /// Total bytes ever queued.
+    appended: u64,
+    /// The holds of queued messages, each with the value of `appended` at their end. With one hold for the whole
+    /// queue, a backlog of committed messages would wait for the newest one.
+    message_holds: VecDeque<(u64, Hold)>,
     resumed: bool,
     closed: Option<Close>,
 }
@@ -88,13 +104,25 @@ pub struct Drained {
 }
 
 impl Outbox {
-    /// Appends bytes; closes the session when more than `bytes_max` would wait.
+    /// Appends bytes; closes the session when more than `bytes_max` would wait. On a synchronous master, they are
+    /// sent once the writes made so far are committed.
     pub fn push(&self, bytes: Bytes, bytes_max: usize) {
+        self.push_with(self.open_batch.get().and_then(|batch| batch.hold()), bytes, bytes_max);
+    }
+
+    /// Like [`Outbox::push`], for the replication stream and control messages, which never wait for a commit.
+    pub(crate) fn push_at_once(&self, bytes: Bytes, bytes_max: usize) {
+        self.push_with(None, bytes, bytes_max);
+    }
+
+    fn push_with(&self, hold: Option<Hold>, bytes: Bytes, bytes_max: usize) {
         self.change(|inner| {
             if inner.bytes + bytes.len() > bytes_max {
-                inner.close_now();
-            } else {
-                inner.append(bytes);
+                return inner.close_now();
+            }
+            inner.append(bytes);
+            if let Some(hold) = hold {
+                inner.hold_last_message(hold);
             }
         });
     }
@@ -108,6 +136,7 @@ impl Outbox {
             }
             inner.queue.append(queue);
             inner.bytes += bytes;
+            inner.appended += bytes as u64;
         });
     }
 
@@ -137,6 +166,11 @@ impl Outbox {
     /// Sets the counter that is told when this session's buffers grow. Call it once.
     pub(super) fn report_growth_to(&self, growth: Growth) {
         let _ = self.growth.set(growth);
+    }
+
+    /// Sets the source of the holds of pushed messages. Call it once.
+    pub(super) fn follow_batches(&self, open_batch: Arc<OpenBatch>) {
+        let _ = self.open_batch.set(open_batch);
     }
 
     fn note_growth(&self, before: usize, after: usize) {
@@ -221,16 +255,18 @@ impl Outbox {
         }
         inner.bytes -= out.len() - begin;
         inner.due_bytes = inner.due_bytes.saturating_sub(out.len() - begin).min(inner.bytes);
+        let messages = inner.take_message_holds();
         if !inner.queue.is_empty() {
             // Resume and close-after-flush apply at the end of the queue. The hold must be reported with the
             // first bytes.
             let close = inner.closed.filter(|how| *how == Close::Now);
-            return Drained { gated: inner.gated, resumed: false, close };
+            return Drained { gated: join_by_age(inner.gated, messages), resumed: false, close };
         }
         self.pending.store(false, Ordering::Release);
         inner.queue.shrink_to(QUEUE_KEPT);
+        inner.message_holds.shrink_to(QUEUE_KEPT);
         Drained {
-            gated: inner.gated.take(),
+            gated: join_by_age(inner.gated.take(), messages),
             resumed: std::mem::take(&mut inner.resumed),
             close: inner.closed,
         }
@@ -272,13 +308,41 @@ impl Outbox {
     }
 }
 
+/// Joins two holds whose order in the queue is unknown.
+fn join_by_age(one: Option<Hold>, other: Option<Hold>) -> Option<Hold> {
+    match one.zip(other) {
+        Some((first, second)) if second.generation < first.generation => Hold::join(other, one),
+        _ => Hold::join(one, other),
+    }
+}
+
 impl Inner {
+    fn hold_last_message(&mut self, hold: Hold) {
+        match self.message_holds.back_mut() {
+            _ if self.queue.is_empty() => {}
+            Some((end, last)) if *last == hold => *end = self.appended,
+            _ => self.message_holds.push_back((self.appended, hold)),
+        }
+    }
+
+    /// The joined hold of the messages that were drained, entirely or in part.
+    fn take_message_holds(&mut self) -> Option<Hold> {
+        let drained = self.appended - self.bytes as u64;
+        let (mut joined, mut covered) = (None, 0);
+        while let Some((end, hold)) = self.message_holds.pop_front_if(|(end, _)| *end <= drained) {
+            (joined, covered) = (Hold::join(joined, Some(hold)), end);
+        }
+        let begun = self.message_holds.front().filter(|_| covered < drained);
+        Hold::join(joined, begun.map(|&(_, hold)| hold))
+    }
+
     /// Splits large buffers into chunks, so that one drain does not copy everything.
     fn append(&mut self, mut bytes: Bytes) {
         if self.closed == Some(Close::Now) {
             return;
         }
         self.bytes += bytes.len();
+        self.appended += bytes.len() as u64;
         self.due_bytes += bytes.len();
         while bytes.len() > DRAIN_BYTES {
             self.queue.push_back(bytes.split_to(DRAIN_BYTES));
@@ -292,6 +356,7 @@ impl Inner {
     fn close_now(&mut self) {
         self.closed = Some(Close::Now);
         self.queue = Queue::default();
+        self.message_holds = VecDeque::new();
         self.bytes = 0;
     }
 }
@@ -324,7 +389,7 @@ mod tests {
     fn keeps_order_and_reports_a_resume_once() {
         let (outbox, mut out) = (Outbox::default(), Vec::new());
         outbox.push(Bytes::from_static(b"a"), 10);
-        let hold = Hold { generation: 7, logged: 3 };
+        let hold = Hold { generation: 7, logged: 3, batch: 0 };
         outbox.resume(Bytes::from_static(b"b"), Some(hold));
         let drained = outbox.drain(&mut out);
         assert_eq!((out.as_slice(), drained.gated, drained.resumed), (&b"ab"[..], Some(hold), true));
@@ -343,7 +408,7 @@ mod tests {
         let outbox = Outbox::default();
         let piece = Bytes::from(vec![7; DRAIN_BYTES - 1]);
         (0..3).for_each(|_| outbox.push(piece.clone(), usize::MAX));
-        let hold = Hold { generation: 7, logged: 3 };
+        let hold = Hold { generation: 7, logged: 3, batch: 0 };
         outbox.resume(Bytes::from_static(b"end"), Some(hold));
         outbox.close(Close::AfterFlush);
         let mut out = Vec::new();
@@ -354,6 +419,20 @@ mod tests {
         let last = outbox.drain(&mut out);
         assert_eq!((last.gated, last.resumed, last.close), (Some(hold), true, Some(Close::AfterFlush)));
         assert!(out.ends_with(b"end") && out.len() == 3 * piece.len() + 3 && !outbox.has_pending());
+    }
+
+    #[test]
+    fn a_drain_waits_only_for_the_batches_of_its_own_messages() {
+        let (outbox, open) = (Outbox::default(), Arc::new(OpenBatch::default()));
+        outbox.follow_batches(open.clone());
+        for (number, bytes) in [(1, DRAIN_BYTES), (2, 1), (3, 2 * DRAIN_BYTES), (4, 1)] {
+            open.open(7, number);
+            outbox.push(vec![0; bytes].into(), usize::MAX);
+        }
+        let batch = || outbox.drain(&mut Vec::new()).gated.map(|hold| hold.batch);
+        assert_eq!([batch(), batch(), batch(), batch(), batch()], [Some(1), Some(3), Some(3), Some(4), None]);
+        outbox.push_at_once("stream".into(), usize::MAX);
+        assert_eq!(batch(), None);
     }
 
     #[test]

@@ -35,6 +35,6 @@ pub enum GateDecision {
     /// The AOF bytes are not written yet. Let other connections run first, so that one write covers all of
     /// them.
     Unwritten,
-    /// This server was demoted after the write: close the connection without replying.
+    /// This server was demoted after the write, or could not commit it in time: close the connection without replying.
     Never,
 }

@@ -160,6 +160,10 @@ impl Service for Engine {
         self.gate.register(waker);
     }
 
+    fn on_passage_of(&self, hold: Hold, waker: &Waker) {
+        self.gate.register_for(hold.batch, waker);
+    }
+
     fn limits(&self) -> Limits {
         Limits {
             bulk_bytes_max: self.bulk_bytes_max.load(Relaxed),

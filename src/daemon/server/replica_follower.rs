@@ -10,6 +10,7 @@ use crate::server::replication::apply::Applied;
 use crate::server::replication::handshake::{Fault, HandshakeParams, Membership};
 use crate::server::replication::upstream::{LinkFault, LinkPhase};
 use crate::stdx::time::{Duration, Now};
+use std::task::{Context, Poll};
 
 impl Engine {
     fn with<T>(&self, call: impl FnOnce(&mut Server, Now) -> T) -> T {
@@ -80,6 +81,12 @@ impl Follower for Engine {
 
     fn synced(&self, generation: u64) -> Result<Option<Offset>, LinkFault> {
         self.with(|server, _| server.link_offset(generation).map(|_| server.link_synced()))
+    }
+
+    fn poll_fsync(&self, context: &mut Context<'_>, seen: &mut u64) -> Poll<()> {
+        self.gate.on_fsync(context.waker());
+        let durable = self.gate.durable();
+        if std::mem::replace(seen, durable) == durable { Poll::Pending } else { Poll::Ready(()) }
     }
 
     fn hash_seed(&self) -> crate::rdb::LoadOptions {

@@ -126,8 +126,16 @@ mod tests {
         };
         let writer = StateWriter::start(file, block).unwrap();
         let (node, group, peers, known) = ("n".into(), "g".into(), Vec::new(), Vec::new());
-        let record =
-            Record { node, group, epoch: 1, told: AssignedRole::Master, peers, known, history: None };
+        let record = Record {
+            node,
+            group,
+            epoch: 1,
+            told: AssignedRole::Master,
+            peers,
+            known,
+            history: None,
+            durability: Default::default(),
+        };
         writer.send(StateWrite { ticket: 1, record }).unwrap();
         told.recv().unwrap();
         assert!(dir.path().join("vedette-6379.state.lock").exists());

@@ -18,6 +18,7 @@ use crate::resp::batch::BATCH_REQUESTS_MAX;
 use crate::resp::{Batch, Limits, Parser, Protocol, ProtocolError, Writer};
 use crate::session::outbox::Hold;
 use crate::session::{Close, Outbox, SessionId, Stop};
+use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,6 +32,9 @@ const IDLE_BYTES_MAX: usize = 64 * 1024;
 const AHEAD_BYTES_MAX: usize = 64 * 1024;
 /// Above this size, a buffer of unsent replies grows in steps instead of doubling.
 const UNSENT_GROWTH_STEP_BYTES: usize = 1 << 20;
+/// While replies wait for a commit, further requests run until this many bytes or groups of replies wait.
+const UNCOMMITTED_BYTES_MAX: usize = 256 * 1024;
+const UNCOMMITTED_PREFIXES_MAX: usize = 1024;
 const OUTPUT_BYTES_MAX_BEFORE_AUTH: usize = 1024;
 const AUTH_DEADLINE: Duration = Duration::from_secs(10);
 
@@ -54,6 +58,11 @@ pub(super) struct Connection {
     is_half_closed: bool,
     /// `out` acknowledges writes and must not be sent until the write gate opens for this hold.
     gated: Option<Hold>,
+    /// Prefixes of `out` that may be sent earlier, shortest first: their length and their hold. Without them, the
+    /// replies of a client that keeps sending would always wait for its newest write.
+    prefixes: VecDeque<(usize, Hold)>,
+    /// The rest of `out` waits at the gate of a synchronous master.
+    awaits_commit: bool,
     authenticated: bool,
     blocked: bool,
     closing: bool,
@@ -119,6 +128,8 @@ impl Connection {
             is_write_blocked: false,
             is_half_closed: false,
             gated: None,
+            prefixes: VecDeque::new(),
+            awaits_commit: false,
             authenticated,
             blocked: false,
             closing: false,
@@ -133,8 +144,8 @@ impl Connection {
         self.id
     }
 
-    /// Drains the outbox, then reads and runs the client's requests. Does nothing while earlier replies wait
-    /// for the write gate.
+    /// Drains the outbox, then reads and runs the client's requests. While earlier replies wait for the write
+    /// gate, it continues only if they wait for a commit.
     pub(super) fn run(&mut self, service: &impl Service, buffers: &mut ThreadBuffers) -> Result<(), Ended> {
         if self.is_closed {
             return self.discard_input();
@@ -144,7 +155,9 @@ impl Connection {
                 return Ok(());
             }
             if self.written > self.out.len() / 2 {
-                self.out.drain(..std::mem::take(&mut self.written));
+                let written = std::mem::take(&mut self.written);
+                self.out.drain(..written);
+                self.prefixes.iter_mut().for_each(|(length, _)| *length = length.saturating_sub(written));
             }
             // Unsent replies may wait for a long time, so avoid doubling the buffer with the next reply.
             if self.out.len() > UNSENT_GROWTH_STEP_BYTES
@@ -183,14 +196,18 @@ impl Connection {
         self.outbox.note_output_capacity(if capacity > IDLE_BYTES_MAX { capacity } else { 0 });
     }
 
-    /// Whether to run more requests while the client is not reading earlier replies. Not while the outbox has
-    /// data: it would be appended to these replies, where no output limit counts it.
+    /// Whether to run more requests while earlier replies wait for the client to read, or for a commit. Not while
+    /// the outbox has data: it would be appended to these replies, where no output limit counts it.
     fn can_run_with_unsent_replies(&self, service: &impl Service) -> bool {
-        self.is_write_blocked
-            && self.authenticated
-            && !self.is_half_closed
-            && !self.outbox.has_pending()
-            && self.out.len() - self.written < service.untaken_bytes_max()
+        let unsent = self.out.len() - self.written;
+        let has_room = if self.is_write_blocked {
+            unsent < service.untaken_bytes_max()
+        } else {
+            self.awaits_commit
+                && unsent < UNCOMMITTED_BYTES_MAX
+                && self.prefixes.len() < UNCOMMITTED_PREFIXES_MAX
+        };
+        has_room && self.authenticated && !self.is_half_closed && !self.outbox.has_pending()
     }
 
     /// Reads from the socket. Returns whether there may be input to process.
@@ -274,7 +291,15 @@ impl Connection {
 
     /// Returns whether the whole batch ran.
     fn run_batch(&mut self, service: &impl Service, batch: &Batch) -> Result<bool, Ended> {
+        let earlier = self.out.len();
         let turn = service.run(self.id, batch, &self.input, &mut self.out);
+        if let Some((hold, next)) = self.gated.zip(turn.gated)
+            && hold.batch < next.batch
+            && earlier > self.written
+            && self.prefixes.len() < UNCOMMITTED_PREFIXES_MAX
+        {
+            self.prefixes.push_back((earlier, hold));
+        }
         self.gated = Hold::join(self.gated, turn.gated);
         self.input.drain(..batch.bytes_of(turn.executed));
         if turn.executed < batch.len() || turn.stop != Stop::No {

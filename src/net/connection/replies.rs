@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 const CATCH_UP_BYTES: usize = 64 * 1024;
 /// Limit for due and catch-up bytes together.
 const TURN_BYTES_MAX: usize = 4 << 20;
+/// Capacity, in prefixes, that a connection without unsent replies retains.
+const PREFIXES_KEPT: usize = 8;
 /// How long the peer may take to close after our shutdown.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -38,15 +40,15 @@ impl Connection {
 
     fn write_out(&mut self, service: &impl Service, buffers: &mut ThreadBuffers) -> Result<(), Ended> {
         let was_write_blocked = std::mem::take(&mut self.is_write_blocked);
+        self.awaits_commit = false;
         while self.written < self.out.len() || self.socket.has_buffered_output() {
             // Check the gate only for unsent bytes. Otherwise a server that was paused after its last reply
             // would wait for a lease, and so would the client's next requests.
-            if let Some(hold) = self.gated
-                && !self.is_gate_open(service, hold)?
-            {
+            let Some(end) = self.sendable_length(service)? else {
+                self.awaits_commit = self.gated.is_some_and(|hold| hold.batch != 0);
                 return self.check_while_blocked();
-            }
-            let wrote = match &self.out[self.written..] {
+            };
+            let wrote = match &self.out[self.written..end] {
                 // Bytes buffered by TLS are still unsent, so the gate check applies to them too.
                 [] => self.socket.flush().map(|()| 0),
                 rest => self.socket.write(rest),
@@ -69,6 +71,8 @@ impl Connection {
         }
         self.written = 0;
         self.gated = None;
+        self.prefixes.clear();
+        self.prefixes.shrink_to(PREFIXES_KEPT);
         if self.outbox.has_pending() {
             // Reuse the buffer for the next chunk of a replication stream.
             self.out.clear();
@@ -84,6 +88,29 @@ impl Connection {
         Ok(())
     }
 
+    /// The length of the longest prefix of `out` that the gate allows, or `None` if it allows no unsent byte.
+    fn sendable_length(&mut self, service: &impl Service) -> Result<Option<usize>, Ended> {
+        let Some(whole) = self.gated else { return Ok(Some(self.out.len())) };
+        while let Some(&(length, _)) = self.prefixes.front()
+            && (length < self.written || (length == self.written && !self.socket.has_buffered_output()))
+        {
+            self.prefixes.pop_front();
+        }
+        let mut sendable = None;
+        for (length, hold) in self.prefixes.iter().copied().chain([(self.out.len(), whole)]) {
+            let is_open = match sendable {
+                None => self.is_gate_open(service, hold)?,
+                // The waker is registered, or the connection closed, after the earlier replies are sent.
+                Some(_) => service.passage(hold) == GateDecision::Open,
+            };
+            if !is_open {
+                break;
+            }
+            sendable = Some(length);
+        }
+        Ok(sendable)
+    }
+
     /// Whether replies that acknowledge writes may be sent. If not, registers the waker for the next gate
     /// change.
     fn is_gate_open(&self, service: &impl Service, hold: Hold) -> Result<bool, Ended> {
@@ -93,7 +120,7 @@ impl Connection {
             decision = service.passage(hold);
         }
         if matches!(decision, GateDecision::Wait | GateDecision::Unwritten) {
-            service.on_passage(&self.waker);
+            service.on_passage_of(hold, &self.waker);
             // The gate may have opened before the waker was registered.
             decision = service.passage(hold);
         }

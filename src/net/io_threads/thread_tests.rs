@@ -57,7 +57,7 @@ impl Service for EchoService {
             executed += 1;
         }
         let authenticated = !self.has_password.load(Ordering::Relaxed);
-        Turn { executed, stop, gated: Some(Hold { generation: id, logged: 0 }), authenticated }
+        Turn { executed, stop, gated: Some(Hold { generation: id, logged: 0, batch: 0 }), authenticated }
     }
 
     fn close(&self, id: SessionId) {

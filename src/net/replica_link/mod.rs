@@ -20,6 +20,7 @@ use crate::server::replication::apply::Applied;
 use crate::server::replication::handshake::{Fault, HandshakeParams, Membership};
 use crate::server::replication::upstream::{LinkFault, LinkPhase};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -52,6 +53,10 @@ pub trait Follower: Send + Sync + 'static {
     fn offset(&self, generation: u64) -> Result<Offset, LinkFault>;
     /// The offset that is synced to disk. `None` if the AOF is off.
     fn synced(&self, generation: u64) -> Result<Option<Offset>, LinkFault>;
+    /// Ready once the AOF is fsynced beyond the position `seen`, which it updates.
+    fn poll_fsync(&self, _: &mut Context<'_>, _seen: &mut u64) -> Poll<()> {
+        Poll::Pending
+    }
     /// Load options, including the hash seed, for a keyspace received from another server.
     fn hash_seed(&self) -> rdb::LoadOptions;
     /// The snapshot of a full sync cannot be decoded; [`Follower::down`] comes after it.

@@ -7,6 +7,7 @@ use super::{ACK_PERIOD, AttemptEnd, Follower, Link, fault_of};
 use crate::model::Offset;
 use crate::net::cooperative_yield::Yielder;
 use crate::resp::encode;
+use std::future::poll_fn;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
@@ -65,6 +66,7 @@ impl<F: Follower> Link<'_, F> {
         let mut scanned = 0_usize;
         let mut yielder = Yielder::begin();
         let mut is_overdue = false;
+        let (mut acknowledges_fsyncs, mut fsynced) = (false, 0);
         loop {
             // Parse a long transaction again only when its EXEC may have arrived.
             let from = std::mem::take(&mut scanned);
@@ -81,6 +83,9 @@ impl<F: Follower> Link<'_, F> {
                 // Release the memory that a large command needed.
                 if wire.buffer.capacity() > IDLE_BYTES_MAX && wire.buffer.len() < IDLE_BYTES_MAX / 2 {
                     wire.buffer.shrink_to(IDLE_BYTES_MAX);
+                }
+                if applied.consumed > 0 {
+                    acknowledges_fsyncs = applied.acknowledges_fsyncs;
                 }
                 if applied.awaits_exec {
                     scanned = wire.buffer.len();
@@ -99,6 +104,9 @@ impl<F: Follower> Link<'_, F> {
                     Ok(_) => (last_received, is_overdue) = (Instant::now(), false),
                     Err(error) => return Err(fault_of(format!("connection lost: {error}"))),
                 },
+                () = poll_fn(|context| self.follower.poll_fsync(context, &mut fsynced)), if acknowledges_fsyncs => {
+                    self.acknowledge(&mut wire).await?;
+                }
                 () = tokio::time::sleep_until(next_ack) => {
                     wire.silence_max = self.follower.silence_max();
                     let (now, limit) = (Instant::now(), self.follower.stream_silence_max());

@@ -139,6 +139,11 @@ fn set(server: &mut Server, now: Now, pairs: &[&[u8]]) -> Done {
         row.apply(&mut next, &values).map_err(|reason| fail(&reason))?;
     }
     next.check_cluster_mode().map_err(|(name, reason)| failed(name, reason))?;
+    if server.config.aof.enabled && !next.aof.enabled && server.syncs_every_write() {
+        let reason =
+            "the group's durability is sync-disk; lower it first with SENTINEL SET NAME durability sync";
+        return Err(failed("appendonly", reason));
+    }
     if let Some(applier) = &server.config_applier {
         let is_replica = server.replication.is_replica();
         let change = Change { old: &server.config, new: &next, is_replica };

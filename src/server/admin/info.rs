@@ -246,6 +246,7 @@ fn stats(server: &Server, now: Now, out: &mut InfoWriter) {
 
 fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
     server.replication.info(now, out);
+    server.durability_info(out);
     if server.config.cluster.enabled {
         out.field("vedette_cluster", server.cluster_report().encode());
     }

@@ -165,7 +165,9 @@ impl Server {
             (None, _) => out.null_array(),
         }
         self.blocking.forget(id);
-        self.unblock(id, Bytes::from(reply), None);
+        // A timeout shows that the keys are empty, which may be the result of an uncommitted write.
+        let gated = self.hub.open_batch.hold().filter(|_| error.is_none());
+        self.unblock(id, Bytes::from(reply), gated);
         true
     }
 

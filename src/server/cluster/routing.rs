@@ -52,9 +52,11 @@ impl Server {
         }
         let replication = &self.replication;
         let is_master = self.master_topology().is_some();
+        // Until the write hold times out, it lets requests wait for the lease.
+        let has_lost_lease = replication.write_hold.has_timed_out() && self.lacks_lease(now);
         match access {
-            // Until the write hold times out, it lets writes wait for the lease.
-            Access::Write => is_master && !(replication.write_hold.has_timed_out() && self.lacks_lease(now)),
+            Access::Write => is_master && !has_lost_lease,
+            _ if has_lost_lease && self.commits.is_active() => false,
             Access::MasterRead => is_master,
             Access::ReplicaRead if is_master => true,
             Access::ReplicaRead => {

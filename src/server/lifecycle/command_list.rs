@@ -4,8 +4,8 @@ use crate::commands::{self, notify::Notify};
 use crate::resp::command::Command;
 use crate::server::shared::table::{Run, Table};
 use crate::server::{
-    ServerRow, admin, blocking, cluster, function, metrics, migrate, persistence, pipeline, replication,
-    script, supervised,
+    ServerRow, admin, blocking, cluster, durability, function, metrics, migrate, persistence, pipeline,
+    replication, script, supervised,
 };
 use crate::session;
 
@@ -35,6 +35,7 @@ static SERVER_ROWS: &[&[ServerRow]] = &[
     replication::commands::ROWS,
     replication::failover::ROWS,
     supervised::commands::ROWS,
+    durability::command::ROWS,
     crate::server::cluster::trim::ROWS,
 ];
 

@@ -94,6 +94,7 @@ impl Server {
         self.record_deferred_reply(id, &reply);
         if let Some(session) = self.hub.session_mut(id) {
             session.blocked = false;
+            let gated = gated.map(|hold| if session.skips_commit { hold.without_batch() } else { hold });
             match std::mem::take(&mut session.answers_nobody) {
                 true => session.outbox.resume(Bytes::new(), None),
                 false => session.outbox.resume(reply, gated),

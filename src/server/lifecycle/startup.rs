@@ -11,7 +11,7 @@ use crate::server::pipeline::{permissions, propagate, renames, transaction};
 use crate::server::replication::{self, Role};
 use crate::server::shared::table;
 use crate::server::supervised::Record;
-use crate::server::{Gate, Level, Server, admin, blocking, function, migrate, script};
+use crate::server::{Gate, Level, Server, admin, blocking, durability, function, migrate, script};
 use crate::session::{Hub, HubSettings};
 use crate::stdx::Rng;
 use crate::stdx::time::Now;
@@ -55,6 +55,7 @@ impl Server {
             replication: replication::Replication::new(&config, &mut rng, gate.clone()),
             gate,
             aof: aof::Aof::default(),
+            commits: durability::Commits::new(seed),
             cluster: crate::server::cluster::Cluster::default(),
             transactions: transaction::Transactions::default(),
             blocking: blocking::Blocking::default(),

@@ -23,7 +23,9 @@ impl Server {
         // The data set must not change while clients are paused, so that replicas can catch up.
         let is_suspended =
             self.admin.active_expire_off || self.stream_is_held() || self.hub.is_paused(now.mono, true);
-        if self.replication.is_replica() || is_suspended || self.lacks_lease(now.mono) {
+        // A deletion that cannot be committed would make later reads and messages wait.
+        let cannot_write = self.lacks_lease(now.mono) || !self.commits.can_commit();
+        if self.replication.is_replica() || is_suspended || cannot_write {
             return;
         }
         let clock = self.scripting.clock();

@@ -157,6 +157,7 @@ impl Server {
             self.check_writable(now, candidate)?;
             if is_client {
                 self.check_not_stale(candidate)?;
+                refuse_with(self.refuse_unsafe_read(now.mono, session, id, argv))?;
             }
             self.check_memory(session, candidate)?;
         }
@@ -243,7 +244,10 @@ impl Server {
     /// Checks the role, the write lease and the replica count, in that order.
     #[inline]
     fn check_writable(&self, now: Now, candidate: &Candidate<'_>) -> Verdict {
-        if candidate.has(WRITE) { refuse_with(self.replication.refuse_write(now)) } else { Ok(()) }
+        if !candidate.has(WRITE) {
+            return Ok(());
+        }
+        refuse_with(self.replication.refuse_write(now).or_else(|| self.refuse_uncommittable_write()))
     }
 
     /// Runs after the role check, because READONLY makes a client look for the master.

@@ -93,9 +93,7 @@ impl Server {
             let is_truncated = writer.is_full();
             match ran {
                 RequestOutcome::Done { command, wrote } => {
-                    if wrote {
-                        gated = Hold::join(gated, Some(self.hold()));
-                    }
+                    gated = Hold::join(gated, self.reply_hold(&session, wrote));
                     let end = stopwatch();
                     let call =
                         Call { command, took: end.since(lap), request_bytes, reply_bytes: out.len() - mark };
@@ -152,6 +150,9 @@ impl Server {
         }
         self.stats.input_bytes += batch.bytes_of(executed) as u64;
         self.stats.output_bytes += (out.len() - out_before) as u64;
+        if gated.is_some_and(|hold| !self.commits.is_committed(hold.batch)) {
+            self.commits.count_held_bytes(out.len() - out_before);
+        }
         let authenticated = session.authenticated;
         self.hub.put_back(session);
         self.end_of_turn(now);
@@ -196,6 +197,11 @@ impl Server {
         if self.lacks_lease(now.mono) && self.hold_write(session, &spec, argv) {
             return RequestOutcome::Held;
         }
+        if self.commits.is_active() && self.must_wait_for_commits(now.mono, session, id, argv) {
+            self.hold_request_until_retry(now.mono, session, &spec);
+            return RequestOutcome::Held;
+        }
+        self.begin_request();
         let (mark, wrote_before) = (out.len(), self.propagation.writes);
         self.call(now, session, id, argv, out);
         // Scripts pass admission and hit READONLY only when they write.
@@ -228,6 +234,9 @@ impl Server {
     ) {
         self.propagation.obeys = session.id == 0;
         self.propagation.no_touch = session.no_touch;
+        if self.commits.is_active() {
+            self.note_access(session, id, argv);
+        }
         let mark = out.len();
         let shows = !self.monitors.is_empty();
         if shows {
@@ -279,9 +288,9 @@ impl Server {
     ) -> Result<(), CommandError> {
         let is_frozen = self.loading || self.stream_is_held() || self.hub.is_paused(now.mono, true);
         // A transaction or script that has begun may write, and a write has to delete an expired key first.
-        let reads_without_lease =
-            self.lacks_lease(now.mono) && !self.propagation.in_exec && self.propagation.capture.is_none();
-        let keep_expired = self.replication.is_replica() || is_frozen || reads_without_lease;
+        let cannot_write = self.lacks_lease(now.mono) || self.commits.is_refusing();
+        let only_reads = cannot_write && !self.propagation.in_exec && self.propagation.capture.is_none();
+        let keep_expired = self.replication.is_replica() || is_frozen || only_reads;
         let string_bytes_max = match keep_expired {
             // Accept any size that the master or the AOF accepted.
             true => usize::MAX,
@@ -396,7 +405,7 @@ enum RequestOutcome {
     /// Queued in MULTI; EXEC will run it.
     Queued,
     Paused,
-    /// The request waits for the write lease, or until cluster mode can route it.
+    /// The request waits for the write lease or for commits, or until cluster mode can route it.
     Held,
 }
 

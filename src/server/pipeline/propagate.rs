@@ -120,6 +120,10 @@ impl Server {
         if self.cluster.moves.is_active() {
             self.observe_effect(argv);
         }
+        self.replication.has_own_writes |= self.replication.is_master();
+        if self.commits.is_active() {
+            self.note_write(argv);
+        }
         if let Some(capture) = &mut self.propagation.capture {
             return capture.effects.push(Captured::new(db, argv, capture.targets));
         }

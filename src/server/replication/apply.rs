@@ -8,7 +8,7 @@ use super::Role;
 use super::apply_error::{command_name, describe_reply, is_conditional_write, is_raised_by_script};
 use super::foreign::{ClusterRecord, UnsupportedWrite, describe_unsupported_payload};
 use super::upstream::LinkFault;
-use crate::model::Offset;
+use crate::model::{Durability, Offset};
 use crate::resp::{Argv, Batch, Limits, Writer};
 use crate::server::Server;
 use crate::server::shared::table::{CommandId, Run};
@@ -26,12 +26,16 @@ pub struct Applied {
     pub acknowledge: Option<Offset>,
     /// The remaining bytes start a transaction, which is not applied until its EXEC arrives.
     pub awaits_exec: bool,
+    /// The master waits for this server's fsyncs, so each one is acknowledged at once.
+    pub acknowledges_fsyncs: bool,
 }
 
 /// Progress through one batch of the master's commands.
 struct Progress {
     done: usize,
     acknowledge: bool,
+    /// The mode that the last GETACK named.
+    durability: Durability,
     awaits_exec: bool,
     /// The transaction or script that failed had already changed data.
     is_partial: bool,
@@ -50,7 +54,7 @@ impl Server {
         self.replication.master_heard_at = Some(now.mono);
         if self.scripting.is_busy() {
             // Data must not change under a running script. These bytes are retried with the next read.
-            return Ok(Applied { consumed: 0, acknowledge: None, awaits_exec: false });
+            return Ok(Applied::default());
         }
         let mut parser = std::mem::take(&mut self.replication.current(generation)?.parser);
         let mut batch = Batch::default();
@@ -62,13 +66,21 @@ impl Server {
             return Err(LinkFault::Stale);
         };
         let wrote_before = self.propagation.writes;
-        let mut progress = Progress { done: 0, acknowledge: false, awaits_exec: false, is_partial: false };
+        let durability = self.replication.master_durability;
+        let mut progress =
+            Progress { done: 0, acknowledge: false, durability, awaits_exec: false, is_partial: false };
         let result = self.apply(now, &mut upstream.session, &batch, buffer, &mut progress).and(parsed);
         // The parser state is valid only if the whole batch was applied. Otherwise the rest is parsed again.
         if progress.done == batch.len() {
             upstream.parser = parser;
         }
         self.replication.role = Role::Replica(upstream);
+        // Whatever this server wrote as a master is now part of its master's stream, or was discarded.
+        self.replication.has_own_writes = false;
+        if progress.durability != durability {
+            self.replication.master_durability = progress.durability;
+            self.log_policy_changed();
+        }
         let consumed = batch.bytes_of(progress.done);
         self.stats.replication_input_bytes += consumed as u64;
         self.replication.stream.repeat(&buffer[..consumed]);
@@ -85,8 +97,14 @@ impl Server {
         self.serve_ready(now);
         self.end_of_turn(now);
         result?;
-        let acknowledge = progress.acknowledge.then(|| self.replication.stream.offset());
-        Ok(Applied { consumed, acknowledge, awaits_exec: progress.awaits_exec })
+        // A synchronous master waits for every write, and a GETACK after each would double the stream.
+        let is_awaited = progress.acknowledge || (consumed > 0 && !progress.durability.is_async());
+        Ok(Applied {
+            consumed,
+            acknowledge: is_awaited.then(|| self.replication.stream.offset()),
+            awaits_exec: progress.awaits_exec,
+            acknowledges_fsyncs: progress.durability == Durability::SyncDisk,
+        })
     }
 
     fn apply(
@@ -199,7 +217,10 @@ impl Server {
             } else if name.eq_ignore_ascii_case(b"exec") {
                 self.end_exec(session.db);
             } else if name.eq_ignore_ascii_case(b"replconf") {
-                progress.acknowledge |= argv.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"getack"));
+                if argv.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"getack")) {
+                    let mode = argv.get(2).and_then(|word| std::str::from_utf8(word).ok()?.parse().ok());
+                    (progress.acknowledge, progress.durability) = (true, mode.unwrap_or_default());
+                }
                 self.apply_slots_record(argv);
             } else if let Some(record) = ClusterRecord::parse(argv) {
                 self.apply_cluster_record(now, record);

@@ -104,6 +104,7 @@ fn replconf(
                 if server.gate.is_vouched(now.mono) {
                     replication.replicas.confirm_under_lease(session.id);
                 }
+                server.update_commits(now);
                 server.end_waits(now);
                 server.end_log_waits(now);
                 server.blocking.stirred |= server.replication.failover.is_running();
@@ -389,6 +390,10 @@ impl Server {
                 self.log(Level::Info, format!("replica {address}: full resynchronization requested"));
                 self.advance_full_sync(now);
             }
+        }
+        if self.commits.is_active() {
+            // The request tells the new replica how to acknowledge.
+            self.replication.ask_for_acknowledgements_soon(now.mono);
         }
         self.blocking.stirred = true;
         Ok(())

@@ -40,20 +40,19 @@ use super::supervised::{self, AssignedRole, Supervision};
 use super::{Gate, Server};
 use crate::commands::CommandError;
 use crate::config::server::ServerConfig;
-use crate::model::{Address, Offset, ReplId};
+use crate::model::{Address, Durability, Offset, ReplId, lease};
 #[doc(hidden)]
 pub use crate::server::compat::in_replication::*;
 use crate::session::SessionId;
 use crate::stdx::Rng;
 use crate::stdx::time::{Duration, Instant, Now};
 use replica::OutputLimit;
+use smallvec::SmallVec;
 use std::sync::Arc;
 use stream::Stream;
 pub use upstream::Upstream;
 use write_hold::WriteHold;
 
-/// Interval at which a supervised master requests acknowledgements, which renew its write lease.
-const GETACK_PERIOD: Duration = Duration::from_millis(100);
 /// Limits and timeouts are checked this often.
 const CHECK_PERIOD: Duration = Duration::from_millis(100);
 
@@ -138,8 +137,12 @@ pub struct Replication {
     pub orders: supervised::commands::Orders,
     pub(crate) releases: supervised::Releases,
     pub(crate) write_hold: WriteHold,
-    /// The lease was extended since the last tick.
-    lease_renewed: bool,
+    /// Held requests may be able to run, for example because the lease was extended since the last tick.
+    is_retry_due: bool,
+    /// The stream has writes of this process that it did not receive from a master.
+    pub(crate) has_own_writes: bool,
+    /// On a replica: the mode that its master named in its last GETACK.
+    pub(crate) master_durability: Durability,
     /// This server is shutting down, so sentinels must not choose it in a planned switchover.
     pub(crate) is_stopping: bool,
     recovery: recovery::Recovery,
@@ -182,7 +185,9 @@ impl Replication {
             orders: supervised::commands::Orders::default(),
             releases: supervised::Releases::default(),
             write_hold: WriteHold::default(),
-            lease_renewed: false,
+            is_retry_due: false,
+            has_own_writes: false,
+            master_durability: Durability::Async,
             is_stopping: false,
             recovery: recovery::Recovery::default(),
             gate,
@@ -234,16 +239,20 @@ impl Replication {
             return Some(READ_ONLY.into());
         }
         if self.write_hold.has_timed_out() && !self.gate.is_vouched(now.mono) {
-            return Some(CommandError::Text(format!(
-                "READONLY This master is not vouched for by its sentinels at the moment; ask them who is master. {}",
-                self.supervision.release_hint()
-            )));
+            return Some(self.lease_error());
         }
         let Settings { min_replicas, min_replicas_lag, .. } = self.settings;
         let short = min_replicas > 0
             && !min_replicas_lag.is_zero()
             && self.replicas.count_good(now.mono, min_replicas_lag) < min_replicas;
         short.then(|| "NOREPLICAS Not enough good replicas to write.".into())
+    }
+
+    pub(crate) fn lease_error(&self) -> CommandError {
+        CommandError::Text(format!(
+            "READONLY This master is not vouched for by its sentinels at the moment; ask them who is master. {}",
+            self.supervision.release_hint()
+        ))
     }
 
     /// The MASTERDOWN error, if the link to the master is down and stale reads are disabled.
@@ -280,10 +289,12 @@ impl Replication {
     }
 
     /// Appends GETACK and timestamps it, so that its acknowledgement proves the replica was following at
-    /// `now`.
+    /// `now`. Its argument, which Redis ignores, tells bundled replicas of a synchronous mode.
     fn ask_for_acknowledgements(&mut self, now: Instant) {
         if matches!(self.role, Role::Master) && self.stream.is_active() {
-            self.stream.control(&[b"REPLCONF", b"GETACK", b"*"]);
+            let mode = self.supervision.durability;
+            let argument = if mode.is_async() { "*" } else { mode.name() };
+            self.stream.control(&[b"REPLCONF", b"GETACK", argument.as_bytes()]);
             self.freshness.stamp(now, self.stream.offset());
         }
     }
@@ -321,6 +332,16 @@ impl Replication {
     /// Requests acknowledgements from replicas at the end of this turn.
     pub fn want_acknowledgements(&mut self) {
         self.getack_wanted = true;
+    }
+
+    /// Makes the periodic request for acknowledgements due at the next tick.
+    pub(crate) fn ask_for_acknowledgements_soon(&mut self, now: Instant) {
+        self.next_getack = now;
+    }
+
+    /// The offsets that count for a commit, highest first.
+    pub(crate) fn member_offsets(&self, on_disk: bool) -> SmallVec<[Offset; 4]> {
+        self.replicas.member_offsets(&self.supervision.set, self.supervision.epoch, on_disk)
     }
 
     /// Number of replicas that have fsynced up to `offset`. Under supervision only sync set members count.
@@ -368,16 +389,13 @@ impl Replication {
         if until != self.vouched_until {
             self.vouched_until = until;
             self.gate.vouch_until(until);
-            self.lease_renewed = true;
+            self.is_retry_due = true;
         }
     }
 
-    pub(crate) fn lease_was_renewed(&self) -> bool {
-        self.lease_renewed
-    }
-
-    pub(crate) fn clear_lease_renewed(&mut self) {
-        self.lease_renewed = false;
+    /// Makes the next tick due, which resumes held requests.
+    pub(crate) fn retry_held_requests(&mut self) {
+        self.is_retry_due = true;
     }
 
     /// Opens the gate after supervision is released, because writes then need no lease.
@@ -414,7 +432,7 @@ impl Server {
         // The final snapshot records the end of the stream, so nothing may be appended.
         let master = matches!(replication.role, Role::Master) && !is_held;
         if supervised && master && now.mono >= replication.next_getack {
-            replication.next_getack = now.mono + GETACK_PERIOD;
+            replication.next_getack = now.mono + lease::ack_period(replication.supervision.durability);
             replication.ask_for_acknowledgements(now.mono);
         }
         if now.mono >= replication.next_check {

@@ -204,7 +204,7 @@ impl Replica {
     /// Queues bytes on its connection.
     pub fn send(&mut self, bytes: Bytes, limit: &OutputLimit) {
         self.sent_bytes += bytes.len() as u64;
-        self.outbox.push(bytes, limit.bytes_max());
+        self.outbox.push_at_once(bytes, limit.bytes_max());
         self.is_closed |= self.outbox.is_closed_now();
     }
 

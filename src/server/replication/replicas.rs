@@ -12,6 +12,7 @@ use crate::session::{Outbox, SessionId};
 use crate::stdx::time::{Duration, Instant};
 use crate::store::FormatNeeds;
 use bytes::Bytes;
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -138,6 +139,23 @@ impl Replicas {
         };
         let follows = |replica: &Replica| replica.progress_at(epoch).is_some_and(&has);
         set.iter().filter(|member| self.online().any(|r| r.address == **member && follows(r))).count()
+    }
+
+    /// The applied or fsynced offset of each connected bundled member of `epoch`, highest first.
+    pub(super) fn member_offsets(
+        &self,
+        set: &[Address],
+        epoch: Epoch,
+        on_disk: bool,
+    ) -> SmallVec<[Offset; 4]> {
+        let offset_of = |member: &Address| {
+            let links =
+                self.online().filter(|replica| replica.epoch == Some(epoch) && replica.address == *member);
+            links.filter_map(|replica| if on_disk { replica.synced } else { Some(replica.acked) }).max()
+        };
+        let mut offsets: SmallVec<_> = set.iter().filter_map(offset_of).collect();
+        offsets.sort_unstable_by(|a: &Offset, b| b.cmp(a));
+        offsets
     }
 
     /// Records that the replica's latest acknowledgement arrived while this master held the write lease.

@@ -3,7 +3,7 @@
 use super::recovery::Recovery;
 use super::replica::Replica;
 use super::{Role, Upstream};
-use crate::model::{Address, ReplId};
+use crate::model::{Address, Durability, ReplId};
 use crate::resp::spec::{MAY_REPLICATE, READONLY, WRITE};
 use crate::server::{Action, Level, Server};
 use crate::session::{Class, Session};
@@ -101,6 +101,7 @@ impl Server {
     }
 
     fn stop_following(&mut self) {
+        self.replication.master_durability = Durability::Async;
         if self.replication.presence.take().is_some() {
             self.replication.generation += 1;
             self.actions.push(Action::Unfollow);

@@ -3,6 +3,8 @@
 //! An expired lease usually means a late renewal, not a lost role. So writes wait in their connections, as under
 //! `CLIENT PAUSE WRITE`, and are refused only after down-after without a lease. The reply gate, not this hold, keeps
 //! guarantee P3: a write that does run without a lease is not acknowledged.
+//!
+//! A synchronous master also holds reads here, and writes that it could not commit now.
 
 use crate::resp::spec::{CommandSpec, MAY_REPLICATE, RUNS_SCRIPT, WRITE};
 use crate::server::{Level, Server};
@@ -22,6 +24,8 @@ pub(crate) struct WriteHold {
     /// Held sessions, and whether each one's request is a script.
     sessions: BTreeMap<SessionId, bool>,
     scripts_resume_at: Option<Instant>,
+    /// Some session waits for the lease and not only for commits.
+    awaits_lease: bool,
     /// Time without a lease, not counting stalls.
     waited: Duration,
     /// The last tick that found no lease.
@@ -43,6 +47,11 @@ impl WriteHold {
         self.sessions.contains_key(&id)
     }
 
+    fn insert(&mut self, session: &Session, spec: &CommandSpec, awaits_lease: bool) {
+        self.sessions.insert(session.id, spec.has(RUNS_SCRIPT));
+        self.awaits_lease |= awaits_lease;
+    }
+
     pub(crate) fn forget(&mut self, id: SessionId) {
         self.sessions.remove(&id);
     }
@@ -53,6 +62,7 @@ impl WriteHold {
 
     /// Removes and returns the sessions that resume now. Called only while the lease is valid.
     fn take_due(&mut self, now: Instant) -> Vec<SessionId> {
+        self.awaits_lease = false;
         let scripts_due = self.scripts_resume_at.take_if(|at| *at <= now).is_some();
         let due = self
             .sessions
@@ -95,13 +105,20 @@ impl Server {
     pub(crate) fn hold_write(&mut self, session: &Session, spec: &CommandSpec, argv: &[&[u8]]) -> bool {
         let holds = !self.replication.write_hold.timed_out && self.may_write_data(session, spec, argv);
         if holds {
-            self.replication.write_hold.sessions.insert(session.id, spec.has(RUNS_SCRIPT));
+            self.replication.write_hold.insert(session, spec, true);
         }
         holds
     }
 
+    /// Queues the session of a request that a synchronous master cannot run now.
+    #[cold]
+    pub(crate) fn hold_request_until_retry(&mut self, now: Instant, session: &Session, spec: &CommandSpec) {
+        let lacks_lease = self.lacks_lease(now);
+        self.replication.write_hold.insert(session, spec, lacks_lease);
+    }
+
     /// PUBLISH is not held: sentinels publish on the connection that also carries the lease.
-    fn may_write_data(&self, session: &Session, spec: &CommandSpec, argv: &[&[u8]]) -> bool {
+    pub(crate) fn may_write_data(&self, session: &Session, spec: &CommandSpec, argv: &[&[u8]]) -> bool {
         match spec.name {
             "exec" => self.transactions.flags(session.id) & (WRITE | MAY_REPLICATE) != 0,
             "function" => argv.get(1).is_some_and(|arg| {
@@ -117,14 +134,18 @@ impl Server {
     /// Whether the next tick resumes held writes or woken blocking commands.
     pub(crate) fn may_end_write_hold(&self) -> bool {
         let waits = self.replication.write_hold.count() > 0 || self.blocking.has_ready();
-        waits && self.replication.lease_was_renewed()
+        waits && self.replication.is_retry_due
     }
 
     pub(crate) fn tick_write_hold(&mut self, now: Instant) {
-        self.replication.clear_lease_renewed();
+        self.replication.is_retry_due = false;
         if !self.lacks_lease(now) {
-            self.replication.write_hold.reset_timer();
-            let due = self.replication.write_hold.take_due(now);
+            let hold = &mut self.replication.write_hold;
+            hold.reset_timer();
+            if self.commits.holds_writes() && !hold.awaits_lease && hold.scripts_resume_at.is_none() {
+                return;
+            }
+            let due = hold.take_due(now);
             return self.resume_sessions(due, false);
         }
         let limit = self.replication.supervision.down_after;

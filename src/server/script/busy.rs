@@ -109,7 +109,7 @@ impl Server {
             }
         }
         self.serve_ready(now);
-        let gated = wrote.then(|| self.hold());
+        let gated = (wrote || self.commits.is_active()).then(|| self.hold());
         self.unblock(caller, Bytes::from(reply), gated);
         false
     }

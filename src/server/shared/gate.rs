@@ -1,12 +1,13 @@
 //! The reply gate. A reply that acknowledges a write is sent only while the server holds its write lease
 //! (guarantee P3). With an AOF, the write must also have reached the kernel, or the disk under `appendfsync
-//! always`.
+//! always`. On a synchronous master, the batch of every write that the reply shows must be committed (P12).
 //!
-//! The state is a few atomics: the lease deadline, a generation counter and two AOF positions. Each
-//! connection reads them when it flushes, without the engine lock. Replication sets the deadline and the AOF
-//! writer sets the positions; the gate depends on neither.
+//! The state is a few atomics: the lease deadline, a generation counter, two AOF positions and two batch numbers.
+//! Each connection reads them when it flushes, without the engine lock. The engine and the AOF writer set them;
+//! the gate depends on neither.
 
 use crate::session::GateDecision;
+use crate::session::open_batch::BatchNumber;
 use crate::session::outbox::{Generation, Hold};
 use crate::stdx::time::Instant;
 use parking_lot::Mutex;
@@ -41,7 +42,12 @@ pub struct Gate {
     written: AtomicU64,
     /// AOF position synced to disk.
     durable: AtomicU64,
-    wakers: Mutex<Vec<Waker>>,
+    committed: AtomicU64,
+    /// Replies that wait for an uncommitted batch up to this one are never sent.
+    abandoned: AtomicU64,
+    /// Each with the uncommitted batch that it waits for, or 0.
+    wakers: Mutex<Vec<(BatchNumber, Waker)>>,
+    fsync_waker: Mutex<Option<Waker>>,
 }
 
 impl Default for Gate {
@@ -52,7 +58,10 @@ impl Default for Gate {
             required_durability: AtomicU8::new(Durability::Nothing as u8),
             written: AtomicU64::new(0),
             durable: AtomicU64::new(0),
+            committed: AtomicU64::new(0),
+            abandoned: AtomicU64::new(0),
             wakers: Mutex::default(),
+            fsync_waker: Mutex::default(),
         }
     }
 }
@@ -101,7 +110,7 @@ impl Gate {
     pub fn kernel_reached(&self, position: u64) {
         self.written.fetch_max(position, Ordering::AcqRel);
         if self.required_durability.load(Ordering::Acquire) == Durability::Written as u8 {
-            self.wake();
+            self.wake_committed();
         }
     }
 
@@ -110,7 +119,47 @@ impl Gate {
         self.durable.fetch_max(position, Ordering::AcqRel);
         self.written.fetch_max(position, Ordering::AcqRel);
         if self.required_durability.load(Ordering::Acquire) != Durability::Nothing as u8 {
+            self.wake_committed();
+        }
+        if let Some(waker) = self.fsync_waker.lock().take() {
+            waker.wake();
+        }
+    }
+
+    /// Registers the one waker that is woken after the next fsync.
+    pub(crate) fn on_fsync(&self, waker: &Waker) {
+        *self.fsync_waker.lock() = Some(waker.clone());
+    }
+
+    /// Records that all batches up to this one are committed.
+    pub(crate) fn commit(&self, batch: BatchNumber) {
+        if self.committed.load(Ordering::Acquire) < batch {
+            self.committed.store(batch, Ordering::Release);
+            self.wake_committed();
+        }
+    }
+
+    /// Gives up on the replies that wait for batches up to this one.
+    pub(crate) fn abandon(&self, batch: BatchNumber) {
+        if self.abandoned.swap(batch, Ordering::AcqRel) != batch {
             self.wake();
+        }
+    }
+
+    /// The decision by the hold's generation and batch alone.
+    #[inline]
+    pub(crate) fn commit_decision(&self, hold: Hold) -> GateDecision {
+        // A demoted master counts its batches as committed after it has changed the generation, so the generation
+        // is read last.
+        let committed = self.committed.load(Ordering::Acquire);
+        if self.generation.load(Ordering::Acquire) != hold.generation {
+            GateDecision::Never
+        } else if hold.batch <= committed {
+            GateDecision::Open
+        } else if hold.batch <= self.abandoned.load(Ordering::Acquire) {
+            GateDecision::Never
+        } else {
+            GateDecision::Wait
         }
     }
 
@@ -141,10 +190,14 @@ impl Gate {
         // The deadline is read before the generation. `silence` changes them in the same order, so a reply of
         // an old generation can never see a valid deadline of the new generation.
         let deadline = self.deadline_us.load(Ordering::Acquire);
-        if self.generation.load(Ordering::Acquire) != hold.generation {
-            GateDecision::Never
+        let by_commit = self.commit_decision(hold);
+        if by_commit == GateDecision::Never {
+            by_commit
         } else if let Some(passage) = self.pending_durability(hold) {
+            // Before the commit, so that the AOF is written while the replicas work.
             passage
+        } else if by_commit == GateDecision::Wait {
+            by_commit
         } else if deadline == UNSUPERVISED || now().as_micros() < deadline {
             GateDecision::Open
         } else {
@@ -154,22 +207,35 @@ impl Gate {
 
     /// Registers a waker that is woken once, at the next change of the gate.
     pub fn register(&self, waker: &Waker) {
+        self.register_for(0, waker);
+    }
+
+    /// Like `register`, but progress that leaves `batch` uncommitted may not wake it.
+    pub(crate) fn register_for(&self, batch: BatchNumber, waker: &Waker) {
         let mut wakers = self.wakers.lock();
         if wakers.len() < WAKERS_MAX {
-            wakers.push(waker.clone());
+            wakers.push((batch, waker.clone()));
         } else {
             waker.wake_by_ref();
         }
     }
 
     fn wake(&self) {
+        self.wake_up_to(BatchNumber::MAX);
+    }
+
+    fn wake_committed(&self) {
+        self.wake_up_to(self.committed.load(Ordering::Acquire));
+    }
+
+    fn wake_up_to(&self, batch: BatchNumber) {
         let mut waiting = self.wakers.lock();
         if waiting.is_empty() {
             return;
         }
-        let wakers = std::mem::take(&mut *waiting);
+        let wakers: Vec<_> = waiting.extract_if(.., |(awaited, _)| *awaited <= batch).collect();
         drop(waiting);
-        for waker in wakers {
+        for (_, waker) in wakers {
             waker.wake();
         }
     }
@@ -180,13 +246,13 @@ mod tests {
     use super::*;
 
     fn produced(generation: Generation) -> Hold {
-        Hold { generation, logged: 0 }
+        Hold { generation, ..Hold::default() }
     }
 
     #[test]
     fn replies_wait_for_required_durability() {
         let gate = Gate::default();
-        let passage = |logged| gate.passage(Hold { generation: 0, logged }, || Instant::ZERO);
+        let passage = |logged| gate.passage(Hold { logged, ..Hold::default() }, || Instant::ZERO);
         assert_eq!(passage(9), GateDecision::Open);
         gate.require(Durability::Written);
         gate.kernel_reached(8);
@@ -202,6 +268,20 @@ mod tests {
         assert_eq!(passage(9), GateDecision::Open, "synced implies written");
         gate.require(Durability::Nothing);
         assert_eq!(passage(10), GateDecision::Open);
+    }
+
+    #[test]
+    fn replies_wait_for_their_batch_until_it_is_abandoned() {
+        use GateDecision::{Never, Open, Wait};
+        let gate = Gate::default();
+        let passage = |batch| gate.passage(Hold { batch, ..Hold::default() }, || Instant::ZERO);
+        gate.commit(1);
+        assert_eq!([0, 1, 2, 3].map(passage), [Open, Open, Wait, Wait]);
+        gate.abandon(2);
+        assert_eq!([1, 2, 3].map(passage), [Open, Never, Wait]);
+        gate.silence();
+        gate.commit(3);
+        assert_eq!(passage(3), Never, "committed only by the demotion");
     }
 
     #[test]

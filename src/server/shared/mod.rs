@@ -4,3 +4,6 @@ pub mod gate;
 pub(crate) mod master;
 pub(crate) mod pacer;
 pub mod table;
+
+/// The pub/sub channel on which sentinels announce themselves.
+pub(crate) const SENTINEL_HELLO_CHANNEL: &[u8] = b"__sentinel__:hello";

@@ -6,6 +6,7 @@
 //! already supervised server still executes the order, so that a failover is not blocked.
 
 use super::identity::is_valid_name;
+use super::options::{parse_down_after, split_commit_rule, split_option};
 pub use super::orders::Orders;
 use super::orders::{Order, Pending};
 use super::{AssignedRole, Grant, GroupIdentity, Record, Refusal};
@@ -31,29 +32,6 @@ const MEMBERS_MAX: usize = 128;
 
 fn refused(refusal: Refusal) -> CommandError {
     CommandError::Text(refusal.to_string())
-}
-
-type Args<'a, 'b> = &'a [&'b [u8]];
-
-/// Splits a trailing `<name> <value>` off a command of at least four arguments.
-fn split_option<'a, 'b>(argv: Args<'a, 'b>, name: &[u8]) -> (Args<'a, 'b>, Option<&'b str>) {
-    // The argument before the port of FOLLOW is always a host, even if it looks like an option.
-    let fixed_args = if argv[1].eq_ignore_ascii_case(b"FOLLOW") { 6 } else { 4 };
-    match argv {
-        [rest @ .., keyword, value] if rest.len() >= fixed_args && keyword.eq_ignore_ascii_case(name) => {
-            (rest, Some(std::str::from_utf8(value).unwrap_or_default()))
-        }
-        _ => (argv, None),
-    }
-}
-
-fn parse_down_after(arg: &str) -> Result<Duration, CommandError> {
-    let ms = arg
-        .parse()
-        .ok()
-        .filter(|ms| *ms > 0)
-        .ok_or("ERR DOWNAFTER must be a positive number of milliseconds")?;
-    Ok(Duration::from_millis(ms))
 }
 
 /// Whether this VEDETTE request is MAP or GETMAP, which take no epoch.
@@ -95,6 +73,7 @@ fn vedette(
         group_id.map(|id| GroupId::parse(id).ok_or("ERR group id must be 32 hex digits")).transpose()?;
     let (argv, down_after) = split_option(argv, b"DOWNAFTER");
     let down_after = down_after.map(parse_down_after).transpose()?;
+    let (argv, rule) = split_commit_rule(argv)?;
     let (group, epoch) = (arg(2)?.to_owned(), number(3)?);
     if epoch > EPOCH_MAX {
         return Err(CommandError::Text(format!("ERR epoch must be at most {EPOCH_MAX}")));
@@ -191,6 +170,7 @@ fn vedette(
         epoch,
         order,
         down_after,
+        rule,
     };
     server.take_order(session, now, request, out)
 }
@@ -244,7 +224,8 @@ impl Server {
             self.become_awaiting(now);
         }
         let (role, peers) = (request.order.assigned_role(), self.peers_after(&request.order));
-        let record = self.replication.supervision.record_of(&request.group, request.epoch, role, peers);
+        let mut record = self.replication.supervision.record_of(&request.group, request.epoch, role, peers);
+        record.durability = request.durability().unwrap_or(record.durability);
         let ticket = self.write_record(record, request.group_id.clone());
         self.replication.orders.pending.insert(ticket, request);
         self.block(session);
@@ -254,6 +235,7 @@ impl Server {
     /// Asks the daemon to write the state file. Returns the ticket under which it reports the result.
     fn write_record(&mut self, record: Record, group_id: Option<GroupId>) -> u64 {
         let ticket = self.replication.orders.new_ticket();
+        self.replication.supervision.stored_durability = record.durability;
         self.actions.push(match group_id {
             Some(group_id) => Action::KeepWithGroupId { ticket, record, group_id },
             None => Action::Keep { ticket, record },
@@ -386,7 +368,7 @@ impl Server {
                 if !same {
                     self.enter_master(group, epoch);
                 }
-                self.replication.supervision.renew(now.mono, grant.clone());
+                self.replication.supervision.renew_with(now.mono, grant.clone(), request.rule);
                 self.persist_peers(now);
                 if first {
                     // Until now this server acknowledged writes without a lease. The first sentinel has no
@@ -395,6 +377,7 @@ impl Server {
                 }
                 self.replication.supervision.lessor = on_call.then_some(request.session);
                 self.replication.refresh_gate();
+                self.update_commits(now);
             }
             Order::Fence if same => {}
             Order::Fence => {
@@ -411,9 +394,11 @@ impl Server {
             Order::Promote if same => {}
             Order::Promote => {
                 self.promote(now);
+                self.replication.supervision.durability = request.rule.durability;
                 self.replication.supervision.is_sought = false;
                 self.replication.supervision.promoted_at = Some(now.mono);
                 self.enter_master(group, epoch);
+                self.update_commits(now);
                 self.log(Level::Warning, format!("promoted: master of '{group}' at epoch {epoch}"));
             }
             Order::Follow { master, stock, fork } => {
@@ -469,7 +454,9 @@ impl Server {
         let orders = &self.replication.orders;
         // Skip the write while an order is pending, because it would overwrite that order's newer record. The
         // next lease retries.
-        let is_known = supervision.peers == peers && supervision.history == history;
+        let is_known = supervision.peers == peers
+            && supervision.history == history
+            && supervision.stored_durability == supervision.durability;
         let id_is_due = orders.group_id_write_at.is_some_and(|at| at <= now.mono);
         if (is_known && !id_is_due) || !orders.pending.is_empty() {
             return;

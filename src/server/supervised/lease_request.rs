@@ -2,8 +2,7 @@
 //! before they expire, so a healthy group needs no sentinel renewals.
 //!
 //! The request is a push message to the connection that sent the last `LEASE ... CALL`. It carries the
-//! current LEASE reply, so that the grant has a fresh timestamp to echo. It is repeated, at most 10 times per
-//! second, until the lease is extended.
+//! current LEASE reply, so that the grant has a fresh timestamp to echo. It is repeated until the lease is extended.
 
 use crate::model::lease;
 use crate::resp::{Protocol, Writer};
@@ -31,18 +30,22 @@ impl Server {
         let bytes_max = self.hub.settings.output_bytes_max(Class::Normal);
         for &id in &self.replication.supervision.supervisors {
             if let Some(session) = self.hub.session_mut(id) {
-                session.outbox.push(Bytes::from_static(message), bytes_max);
+                session.outbox.push_at_once(Bytes::from_static(message), bytes_max);
             }
         }
     }
 
-    /// Requests a lease if the current one is about to expire. Runs 10 times per second.
+    /// Requests a lease if the current one is about to expire. Runs with every request for acknowledgements.
     pub(crate) fn request_lease_if_due(&mut self, now: Instant) {
         let replication = &self.replication;
         let Some(lessor) = replication.supervision.lessor else { return };
         let remaining = replication.vouched_until().since(now);
         if replication.is_replica()
-            || remaining >= lease::lease_request_threshold(replication.supervision.ttl)
+            || remaining
+                >= lease::lease_request_threshold_in(
+                    replication.supervision.durability,
+                    replication.supervision.ttl,
+                )
         {
             return;
         }
@@ -53,7 +56,7 @@ impl Server {
         out.push(5);
         out.bulk(CALL.as_bytes());
         self.write_lease_status(now, &mut out);
-        outbox.push(Bytes::from(bytes), self.hub.settings.output_bytes_max(Class::Normal));
+        outbox.push_at_once(Bytes::from(bytes), self.hub.settings.output_bytes_max(Class::Normal));
     }
 
     /// Writes the timestamp, the epoch, the lease state (0: none, 1: held, 2: backed by replicas) and the

@@ -9,6 +9,7 @@ pub mod commands;
 mod drill;
 pub(crate) mod identity;
 mod lease_request;
+mod options;
 mod orders;
 mod pause;
 pub mod record;
@@ -16,7 +17,7 @@ mod release;
 mod released_role;
 pub(super) mod shutdown_switchover;
 
-use crate::model::{Address, Epoch, GroupId, ReplId, lease};
+use crate::model::{Address, Durability, Epoch, GroupId, ReplId, lease};
 #[doc(hidden)]
 pub use crate::server::compat::in_supervised::*;
 use crate::session::SessionId;
@@ -86,6 +87,12 @@ pub struct Supervision {
     /// The last LEASE came from a sentinel that starts a switchover when this master shuts down.
     pub(crate) leader_can_switch_over: bool,
     pub(crate) last_order_at: Instant,
+    /// The mode of this server's current or last time as master.
+    pub(crate) durability: Durability,
+    /// The mode in the last record that was handed to the state file.
+    stored_durability: Durability,
+    /// Number of members that must acknowledge a write. `None` until a synchronous LEASE of this epoch.
+    pub(crate) acks: Option<usize>,
 }
 
 /// The reason for refusing an order.
@@ -131,6 +138,9 @@ impl Supervision {
             down_after: DOWN_AFTER_DEFAULT,
             leader_can_switch_over: false,
             last_order_at: Instant::ZERO,
+            durability: Durability::Async,
+            stored_durability: Durability::Async,
+            acks: None,
         }
     }
 
@@ -169,6 +179,7 @@ impl Supervision {
         self.known = record.known;
         self.history = record.history;
         self.is_sought = true;
+        (self.durability, self.stored_durability) = (record.durability, record.durability);
     }
 
     /// Checks that an order is for this group and not from an older epoch.
@@ -207,6 +218,7 @@ impl Supervision {
             self.set.clear();
             self.set_version = 0;
             self.has_set = false;
+            self.acks = None;
             self.lessor = None;
         }
         self.group = group.to_owned();
@@ -229,7 +241,8 @@ impl Supervision {
         let (node, group) = (self.node.clone(), group.to_owned());
         let (old, known) = (self.peers.clone(), self.known.clone());
         let history = self.history.clone().filter(|_| role != AssignedRole::Replica);
-        let record = Record { node, group, epoch, told: role, peers: old, known, history };
+        let durability = if role == AssignedRole::Replica { Durability::Async } else { self.durability };
+        let record = Record { node, group, epoch, told: role, peers: old, known, history, durability };
         match peers {
             Some(peers) => record.with_peers(peers),
             None => record,
@@ -258,6 +271,16 @@ impl Supervision {
         }
     }
 
+    /// Like [`Supervision::renew`], and takes the commit rule that belongs to the grant's sync set.
+    fn renew_with(&mut self, now: Instant, grant: Grant, rule: CommitRule) {
+        let version = grant.version;
+        self.renew(now, grant);
+        // Version 0 only asks for a timestamp.
+        if version > 0 && version == self.set_version {
+            (self.durability, self.acks) = (rule.durability, rule.acks);
+        }
+    }
+
     /// The time until which this master may acknowledge writes. `fresh` holds, latest first, when each sync
     /// set member was last known to be following.
     pub fn vouched_until(&self, fresh: &[Instant]) -> Instant {
@@ -269,7 +292,7 @@ impl Supervision {
         self.quorum
             .checked_sub(1)
             .and_then(|last| fresh.get(last))
-            .map_or(Instant::ZERO, |&moment| moment + lease::ack_validity(self.ttl))
+            .map_or(Instant::ZERO, |&moment| moment + lease::ack_validity_in(self.durability, self.ttl))
     }
 
     pub fn vouched_by(&self, now: Instant, fresh: &[Instant]) -> LeaseSource {
@@ -291,6 +314,13 @@ pub struct Grant {
     pub quorum: usize,
     pub version: u64,
     pub members: Vec<Address>,
+}
+
+/// What a master waits for before it acknowledges a write.
+#[derive(Clone, Copy, Debug, Default)]
+struct CommitRule {
+    durability: Durability,
+    acks: Option<usize>,
 }
 
 #[cfg(test)]

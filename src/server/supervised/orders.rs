@@ -1,7 +1,7 @@
 //! Orders from sentinels, and the queue of those that wait for the state file to be written.
 
-use super::{AssignedRole, Grant, Refusal};
-use crate::model::{Address, Epoch, GroupId};
+use super::{AssignedRole, CommitRule, Grant, Refusal};
+use crate::model::{Address, Durability, Epoch, GroupId};
 use crate::resp::Protocol;
 use crate::server::shared::master::Fork;
 use crate::session::SessionId;
@@ -53,6 +53,18 @@ pub(super) struct Pending {
     pub(super) epoch: Epoch,
     pub(super) order: Order,
     pub(super) down_after: Option<Duration>,
+    pub(super) rule: CommitRule,
+}
+
+impl Pending {
+    /// The mode that the order gives to a master, if it gives one.
+    pub(super) fn durability(&self) -> Option<Durability> {
+        match &self.order {
+            Order::Lease { grant, .. } if grant.version > 0 => Some(self.rule.durability),
+            Order::Promote => Some(self.rule.durability),
+            _ => None,
+        }
+    }
 }
 
 /// Orders waiting for the state file write, by ticket.

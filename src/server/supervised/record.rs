@@ -1,6 +1,6 @@
 //! The supervision state that survives a restart, and its text format in the state file.
 
-use crate::model::{Address, Epoch, GroupId, ReplId};
+use crate::model::{Address, Durability, Epoch, GroupId, ReplId};
 #[doc(hidden)]
 pub use crate::server::compat::in_supervised_record::*;
 
@@ -35,6 +35,8 @@ pub struct Record {
     pub known: Vec<Address>,
     /// A master's replication ID. A snapshot loaded after a restart may have an older one.
     pub history: Option<ReplId>,
+    /// The mode that it last had as master. After a restart, a synchronous master serves no reads without a role.
+    pub durability: Durability,
 }
 
 /// Maximum number of former peers to remember.
@@ -75,11 +77,14 @@ impl Record {
             Some(id) => format!("{HEAD}2\ngroup-id {id}"),
             None => format!("{HEAD}1"),
         };
-        let Record { node, group, epoch, told, peers, known, history } = self;
+        let Record { node, group, epoch, told, peers, known, history, durability } = self;
         let history = history.as_ref().map_or("", ReplId::as_str);
         let (told, peers, known) = (told.name(), list(peers), list(known));
+        // Older releases ignore this line, so it needs no new version.
+        let durability =
+            if durability.is_async() { String::new() } else { format!("durability {durability}\n") };
         format!(
-            "{head}\nnode {node}\ngroup {group}\nepoch {epoch}\nrole {told}\npeers {peers}\nknown {known}\nhistory {history}\nend\n"
+            "{head}\nnode {node}\ngroup {group}\nepoch {epoch}\nrole {told}\npeers {peers}\nknown {known}\nhistory {history}\n{durability}end\n"
         )
     }
 
@@ -112,7 +117,8 @@ impl Record {
         };
         let (peers, known) = (addresses("peers").ok()?, addresses("known").ok()?);
         let history = field("history").and_then(|id| ReplId::parse(&id));
-        Some((Record { node, group, epoch, told, peers, known, history }, group_id))
+        let durability = field("durability").map_or(Ok(Durability::Async), |mode| mode.parse()).ok()?;
+        Some((Record { node, group, epoch, told, peers, known, history, durability }, group_id))
     }
 }
 
@@ -130,6 +136,7 @@ mod tests {
         for peers in [Vec::new(), vec![Address::new("::1", 6380), Address::new("h", 6381)]] {
             let (node, group) = ("n-1".to_owned(), "orders".to_owned());
             let history = ReplId::parse("abc");
+            let durability = if peers.is_empty() { Durability::Async } else { Durability::SyncDisk };
             let record = Record {
                 node,
                 group,
@@ -138,6 +145,7 @@ mod tests {
                 peers,
                 known: Vec::new(),
                 history,
+                durability,
             };
             let text = record.encode();
             assert_eq!(Record::decode(&text), Some(record.clone()));

@@ -2,6 +2,7 @@
 //! directly to each other server that needs it. Receivers deliver it locally and never forward it, so no
 //! subscriber gets it twice. Messages are not retransmitted after a link fails.
 
+mod held;
 mod inbound;
 mod outbound;
 #[cfg(test)]
@@ -12,18 +13,18 @@ use crate::model::cluster::Shard;
 use crate::resp::encode;
 use crate::server::Server;
 use crate::server::cluster::link::LinkEvent;
+use crate::server::shared::SENTINEL_HELLO_CHANNEL;
 use crate::session::{Session, SessionId};
 use crate::stdx::time::Now;
+use held::HeldMessages;
 use outbound::{Audience, Context, Outbound};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 /// The `REPLCONF` options of the bus.
 const HANDSHAKE: &str = "vedette-bus";
 const PUBLISH: &str = "vedette-publish";
 const SHARD_PUBLISH: &str = "vedette-spublish";
 
-/// Sentinels find each other through this channel, so its messages must stay within one group.
-const SENTINEL_HELLO_CHANNEL: &[u8] = b"__sentinel__:hello";
 /// A batch of this size is sent before its turn ends, so that the link limits also bound a long script.
 const BATCH_BYTES_MAX: usize = 64 * 1024;
 /// Applies if `cluster-link-sendbuf-limit` is 0.
@@ -36,6 +37,7 @@ pub(crate) struct Bus {
     batch: Vec<u8>,
     batch_messages: u64,
     audience: Audience,
+    held: VecDeque<HeldMessages>,
     /// Sessions that are links from other servers, with the cluster ID that each named.
     inbound: BTreeMap<SessionId, GroupId>,
     received: u64,
@@ -86,7 +88,8 @@ impl Server {
             return true;
         };
         let &[command, channel, message] = argv else { return true };
-        // Session 0 replays the master's stream, and the master has already served the other servers.
+        // Session 0 replays the master's stream, and the master has already served the other servers. Sentinels
+        // find each other through the hello channel, so its messages must stay within one group.
         if session.id == 0 || channel == SENTINEL_HELLO_CHANNEL {
             return true;
         }
@@ -141,8 +144,12 @@ impl Server {
         bus.batch.shrink_to(2 * BATCH_BYTES_MAX);
         bus.batch_messages = 0;
         let audience = bus.audience;
-        let (outbound, mut context) = self.outbound_bus(now);
-        outbound.send(&mut context, audience, bytes, messages);
+        let hold = self.hub.open_batch.hold();
+        if hold.is_some() {
+            self.commits.count_held_bytes(bytes.len());
+        }
+        self.cluster.bus.held.push_back(HeldMessages { hold, audience, bytes, count: messages });
+        self.release_bus_batches(now);
     }
 
     /// Makes the links match the slot map.

@@ -33,7 +33,7 @@ enum State {
 /// The positions that must be reached before a `BARRIER` or `SEAL` is answered.
 struct Barrier {
     offset: Offset,
-    /// Has the AOF position.
+    /// Has the AOF position and, on a synchronous master, the batch.
     hold: Hold,
     needs_fsync: bool,
     /// The condition that was unmet at the last check.
@@ -126,7 +126,7 @@ impl Import {
     }
 
     fn send(&self, response: &Response) {
-        self.outbox.push(response.encode(), OUTPUT_BYTES_MAX);
+        self.outbox.push_at_once(response.encode(), OUTPUT_BYTES_MAX);
     }
 
     fn send_progress(&self) {
@@ -286,6 +286,8 @@ impl Barrier {
     fn check(&mut self, server: &Server, now: Instant, acks: usize) -> bool {
         self.waiting_for = if server.replication.count_acknowledged(self.offset) < acks {
             Some("acknowledgements from its replicas")
+        } else if !server.commits.is_committed(self.hold.batch) {
+            Some("the commit of the imported keys")
         } else {
             self.pending_disk_write(server, now)
         };

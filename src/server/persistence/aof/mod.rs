@@ -150,7 +150,8 @@ impl Server {
 
     /// The conditions that a reply to a write made now must wait for.
     pub(crate) fn hold(&self) -> Hold {
-        Hold { generation: self.gate.generation(), logged: self.aof.fed }
+        let batch = self.hub.open_batch.hold().map_or(0, |hold| hold.batch);
+        Hold { generation: self.gate.generation(), logged: self.aof.fed, batch }
     }
 
     /// Marks the AOF as valid, once it has been loaded or created and its writer is ready.
@@ -166,8 +167,13 @@ impl Server {
         let config = &self.config.aof;
         let paused = config.no_fsync_on_rewrite && self.admin.snapshot.is_walking();
         let slow_ms = self.config.latency.threshold_ms;
-        let policy = Policy { fsync: config.fsync, paused, keeps_history: config.keep_history, slow_ms };
+        let mut policy = Policy { fsync: config.fsync, paused, keeps_history: config.keep_history, slow_ms };
+        if self.syncs_every_write() {
+            // The gate's requirement stays, because the commit covers the fsync and a connection may opt out of it.
+            (policy.fsync, policy.paused) = (Fsync::Always, false);
+        }
         self.aof.queue.set_policy(policy);
+        self.update_fsync_watch();
         // An AOF invalidated by a disk error must keep holding back unacknowledged replies.
         let gates_replies =
             self.aof.is_on() || (self.aof.state == State::Waiting && self.aof.error.is_some());
@@ -268,6 +274,7 @@ impl Server {
         }
         self.log_policy_changed();
         self.end_log_waits(now);
+        self.update_commits(now);
     }
 
     /// Periodic AOF work, run 10 times per second.

@@ -58,7 +58,7 @@ pub struct Queue {
     policy: Mutex<Policy>,
     waiting: AtomicU64,
     files: AtomicU64,
-    /// A client in WAITAOF needs fsync notifications.
+    /// A client in WAITAOF or a `sync-disk` master needs fsync notifications.
     watched: AtomicBool,
     /// The position up to which an fsync is wanted now, whatever the policy.
     sync_requested: AtomicU64,

@@ -58,6 +58,12 @@ impl Server {
         usize::from(self.aof.state == State::On && self.gate.durable() >= position)
     }
 
+    /// Makes the writer report fsyncs while WAITAOF or a commit may wait for one.
+    pub(super) fn update_fsync_watch(&self) {
+        let commits_wait = self.commits.is_active() && self.syncs_every_write();
+        self.aof.queue.watch(commits_wait || !self.aof.waits.0.is_empty());
+    }
+
     /// Replies to clients whose WAITAOF is satisfied or has timed out.
     pub(crate) fn end_log_waits(&mut self, now: Now) {
         if self.aof.waits.0.is_empty() {
@@ -76,8 +82,8 @@ impl Server {
             }
             !over
         });
-        self.aof.queue.watch(!waits.0.is_empty());
         self.aof.waits = waits;
+        self.update_fsync_watch();
         for (session, (local, replicas)) in done {
             self.unblock(session, Bytes::from(format!("*2\r\n:{local}\r\n:{replicas}\r\n")), None);
         }

@@ -1,0 +1,183 @@
+//! Decides what a request waits for in a synchronous group: before it runs, and before its reply is sent.
+
+use crate::commands::CommandError;
+use crate::resp::spec::{KEY_PATTERNS, READONLY, RUNS_SCRIPT, WRITE};
+use crate::server::Server;
+use crate::server::shared::SENTINEL_HELLO_CHANNEL;
+use crate::server::shared::table::{CommandId, Entry};
+use crate::session::Session;
+use crate::session::open_batch::BatchNumber;
+use crate::session::outbox::Hold;
+use crate::stdx::time::Instant;
+
+const NOT_MASTER: &str = "READONLY This server is not the master and its data may be out of date; ask the sentinels who is master.";
+const WRITE_REFUSED: &str = "NOREPLICAS Not enough good replicas to write.";
+const READ_REFUSED: &str = "NOREPLICAS The reply could show a write that too few replicas have confirmed.";
+
+/// The data that the reply to a command may show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shows {
+    /// Connection and server commands. They never wait, so that health checks and sentinels get their replies.
+    Nothing,
+    OwnKeys,
+    AnyKey,
+    /// A script or transaction, which shows what its commands show.
+    Nested,
+    /// A published message, which may tell of any earlier write.
+    Message,
+}
+
+fn shows(entry: &Entry, session: &Session, argv: &[&[u8]]) -> Shows {
+    let subcommand = entry.command.subcommand(argv);
+    let flags = entry.spec.flags | subcommand.map_or(0, |row| row.spec.flags);
+    if flags & RUNS_SCRIPT != 0 {
+        return Shows::Nested;
+    }
+    if flags & (WRITE | KEY_PATTERNS) != 0 {
+        return Shows::AnyKey;
+    }
+    if flags & READONLY != 0 {
+        let has_keys = entry.command.key_positions(argv).next().is_some();
+        return if has_keys { Shows::OwnKeys } else { Shows::AnyKey };
+    }
+    match subcommand.map_or(entry.spec.name, |row| row.spec.name) {
+        // An aborted transaction shows that a watched key was written.
+        "exec" if session.watching > 0 => Shows::AnyKey,
+        "exec" => Shows::Nested,
+        // Sentinels publish on the connection that also carries the lease.
+        "publish" if argv[1] == SENTINEL_HELLO_CHANNEL => Shows::Nothing,
+        "publish" | "spublish" => Shows::Message,
+        "function|list" | "function|dump" | "cluster|countkeysinslot" | "cluster|getkeysinslot" => {
+            Shows::AnyKey
+        }
+        _ => Shows::Nothing,
+    }
+}
+
+impl Server {
+    /// The batch that the reply depends on, not counting nested commands. `None` if it shows no data.
+    #[inline]
+    fn batch_shown(&self, session: &Session, id: CommandId, argv: &[&[u8]]) -> Option<BatchNumber> {
+        let (entry, batches) = (self.table.entry(id), &self.commits.batches);
+        match shows(entry, session, argv) {
+            Shows::Nothing => None,
+            Shows::OwnKeys => {
+                let keys = entry.command.key_positions(argv).filter_map(|at| argv.get(at).copied());
+                Some(batches.last_write_to(keys))
+            }
+            // FUNCTION LOAD is a write without keys, so this covers the code of a function.
+            Shows::Nested => Some(batches.last_write_to(std::iter::empty())),
+            Shows::AnyKey | Shows::Message => Some(batches.last_write()),
+        }
+    }
+
+    /// Whether the reply could depend on an uncommitted write. The keys of nested commands are not known yet.
+    fn may_show_uncommitted(&self, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
+        let batch = match shows(self.table.entry(id), session, argv) {
+            Shows::Nested => Some(self.commits.batches.last_write()),
+            _ => self.batch_shown(session, id, argv),
+        };
+        !session.skips_commit && batch.is_some_and(|batch| !self.commits.is_committed(batch))
+    }
+
+    /// Call before a client's request runs.
+    #[inline]
+    pub(crate) fn begin_request(&mut self) {
+        self.commits.needed = None;
+    }
+
+    /// Call before each command of a request runs on a synchronous master, including nested ones.
+    #[inline]
+    pub(crate) fn note_access(&mut self, session: &Session, id: CommandId, argv: &[&[u8]]) {
+        self.commits.needed = self.commits.needed.max(self.batch_shown(session, id, argv));
+    }
+
+    /// What the reply of the request that has just run must wait for.
+    #[inline]
+    pub(crate) fn reply_hold(&self, session: &Session, wrote: bool) -> Option<Hold> {
+        if wrote {
+            let hold = self.hold();
+            let skips_commit = session.skips_commit || self.commits.bugs.reply_released_early;
+            return Some(if skips_commit { hold.without_batch() } else { hold });
+        }
+        let needed = self.commits.needed.filter(|_| !session.skips_commit)?;
+        let batch = if self.commits.bugs.dirty_reads { 0 } else { needed };
+        if self.commits.bugs.reads_without_lease && self.commits.is_committed(batch) {
+            return None;
+        }
+        // Even committed data needs the lease, because a successor may have changed it.
+        Some(Hold { generation: self.gate.generation(), logged: 0, batch })
+    }
+
+    /// Whether the request must wait unexecuted on a synchronous master: for the lease, for members of the sync
+    /// set, or for room for its reply.
+    #[inline]
+    pub(crate) fn must_wait_for_commits(
+        &self,
+        now: Instant,
+        session: &Session,
+        id: CommandId,
+        argv: &[&[u8]],
+    ) -> bool {
+        if self.lacks_lease(now) && self.needs_lease(session, id, argv) {
+            return !self.replication.write_hold.has_timed_out();
+        }
+        self.commits.holds_writes()
+            && (self.may_write_data(session, &self.table.entry(id).spec, argv)
+                || (self.commits.is_full() && self.may_show_uncommitted(session, id, argv)))
+    }
+
+    fn needs_lease(&self, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
+        !session.skips_commit
+            && !self.commits.bugs.reads_without_lease
+            && shows(self.table.entry(id), session, argv) != Shows::Nothing
+    }
+
+    /// The error for a write that could not be committed. The write is not executed, so the error is true.
+    #[inline]
+    pub(crate) fn refuse_uncommittable_write(&self) -> Option<CommandError> {
+        self.commits.is_refusing().then(|| WRITE_REFUSED.into())
+    }
+
+    /// The error for a client's read whose reply could be stale, or could never be sent.
+    #[inline]
+    pub(crate) fn refuse_unsafe_read(
+        &self,
+        now: Instant,
+        session: &mut Session,
+        id: CommandId,
+        argv: &[&[u8]],
+    ) -> Option<CommandError> {
+        let replication = &self.replication;
+        if replication.supervision.durability.is_async() {
+            return None;
+        }
+        if !replication.is_master() {
+            return self.refuse_read_on_former_master(session, id, argv);
+        }
+        if replication.write_hold.has_timed_out()
+            && self.lacks_lease(now)
+            && self.needs_lease(session, id, argv)
+        {
+            return Some(replication.lease_error());
+        }
+        (self.commits.is_refusing() && self.may_show_uncommitted(session, id, argv))
+            .then(|| READ_REFUSED.into())
+    }
+
+    /// Clients may still take a restarted, fenced or just demoted master for the master. In cluster mode, routing
+    /// holds or redirects them.
+    fn refuse_read_on_former_master(
+        &self,
+        session: &mut Session,
+        id: CommandId,
+        argv: &[&[u8]],
+    ) -> Option<CommandError> {
+        let is_sought = self.replication.is_awaiting_role() && self.replication.supervision.is_sought;
+        let is_refused = !self.config.cluster.enabled
+            && (is_sought || self.is_misdirected(session))
+            && self.needs_lease(session, id, argv);
+        session.leaves |= is_refused;
+        is_refused.then(|| NOT_MASTER.into())
+    }
+}

@@ -1,0 +1,44 @@
+//! DURABILITY: lets a connection opt out of its group's synchronous mode.
+
+use crate::commands::CommandError;
+use crate::model::Durability;
+use crate::resp::Writer;
+use crate::resp::command::prelude::*;
+use crate::server::{Server, ServerRow};
+use crate::session::Session;
+use crate::stdx::time::Now;
+
+fn durability(
+    server: &mut Server,
+    session: &mut Session,
+    _: Now,
+    argv: &[&[u8]],
+    out: &mut Writer<'_>,
+) -> Result<(), CommandError> {
+    match argv {
+        [_] => {
+            let mode = if session.skips_commit { Durability::Async } else { server.commits.mode };
+            out.bulk(mode.name().as_bytes());
+            return Ok(());
+        }
+        [_, mode] if mode.eq_ignore_ascii_case(b"async") => session.skips_commit = true,
+        [_, mode] if mode.eq_ignore_ascii_case(b"default") => session.skips_commit = false,
+        _ => {
+            return Err(
+                "ERR DURABILITY takes ASYNC or DEFAULT; the mode of the group is set with SENTINEL SET \
+                        NAME durability MODE"
+                    .into(),
+            );
+        }
+    }
+    out.ok();
+    Ok(())
+}
+
+#[rustfmt::skip]
+pub(crate) const ROWS: &[ServerRow] = &[
+    Command::new("durability", AtLeast(1), NO_SCRIPT | LOADING | STALE | FAST | NO_MULTI,
+        "Returns the connection's durability mode, or opts out of a synchronous one.")
+        .acl(acl::CONNECTION).extension("@connection")
+        .run(durability),
+];
