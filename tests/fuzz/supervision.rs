@@ -37,6 +37,7 @@ fn group_reply(input: &[u8], _: &mut Rng) -> Verdict {
         peers,
         known: Vec::new(),
         history: None,
+        durability: Default::default(),
     };
     bench.server.restore(bench.now, Some(record));
     bench.server.take_up_role(bench.now, None);
