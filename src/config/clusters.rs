@@ -2,8 +2,10 @@
 
 use super::ConfigError;
 use super::limits::{CLUSTERS, SHARDS};
+use super::sentinel::MasterConfig;
 use super::validate::is_group_name;
 use crate::model::cluster::status::RebalanceMode;
+use crate::model::{Durability, WhenDegraded};
 use serde::{Deserialize, Deserializer, Serialize, de};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,6 +25,26 @@ pub struct ClusterConfig {
     /// Limit on each slot move, in bytes per second. 0 means no limit.
     #[serde(default = "default_move_rate", deserialize_with = "deserialize_rate")]
     pub move_rate: u64,
+    /// This and the next key apply to every shard, also to those that are added later.
+    #[serde(default, skip_serializing_if = "Durability::is_async")]
+    pub durability: Durability,
+    #[serde(default, skip_serializing_if = "WhenDegraded::is_refuse")]
+    pub when_degraded: WhenDegraded,
+}
+
+/// Gives each shard the durability of its cluster, unless its own is stronger.
+pub(super) fn inherit_durability(clusters: &[ClusterConfig], masters: &mut [MasterConfig]) {
+    let by_shard: BTreeMap<&String, &ClusterConfig> = clusters
+        .iter()
+        .flat_map(|cluster| cluster.shards.iter().map(move |shard| (shard, cluster)))
+        .collect();
+    for master in masters {
+        let Some(cluster) = by_shard.get(&master.name) else { continue };
+        master.durability = master.durability.max(cluster.durability);
+        if master.when_degraded.is_refuse() {
+            master.when_degraded = cluster.when_degraded;
+        }
+    }
 }
 
 fn default_move_rate() -> u64 {

@@ -23,6 +23,8 @@ pub(super) fn restrict(config: &mut SentinelConfig) {
     for master in &mut config.masters {
         master.hooks = HooksConfig::default();
         (master.notification_script, master.client_reconfig_script) = (None, None);
+        // Synchronous durability needs leases, which an observer does not grant.
+        (master.durability, master.when_degraded) = Default::default();
         if is_alone {
             master.quorum = 1;
         }

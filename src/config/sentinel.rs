@@ -17,7 +17,7 @@ pub use super::webhook::WebhookConfig;
 use super::yaml::Sources;
 use super::yes_no;
 use super::{ConfigError, Origins};
-use crate::model::{Address, NodeId};
+use crate::model::{Address, Durability, NodeId, WhenDegraded};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -267,6 +267,11 @@ pub struct MasterConfig {
     /// Milliseconds; 0: never.
     #[serde(default = "defaults::forget_replicas_after_ms")]
     pub forget_replicas_after: u64,
+    /// This and the next key include what the group inherits from its cluster.
+    #[serde(default, skip_serializing_if = "Durability::is_async")]
+    pub durability: Durability,
+    #[serde(default, skip_serializing_if = "WhenDegraded::is_refuse")]
+    pub when_degraded: WhenDegraded,
 }
 
 impl MasterConfig {
@@ -315,6 +320,7 @@ impl SentinelConfig {
     pub fn read(text: &str, adjust: impl FnOnce(&mut Self)) -> Result<Self, Vec<ConfigError>> {
         let mut config: SentinelConfig = super::yaml::read(text, "sentinel.yaml")?;
         adjust(&mut config);
+        super::clusters::inherit_durability(&config.clusters, &mut config.masters);
         if config.observe {
             super::observe::restrict(&mut config);
         }
@@ -341,6 +347,7 @@ impl SentinelConfig {
         let read = super::yaml::read_with(text, "sentinel.yaml", sources, &mut origins);
         let mut config: SentinelConfig = read.map_err(|errors| origins.report(text, errors))?;
         adjust(&mut config);
+        super::clusters::inherit_durability(&config.clusters, &mut config.masters);
         if config.observe {
             super::observe::restrict(&mut config);
         }

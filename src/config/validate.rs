@@ -286,6 +286,16 @@ fn check_master(key: &str, master: &MasterConfig, voters: usize, errors: &mut Ve
     if master.parallel_syncs == 0 {
         refuse("parallel-syncs", "0 would never reconfigure a replica; give 1 or more".to_owned());
     }
+    if master.mode == super::sentinel::Mode::Available && !master.durability.is_async() {
+        refuse(
+            "mode",
+            format!(
+                "available may promote a replica that lacks acknowledged writes, which durability {} forbids; use \
+                 mode safe, with `when-degraded: continue` to keep writing without replicas",
+                master.durability
+            ),
+        );
+    }
     for (field, message) in master.policy().complaints() {
         refuse(field, message);
     }

@@ -145,6 +145,11 @@ catalogue! {
     WouldRefuse        "+would-refuse-failover"         Warning "an observing fleet would have refused a failover";
     WouldReconfigure   "+would-reconfigure"             Notice  "an observing fleet would have reconfigured a server";
     ObservedOutcome    "+observed-outcome"              Warning "an observing fleet saw what the other supervisor did";
+    Durability         "+durability"                    Notice  "the durability mode in force changed";
+    Degraded           "+degraded"                      Warning "a synchronous group has too few replicas in sync: writes are refused or unprotected";
+    DegradedEnd        "-degraded"                      Notice  "the group is no longer short of replicas for synchronous writes";
+    DurabilityRefused  "+durability-refused"            Warning "the configured durability is not in force, or a server cannot provide it; the text says why";
+    DurabilityRefusedEnd "-durability-refused"          Notice  "nothing prevents the configured durability any more";
 }
 
 impl EventKind {

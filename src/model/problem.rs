@@ -31,6 +31,7 @@ const CHAT_EVENTS: &[EventKind] = &[
     EventKind::DivergentWrites,
     EventKind::DrillFailed,
     EventKind::DrillSloMissed,
+    EventKind::Durability,
     EventKind::ObservedOutcome,
     EventKind::Pause,
     EventKind::PauseEnd,

@@ -54,6 +54,8 @@ impl OpenProblems {
         EventKind::FailoversHeld,
         EventKind::WebhookDisabled,
         EventKind::ApplyError,
+        EventKind::Degraded,
+        EventKind::DurabilityRefused,
     ];
 }
 

@@ -321,11 +321,8 @@ impl FailoverAttempt {
         }
         let bundled = info.bundled.is_some();
         if self.should_send(view, &address) {
-            let request = if bundled {
-                Request::Promote { group: view.group.name.clone(), epoch }
-            } else {
-                Request::ReplicaOfNoOne
-            };
+            let request =
+                if bundled { view.promote_request(&address, epoch) } else { Request::ReplicaOfNoOne };
             out.send(view, &address, request);
             if bundled {
                 lease.request_timestamp(view, out, &address, epoch);

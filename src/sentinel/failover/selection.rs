@@ -16,7 +16,6 @@ use crate::sentinel::ledger::{Failover, Rule};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::copies::{self, UnreadReplicas};
 use crate::sentinel::replicas::foreign_data::is_foreign_replica;
@@ -191,8 +190,7 @@ impl FailoverAttempt {
             return;
         }
         if view.bugs.told_before_agreed && self.should_send(view, &address) {
-            let (group, epoch) = (view.group.name.clone(), failover.epoch);
-            out.send(view, &address, Request::Promote { group, epoch });
+            out.send(view, &address, view.promote_request(&address, failover.epoch));
         }
         let Some(chosen) = self.frozen.get(&address) else { return };
         if failover.standby.as_ref().is_some_and(|standby| standby.run_id != chosen.run_id) {
@@ -298,7 +296,8 @@ impl FailoverAttempt {
         let granted = authority.lease + lease.earlier_excess();
         let lease_length =
             if lease.has_acknowledged(&view.group.master) { granted } else { authority.longest };
-        let renewed_until = by_replicas.map(|at| at + with_margin(lease::ack_validity(lease_length)));
+        let validity = lease::ack_validity_in(view.group.lease_durability(), lease_length);
+        let renewed_until = by_replicas.map(|at| at + with_margin(validity));
         lease.end().max(renewed_until.unwrap_or(view.now))
     }
 

@@ -88,6 +88,7 @@ fn promotion_rule_covers_every_open_sync_set() {
         version,
         quorum,
         members: ports.iter().map(|port| (address(*port), run(*port))).collect(),
+        ..SyncSet::default()
     };
     let have = |ports: &[u16]| -> BTreeMap<Address, RunId> {
         ports.iter().map(|port| (address(*port), run(*port))).collect()

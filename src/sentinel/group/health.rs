@@ -76,7 +76,7 @@ impl GroupHealth {
             out.check_again_at(view.now + (limit - longest) + Duration::from_millis(1));
         }
         let members = &view.group.sync_set().members;
-        let unsettled = view.group.sets.len() > 1
+        let unsettled = view.group.has_set_to_settle()
             || view.group.replicas.iter().any(|a| {
                 let may_join = |i: &Instance| {
                     i.ownership.is_ours() && i.current().is_none_or(|info| info.apply_error().is_none())

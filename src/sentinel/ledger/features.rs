@@ -11,6 +11,8 @@ pub const BASE_LEVEL: u16 = 5;
 /// Adds group IDs, server records, a sync quorum based on live replicas, failovers that do not count towards
 /// the failover limit, passwords sealed with AES-SIV, and clusters.
 pub const IDENTITY_LEVEL: u16 = 6;
+/// Adds synchronous durability: its settings, the mode of a sync set, and degradation.
+pub const DURABILITY_LEVEL: u16 = 7;
 
 impl Ledger {
     pub fn feature_level(&self) -> u16 {

@@ -6,7 +6,7 @@ use super::settings::group::Settings;
 use super::{IDENTITY_LEVEL, Policy, ServerRecord};
 use crate::model::cluster::Announcement;
 use crate::model::status::PUBLISHED;
-use crate::model::{Address, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
+use crate::model::{Address, Durability, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
 use crate::sentinel::ledger::MinReplicas;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -100,6 +100,20 @@ pub struct Group {
     /// In observe mode: what the fleet would do now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) planned: Vec<super::PlannedAction>,
+    /// When the open `+degraded` was reported (Unix time in milliseconds). The short wait for a replica after
+    /// a failover is not reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub degraded_since_ms: Option<u64>,
+    /// The total length of the reported degradations that have ended.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub degraded_total_ms: u64,
+    /// Why the configured durability is not in force or, if it is, why a replica is excluded from it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub durability_refusal: Option<String>,
+}
+
+fn is_zero(value: &u64) -> bool {
+    *value == 0
 }
 
 /// The `min-replicas` settings of one stock server process: the operator's (`own`) and the fleet's (`value`).
@@ -144,12 +158,18 @@ impl Ancestor {
 
 /// The replicas that count for WAIT and for promotions, each with the run ID that caught up. A restarted
 /// replica must be admitted again.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncSet {
     pub version: u64,
     /// The number of members (n) that must acknowledge a write for the WAIT guarantee to hold.
     pub quorum: usize,
     pub members: BTreeMap<Address, RunId>,
+    /// The mode that the master applies while it uses this version.
+    #[serde(default, skip_serializing_if = "Durability::is_async")]
+    pub durability: Durability,
+    /// The master may acknowledge writes with fewer members than `quorum`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub degraded: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -330,7 +350,7 @@ impl Group {
             bundled: false,
             confirm: false,
             replicas: BTreeSet::new(),
-            sets: vec![SyncSet { version: 1, quorum: 1, members: BTreeMap::new() }],
+            sets: vec![SyncSet { version: 1, quorum: 1, ..SyncSet::default() }],
             failover: None,
             down: BTreeSet::new(),
             gone_since: BTreeMap::new(),
@@ -355,6 +375,9 @@ impl Group {
             cluster: None,
             announced: BTreeMap::new(),
             planned: Vec::new(),
+            degraded_since_ms: None,
+            degraded_total_ms: 0,
+            durability_refusal: None,
         }
     }
 
@@ -383,7 +406,8 @@ impl Group {
         let version = self.sync_set().version + 1;
         // The leader adjusts the quorum with its next sync set; it knows which replicas are alive.
         let quorum = if level >= IDENTITY_LEVEL { self.sync_set().quorum } else { self.wanted_quorum() };
-        self.sets = vec![SyncSet { version, quorum, members }];
+        let durability = self.required_durability();
+        self.sets = vec![SyncSet { version, quorum, members, durability, degraded: false }];
     }
 
     /// Whether the address is a member of a sync set that still counts for promotions.
@@ -427,7 +451,7 @@ impl Group {
     /// This needs R - n + 1 members of each sync set that the master may have used. Replicas are matched by
     /// run ID, because a restarted one may have lost writes that it acknowledged.
     pub fn promotion_rule(&self, frozen: &BTreeMap<Address, RunId>) -> Rule {
-        if self.sync_set().members.is_empty() {
+        if self.master_may_hold_only_copy() {
             return Rule::NobodyInSync;
         }
         // One process may be known by both a host name and an IP address, and is frozen under only one of

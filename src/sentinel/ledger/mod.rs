@@ -9,6 +9,7 @@ mod apply;
 pub mod cluster;
 pub mod decision;
 mod drills;
+mod durability;
 mod events;
 mod expiry;
 mod features;
@@ -43,7 +44,7 @@ pub use crate::sentinel::compat::in_ledger::*;
 pub use apply::policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
 pub use cluster::{Cluster, ClusterDecision};
 pub use drills::{CARDS_MAX, Considered, Drill, DrillDecision, Drills, Plan};
-pub use features::{BASE_LEVEL, IDENTITY_LEVEL};
+pub use features::{BASE_LEVEL, DURABILITY_LEVEL, IDENTITY_LEVEL};
 pub(crate) use group::quorum_for;
 pub use group::{
     Ancestor, Failover, Group, Managed, Phase, Rule, Scheduled, StandBy, SyncSet, refusal_summary,

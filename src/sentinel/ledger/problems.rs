@@ -52,6 +52,10 @@ impl Group {
                 writer.master(kind, self, &self.master, "");
             }
         }
+        if self.degraded_since_ms.is_some() {
+            self.emit_degraded(writer);
+        }
+        self.emit_durability_refusal(writer);
         if let Some(held) = &self.policy.held {
             let event = writer.master(EventKind::FailoverHeld, self, &self.master, held.guard.name());
             detail(event, "reason", &held.reason);

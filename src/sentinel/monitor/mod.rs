@@ -2,6 +2,7 @@
 //! Nothing here is replicated. `Monitor` owns the state.
 
 pub(crate) mod credentials;
+pub(crate) mod durability;
 pub(crate) mod frozen;
 pub(crate) mod hello;
 pub(crate) mod info;

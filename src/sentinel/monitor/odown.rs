@@ -78,7 +78,7 @@ pub fn evaluate(group: &Group, registry: &Registry, peers: &BTreeMap<NodeId, Pee
     let needed = group.settings.quorum.max(1);
     let replicas = || group.replicas.iter().filter_map(|a| registry.get(a).map(|instance| (a, instance)));
     if let Some(since) = master.refused_since {
-        let grace = group.settings.crash_grace();
+        let grace = group.crash_grace();
         let enough = |ms: Option<u64>| ms.is_some_and(|ms| Duration::from_millis(ms) >= grace);
         let others = reports(peers, group, &group.master, now).filter(|view| enough(view.refused_ms)).count();
         let votes = others + usize::from(now.since(since) >= grace);

@@ -4,7 +4,7 @@
 //! the name that the documented Redis Sentinel ACL allows, and the result is verified through INFO.
 
 use crate::model::cluster::MapVersion;
-use crate::model::{Address, Epoch, GroupId, NodeId, Offset, ReplId};
+use crate::model::{Address, Durability, Epoch, GroupId, NodeId, Offset, ReplId};
 use std::sync::Arc;
 
 /// A request number, unique within one sentinel process.
@@ -30,6 +30,9 @@ pub enum Request {
         members: Vec<Address>,
         /// The master may push a lease request on this link.
         on_call: bool,
+        durability: Durability,
+        /// The members that must acknowledge a write in a synchronous mode.
+        acks: usize,
     },
     /// The leader's LEASE, forwarded unchanged.
     RelayedLease {
@@ -43,6 +46,7 @@ pub enum Request {
     Promote {
         group: String,
         epoch: Epoch,
+        durability: Durability,
     },
     Follow {
         group: String,
@@ -194,7 +198,18 @@ impl Request {
             Request::CountListeners => {
                 vec!["PUBSUB".into(), "NUMSUB".into(), "__sentinel__:hello".into()]
             }
-            Request::Lease { group, epoch, ttl_ms, echo, quorum, version, members, on_call } => {
+            Request::Lease {
+                group,
+                epoch,
+                ttl_ms,
+                echo,
+                quorum,
+                version,
+                members,
+                on_call,
+                durability,
+                acks,
+            } => {
                 let members: Vec<String> = members.iter().map(Address::to_string).collect();
                 let mut args = vec![
                     "VEDETTE".into(),
@@ -208,6 +223,14 @@ impl Request {
                     members.join(","),
                 ];
                 args.extend(on_call.then(|| "CALL".to_owned()));
+                if !durability.is_async() {
+                    args.extend([
+                        "DURABILITY".into(),
+                        durability.to_string(),
+                        "ACKS".into(),
+                        acks.to_string(),
+                    ]);
+                }
                 args
             }
             Request::Fence { group, epoch } => {
@@ -223,8 +246,12 @@ impl Request {
             Request::NoSwitchover { group, epoch } => {
                 vec!["VEDETTE".into(), "NOSWITCHOVER".into(), group.clone(), epoch.to_string()]
             }
-            Request::Promote { group, epoch } => {
-                vec!["VEDETTE".into(), "PROMOTE".into(), group.clone(), epoch.to_string()]
+            Request::Promote { group, epoch, durability } => {
+                let mut args = vec!["VEDETTE".into(), "PROMOTE".into(), group.clone(), epoch.to_string()];
+                if !durability.is_async() {
+                    args.extend(["DURABILITY".into(), durability.to_string()]);
+                }
+                args
             }
             Request::Follow { group, epoch, master, stock_master, fork } => {
                 let mut args = vec![

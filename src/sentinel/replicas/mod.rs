@@ -13,6 +13,7 @@
 //! | `release` | ends the supervision of a removed group's servers |
 
 pub(crate) mod discovery;
+pub(crate) mod durability;
 pub(crate) mod expiry;
 pub(crate) mod foreign_data;
 pub(crate) mod lease;

@@ -189,8 +189,7 @@ pub(crate) fn confirm_master(view: &GroupView, out: &mut Output, corrections: &m
     match &info.bundled {
         Some(b) if b.role == BundledRole::Master && b.epoch == view.group.epoch => {}
         Some(_) => {
-            let request = Request::Promote { group: view.group.name.clone(), epoch: view.group.epoch };
-            corrections.send(view, out, master, request);
+            corrections.send(view, out, master, view.promote_request(master, view.group.epoch));
         }
         // A configuration file from before the last failover made it a replica of the previous master.
         None if !info.is_master() && may_be_master_again(view, info) => {

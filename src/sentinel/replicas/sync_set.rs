@@ -6,6 +6,7 @@
 //! The sync quorum follows the number of live replicas, because a stale address would otherwise make `WAIT 1`
 //! meaningless.
 
+use super::durability::{DurabilityTracker, SetSize, is_excluded};
 use super::expiry::has_moved;
 use super::foreign_data::is_foreign_replica;
 use super::lease::LeaseTracker;
@@ -43,6 +44,7 @@ pub(crate) struct SyncSetTracker {
     settling: Settling,
     /// When each unhealthy member became unhealthy.
     unhealthy_since: BTreeMap<Address, Instant>,
+    durability: DurabilityTracker,
 }
 
 impl SyncSetTracker {
@@ -66,13 +68,20 @@ impl SyncSetTracker {
         drop_absent_members(view, out, &mut members);
         let set = view.group.sync_set();
         let quorum = wanted_quorum(view, members.len());
-        if members != set.members || quorum != set.quorum {
+        let healthy = members.keys().filter(|member| !self.unhealthy_since.contains_key(member)).count();
+        let (durability, degraded) =
+            self.durability.tick(view, out, SetSize { members: members.len(), healthy, quorum });
+        if members != set.members
+            || (quorum, durability, degraded) != (set.quorum, set.durability, set.degraded)
+        {
             out.propose(Decision::SyncSet {
                 group: view.group.name.clone(),
                 epoch: view.group.epoch,
                 version: set.version + 1,
                 quorum,
                 members,
+                durability,
+                degraded,
             });
         }
     }
@@ -102,7 +111,8 @@ impl SyncSetTracker {
         for address in &view.group.replicas {
             let Some(replica) = view.registry.get(address) else { continue };
             let cannot_apply = fails(replica);
-            let leaves = cannot_apply && !(all_fail && current.contains_key(address));
+            let leaves =
+                (cannot_apply && !(all_fail && current.contains_key(address))) || is_excluded(view, address);
             if replica.ownership.is_alias() || replica.ownership.foreign().is_some() || leaves {
                 continue;
             }
@@ -162,6 +172,9 @@ impl SyncSetTracker {
             let since = Some(view.now);
             self.settling = Settling { version: set.version, since, ..Settling::default() };
         }
+        if !view.group.has_set_to_settle() {
+            return;
+        }
         let adopted_at = if view.group.bundled {
             lease.adopted_at(set.version)
         } else {
@@ -197,7 +210,9 @@ impl SyncSetTracker {
 fn wanted_quorum(view: &GroupView, members: usize) -> usize {
     let alive = |replica: &&Address| {
         let answers = |i: &Instance| i.current().is_some() && !sdown::suspect(i, view.group, view.now);
-        view.registry.get(replica).is_some_and(answers) && !is_foreign_replica(view, replica)
+        view.registry.get(replica).is_some_and(answers)
+            && !is_foreign_replica(view, replica)
+            && !is_excluded(view, replica)
     };
     let kept = quorum_for(view.group.replicas.iter().filter(alive).count()).min(view.group.sync_set().quorum);
     view.group.settings.policy.sync_quorum.unwrap_or(quorum_for(members).max(kept))

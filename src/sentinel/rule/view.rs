@@ -5,9 +5,11 @@ use crate::config::hooks::HookConfig;
 use crate::model::{Address, Epoch, NodeId};
 use crate::sentinel::injected_bugs::InjectedBugs;
 use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::durability::DurabilityLimit;
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::peer_reports::Peer;
+use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
@@ -113,6 +115,14 @@ impl<'a> GroupView<'a> {
     /// The epoch to send to servers in the failover of `epoch`. It differs only under an injected bug.
     pub(crate) fn acting_epoch(&self, epoch: Epoch) -> Epoch {
         if self.bugs.epoch_reused { self.group.epoch } else { epoch }
+    }
+
+    /// The command that makes this bundled server the master. An operator can force the role on a server that
+    /// lacks the group's durability mode, and that server would reject the option.
+    pub(crate) fn promote_request(&self, address: &Address, epoch: Epoch) -> Request {
+        let limit = self.info(address).and_then(InstanceInfo::durability_limit);
+        let durability = self.group.required_durability().min(DurabilityLimit::strongest_mode(limit));
+        Request::Promote { group: self.group.name.clone(), epoch, durability }
     }
 
     /// Zero for an instance that has never answered.

@@ -158,11 +158,7 @@ impl FailoverAttempt {
             return;
         }
         let epoch = view.acting_epoch(failover.epoch);
-        let request = if bundled {
-            Request::Promote { group: view.group.name.clone(), epoch }
-        } else {
-            Request::ReplicaOfNoOne
-        };
+        let request = if bundled { view.promote_request(address, epoch) } else { Request::ReplicaOfNoOne };
         if out.send(view, address, request) {
             self.switchover.promote_sent_at.get_or_insert(view.now);
             if bundled {

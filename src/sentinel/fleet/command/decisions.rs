@@ -10,8 +10,8 @@ use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::policy::Guard;
-use crate::sentinel::ledger::settings::group::Settings;
-use crate::sentinel::ledger::{Group, Ledger};
+use crate::sentinel::ledger::settings::group::{Settings, is_durability_key};
+use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, Ledger};
 use crate::stdx::glob;
 
 const OPTIONS_MAX: usize = 64;
@@ -73,7 +73,12 @@ impl Command {
                 if trial == group.settings && (!sets_quorum || trial.quorum == group.configured_quorum()) {
                     return Ok(Vec::new());
                 }
-                Ok(vec![Decision::Set { group: name.clone(), options: options.clone() }])
+                let mut options = options.clone();
+                if ledger.feature_level() < DURABILITY_LEVEL && !trial.uses_durability() {
+                    // The defaults already apply, and older sentinels do not know these keys.
+                    options.retain(|(name, _)| !is_durability_key(name));
+                }
+                Ok(vec![Decision::Set { group: name.clone(), options }])
             }
             Command::Remove { name } => {
                 if ledger.was_removed(name) {

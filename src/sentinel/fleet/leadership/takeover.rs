@@ -6,8 +6,8 @@ use crate::sentinel::fleet::membership::voter_decision;
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::decision::{Decision, ENTRY_BYTES_MAX, LOG_VERSION};
 use crate::sentinel::ledger::settings::fleet::{BLAST_RADIUS, LONGEST_LEASE, RESOLVE_HOSTNAMES};
-use crate::sentinel::ledger::settings::group::Settings;
-use crate::sentinel::ledger::{MemberDecision, groups_max};
+use crate::sentinel::ledger::settings::group::{DURABILITY, Settings, WHEN_DEGRADED};
+use crate::sentinel::ledger::{DURABILITY_LEVEL, MemberDecision, groups_max};
 
 /// Approximate limit on decisions per entry when importing groups from the configuration file.
 const DECISIONS_PER_ENTRY: usize = 100;
@@ -27,13 +27,7 @@ pub(crate) fn first_decisions(node: &NodeView<'_>) -> Vec<Decision> {
         let members = initial_voters.map(|peer| (peer.id, peer.address.clone())).collect();
         decisions.push(Decision::Member(MemberDecision::Founded { members }));
     }
-    let raise = higher_feature_level(node);
-    let level = match &raise {
-        Some(Decision::FeatureLevel { level }) => *level,
-        _ => node.ledger.feature_level(),
-    };
-    decisions.extend(raise);
-    decisions.extend(configured_groups(node, level));
+    decisions.extend(import_file(node, higher_feature_level(node)));
     decisions.extend(voter_decision(
         node.ledger,
         node.config.id,
@@ -64,13 +58,39 @@ pub(crate) fn first_decisions(node: &NodeView<'_>) -> Vec<Decision> {
     decisions
 }
 
-/// The decisions that raise the feature level, if it can rise now. Configured groups that exceeded the old
-/// level's group limit are imported with the raise.
+/// The decisions that raise the feature level, if it can rise now.
 pub(crate) fn raise_feature_level(node: &NodeView<'_>) -> Option<Vec<Decision>> {
     let raise = higher_feature_level(node)?;
     // With nothing in flight, an earlier proposal of this is either applied or lost.
-    (node.consensus.applied() == node.consensus.last_index())
-        .then(|| std::iter::once(raise).chain(configured_groups(node, LOG_VERSION)).collect())
+    (node.consensus.applied() == node.consensus.last_index()).then(|| import_file(node, Some(raise)))
+}
+
+/// The `raise` of the feature level, followed by everything in the configuration file that the level allows.
+fn import_file(node: &NodeView<'_>, raise: Option<Decision>) -> Vec<Decision> {
+    let before = node.ledger.feature_level();
+    let level = match &raise {
+        Some(Decision::FeatureLevel { level }) => *level,
+        _ => before,
+    };
+    let mut decisions: Vec<Decision> = raise.into_iter().chain(configured_groups(node, level)).collect();
+    if before < DURABILITY_LEVEL && level >= DURABILITY_LEVEL {
+        decisions.extend(postponed_durability(node));
+    }
+    decisions
+}
+
+/// The file's durability settings for groups that were imported at a lower level. No command could change these
+/// settings at that level, so no runtime change is overridden.
+fn postponed_durability(node: &NodeView<'_>) -> Vec<Decision> {
+    let known = node.config.masters.iter().filter(|master| node.ledger.group(&master.name).is_some());
+    let groups = known.filter(|master| Settings::from_config(master).uses_durability()).map(|master| {
+        let options = vec![
+            (WHEN_DEGRADED.to_owned(), master.when_degraded.to_string()),
+            (DURABILITY.to_owned(), master.durability.to_string()),
+        ];
+        Decision::Set { group: master.name.clone(), options }
+    });
+    groups.collect()
 }
 
 fn higher_feature_level(node: &NodeView<'_>) -> Option<Decision> {
@@ -93,10 +113,15 @@ fn configured_groups(node: &NodeView<'_>, level: u16) -> Vec<Decision> {
     let new = new.filter(|master| node.ledger.group_of(&master.address).is_none());
     let room = groups_max(level).saturating_sub(node.ledger.groups.len());
     let decisions = new.take(room).flat_map(|master| {
+        let mut settings = Settings::from_config(master);
+        if level < DURABILITY_LEVEL {
+            // The group is monitored meanwhile. `postponed_durability` adds these settings later.
+            (settings.durability, settings.when_degraded) = Default::default();
+        }
         let monitor = Decision::Monitor {
             group: master.name.clone(),
             address: master.address.clone(),
-            settings: Settings::from_config(master),
+            settings,
             configured: true,
         };
         let named = master.replicas.iter().map(move |address| Decision::AddReplica {
@@ -118,7 +143,8 @@ pub(crate) fn differences_from_file(node: &NodeView<'_>) -> Vec<(String, String)
     unlike.filter(|(_, differences)| !differences.is_empty()).collect()
 }
 
-/// Splits decisions into log entries of limited size.
+/// Splits decisions into log entries of limited size. An entry that needs a raised feature level repeats the raise,
+/// because it is proposed before the earlier entries are applied.
 pub(crate) fn split_into_entries(decisions: Vec<Decision>) -> Vec<Vec<Decision>> {
     let mut entries: Vec<Vec<Decision>> = Vec::new();
     let mut bytes = 0;
@@ -136,6 +162,14 @@ pub(crate) fn split_into_entries(decisions: Vec<Decision>) -> Vec<Vec<Decision>>
             }
         }
         bytes += size;
+    }
+    let is_raise = |decision: &&Decision| matches!(decision, Decision::FeatureLevel { .. });
+    if let Some(raise) = entries.iter().flatten().find(is_raise).cloned() {
+        for entry in entries.iter_mut().filter(|entry| !entry.contains(&raise)) {
+            if entry.iter().any(|decision| decision.feature_level() >= DURABILITY_LEVEL) {
+                entry.insert(0, raise.clone());
+            }
+        }
     }
     entries
 }

@@ -62,13 +62,19 @@ fn respond(session: SessionId, error: Option<&str>) -> Action {
 
 /// Returns the error reply if a decision needs a higher feature level than the fleet has.
 pub(crate) fn check_feature_level(ledger: &Ledger, decisions: &[Decision]) -> Result<(), String> {
-    let level = ledger.feature_level();
-    match decisions.iter().map(Decision::feature_level).find(|needed| *needed > level) {
-        Some(needed) => Err(format!(
-            "ERR this needs feature level {needed} and the fleet is at {level}: upgrade every sentinel"
-        )),
-        None => Ok(()),
+    let mut level = ledger.feature_level();
+    for decision in decisions {
+        if let Decision::FeatureLevel { level: raised } = decision {
+            level = level.max(*raised);
+        }
+        let needed = decision.feature_level();
+        if needed > level {
+            return Err(format!(
+                "ERR this needs feature level {needed} and the fleet is at {level}: upgrade every sentinel"
+            ));
+        }
     }
+    Ok(())
 }
 
 /// The error reply for a proposal that Raft refused.

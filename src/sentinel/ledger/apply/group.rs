@@ -5,7 +5,7 @@ use crate::model::{Address, Epoch};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::events::{EventWriter, detail};
 use crate::sentinel::ledger::group::ANCESTORS_MAX;
-use crate::sentinel::ledger::seal::required_level;
+use crate::sentinel::ledger::settings::group::required_level;
 use crate::sentinel::ledger::{Ancestor, Failover, Group, IDENTITY_LEVEL, Phase, StandBy, SyncSet};
 use std::collections::BTreeMap;
 
@@ -57,17 +57,32 @@ impl Group {
                     self.apply_observation(epoch, observation, writer);
                 }
             }
+            Decision::Flag { kind: EventKind::Degraded, .. } => self.begin_degradation(writer),
+            Decision::Flag { kind: EventKind::DurabilityRefused, text, .. } => {
+                self.set_durability_refusal(Some(text), writer);
+            }
+            Decision::Flag { kind: EventKind::DurabilityRefusedEnd, .. } => {
+                self.set_durability_refusal(None, writer);
+            }
             Decision::Flag { instance, kind, text, reason, .. } => {
                 self.flag(instance, *kind, text, reason.as_deref(), writer);
             }
-            Decision::SyncSet { epoch, version, quorum, members, .. } => {
+            Decision::SyncSet { epoch, version, quorum, members, durability, degraded, .. } => {
                 let next = self.sync_set().version + 1;
                 if self.failover.as_ref().is_none_or(Failover::switched)
                     && self.epoch == *epoch
                     && *version == next
+                    // The operator may have forbidden it since it was proposed.
+                    && !(*degraded && self.settings.when_degraded.is_refuse())
                 {
                     self.unheard.retain(|address| !members.contains_key(address));
-                    let set = SyncSet { version: next, quorum: *quorum, members: members.clone() };
+                    let set = SyncSet {
+                        version: next,
+                        quorum: *quorum,
+                        members: members.clone(),
+                        durability: *durability,
+                        degraded: *degraded,
+                    };
                     let names: Vec<String> = set.members.keys().map(Address::to_string).collect();
                     let quorum_before = self.sync_set().quorum;
                     self.sets.push(set);
@@ -284,7 +299,8 @@ impl Group {
     /// silently lose their guarantee.
     fn warn_of_raised_quorum(&self, before: usize, writer: &mut EventWriter<'_>) {
         let quorum = self.sync_set().quorum;
-        if quorum > before && self.settings.policy.sync_quorum.is_none() {
+        let relies_on_wait = self.sync_set().durability.is_async();
+        if quorum > before && self.settings.policy.sync_quorum.is_none() && relies_on_wait {
             let text = format!(
                 "#quorum {quorum} was {before}: only writes confirmed by WAIT {quorum} are sure to survive a failover; \
                  SENTINEL SET {} sync-quorum {before} keeps the old count",

@@ -244,6 +244,8 @@ fn a_higher_sync_quorum_of_the_target_ends_the_attempt() {
         version: 2,
         quorum: 2,
         members: BTreeMap::new(),
+        durability: Default::default(),
+        degraded: false,
     }]);
     fleet.refuses(commit(attempt), "has ended");
     fleet.start(1).unwrap();

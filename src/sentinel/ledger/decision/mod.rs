@@ -15,18 +15,18 @@ use super::settings::group::Settings;
 use crate::model::event::EventKind;
 use crate::model::incident::{Copy, Evidence};
 use crate::model::webhook::DeadLetter;
-use crate::model::{Address, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
+use crate::model::{Address, Durability, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
 use crate::sentinel::ledger::Ancestor;
 use crate::sentinel::ledger::Managed;
 use crate::sentinel::ledger::MemberDecision;
 use crate::sentinel::ledger::{ClusterDecision, DrillDecision, Observation, Purpose};
-use crate::sentinel::ledger::{IDENTITY_LEVEL, ServerRecord};
+use crate::sentinel::ledger::{DURABILITY_LEVEL, ServerRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The highest feature level that this build supports; sent in the peer handshake. Raise it with every new decision,
 /// event or ledger field, and with every change to how an entry is applied (see `ledger::features`).
-pub const LOG_VERSION: u16 = IDENTITY_LEVEL;
+pub const LOG_VERSION: u16 = DURABILITY_LEVEL;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -135,6 +135,10 @@ pub enum Decision {
         version: u64,
         quorum: usize,
         members: BTreeMap<Address, RunId>,
+        #[serde(default, skip_serializing_if = "Durability::is_async")]
+        durability: Durability,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        degraded: bool,
     },
     /// Enough members of this sync set version hold every write acknowledged under older versions.
     SyncSetSettled {

@@ -1,13 +1,20 @@
 //! Properties of a decision: its group, whether it affects webhook delivery, and its required feature level.
 
 use super::Decision;
-use crate::sentinel::ledger::seal::required_level;
-use crate::sentinel::ledger::{BASE_LEVEL, IDENTITY_LEVEL, MemberDecision};
+use crate::model::event::EventKind;
+use crate::sentinel::ledger::settings::group::required_level;
+use crate::sentinel::ledger::{BASE_LEVEL, DURABILITY_LEVEL, IDENTITY_LEVEL, MemberDecision};
 
 impl Decision {
     /// The minimum feature level at which this decision may be proposed.
     pub(crate) fn feature_level(&self) -> u16 {
         match self {
+            Decision::Monitor { settings, .. } if settings.uses_durability() => DURABILITY_LEVEL,
+            Decision::SyncSet { durability, .. } if !durability.is_async() => DURABILITY_LEVEL,
+            Decision::Flag {
+                kind: EventKind::Degraded | EventKind::DurabilityRefused | EventKind::DurabilityRefusedEnd,
+                ..
+            } => DURABILITY_LEVEL,
             Decision::GroupId { .. }
             | Decision::Server { .. }
             | Decision::Branch { .. }

@@ -4,6 +4,8 @@
 use crate::config::policy::{self, Policy};
 use crate::config::renames::Renames;
 use crate::config::sentinel::{MasterConfig, Mode};
+use crate::model::{Durability, WhenDegraded};
+use crate::sentinel::ledger::{DURABILITY_LEVEL, seal};
 use crate::stdx::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -39,6 +41,23 @@ pub struct Settings {
     /// How long a master that rebooted may load its data; 0: no longer than down-after.
     #[serde(default)]
     pub reboot_down_after_ms: u64,
+    /// The mode that the operator wants. `Group::durability_in_force` is the one that protects writes.
+    #[serde(default, skip_serializing_if = "Durability::is_async")]
+    pub durability: Durability,
+    #[serde(default, skip_serializing_if = "WhenDegraded::is_refuse")]
+    pub when_degraded: WhenDegraded,
+}
+
+pub(crate) const DURABILITY: &str = "durability";
+pub(crate) const WHEN_DEGRADED: &str = "when-degraded";
+
+pub(crate) fn is_durability_key(name: &str) -> bool {
+    name.eq_ignore_ascii_case(DURABILITY) || name.eq_ignore_ascii_case(WHEN_DEGRADED)
+}
+
+/// The feature level from which every sentinel applies this option in the same way.
+pub(crate) fn required_level(name: &str, value: &str) -> u16 {
+    if is_durability_key(name) { DURABILITY_LEVEL } else { seal::required_level(name, value) }
 }
 
 impl Settings {
@@ -60,6 +79,8 @@ impl Settings {
             manage_min_replicas: defaults::yes(),
             renames: Renames::default(),
             reboot_down_after_ms: 0,
+            durability: Durability::default(),
+            when_degraded: WhenDegraded::default(),
         }
     }
 
@@ -79,7 +100,14 @@ impl Settings {
             manage_min_replicas: config.manage_min_replicas,
             renames: Renames::from_file(&config.rename_commands),
             reboot_down_after_ms: config.master_reboot_down_after_period,
+            durability: config.durability,
+            when_degraded: config.when_degraded,
         }
+    }
+
+    /// Whether a durability setting differs from its default.
+    pub(crate) fn uses_durability(&self) -> bool {
+        !self.durability.is_async() || !self.when_degraded.is_refuse()
     }
 
     pub fn down_after(&self) -> Duration {
@@ -304,7 +332,7 @@ pub const ROWS: &[Row] = &[
         name: "auth-pass",
         expected: "a password (encrypted before it is stored), or an empty string to use auth-pass-file",
         set: |s, v| {
-            if !v.is_empty() && !crate::sentinel::ledger::seal::is_sealed(v) {
+            if !v.is_empty() && !seal::is_sealed(v) {
                 return None;
             }
             s.sealed_pass = (!v.is_empty()).then(|| v.to_owned());
@@ -351,6 +379,20 @@ pub const ROWS: &[Row] = &[
             Some(())
         },
         get: |s| s.policy.forget_replicas_after_ms.to_string(),
+        secret: false,
+    },
+    Row {
+        name: DURABILITY,
+        expected: "async, sync or sync-disk",
+        set: |s, v| v.parse().ok().map(|v| s.durability = v),
+        get: |s| s.durability.to_string(),
+        secret: false,
+    },
+    Row {
+        name: WHEN_DEGRADED,
+        expected: "refuse or continue",
+        set: |s, v| v.parse().ok().map(|v| s.when_degraded = v),
+        get: |s| s.when_degraded.to_string(),
         secret: false,
     },
 ];

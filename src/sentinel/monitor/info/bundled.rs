@@ -46,6 +46,9 @@ pub struct Bundled {
     pub(crate) down_after_ms: Option<u64>,
     /// It knows `VEDETTE RELEASE`.
     pub(crate) can_release: bool,
+    /// It accepts `DURABILITY` in LEASE and PROMOTE.
+    pub(crate) supports_durability: bool,
+    pub(crate) aof_enabled: bool,
     /// It is shutting down.
     pub(crate) stopping: bool,
     /// Set in cluster mode.
@@ -89,6 +92,8 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         takes_down_after: capable("down-after"),
         down_after_ms: info.offset("vedette_down_after_ms"),
         can_release: capable("release"),
+        supports_durability: capable("durability"),
+        aof_enabled: info.get("aof_enabled") == Some("1"),
         stopping: info.get("vedette_stopping") == Some("1"),
         apply_error: info
             .get("vedette_apply_error")

@@ -11,7 +11,7 @@ mod extension;
 pub(crate) mod length;
 pub(crate) mod relay;
 
-use crate::model::{Address, Epoch, NodeId, lease};
+use crate::model::{Address, Durability, Epoch, NodeId, lease};
 use crate::resp::Reply;
 use crate::sentinel::ledger::Phase;
 use crate::sentinel::monitor::request::Request;
@@ -283,6 +283,8 @@ impl LeaseTracker {
             version: 0,
             members: Vec::new(),
             on_call: false,
+            durability: Durability::Async,
+            acks: 0,
         };
         out.send(view, standby, request);
     }
@@ -364,6 +366,8 @@ impl LeaseTracker {
                 .map(|(at, run_id)| view.group.listed_address(at, run_id).clone())
                 .collect(),
             on_call,
+            durability: set.durability,
+            acks: set.required_acks(),
         };
         send_lease(view, out, path, request);
         // A PING that is due before the next renewal goes with this one.

@@ -115,7 +115,8 @@ impl RelayRequest<'_> {
     /// As relay: the request to send to the group's master for the leader `from`. `None` unless it is a LEASE and
     /// both sentinels have the same committed master.
     pub(crate) fn accept(self, from: NodeId, ledger: &Ledger, registry: &Registry) -> Option<Request> {
-        let is_lease = self.argv.len() == 9
+        let has_durability = self.argv.len() == 13 && self.argv[9] == b"DURABILITY";
+        let is_lease = (self.argv.len() == 9 || has_durability)
             && self.argv[0] == b"VEDETTE"
             && self.argv[1] == b"LEASE"
             && self.argv[2] == self.group.as_bytes();

@@ -1,0 +1,140 @@
+//! Decides the durability mode of the next sync set and whether it is degraded, and reports what prevents the
+//! configured mode.
+//!
+//! A mode is raised only if every server supports it and writes can continue. It is lowered only by the operator,
+//! or when the master itself lacks it. A replica that lacks it later is left out of the sync set instead.
+
+use super::foreign_data::is_foreign_replica;
+use crate::model::event::EventKind;
+use crate::model::{Address, Durability};
+use crate::sentinel::ledger::Group;
+use crate::sentinel::ledger::settings::group::Settings;
+use crate::sentinel::monitor::durability::DurabilityLimit;
+use crate::sentinel::monitor::instances::Registry;
+use crate::sentinel::monitor::sdown;
+use crate::sentinel::rule::{GroupView, Output};
+use crate::stdx::time::Instant;
+
+const AVAILABLE_MODE: &str =
+    "mode available may promote a replica that lacks acknowledged writes; use mode safe";
+
+/// The size of the sync set that is about to be proposed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SetSize {
+    pub members: usize,
+    /// Members that answer and replicate from the master.
+    pub healthy: usize,
+    pub quorum: usize,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct DurabilityTracker {
+    /// Since when fewer members than the quorum have been healthy under the master of this epoch.
+    short_since: Option<(u64, Instant)>,
+}
+
+impl DurabilityTracker {
+    /// Returns the mode of the next sync set, and whether it is degraded.
+    pub(super) fn tick(&mut self, view: &GroupView, out: &mut Output, size: SetSize) -> (Durability, bool) {
+        let (group, settings) = (view.group, &view.group.settings);
+        if settings.durability.is_async() {
+            self.short_since = None;
+            report_refusal(view, out, None);
+            return (Durability::Async, false);
+        }
+        let current = group.sync_set();
+        let is_short = size.members < size.quorum;
+        let waited = self.has_waited(view, out, size);
+        // A new group may not have found its replicas yet.
+        let may_recover = current.durability.is_async() || has_joining_replica(view);
+        let stays_short = is_short && (current.degraded || waited || !may_recover);
+        let degraded = stays_short && !settings.when_degraded.is_refuse();
+
+        let master_limit = view.master_info().and_then(|info| info.durability_limit());
+        let supported =
+            if settings.safe() { DurabilityLimit::strongest_mode(master_limit) } else { Durability::Async };
+        let kept = group.required_durability().min(supported);
+        let (mode, refusal) = match unsupported_reason(group, view.registry, settings) {
+            Some(reason) if kept == settings.durability => {
+                (kept, Some(format!("a replica is not counted or promoted in durability {kept}: {reason}")))
+            }
+            Some(reason) => (kept, Some(not_in_force(settings, &reason))),
+            None if kept.is_async() && is_short && !degraded => {
+                let reason = || not_in_force(settings, &too_few_replicas(size.members, size.quorum));
+                (kept, stays_short.then(reason).or_else(|| group.durability_refusal.clone()))
+            }
+            None => (settings.durability, None),
+        };
+        report_refusal(view, out, refusal);
+        if stays_short && !degraded && group.is_degraded() && group.degraded_since_ms.is_none() {
+            out.propose_event(view, &group.master, EventKind::Degraded, "");
+        }
+        (mode, degraded && !mode.is_async())
+    }
+
+    /// Whether too few members have been healthy for down-after.
+    fn has_waited(&mut self, view: &GroupView, out: &mut Output, size: SetSize) -> bool {
+        self.short_since.take_if(|(epoch, _)| size.healthy >= size.quorum || *epoch != view.group.epoch);
+        if size.healthy >= size.quorum {
+            return false;
+        }
+        let (_, since) = *self.short_since.get_or_insert((view.group.epoch, view.now));
+        let until = since + view.group.settings.down_after();
+        if view.now < until {
+            out.check_again_at(until);
+        }
+        view.now >= until
+    }
+}
+
+/// Whether the group's mode keeps this replica out of the sync set.
+pub(super) fn is_excluded(view: &GroupView, replica: &Address) -> bool {
+    view.info(replica).is_some_and(|info| info.lacks_durability(view.group.required_durability()).is_some())
+}
+
+/// Whether a live replica outside the sync set can be expected to catch up.
+fn has_joining_replica(view: &GroupView) -> bool {
+    let members = &view.group.sync_set().members;
+    view.group.replicas.iter().any(|address| {
+        let Some(replica) = view.registry.get(address) else { return false };
+        let run_id = replica.current().and_then(|info| info.run_id.as_ref());
+        let is_member =
+            members.get(address).is_some_and(|member| run_id.is_none_or(|run_id| run_id == member));
+        !is_member
+            && !sdown::suspect(replica, view.group, view.now)
+            && !replica.ownership.is_alias()
+            && !is_foreign_replica(view, address)
+            && !is_excluded(view, address)
+    })
+}
+
+/// Why the group cannot have the durability of `settings`, whatever the size of its sync set.
+fn unsupported_reason(group: &Group, registry: &Registry, settings: &Settings) -> Option<String> {
+    if !settings.safe() {
+        return Some(AVAILABLE_MODE.to_owned());
+    }
+    group.instances().find_map(|address| {
+        let server = registry.get(address).filter(|server| server.ownership.foreign().is_none())?;
+        let limit = server.current()?.lacks_durability(settings.durability)?;
+        Some(format!("{address} {}; {}", limit.description(), limit.remedy()))
+    })
+}
+
+fn too_few_replicas(members: usize, quorum: usize) -> String {
+    format!(
+        "{members} of {quorum} required replicas are in sync, so all writes would stop; add a replica, or set \
+         when-degraded continue"
+    )
+}
+
+fn not_in_force(settings: &Settings, reason: &str) -> String {
+    format!("durability {} is not in force: {reason}", settings.durability)
+}
+
+fn report_refusal(view: &GroupView, out: &mut Output, reason: Option<String>) {
+    if reason != view.group.durability_refusal {
+        let kind =
+            if reason.is_some() { EventKind::DurabilityRefused } else { EventKind::DurabilityRefusedEnd };
+        out.propose_event(view, &view.group.master, kind, reason.unwrap_or_default());
+    }
+}
