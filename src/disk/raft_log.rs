@@ -124,6 +124,10 @@ pub fn open(dir: &Path, id: NodeId) -> Result<(RaftLog, Stored, NodeIdentity), O
         create_database(&unfinished, id).map_err(|error| io_error("create")(io::Error::other(error)))?;
         std::fs::rename(&unfinished, &path).map_err(io_error("rename"))?;
         lock.sync_all().map_err(io_error("sync the directory of"))?;
+        // The directory may be new as well. Best effort: its parent may be unreadable or on a read-only mount.
+        if let Ok(parent) = File::open(dir.join("..")) {
+            let _ = parent.sync_all();
+        }
     }
     // redb may panic on a damaged file. Catching that is safe, because no state of this database outlives the
     // panic.

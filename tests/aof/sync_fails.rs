@@ -145,3 +145,22 @@ fn failed_directory_fsync_keeps_files_named_in_manifest() {
     assert_eq!(server.connect().line("EXISTS before after"), Reply::Integer(2));
     check_aof(&manifest);
 }
+
+/// After a process crash the end of the file may be in the page cache only, yet the server reports it as fsynced.
+#[test]
+fn startup_syncs_the_loaded_file() {
+    let mut server = Process::vedette(&["--appendonly", "yes", "--appendfsync", "no"]);
+    assert!(server.connect().line("SET a 1").is_ok());
+    server.kill();
+    let dir = tempfile::tempdir().unwrap();
+    let output = Command::new("timeout")
+        .args(["20", env!("CARGO_BIN_EXE_vedette"), "server", "--bind", "127.0.0.1", "--appendonly", "yes"])
+        .args(["--port", &server.port.to_string(), "--dir"])
+        .arg(server.dir())
+        .env("LD_PRELOAD", shim(dir.path()))
+        .env("SYNC_FAILS_WHILE", dir.path())
+        .output()
+        .unwrap();
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(1) && text.contains("Input/output error"), "{text}");
+}

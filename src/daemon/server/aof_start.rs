@@ -227,25 +227,29 @@ fn read_part(
     }
     file.seek(SeekFrom::Start(skipped)).map_err(unreadable)?;
     replay.begin_file(skipped);
+    let replay_error = |error: ReplayFault| match error {
+        // Nothing is wrong with the file.
+        ReplayFault::NoDatabase { .. }
+        | ReplayFault::UnsupportedType { .. }
+        | ReplayFault::UnsupportedPayload { .. } => fault(&error),
+        _ => fault(&format_args!(
+            "{error}; restore a good copy, or run redis-check-aof to see what would be lost"
+        )),
+    };
     let mut piece = vec![0; REPLAY_CHUNK_BYTES];
     loop {
         match file.read(&mut piece) {
-            Ok(0) => return Ok(replay.end_file()),
+            Ok(0) => {
+                server.lock().replay_edited_batches(replay, now).map_err(replay_error)?;
+                return Ok(replay.end_file());
+            }
             Ok(count) => {
                 let mut server = server.lock();
                 let result = server.replay(replay, now, &piece[..count]);
                 // A fair unlock lets clients that poll the loading progress take the lock.
                 MutexGuard::unlock_fair(server);
                 progress.advance(count as u64);
-                result.map_err(|error| match error {
-                    // Nothing is wrong with the file.
-                    ReplayFault::NoDatabase { .. }
-                    | ReplayFault::UnsupportedType { .. }
-                    | ReplayFault::UnsupportedPayload { .. } => fault(&error),
-                    _ => fault(&format_args!(
-                        "{error}; restore a good copy, or run redis-check-aof to see what would be lost"
-                    )),
-                })?;
+                result.map_err(replay_error)?;
             }
             Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
             Err(error) => return Err(unreadable(error)),

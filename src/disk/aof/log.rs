@@ -42,8 +42,13 @@ impl Log {
             log.rotate(false)??;
             return Ok(log);
         }
+        // The previous process may have died between renaming the manifest and syncing the directory.
+        sync_dir(log.folder.dir())?;
         if let Some(last) = log.manifest.increments.last() {
             let file = File::options().write(true).open(log.folder.path(&last.name))?;
+            // After a process crash the loaded tail may be in the page cache only, and the server reports
+            // everything that it loaded as fsynced.
+            file.sync_data()?;
             let bytes = file.metadata()?.len();
             log.current = Some(Current { file: Arc::new(file), bytes });
         }

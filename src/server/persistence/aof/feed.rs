@@ -5,6 +5,9 @@
 //! one in a file is preceded by `#H:<replication id>`. Loaders, including Redis, skip lines that start with
 //! `#`. `#G` records that a script excluded writes from the AOF (`redis.set_repl`), so later commands that
 //! depend on them may fail on replay.
+//!
+//! A supervised server starts each such turn with `#B:<bytes>`, the length up to the end of `#P`. The loader
+//! drops a turn that a power failure cut short, so the data set always has an offset.
 
 use super::{Aof, State};
 use crate::model::Offset;
@@ -40,6 +43,15 @@ impl Aof {
         // Writing to a `Vec` cannot fail.
         let _ = write!(self.pending, "{line}\r\n");
         self.fed += (self.pending.len() - from) as u64;
+    }
+
+    /// The line is queued together with the turn. Written on its own, it could advance the AOF position past
+    /// that of a reply whose command is not written yet.
+    fn prepend_line(&mut self, line: std::fmt::Arguments<'_>) {
+        let from = self.pending.len();
+        self.line(line);
+        let added = self.pending.len() - from;
+        self.pending.rotate_right(added);
     }
 
     /// Appends a command that ran in `db`. `in_exec` is set if it is part of a transaction.
@@ -101,8 +113,10 @@ impl Aof {
 impl Server {
     /// Hands this turn's bytes to the AOF writer.
     pub(crate) fn flush_log(&mut self, now: Now) {
+        let is_supervised = self.is_supervised();
         let aof = &mut self.aof;
-        if aof.state == State::Off {
+        // No offset describes a transaction that waits for a busy script, so the turn is flushed after EXEC.
+        if aof.state == State::Off || (aof.multi_written && self.scripting.is_busy()) {
             return;
         }
         let stream = &self.replication.stream;
@@ -111,20 +125,22 @@ impl Server {
         let ends =
             self.actions.iter().any(|action| matches!(action, Action::Exit { .. })) && aof.is_appending();
         if !aof.pending.is_empty() || ends {
-            if stream.is_active() {
+            if stream.is_active() && !aof.multi_written {
                 if aof.replid.as_ref() != Some(stream.replid()) {
                     aof.replid = Some(stream.replid().clone());
                     aof.line(format_args!("#H:{}", stream.replid()));
                 }
                 let db = self.replication.stream_db();
                 aof.line(format_args!("#P:{}:{db}", stream.offset()));
+                if is_supervised {
+                    let bytes = aof.pending.len();
+                    aof.prepend_line(format_args!("#B:{bytes}"));
+                }
             }
             let now_s = now.wall.as_millis() / 1000;
             if self.config.aof.timestamps && now_s > aof.stamped_s {
                 aof.stamped_s = now_s;
-                let line = format!("#TS:{now_s}\r\n");
-                aof.fed += line.len() as u64;
-                aof.queue.push(line.as_bytes());
+                aof.prepend_line(format_args!("#TS:{now_s}"));
             }
             aof.queue.push(&aof.pending);
             aof.pending.clear();

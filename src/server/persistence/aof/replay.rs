@@ -4,7 +4,10 @@
 //! A truncated tail is distinguished from corruption in the middle. A transaction is applied completely or
 //! not at all. An unknown or failing command aborts startup and reports its byte offset, because continuing
 //! would lose data. Failures are tolerated only after a script excluded writes from the AOF. Memory use is
-//! proportional to one command or transaction.
+//! proportional to one command, transaction or batch.
+//!
+//! A batch (`#B`) is also applied completely or not at all. Its replication offset comes last, so a part of a
+//! batch would leave a data set that the sentinels cannot compare with other copies after a power failure.
 
 use crate::model::ReplId;
 use crate::rdb::Position;
@@ -50,7 +53,7 @@ pub enum ReplayFault {
 pub struct End {
     /// Length of the prefix that is valid and was applied.
     pub valid_bytes: u64,
-    /// The file ends with an incomplete command or transaction.
+    /// The file ends with an incomplete command, transaction or batch.
     pub is_torn: bool,
 }
 
@@ -140,11 +143,40 @@ impl Replay {
             self.has_gaps = true;
         } else if let Some(id) = text.strip_prefix("#H:") {
             self.replid = ReplId::parse(id);
-        } else if let Some(place) = text.strip_prefix("#P:") {
+        } else if let Some(place) = text.strip_prefix("#P:").filter(|_| self.multi.is_none()) {
+            // An offset inside a transaction would count commands that are dropped if EXEC is missing.
             let place = place.split_once(':');
             self.offset_and_db =
                 place.and_then(|(offset, db)| Some((offset.parse().ok()?, db.parse().ok()?)));
         }
+    }
+}
+
+/// The number of bytes that follow this annotation in the same batch. 0 for any other annotation.
+fn batch_bytes(line: &[u8]) -> usize {
+    let number = line.strip_prefix(b"#B:").and_then(|digits| std::str::from_utf8(digits).ok());
+    number.and_then(|number| number.parse().ok()).unwrap_or(0)
+}
+
+/// Whether `bytes` are well-formed as far as they go, and end before the line that closes a batch.
+fn is_torn_batch(mut bytes: &[u8]) -> bool {
+    let mut parser = Parser::default();
+    loop {
+        let length = match bytes.first() {
+            None => return true,
+            Some(b'#') => match memchr::memchr(b'\n', bytes) {
+                None => return true,
+                Some(_) if bytes.starts_with(b"#P:") => return false,
+                Some(end) => end + 1,
+            },
+            Some(b'*') => match parser.cut(bytes, &LIMITS) {
+                Ok(None) => return true,
+                Ok(Some(length)) => length,
+                Err(_) => return false,
+            },
+            Some(_) => return false,
+        };
+        bytes = &bytes[length..];
     }
 }
 
@@ -173,6 +205,19 @@ impl Server {
         result
     }
 
+    /// Call after the last chunk of a file. A batch can be shorter than it declares without being torn: an
+    /// operator may have deleted a command from it, such as an accidental FLUSHALL. Such a batch is applied.
+    pub(crate) fn replay_edited_batches(&mut self, replay: &mut Replay, now: Now) -> Result<(), ReplayFault> {
+        loop {
+            let rest = &replay.buffer[replay.used..];
+            match memchr::memchr(b'\n', rest) {
+                Some(end) if rest.starts_with(b"#B:") && !is_torn_batch(rest) => replay.used += end + 1,
+                _ => return Ok(()),
+            }
+            self.replay(replay, now, &[])?;
+        }
+    }
+
     fn replay_buffer(
         &mut self,
         replay: &mut Replay,
@@ -189,7 +234,11 @@ impl Server {
                     let head = &rest[..rest.len().min(LINE_BYTES_MAX)];
                     match memchr::memchr(b'\n', head) {
                         Some(end) => {
-                            replay.annotation(head[..end].trim_ascii_end());
+                            let line = head[..end].trim_ascii_end();
+                            if batch_bytes(line) > rest.len() - (end + 1) {
+                                return Ok(());
+                            }
+                            replay.annotation(line);
                             replay.used += end + 1;
                         }
                         None if head.len() == LINE_BYTES_MAX => {
@@ -342,8 +391,8 @@ mod tests {
                 return (server, replay, Err(fault));
             }
         }
-        let end = replay.end_file();
-        (server, replay, Ok(end))
+        let end = server.replay_edited_batches(&mut replay, now()).map(|()| replay.end_file());
+        (server, replay, end)
     }
 
     const SAMPLE_AOF: &[&str] = &[
@@ -402,6 +451,43 @@ mod tests {
         assert!(run(&bytes, 100).1.position().is_some());
         bytes.extend(log(&["SET b 1"]));
         assert!(run(&bytes, 100).1.position().is_none());
+    }
+
+    fn batch(lines: &[&str]) -> Vec<u8> {
+        let body = log(lines);
+        [format!("#B:{}\r\n", body.len()).into_bytes(), body].concat()
+    }
+
+    #[test]
+    fn torn_batch_is_dropped_and_the_previous_position_stays() {
+        let first = batch(&["SET a 1", "#H:aaaa", "#P:100:0"]);
+        let second = batch(&["SET b \r\n#P:1:0\r\n", "MULTI", "SET c 1", "EXEC", "#H:bbbb", "#P:200:0"]);
+        let bytes = [first.clone(), second].concat();
+        for cut in first.len()..=bytes.len() {
+            let (server, replay, end) = run(&bytes[..cut], 7);
+            let position = replay.position().unwrap_or_else(|| panic!("no position after a cut at {cut}"));
+            let loaded = (server.keyspace.total_len(), position.replid.as_str(), position.offset);
+            let (expected, valid) =
+                if cut == bytes.len() { ((3, "bbbb", 200), cut) } else { ((1, "aaaa", 100), first.len()) };
+            assert_eq!(loaded, expected, "cut at {cut}");
+            assert_eq!(end.unwrap(), End { valid_bytes: valid as u64, is_torn: valid < cut }, "cut at {cut}");
+        }
+    }
+
+    #[test]
+    fn batch_from_which_a_command_was_deleted_is_applied() {
+        let bytes = log(&["#B:9000", "SET a 1", "#H:aaaa", "#P:100:0", "#B:9000", "SET b 1", "#P:200:0"]);
+        let (server, _, end) = run(&bytes, 7);
+        assert_eq!(end.unwrap(), End { valid_bytes: bytes.len() as u64, is_torn: false });
+        assert_eq!(server.keyspace.total_len(), 2);
+        let damaged = [log(&["#B:9000", "SET a 1"]), b"\0\0".to_vec(), log(&["SET b 1"])].concat();
+        assert!(matches!(run(&damaged, 7).2, Err(ReplayFault::Damaged { .. })));
+    }
+
+    #[test]
+    fn position_inside_an_unfinished_transaction_is_ignored() {
+        let bytes = log(&["SET a 1", "#H:aaaa", "#P:100:0", "MULTI", "SET b 1", "#P:200:0"]);
+        assert_eq!(run(&bytes, 7).1.position().map(|position| position.offset), Some(100));
     }
 
     #[test]
