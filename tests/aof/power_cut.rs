@@ -63,7 +63,8 @@ fn crash_during_a_busy_script_in_a_transaction_keeps_the_position() {
     assert!(wire.line("SET kept 1").is_ok());
     let replid = info(&mut wire, "master_replid");
     let size = std::fs::read(last_increment(&master)).unwrap().len();
-    for args in [&["MULTI"][..], &["SET", "unfinished", "1"], &["EVAL", "while true do end", "0"], &["EXEC"]] {
+    for args in [&["MULTI"][..], &["SET", "unfinished", "1"], &["EVAL", "while true do end", "0"], &["EXEC"]]
+    {
         wire.send(args);
     }
     let mut other = master.connect();
