@@ -283,6 +283,84 @@ fn data_directory_survives_sigint_and_sigkill() {
     }
 }
 
+/// Runs an operator command, and returns its exit status and output.
+fn operate(sentinel: u16, args: &[&str]) -> (Option<i32>, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_vedette"));
+    let output = command.args(args).args(["-s", &format!("127.0.0.1:{sentinel}")]).output().unwrap();
+    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+#[test]
+fn durability_is_in_force_when_ready_and_can_change_on_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let base = fleet_port_base();
+    let run = |flags: &[&str], mode: &str, policy: &str| {
+        let mut up = Up::start_with(dir.path(), base, flags);
+        let fleet = up.summary();
+        assert!(
+            up.output.contains(&format!("  durability   {mode}, when-degraded {policy}")),
+            "{:?}",
+            up.output
+        );
+        let master = fleet.values().find(|node| node.0 == "master").unwrap().1;
+        let info = ask(master, &["INFO", "vedette"]).unwrap();
+        assert!(info.contains(&format!("vedette_durability:{mode}\r\n")), "{info}");
+        ask(master, &["SET", "key", mode]).unwrap();
+        let sentinel = fleet["sentinel-1"].1;
+        wait_until("the sentinel reports the commit latency", || {
+            ask(sentinel, &["INFO", "raft"]).unwrap().contains(",commit_p99_usec=")
+        });
+        let text = operate(sentinel, &["status"]).1;
+        assert!(text.contains(&format!("Durability: {mode}, when-degraded {policy}")), "{text}");
+        assert!(!text.contains("settings differ"), "{text}");
+        up.signal(rustix::process::Signal::INT);
+        assert_eq!(up.child.wait().unwrap().code(), Some(0));
+    };
+    run(&["--durability", "sync", "--when-degraded", "continue"], "sync", "continue");
+    run(&["--durability", "sync-disk"], "sync-disk", "continue");
+}
+
+#[test]
+fn config_set_changes_the_durability_of_a_cluster_or_says_why_not() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_vedette"));
+    command.args([
+        "up",
+        "--json",
+        "--shards",
+        "2",
+        "--replicas",
+        "1",
+        "--sentinels",
+        "1",
+        "--durability",
+        "sync",
+    ]);
+    command.args(["--down-after", "3000", "--port-base", &fleet_port_base().to_string()]);
+    let mut up = Up::run(command);
+    let ready: serde_json::Value = serde_json::from_str(&up.wait_for("mycluster")).unwrap();
+    let sentinel = ready["sentinels"][0].as_str().unwrap().rsplit(':').next().unwrap().parse().unwrap();
+    let modes = || -> Vec<serde_json::Value> {
+        let status: serde_json::Value =
+            serde_json::from_str(&operate(sentinel, &["status", "--json"]).1).unwrap();
+        status["groups"].as_array().unwrap().iter().map(|group| group["durability"]["mode"].clone()).collect()
+    };
+    assert_eq!(modes(), ["sync", "sync"]);
+
+    // A temporary fleet has no append-only file unless it starts in sync-disk.
+    let (code, text) = operate(sentinel, &["config", "set", "mycluster", "durability", "sync-disk"]);
+    assert!(code == Some(1) && text.contains("shard-2: Durability sync-disk is not in force"), "{text}");
+    let (code, text) = operate(sentinel, &["cluster", "status"]);
+    assert!(code == Some(1) && text.contains("sync (wanted: sync-disk)"), "{text}");
+
+    let (code, text) = operate(sentinel, &["config", "set", "mycluster", "durability", "async"]);
+    assert!(code == Some(0) && text.contains("mycluster: durability sync-disk -> async"), "{text}");
+    assert_eq!(modes(), [serde_json::Value::Null, serde_json::Value::Null]);
+    let (code, text) = operate(sentinel, &["config", "set", "shard-1", "durability", "strong"]);
+    assert!(code == Some(2) && text.contains("sync-disk"), "{text}");
+    up.signal(rustix::process::Signal::INT);
+    assert_eq!(up.child.wait().unwrap().code(), Some(0));
+}
+
 #[test]
 fn client_library_follows_a_switchover() {
     let python = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/venv/bin/python");

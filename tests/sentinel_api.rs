@@ -89,6 +89,7 @@ fn healthy() -> ApiSnapshot {
             failover_state: None,
             scheduled: None,
             failover_forced: false,
+            durability: Default::default(),
         }],
         peers: vec![peer(2), peer(3)],
         timers: vec![("INFO-PERIOD", 1000), ("TILT-PERIOD", 0), ("LEASE", 500)],

@@ -53,7 +53,8 @@ pub(super) fn headline(event: &Event) -> String {
         text.push_str(&event.group);
         text.push_str(": ");
     }
-    let summary = event.kind.row().summary;
+    let specific = event.durability_summary();
+    let summary = specific.as_deref().unwrap_or(event.kind.row().summary);
     let reason = event.detail("reason").or_else(|| event.detail("summary"));
     let reason = reason.or_else(|| Some(event.payload.split_once(" #")?.1));
     // Phone notifications show only this line, so it includes the reason.
@@ -138,6 +139,9 @@ pub(super) fn vendor_severity(event: &Event) -> &'static str {
             EventKind::SDown | EventKind::WebhookDropped | EventKind::WebhookDisabled => "warning",
             // The source keeps serving the slots.
             EventKind::MoveFailed => "warning",
+            // Clients are still served.
+            EventKind::DurabilityRefused => "warning",
+            EventKind::Degraded if event.detail("writes") == Some("unprotected") => "warning",
             kind if ProblemId::new(kind, event).is_optional_command() => "warning",
             _ => "critical",
         },
@@ -189,6 +193,44 @@ pub(super) fn escape_markup(c: char, out: &mut String) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn durability_headlines_state_the_effect() {
+        let describe = |kind, details: &[(&str, &str)]| {
+            let event = Event {
+                id: 1,
+                at_ms: 0,
+                kind,
+                group: "m".into(),
+                epoch: 1,
+                instance: "h:1".parse().ok(),
+                payload: String::new(),
+                details: details.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+            };
+            format!("{}: {}", vendor_severity(&event), headline(&event))
+        };
+        assert_eq!(
+            describe(EventKind::Durability, &[("durability", "sync"), ("previous", "async")]),
+            "info: m: durability changed from async to sync (h:1)"
+        );
+        assert_eq!(
+            describe(EventKind::Degraded, &[("writes", "refused")]),
+            "critical: m: writes are refused, because too few replicas are in sync (h:1)"
+        );
+        assert_eq!(
+            describe(EventKind::Degraded, &[("writes", "unprotected")]),
+            "warning: m: writes are acknowledged without the sync quorum, because too few replicas are in sync (h:1)"
+        );
+        assert_eq!(
+            describe(EventKind::DegradedEnd, &[("degraded_ms", "12340")]),
+            "info: m: no longer degraded after 12.3 s (h:1)"
+        );
+        let refused = describe(EventKind::DurabilityRefused, &[("reason", "h:2 is a stock server")]);
+        assert!(
+            refused.starts_with("warning: m: ") && refused.ends_with(": h:2 is a stock server"),
+            "{refused}"
+        );
+    }
 
     #[test]
     fn truncation_is_marked_and_respects_escapes_and_limit() {

@@ -13,6 +13,7 @@ mod confirm;
 mod connection;
 mod daemons;
 mod drill;
+mod durability;
 mod init;
 mod inspect;
 mod interrupt;

@@ -1,7 +1,7 @@
 //! The additional checks of a drill on a cluster: the other shards, and the interrupted slot move.
 
-use super::evaluate::{abbreviated_list, longest, promised_us};
-use super::{Attempt, figure};
+use super::evaluate::{abbreviated_list, longest};
+use super::{Attempt, LossRule, figure};
 use crate::model::Address;
 use crate::model::cluster::status::{MoveState, MoveStatus};
 use crate::model::drill::Check;
@@ -23,7 +23,7 @@ pub(crate) struct ClusterRecord {
 pub(crate) struct WriterRecord {
     /// The shard that owned the list at the start.
     pub(crate) shard: String,
-    pub(crate) quorum: usize,
+    pub(crate) rule: LossRule,
     pub(crate) attempts: Vec<Attempt>,
     /// The list at the end. `None` if it could not be read.
     pub(crate) stored: Option<Vec<u64>>,
@@ -53,6 +53,7 @@ pub(crate) fn checks(record: &ClusterRecord) -> Vec<Check> {
     let others = &record.other_shards;
     let gap = others.iter().filter_map(|writer| writer.gap_us(record.fault_us)).max().unwrap_or(0);
     let confirmed: usize = others.iter().map(|writer| writer.confirmed().count()).sum();
+    let adjective = others.first().map_or("confirmed", |writer| writer.rule.adjective());
     let mut checks = vec![
         check(
             "other-shards-serve",
@@ -65,7 +66,7 @@ pub(crate) fn checks(record: &ClusterRecord) -> Vec<Check> {
                 .iter()
                 .filter_map(|writer| writer.data_problem(&format!("shard {}", writer.shard)))
                 .collect(),
-            format!("all {confirmed} confirmed writes to the other shards are stored once"),
+            format!("all {confirmed} {adjective} writes to the other shards are stored once"),
         ),
     ];
     if let Some(slot_move) = &record.slot_move {
@@ -92,7 +93,7 @@ fn check(name: &str, problems: Vec<String>, success: String) -> Check {
 
 impl WriterRecord {
     fn confirmed(&self) -> impl Iterator<Item = &Attempt> {
-        self.attempts.iter().filter(|attempt| promised_us(attempt, self.quorum).is_some())
+        self.attempts.iter().filter(|attempt| self.rule.confirmed_us(attempt).is_some())
     }
 
     fn errors(&self) -> impl Iterator<Item = &str> {
@@ -123,7 +124,8 @@ impl WriterRecord {
         let duplicates = stored.len() - distinct.len();
         (lost + duplicates > 0).then(|| {
             format!(
-                "of the writes to {place}, {lost} confirmed ones are lost and {duplicates} are duplicated"
+                "of the writes to {place}, {lost} {} ones are lost and {duplicates} are duplicated",
+                self.rule.adjective()
             )
         })
     }
@@ -157,8 +159,9 @@ impl MoveRecord {
                 "moved-writes",
                 write_problems,
                 format!(
-                    "all {} confirmed writes to the moved slots are stored once; their longest gap was {}",
+                    "all {} {} writes to the moved slots are stored once; their longest gap was {}",
                     self.writer.confirmed().count(),
+                    self.writer.rule.adjective(),
                     figure(gap.unwrap_or(0))
                 ),
             ),
@@ -224,7 +227,12 @@ mod tests {
             error: None,
         };
         let attempts = (1..=10).map(attempt).collect();
-        WriterRecord { shard: "s".to_owned(), quorum: 1, attempts, stored: Some((1..=10).collect()) }
+        WriterRecord {
+            shard: "s".to_owned(),
+            rule: LossRule::Wait(1),
+            attempts,
+            stored: Some((1..=10).collect()),
+        }
     }
 
     fn healthy() -> ClusterRecord {
@@ -286,6 +294,21 @@ mod tests {
         assert_eq!(
             failed(|r| r.problem = Some("a server has an old slot map".into())),
             ["cluster-recovered"]
+        );
+    }
+
+    #[test]
+    fn a_lost_write_without_wait_fails_only_on_a_synchronous_shard() {
+        let lose_last = |writer: &mut WriterRecord, rule| {
+            writer.rule = rule;
+            writer.attempts[9].replicas = None;
+            writer.stored.as_mut().unwrap().pop();
+        };
+        assert!(failed_move(|m| lose_last(&mut m.writer, LossRule::Wait(1))).is_empty());
+        assert_eq!(failed_move(|m| lose_last(&mut m.writer, LossRule::Acknowledged)), ["moved-writes"]);
+        assert_eq!(
+            failed(|r| lose_last(&mut r.other_shards[0], LossRule::Acknowledged)),
+            ["other-shards-data"]
         );
     }
 

@@ -7,7 +7,7 @@ use crate::model::drill::{Check, Lane, Scorecard, Slot, Step, Verdict, WriteCoun
 use crate::model::event::EventKind;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Minimum number of WAIT-confirmed writes before the fault. With fewer, the drill proves nothing.
+/// Minimum number of confirmed writes before the fault. With fewer, the drill proves nothing.
 const PROMISED_MIN: usize = 20;
 const SLOTS: u64 = 160;
 /// Time shown before the fault and after the last step if there is no gap to zoom in on.
@@ -60,6 +60,7 @@ pub(crate) fn evaluate_with(record: &Record, further_checks: Vec<Check>) -> Scor
         events: events(record),
         down_after_ms: record.down_after_ms,
         sync_quorum: record.sync_quorum,
+        durability: record.durability,
         replicas: record.replicas,
         sentinels: record.sentinels,
         version: record.version.clone(),
@@ -87,7 +88,7 @@ impl Gap {
         let Some(fault) = record.fault_us else { return Gap::default() };
         let any = longest(record.attempts.iter().filter_map(|a| a.acknowledged_us), fault);
         let promised =
-            longest(record.attempts.iter().filter_map(|a| promised_us(a, record.sync_quorum)), fault);
+            longest(record.attempts.iter().filter_map(|a| record.loss_rule().confirmed_us(a)), fault);
         let elsewhere =
             record.attempts.iter().filter(|a| record.servers.get(a.server) != Some(&record.old_master));
         Gap {
@@ -106,11 +107,6 @@ pub(super) fn longest(moments: impl Iterator<Item = u64>, fault: u64) -> Option<
     moments.sort_unstable();
     let pairs = moments.windows(2).filter(|pair| pair[1] > fault);
     pairs.map(|pair| (pair[1] - pair[0], pair[1])).max_by_key(|(length, _)| *length)
-}
-
-pub(super) fn promised_us(attempt: &Attempt, quorum: usize) -> Option<u64> {
-    attempt.acknowledged_us?;
-    attempt.replicas.filter(|(count, _)| *count >= quorum.max(1)).map(|(_, at)| at)
 }
 
 fn steps(record: &Record, gap: &Gap) -> Vec<Step> {
@@ -157,7 +153,7 @@ fn count(record: &Record) -> (WriteCounts, Vec<u64>) {
             continue;
         }
         writes.acknowledged += 1;
-        if promised_us(attempt, record.sync_quorum).is_some() {
+        if record.loss_rule().confirmed_us(attempt).is_some() {
             writes.promised += 1;
             if gone(attempt) {
                 lost.push(attempt.number);
@@ -175,12 +171,13 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec
     let mut check = |name: &str, passed: bool, detail: String| {
         checks.push(Check { name: name.to_owned(), passed, detail });
     };
-    let promised = record.attempts.iter().filter_map(|a| promised_us(a, record.sync_quorum));
+    let confirmed = record.loss_rule().adjective();
+    let promised = record.attempts.iter().filter_map(|a| record.loss_rule().confirmed_us(a));
     let before = promised.filter(|at| record.fault_us.is_some_and(|fault| *at <= fault)).count();
     check(
         "enough-writes",
         before >= PROMISED_MIN,
-        format!("{before} writes were confirmed before the fault; a valid drill needs {PROMISED_MIN}"),
+        format!("{before} writes were {confirmed} before the fault; a valid drill needs {PROMISED_MIN}"),
     );
     let readable = master(record).is_some_and(|master| {
         let index = record.servers.iter().position(|server| server == master);
@@ -191,9 +188,9 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec
         readable && lost.is_empty(),
         match (readable, lost) {
             (false, _) => "the master could not be read, so data loss cannot be ruled out".to_owned(),
-            (true, []) => format!("all {} confirmed writes are on the master", writes.promised),
+            (true, []) => format!("all {} {confirmed} writes are on the master", writes.promised),
             (true, lost) => format!(
-                "{} of {} confirmed writes are lost (numbers {})",
+                "{} of {} {confirmed} writes are lost (numbers {})",
                 lost.len(),
                 writes.promised,
                 abbreviated_list(lost.iter())
@@ -368,7 +365,7 @@ fn verdict(record: &Record, gap: &Gap, writes: &WriteCounts, checks: &[Check]) -
         let texts: Vec<&str> = broken.iter().map(|check| check.detail.as_str()).collect();
         return (Verdict::Failed, texts.join("; "));
     }
-    let kept = format!("none of {} confirmed writes was lost", writes.promised);
+    let kept = format!("none of {} {} writes was lost", writes.promised, record.loss_rule().adjective());
     let back = gap.any.map_or(String::new(), |us| format!("writes resumed after {}", figure(us)));
     match checks.iter().find(|check| !check.passed) {
         Some(missed) => (Verdict::SloMissed, format!("{}; {kept}", missed.detail)),
@@ -402,7 +399,7 @@ fn lane(record: &Record, gap: &Gap, steps: &[Step]) -> Lane {
             None => slot.failed += 1,
             Some(_) => {
                 slot.acknowledged += 1;
-                slot.promised += u32::from(promised_us(attempt, record.sync_quorum).is_some());
+                slot.promised += u32::from(record.loss_rule().confirmed_us(attempt).is_some());
             }
         }
     }

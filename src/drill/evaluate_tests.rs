@@ -3,6 +3,7 @@
 use super::*;
 use crate::drill::record::Holding;
 use crate::model::drill::Scenario;
+use crate::model::durability::Durability;
 use crate::model::event::Event;
 
 const START_MS: u64 = 1_795_300_000_000;
@@ -58,6 +59,7 @@ pub(in crate::drill) fn killed() -> Record {
         slo_gap_ms: Some(500),
         down_after_ms: 1000,
         sync_quorum: 1,
+        durability: Durability::Async,
         replicas: 2,
         sentinels: 3,
         started_ms: START_MS,
@@ -232,4 +234,22 @@ fn empty_record_fails() {
     };
     let card = evaluate(&empty);
     assert_eq!((card.verdict, card.gap_us), (Verdict::Failed, None));
+}
+
+#[test]
+fn a_lost_write_without_wait_fails_only_a_synchronous_drill() {
+    let mut record = killed();
+    record.attempts[98].replicas = None;
+    for holding in &mut record.holdings {
+        holding.numbers.as_mut().unwrap().remove(&99);
+    }
+    let card = evaluate(&record);
+    assert_eq!((card.verdict, card.writes.lost_unpromised), (Verdict::Passed, 1));
+
+    record.durability = Durability::Sync;
+    record.attempts.iter_mut().for_each(|attempt| attempt.replicas = None);
+    let card = evaluate(&record);
+    assert_eq!((card.verdict, broken(&card)), (Verdict::Failed, vec!["no-loss"]));
+    assert_eq!(card.summary, "1 of 160 acknowledged writes are lost (numbers 99)");
+    assert!(crate::drill::text::card(&card).contains("sync: every acknowledged write must survive"));
 }

@@ -1,8 +1,8 @@
 //! Renders scorecards as one self-contained HTML file.
 
-use super::figure;
 use super::junit::escape;
 use super::timeline;
+use super::{LossRule, figure};
 use crate::model::drill::{Scorecard, Verdict};
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
@@ -37,7 +37,8 @@ pub fn document(cards: &[Scorecard]) -> String {
     let _ = writeln!(
         html,
         "<footer>Written by vedette {}. The gap is what a client saw: from its last acknowledged write before the \
-         fault to its first one after it. A write is confirmed when WAIT reported at least the sync quorum of replicas.\
+         fault to its first one after it. A write is confirmed when WAIT reported at least the sync quorum of replicas. \
+         In a synchronous group no WAIT is sent, and every acknowledged write counts as confirmed.\
          </footer></main></body></html>",
         escape(version)
     );
@@ -134,7 +135,11 @@ fn figures(html: &mut String, card: &Scorecard) {
             lost_class,
             card.writes.lost.to_string(),
             "confirmed writes lost",
-            format!("of {} confirmed by WAIT", card.writes.promised),
+            format!(
+                "of {} {}",
+                card.writes.promised,
+                LossRule::new(card.durability, card.sync_quorum).criterion()
+            ),
         ),
         ("", step(card, "published"), "to publish the new master", "+switch-master".to_owned()),
         ("", step(card, "in-sync"), "to all replicas in sync", format!("{} replicas", card.replicas)),
@@ -187,6 +192,10 @@ fn facts(html: &mut String, card: &Scorecard) {
         ("gap in confirmed writes", card.promised_gap_us.map_or("–".to_owned(), figure)),
         ("started", rfc3339(Wall(card.started_ms))),
     ];
+    if !card.checks.is_empty() {
+        let rule = LossRule::new(card.durability, card.sync_quorum);
+        rows.push(("rule", format!("{}: {}", card.durability, rule.description())));
+    }
     if !card.name.is_empty() {
         rows.insert(0, ("schedule", card.name.clone()));
     }

@@ -26,6 +26,7 @@ pub fn document(cards: &[Scorecard]) -> String {
         for (name, value) in [
             ("verdict", card.verdict.name().to_owned()),
             ("gap-ms", gap),
+            ("durability", card.durability.to_string()),
             ("promised", card.writes.promised.to_string()),
             ("lost", card.writes.lost.to_string()),
         ] {

@@ -1,13 +1,14 @@
 //! Evaluates failover drills and renders their scorecards.
 //!
 //! Evaluation is deterministic and performs no I/O. A drill never passes if it saw too few writes or lost a
-//! write that WAIT had confirmed.
+//! write that had to survive.
 
 pub(crate) mod cluster;
 mod compat;
 pub mod evaluate;
 pub mod html;
 pub mod junit;
+mod loss_rule;
 pub mod record;
 pub mod text;
 mod timeline;
@@ -16,6 +17,7 @@ mod timeline;
 #[allow(deprecated)]
 pub use compat::*;
 pub use evaluate::evaluate;
+pub(crate) use loss_rule::LossRule;
 pub use record::{Attempt, Holding, Record};
 
 /// Exit status for these drills: 0 if all passed, 1 if a check or an objective failed, 2 if one could not be

@@ -1,7 +1,9 @@
 //! Data collected during a drill. Times are microseconds since the start of the record.
 
+use super::LossRule;
 use crate::model::Address;
 use crate::model::drill::Scenario;
+use crate::model::durability::Durability;
 use crate::model::event::Event;
 use std::collections::BTreeSet;
 
@@ -44,8 +46,10 @@ pub struct Record {
     pub live: bool,
     pub slo_gap_ms: Option<u64>,
     pub down_after_ms: u64,
-    /// Number of replicas that must have a write for the WAIT guarantee to hold.
+    /// Number of replicas that must have a write for it to survive a failover.
     pub sync_quorum: usize,
+    /// The mode in force when the drill began.
+    pub durability: Durability,
     pub replicas: usize,
     pub sentinels: usize,
     /// Milliseconds since the Unix epoch when the record began.
@@ -75,4 +79,10 @@ pub struct Record {
     /// Why the drill did not finish.
     pub trouble: Option<String>,
     pub version: String,
+}
+
+impl Record {
+    pub(crate) fn loss_rule(&self) -> LossRule {
+        LossRule::new(self.durability, self.sync_quorum)
+    }
 }

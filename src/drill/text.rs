@@ -1,6 +1,6 @@
 //! Scorecards for a terminal.
 
-use super::figure;
+use super::{LossRule, figure};
 use crate::model::drill::{Scorecard, Verdict};
 
 const BAR: usize = 40;
@@ -22,14 +22,22 @@ pub fn card(card: &Scorecard) -> String {
     let gap = card.gap_us.map_or("unbounded".to_owned(), figure);
     let writes = &card.writes;
     text.push_str(&format!("\n  gap       {gap}{objective}\n"));
+    let rule = LossRule::new(card.durability, card.sync_quorum);
+    let (confirmed, lost) = match rule {
+        LossRule::Wait(_) => (
+            format!(" {} confirmed by WAIT,", writes.promised),
+            format!("{} confirmed, {} not confirmed", writes.lost, writes.lost_unpromised),
+        ),
+        LossRule::Acknowledged => (String::new(), format!("{} acknowledged", writes.lost)),
+    };
     text.push_str(&format!(
-        "  writes    {} sent, {} acknowledged, {} confirmed by WAIT, {} failed\n",
-        writes.attempted, writes.acknowledged, writes.promised, writes.failed
+        "  writes    {} sent, {} acknowledged,{confirmed} {} failed\n  lost      {lost}\n",
+        writes.attempted, writes.acknowledged, writes.failed
     ));
-    text.push_str(&format!(
-        "  lost      {} confirmed, {} not confirmed\n",
-        writes.lost, writes.lost_unpromised
-    ));
+    // A drill that did not finish applied no rule, and may not know the mode.
+    if !card.checks.is_empty() {
+        text.push_str(&format!("  rule      {}: {}\n", card.durability, rule.description()));
+    }
     if let (Some(old), Some(new)) = (&card.old_master, &card.new_master) {
         text.push_str(&format!("  master    {old} -> {new}\n"));
     }

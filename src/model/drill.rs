@@ -1,6 +1,7 @@
 //! Failover drill types: scenarios, running drills and scorecards. The drill evaluation and the ledger
 //! produce them; the status page and the CLI display them.
 
+use crate::model::durability::Durability;
 use crate::model::{Address, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -171,11 +172,12 @@ pub struct WriteCounts {
     pub attempted: u64,
     /// Writes that got a success reply.
     pub acknowledged: u64,
-    /// Acknowledged writes that WAIT also confirmed on at least the sync quorum of replicas.
+    /// Writes that must survive: those that WAIT confirmed on the sync quorum, or in a synchronous group all
+    /// acknowledged ones.
     pub promised: u64,
     /// Writes that got an error or no reply.
     pub failed: u64,
-    /// Writes that WAIT confirmed and that were lost.
+    /// Promised writes that were lost.
     pub lost: u64,
     /// Lost writes that WAIT had not confirmed. Asynchronous replication allows this.
     pub lost_unpromised: u64,
@@ -203,7 +205,7 @@ pub struct Scorecard {
     pub gap_us: Option<u64>,
     /// Start of the gap, in microseconds after the fault. Often negative, and rarely exactly 0.
     pub gap_from_us: Option<i64>,
-    /// The longest gap between writes that WAIT confirmed.
+    /// The longest gap between promised writes.
     pub promised_gap_us: Option<u64>,
     pub slo_gap_ms: Option<u64>,
     pub old_master: Option<Address>,
@@ -218,6 +220,9 @@ pub struct Scorecard {
     pub events: Vec<(i64, String, String)>,
     pub down_after_ms: u64,
     pub sync_quorum: usize,
+    /// The group's mode. It decides which writes count as promised.
+    #[serde(default, skip_serializing_if = "Durability::is_async")]
+    pub durability: Durability,
     pub replicas: usize,
     pub sentinels: usize,
     pub version: String,
@@ -251,6 +256,7 @@ impl Scorecard {
             events: Vec::new(),
             down_after_ms: 0,
             sync_quorum: 0,
+            durability: Durability::Async,
             replicas: 0,
             sentinels: 0,
             version: env!("CARGO_PKG_VERSION").to_owned(),

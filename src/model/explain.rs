@@ -1,5 +1,6 @@
 //! What would happen if a group's master were lost now, as one sentinel sees it.
 
+use crate::model::durability_status::DurabilityStatus;
 use crate::model::{Address, Epoch, NodeId, Offset};
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +41,8 @@ pub struct Explanation {
     /// Everything that would currently block an automatic failover.
     pub blockers: Vec<Blocker>,
     pub candidates: Vec<CandidateExplanation>,
+    #[serde(skip_serializing_if = "DurabilityStatus::is_async")]
+    pub durability: DurabilityStatus,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -194,6 +194,9 @@ pub struct LossReport {
     pub bytes_at_least: Option<u64>,
     /// The promotion rule was met: no write that a WAIT at the quorum acknowledged is missing.
     pub waits_kept: Option<bool>,
+    /// The group was synchronous and not degraded, so `waits_kept` covers plain writes too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub synchronous: bool,
     pub risk: Option<String>,
     pub returned_ms: Option<u64>,
     /// Exact number of bytes that only the old master had. Known once it has returned.
@@ -211,6 +214,10 @@ impl LossReport {
             self.bytes_at_least = Some(master.saturating_sub(successor));
         }
         let waits = match (&self.risk, self.waits_kept) {
+            (Some(risk), _) if self.synchronous => format!("acknowledged writes may be lost: {risk}"),
+            (None, Some(true)) if self.synchronous => {
+                "every synchronously acknowledged write kept".to_owned()
+            }
             (Some(risk), _) => format!("writes that WAIT acknowledged may be lost: {risk}"),
             (None, Some(true)) => "every WAIT kept".to_owned(),
             (None, _) => "nothing was promoted".to_owned(),

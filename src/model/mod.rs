@@ -3,9 +3,11 @@
 pub mod address;
 pub mod certificate;
 pub mod cluster;
+pub mod commit_stats;
 mod compat;
 pub mod drill;
 pub mod durability;
+pub mod durability_status;
 pub mod event;
 pub mod explain;
 pub mod ids;

@@ -2,6 +2,7 @@
 //!
 //! A figure that the server omits, or that is not a plain number, is `None`. No text from the server is kept.
 
+use super::commit_stats::CommitStats;
 use super::info::Info;
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +30,9 @@ pub struct ServerStats {
     pub commands: CommandStats,
     pub keys: KeyStats,
     pub persistence: PersistenceStats,
+    /// Only a synchronous master has them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commits: Option<CommitStats>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,7 +100,11 @@ pub struct PersistenceStats {
 impl ServerStats {
     /// Reads a full INFO.
     pub fn read(info: &Info<'_>) -> Self {
-        let mut stats = ServerStats { persistence: PersistenceStats::read(info), ..ServerStats::default() };
+        let mut stats = ServerStats {
+            persistence: PersistenceStats::read(info),
+            commits: CommitStats::read(info),
+            ..ServerStats::default()
+        };
         let ServerStats { memory, clients, commands, keys, .. } = &mut stats;
         for (name, value) in info.fields() {
             let number = || value.parse::<u64>().ok();

@@ -4,6 +4,7 @@
 use crate::model::certificate::{CertificateFile, ServerCertificate};
 use crate::model::cluster::status::ClusterStatus;
 use crate::model::drill::DrillsStatus;
+use crate::model::durability_status::DurabilityStatus;
 use crate::model::event::{Event, EventKind};
 use crate::model::incident::Incident;
 use crate::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
@@ -154,7 +155,7 @@ pub struct GroupStatus {
     pub summary: String,
     /// Replicas that count for WAIT and promotion.
     pub sync_set: Vec<Address>,
-    /// Number of replicas that must acknowledge a write for the WAIT guarantee to hold.
+    /// Number of replicas that must acknowledge a write for it to survive a failover.
     pub sync_quorum: usize,
     pub failover: Option<FailoverStatus>,
     /// Failovers completed since this group was first watched.
@@ -174,9 +175,19 @@ pub struct GroupStatus {
     /// of the group.
     #[serde(default)]
     pub master_withheld: bool,
+    #[serde(default, skip_serializing_if = "DurabilityStatus::is_async")]
+    pub durability: DurabilityStatus,
 }
 
 impl GroupStatus {
+    /// `ok`, or the name of the group's problem: its situation, or else a problem with its durability.
+    pub(crate) fn state(&self) -> &str {
+        match self.situation.as_str() {
+            situation @ ("ok" | REPLICA_AWAY) => self.durability.problem().unwrap_or(situation),
+            situation => situation,
+        }
+    }
+
     /// Why the committed master is not serving clients, as far as this sentinel knows. `None` if it is
     /// serving.
     pub fn why_not_served(&self) -> Option<&'static str> {

@@ -1,6 +1,7 @@
 //! Renders a status snapshot as metrics, JSON, the status page and health responses. Performs no I/O and
 //! reads no clock.
 
+pub(crate) mod durability;
 pub mod health;
 pub mod json;
 pub mod prometheus;

@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 
 #[path = "prometheus_clusters.rs"]
 mod cluster;
+#[path = "prometheus_durability.rs"]
+mod durability;
 #[path = "prometheus_more.rs"]
 mod more;
 #[path = "prometheus_servers.rs"]
@@ -48,6 +50,8 @@ pub fn text(
     sentinel(&metrics, status)?;
     groups(&metrics, status)?;
     policy(&metrics, status)?;
+    durability::groups(&metrics, status)?;
+    durability::masters(&metrics, status)?;
     instances(&metrics, status)?;
     servers::stats(&metrics, status)?;
     servers::certificates(&metrics, status)?;
@@ -60,6 +64,7 @@ pub fn text(
     cluster::shards(&metrics, status)?;
     cluster::running_moves(&metrics, status)?;
     let mut families = metrics.registry.gather();
+    families.extend(durability::commit_latency(status));
     families.extend_from_slice(process);
     TextEncoder::new().encode_to_string(&families)
 }
@@ -236,7 +241,7 @@ fn groups(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     )?;
     m.gauge(
         "vedette_group_sync_quorum",
-        "Replicas that must acknowledge a write for the WAIT guarantee to apply.",
+        "Replicas that must acknowledge a write for it to survive a failover.",
         label,
         each(&|g| g.sync_quorum as f64),
     )?;

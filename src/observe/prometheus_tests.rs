@@ -14,6 +14,7 @@ fn scrape(status: &Status) -> String {
 /// Every sample as (name with labels, value); fails on anything that is not exposition text.
 fn samples(text: &str) -> BTreeMap<String, f64> {
     let (mut helped, mut typed) = (BTreeSet::new(), BTreeSet::new());
+    let mut histograms = BTreeSet::new();
     let mut samples = BTreeMap::new();
     for line in text.lines() {
         if let Some(rest) = line.strip_prefix("# HELP ") {
@@ -23,10 +24,13 @@ fn samples(text: &str) -> BTreeMap<String, f64> {
         } else if let Some(rest) = line.strip_prefix("# TYPE ") {
             let (name, kind) = rest.split_once(' ').expect("a type");
             assert_eq!(kind == "counter", name.ends_with("_total"), "{name}");
+            histograms.extend((kind == "histogram").then_some(name));
             typed.insert(name.to_owned());
         } else {
             let (series, value) = line.rsplit_once(' ').expect("a value");
             let name = series.split('{').next().unwrap();
+            let family = ["_bucket", "_sum", "_count"].iter().find_map(|suffix| name.strip_suffix(suffix));
+            let name = family.filter(|family| histograms.contains(*family)).unwrap_or(name);
             assert!(name.starts_with("vedette_"), "{name}");
             assert!(helped.contains(name) && typed.contains(name), "{name} has HELP and TYPE");
             assert!(samples.insert(series.to_owned(), value.parse().unwrap()).is_none(), "{series} twice");
@@ -179,6 +183,40 @@ fn server_and_certificate_metrics_in_the_rules_and_the_dashboard_exist() {
     let words = [rules, dashboard].map(|text| text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'));
     for name in words.into_iter().flatten() {
         if name.starts_with("vedette_instance_") || name.starts_with("vedette_certificate_") {
+            assert!(metrics.contains(&format!("\n{name}{{")), "{name}");
+        }
+    }
+}
+
+#[test]
+fn durability_metrics_match_the_snapshot() {
+    let samples = samples(&scrape(&sample::synchronous()));
+    let master = r#"address="10.0.0.1:6379",group="mymaster""#;
+    for (series, value) in [
+        (r#"vedette_group_durability{group="mymaster",mode="sync"}"#.to_owned(), 1.0),
+        (r#"vedette_group_durability{group="sessions",mode="async"}"#.to_owned(), 1.0),
+        (r#"vedette_group_durability_in_force{group="mymaster"}"#.to_owned(), 1.0),
+        (r#"vedette_group_degraded_seconds_total{group="mymaster"}"#.to_owned(), 4.0),
+        (r#"vedette_group_writes_refused{group="mymaster"}"#.to_owned(), 0.0),
+        (format!("vedette_commit_timeouts_total{{{master}}}"), 2.0),
+        (format!(r#"vedette_commit_latency_seconds_bucket{{{master},le="0.00025"}}"#), 7.0),
+        (format!(r#"vedette_commit_latency_seconds_bucket{{{master},le="1"}}"#), 9.0),
+        (format!(r#"vedette_commit_latency_seconds_bucket{{{master},le="+Inf"}}"#), 10.0),
+        (format!("vedette_commit_latency_seconds_sum{{{master}}}"), 2.5),
+    ] {
+        assert_eq!(samples.get(&series), Some(&value), "{series}");
+    }
+    assert!(!samples.contains_key(r#"vedette_group_degraded{group="sessions"}"#));
+}
+
+#[test]
+fn group_and_commit_metrics_in_the_rules_and_the_dashboard_exist() {
+    let rules = include_str!("../../docs/monitoring/vedette.rules.yml");
+    let dashboard = include_str!("../../docs/monitoring/grafana.json");
+    let metrics = scrape(&sample::synchronous());
+    let words = [rules, dashboard].map(|text| text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'));
+    for name in words.into_iter().flatten() {
+        if name.starts_with("vedette_group_") || name.starts_with("vedette_commit_") {
             assert!(metrics.contains(&format!("\n{name}{{")), "{name}");
         }
     }

@@ -2,9 +2,12 @@
 
 use crate::model::Address;
 use crate::model::certificate::{CertificateFile, ServerCertificate, Validity};
+use crate::model::commit_stats::CommitStats;
 use crate::model::drill::{
     Check, DrillResult, DrillSchedule, DrillsStatus, Scenario, Step, Verdict, WriteCounts,
 };
+use crate::model::durability::Durability;
+use crate::model::durability_status::DurabilityStatus;
 use crate::model::event::{Event, EventKind};
 use crate::model::info::Info;
 use crate::model::server_stats::ServerStats;
@@ -75,6 +78,7 @@ pub(crate) fn group(name: &str, subnet: &str) -> GroupStatus {
         scheduled_ms: None,
         policy: Default::default(),
         lease_lost: false,
+        durability: Default::default(),
     }
 }
 
@@ -89,6 +93,25 @@ fn event(id: u64, at_ms: u64, kind: EventKind, group: &str, payload: &str) -> Ev
         payload: payload.into(),
         details: Vec::new(),
     }
+}
+
+/// A healthy fleet whose first group is synchronous.
+pub(crate) fn synchronous() -> Status {
+    let fields = "vedette_commit_state:protected vedette_commit_acks:1 vedette_commit_pending_bytes:64 \
+        vedette_commit_timeouts:2 vedette_commit_latency_usec:p50=180,p99=1200 \
+        vedette_commit_latency:count=10,sum_usec=2500000,buckets=1/6/0/0/2/0/0/0/0/0/0/0/0/1";
+    let commits = CommitStats::read(&Info::parse(&fields.replace(' ', "\r\n"))).unwrap();
+    let mut status = healthy();
+    status.groups[0].durability = DurabilityStatus {
+        mode: Durability::Sync,
+        wanted: Durability::Sync,
+        degraded_total_ms: 4000,
+        commit_state: Some(commits.state),
+        commit_latency: commits.latency,
+        ..DurabilityStatus::default()
+    };
+    status.groups[0].master.stats = Some(ServerStats { commits: Some(commits), ..stats() }.into());
+    status
 }
 
 pub(crate) fn healthy() -> Status {

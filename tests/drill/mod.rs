@@ -83,6 +83,21 @@ fn every_scenario_passes_and_leaves_nothing_behind() {
     eventually("no process of a fleet is left", || !any_process_mentions(&scratch));
 }
 
+#[test]
+fn synchronous_drills_check_every_acknowledged_write() {
+    let base = fleet_port_base().to_string();
+    let scenarios = ["interrupt-move", "--shards", "2", "--durability", "sync", "--json"];
+    let output = drill(&scenarios).args(["--down-after", "3000", "--port-base", &base]).output().unwrap();
+    let card = &scorecards(&output)[0];
+    assert_eq!(card["verdict"], "passed", "{}", card["summary"]);
+    assert_eq!(card["durability"], "sync");
+    assert_eq!(card["writes"]["promised"], card["writes"]["acknowledged"]);
+    assert!(
+        card["checks"].to_string().contains("acknowledged writes to the moved slots are stored once"),
+        "{card}"
+    );
+}
+
 /// No failover takes under 1 ms, so the guarantees hold but the SLO is missed.
 #[test]
 fn unachievable_slo_is_reported_as_missed() {

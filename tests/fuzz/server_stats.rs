@@ -5,12 +5,21 @@ use vedette::model::info::Info;
 use vedette::model::server_stats::ServerStats;
 use vedette::stdx::Rng;
 
+/// One per bound of the commit latency histogram, and one for the overflow.
+const HISTOGRAM_BUCKETS: usize = 14;
+
 pub(super) fn server_stats(bytes: &[u8], _: &mut Rng) -> Verdict {
     let stats = ServerStats::read(&Info::parse(&String::from_utf8_lossy(bytes)));
     let is_label =
         |policy: &str| policy.len() < 16 && policy.bytes().all(|b| b.is_ascii_lowercase() || b == b'-');
     if !stats.memory.policy.as_deref().is_none_or(is_label) {
         return Err(format!("the server's text became a label: {:?}", stats.memory.policy));
+    }
+    if let Some(histogram) = stats.commits.as_ref().and_then(|commits| commits.histogram.as_ref()) {
+        let total: u128 = histogram.buckets.iter().map(|count| u128::from(*count)).sum();
+        if histogram.buckets.len() != HISTOGRAM_BUCKETS || total != u128::from(histogram.count) {
+            return Err(format!("an inconsistent histogram was accepted: {histogram:?}"));
+        }
     }
     let json = serde_json::to_string(&stats).map_err(|error| error.to_string())?;
     match serde_json::from_str::<ServerStats>(&json) {

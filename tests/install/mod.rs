@@ -226,3 +226,20 @@ fn certs_creates_a_ca_but_never_replaces_a_damaged_one() {
     fs::remove_file(workspace.path("ca/ca.key")).unwrap();
     workspace.assert_refused(&args, "ca.key is missing");
 }
+
+#[test]
+fn durability_is_set_on_the_group_or_on_the_cluster() {
+    use vedette::model::durability::{Durability, WhenDegraded};
+
+    let workspace = Workspace::new();
+    workspace.assert_refused(&["init", "--hosts", HOSTS, "--durability", "strong"], "sync-disk");
+    let output = workspace.succeed(&["init", "--hosts", HOSTS, "--durability", "sync-disk"]);
+    assert!(output.contains("Every acknowledged write survives a failover and a power cut"), "{output}");
+    assert_eq!(workspace.sentinel("10.0.0.1", 1).masters[0].durability, Durability::SyncDisk);
+
+    let workspace = Workspace::new();
+    let flags = ["--shards", "2", "--durability", "sync", "--when-degraded", "continue"];
+    assert_eq!(workspace.json(&[&["init", "--hosts", HOSTS], &flags[..]].concat())["durability"], "sync");
+    let cluster = workspace.sentinel("10.0.0.1", 1).clusters.remove(0);
+    assert_eq!((cluster.durability, cluster.when_degraded), (Durability::Sync, WhenDegraded::Continue));
+}

@@ -116,6 +116,8 @@ pub(super) enum ClusterAction {
         options: WaitOptions,
     },
     /// Change a setting: `rebalance auto|manual`, or `move-rate` in bytes per second (64mb; 0 for no limit)
+    ///
+    /// For `durability` and `when-degraded`, use `vedette config set`.
     Set {
         /// Cluster name, for example `mycluster`
         cluster: String,

@@ -7,7 +7,9 @@ use super::{FleetOptions, progress};
 use crate::cli::Failure;
 use crate::cli::up::plan::{self, ClusterSpec, FleetSpec, GROUP, Node, Plan};
 use crate::cli::up::supervisor::{ProcessEvent, ProcessEventKind, Supervisor};
-use crate::daemon::drill::{DrillPlan, DrillTarget, health_problems, is_cluster_serving, run_drill_with};
+use crate::daemon::drill::{
+    DrillPlan, DrillTarget, health_problems, is_cluster_serving, is_durability_in_force, run_drill_with,
+};
 use crate::daemon::process::shutdown::Shutdown;
 use crate::model::Address;
 use crate::model::drill::{Scenario, Scorecard, Verdict};
@@ -88,6 +90,7 @@ async fn run_once(
         replicas: options.replicas.into(),
         sentinels: options.sentinels.into(),
         down_after_ms: options.down_after,
+        durability: options.durability,
         cluster: drill
             .scenario
             .needs_cluster()
@@ -198,7 +201,11 @@ async fn fleet_problems(plan: &Plan, sentinels: &[Address]) -> Vec<String> {
     let mut problems = Vec::new();
     for (group, ports) in plan.groups() {
         let servers: Vec<Address> = ports.iter().map(|port| Address::new("127.0.0.1", *port)).collect();
-        problems.extend(health_problems(&DrillTarget::open(&group, sentinels), &servers).await);
+        let (target, mode) = (DrillTarget::open(&group, sentinels), plan.durability.mode);
+        problems.extend(health_problems(&target, &servers).await);
+        if !mode.is_async() && !is_durability_in_force(&target, mode).await {
+            problems.push(format!("durability {mode} is not in force in {group}"));
+        }
     }
     if plan.cluster.is_some() && !is_cluster_serving(sentinels).await {
         problems.push("the cluster is not serving".to_owned());

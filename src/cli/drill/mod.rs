@@ -12,6 +12,7 @@ mod proxy;
 mod report;
 mod sentinels;
 
+use super::durability::DurabilityOptions;
 use super::{Failure, SentinelOptions};
 use crate::daemon::drill::MoveSide;
 use crate::drill::exit_status;
@@ -33,7 +34,7 @@ pub(super) struct DrillOptions {
     #[arg(long, conflicts_with_all = ["scenarios", "live"])]
     all: bool,
     /// Run on the live fleet of --sentinel instead of a temporary one (planned, hang, kill)
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["durability", "when_degraded"])]
     live: bool,
     /// List past and scheduled drills of the fleet of --sentinel
     #[arg(long, conflicts_with_all = ["scenarios", "all", "live"])]
@@ -76,6 +77,8 @@ pub(super) struct FleetOptions {
     /// Time without a reply after which a server of the temporary fleet is considered down
     #[arg(long, default_value_t = 2000, value_name = "MILLISECONDS", value_parser = down_after())]
     pub(super) down_after: u64,
+    #[command(flatten)]
+    pub(super) durability: DurabilityOptions,
     /// Keep the temporary fleet's files and logs under DIR; by default they are removed at the end
     #[arg(long, value_name = "DIR")]
     pub(super) dir: Option<PathBuf>,

@@ -1,7 +1,9 @@
 //! Decides which sentinels vote, and on which hosts and ports the data servers run.
 
 use super::host::{self, Host};
+use crate::cli::durability::DurabilityOptions;
 use crate::model::Address;
+use crate::model::durability::{Durability, WhenDegraded};
 use serde::Serialize;
 
 const HOSTS_MIN: usize = 3;
@@ -10,7 +12,7 @@ const VOTERS_MAX: usize = 7;
 /// `VOTERS_MAX` plus the 16 non-voters that a fleet accepts.
 const HOSTS_MAX: usize = 23;
 pub(super) const SHARDS_MAX: i64 = 64;
-/// With three servers, a shard can still confirm writes with `WAIT 1` after it loses one.
+/// With three servers, a shard can still replicate each write after it loses one.
 const SERVERS_PER_SHARD: usize = 3;
 const FIRST_DATA_PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26379;
@@ -23,6 +25,8 @@ pub(super) struct Layout {
     pub(super) name: String,
     pub(super) is_cluster: bool,
     pub(super) tls: bool,
+    pub(super) durability: Durability,
+    pub(super) when_degraded: WhenDegraded,
     quorum: usize,
     pub(super) hosts: Vec<HostLayout>,
     pub(super) groups: Vec<GroupLayout>,
@@ -61,7 +65,13 @@ pub(super) struct GroupLayout {
 }
 
 impl Layout {
-    pub(super) fn new(hosts: &[Host], name: &str, shards: Option<u16>, tls: bool) -> Result<Self, String> {
+    pub(super) fn new(
+        hosts: &[Host],
+        name: &str,
+        shards: Option<u16>,
+        tls: bool,
+        durability: DurabilityOptions,
+    ) -> Result<Self, String> {
         check_hosts(hosts)?;
         let groups = match shards {
             None => vec![GroupLayout::new(name.to_owned(), FIRST_DATA_PORT, hosts.iter().collect(), 0)],
@@ -74,6 +84,8 @@ impl Layout {
             name: name.to_owned(),
             is_cluster: shards.is_some(),
             tls,
+            durability: durability.durability.unwrap_or_default(),
+            when_degraded: durability.when_degraded.unwrap_or_default(),
             quorum: voters / 2 + 1,
             hosts: hosts.collect(),
             groups,

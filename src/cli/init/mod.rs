@@ -14,6 +14,7 @@ use self::certs::CertificateOptions;
 use self::folder::Folder;
 use self::host::Host;
 use self::layout::{HostLayout, Layout};
+use super::durability::DurabilityOptions;
 use super::up::plan::{CLUSTER, GROUP};
 use super::{Failure, print, print_json};
 use crate::config::limits::NAME_BYTES_MAX;
@@ -36,6 +37,8 @@ pub(super) struct InitOptions {
     /// Create a cluster with this many shards instead of a single group
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=layout::SHARDS_MAX))]
     shards: Option<u16>,
+    #[command(flatten)]
+    durability: DurabilityOptions,
     /// Create a CA and certificates, and accept only TLS connections
     #[arg(long)]
     tls: bool,
@@ -55,7 +58,8 @@ pub(super) struct InitOptions {
 pub(super) fn run(options: &InitOptions) -> Result<(), Failure> {
     let default_name = if options.shards.is_some() { CLUSTER } else { GROUP };
     let name = options.name.as_deref().unwrap_or(default_name);
-    let layout = Layout::new(&options.hosts, name, options.shards, options.tls).map_err(Failure::usage)?;
+    let layout = Layout::new(&options.hosts, name, options.shards, options.tls, options.durability)
+        .map_err(Failure::usage)?;
     if !options.tls && options.certificates.is_given() {
         return Err(Failure::usage("--days and --alt-name apply to certificates; add --tls"));
     }
@@ -152,6 +156,8 @@ fn summary_json(layout: &Layout, dir: &Path) -> serde_json::Value {
         "dir": dir.display().to_string(),
         "cluster": layout.is_cluster.then_some(&layout.name),
         "tls": layout.tls,
+        "durability": layout.durability,
+        "when_degraded": layout.when_degraded,
         "hosts": hosts.collect::<Vec<_>>(),
         "groups": layout.groups,
         "data_password_file": secret("data.pass"),

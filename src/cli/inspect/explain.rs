@@ -3,6 +3,7 @@
 use crate::cli::connection::client::Client;
 use crate::cli::output::{render, wrap};
 use crate::cli::{Failure, SentinelOptions, print, print_json};
+use crate::daemon::process::clock;
 use crate::model::explain::{CandidateExplanation, Explanation};
 
 pub(in crate::cli) fn fetch_explanation(client: &mut Client, name: &str) -> Result<Explanation, Failure> {
@@ -20,15 +21,19 @@ pub(in crate::cli) fn run(options: &SentinelOptions, name: &str, json: bool) -> 
     if json {
         return print_json(&explanation);
     }
-    print(wrap::to_terminal(text(&explanation)))
+    print(wrap::to_terminal(text(&explanation, clock::now().wall.as_millis())))
 }
 
-fn text(explanation: &Explanation) -> String {
+fn text(explanation: &Explanation, now_ms: u64) -> String {
     let mut text = format!(
         "{}: master {}, situation {} (seen by sentinel {}, {})\n",
         explanation.group, explanation.master, explanation.situation, explanation.node, explanation.view
     );
+    let durability = &explanation.durability;
+    text.extend(render::durability_lines(durability, now_ms).iter().map(|line| format!("{line}\n")));
+    let is_protected = !durability.mode.is_async() && !durability.degraded && explanation.blockers.is_empty();
     let loss = match (explanation.loss_bytes, explanation.loss_seconds) {
+        _ if is_protected => "no synchronously acknowledged write".to_owned(),
         (Some(0), _) => "none known".to_owned(),
         (Some(bytes), Some(seconds)) => format!("about {bytes} bytes, {seconds:.1} s of writes"),
         (Some(bytes), None) => format!("about {bytes} bytes"),
@@ -120,7 +125,14 @@ mod tests {
             blockers: vec![Blocker { what: "pause".into(), reason: "in maintenance by ops".into() }],
             ..Explanation::default()
         };
-        let text = text(&explanation);
+        let mut synchronous = Explanation { blockers: Vec::new(), ..explanation.clone() };
+        synchronous.durability = crate::observe::sample::synchronous().groups.remove(0).durability;
+        let protected = text(&synchronous, 0);
+        assert!(protected.contains("Durability: sync,"), "{protected}");
+        assert!(protected.contains("expected loss   no synchronously acknowledged write"), "{protected}");
+
+        let text = text(&explanation, 0);
+        assert!(!text.contains("Durability"), "{text}");
         for part in [
             "would be blocked (pause). Otherwise 10.0.0.1:2 would be promoted",
             "10 bytes, 0.5 s",

@@ -5,6 +5,7 @@ use super::summary::{self, counted};
 use crate::model::cluster::status::{ClusterStatus, MoveState, MoveStatus, Plan, RebalanceMode, ShardStatus};
 use crate::model::cluster::{SLOT_COUNT, Slot, SlotSet};
 use crate::model::status::{GroupStatus, Status};
+use crate::observe::durability;
 use indicatif::BinaryBytes;
 
 /// Characters in a slot bar. Divides the number of slots.
@@ -37,6 +38,7 @@ pub(in crate::cli) fn status(cluster: &ClusterStatus, fleet: &Status) -> String 
         ]);
     }
     text.push_str(&indent(&shards));
+    text.push_str(&durability_table(cluster, fleet));
     let mode = if cluster.rebalance == RebalanceMode::Auto { "auto" } else { "manual" };
     text.push_str(&format!("\nrebalance {mode}, move-rate {}", rate(cluster.move_rate)));
     if cluster.unbalanced_slots > 0 {
@@ -49,6 +51,27 @@ pub(in crate::cli) fn status(cluster: &ClusterStatus, fleet: &Status) -> String 
         text.push_str(&format!("{}: {}\n", move_title(entry), move_state(entry)));
     }
     text + &warnings(&cluster.warnings)
+}
+
+/// One row per shard, then the shards' problems. Empty if all shards are asynchronous.
+fn durability_table(cluster: &ClusterStatus, fleet: &Status) -> String {
+    let groups = || cluster.shards.iter().filter_map(|shard| group(shard, fleet));
+    if groups().all(|group| group.durability.is_async()) {
+        return String::new();
+    }
+    let mut rows = table(&["shard", "durability", "when-degraded", "time degraded", "commit latency"]);
+    let mut problems = String::new();
+    for GroupStatus { name, durability: status, .. } in groups() {
+        rows.add_row([
+            name.clone(),
+            durability::mode(status),
+            status.when_degraded.to_string(),
+            durability::duration(status.time_degraded_ms(fleet.time_ms)),
+            status.commit_latency.map(durability::latency).unwrap_or_default(),
+        ]);
+        problems.extend(durability::problems(status).iter().map(|problem| format!("{name}: {problem}\n")));
+    }
+    format!("\n{}{problems}", indent(&rows))
 }
 
 /// The first line of `vedette cluster status`. It starts with the same words as that of `vedette status`.
@@ -92,7 +115,7 @@ fn group<'a>(shard: &ShardStatus, fleet: &'a Status) -> Option<&'a GroupStatus> 
 /// `ok`, or the shard's problem.
 pub(in crate::cli) fn shard_state<'a>(shard: &ShardStatus, fleet: &'a Status) -> &'a str {
     match group(shard, fleet) {
-        Some(group) if group.situation != "ok" => &group.situation,
+        Some(group) if group.state() != "ok" => group.state(),
         Some(group) if group.failover.is_some() => "failover",
         _ if !shard.serving => "not serving",
         _ => "ok",

@@ -3,8 +3,9 @@
 
 use super::cluster::{headline, move_state, move_title, ranges, shard_state, slot_bar};
 use super::render::instances;
-use super::screen::ProcessLine;
+use super::screen::{ProcessLine, durability_line};
 use crate::model::status::{GroupStatus, REPLICA_AWAY, Status};
+use crate::observe::durability;
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 
@@ -34,10 +35,13 @@ pub(super) fn lines(status: &Status, processes: &[ProcessLine]) -> Vec<Line<'sta
                 };
                 let keys = shard.keys.map_or(String::new(), |keys| format!("{keys} keys  "));
                 let bar = Span::styled(format!("{} {state}  ", slot_bar(&shard.slots)), colour);
-                Line::from(vec![name, bar, Span::raw(keys + &ranges(&shard.slots))])
+                let is_async = group.durability.is_async();
+                let mode = if is_async { String::new() } else { durability::mode(&group.durability) + "  " };
+                Line::from(vec![name, bar, Span::raw(mode + &keys + &ranges(&shard.slots))])
             }
         });
         lines.push(servers(group, processes));
+        lines.extend(group.durability.problem().map(|_| durability_line(&group.durability)));
     }
     lines.push(Line::default());
     lines

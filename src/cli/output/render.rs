@@ -2,11 +2,12 @@
 
 use super::summary::{self, Naming};
 use super::{cluster, events};
+use crate::model::durability_status::DurabilityStatus;
 use crate::model::event::EventKind;
 use crate::model::incident::Outcome;
 use crate::model::recovery::REMEDY;
 use crate::model::status::{GroupStatus, InstanceStatus, Status, Vouched};
-use crate::observe::{usage, warnings};
+use crate::observe::{durability, usage, warnings};
 use comfy_table::{Table, presets};
 
 const EVENTS_SHOWN: usize = 8;
@@ -47,7 +48,8 @@ pub(in crate::cli) fn status(status: &Status, verbose: bool) -> String {
         if !group.summary.is_empty() {
             text.push_str(&format!("  {}\n", group.summary));
         }
-        for line in policy_lines(group).into_iter().chain(last_failover(group, status)) {
+        let durability = durability_lines(&group.durability, status.time_ms).into_iter();
+        for line in durability.chain(policy_lines(group)).chain(last_failover(group, status)) {
             text.push_str(&format!("  {line}\n"));
         }
         let mut table = table(&INSTANCE_COLUMNS);
@@ -122,6 +124,19 @@ fn last_failover(group: &GroupStatus, status: &Status) -> Option<String> {
     Some(format!("Last failover, at {time}: {}.", summary::outcome(incident, status, Naming::HostAndPort)?))
 }
 
+/// Empty for an asynchronous group.
+pub(in crate::cli) fn durability_lines(status: &DurabilityStatus, now_ms: u64) -> Vec<String> {
+    if status.is_async() {
+        return Vec::new();
+    }
+    let mut lines = durability::problems(status);
+    lines.push(format!("Durability: {}", durability::summary(status, now_ms)));
+    lines.extend(
+        status.commit_latency.map(|latency| format!("Commit latency: {}", durability::latency(latency))),
+    );
+    lines
+}
+
 /// Status lines about a group's maintenance and holds.
 fn policy_lines(group: &GroupStatus) -> Vec<String> {
     let mut lines = Vec::new();
@@ -147,7 +162,11 @@ fn policy_lines(group: &GroupStatus) -> Vec<String> {
 pub(in crate::cli) fn headline(group: &GroupStatus) -> String {
     let mut line = format!(
         "{}  {}  epoch {}  mode {}  sync quorum {}",
-        group.name, group.situation, group.epoch, group.mode, group.sync_quorum
+        group.name,
+        group.state(),
+        group.epoch,
+        group.mode,
+        group.sync_quorum
     );
     if let Some(failover) = &group.failover {
         line.push_str(&format!("  failover: {} ({})", failover.phase, failover.cause));
@@ -309,6 +328,7 @@ pub(in crate::cli) mod tests {
                 scheduled_ms: None,
                 policy: Default::default(),
                 lease_lost: false,
+                durability: Default::default(),
             }],
             ..Status::default()
         }
@@ -390,6 +410,26 @@ pub(in crate::cli) mod tests {
         let text = status(&fleet);
         assert!(
             is_healthy(&fleet) && text.contains("Warning: The last RDB save of 127.0.0.1:6380"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn durability_is_shown_only_for_synchronous_groups() {
+        assert!(!status(&healthy()).contains("Durability"));
+        let mut fleet = crate::observe::sample::synchronous();
+        let text = status(&fleet);
+        assert!(is_healthy(&fleet), "{text}");
+        assert_eq!(
+            text.matches("Durability: sync, when-degraded refuse, degraded for 4 s in total").count(),
+            1
+        );
+        assert!(text.contains("Commit latency: p50 0.18 ms, p99 1.2 ms"), "{text}");
+
+        fleet.groups[0].durability.degraded = true;
+        let text = status(&fleet);
+        assert!(
+            text.starts_with("Unhealthy: 1 of 2 groups needs attention (mymaster: writes-refused)"),
             "{text}"
         );
     }

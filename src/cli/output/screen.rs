@@ -4,12 +4,14 @@
 //! it, even after a panic.
 
 use super::{cluster, cluster_screen, events, render, wrap};
-use crate::model::status::{REPLICA_AWAY, Status};
+use crate::model::durability_status::DurabilityStatus;
+use crate::model::status::{GroupStatus, REPLICA_AWAY, Status};
+use crate::observe::durability;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyModifiers};
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
-use ratatui::widgets::{Block, Paragraph, Row, Table};
+use ratatui::widgets::{Paragraph, Row, Table};
 use ratatui::{DefaultTerminal, Frame};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::io;
@@ -100,7 +102,7 @@ pub(in crate::cli) fn draw(frame: &mut Frame, view: &View) {
         Some(status) => status.clusters.iter().map(|entry| Line::raw(cluster::headline(entry))).collect(),
     };
     let groups = view.status.as_ref().filter(|_| !view.as_cluster).map_or(&[][..], |status| &status.groups);
-    let group_rows: usize = groups.iter().map(|group| 3 + 1 + group.replicas.len()).sum();
+    let group_rows: usize = groups.iter().map(|group| usize::from(rows_of(group))).sum();
     let process_rows =
         if view.processes.is_empty() || view.as_cluster { 0 } else { view.processes.len() + 2 };
     let hint = if view.hint.is_empty() { "q quits" } else { &view.hint };
@@ -147,16 +149,38 @@ fn draw_title(frame: &mut Frame, area: Rect, view: &View) {
     frame.render_widget(Paragraph::new(lines), area);
 }
 
+/// A title, a header, the servers and a blank line. A synchronous group has a line for its durability too.
+fn rows_of(group: &GroupStatus) -> u16 {
+    3 + 1 + group.replicas.len() as u16 + u16::from(!group.durability.is_async())
+}
+
+/// The most serious durability problem, or else the mode and the commit latency.
+pub(super) fn durability_line(status: &DurabilityStatus) -> Line<'static> {
+    match durability::problems(status).into_iter().next() {
+        Some(problem) => {
+            Line::styled(problem, if status.refuses_writes() { Color::Red } else { Color::Yellow })
+        }
+        None => {
+            let latency =
+                status.commit_latency.map(|latency| format!("  commit {}", durability::latency(latency)));
+            let (mode, policy) = (durability::mode(status), status.when_degraded);
+            Line::styled(
+                format!("durability {mode}  when-degraded {policy}{}", latency.unwrap_or_default()),
+                dim(),
+            )
+        }
+    }
+}
+
 fn draw_groups(frame: &mut Frame, area: Rect, view: &View) {
     let Some(status) = &view.status else { return };
-    let rows_of = |group: &crate::model::status::GroupStatus| 3 + 1 + group.replicas.len() as u16;
     let areas =
         Layout::vertical(status.groups.iter().map(|group| Constraint::Length(rows_of(group)))).split(area);
     for (group, area) in status.groups.iter().zip(areas.iter()) {
-        let colour = match (&group.failover, group.situation.as_str()) {
+        let colour = match (&group.failover, group.state()) {
             (Some(_), _) => Color::Yellow,
             (None, "ok") => Color::Green,
-            (None, REPLICA_AWAY) => Color::Yellow,
+            (None, REPLICA_AWAY | "degraded") => Color::Yellow,
             _ => Color::Red,
         };
         let header = Row::new(render::INSTANCE_COLUMNS).style(dim());
@@ -173,7 +197,12 @@ fn draw_groups(frame: &mut Frame, area: Rect, view: &View) {
             Row::new(cells).style(style)
         });
         let title = Line::styled(render::headline(group), Style::new().fg(colour));
-        frame.render_widget(Table::new(rows, widths).header(header).block(Block::new().title(title)), *area);
+        let mut lines = vec![title];
+        lines.extend((!group.durability.is_async()).then(|| durability_line(&group.durability)));
+        let [top, table] =
+            Layout::vertical([Constraint::Length(lines.len() as u16), Constraint::Fill(1)]).areas(*area);
+        frame.render_widget(Paragraph::new(lines), top);
+        frame.render_widget(Table::new(rows, widths).header(header), table);
     }
 }
 

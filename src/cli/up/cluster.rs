@@ -38,7 +38,7 @@ pub(super) fn find(status: &Status) -> Option<&ClusterStatus> {
 }
 
 /// The groups of the cluster's shards, in the cluster's order.
-fn shards(status: &Status) -> impl Iterator<Item = &GroupStatus> {
+pub(super) fn shards(status: &Status) -> impl Iterator<Item = &GroupStatus> {
     let shards = find(status).into_iter().flat_map(|cluster| &cluster.shards);
     shards.filter_map(|shard| status.groups.iter().find(|group| group.name == shard.name))
 }

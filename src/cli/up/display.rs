@@ -1,9 +1,9 @@
 //! Output of `vedette up`: the list of processes, then one line per change. On a terminal, the lines are part
 //! of the live view.
 
-use super::cluster;
 use super::plan::{GROUP, Node, Plan};
 use super::supervisor::{ProcessEvent, ProcessEventKind};
+use super::{cluster, durability};
 use crate::cli::output::events::{self, EventCursor};
 use crate::cli::output::render;
 use crate::cli::output::screen::{self, ProcessLine, Screen, View};
@@ -246,9 +246,11 @@ impl FleetDisplay {
         let page =
             plan.sentinels.first().map_or(String::new(), |ports| format!("http://127.0.0.1:{}/", ports.http));
         self.view.title = format!("fleet in {}  {page}", dir.display());
+        let durability =
+            self.view.status.as_ref().map_or(String::new(), |status| durability::overview(plan, status));
         if let Some(status) = self.view.status.as_ref().filter(|_| self.view.as_cluster) {
             return format!(
-                "\nThe cluster is up:\n\n{}\n  status page  {page}\n  directory    {}\n\nTry this in another \
+                "\nThe cluster is up:\n\n{}\n{durability}  status page  {page}\n  directory    {}\n\nTry this in another \
                  terminal:\n\n  {}\n\nCtrl-C stops everything.\n\n",
                 cluster::tables(status, &self.view.processes),
                 dir.display(),
@@ -272,7 +274,7 @@ impl FleetDisplay {
         let sentinel = plan.sentinels.first().map_or(0, |ports| ports.port);
         let (program, to) = (program(), sentinel_flag(sentinel));
         text.push_str(&format!(
-            "\n  status page  {page}\n  directory    {}\n\nTry this in another terminal:\n\n\
+            "\n{durability}  status page  {page}\n  directory    {}\n\nTry this in another terminal:\n\n\
              \x20 redis-cli -p {} set greeting hello\n\
              \x20 redis-cli -p {sentinel} sentinel get-master-addr-by-name {GROUP}\n\
              \x20 {program} status{to}\n\

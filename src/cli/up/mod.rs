@@ -5,12 +5,14 @@
 
 mod cluster;
 mod display;
+mod durability;
 mod fleet_dir;
 pub(super) mod plan;
 pub(super) mod supervisor;
 
 use super::connection::client::Client;
 use super::drill;
+use super::durability::DurabilityOptions;
 use super::output::{render, summary};
 use super::{Failure, print};
 use crate::daemon::process::shutdown::Shutdown;
@@ -59,6 +61,8 @@ pub(super) struct UpOptions {
     /// Time without a reply after which a server is considered down
     #[arg(long, default_value_t = 2000, value_name = "MILLISECONDS", value_parser = drill::down_after())]
     down_after: u64,
+    #[command(flatten)]
+    durability: DurabilityOptions,
     /// Run this failover drill on the fleet, print its scorecard and stop (see vedette drill --help)
     #[arg(long, value_name = "SCENARIO", value_parser = drill::scenario)]
     drill: Option<Scenario>,
@@ -112,6 +116,7 @@ pub(super) fn run(options: &UpOptions) -> Result<(), Failure> {
             kill: Default::default(),
             sentinels: options.sentinels,
             down_after: options.down_after,
+            durability: options.durability,
             dir: options.dir.clone(),
             port_base: Some(options.port_base),
         };
@@ -131,6 +136,7 @@ pub(super) fn run(options: &UpOptions) -> Result<(), Failure> {
 async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Failure> {
     let shutdown = Shutdown::on_signals_and_hangup()?;
     let dir = &fleet_dir.dir.clone();
+    let is_restart = Plan::load(dir)?.is_some();
     let (plan, moved) = plan(options, dir).await?;
     if options.json && plan.cluster.is_none() {
         return Err(Failure::usage("--json describes a cluster; start one with --shards N"));
@@ -166,6 +172,9 @@ async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Fail
     }
     let running = Running {
         plan: &plan,
+        durability: options.durability,
+        must_commit_durability: is_restart && options.durability.assignments().next().is_some(),
+        commit_error: None,
         fleet_dir,
         display: FleetDisplay::new(&plan, &nodes, messages, options.verbose),
         messages,
@@ -185,12 +194,13 @@ async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Fail
 
 /// The plan of the directory's earlier fleet, or a new one.
 async fn plan(options: &UpOptions, dir: &Path) -> Result<(Plan, Vec<String>), Failure> {
-    let Some(plan) = Plan::load(dir)? else {
+    let Some(mut plan) = Plan::load(dir)? else {
         let spec = FleetSpec {
             port_base: options.port_base,
             replicas: options.replicas.into(),
             sentinels: options.sentinels.into(),
             down_after_ms: options.down_after,
+            durability: options.durability,
             cluster: options
                 .shards
                 .map(|shards| ClusterSpec { shards, spare_shards: options.spare_shards.unwrap_or(0) }),
@@ -198,6 +208,7 @@ async fn plan(options: &UpOptions, dir: &Path) -> Result<(Plan, Vec<String>), Fa
         return Plan::choose(spec, plan::is_free);
     };
     options.check_shards(&plan, dir)?;
+    plan.durability = plan.durability.overridden_by(options.durability);
     let deadline = Instant::now() + LEFTOVERS_END_WITHIN;
     let busy_port = loop {
         let busy_port = plan.ports().find(|port| !plan::is_free(*port));
@@ -231,6 +242,11 @@ fn log_path(dir: &Path, node: &Node) -> PathBuf {
 
 struct Running<'a> {
     plan: &'a Plan,
+    durability: DurabilityOptions,
+    /// The durability options of a restarted fleet are not committed yet.
+    must_commit_durability: bool,
+    /// Why the last attempt to commit them failed.
+    commit_error: Option<String>,
     fleet_dir: &'a mut FleetDir,
     nodes: Vec<Node>,
     display: FleetDisplay,
@@ -286,6 +302,8 @@ impl Running<'_> {
                     let healthy = status.clone().filter(|status| self.is_healthy(status));
                     self.display.on_status(status);
                     if let Some(status) = healthy
+                        && self.commit_durability().await
+                        && durability::is_in_force(self.plan, self.durability, &status)
                         && self.is_cluster_ready(&status).await
                     {
                         return Ok(Some(status));
@@ -299,6 +317,21 @@ impl Running<'_> {
                 return Err(Failure::new(self.why_not_ready()));
             }
         }
+    }
+
+    /// Returns whether the options are committed. A failure is retried, because the sentinels may still be
+    /// raising their feature level.
+    async fn commit_durability(&mut self) -> bool {
+        if self.must_commit_durability {
+            let (plan, options) = (self.plan.clone(), self.durability);
+            self.commit_error =
+                match tokio::task::spawn_blocking(move || durability::commit(&plan, options)).await {
+                    Ok(result) => result.err().map(|failure| failure.message),
+                    Err(error) => Some(error.to_string()),
+                };
+            self.must_commit_durability = self.commit_error.is_some();
+        }
+        !self.must_commit_durability
     }
 
     /// True for a fleet without a cluster.
@@ -324,6 +357,9 @@ impl Running<'_> {
     fn why_not_ready(&mut self) -> String {
         self.fleet_dir.keep();
         let mut text = format!("the fleet was not ready within {} s; ", READY_WITHIN.as_secs());
+        if let Some(error) = &self.commit_error {
+            text.push_str(&format!("the durability options were not applied ({error}); "));
+        }
         text.push_str(&self.display.not_ready_reason());
         for node in &self.nodes {
             let log = std::fs::read_to_string(log_path(&self.fleet_dir.dir, node)).unwrap_or_default();

@@ -4,6 +4,8 @@
 //! starts no processes.
 
 use crate::cli::Failure;
+use crate::cli::durability::DurabilityOptions;
+use crate::model::durability::{Durability, WhenDegraded};
 use crate::stdx::version;
 use serde::{Deserialize, Serialize};
 use std::net::TcpListener;
@@ -29,6 +31,34 @@ pub(in crate::cli) struct FleetSpec {
     pub(in crate::cli) sentinels: usize,
     pub(in crate::cli) down_after_ms: u64,
     pub(in crate::cli) cluster: Option<ClusterSpec>,
+    pub(in crate::cli) durability: DurabilityOptions,
+}
+
+/// The durability settings of the group, or of the cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::cli) struct DurabilitySpec {
+    #[serde(rename = "durability", skip_serializing_if = "Durability::is_async")]
+    pub(in crate::cli) mode: Durability,
+    #[serde(skip_serializing_if = "WhenDegraded::is_refuse")]
+    when_degraded: WhenDegraded,
+}
+
+impl DurabilitySpec {
+    pub(super) fn overridden_by(self, options: DurabilityOptions) -> Self {
+        DurabilitySpec {
+            mode: options.durability.unwrap_or(self.mode),
+            when_degraded: options.when_degraded.unwrap_or(self.when_degraded),
+        }
+    }
+
+    /// The keys for an entry of `masters` or `clusters`.
+    fn yaml(self) -> String {
+        if self == DurabilitySpec::default() {
+            return String::new();
+        }
+        format!("    durability: {}\n    when-degraded: {}\n", self.mode, self.when_degraded)
+    }
 }
 
 /// The groups of a cluster when it first starts. Later changes are stored by the sentinels.
@@ -54,6 +84,8 @@ pub(in crate::cli) struct Plan {
     pub(in crate::cli) down_after_ms: u64,
     #[serde(skip)]
     pub(in crate::cli) cluster: Option<ClusterSpec>,
+    #[serde(flatten)]
+    pub(in crate::cli) durability: DurabilitySpec,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -77,16 +109,18 @@ struct ClusterPlan {
     servers: Vec<u16>,
     sentinels: Vec<SentinelPorts>,
     down_after_ms: u64,
+    #[serde(flatten)]
+    durability: DurabilitySpec,
 }
 
 impl ClusterPlan {
     fn parse(text: &str) -> Result<Plan, String> {
-        let ClusterPlan { cluster, servers, sentinels, down_after_ms } =
+        let ClusterPlan { cluster, servers, sentinels, down_after_ms, durability } =
             serde_json::from_str(text).map_err(|error| error.to_string())?;
         if cluster.shards == 0 || servers.is_empty() || !servers.len().is_multiple_of(cluster.groups()) {
             return Err("the servers cannot be divided among the shards".to_owned());
         }
-        Ok(Plan { data: servers, sentinels, down_after_ms, cluster: Some(cluster) })
+        Ok(Plan { data: servers, sentinels, down_after_ms, cluster: Some(cluster), durability })
     }
 }
 
@@ -135,7 +169,11 @@ impl Plan {
             let http = pick(format!("the status page of sentinel {}", index + 1), u32::from(port) + 1)?;
             sentinels.push(SentinelPorts { port, http });
         }
-        Ok((Plan { data, sentinels, down_after_ms: spec.down_after_ms, cluster: spec.cluster }, moved))
+        let durability = DurabilitySpec::default().overridden_by(spec.durability);
+        Ok((
+            Plan { data, sentinels, down_after_ms: spec.down_after_ms, cluster: spec.cluster, durability },
+            moved,
+        ))
     }
 
     /// The plan that an earlier run left in `dir`, if any.
@@ -179,7 +217,13 @@ impl Plan {
             None => serde_json::to_string_pretty(&PlanFile { version: GROUP_VERSION, plan: self }),
             Some(cluster) => {
                 let (servers, sentinels) = (self.data.clone(), self.sentinels.clone());
-                let plan = ClusterPlan { cluster, servers, sentinels, down_after_ms: self.down_after_ms };
+                let plan = ClusterPlan {
+                    cluster,
+                    servers,
+                    sentinels,
+                    down_after_ms: self.down_after_ms,
+                    durability: self.durability,
+                };
                 serde_json::to_string_pretty(&PlanFile { version: VERSION, plan })
             }
         };
@@ -199,9 +243,10 @@ impl Plan {
         })
     }
 
-    /// `keeps_data` enables the AOF, so that data survives a restart or crash of the fleet.
+    /// `keeps_data` enables the AOF, so that data survives a restart or crash of the fleet. `sync-disk` needs it in any case.
     pub(in crate::cli) fn nodes(&self, dir: &Path, keeps_data: bool) -> Vec<Node> {
-        let appendonly = if keeps_data { "yes" } else { "no" };
+        let appendonly =
+            if keeps_data || self.durability.mode == Durability::SyncDisk { "yes" } else { "no" };
         let servers = self.data.iter().enumerate().map(|(index, &port)| {
             let mut argv = to_args(&["server", "--bind", HOST, "--save", "", "--appendonly", appendonly]);
             argv.extend(to_args(&[
@@ -268,6 +313,8 @@ impl Plan {
                 self.groups().take(cluster.shards.into()).map(|(name, _)| name).collect();
             yaml.push_str(&format!("clusters:\n  - name: {CLUSTER}\n    shards: [{}]\n", shards.join(", ")));
         }
+        // The last entry is the cluster, or else the only group.
+        yaml.push_str(&self.durability.yaml());
         yaml
     }
 }
@@ -296,8 +343,14 @@ mod tests {
     use super::*;
     use crate::config::sentinel;
 
-    const SPEC: FleetSpec =
-        FleetSpec { port_base: 6379, replicas: 2, sentinels: 3, down_after_ms: 1000, cluster: None };
+    const SPEC: FleetSpec = FleetSpec {
+        port_base: 6379,
+        replicas: 2,
+        sentinels: 3,
+        down_after_ms: 1000,
+        cluster: None,
+        durability: DurabilityOptions { durability: None, when_degraded: None },
+    };
 
     #[test]
     fn the_file_of_commit_0395119_is_read_and_gains_only_a_version() {
@@ -306,7 +359,16 @@ mod tests {
         std::fs::write(dir.path().join(FILE), released).unwrap();
         let plan = Plan::load(dir.path()).unwrap().unwrap();
         let sentinels = vec![SentinelPorts { port: 29100, http: 29101 }];
-        assert_eq!(plan, Plan { data: vec![9100, 9101], sentinels, down_after_ms: 2345, cluster: None });
+        assert_eq!(
+            plan,
+            Plan {
+                data: vec![9100, 9101],
+                sentinels,
+                down_after_ms: 2345,
+                cluster: None,
+                durability: DurabilitySpec::default()
+            }
+        );
         plan.lay_out(dir.path()).unwrap();
         let written = std::fs::read_to_string(dir.path().join(FILE)).unwrap();
         assert_eq!(written, released.replacen('{', "{\n  \"version\": 1,", 1));

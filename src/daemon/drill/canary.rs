@@ -1,12 +1,13 @@
-//! The canary is a client that writes unique numbers, each followed by WAIT, to the master that the sentinels
-//! report. A second client keeps writing to the old master to check that it stops acknowledging writes.
+//! The canary is a client that writes unique numbers to the master that the sentinels report. In an asynchronous
+//! group, each is followed by WAIT. A second client keeps writing to the old master to check that it stops
+//! acknowledging writes.
 //!
 //! A number is never resent, even without a reply, so any number found later belongs to exactly one attempt.
 
 use super::discovery::{Discovery, KnownMaster};
 use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget};
 use crate::daemon::process::clock;
-use crate::drill::Attempt;
+use crate::drill::{Attempt, LossRule};
 use crate::model::Address;
 use crate::net::client::{Client, ClientError};
 use crate::resp::Reply;
@@ -44,7 +45,7 @@ impl WriteLog {
 #[derive(Clone)]
 pub(super) struct Canary {
     pub(super) key: String,
-    pub(super) quorum: usize,
+    pub(super) rule: LossRule,
     pub(super) pause: Duration,
     /// Origin of the recorded timestamps.
     pub(super) start_time: Instant,
@@ -129,8 +130,7 @@ impl Canary {
 
     fn record(&self, attempt: Attempt) {
         let mut write_log = lock_write_log(&self.write_log);
-        let replicated = attempt.replicas.is_some_and(|(count, _)| count >= self.quorum.max(1));
-        write_log.confirmed_writes += u64::from(replicated && attempt.acknowledged_us.is_some());
+        write_log.confirmed_writes += u64::from(self.rule.confirmed_us(&attempt).is_some());
         write_log.attempts.push(attempt);
     }
 
@@ -167,7 +167,9 @@ impl Canary {
     async fn write(&self, client: &mut Client, attempt: &mut Attempt) -> Result<(), ()> {
         let written = async {
             client.send(&["SADD", &self.key, &attempt.number.to_string()]).await?;
-            client.send(&["WAIT", &self.quorum.max(1).to_string(), WAIT_MS]).await?;
+            if let LossRule::Wait(quorum) = self.rule {
+                client.send(&["WAIT", &quorum.to_string(), WAIT_MS]).await?;
+            }
             client.read(CALL_DEADLINE).await
         }
         .await;
@@ -177,6 +179,9 @@ impl Canary {
                 attempt.error = Some(describe_failure(other));
                 return Err(());
             }
+        }
+        if self.rule == LossRule::Acknowledged {
+            return Ok(());
         }
         match client.read(CALL_DEADLINE).await {
             Ok(Reply::Integer(count)) => {

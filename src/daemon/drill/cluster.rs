@@ -6,8 +6,8 @@ use super::keys::{Keys, key, shard_of, tags_in};
 use super::runner::DrillPlan;
 use super::slot_move::{MoveSide, SlotMove, servers_of};
 use super::{DrillTarget, POLL, observer};
-use crate::drill::Attempt;
 use crate::drill::cluster::{self, ClusterRecord, WriterRecord};
+use crate::drill::{Attempt, LossRule};
 use crate::model::Address;
 use crate::model::cluster::status::{ClusterStatus, ShardStatus};
 use crate::model::cluster::{SlotSet, key_slot};
@@ -80,12 +80,13 @@ impl ClusterDrill {
         for (index, (shard, slots, is_in_moving_slots)) in loads.into_iter().enumerate() {
             let tag = tags_in(plan.id, &slots).next().ok_or(format!("shard {} has no slots", shard.name))?;
             let group = status.groups.iter().find(|group| group.name == shard.name);
-            let quorum = group.map_or(1, |group| group.sync_quorum);
+            let rule = group
+                .map_or(LossRule::Wait(1), |group| LossRule::new(group.durability.mode, group.sync_quorum));
             let writer = ClusterWriter {
                 target: target.clone(),
                 key: key(&tag, "list"),
                 servers: servers.clone(),
-                quorum,
+                rule,
                 pause: plan.pace,
                 start_time,
                 confirmed: Arc::default(),
@@ -94,12 +95,7 @@ impl ClusterDrill {
                 key: writer.key.clone(),
                 confirmed: writer.confirmed.clone(),
                 is_in_moving_slots,
-                record: WriterRecord {
-                    shard: shard.name.clone(),
-                    quorum,
-                    attempts: Vec::new(),
-                    stored: None,
-                },
+                record: WriterRecord { shard: shard.name.clone(), rule, attempts: Vec::new(), stored: None },
             });
             let writing = writer.run(shard.master.clone(), stopped.clone());
             tasks.spawn(async move { (index, writing.await) });

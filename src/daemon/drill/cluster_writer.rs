@@ -6,7 +6,7 @@
 use super::DrillTarget;
 use super::canary::{ATTEMPTS_MAX, RETRY_DELAY, WAIT_MS, describe_failure};
 use crate::daemon::process::clock;
-use crate::drill::Attempt;
+use crate::drill::{Attempt, LossRule};
 use crate::model::Address;
 use crate::net::client::{Client, ClientError};
 use crate::resp::Reply;
@@ -24,11 +24,11 @@ pub(super) struct ClusterWriter {
     pub(super) key: String,
     /// All servers of the cluster.
     pub(super) servers: Vec<Address>,
-    pub(super) quorum: usize,
+    pub(super) rule: LossRule,
     pub(super) pause: Duration,
     /// Origin of the recorded timestamps.
     pub(super) start_time: Instant,
-    /// Counts the writes that WAIT has confirmed.
+    /// Counts the writes that must survive.
     pub(super) confirmed: Arc<AtomicU64>,
 }
 
@@ -77,10 +77,12 @@ impl ClusterWriter {
         };
         integer(client.call(&["RPUSH", &self.key, &attempt.number.to_string()], REPLY_DEADLINE).await)?;
         attempt.acknowledged_us = Some(self.now_us());
-        let quorum = self.quorum.max(1);
-        let replicas = integer(client.call(&["WAIT", &quorum.to_string(), WAIT_MS], REPLY_DEADLINE).await)?;
-        attempt.replicas = Some((replicas, self.now_us()));
-        self.confirmed.fetch_add(u64::from(replicas >= quorum), Ordering::Relaxed);
+        if let LossRule::Wait(quorum) = self.rule {
+            let replicas =
+                integer(client.call(&["WAIT", &quorum.to_string(), WAIT_MS], REPLY_DEADLINE).await)?;
+            attempt.replicas = Some((replicas, self.now_us()));
+        }
+        self.confirmed.fetch_add(u64::from(self.rule.confirmed_us(attempt).is_some()), Ordering::Relaxed);
         Ok(())
     }
 

@@ -17,6 +17,7 @@ mod runner;
 mod slot_move;
 
 pub use live::run as run_live;
+pub(crate) use observer::is_durability_in_force;
 pub(crate) use preflight::fault_refusal;
 pub use preflight::preflight_check;
 pub(crate) use runner::run_drill_with;

@@ -5,6 +5,7 @@ use super::keys::{Keys, shard_of};
 use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget};
 use crate::drill::Holding;
 use crate::model::Address;
+use crate::model::durability::Durability;
 use crate::model::status::{GroupStatus, Status};
 use crate::resp::Reply;
 use std::collections::BTreeSet;
@@ -63,6 +64,17 @@ pub(super) async fn health_problems(target: &DrillTarget, servers: &[Address]) -
         problems.push("the sentinels report different masters".to_owned());
     }
     problems
+}
+
+/// Whether every sentinel reports that the group commits in `mode`.
+pub(crate) async fn is_durability_in_force(target: &DrillTarget, mode: Durability) -> bool {
+    for sentinel in &target.sentinels {
+        let Some(status) = status(target, sentinel).await else { return false };
+        if !group(target, &status).is_some_and(|group| group.durability.is_ready_in(mode)) {
+            return false;
+        }
+    }
+    true
 }
 
 fn group_problem(group: &GroupStatus, servers: &[Address]) -> Option<String> {

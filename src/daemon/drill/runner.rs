@@ -26,7 +26,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-/// Minimum number of WAIT-confirmed writes, and minimum time, before the fault is injected.
+/// Minimum number of confirmed writes, and minimum time, before the fault is injected.
 const WARM_UP_WRITES: u64 = 50;
 const WARM_UP_MIN: Duration = Duration::from_millis(1000);
 const WARM_UP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -169,6 +169,7 @@ impl<'a> Drill<'a> {
             slo_gap_ms: plan.slo_gap_ms,
             down_after_ms: group.down_after_ms,
             sync_quorum: group.sync_quorum,
+            durability: group.durability.mode,
             replicas: group.replicas.len(),
             sentinels: target.sentinels.len(),
             started_ms: began.wall.as_millis(),
@@ -232,7 +233,7 @@ impl<'a> Drill<'a> {
         let discovery = Arc::new(Discovery::start(self.target));
         let canary = Canary {
             key: self.keys.canary.clone(),
-            quorum: self.record.sync_quorum,
+            rule: self.record.loss_rule(),
             pause: self.plan.pace,
             start_time: self.start_time,
             write_log: self.write_log.clone(),
@@ -283,16 +284,17 @@ impl<'a> Drill<'a> {
 
     async fn warm_up(&mut self) -> Result<(), String> {
         let began = self.elapsed();
+        let criterion = self.record.loss_rule().criterion();
         loop {
             let promised = lock_write_log(&self.write_log).confirmed_writes;
             let waited = self.elapsed() - began;
             if promised >= WARM_UP_WRITES && waited >= WARM_UP_MIN {
-                self.report(format!("the canary is running: {promised} writes confirmed by WAIT"));
+                self.report(format!("the canary is running: {promised} writes {criterion}"));
                 return Ok(());
             }
             if waited > WARM_UP_TIMEOUT {
                 return Err(format!(
-                    "only {promised} writes were confirmed by WAIT within {} s",
+                    "only {promised} writes were {criterion} within {} s",
                     WARM_UP_TIMEOUT.as_secs()
                 ));
             }
@@ -384,6 +386,12 @@ impl<'a> Drill<'a> {
         if let Some(status) = observer::fresh_status(self.target).await {
             self.collect_events(&status);
             self.keys.check_owner(&status, &self.target.group)?;
+            // Plain writes that were acknowledged after such a change may be lost legitimately.
+            let is_turned_off =
+                observer::group(self.target, &status).is_some_and(|group| group.durability.wanted.is_async());
+            if is_turned_off && !self.record.durability.is_async() {
+                return Err("durability was set to async during the drill".to_owned());
+            }
         }
         self.record.named = observer::reported_masters(self.target).await;
         let limit = self.elapsed() + CONVERGENCE_TIMEOUT;

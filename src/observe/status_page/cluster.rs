@@ -18,11 +18,11 @@ const RANGES_SHOWN: usize = 3;
 /// `None` without clusters. The cards have their own parent, because the page's script recreates elements
 /// without a key that have siblings with one.
 pub(super) fn cards(status: &Status) -> Option<Element> {
-    let cards = status.clusters.iter().enumerate().map(|(key, cluster)| card(cluster, status.fresh, key));
+    let cards = status.clusters.iter().enumerate().map(|(key, cluster)| card(cluster, status, key));
     (!status.clusters.is_empty()).then(|| el("div", "clusters").children(cards))
 }
 
-fn card(cluster: &ClusterStatus, is_fresh: bool, key: usize) -> Element {
+fn card(cluster: &ClusterStatus, status: &Status, key: usize) -> Element {
     let (mut open, mut ended): (Vec<_>, Vec<_>) = cluster.moves.iter().partition(|m| m.state.is_open());
     open.sort_by_key(|slot_move| slot_move.state == MoveState::Queued);
     ended.sort_by_key(|slot_move| std::cmp::Reverse((slot_move.ended_ms, slot_move.id)));
@@ -39,13 +39,13 @@ fn card(cluster: &ClusterStatus, is_fresh: bool, key: usize) -> Element {
         .child(el("span", "epoch").text(format!("map revision {}{revision}", cluster.revision)));
     let warnings = cluster.warnings.iter().map(|warning| el("li", "note warn").text(&**warning));
     // Every part is always present, so that live updates keep expanded lists open.
-    el("section", &format!("card cluster {tone}{}", if is_fresh { "" } else { " old" }))
+    el("section", &format!("card cluster {tone}{}", if status.fresh { "" } else { " old" }))
         .attr("data-key", format!("c{key}"))
         .child(head)
         .child(el("p", "summary").text(summary(cluster)))
         .child(list(None, "warning", warnings.collect(), WARNINGS_SHOWN))
         .child(slot_bar::drawing(cluster))
-        .child(shards(cluster))
+        .child(shards(cluster, status))
         .child(list(Some("Open moves"), "move", open.into_iter().map(move_row).collect(), OPEN_MOVES_SHOWN))
         .child(list(
             Some("Recent moves"),
@@ -90,7 +90,7 @@ fn list(title: Option<&str>, noun: &str, mut rows: Vec<Element>, shown: usize) -
         .children(collapsed)
 }
 
-fn shards(cluster: &ClusterStatus) -> Element {
+fn shards(cluster: &ClusterStatus, status: &Status) -> Element {
     let mut shards: Vec<_> = cluster.shards.iter().enumerate().collect();
     // Shards that are not serving must not be in the collapsed part.
     if shards.len() > SHARDS_SHOWN {
@@ -99,16 +99,18 @@ fn shards(cluster: &ClusterStatus) -> Element {
     list(
         None,
         "shard",
-        shards.into_iter().map(|(index, shard)| shard_row(index, shard)).collect(),
+        shards.into_iter().map(|(index, shard)| shard_row(index, shard, status)).collect(),
         SHARDS_SHOWN,
     )
 }
 
-fn shard_row(index: usize, shard: &ShardStatus) -> Element {
+fn shard_row(index: usize, shard: &ShardStatus, status: &Status) -> Element {
+    let group = status.groups.iter().find(|group| group.name == shard.name);
     let tag = |tone: &str, text: String| el("span", &format!("tag {tone}")).text(text);
     let name = el("div", "name")
         .child(el("strong", &slot_bar::colour(index)).text(&*shard.name))
         .children((!shard.serving).then(|| tag("bad", "not serving".to_owned())))
+        .children(group.and_then(super::group::durability_tag))
         .children(shard.colocated.then(|| tag("warn", "colocated".to_owned())))
         .children(
             (shard.weight == 0)

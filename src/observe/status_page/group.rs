@@ -7,17 +7,18 @@ use super::topology;
 use super::usage;
 use super::{ago_or_none, bytes, plural};
 use crate::model::status::{FailoverStatus, GroupStatus, REPLICA_AWAY, Status};
+use crate::observe::durability;
 use crate::observe::view::{Element, el};
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;
 
 pub(super) fn is_healthy(group: &GroupStatus) -> bool {
-    group.situation == "ok" && group.failover.is_none()
+    group.state() == "ok" && group.failover.is_none()
 }
 
 /// A missing replica does not affect clients, but operators should see it.
 pub(super) fn lacks_a_replica(group: &GroupStatus) -> bool {
-    group.situation == REPLICA_AWAY && group.failover.is_none()
+    group.state() == REPLICA_AWAY && group.failover.is_none()
 }
 
 pub(super) fn tone(group: &GroupStatus) -> &'static str {
@@ -25,16 +26,18 @@ pub(super) fn tone(group: &GroupStatus) -> &'static str {
         _ if is_healthy(group) => "ok",
         _ if group.failover.is_some() => "busy",
         _ if group.why_not_served().is_some() || group.master.sdown => "bad",
+        _ if group.durability.refuses_writes() => "bad",
         _ => "warn",
     }
 }
 
 pub(super) fn card(group: &GroupStatus, status: &Status, key: usize) -> Element {
     let tone = tone(group);
-    let situation = if group.failover.is_some() { "failover" } else { &group.situation };
+    let situation = if group.failover.is_some() { "failover" } else { group.state() };
     let head = el("div", "cardhead")
         .child(el("h2", "").text(&*group.name))
         .child(el("span", &format!("pill {tone}")).text(situation))
+        .children(durability_tag(group))
         .child(
             el("span", "epoch")
                 .attr("title", "increases with every failover, usually by more than 1")
@@ -44,12 +47,50 @@ pub(super) fn card(group: &GroupStatus, status: &Status, key: usize) -> Element 
         .attr("data-key", format!("g{key}"))
         .child(head)
         .child(el("p", "summary").text(&*group.summary))
+        .children(durability_notes(group))
         .children(policy::notes(group))
         .children(actions::bar(group));
     if let Some(failover) = &group.failover {
         card = card.child(progress(failover));
     }
-    card.child(servers(group, status, key)).children(usage::rows(group, status.time_ms)).child(facts(group))
+    card.child(servers(group, status, key))
+        .children(usage::rows(group, status.time_ms))
+        .child(facts(group))
+        .children(durability_facts(group, status.time_ms))
+}
+
+/// The durability mode. `None` for an asynchronous group.
+pub(super) fn durability_tag(group: &GroupStatus) -> Option<Element> {
+    let status = &group.durability;
+    let class = if status.problem().is_some() { "tag warn" } else { "tag" };
+    (!status.is_async()).then(|| el("span", class).attr("title", "durability").text(durability::mode(status)))
+}
+
+fn durability_notes(group: &GroupStatus) -> impl Iterator<Item = Element> {
+    let class = if group.durability.refuses_writes() { "note bad" } else { "note warn" };
+    durability::problems(&group.durability).into_iter().map(move |problem| el("p", class).text(problem))
+}
+
+fn durability_facts(group: &GroupStatus, now_ms: u64) -> Option<Element> {
+    let status = Some(&group.durability).filter(|status| !status.is_async())?;
+    let time_degraded = match status.time_degraded_ms(now_ms) {
+        0 => "none".to_owned(),
+        ms => durability::duration(ms),
+    };
+    Some(
+        el("dl", "facts")
+            .child(fact("Durability", durability::mode(status)))
+            .child(fact("When degraded", status.when_degraded.to_string()))
+            .child(fact("Time degraded", time_degraded))
+            .child(fact(
+                "Commit latency",
+                status.commit_latency.map_or("unknown".to_owned(), durability::latency),
+            )),
+    )
+}
+
+fn fact(name: &str, value: String) -> Element {
+    el("div", "").child(el("dt", "").text(name)).child(el("dd", "").text(value))
 }
 
 /// The topology drawing, with a card for each server beside it.
@@ -73,14 +114,12 @@ pub(super) fn line(group: &GroupStatus, key: usize) -> Element {
             el("span", "dim")
                 .text(worst.map_or("lag unknown".to_owned(), |lag| format!("lag {}", bytes(lag)))),
         )
+        .children(durability_tag(group))
         .children(master_usage.map(|text| el("span", "dim").text(text)))
         .child(el("span", "epoch").text(format!("epoch {}", group.epoch)))
 }
 
 fn facts(group: &GroupStatus) -> Element {
-    let fact = |name: &str, value: String| {
-        el("div", "").child(el("dt", "").text(name)).child(el("dd", "").text(value))
-    };
     let quorum = group.sync_quorum;
     let wait_quorum = if quorum == 0 {
         "no replica, no guarantee".to_owned()
@@ -96,7 +135,10 @@ fn facts(group: &GroupStatus) -> Element {
     };
     el("dl", "facts")
         .child(fact("Mode", group.mode.clone()))
-        .child(fact("WAIT quorum", wait_quorum))
+        .child(fact(
+            if group.durability.mode.is_async() { "WAIT quorum" } else { "Sync quorum" },
+            wait_quorum,
+        ))
         .child(fact("Down quorum", format!("{} sentinel{}", group.quorum, plural(group.quorum))))
         .child(fact("Down after", ago_or_none(Some(group.down_after_ms))))
         .child(fact("Failovers", group.failovers.to_string()))

@@ -203,3 +203,19 @@ fn server_figures_and_warnings_are_shown() {
     assert_shows(&status, "All masters are up, but there are warnings");
     assert_shows(&status, "The last AOF write of 10.0.0.1:6379 failed");
 }
+
+#[test]
+fn durability_is_shown_only_for_synchronous_groups() {
+    let render = |status: &Status| {
+        let mut page = String::new();
+        tree(status).html(&mut page);
+        page
+    };
+    assert!(!render(&sample::healthy()).contains("Durability"));
+    let mut status = sample::synchronous();
+    let page = render(&status);
+    assert!(page.contains("p50 0.18 ms, p99 1.2 ms") && page.contains("The fleet is healthy"), "{page}");
+    status.groups[0].durability.degraded = true;
+    let page = render(&status);
+    assert!(page.contains("verdict bad") && page.contains("no write is acknowledged"), "{page}");
+}

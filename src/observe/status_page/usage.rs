@@ -44,7 +44,7 @@ fn nonzero(count: Option<u64>, label: &str) -> Option<String> {
 }
 
 fn resources(stats: &ServerStats, now_ms: u64) -> Vec<Element> {
-    let ServerStats { memory, clients, commands, keys, persistence } = stats;
+    let ServerStats { memory, clients, commands, keys, persistence, .. } = stats;
     let resident = memory.resident_bytes.map(|bytes| format!("{} resident", usage::size(bytes)));
     // The policy has no effect without a limit.
     let policy = memory.policy.clone().filter(|_| memory.limit_bytes.is_some());

@@ -6,7 +6,7 @@ use super::state_view::StateView;
 use crate::consensus::Role;
 use crate::model::explain::{Blocker, CandidateExplanation, Explanation};
 use crate::model::recovery::REMEDY;
-use crate::model::{Address, NodeId, lease};
+use crate::model::{Address, Durability, NodeId, lease};
 use crate::sentinel::failover::loss::Loss;
 use crate::sentinel::failover::preview::{FailoverPreview, preview_failover};
 use crate::sentinel::failover::successor::{self, Choice};
@@ -66,6 +66,7 @@ pub(crate) fn explain(state: &StateView<'_>, now: Now, name: &str) -> Option<Exp
         reachable_in_sync,
         needed_in_sync: (set.members.len() + 1).saturating_sub(set.quorum).max(1),
         blockers,
+        durability: super::durability::status(group, state.registry, mono),
     })
 }
 
@@ -192,9 +193,14 @@ fn estimate(state: &StateView<'_>, group: &Group) -> (u64, u64) {
     // The lease may come from the sentinels or from replica acknowledgements. The first starts one renewal
     // interval before the failure, the second at the failure. A failover waits for the later expiry.
     let remaining_lease = (lease - lease / RENEWALS_PER_LEASE).max(lease::ack_validity(lease));
+    // A healthy synchronous master is leased only by its replicas.
+    let remaining_lease = match group.lease_durability() {
+        Durability::Async => remaining_lease,
+        mode => lease::ack_validity_in(mode, lease),
+    };
     let lease_wait = if group.bundled { with_margin(remaining_lease) } else { Duration::ZERO };
     let silent = settings.down_after().max(lease_wait) + FAILOVER_OVERHEAD;
-    let grace = settings.crash_grace();
+    let grace = group.crash_grace();
     let crash = if grace.is_zero() { silent } else { grace.max(lease_wait) + FAILOVER_OVERHEAD };
     (crash.as_millis() as u64, silent.as_millis() as u64)
 }

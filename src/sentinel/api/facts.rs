@@ -1,6 +1,7 @@
 //! A point-in-time snapshot of one sentinel, from which all API replies are built. Ages are in milliseconds.
 
 use crate::config::sentinel::Mode;
+use crate::model::durability_status::DurabilityStatus;
 use crate::model::{Address, Epoch, NodeId, Offset};
 use crate::sentinel::ledger::Scheduled;
 use std::sync::Arc;
@@ -148,6 +149,7 @@ pub struct GroupFacts {
     pub scheduled: Option<Scheduled>,
     /// An operator requested the running failover.
     pub failover_forced: bool,
+    pub durability: DurabilityStatus,
 }
 
 /// What a master, a replica and a sentinel have in common.

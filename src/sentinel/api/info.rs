@@ -2,6 +2,7 @@
 
 use super::facts::{ApiSnapshot, GroupFacts};
 use super::process;
+use crate::model::durability_status::DurabilityStatus;
 use crate::model::info::InfoWriter;
 use crate::sentinel::ledger::settings::group::mode_name;
 
@@ -83,13 +84,34 @@ fn raft(facts: &ApiSnapshot, info: &mut InfoWriter) {
         info.field(
             &format!("vedette_group{index}"),
             format!(
-                "name={},mode={},epoch={},situation={},in_sync={}",
+                "name={},mode={},epoch={},situation={},in_sync={}{}",
                 group.name,
                 mode_name(group.mode),
                 group.epoch,
                 group.situation.replace([',', '\r', '\n'], " "),
-                group.in_sync.len()
+                group.in_sync.len(),
+                durability(&group.durability)
             ),
         );
     }
+}
+
+/// The end of a `vedette_group` line. The reason for a refusal is omitted, because it may contain commas.
+fn durability(status: &DurabilityStatus) -> String {
+    if status.is_async() {
+        return String::new();
+    }
+    let latency = status.commit_latency.map_or(String::new(), |latency| {
+        format!(",commit_p50_usec={},commit_p99_usec={}", latency.p50_us, latency.p99_us)
+    });
+    format!(
+        ",durability={},durability_wanted={},when_degraded={},degraded={},degraded_since_ms={},\
+         degraded_total_ms={}{latency}",
+        status.mode,
+        status.wanted,
+        status.when_degraded,
+        if status.degraded { "yes" } else { "no" },
+        status.degraded_since_ms.unwrap_or(0),
+        status.degraded_total_ms
+    )
 }

@@ -2,6 +2,7 @@
 //! order, followed by the `vedette-*` fields.
 
 use super::facts::{ApiSnapshot, GroupFacts, InstanceFacts, PeerFacts, ReplicaFacts};
+use crate::model::durability_status::DurabilityStatus;
 use crate::resp::Writer;
 use crate::sentinel::ledger::settings::group::mode_name;
 use std::fmt::Display;
@@ -63,7 +64,24 @@ pub fn master(facts: &ApiSnapshot, group: &GroupFacts, reply: &mut Writer<'_>) {
         .add("vedette-offset", group.master.offset.unwrap_or(0))
         .add("vedette-lease-ms", group.lease_ms.unwrap_or(0))
         .add("vedette-vouched-by-replicas", yes_no(group.by_replicas));
+    if !group.durability.is_async() {
+        durability(&mut fields, &group.durability);
+    }
     fields.write(reply);
+}
+
+fn durability(fields: &mut Fields, status: &DurabilityStatus) {
+    fields
+        .add("vedette-durability", status.mode)
+        .add("vedette-durability-wanted", status.wanted)
+        .add("vedette-durability-refusal", status.refusal.as_deref().unwrap_or(""))
+        .add("vedette-when-degraded", status.when_degraded)
+        .add("vedette-degraded", yes_no(status.degraded))
+        .add("vedette-degraded-since-ms", status.degraded_since_ms.unwrap_or(0))
+        .add("vedette-degraded-total-ms", status.degraded_total_ms);
+    if let Some(latency) = status.commit_latency {
+        fields.add("vedette-commit-p50-usec", latency.p50_us).add("vedette-commit-p99-usec", latency.p99_us);
+    }
 }
 
 pub fn replica(group: &GroupFacts, replica: &ReplicaFacts, reply: &mut Writer<'_>) {

@@ -13,6 +13,7 @@ mod cluster;
 mod commands;
 pub mod debug;
 mod drill;
+mod durability;
 pub(crate) mod explain;
 pub mod facts;
 mod failover;

@@ -147,6 +147,7 @@ fn group_facts(state: &StateView<'_>, group: &Group, now: Instant) -> GroupFacts
         failover_state: active_failover.map(|failover| failover.phase_name().to_owned()),
         scheduled: group.scheduled.clone(),
         failover_forced: active_failover.is_some_and(|failover| failover.cause.planned()),
+        durability: super::durability::status(group, state.registry, now),
     }
 }
 

@@ -132,6 +132,7 @@ fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -> GroupStat
         scheduled_ms: group.scheduled.as_ref().map(|scheduled| scheduled.at_ms),
         lease_lost: group.lease_lost,
         master_withheld: naming::withheld(group, state.registry).is_some(),
+        durability: super::durability::status(group, state.registry, now),
     }
 }
 
@@ -240,7 +241,7 @@ fn group_summary(group: &Group, registry: &Registry, situation: &Situation) -> S
         text.push_str(&format!(" {refusal}"));
     }
     let quorum = group.sync_set().quorum;
-    if quorum > 1 && group.settings.policy.sync_quorum.is_none() {
+    if quorum > 1 && group.settings.policy.sync_quorum.is_none() && group.durability_in_force().is_async() {
         text.push_str(&format!(
             " The sync quorum is {quorum}: a write needs WAIT {quorum} to be sure to survive a failover."
         ));

@@ -113,6 +113,9 @@ impl Incidents {
         let Some(old_master) = event.instance.clone() else { return };
         let cause = event.detail("cause").map(str::to_owned);
         let planned = failover.is_some_and(|failover| failover.cause.planned());
+        let synchronous = group.is_some_and(|group| {
+            !group.durability_in_force().is_async() && group.sets.iter().all(|set| !set.degraded)
+        });
         let mut incident = Incident {
             id: Incident::id_of(&event.group, event.epoch),
             group: event.group.clone(),
@@ -128,7 +131,7 @@ impl Incidents {
             earlier_attempts: 0,
             evidence: None,
             copies: Vec::new(),
-            receipt: LossReport::default(),
+            receipt: LossReport { synchronous, ..LossReport::default() },
             steps: Vec::new(),
             steps_dropped: 0,
             outage_ms: None,

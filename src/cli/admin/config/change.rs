@@ -9,7 +9,8 @@ use crate::model::settings::{RENAME_COMMAND, Scope};
 use std::path::Path;
 
 pub(super) const FLEET_KEYS: [&str; 2] = ["blast-radius-percent", "resolve-hostnames"];
-pub(super) const CLUSTER_KEYS: [&str; 2] = ["rebalance", "move-rate"];
+pub(super) const CLUSTER_KEYS: [&str; 4] = ["rebalance", "move-rate", DURABILITY, "when-degraded"];
+pub(super) const DURABILITY: &str = "durability";
 pub(super) const AUTH_PASS: &str = "auth-pass";
 /// A sentinel accepts 64 options in one command.
 const OPTIONS_PER_COMMAND: usize = 60;

@@ -2,6 +2,7 @@
 
 mod apply;
 pub(super) mod change;
+mod durability;
 pub(in crate::cli) mod fetch;
 mod set;
 mod show;
@@ -47,6 +48,9 @@ enum Action {
         /// Also store the password in this file as the group's password for its data servers
         #[arg(long, value_name = "FILE")]
         auth_pass_file: Option<PathBuf>,
+        /// What the name refers to, if a group and a cluster share it
+        #[arg(long, value_enum)]
+        scope: Option<set::NamedScope>,
     },
     /// Commit the values of a configuration file, and add its groups that are not monitored
     ///
@@ -69,7 +73,9 @@ pub(in crate::cli) fn run(ConfigOptions { action, json, to }: &ConfigOptions) ->
     match action {
         Action::Show { name, file } => show::show(session, name.as_deref(), file.as_deref(), *json),
         Action::Diff { file } => show::diff(session, file.as_deref(), *json),
-        Action::Set { words, auth_pass_file } => set::run(session, words, auth_pass_file.as_deref(), *json),
+        Action::Set { words, auth_pass_file, scope } => {
+            set::run(session, words, *scope, auth_pass_file.as_deref(), *json)
+        }
         Action::Apply { file, dry_run, restore_removed } => {
             let options =
                 apply::Options { dry_run: *dry_run, restore_removed: *restore_removed, json: *json };

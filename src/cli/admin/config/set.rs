@@ -5,16 +5,24 @@ use super::fetch::{Comparison, File};
 use crate::cli::cluster::session::{Session, list};
 use crate::cli::{Failure, print_result};
 use crate::config::clusters::parse_rate;
+use crate::daemon::sentinel::group_setting_keys;
 use crate::model::settings::{Difference, Scope, SettingValues, displayed};
 use std::path::Path;
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug)]
+pub(super) enum NamedScope {
+    Group,
+    Cluster,
+}
 
 pub(super) fn run(
     session: &mut Session,
     words: &[String],
+    named_scope: Option<NamedScope>,
     password_file: Option<&Path>,
     json: bool,
 ) -> Result<(), Failure> {
-    let (scope, name, mut assignments) = parse(words)?;
+    let (mut scope, name, mut assignments) = parse(words, named_scope)?;
     match password_file {
         Some(file) if scope == Scope::Group => assignments.push(change::password_assignment(file)?),
         Some(_) => return Err(Failure::usage("--auth-pass-file applies only to a group")),
@@ -22,6 +30,19 @@ pub(super) fn run(
         None => {}
     }
     let before = Comparison::fetch(session.target())?.settings;
+    let fits_a_cluster = assignments.iter().all(|(key, _)| CLUSTER_KEYS.contains(&key.as_str()));
+    if named_scope.is_none()
+        && scope == Scope::Group
+        && fits_a_cluster
+        && before.replicated.clusters.contains_key(name)
+    {
+        if before.replicated.groups.contains_key(name) {
+            return Err(Failure::usage(format!(
+                "both a group and a cluster are named '{name}'; add --scope group or --scope cluster"
+            )));
+        }
+        scope = Scope::Cluster;
+    }
     if before.replicated.of(scope, name).is_none() {
         let known = before.replicated.sections().filter(|(other, ..)| *other == scope);
         let kind = if scope == Scope::Group { "group" } else { "cluster" };
@@ -68,14 +89,30 @@ pub(super) fn run(
         ));
     }
     let files: Vec<_> = after.files.iter().filter(|file| differs(file)).map(|file| &file.report).collect();
-    print_result(json, &serde_json::json!({ "changes": changes, "differing_files": files }), text)
+    print_result(json, &serde_json::json!({ "changes": changes, "differing_files": files }), text)?;
+    match assignments
+        .iter()
+        .rfind(|(key, _)| key == change::DURABILITY)
+        .and_then(|(_, mode)| mode.parse().ok())
+    {
+        Some(mode) => super::durability::wait_until_in_force(session, scope, name, mode),
+        None => Ok(()),
+    }
 }
 
-/// An odd number of words starts with a name. The keys tell a group from a cluster, which may share a name.
-fn parse(words: &[String]) -> Result<(Scope, &str, Vec<Assignment>), Failure> {
+/// An odd number of words starts with a name. It is taken as a group unless a key exists only for clusters.
+fn parse(
+    words: &[String],
+    named_scope: Option<NamedScope>,
+) -> Result<(Scope, &str, Vec<Assignment>), Failure> {
     let (name, rest) = words.split_at(words.len() % 2);
     let pairs = rest.chunks_exact(2).map(|pair| (pair[0].to_ascii_lowercase(), pair[1].as_str()));
-    let is_cluster = pairs.clone().next().is_some_and(|(key, _)| CLUSTER_KEYS.contains(&key.as_str()));
+    let is_cluster_only =
+        |key: &str| CLUSTER_KEYS.contains(&key) && group_setting_keys().all(|known| known != key);
+    let is_cluster = match named_scope {
+        Some(scope) => matches!(scope, NamedScope::Cluster),
+        None => pairs.clone().any(|(key, _)| is_cluster_only(&key)),
+    };
     let (scope, name) = match name.first() {
         None => (Scope::Fleet, ""),
         Some(name) if is_cluster => (Scope::Cluster, name.as_str()),
@@ -103,10 +140,12 @@ fn other_assignment(scope: Scope, key: String, value: &str) -> Result<Assignment
         },
         (Scope::Cluster, "rebalance") => one_of(["auto", "manual"]),
         (Scope::Cluster, "move-rate") => parse_rate(value).map(|rate| rate.to_string()),
+        (Scope::Cluster, change::DURABILITY | "when-degraded") => {
+            return change::group_assignment(&key, value);
+        }
         (_, key) => {
             let is_replicated = |key: &str| {
-                let mut keys =
-                    crate::daemon::sentinel::group_setting_keys().chain(CLUSTER_KEYS).chain(FLEET_KEYS);
+                let mut keys = group_setting_keys().chain(CLUSTER_KEYS).chain(FLEET_KEYS);
                 keys.any(|known| known == key)
             };
             let is_misplaced = is_replicated(key) || is_replicated(value);

@@ -62,6 +62,9 @@ fn describe(event: &Event, now: &Status, naming: Naming) -> Option<String> {
         (None, None) => event.group.clone(),
     };
     let group = &event.group;
+    if let Some(summary) = event.durability_summary() {
+        return Some(format!("{group}: {summary}"));
+    }
     let is_about_master = event.payload.starts_with("master ");
     let paused = if is_about_master { group } else { &subject };
     Some(match event.kind {
@@ -74,6 +77,7 @@ fn describe(event: &Event, now: &Status, naming: Naming) -> Option<String> {
         EventKind::AbortNoGoodReplica if !has_incident(event, now) => {
             format!("{subject} needs a failover, but the sentinels refuse it: {}", explanation(event)?)
         }
+        EventKind::DurabilityRefused => format!("{group}: {}", explanation(event)?),
         EventKind::FailoverHeld => format!("{group} is on hold: {}", explanation(event)?),
         EventKind::FailoverReleased => format!("{group} is no longer on hold"),
         EventKind::Pause => format!("{paused} is in maintenance"),

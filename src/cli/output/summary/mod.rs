@@ -44,7 +44,7 @@ pub(in crate::cli) fn is_healthy(status: &Status) -> bool {
 }
 
 fn is_ok(group: &GroupStatus) -> bool {
-    group.situation == "ok" && group.failover.is_none()
+    group.state() == "ok" && group.failover.is_none()
 }
 
 /// The first line of `vedette status`. It starts with `Healthy` exactly if [`is_healthy`] is true.
@@ -74,12 +74,12 @@ fn groups(groups: &[GroupStatus]) -> String {
             only.replicas.iter().filter(|replica| replica.in_sync_set).count(),
             counted(only.replicas.len(), "replica")
         ),
-        ([only], _) => format!("{} needs attention ({})", only.name, only.situation),
+        ([only], _) => format!("{} needs attention ({})", only.name, only.state()),
         (_, 0) => format!("all {} groups are ok", groups.len()),
         (_, count) => {
             let named = failing.iter().take(GROUPS_NAMED_MAX);
             let mut named: Vec<String> =
-                named.map(|group| format!("{}: {}", group.name, group.situation)).collect();
+                named.map(|group| format!("{}: {}", group.name, group.state())).collect();
             if count > named.len() {
                 named.push(format!("and {} more", count - named.len()));
             }

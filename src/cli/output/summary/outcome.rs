@@ -82,11 +82,12 @@ fn loss_if_promoted(incident: &Incident, status: &Status) -> String {
     let is_safe = status.groups.iter().any(|group| group.name == incident.group && group.mode == "safe");
     // If no replica was frozen, the role was changed externally and the promotion rule was not applied.
     let rule_was_met = loss.waits_kept == Some(true) && !incident.copies.is_empty();
-    let claim = if is_safe && rule_was_met && incident.cause != "forced" {
-        "no confirmed write lost"
-    } else {
-        "no known loss of confirmed writes"
-    };
+    let is_guaranteed = is_safe && rule_was_met && incident.cause != "forced";
+    // Bytes that did not reach the new master were then never acknowledged, or came from a client that opted out.
+    if is_guaranteed && loss.synchronous {
+        return "no synchronously acknowledged write lost".to_owned();
+    }
+    let claim = if is_guaranteed { "no confirmed write lost" } else { "no known loss of confirmed writes" };
     match missing_bytes {
         Some(bytes @ 1..) => {
             format!("{claim}, but at least {} did not reach the new master", format_byte_count(bytes))

@@ -4,6 +4,7 @@
 //! during a failover.
 
 use crate::model::cluster::MapVersion;
+use crate::model::commit_stats::CommitStats;
 use crate::model::info::Info;
 use crate::model::server_stats::{PersistenceStats, ServerStats};
 use crate::model::{Address, GroupId};
@@ -161,6 +162,11 @@ fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply,
     {
         // Otherwise the figures would contradict the group's situation until the next full INFO.
         Arc::make_mut(stats).persistence = PersistenceStats::read(&info);
+    }
+    // Health and alerts depend on the commit state, so it cannot wait for the next full INFO.
+    let commits = CommitStats::read(&info);
+    if let Some(stats) = instance.stats.as_mut().filter(|stats| stats.commits != commits) {
+        Arc::make_mut(stats).commits = commits;
     }
     if before.as_ref().is_some_and(|old| old.run_id.is_some() && old.run_id != facts.run_id) {
         instance.rebooted = true;

@@ -1,0 +1,60 @@
+//! Waits for a committed durability mode to take effect, because writes are not protected before that.
+
+use crate::cli::Failure;
+use crate::cli::cluster::session::Session;
+use crate::model::durability::Durability;
+use crate::model::settings::Scope;
+use crate::model::status::{GroupStatus, Status};
+use crate::observe::durability::problems;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Fails with the reason if the group, or a shard of the cluster, does not use `mode`.
+pub(super) fn wait_until_in_force(
+    session: &mut Session,
+    scope: Scope,
+    name: &str,
+    mode: Durability,
+) -> Result<(), Failure> {
+    // The refusal of an earlier setting stays for a moment after the change.
+    let about_mode = format!("durability {mode} is not in force");
+    let is_refused = |group: &GroupStatus| {
+        group.durability.refusal.as_ref().is_some_and(|reason| reason.contains(&about_mode))
+    };
+    let (status, _) = session.poll(TIMEOUT, |status| pending(status, scope, name, mode).all(is_refused))?;
+    let reasons: Vec<String> = pending(&status, scope, name, mode)
+        .map(|group| match problems(&group.durability).pop() {
+            Some(problem) => format!("{}: {problem}", group.name),
+            None => {
+                format!("{}: Durability is still {}. {}", group.name, group.durability.mode, group.summary)
+            }
+        })
+        .collect();
+    if reasons.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "the setting is committed, and takes effect once this is resolved:\n  {}",
+        reasons.join("\n  ")
+    )))
+}
+
+/// The affected groups in which `mode` is not in force.
+fn pending<'a>(
+    status: &'a Status,
+    scope: Scope,
+    name: &'a str,
+    mode: Durability,
+) -> impl Iterator<Item = &'a GroupStatus> {
+    let cluster = status.clusters.iter().find(|cluster| cluster.name == name);
+    let is_affected = move |group: &&GroupStatus| match scope {
+        Scope::Cluster => {
+            cluster.is_some_and(|cluster| cluster.shards.iter().any(|shard| shard.name == group.name))
+        }
+        _ => group.name == name,
+    };
+    let is_pending =
+        move |group: &&GroupStatus| (group.durability.mode, group.durability.wanted) != (mode, mode);
+    status.groups.iter().filter(is_affected).filter(is_pending)
+}
