@@ -405,3 +405,83 @@ tests:
             exp_annotations:
               summary: "g: a sentinel cannot make new TLS connections to expired:1"
               description: "Established connections still work. `vedette status` on that sentinel shows the reason."
+
+  # `orders` refuses writes while degraded, and `cache` continues. `jobs` is degraded only while a replica restarts.
+  # The stale view of a sentinel without quorum contact neither raises nor hides an alert.
+  - interval: 10s
+    input_series:
+      - series: 'vedette_fresh{instance="s1",job="vedette"}'
+        values: "1x9"
+      - series: 'vedette_fresh{instance="s2",job="vedette"}'
+        values: "0x9"
+      - series: 'vedette_group_degraded{group="orders",instance="s1",job="vedette"}'
+        values: "0 1x5 0 0"
+      - series: 'vedette_group_writes_refused{group="orders",instance="s1",job="vedette"}'
+        values: "0 1x5 0 0"
+      - series: 'vedette_group_degraded{group="cache",instance="s1",job="vedette"}'
+        values: "0 1x5 0 0"
+      - series: 'vedette_group_writes_refused{group="cache",instance="s1",job="vedette"}'
+        values: "0x8"
+      - series: 'vedette_group_degraded{group="jobs",instance="s1",job="vedette"}'
+        values: "0 1 0x6"
+      - series: 'vedette_group_writes_refused{group="jobs",instance="s1",job="vedette"}'
+        values: "0 1 0x6"
+      - series: 'vedette_group_writes_refused{group="cache",instance="s2",job="vedette"}'
+        values: "1x8"
+    alert_rule_test:
+      - { alertname: VedetteWritesRefused, eval_time: 10s, exp_alerts: [] }
+      - alertname: VedetteWritesRefused
+        eval_time: 50s
+        exp_alerts:
+          - exp_labels: { group: orders, severity: critical }
+            exp_annotations:
+              summary: "orders: no write is acknowledged, because too few replicas are in sync"
+              description: "Restore a replica. `vedette config set orders when-degraded continue` accepts writes without it."
+      - alertname: VedetteDegraded
+        eval_time: 50s
+        exp_alerts:
+          - exp_labels: { group: cache, severity: warning }
+            exp_annotations:
+              summary: "cache: writes are acknowledged without the sync quorum"
+              description: "They are lost if the master loses its data. Restore a replica."
+      - { alertname: VedetteWritesRefused, eval_time: 80s, exp_alerts: [] }
+      - { alertname: VedetteDegraded, eval_time: 80s, exp_alerts: [] }
+
+  # The mode of `orders` is refused, and that of `jobs` changes within a minute. Commits of `orders` are slow.
+  - interval: 1m
+    input_series:
+      - series: 'vedette_fresh{instance="s1",job="vedette"}'
+        values: "1x20"
+      - series: 'vedette_group_durability_in_force{group="orders",instance="s1",job="vedette"}'
+        values: "0x20"
+      - series: 'vedette_group_durability_in_force{group="jobs",instance="s1",job="vedette"}'
+        values: "1 0 1x18"
+      - series: 'vedette_commit_latency_seconds_bucket{group="orders",address="h:1",le="0.1",instance="s1",job="vedette"}'
+        values: "0+0x20"
+      - series: 'vedette_commit_latency_seconds_bucket{group="orders",address="h:1",le="0.25",instance="s1",job="vedette"}'
+        values: "0+100x20"
+      - series: 'vedette_commit_latency_seconds_bucket{group="orders",address="h:1",le="+Inf",instance="s1",job="vedette"}'
+        values: "0+100x20"
+      - series: 'vedette_commit_latency_seconds_bucket{group="jobs",address="h:1",le="0.1",instance="s1",job="vedette"}'
+        values: "0+100x20"
+      - series: 'vedette_commit_latency_seconds_bucket{group="jobs",address="h:1",le="0.25",instance="s1",job="vedette"}'
+        values: "0+100x20"
+      - series: 'vedette_commit_latency_seconds_bucket{group="jobs",address="h:1",le="+Inf",instance="s1",job="vedette"}'
+        values: "0+100x20"
+    alert_rule_test:
+      - { alertname: VedetteDurabilityNotInForce, eval_time: 1m, exp_alerts: [] }
+      - alertname: VedetteDurabilityNotInForce
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { group: orders, severity: warning }
+            exp_annotations:
+              summary: "orders: the configured durability is not in force"
+              description: "`vedette status` shows the reason."
+      - { alertname: VedetteCommitLatencyHigh, eval_time: 5m, exp_alerts: [] }
+      - alertname: VedetteCommitLatencyHigh
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { group: orders, severity: warning }
+            exp_annotations:
+              summary: "orders: 1% of commits take longer than 248.5ms"
+              description: "Check the load and the network of the replicas, and with sync-disk the disks."

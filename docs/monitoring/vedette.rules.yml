@@ -133,6 +133,42 @@ groups:
           summary: "the receiver of the webhook {{ $labels.webhook }} answered 410 Gone"
           description: "`vedette webhooks enable {{ $labels.webhook }}` resumes delivery."
 
+  - name: vedette.durability
+    rules:
+      - record: vedette:commit_latency_seconds:p99
+        expr: histogram_quantile(0.99, max by (group, le) (rate(vedette_commit_latency_seconds_bucket[5m])))
+      # The delays cover the restart of a replica.
+      - alert: VedetteWritesRefused
+        expr: max by (group) (vedette_group_writes_refused and on (instance, job) vedette_fresh == 1) == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.group }}: no write is acknowledged, because too few replicas are in sync"
+          description: "Restore a replica. `vedette config set {{ $labels.group }} when-degraded continue` accepts writes without it."
+      - alert: VedetteDegraded
+        expr: >-
+          max by (group) (vedette_group_degraded and on (instance, job) vedette_fresh == 1) == 1
+          unless on (group) (vedette_group_writes_refused and on (instance, job) vedette_fresh == 1) == 1
+        for: 30s
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.group }}: writes are acknowledged without the sync quorum"
+          description: "They are lost if the master loses its data. Restore a replica."
+      - alert: VedetteDurabilityNotInForce
+        expr: min by (group) (vedette_group_durability_in_force and on (instance, job) vedette_fresh == 1) == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.group }}: the configured durability is not in force"
+          description: "`vedette status` shows the reason."
+      - alert: VedetteCommitLatencyHigh
+        expr: vedette:commit_latency_seconds:p99 > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.group }}: 1% of commits take longer than {{ $value | humanizeDuration }}"
+          description: "Check the load and the network of the replicas, and with sync-disk the disks."
+
   - name: vedette.servers
     rules:
       # A cache is normally full. Writes fail only if the policy leaves nothing to evict.

@@ -110,6 +110,9 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
     // It has no TLS, memory limit or AOF either. The same unit test checks these names.
     let optional = ["certificate", "_tls_", "_memory_limit_", "_aof_last_"];
     names.retain(|name| !optional.iter().any(|part| name.contains(part)));
+    // Its group is asynchronous. A unit test checks the names of the durability metrics too.
+    let synchronous = ["vedette_commit_", "_group_degraded", "_writes_refused", "_durability_in_force"];
+    names.retain(|name| !synchronous.iter().any(|part| name.contains(part)));
     // Some metrics come only from the leader, and there may briefly be no leader.
     let missing = || -> Vec<&str> {
         let all: String =
