@@ -52,6 +52,9 @@ x-sentinel-environment: &sentinel-environment
   VEDETTE_SENTINEL_MASTERS__0__NAME: mymaster
   VEDETTE_SENTINEL_MASTERS__0__ADDRESS: server-1:6379
   VEDETTE_SENTINEL_MASTERS__0__REPLICAS: server-2:6379,server-3:6379
+  # Initial values. Later, use `vedette config set mymaster durability sync`. See docs/durability.md.
+  VEDETTE_SENTINEL_MASTERS__0__DURABILITY: ${DURABILITY:-async}
+  VEDETTE_SENTINEL_MASTERS__0__WHEN_DEGRADED: ${WHEN_DEGRADED:-refuse}
   VEDETTE_SENTINEL_AUTH_PASS: ${DATA_PASSWORD}
   # For operator commands, as in `docker compose exec sentinel-1 vedette status`.
   VEDETTE_PASSWORD_FILE: env:VEDETTE_SENTINEL_REQUIREPASS

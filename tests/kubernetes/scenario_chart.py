@@ -46,6 +46,8 @@ def main():
         "sentinel.replicas=2": "sentinel",
         "sentinel.ids={1,2}": "one id for each",
         "group.name=a b": "name",
+        "group.settings.durability=strong": "durability",
+        "group.settings.durability=sync-disk,server.persistence.enabled=false": "needs server.persistence",
     }.items():
         refused(reason, "helm", "template", CHART, f"--set={value}")
 
@@ -66,6 +68,10 @@ def main():
     config = yaml.safe_load(files["sentinel.yaml"])
     assert config["tls-peers"] is False and files["server.conf"].endswith("appendfsync always\n")
     assert config["masters"][9].items() >= yaml.safe_load(OPTIONS)["group"]["settings"].items()
+
+    _, resources = render("shards=2", "group.settings.durability=sync")
+    files = {name: text for resource in of_kind(resources, "ConfigMap") for name, text in resource["data"].items()}
+    assert yaml.safe_load(files["sentinel.yaml"])["clusters"][0]["durability"] == "sync"
 
     network.create(control_plane.NAMESPACE)
     control_plane.start_api_server()

@@ -54,7 +54,8 @@ cluster-preferred-endpoint-type hostname
   "masters" $masters
 }}
 {{- if $values.shards }}
-  {{- $_ := set $config "clusters" (list (dict "name" $values.cluster.name "shards" $names "rebalance" "auto")) }}
+  {{- $cluster := dict "name" $values.cluster.name "shards" $names "rebalance" "auto" }}
+  {{- $_ := set $config "clusters" (list (merge $cluster (pick $values.group.settings "durability" "when-degraded"))) }}
 {{- end }}
 {{- if $values.metrics.enabled }}
   {{- $_ := set $config "http" "0.0.0.0:26380" }}

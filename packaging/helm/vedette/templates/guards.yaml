@@ -21,3 +21,7 @@
     {{- fail "this upgrade removes servers, sentinels or shards; follow \"Scaling down\" in docs/kubernetes.md, then add --set confirmScaleDown=true" }}
   {{- end }}
 {{- end }}
+{{- $durability := get .Values.group.settings "durability" | default "async" }}
+{{- if and (eq $durability "sync-disk") (not .Values.server.persistence.enabled) }}
+  {{- fail "durability sync-disk needs server.persistence.enabled=true, because the data would not outlive a pod" }}
+{{- end }}
