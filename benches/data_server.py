@@ -16,8 +16,8 @@ from fleet import ROOT, VEDETTE, Connection, ask, data_servers, free_ports, peer
 
 
 def example(name):
-    """The path of a program of this folder that cargo builds."""
-    path = os.path.join(ROOT, "target", "release", "examples", name)
+    """The path of a program of this folder that cargo builds. VEDETTE_EXAMPLES names another directory for it."""
+    path = os.path.join(os.environ.get("VEDETTE_EXAMPLES", os.path.join(ROOT, "target", "release", "examples")), name)
     for needed in (VEDETTE, path):
         if not os.access(needed, os.X_OK):
             sys.exit("%s is missing: run cargo build --release --bins --examples first" % needed)

@@ -63,8 +63,9 @@ class Fleet:
     """One master, two replicas, three sentinels of one system. `bundled`: our data servers;
     `vedette`: our sentinels; otherwise Redis' own."""
 
-    def __init__(self, vedette, bundled, down_after_ms):
+    def __init__(self, vedette, bundled, down_after_ms, durability="async"):
         self.vedette, self.bundled, self.down_after_ms = vedette, bundled, down_after_ms
+        self.durability = durability
         self.dir = tempfile.mkdtemp(prefix="fleet-")
         self.processes = {}
         ports = free_ports(6)
@@ -93,7 +94,8 @@ class Fleet:
             home = os.path.join(self.dir, "data-%d" % port)
             os.mkdir(home)
             argv = [VEDETTE, "server"] if self.bundled else ["redis-server"]
-            argv += ["--port", str(port), "--bind", "127.0.0.1", "--dir", home, "--save", "", "--appendonly", "no"]
+            argv += ["--port", str(port), "--bind", "127.0.0.1", "--dir", home, "--save", ""]
+            argv += ["--appendonly", "yes" if self.durability == "sync-disk" else "no"]
             if not self.bundled:
                 argv += ["--repl-diskless-sync-delay", "0"]
             if index:
@@ -106,6 +108,8 @@ class Fleet:
             start = self.vedette_sentinel if self.vedette else self.redis_sentinel
             start(index + 1, port)
         wait_for("the sentinels know master, replicas and each other", self.settled, 60)
+        if self.durability != "async":
+            wait_for("the master commits in mode %s" % self.durability, self.commits_synchronously, 60)
         # Redis Sentinel learns of its peers by hello messages; give each system the same calm.
         time.sleep(2)
 
@@ -118,6 +122,8 @@ class Fleet:
                 "    quorum: 2\n    down-after-milliseconds: %d\n    failovers-max: 0\n"
                 % (number, port, os.path.join(self.dir, "sentinel-%d" % number), peers, GROUP, self.data[0], self.down_after_ms)
             )
+            if self.durability != "async":
+                file.write("    durability: %s\n" % self.durability)
         self.spawn("sentinel-%d" % number, [VEDETTE, "sentinel", "--config", path])
 
     def redis_sentinel(self, number, port):
@@ -135,6 +141,10 @@ class Fleet:
         return found.get("connected_slaves") == "2" and all(
             info(port, "replication").get("master_link_status") == "up" for port in self.data[1:]
         )
+
+    def commits_synchronously(self):
+        found = info(self.data[0], "vedette")
+        return found.get("vedette_durability") == self.durability and found.get("vedette_commit_state") == "protected"
 
     def settled(self):
         for port in self.sentinels:
