@@ -11,8 +11,8 @@ const connection = {
   sentinels: config.sentinels.map(([host, port]) => ({ host, port })),
   name: config.group,
   password: config.password,
-  // Without these, a client of a partitioned master or sentinel waits for the kernel's TCP timeouts.
-  failoverDetector: true,
+  // `failoverDetector` stays off: ioredis 5.11 ends a connection for good if +switch-master arrives while it asks a sentinel.
+  // The timeouts make a client skip an unreachable sentinel quickly.
   connectTimeout: 1000,
   sentinelCommandTimeout: 1000,
 };
