@@ -18,6 +18,7 @@ mod consensus;
 mod containers;
 mod differential;
 mod drill;
+mod durability;
 mod functions;
 mod fuzz;
 mod install;

@@ -6,7 +6,7 @@ mod drill;
 pub mod fleet;
 mod import;
 mod interrupted_moves;
-mod mock_sentinel;
+pub mod mock_sentinel;
 mod moves;
 mod operations;
 mod pubsub;

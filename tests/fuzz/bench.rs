@@ -35,6 +35,15 @@ impl Bench {
         Bench { server, now, client, outbox, parser, buffer, closed: false }
     }
 
+    /// Replaces the client by a new connection.
+    pub fn reconnect(&mut self) {
+        self.server.close(self.client);
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 5));
+        self.outbox = Arc::default();
+        self.client = self.server.open(self.now, address, address, self.outbox.clone()).unwrap().0;
+        (self.parser, self.buffer, self.closed) = (Parser::default(), Vec::new(), false);
+    }
+
     /// Feeds bytes and returns the replies. Returns nothing once the client is blocked or closed.
     pub fn feed(&mut self, bytes: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();

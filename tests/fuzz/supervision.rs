@@ -1,9 +1,10 @@
-//! Fuzzes the parsers for a server's state file, its role file, and the reply to `REPLCONF vedette-group`.
+//! Fuzzes the parsers for a server's state file, its role file, the reply to `REPLCONF vedette-group`, and the
+//! durability options of `VEDETTE`.
 
 use super::bench::Bench;
 use super::{Target, Verdict};
 use vedette::model::Address;
-use vedette::server::Action;
+use vedette::server::{Action, Input};
 use vedette::server::replication::handshake::{Handshake, Outcome};
 use vedette::server::supervised::{AssignedRole, Record, ReleasedRole};
 use vedette::stdx::Rng;
@@ -56,6 +57,28 @@ fn group_reply(input: &[u8], _: &mut Rng) -> Verdict {
         Outcome::Listed if input.starts_with(b"-WRONGGROUP") => Err("a refusal was ignored".into()),
         _ => Ok(()),
     }
+}
+
+/// Each line is a command on a connection of its own.
+fn durability_orders(input: &[u8], _: &mut Rng) -> Verdict {
+    let mut bench = Bench::new();
+    for line in input.split(|&byte| byte == b'\n') {
+        bench.reconnect();
+        bench.ask(&line.split(|&byte| byte == b' ').collect::<Vec<_>>());
+        for action in bench.tick() {
+            if let Action::Keep { ticket, .. } | Action::KeepWithGroupId { ticket, .. } = action {
+                bench.server.handle(bench.now, Input::Kept { ticket, result: Ok(()) }, &mut Vec::new());
+            }
+        }
+    }
+    bench.reconnect();
+    let reply = bench.ask(&[b"PING"]);
+    if reply == b"+PONG\r\n" { Ok(()) } else { Err(format!("PING got {}", reply.escape_ascii())) }
+}
+
+#[test]
+fn orders_with_durability() {
+    Target { name: "durability_orders", mutations: 200, memory_max: 32 << 20, judge: durability_orders }.run();
 }
 
 #[test]
