@@ -4,9 +4,9 @@
 use super::bench::Bench;
 use super::{Target, Verdict};
 use vedette::model::Address;
-use vedette::server::{Action, Input};
 use vedette::server::replication::handshake::{Handshake, Outcome};
 use vedette::server::supervised::{AssignedRole, Record, ReleasedRole};
+use vedette::server::{Action, Input};
 use vedette::stdx::Rng;
 
 fn state_file(input: &[u8], _: &mut Rng) -> Verdict {
@@ -78,7 +78,8 @@ fn durability_orders(input: &[u8], _: &mut Rng) -> Verdict {
 
 #[test]
 fn orders_with_durability() {
-    Target { name: "durability_orders", mutations: 200, memory_max: 32 << 20, judge: durability_orders }.run();
+    Target { name: "durability_orders", mutations: 200, memory_max: 32 << 20, judge: durability_orders }
+        .run();
 }
 
 #[test]
