@@ -96,7 +96,7 @@ impl ChainedFaults {
 impl World {
     /// Queues the faults that have no fixed time.
     pub fn begin_chained_faults(&mut self) {
-        let waits = |index: &usize| self.faults[*index].when != When::At;
+        let waits = |index: &usize| matches!(self.faults[*index].when, When::Whole | When::Then);
         self.chained_faults.waiting = (0..self.faults.len()).filter(waits).collect();
         self.chained_faults.since_us = self.now_us;
     }
@@ -128,6 +128,9 @@ impl World {
     /// Whether the last failover is complete: the leader is idle, the master has a lease and reaches a
     /// majority, and enough replicas (or all) follow it.
     fn has_recovered(&self, all: bool) -> bool {
+        if self.has_workload() {
+            return self.are_groups_protected(all);
+        }
         let Some(leader) = self.resolve_target(Who::Leader) else { return false };
         let group = self.sentinels[leader].core.as_ref().and_then(|core| core.ledger().group(GROUP));
         let Some(group) = group.filter(|group| group.failover.is_none() && !group.confirm) else {

@@ -12,6 +12,7 @@ mod clock;
 mod cluster;
 mod data_node;
 mod dense;
+mod durability;
 mod grid;
 mod latency;
 mod membership;
@@ -52,6 +53,7 @@ pub struct Outcome {
     /// A hash of the run, used to check determinism.
     pub digest: u64,
     pub cluster: cluster::Counts,
+    pub durability: durability::Counts,
 }
 
 pub fn run(plan: Plan, faults: Vec<Fault>) -> Outcome {
@@ -69,6 +71,9 @@ fn play(world: &mut World) {
     }
     heal(world);
     converge(world);
+    if world.has_workload() {
+        world.check_history();
+    }
 }
 
 fn inject_group_faults(world: &mut World) {
@@ -94,6 +99,7 @@ fn outcome(world: World) -> Outcome {
         left_to_operator: world.left_to_operator,
         digest: world.digest,
         cluster: world.cluster.as_ref().map(|cluster| cluster.checker.counts).unwrap_or_default(),
+        durability: world.durability_counts(),
         trace: world.trace,
     }
 }

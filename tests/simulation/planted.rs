@@ -173,6 +173,10 @@ fn rare_bugs_are_caught_by_their_schedules() {
 /// keeps its own plan.
 pub fn from_environment(plan: &mut Plan, scheduled: bool) {
     let Ok(name) = std::env::var("VEDETTE_BUG") else { return };
+    if let Some((durability, bugs)) = plan.durability.as_mut().zip(super::durability::planted::named(&name)) {
+        durability.bugs = bugs;
+        return;
+    }
     let bug = named(&name);
     if scheduled {
         (bug.plant)(plan);

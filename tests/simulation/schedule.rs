@@ -2,6 +2,7 @@
 //! Each line is one fault: time, duration, kind, target, second target and size.
 
 use super::cluster::{ClusterPlan, STEPS, Step};
+use super::durability::DurabilityPlan;
 use super::operations::Deployment;
 use std::fmt;
 use std::str::FromStr;
@@ -122,6 +123,16 @@ pub enum Kind {
     CancelMoves,
     /// The server answers `VEDETTE MAP` with an error, so its map becomes stale while all else works.
     RefuseMaps,
+    /// Isolates a host from all servers and sentinels, while clients still reach it. 1: messages are dropped.
+    IsolateWithClients,
+    /// Cuts a server off from the other servers only. 1: messages are dropped.
+    CutReplication,
+    /// Maximum duration of an fsync of the append-only file, in ms. The server keeps running meanwhile.
+    SlowFsync,
+    /// All servers and sentinels stop at once, and lose what they have not fsynced.
+    PowerCut,
+    /// Changes `durability` or `when-degraded`. The size selects the setting.
+    SetDurability,
 }
 
 pub const KINDS: [(Kind, &str); 26] = [
@@ -177,8 +188,22 @@ const CLUSTER_KINDS: [(Kind, &str); 6] = [
     (Kind::RefuseMaps, "refuse-maps"),
 ];
 
+/// Drawn only in durability worlds.
+const DURABILITY_KINDS: [(Kind, &str); 5] = [
+    (Kind::IsolateWithClients, "isolate-with-clients"),
+    (Kind::CutReplication, "cut-replication"),
+    (Kind::SlowFsync, "slow-fsync"),
+    (Kind::PowerCut, "power-cut"),
+    (Kind::SetDurability, "set-durability"),
+];
+
 fn kind_names() -> impl Iterator<Item = &'static (Kind, &'static str)> {
-    KINDS.iter().chain(&OPERATION_KINDS).chain(&MEMBERSHIP_KINDS).chain(&CLUSTER_KINDS)
+    KINDS
+        .iter()
+        .chain(&OPERATION_KINDS)
+        .chain(&MEMBERSHIP_KINDS)
+        .chain(&CLUSTER_KINDS)
+        .chain(&DURABILITY_KINDS)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -213,6 +238,8 @@ pub struct Plan {
     pub deployment: Option<Deployment>,
     /// Set only in cluster worlds, where `nodes` counts the servers of all groups.
     pub cluster: Option<ClusterPlan>,
+    /// Set only in durability worlds, which also have `cluster`.
+    pub durability: Option<DurabilityPlan>,
     pub bugs: InjectedBugs,
     pub node_bugs: super::data_node::Bugs,
     pub shell_bugs: super::adapter::Bugs,
@@ -252,6 +279,7 @@ impl Plan {
             dense: false,
             deployment: None,
             cluster: None,
+            durability: None,
             bugs: InjectedBugs::default(),
             node_bugs: Default::default(),
             shell_bugs: Default::default(),
@@ -266,6 +294,9 @@ impl Plan {
 
 /// Draws the faults of one world. Each seed enables a random subset of the kinds, each with its own rate.
 pub fn draw(plan: &Plan) -> Vec<Fault> {
+    if let (Some(cluster), Some(durability)) = (&plan.cluster, &plan.durability) {
+        return super::durability::draw::draw(plan, cluster, durability);
+    }
     if let Some(cluster) = &plan.cluster {
         return super::cluster::draw::draw(plan, cluster);
     }
@@ -374,6 +405,13 @@ fn draw_one(plan: &Plan, rng: &mut Rng, at_ms: u64, kind: Kind, persistent: bool
         | Kind::RefuseMaps => {
             unreachable!("{kind:?} is drawn in cluster/draw.rs")
         }
+        Kind::IsolateWithClients
+        | Kind::CutReplication
+        | Kind::SlowFsync
+        | Kind::PowerCut
+        | Kind::SetDurability => {
+            unreachable!("{kind:?} is drawn in durability/draw.rs")
+        }
     };
     let for_ms = if kind == Kind::Bounce { for_ms % 400 + 1 } else { for_ms };
     // Size 1 is SENTINEL FORGET for each server. It is derived, not drawn, so that seeds keep their other faults.
@@ -477,6 +515,9 @@ pub fn write(plan: &Plan, faults: &[Fault]) -> String {
     if let Some(cluster) = &plan.cluster {
         text.push_str(&format!(" {cluster}"));
     }
+    if let Some(durability) = &plan.durability {
+        text.push_str(&format!(" {durability}"));
+    }
     text.push('\n');
     for fault in faults {
         text.push_str(&format!("{fault}\n"));
@@ -510,6 +551,9 @@ pub fn read(text: &str) -> Result<(Plan, Vec<Fault>), String> {
                 "dense" => plan.dense = truth()?,
                 _ if ClusterPlan::OPTIONS.contains(&name) => {
                     plan.cluster.get_or_insert_default().set(name, value)?
+                }
+                _ if DurabilityPlan::OPTIONS.contains(&name) => {
+                    plan.durability.get_or_insert_default().set(name, value)?
                 }
                 _ => plan.deployment.get_or_insert_default().set(name, value)?,
             }

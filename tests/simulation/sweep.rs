@@ -7,6 +7,7 @@ use std::io::Write;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
+use vedette::model::Durability;
 
 #[derive(Default)]
 pub struct Totals {
@@ -18,6 +19,7 @@ pub struct Totals {
     pub virtual_us: u64,
     pub left_to_operator: u64,
     pub cluster: super::cluster::Counts,
+    pub durability: super::durability::Counts,
 }
 
 /// Runs a schedule and reports a panic as an ordinary failure.
@@ -53,6 +55,7 @@ pub fn sweep(
                     totals.unchecked += outcome.unchecked;
                     totals.left_to_operator += u64::from(outcome.left_to_operator);
                     totals.cluster.add(&outcome.cluster);
+                    totals.durability.add(&outcome.durability);
                     totals.stock += outcome.stock;
                     totals.virtual_us += outcome.virtual_us;
                     if enough(&totals) {
@@ -79,7 +82,11 @@ pub fn fail_with_schedule(plan: &Plan, outcome: &Outcome) -> ! {
     println!("seed {} fails: {:?}", plan.seed, outcome.failure);
     let faults = draw(plan);
     let (smaller, fewer) = shrink(plan, &faults).unwrap_or((plan.clone(), faults));
+    let is_on_disk = plan.durability.as_ref().map(|durability| durability.mode == Durability::SyncDisk);
     let shape = match (&plan.cluster, &plan.deployment) {
+        (Some(cluster), _) if is_on_disk.is_some() && cluster.shards > 0 => "VEDETTE_SHAPE=sync-cluster ",
+        _ if is_on_disk == Some(true) => "VEDETTE_SHAPE=sync-disk ",
+        _ if is_on_disk == Some(false) => "VEDETTE_SHAPE=sync ",
         (Some(cluster), _) if cluster.real_servers => "VEDETTE_SHAPE=real-cluster ",
         (Some(_), _) => "VEDETTE_SHAPE=cluster ",
         (None, Some(_)) => "VEDETTE_SHAPE=operations ",
@@ -103,11 +110,14 @@ pub fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|text| text.parse().ok())
 }
 
-/// `VEDETTE_SHAPE`: ordinary, dense, mixed, operations, cluster or real-cluster worlds.
+/// `VEDETTE_SHAPE`: ordinary, dense, mixed, operations, cluster, real-cluster, sync, sync-disk or sync-cluster.
 pub fn shape_from_env(usual: fn(u64) -> Plan) -> fn(u64) -> Plan {
     match std::env::var("VEDETTE_SHAPE").as_deref() {
         Ok("cluster") => Plan::cluster,
         Ok("real-cluster") => Plan::real_cluster,
+        Ok("sync") => Plan::sync,
+        Ok("sync-disk") => Plan::sync_disk,
+        Ok("sync-cluster") => Plan::sync_cluster,
         Ok("dense") => Plan::dense,
         Ok("mixed") => Plan::mixed,
         Ok("operations") => Plan::operations,

@@ -329,6 +329,9 @@ impl World {
             Event::Replied { sentinel, channel, instance, .. }
             | Event::Called { sentinel, channel, instance, .. } => (sentinel, channel, instance),
             Event::Cluster(cluster::ClusterEvent::Segment(segment)) => return self.segment_lost(segment),
+            Event::Cluster(cluster::ClusterEvent::ClientSegment(segment)) => {
+                return self.client_segment_lost(segment);
+            }
             _ => return,
         };
         let life = self.sentinels[sentinel].life;

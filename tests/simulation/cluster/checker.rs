@@ -75,6 +75,10 @@ impl ClusterChecker {
         self.applied
     }
 
+    pub fn owner(&self, key: Key) -> usize {
+        self.keys[key].owner
+    }
+
     pub fn is_moving(&self, key: Key) -> bool {
         let slot = self.plan.slot_of(key);
         self.map.iter().flat_map(|map| &map.moves).any(|attempt| attempt.slots.contains(slot))

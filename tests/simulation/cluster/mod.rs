@@ -29,7 +29,8 @@ pub type Keys = BTreeMap<Key, Vec<u64>>;
 pub struct ClusterPlan {
     /// Servers per group. The first server of a group starts as its master.
     pub group_size: usize,
-    /// The number of groups in the cluster at the start. The remaining groups can be added.
+    /// The number of groups in the cluster at the start. The remaining groups can be added. With 0, there is
+    /// no cluster, and the one group has all keys.
     pub shards: usize,
     pub keys: usize,
     pub auto_rebalance: bool,

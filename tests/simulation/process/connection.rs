@@ -1,7 +1,8 @@
 //! An inbound connection of a simulated process. It follows `net/connection`: requests run in order, and replies
-//! that acknowledge writes wait for the gate.
+//! wait for the gate. While they wait for a commit, further requests run.
 
 use super::{ConnectionId, Effect};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use vedette::resp::{Batch, Limits, Parser};
@@ -17,8 +18,8 @@ pub(super) struct Connection {
     input: Vec<u8>,
     /// `input` has changed since a parse found no complete request in it.
     may_have_request: bool,
-    output: Vec<u8>,
-    gated: Option<Hold>,
+    /// Unsent output in order, each part with what it waits for.
+    output: VecDeque<(Vec<u8>, Option<Hold>)>,
     is_blocked: bool,
     close: Option<Close>,
 }
@@ -39,8 +40,7 @@ impl Connection {
             is_observed,
             input: Vec::new(),
             may_have_request: false,
-            output: Vec::new(),
-            gated: None,
+            output: VecDeque::new(),
             is_blocked: false,
             close: None,
         })
@@ -70,29 +70,48 @@ impl Connection {
         has_run
     }
 
-    /// Returns whether everything is sent and the connection stays open.
+    /// Returns whether further requests may run.
     fn flush(&mut self, now: Now, id: ConnectionId, server: &Server, effects: &mut Vec<Effect>) -> bool {
-        if self.outbox.has_pending() {
-            let drained = self.outbox.drain_all(&mut self.output);
-            self.gated = Hold::join(self.gated, drained.gated);
+        let mut bytes = self.take_sendable(now, server);
+        if self.output.is_empty() && self.outbox.has_pending() {
+            let mut messages = Vec::new();
+            let drained = self.outbox.drain_all(&mut messages);
+            self.queue_output(messages, drained.gated);
             self.is_blocked &= !drained.resumed;
             if self.close != Some(Close::Now) {
                 self.close = drained.close.or(self.close);
             }
+            bytes.extend(self.take_sendable(now, server));
         }
-        if self.output.is_empty() {
-            self.gated = None;
-        } else if self.close != Some(Close::Now) {
-            match self.gated.map_or(GateDecision::Open, |hold| server.gate().passage(hold, || now.mono)) {
+        if self.outbox.is_closed_now() {
+            self.close = Some(Close::Now);
+        }
+        if !bytes.is_empty() {
+            effects.push(Effect::Send { connection: id, bytes });
+        }
+        let awaits_commit = self.output.iter().any(|(_, hold)| hold.is_some_and(|hold| hold.batch != 0));
+        self.close.is_none() && (self.output.is_empty() || (awaits_commit && !self.outbox.has_pending()))
+    }
+
+    fn queue_output(&mut self, bytes: Vec<u8>, hold: Option<Hold>) {
+        if !bytes.is_empty() {
+            self.output.push_back((bytes, hold));
+        }
+    }
+
+    fn take_sendable(&mut self, now: Now, server: &Server) -> Vec<u8> {
+        let mut sendable = Vec::new();
+        while let Some((bytes, hold)) = self.output.front().filter(|_| self.close != Some(Close::Now)) {
+            match hold.map_or(GateDecision::Open, |hold| server.gate().passage(hold, || now.mono)) {
                 GateDecision::Open => {
-                    effects.push(Effect::Send { connection: id, bytes: std::mem::take(&mut self.output) });
-                    self.gated = None;
+                    sendable.extend_from_slice(bytes);
+                    self.output.pop_front();
                 }
                 GateDecision::Never => self.close = Some(Close::Now),
-                GateDecision::Wait | GateDecision::Unwritten => {}
+                GateDecision::Wait | GateDecision::Unwritten => break,
             }
         }
-        self.output.is_empty() && self.close.is_none()
+        sendable
     }
 
     fn run_batch(
@@ -111,15 +130,15 @@ impl Connection {
             effects.extend(parsed.err().map(|error| Effect::Unexpected(format!("protocol error: {error}"))));
             return false;
         }
-        let turn =
-            server.execute_batch(now, self.session, &batch, &self.input, &|| now.mono, &mut self.output);
+        let mut replies = Vec::new();
+        let turn = server.execute_batch(now, self.session, &batch, &self.input, &|| now.mono, &mut replies);
         if self.is_observed && turn.executed > 0 {
             let command = batch.word(0, 0, &self.input).unwrap_or_default().to_vec();
-            effects.push(Effect::Executed { connection: id, command, reply: self.output.clone() });
+            effects.push(Effect::Executed { connection: id, command, reply: replies.clone() });
         }
         self.input.drain(..batch.bytes_of(turn.executed));
         self.may_have_request = !self.input.is_empty();
-        self.gated = Hold::join(self.gated, turn.gated);
+        self.queue_output(replies, turn.gated);
         match turn.stop {
             Stop::No | Stop::Yield => {}
             Stop::Blocked => self.is_blocked = true,

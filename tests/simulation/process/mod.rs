@@ -1,11 +1,14 @@
 //! Runs the production server core in virtual time. This is the simulator's counterpart of `daemon/server`: it
 //! executes the core's actions on a directory in memory, and turns connections into [`Effect`]s.
 //!
-//! There is no append-only file. A process that keeps its data writes a snapshot at the moment it is killed.
+//! Without an append-only file, a process that keeps its data writes a snapshot at the moment it is killed.
 
+mod aof;
 mod connection;
 mod replica_link;
 
+pub use aof::FSYNC_USUAL_MAX_US;
+use aof::{AofFiles, AofWriter};
 use connection::Connection;
 use replica_link::ReplicaLink;
 use std::collections::{BTreeMap, VecDeque};
@@ -17,7 +20,8 @@ use vedette::rdb::{self, PartEncoder};
 use vedette::resp::{Reply, encode, reply};
 use vedette::server::cluster::link::{LinkAction, LinkEvent, LinkId};
 use vedette::server::supervised::Record;
-use vedette::server::{Action, Input, Level, Server};
+use vedette::server::{Action, InjectedBugs, Input, Level, Server};
+use vedette::stdx::Rng;
 use vedette::stdx::time::{Duration, Instant, Now};
 
 const DISK_FULL: &str = "No space left on device";
@@ -52,6 +56,15 @@ pub enum Effect {
     Unexpected(String),
 }
 
+#[derive(Clone, Copy)]
+pub struct Options {
+    pub is_clustered: bool,
+    /// Keyspace notifications for string commands.
+    pub sends_notifications: bool,
+    pub append_only: bool,
+    pub bugs: InjectedBugs,
+}
+
 /// The files that survive a restart.
 #[derive(Default)]
 pub struct Directory {
@@ -59,15 +72,23 @@ pub struct Directory {
     map: Option<Vec<u8>>,
     snapshot: Option<Vec<u8>>,
     previous_snapshot: Option<Vec<u8>>,
+    aof: AofFiles,
 }
 
 impl Directory {
     pub fn discard_data(&mut self) {
-        (self.snapshot, self.previous_snapshot) = (None, None);
+        (self.snapshot, self.previous_snapshot, self.aof) = Default::default();
     }
 
-    /// Loses the writes since the snapshot before the last. With `epoch_too`, the newest epoch is lost as well.
-    pub fn tear(&mut self, epoch_too: bool) {
+    pub fn cut_power(&mut self, seed: u64) {
+        self.snapshot = self.previous_snapshot.take();
+        self.aof.cut_power(&mut Rng::with_seed(seed));
+    }
+
+    /// Loses the writes since the snapshot before the last, or the end of the append-only file. With `epoch_too`,
+    /// the newest epoch is lost as well.
+    pub fn tear(&mut self, seed: u64, epoch_too: bool) {
+        self.aof.lose_tail(&mut Rng::with_seed(seed));
         self.snapshot = self.previous_snapshot.take();
         if let Some((record, _)) = self.state.as_mut().filter(|(record, _)| epoch_too && record.epoch > 1) {
             record.epoch -= 1;
@@ -94,11 +115,15 @@ pub struct Process {
     local: SocketAddr,
     pub directory: Directory,
     pub is_disk_full: bool,
+    pub fsync_max_us: u64,
+    aof_writer: Option<AofWriter>,
     inbound: BTreeMap<ConnectionId, Connection>,
     /// The link to the master, or one link to each peer while the server awaits a role.
     replica_links: Vec<ReplicaLink>,
     cluster_links: BTreeMap<ConnectionId, LinkId>,
     snapshot_in_progress: Option<(PartEncoder, Vec<u8>)>,
+    /// That snapshot is a base file of the AOF.
+    is_writing_base: bool,
     out: Outgoing,
 }
 
@@ -113,20 +138,29 @@ impl Process {
         seed: u64,
         address: &Address,
         master: Option<&Address>,
-        directory: Directory,
+        options: Options,
+        mut directory: Directory,
         first_connection: ConnectionId,
     ) -> Self {
         let mut text = format!(
-            "port {}\ncluster-enabled yes\nprotected-mode no\nsave \"\"\nenable-debug-command yes\n\
+            "port {}\nprotected-mode no\nsave \"\"\nenable-debug-command yes\n\
              repl-diskless-sync-delay 0\nrepl-backlog-size 64kb\n",
             address.port
         );
+        let optional_lines = [
+            (options.is_clustered, "cluster-enabled yes\n"),
+            (options.sends_notifications, "notify-keyspace-events K$\n"),
+            // The small size makes rewrites frequent.
+            (options.append_only, "appendonly yes\nauto-aof-rewrite-min-size 48kb\n"),
+        ];
+        text.extend(optional_lines.iter().filter(|(is_wanted, _)| *is_wanted).map(|(_, line)| *line));
         if let Some(Address { host, port }) = master {
             text.push_str(&format!("replicaof {host} {port}\n"));
         }
         let mut config = ServerConfig::default();
         config.apply_text(&text, "simulator").expect("the configuration is valid");
         let mut server = Server::new(config, seed, now);
+        server.inject_bugs(options.bugs);
         let (record, group_id) = directory.state.clone().unzip();
         server.restore(now, record);
         server.restore_group_id(group_id.flatten());
@@ -136,7 +170,9 @@ impl Process {
             server.restore_map(now, ClusterMap::decode(map).expect("the server stored a valid map"));
         }
         let mut position = None;
-        if let Some(snapshot) = &directory.snapshot {
+        if options.append_only {
+            position = directory.aof.load(now, &mut server);
+        } else if let Some(snapshot) = &directory.snapshot {
             let loaded = rdb::load(&snapshot[..], server.hash_seed(), None).expect("the snapshot is valid");
             position.clone_from(&loaded.position);
             server.load(now, loaded);
@@ -148,6 +184,9 @@ impl Process {
             local: socket_address(address),
             directory,
             is_disk_full: false,
+            fsync_max_us: FSYNC_USUAL_MAX_US,
+            aof_writer: options.append_only.then(|| AofWriter::new(now, seed)),
+            is_writing_base: false,
             inbound: BTreeMap::new(),
             replica_links: Vec::new(),
             cluster_links: BTreeMap::new(),
@@ -160,8 +199,18 @@ impl Process {
         std::mem::take(&mut self.out.effects)
     }
 
+    pub fn is_supervised(&self) -> bool {
+        self.server.gate().is_supervised()
+    }
+
     pub fn next_wakeup(&self, now: Now) -> Option<Instant> {
-        self.replica_links.iter().map(ReplicaLink::deadline).chain(self.server.next_wakeup(now)).min()
+        let disk = self.aof_writer.as_ref().and_then(AofWriter::deadline);
+        self.replica_links
+            .iter()
+            .map(ReplicaLink::deadline)
+            .chain(self.server.next_wakeup(now))
+            .chain(disk)
+            .min()
     }
 
     pub fn tick(&mut self, now: Now) {
@@ -220,6 +269,14 @@ impl Process {
         })
     }
 
+    /// Returns whether the directory has all data of the process, which must not run afterwards.
+    pub fn persist_and_stop(&mut self, now: Now) -> bool {
+        match &self.aof_writer {
+            Some(writer) => writer.is_complete() && self.server.is_log_on(),
+            None => self.save_and_stop(now).is_some(),
+        }
+    }
+
     /// Writes a snapshot, and returns it unless the server cannot begin one. This advances the server's clock
     /// and closes its connections, so the process must not run afterwards.
     pub fn save_and_stop(&mut self, mut now: Now) -> Option<&[u8]> {
@@ -250,8 +307,22 @@ impl Process {
             if self.server.is_stirred() {
                 self.input(now, Input::Tick);
             }
-            has_run = self.run_connections(now);
+            has_run = self.run_aof_writer(now) | self.run_connections(now);
         }
+    }
+
+    /// Returns whether the core got an input.
+    fn run_aof_writer(&mut self, now: Now) -> bool {
+        let Some(writer) = &mut self.aof_writer else { return false };
+        let durable = self.server.gate().durable();
+        let files = &mut self.directory.aof;
+        let events = writer.run(now.mono, &self.server, files, self.is_disk_full, self.fsync_max_us);
+        let has_events = !events.is_empty();
+        events.into_iter().for_each(|event| self.input(now, Input::Log(event)));
+        if self.server.gate().durable() > durable {
+            self.replica_links.retain_mut(|link| link.fsynced(now, &mut self.server, &mut self.out));
+        }
+        has_events
     }
 
     /// Returns whether any request has run.
@@ -294,7 +365,11 @@ impl Process {
             Action::StoreMap(_) if self.is_disk_full => {}
             Action::StoreMap(map) => self.directory.map = map.map(Vec::from),
             Action::ForgetReleasedRole => {}
-            Action::SnapshotBegin => self.snapshot_in_progress = Some(Default::default()),
+            Action::SnapshotBegin | Action::BaseBegin => {
+                self.is_writing_base = matches!(action, Action::BaseBegin);
+                self.snapshot_in_progress = Some(Default::default());
+            }
+            Action::SnapshotAbandon => self.snapshot_in_progress = None,
             Action::SnapshotPart { part, .. } => {
                 let (encoder, bytes) = self.snapshot_in_progress.as_mut()?;
                 bytes.extend(encoder.pack(part, &mut || {}));
@@ -302,8 +377,10 @@ impl Process {
             }
             Action::SnapshotEnd => {
                 let (_, bytes) = self.snapshot_in_progress.take()?;
-                if disk.is_ok() {
-                    self.directory.snapshot = Some(bytes);
+                match &mut self.aof_writer {
+                    _ if disk.is_err() => {}
+                    Some(writer) if self.is_writing_base => writer.new_base = Some(bytes),
+                    _ => self.directory.snapshot = Some(bytes),
                 }
                 return Some(Input::SnapshotEnded { result: disk });
             }

@@ -38,6 +38,7 @@ pub(super) struct ReplicaLink {
     buffer: Vec<u8>,
     deadline: Instant,
     pause: Duration,
+    acknowledges_fsyncs: bool,
 }
 
 /// The methods that return `bool` return whether the link still belongs to the current order.
@@ -51,6 +52,7 @@ impl ReplicaLink {
             buffer: Vec::new(),
             deadline: now.mono,
             pause: RETRY_FIRST,
+            acknowledges_fsyncs: false,
         };
         let peers = server.presence_peers(generation);
         if peers.is_empty() { vec![link(None)] } else { peers.into_iter().map(Some).map(link).collect() }
@@ -118,8 +120,18 @@ impl ReplicaLink {
     }
 
     fn acknowledge(&self, server: &mut Server, out: &mut Outgoing) -> Result<(), LinkFault> {
-        self.send(&["REPLCONF", "ACK", &server.link_offset(self.generation)?.to_string()], out);
+        let mut argv =
+            vec!["REPLCONF".to_owned(), "ACK".to_owned(), server.link_offset(self.generation)?.to_string()];
+        argv.extend(
+            server.link_synced().into_iter().flat_map(|synced| ["FACK".to_owned(), synced.to_string()]),
+        );
+        self.send(&argv, out);
         Ok(())
+    }
+
+    pub(super) fn fsynced(&mut self, now: Now, server: &mut Server, out: &mut Outgoing) -> bool {
+        let is_awaited = self.acknowledges_fsyncs && matches!(self.state, State::Streaming { .. });
+        !is_awaited || self.acknowledge(server, out).is_ok() || self.fail(now, "stale", server, out)
     }
 
     pub(super) fn receive(
@@ -191,6 +203,9 @@ impl ReplicaLink {
                 (*heard_at, *is_overdue) = (now.mono, false);
                 let applied = server.link_stream(now, generation, &self.buffer)?;
                 self.buffer.drain(..applied.consumed);
+                if applied.consumed > 0 {
+                    self.acknowledges_fsyncs = applied.acknowledges_fsyncs;
+                }
                 if applied.acknowledge.is_some() {
                     self.acknowledge(server, out)?;
                 }
@@ -202,7 +217,7 @@ impl ReplicaLink {
 
     fn begin_stream(&mut self, now: Now, server: &mut Server, out: &mut Outgoing) -> Result<(), LinkFault> {
         self.state = State::Streaming { heard_at: now.mono, is_overdue: false };
-        self.deadline = now.mono + LAST_READ;
+        (self.deadline, self.acknowledges_fsyncs) = (now.mono + LAST_READ, false);
         self.acknowledge(server, out)
     }
 }

@@ -38,6 +38,9 @@ impl World {
     }
 
     pub fn inject_fault(&mut self, fault: &Fault) {
+        if self.has_workload() && self.inject_durability_fault(fault) {
+            return;
+        }
         if self.cluster.is_some() && self.inject_cluster_fault(fault) {
             return;
         }
@@ -173,7 +176,7 @@ impl World {
         self.schedule(self.now_us + for_us, Event::ApplyFaultEnd { node });
     }
 
-    fn cut(&mut self, fault: NetworkFault, for_us: u64) {
+    pub(super) fn cut(&mut self, fault: NetworkFault, for_us: u64) {
         self.note(self.describe(&fault));
         self.begin_network_fault(fault, for_us);
     }

@@ -92,7 +92,7 @@ impl World {
         self.schedule_operator_command(&command, attempts);
     }
 
-    fn schedule_operator_command(&mut self, command: &Command, attempts: u32) {
+    pub(super) fn schedule_operator_command(&mut self, command: &Command, attempts: u32) {
         let words: Vec<String> =
             command.words().iter().map(|w| String::from_utf8_lossy(w).into_owned()).collect();
         self.note(format!("operator: {}", words.join(" ")));

@@ -188,7 +188,7 @@ impl Queue {
         self.call();
     }
 
-    pub(crate) fn requested_sync(&self) -> u64 {
+    pub fn requested_sync(&self) -> u64 {
         self.sync_requested.load(Ordering::Acquire)
     }
 

@@ -19,7 +19,7 @@ impl World {
         let is_complete = |group: &Group| group.sets.len() == 1 && group.sync_set().members.len() == replicas;
         match (0..self.group_count()).find(|group| !self.committed_group(*group).is_some_and(is_complete)) {
             Some(group) => Some(format!("the sync set of {} is incomplete", group_name(group))),
-            None => self.cluster_blocker(),
+            None => self.durability_blocker().or_else(|| self.cluster_blocker()),
         }
     }
 
@@ -83,7 +83,8 @@ impl World {
 
     /// I24: no move is left open.
     fn move_blocker(&self) -> Option<String> {
-        let leader = self.resolve_target(Who::Leader).filter(|_| !self.checkers.may_give_up())?;
+        let has_moves = self.cluster().plan.shards > 0 && !self.checkers.may_give_up();
+        let leader = self.resolve_target(Who::Leader).filter(|_| has_moves)?;
         let clusters = self.sentinels[leader].core.as_ref()?.cluster_statuses(self.sentinel_now(leader).mono);
         let Some(cluster) =
             clusters.iter().find(|cluster| cluster.name == CLUSTER && !cluster.shards.is_empty())
@@ -129,6 +130,9 @@ impl World {
             return;
         }
         self.compare();
+        if self.has_workload() {
+            return self.await_final_operations();
+        }
         for group in 0..self.group_count() {
             for node in self.known_servers(group) {
                 let (keys, address) = (self.server_keys(node), self.nodes[node].node.address.clone());

@@ -121,7 +121,7 @@ impl World {
     }
 
     /// Sends the command to a running sentinel, which parses it as it would a client's.
-    fn send_cluster_command(&mut self, arguments: &str) {
+    pub(super) fn send_cluster_command(&mut self, arguments: &str) {
         let text = format!("SENTINEL CLUSTER {arguments}");
         self.note(format!("operator: {text}"));
         let running: Vec<usize> = (0..self.sentinels.len()).filter(|at| self.answer(*at).is_some()).collect();

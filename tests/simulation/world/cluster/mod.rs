@@ -3,6 +3,7 @@
 
 mod clients;
 mod convergence;
+mod durability;
 mod faults;
 mod processes;
 
@@ -59,6 +60,10 @@ pub enum ClusterEvent {
         node: usize,
         at_us: u64,
     },
+    WorkloadTurn {
+        client: usize,
+    },
+    ClientSegment(durability::ClientSegment),
 }
 
 impl ClusterEvent {
@@ -67,6 +72,7 @@ impl ClusterEvent {
         match self {
             ClusterEvent::Request { node, .. } | ClusterEvent::Wake { node, .. } => Some(*node),
             ClusterEvent::Segment(segment) => Some(segment.to.0),
+            ClusterEvent::ClientSegment(segment) => segment.to_server,
             _ => None,
         }
     }
@@ -76,6 +82,8 @@ pub struct Cluster {
     pub plan: ClusterPlan,
     pub checker: ClusterChecker,
     clients: clients::Clients,
+    /// Replaces `clients` in durability worlds.
+    workload: Option<durability::Workload>,
     /// By server. Unused if the servers are modelled.
     processes: Vec<processes::ProcessHost>,
     /// Faults that wait for a step of a move: the earliest time, the step and the index in the schedule.
@@ -120,22 +128,32 @@ impl World {
     /// The `masters` and `clusters` entries of the sentinels' configuration.
     pub(super) fn cluster_config(&self) -> String {
         let plan = &self.cluster().plan;
+        let durability = self.plan.durability.as_ref().map_or_else(String::new, |durability| {
+            format!(", durability: {}, when-degraded: {}", durability.mode, durability.when_degraded)
+        });
         let master = |group: usize| {
             let address = node_address(plan.nodes_of(group).start);
-            format!("{{ name: {}, address: \"{address}\", quorum: 1 }}", group_name(group))
+            // The first shards get these settings from their cluster.
+            let own = if group < plan.shards { "" } else { &durability };
+            format!("{{ name: {}, address: \"{address}\", quorum: 1{own} }}", group_name(group))
         };
         let masters = (0..self.group_count()).map(master).collect::<Vec<_>>().join(", ");
+        if plan.shards == 0 {
+            return format!("masters: [{masters}]");
+        }
         let shards = (0..plan.shards).map(group_name).collect::<Vec<_>>().join(", ");
         let mode = if plan.auto_rebalance { "auto" } else { "manual" };
         format!(
-            "masters: [{masters}], clusters: [{{ name: {CLUSTER}, shards: [{shards}], rebalance: {mode} }}]"
+            "masters: [{masters}], clusters: [{{ name: {CLUSTER}, shards: [{shards}], rebalance: {mode}{durability} }}]"
         )
     }
 
     pub(super) fn boot_cluster(&mut self, plan: ClusterPlan) {
+        let groups = self.plan.nodes / plan.group_size;
         self.cluster = Some(Box::new(Cluster {
             checker: ClusterChecker::new(&plan),
             clients: clients::Clients::new(self.rng.u64(..), plan.keys),
+            workload: self.plan.durability.clone().map(|plan| durability::Workload::new(plan, groups)),
             processes: self.nodes.iter().map(|_| Default::default()).collect(),
             step_faults: Vec::new(),
             source: None,
@@ -171,16 +189,22 @@ impl World {
             }
             self.run_until(self.now_us + 200 * MS);
         }
-        self.start_clients();
+        if self.has_workload() {
+            self.start_workload();
+        } else {
+            self.start_clients();
+        }
         self.run_until(self.now_us + WARM_UP_US);
         self.note("--- faults begin ---".into());
         for index in 0..self.faults.len() {
             let at_us = self.now_us + self.faults[index].at_ms * MS;
             match self.faults[index].when {
                 When::Step(step) => self.cluster_mut().step_faults.push((at_us, step, index)),
-                _ => self.schedule(at_us, Event::InjectFault { index }),
+                When::At => self.schedule(at_us, Event::InjectFault { index }),
+                When::Whole | When::Then => {}
             }
         }
+        self.begin_chained_faults();
     }
 
     pub(super) fn on_cluster_event(&mut self, event: ClusterEvent) {
@@ -191,6 +215,8 @@ impl World {
             ClusterEvent::Timeout { node, id, key } => self.on_timeout(node, id, key),
             ClusterEvent::Segment(segment) => self.on_segment(segment),
             ClusterEvent::Wake { node, at_us } => self.wake_process(node, at_us),
+            ClusterEvent::WorkloadTurn { client } => self.workload_turn(client),
+            ClusterEvent::ClientSegment(segment) => self.on_client_segment(segment),
             ClusterEvent::MoveServer { .. } if self.chained_faults.over => {}
             ClusterEvent::MoveServer { node, options, down_us } => self.move_server(node, options, down_us),
         }
@@ -263,6 +289,9 @@ impl World {
             }
         }
         self.check(verdict);
+        if self.has_workload() {
+            self.follow_committed_groups(sentinel);
+        }
         if let Some((source, target)) = queued {
             // The source may also have a running attempt, whose target later steps must still find.
             let running = self.cluster_mut().targets.insert(source, target);
@@ -275,6 +304,9 @@ impl World {
     pub(super) fn on_new_cluster_event(&mut self, event: &ModelEvent) {
         let verdict = self.cluster_mut().checker.event(event);
         self.check(verdict);
+        if self.has_workload() {
+            self.on_durability_event(event);
+        }
         let Some(group) = group_named(&event.group) else { return };
         // The exceptions of P2: a reported risk, a forced failover, and a replica that an operator removed.
         let is_forgotten = |node: usize| self.checkers.forgotten.contains(&self.nodes[node].node.address);
@@ -300,6 +332,9 @@ impl World {
     }
 
     pub(super) fn probe_cluster(&mut self) {
+        if self.has_workload() {
+            self.end_finished_exemptions();
+        }
         for group in self.cluster().checker.groups_at_risk() {
             self.extend_risk(group);
             if self.has_single_master(group) {

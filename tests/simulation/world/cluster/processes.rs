@@ -6,9 +6,12 @@
 use super::ClusterEvent;
 use crate::simulation::adapter;
 use crate::simulation::cluster::{Answer, Keys, Observation, Request, Step, key_name};
-use crate::simulation::process::{ConnectionId, Directory, Effect, Process, socket_address};
+use crate::simulation::process::{
+    ConnectionId, Directory, Effect, FSYNC_USUAL_MAX_US, Options, Process, socket_address,
+};
 use crate::simulation::world::{Event, MS, World, sentinel_address};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use vedette::model::RunId;
 use vedette::model::cluster::{ExportPhase, ServerReport};
 use vedette::model::info::Info;
 use vedette::rdb::{Decoded, Item, Reader};
@@ -17,11 +20,11 @@ use vedette::sentinel::LinkError;
 use vedette::stdx::time::{Instant, Now, Wall};
 
 /// Client connections have this bit in their ID. Sentinel channels are small numbers.
-const CLIENT_CONNECTION: ConnectionId = 1 << 62;
+pub(super) const CLIENT_CONNECTION: ConnectionId = 1 << 62;
 /// The virtual time that one turn of the server's loop takes.
 const TURN_US: u64 = 100;
 /// As for sentinels, loss on a stream ends the connection after this long.
-const RESET_AFTER_US: u64 = 1_000 * MS;
+pub(super) const RESET_AFTER_US: u64 = 1_000 * MS;
 const WAIT_MS: &str = "400";
 
 /// One process: a server and the number of its run.
@@ -36,7 +39,7 @@ pub struct Segment {
 }
 
 #[derive(Clone, Debug)]
-enum Content {
+pub(super) enum Content {
     Open,
     Data(Vec<u8>),
     Close,
@@ -55,6 +58,8 @@ enum Peer {
         request: Request,
         unparsed: Vec<u8>,
     },
+    /// A client of a durability world, with its own number of the connection.
+    Workload(ConnectionId),
 }
 
 #[derive(Default)]
@@ -63,6 +68,10 @@ pub(super) struct ProcessHost {
     /// The directory while no process runs, and the node uuid of the model, which changes when it is lost.
     directory: Directory,
     directory_uuid: String,
+    /// The run ID of the running process.
+    run_id: Option<RunId>,
+    /// The longest duration of an fsync during a fault, and when that fault ends.
+    slow_fsync_us: (u64, u64),
     peers: BTreeMap<ConnectionId, Peer>,
     /// Connections that have lost a segment, and sentinel connections that the server has closed.
     broken: BTreeSet<ConnectionId>,
@@ -87,11 +96,11 @@ impl World {
         }
     }
 
-    fn endpoint(&self, node: usize) -> Endpoint {
+    pub(super) fn endpoint(&self, node: usize) -> Endpoint {
         (node, self.nodes[node].node.run)
     }
 
-    fn is_running(&self, (node, run): Endpoint) -> bool {
+    pub(super) fn is_running(&self, (node, run): Endpoint) -> bool {
         self.nodes[node].node.alive && self.nodes[node].node.run == run
     }
 
@@ -100,6 +109,16 @@ impl World {
         let (address, uuid) = (self.nodes[node].node.address.clone(), self.nodes[node].node.uuid());
         let master = Some(self.committed_master_for(node)).filter(|master| *master != node);
         let master = master.map(|master| self.nodes[master].node.address.clone());
+        let durability = self.plan.durability.as_ref();
+        let options = Options {
+            is_clustered: self.cluster().plan.shards > 0,
+            sends_notifications: durability.is_some(),
+            append_only: durability.is_some_and(|plan| plan.append_only),
+            bugs: durability.map(|plan| plan.bugs).unwrap_or_default(),
+        };
+        if !keep_data || self.process_host(node).directory_uuid != uuid {
+            self.record_data_loss(node);
+        }
         let host = self.process_host(node);
         let mut directory = std::mem::take(&mut host.directory);
         if host.directory_uuid != uuid {
@@ -108,28 +127,74 @@ impl World {
             directory.discard_data();
         }
         let first_connection = (node as u64 + 1) << 48 | run << 32;
-        let process = Process::start(now, seed, &address, master.as_ref(), directory, first_connection);
-        *host = ProcessHost { process: Some(process), directory_uuid: uuid, ..ProcessHost::default() };
+        let process =
+            Process::start(now, seed, &address, master.as_ref(), options, directory, first_connection);
+        let slow_fsync_us = host.slow_fsync_us;
+        *host = ProcessHost {
+            process: Some(process),
+            directory_uuid: uuid,
+            slow_fsync_us,
+            ..ProcessHost::default()
+        };
+        if self.has_workload() {
+            let info = self.query_process(node, &["INFO", "server"]).expect("INFO does not block");
+            let run_id = info.as_str().and_then(|text| RunId::parse(Info::parse(text).get("run_id")?));
+            self.process_host(node).run_id = Some(run_id.expect("INFO has the run ID"));
+        }
         self.at_process(node, Process::tick);
     }
 
     pub(in crate::simulation::world) fn kill_process(&mut self, node: usize, keep_data: bool) {
-        let now = self.process_now(node);
+        let (now, acknowledges_after_fsync) = (self.process_now(node), self.acknowledges_after_fsync(node));
         let host = self.process_host(node);
         let Some(mut process) = host.process.take() else { return };
-        if keep_data {
-            process.save_and_stop(now);
-        } else {
+        // With `sync-disk`, a server must not acknowledge what its files lack, so an incomplete file is no excuse.
+        let is_data_kept = keep_data && (process.persist_and_stop(now) || acknowledges_after_fsync);
+        if !keep_data {
             process.directory.discard_data();
         }
-        host.directory = process.directory;
+        (host.directory, host.run_id) = (process.directory, None);
         for connection in host.peers.keys().copied().collect::<Vec<_>>() {
             self.close_connection(node, connection);
+        }
+        if !is_data_kept {
+            self.record_data_loss(node);
         }
     }
 
     pub(in crate::simulation::world) fn tear_directory(&mut self, node: usize, epoch_too: bool) {
-        self.process_host(node).directory.tear(epoch_too);
+        if !epoch_too && self.acknowledges_after_fsync(node) {
+            return self.drop_unsynced_data(node);
+        }
+        let seed = self.plan.seed ^ self.now_us;
+        self.process_host(node).directory.tear(seed, epoch_too);
+        self.record_data_loss(node);
+    }
+
+    /// The host of a stopped process loses power.
+    pub(super) fn drop_unsynced_data(&mut self, node: usize) {
+        let seed = self.rng.u64(..);
+        self.process_host(node).directory.cut_power(seed);
+        if !self.acknowledges_after_fsync(node) {
+            self.record_data_loss(node);
+        }
+    }
+
+    pub(super) fn slow_down_fsyncs(&mut self, node: usize, max_us: u64, for_us: u64) {
+        self.process_host(node).slow_fsync_us = (max_us, self.now_us + for_us);
+    }
+
+    pub(super) fn process_run_id(&self, node: usize) -> Option<&RunId> {
+        self.cluster().processes[node].run_id.as_ref()
+    }
+
+    pub(super) fn is_process_supervised(&self, node: usize) -> bool {
+        self.cluster().processes[node].process.as_ref().is_some_and(Process::is_supervised)
+    }
+
+    pub(super) fn accept_workload_client(&mut self, node: usize, id: ConnectionId, number: ConnectionId) {
+        self.process_host(node).peers.insert(id, Peer::Workload(number));
+        self.at_process(node, |process, now| process.accept(now, id, ([10, 0, 3, 1], 50_000).into(), false));
     }
 
     /// Runs a command without the network.
@@ -162,10 +227,12 @@ impl World {
         }
     }
 
-    fn at_process(&mut self, node: usize, act: impl FnOnce(&mut Process, Now)) {
+    pub(super) fn at_process(&mut self, node: usize, act: impl FnOnce(&mut Process, Now)) {
         let (now, is_disk_full) = (self.process_now(node), self.nodes[node].node.disk_full);
+        let (slow_us, until_us) = self.process_host(node).slow_fsync_us;
+        let fsync_max_us = FSYNC_USUAL_MAX_US.max(if self.now_us < until_us { slow_us } else { 0 });
         let Some(process) = &mut self.process_host(node).process else { return };
-        process.is_disk_full = is_disk_full;
+        (process.is_disk_full, process.fsync_max_us) = (is_disk_full, fsync_max_us);
         act(process, now);
         let effects = process.take_effects();
         // A fault at a step of a move precedes the messages that announce the step.
@@ -208,7 +275,7 @@ impl World {
         self.at_process(node, Process::tick);
     }
 
-    fn peer_closed_connection(&mut self, node: usize, connection: ConnectionId) {
+    pub(super) fn peer_closed_connection(&mut self, node: usize, connection: ConnectionId) {
         self.process_host(node).peers.remove(&connection);
         self.at_process(node, |process, now| process.closed(now, connection));
     }
@@ -294,6 +361,7 @@ impl World {
             Some(&mut Peer::Server(to)) => {
                 self.send_segment(Segment { connection, from, to, content: Content::Data(bytes) });
             }
+            Some(&mut Peer::Workload(number)) => self.send_to_client(number, Content::Data(bytes)),
             Some(Peer::Sentinel { index, requests, unparsed }) => {
                 unparsed.extend(bytes);
                 let (replies, used) = parse_replies(unparsed);
@@ -339,6 +407,7 @@ impl World {
                     content: Content::Close,
                 });
             }
+            Some(Peer::Workload(number)) => self.send_to_client(number, Content::Close),
             Some(Peer::Sentinel { index, .. }) => {
                 self.process_host(node).broken.insert(connection);
                 let (life, instance) = (self.sentinels[index].life, self.nodes[node].node.address.clone());
@@ -448,7 +517,7 @@ impl World {
 }
 
 /// The complete replies at the front of `bytes`, and their total length.
-fn parse_replies(bytes: &[u8]) -> (Vec<Reply>, usize) {
+pub(super) fn parse_replies(bytes: &[u8]) -> (Vec<Reply>, usize) {
     let (mut replies, mut used) = (Vec::new(), 0);
     while let Some((reply, length)) =
         reply::parse(&bytes[used..], usize::MAX).expect("the server speaks RESP")

@@ -1,0 +1,122 @@
+//! Decides whether the calls on one key are linearizable.
+//!
+//! The search goes through the history in time order and keeps every configuration that explains it so far. A
+//! configuration is a state of the key and the set of open calls that have already taken effect. Calls are
+//! ordered only when one of them ends, so the cost depends on the concurrency and grows linearly with the length.
+
+use super::model::{Command, KeyType, State};
+use std::collections::BTreeSet;
+
+/// A search that needs more configurations is stopped, so that it fails instead of using up the memory.
+const CONFIGURATIONS_MAX: usize = 500_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expected<'a> {
+    /// The call took effect and returned this.
+    Output(&'a [u64]),
+    /// The call took effect, and its output is unknown.
+    Executed,
+    /// The call took effect by its end, or never.
+    Optional,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Call<'a> {
+    /// The calls of one connection take effect in the order in which they are listed.
+    pub connection: u64,
+    pub start_us: u64,
+    pub end_us: u64,
+    pub command: Command,
+    pub expected: Expected<'a>,
+}
+
+/// The first call that no order of the calls can explain.
+#[derive(Debug)]
+pub struct Conflict {
+    pub index: usize,
+    /// One of the states that the key could have before that call.
+    pub state: State,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Configuration {
+    /// The open calls that have taken effect or no longer can.
+    decided: BTreeSet<usize>,
+    state: State,
+}
+
+struct Search<'a> {
+    key_type: KeyType,
+    calls: &'a [Call<'a>],
+    open: BTreeSet<usize>,
+}
+
+pub fn find_conflict(key_type: KeyType, initial: &State, calls: &[Call<'_>]) -> Option<Conflict> {
+    // Starts sort before ends at the same time, so such calls count as concurrent.
+    let events =
+        |(index, call): (usize, &Call<'_>)| [(call.start_us, false, index), (call.end_us, true, index)];
+    let mut events: Vec<_> = calls.iter().enumerate().flat_map(events).collect();
+    events.sort_unstable();
+    let mut search = Search { key_type, calls, open: BTreeSet::new() };
+    let mut configurations =
+        BTreeSet::from([Configuration { decided: BTreeSet::new(), state: initial.clone() }]);
+    for (_, is_end, index) in events {
+        if !is_end {
+            search.open.insert(index);
+            continue;
+        }
+        let remaining = search.end_call(index, &configurations);
+        if remaining.is_empty() {
+            return configurations.pop_first().map(|before| Conflict { index, state: before.state });
+        }
+        configurations = remaining;
+    }
+    None
+}
+
+impl Search<'_> {
+    /// The configurations in which this call is decided.
+    fn end_call(&mut self, index: usize, before: &BTreeSet<Configuration>) -> BTreeSet<Configuration> {
+        let call = self.calls[index];
+        let mut after = BTreeSet::new();
+        if call.expected == Expected::Optional {
+            after.extend(before.iter().filter(|skipped| !skipped.decided.contains(&index)).cloned());
+        }
+        let mut visited = BTreeSet::new();
+        let mut stack: Vec<Configuration> = before.iter().cloned().collect();
+        while let Some(mut configuration) = stack.pop() {
+            if configuration.decided.remove(&index) {
+                after.insert(configuration);
+                continue;
+            }
+            for next in self.open.difference(&configuration.decided) {
+                let successors = self.execute(*next, call.end_us, &configuration);
+                stack.extend(successors.into_iter().filter(|successor| visited.insert(successor.clone())));
+            }
+            assert!(visited.len() < CONFIGURATIONS_MAX, "too many concurrent calls at {call:?}");
+        }
+        self.open.remove(&index);
+        after
+    }
+
+    /// The configurations after this call takes effect next, at `now_us` or earlier.
+    fn execute(&self, index: usize, now_us: u64, from: &Configuration) -> Vec<Configuration> {
+        let call = self.calls[index];
+        let mut decided = from.decided.clone();
+        for earlier in self.open.range(..index).filter(|earlier| !from.decided.contains(earlier)) {
+            if self.calls[*earlier].connection == call.connection {
+                if self.calls[*earlier].expected != Expected::Optional {
+                    return Vec::new();
+                }
+                decided.insert(*earlier);
+            }
+        }
+        decided.insert(index);
+        let apply = |mut state: State| {
+            let output = state.apply(self.key_type, call.command, call.start_us, call.end_us);
+            let is_consistent = !matches!(call.expected, Expected::Output(expected) if expected != output);
+            is_consistent.then(|| Configuration { decided: decided.clone(), state })
+        };
+        from.state.with_expiry(call.start_us, now_us).filter_map(apply).collect()
+    }
+}

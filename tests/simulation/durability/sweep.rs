@@ -1,0 +1,64 @@
+//! The seed sweeps of durability worlds.
+
+use super::Counts;
+use crate::simulation::run;
+use crate::simulation::schedule::{Plan, draw, read, write};
+use crate::simulation::sweep::{Totals, fail_with_schedule, number, sweep};
+
+/// `VEDETTE_DURABILITY_SEEDS` sets the number of seeds, and `VEDETTE_FIRST` the first one.
+fn run_sweep(shape: fn(u64) -> Plan, usual: u64) -> Totals {
+    let seeds = number("VEDETTE_DURABILITY_SEEDS").unwrap_or(usual);
+    let (failure, totals) =
+        sweep(number("VEDETTE_FIRST").unwrap_or(1), shape, |totals| totals.seeds >= seeds);
+    let Totals { seeds, left_to_operator, durability: ref counts, .. } = totals;
+    let moves = totals.cluster.moves_committed;
+    let summary =
+        format!("{seeds} seeds, {left_to_operator} left to an operator, {moves} slot moves, {counts:?}");
+    println!("{summary}");
+    if let Some((plan, outcome)) = failure {
+        fail_with_schedule(&plan, &outcome);
+    }
+    let Counts { replied, checked, checked_failovers, exempt_failovers, .. } = *counts;
+    assert!(checked * 4 > replied * 3, "too many operations are exempt: {summary}");
+    assert!(checked_failovers > 2 * exempt_failovers, "too many failovers are exempt: {summary}");
+    assert!(checked_failovers > 2 * seeds, "too few failovers: {summary}");
+    let variety = [counts.unknown, counts.refused, counts.checked_messages, counts.opted_out_writes];
+    assert!(!variety.contains(&0), "a part of the workload did not run: {summary}");
+    assert!(left_to_operator * 8 <= seeds, "convergence was waived too often: {summary}");
+    totals
+}
+
+#[test]
+fn sync_group_is_linearizable() {
+    let counts = run_sweep(Plan::sync, 24).durability;
+    assert!(counts.degradations > 0 && counts.mode_changes > 0, "the terms never changed: {counts:?}");
+}
+
+#[test]
+fn sync_disk_group_is_linearizable_across_power_cuts() {
+    let Totals { seeds, durability: counts, .. } = run_sweep(Plan::sync_disk, 12);
+    assert!(counts.checked_power_cuts > seeds, "too few power cuts: {counts:?}");
+}
+
+#[test]
+fn sync_cluster_is_linearizable_while_slots_move() {
+    let Totals { seeds, cluster: counts, .. } = run_sweep(Plan::sync_cluster, 6);
+    assert!(counts.moves_committed > seeds, "too few moves: {counts:?}");
+}
+
+#[test]
+fn same_seed_gives_same_digest() {
+    for plan in [Plan::sync_disk(7), Plan::sync_cluster(14)] {
+        let plan = Plan { chaos_ms: 5_000, ..plan };
+        let (first, second) = (run(plan.clone(), draw(&plan)), run(plan.clone(), draw(&plan)));
+        assert_eq!(first.digest, second.digest, "seed {} is not deterministic", plan.seed);
+    }
+}
+
+#[test]
+fn schedule_round_trips() {
+    for plan in (1..50).flat_map(|seed| [Plan::sync(seed), Plan::sync_disk(seed), Plan::sync_cluster(seed)]) {
+        let (seed, faults) = (plan.seed, draw(&plan));
+        assert_eq!(read(&write(&plan, &faults)), Ok((plan, faults)), "seed {seed}");
+    }
+}
