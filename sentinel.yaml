@@ -173,7 +173,8 @@ masters:
     # Time without a valid reply after which a sentinel marks a server as down.
     down-after-milliseconds: 5000
     # Shorter delay for a crash: a quorum sees refused or reset connections, and the replicas have lost
-    # the master too. 0 disables it, and so does a down-after above 1 minute.
+    # the master too. 0 disables it, and so does a down-after above 1 minute. With synchronous
+    # durability, values up to 300 count as at most 50.
     crash-grace-milliseconds: 300
     # Milliseconds after which a failover step is aborted or retried.
     failover-timeout: 60000
@@ -182,6 +183,14 @@ masters:
     # safe: refuse a failover that could lose a write confirmed by WAIT.
     # available: promote the best reachable replica and report the risk.
     mode: safe
+    # async: the master replies without waiting for replicas.
+    # sync: it replies once the sync quorum has the write, so no failover loses an acknowledged write.
+    # sync-disk: it also waits for their fsync and its own. Every server needs `appendonly yes`.
+    # The last two need bundled servers and mode safe. See docs/durability.md.
+    durability: async
+    # With fewer replicas in sync than the sync quorum, a synchronous group acknowledges no writes
+    # (refuse), or acknowledges them with the replicas that are left (continue).
+    when-degraded: refuse
     # Automatic failovers allowed per window (in milliseconds). Beyond that, the group gets one per
     # window until `vedette acknowledge NAME`. 0 disables the limit.
     failovers-max: 3
@@ -313,6 +322,9 @@ clusters: []
 #    rebalance: manual
 #    # Bytes per second for each slot move; 0 means no limit.
 #    move-rate: 64mb
+#    # As for a group. They apply to every shard, also to those that are added later.
+#    durability: async
+#    when-degraded: refuse
 
 # ---- Drills -------------------------------------------------------------------------------------
 

@@ -32,6 +32,13 @@ pub struct ClusterConfig {
     pub when_degraded: WhenDegraded,
 }
 
+impl ClusterConfig {
+    /// Whether a durability key differs from its default.
+    pub(crate) fn uses_durability(&self) -> bool {
+        !self.durability.is_async() || !self.when_degraded.is_refuse()
+    }
+}
+
 /// Gives each shard the durability of its cluster, unless its own is stronger.
 pub(super) fn inherit_durability(clusters: &[ClusterConfig], masters: &mut [MasterConfig]) {
     let by_shard: BTreeMap<&String, &ClusterConfig> = clusters

@@ -1,5 +1,7 @@
 //! Synchronous durability on real processes.
 
+mod fleet;
+mod fleet_cluster;
 mod server;
 mod server_cluster;
 mod server_failures;

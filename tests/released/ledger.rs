@@ -69,3 +69,20 @@ fn a_password_sealed_in_version_2_is_applied_only_from_feature_level_6() {
     decisions.insert(0, Decision::FeatureLevel { level: 6 });
     assert_eq!(stored_after(&decisions), [true, true]);
 }
+
+#[test]
+fn durability_records_keep_their_bytes_and_their_effect() {
+    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/level-7");
+    let mut ledger = Ledger::default();
+    for (index, line) in (1..).zip(std::fs::read_to_string(folder.join("entries.bin")).unwrap().lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap_or_else(|error| panic!("entry {index}: {error}"));
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        ledger.apply(index, &entry);
+    }
+    let stored = std::fs::read(folder.join("ledger.bin")).unwrap();
+    assert_eq!(Ledger::decode(&stored).unwrap(), ledger);
+    assert_eq!(ledger.encode(), stored);
+    let group = ledger.group("orders").unwrap();
+    assert_eq!((group.degraded_since_ms, group.degraded_total_ms), (Some(1_800_000_013_000), 1000));
+    assert_eq!([group.durability_in_force().name(), group.settings.durability.name()], ["sync", "sync-disk"]);
+}

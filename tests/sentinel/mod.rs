@@ -38,6 +38,11 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
             let each: Vec<String> = named.split(',').map(|port| format!("\"127.0.0.1:{port}\"")).collect();
             group.push_str(&format!("\n    replicas: [{}]", each.join(", ")));
         }
+        for key in ["durability", "when-degraded"] {
+            if !option(key, "").is_empty() {
+                group.push_str(&format!("\n    {key}: {}", option(key, "")));
+            }
+        }
         // The group's settings end the list of masters, so a top-level key may follow.
         if options.contains(&"observe") {
             group.push_str("\nobserve: yes");
@@ -50,6 +55,11 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
             option("groups", "1").parse().unwrap(),
             option("blast", "0").parse().unwrap(),
         ));
+        if options.contains(&"append-only") {
+            for node in world.iter_mut().flat_map(|world| world.nodes.values_mut()) {
+                (node.append_only, node.node_id) = (true, Some(format!("node-{}", node.address.port)));
+            }
+        }
         return Vec::new();
     }
     let world = world.as_mut().expect("a script begins with a world");
@@ -154,6 +164,10 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
         ["config", port, count, lag] => {
             let node = world.nodes.get_mut(&address(port)).unwrap();
             node.min_replicas = ((*count).to_owned(), (*lag).to_owned());
+        }
+        ["append-only", port, on] => world.nodes.get_mut(&address(port)).unwrap().append_only = *on == "yes",
+        ["release", port, which] => {
+            world.nodes.get_mut(&address(port)).unwrap().older_release = *which == "older";
         }
         ["apply", port, how] => world.nodes.get_mut(&address(port)).unwrap().apply_fails = *how == "fails",
         ["keys", port, count] => world.nodes.get_mut(&address(port)).unwrap().keys = count.parse().unwrap(),

@@ -65,6 +65,14 @@ pub struct Node {
     pub listeners: i64,
     /// A stock server's configured master and `min-replicas-to-write`.
     pub file: (Option<Address>, String),
+    /// Lacks the capability `durability`.
+    pub older_release: bool,
+    /// Reported as `vedette_node`, if set.
+    pub node_id: Option<String>,
+    /// The `DURABILITY` option of the last LEASE, if it had one.
+    pub durability: Option<String>,
+    /// Enough members of a synchronous sync set were attached at the last LEASE.
+    pub renewed_by_replicas: bool,
 }
 
 impl Node {
@@ -111,6 +119,10 @@ impl Node {
             forbidden: Vec::new(),
             listeners: 0,
             file: (None, "0".into()),
+            older_release: false,
+            node_id: None,
+            durability: None,
+            renewed_by_replicas: false,
         }
     }
 
@@ -274,6 +286,10 @@ impl Node {
         }
         self.group.clone_from(&args[2]);
         let int = |n: u64| Reply::Integer(n as i64);
+        let durability = args.iter().position(|word| word == "DURABILITY").map(|at| args[at + 1..].join(" "));
+        if self.older_release && durability.is_some() {
+            return Reply::Error("ERR syntax error".into());
+        }
         match args[1].as_str() {
             "LEASE" if !self.master => Reply::Error("NOTMASTER".into()),
             "LEASE" => {
@@ -283,10 +299,13 @@ impl Node {
                 }
                 self.set_version = number(7);
                 self.peers = split_list(args.get(8));
+                let attached = self.attached.iter().filter(|at| self.peers.contains(&at.to_string())).count();
+                self.renewed_by_replicas = durability.is_some() && (1..=attached as u64).contains(&number(6));
+                self.durability = durability;
                 Reply::Array(vec![
                     int(now),
                     int(epoch),
-                    int(u64::from(self.lease_until > now)),
+                    int(if self.renewed_by_replicas { 2 } else { u64::from(self.lease_until > now) }),
                     int(number(7)),
                 ])
             }
@@ -413,6 +432,12 @@ impl Node {
             info.section("Vedette").field("vedette_role", role).field("vedette_epoch", self.epoch);
             if self.master {
                 info.field("vedette_wrote", self.offset);
+            }
+            if !self.older_release {
+                info.field("vedette_capabilities", "durability");
+            }
+            if let Some(id) = &self.node_id {
+                info.field("vedette_node", id);
             }
             info.field("vedette_set_version", self.set_version);
             info.field("vedette_group", if self.epoch > 0 { &self.group } else { "" });

@@ -468,6 +468,10 @@ impl World {
                 let state = match () {
                     () if !node.alive => "dead".to_owned(),
                     () if node.awaiting => "awaiting".to_owned(),
+                    () if node.master && node.durability.is_some() => {
+                        let grant = if node.lease_until > self.now { "a grant" } else { "no grant" };
+                        format!("master, {}, {grant}", node.durability.as_deref().unwrap_or_default())
+                    }
                     () if node.master && node.bundled && node.lease_until <= self.now => {
                         "master, no lease".to_owned()
                     }

@@ -194,7 +194,7 @@ fn estimate(state: &StateView<'_>, group: &Group) -> (u64, u64) {
     // interval before the failure, the second at the failure. A failover waits for the later expiry.
     let remaining_lease = (lease - lease / RENEWALS_PER_LEASE).max(lease::ack_validity(lease));
     // A healthy synchronous master is leased only by its replicas.
-    let remaining_lease = match group.lease_durability() {
+    let remaining_lease = match group.certain_durability() {
         Durability::Async => remaining_lease,
         mode => lease::ack_validity_in(mode, lease),
     };

@@ -3,18 +3,19 @@
 
 use super::admission;
 use super::adoption::{ServerMaps, assignment_of};
+use super::durability;
 use super::planner::{self, PlanShard};
 use super::view::{ClusterView, apply_moves, projected};
 use crate::config::clusters::{ClusterConfig, DEFAULT_MOVE_RATE};
-use crate::model::GroupId;
 use crate::model::cluster::status::{Plan, PlannedMove, PlannedShard, RebalanceMode};
 use crate::model::cluster::{MapVersion, MoveAttempt, Shard, SlotSet};
+use crate::model::{Durability, GroupId, WhenDegraded};
 use crate::sentinel::fleet::command::{ClusterCommand, ClusterOperation};
 use crate::sentinel::ledger::cluster::{
     Assignment, Change, Cluster, ClusterDecision, DEFAULT_WEIGHT, MoveOrigin, NewMove, no_such_cluster,
     no_such_shard,
 };
-use crate::sentinel::ledger::{Group, IDENTITY_LEVEL};
+use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, IDENTITY_LEVEL};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,9 +66,14 @@ impl Commands<'_> {
                 find()?,
                 ClusterDecision::Set { cluster, rebalance: None, move_rate: Some(*rate) },
             ),
+            ClusterOperation::SetDurability(mode) => self.set_durability(find()?, Some(*mode), None)?,
+            ClusterOperation::SetWhenDegraded(policy) => self.set_durability(find()?, None, Some(*policy))?,
         };
         if let Some(decision) = &prepared.decision {
             self.view.ledger.check_cluster_decision(decision)?;
+        }
+        if let Some(ClusterDecision::Change { change, .. }) = &prepared.decision {
+            durability::check_change(self.view, find()?, change)?;
         }
         Ok(prepared)
     }
@@ -107,12 +113,21 @@ impl Commands<'_> {
         shards.iter().try_for_each(|(shard, _)| ledger.check_new_shard(shard))?;
         let groups: Vec<&Group> = shards.iter().filter_map(|(shard, _)| ledger.group(shard)).collect();
         let config = self.configured.iter().find(|config| config.name == name);
+        let (durability, when_degraded) =
+            config.map(|config| (config.durability, config.when_degraded)).unwrap_or_default();
+        if ledger.feature_level() < DURABILITY_LEVEL && config.is_some_and(ClusterConfig::uses_durability) {
+            return Err(format!(
+                "TRYAGAIN durability needs feature level {DURABILITY_LEVEL}; start or upgrade every sentinel of the fleet"
+            ));
+        }
         let decision = |assignment| ClusterDecision::Create {
             cluster: name.to_owned(),
             assignment,
             rebalance,
             move_rate: config.map_or(DEFAULT_MOVE_RATE, |config| config.move_rate),
             configured: config.is_some(),
+            durability,
+            when_degraded,
         };
         let slots = shards.iter().zip(planner::even_split(shards.len()));
         let mut assignment = Assignment {
@@ -309,6 +324,23 @@ impl Commands<'_> {
         let name = cluster.name().to_owned();
         let plan = Plan { cluster: name.clone(), shards, moves: moves.collect(), warnings: Vec::new() };
         Prepared { decision: Some(ClusterDecision::Cancel { cluster: name, id }), plan }
+    }
+
+    fn set_durability(
+        &self,
+        cluster: &Cluster,
+        mode: Option<Durability>,
+        when_degraded: Option<WhenDegraded>,
+    ) -> Result<Prepared, String> {
+        let changes = durability::check_settings(self.view, cluster, mode, when_degraded)?;
+        let decision = ClusterDecision::SetDurability {
+            cluster: cluster.name().to_owned(),
+            durability: mode,
+            when_degraded,
+        };
+        let mut prepared = self.without_moves(cluster, decision);
+        prepared.decision.take_if(|_| !changes);
+        Ok(prepared)
     }
 
     fn without_moves(&self, cluster: &Cluster, decision: ClusterDecision) -> Prepared {

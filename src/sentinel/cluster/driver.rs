@@ -121,6 +121,9 @@ impl Progress {
         running: &MoveAttempt,
     ) -> Option<ClusterDecision> {
         let (cluster, attempt) = (cluster.name().to_owned(), running.attempt);
+        if let Some(reason) = view.ledger.durability_obstacle(&running.source, &running.target) {
+            return Some(ClusterDecision::Abort { cluster, attempt, reason, permanent: false });
+        }
         let export = view.export(running);
         let error = || {
             printable(

@@ -10,6 +10,7 @@
 //! | `adoption` | takes over a map that the servers have and the ledger lacks |
 //! | `planner` | chooses the slots that a rebalance moves |
 //! | `commands`, `admission` | turn a command into a decision and a plan; check new shards |
+//! | `durability` | refuses commands that would weaken synchronous durability |
 //! | `status`, `warnings` | what operators see |
 
 mod admission;
@@ -18,6 +19,7 @@ mod announcements;
 mod commands;
 mod distribution;
 mod driver;
+mod durability;
 mod planner;
 mod status;
 mod view;
@@ -330,13 +332,19 @@ impl Clusters {
     }
 }
 
-/// The groups whose servers must be read again before this command is decided, because their keys matter.
+/// The groups whose servers must be read again before this command is decided, because their keys or their
+/// configuration matter.
 fn groups_to_inspect<'a>(ledger: &'a Ledger, command: &ClusterCommand) -> Vec<&'a Group> {
     match &command.operation {
         ClusterOperation::Create { shards, .. } => {
             shards.iter().filter_map(|(name, _)| ledger.group(name)).collect()
         }
         ClusterOperation::AddShard { shard, .. } => ledger.group(shard).into_iter().collect(),
+        ClusterOperation::SetDurability(_) => {
+            let shards =
+                ledger.clusters.get(&command.cluster).into_iter().flat_map(|cluster| &cluster.map.shards);
+            shards.filter_map(|shard| ledger.group(&shard.name)).collect()
+        }
         _ => Vec::new(),
     }
 }

@@ -66,6 +66,9 @@ impl<'a> ClusterView<'a> {
         {
             return Some(obstacle);
         }
+        if let Some(obstacle) = target.import_obstacle(source) {
+            return Some(format!("waiting because {obstacle}"));
+        }
         let (name, needed, in_sync) = (&target.name, target.import_acks(), self.replicas_in_sync(target));
         if in_sync < needed {
             return Some(format!(

@@ -7,6 +7,7 @@
 //! | | `limits`, `maintenance` | the failover limit and the blast-radius guard; expiry of maintenance |
 //! | | `hold_replicas` | protects the data while a failover is held back |
 //! | | `preview`, `loss` | what a failover would choose and lose |
+//! | | `lossless` | whether restarted servers have every write of a synchronous group |
 //! | | `external`, `unknown_master` | a role change made by someone else; a master that was never seen |
 //! | during | `attempt` | runs the phases of the open failover |
 //! | | `pre_hook` | calls the pre-failover hook |
@@ -22,6 +23,7 @@ mod freeze;
 pub(crate) mod hold_replicas;
 pub(crate) mod limits;
 pub(crate) mod loss;
+mod lossless;
 pub(crate) mod maintenance;
 pub(crate) mod pre_hook;
 pub(crate) mod preview;

@@ -7,6 +7,7 @@ use crate::model::{Address, Offset, ReplId, RunId};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::decision::Cause;
 use crate::sentinel::ledger::settings::group::Settings;
+use crate::sentinel::monitor::durability::DurabilityLimit;
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::stdx::time::{Duration, Instant};
@@ -82,6 +83,7 @@ struct CandidateState {
     offset2: Offset,
     synced: bool,
     priority: i64,
+    durability_limit: Option<DurabilityLimit>,
 }
 
 impl From<&FrozenReplica> for CandidateState {
@@ -94,6 +96,7 @@ impl From<&FrozenReplica> for CandidateState {
             offset2: frozen.offset2,
             synced: frozen.synced,
             priority: frozen.priority,
+            durability_limit: frozen.durability_limit,
         }
     }
 }
@@ -167,6 +170,7 @@ mod tests {
             apply_failed: false,
             began_empty: false,
             cluster_mode: false,
+            durability_limit: None,
             run_id: RunId::parse("a").unwrap(),
             history: None,
             offset: 1,

@@ -7,6 +7,7 @@
 use super::attempt::{Dependencies, FailoverAttempt};
 use super::limits::can_only_keep_master;
 use super::loss::{self, OffsetHistory};
+use super::lossless;
 use super::successor::{self, Choice};
 use super::trigger::refusal_reason;
 use crate::model::incident::format_byte_count;
@@ -102,6 +103,7 @@ impl FailoverAttempt {
             reachable && !self.frozen.contains_key(address)
         });
         let take_risk = !view.group.settings.safe() || failover.cause == Cause::Forced;
+        let is_lossless = self.is_lossless(view);
         let risk = match &rule {
             Rule::Met => {
                 let met_at = *self.rule_met_at.get_or_insert(view.now);
@@ -115,7 +117,13 @@ impl FailoverAttempt {
                 }
                 // The same applies to a master that was made a replica by mistake.
                 let ahead = master_may_stay(view, failover.cause) && self.master_is_newest(view);
-                if (restarted || ahead) && self.reconfirm(view, out, deps.offsets, failover) {
+                // A master that cannot provide the group's durability is not kept for unacknowledged writes.
+                let is_unfit =
+                    self.stopped_master.as_ref().is_some_and(|m| m.lacks_durability(view.group).is_some());
+                if (restarted || ahead)
+                    && !(is_unfit && is_lossless)
+                    && self.reconfirm(view, out, deps.offsets, failover)
+                {
                     return;
                 }
                 None
@@ -131,7 +139,9 @@ impl FailoverAttempt {
                 if may_stay && self.reconfirm(view, out, deps.offsets, failover) {
                     return;
                 }
-                let take_risk = take_risk || self.all_copies_read(view, failover);
+                // The replicas may be arbitrarily stale if the master wrote without them. Only an operator accepts that.
+                let may_be_stale = view.group.may_have_acknowledged_alone() && !is_lossless;
+                let take_risk = take_risk || (self.all_copies_read(view, failover) && !may_be_stale);
                 // If no promotion is possible anyway, a connected replica is awaited even after a long
                 // silence: it may be busy, or its reply may be queued behind many others here.
                 let may_answer = replicas_pending || self.has_unfrozen_connected_replicas(view);
@@ -154,7 +164,7 @@ impl FailoverAttempt {
                     deps.retry.note_no_eligible_replica(&self.frozen, self.stopped_master.is_some());
                     return self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
                 }
-                Some(unmet_rule.explain())
+                (!is_lossless).then(|| unmet_rule.explain())
             }
         };
         let (address, offset) =
@@ -197,7 +207,9 @@ impl FailoverAttempt {
             let reason = format!("{address} restarted before its promotion completed");
             return self.abort(view, out, failover, AbortKind::ReplicaTimeout, reason);
         }
-        let risk = risk.or_else(|| self.newer_copy(view, failover, chosen));
+        // If the promotion rule is met, a synchronous master has not acknowledged what only it holds.
+        let has_every_write = is_lossless && rule == Rule::Met;
+        let risk = risk.or_else(|| self.newer_copy(view, failover, chosen).filter(|_| !has_every_write));
         let risk = risk.or_else(|| risk_of_stale_sync_set(view));
         let holds = |frozen: &FrozenReplica| frozen.holds(view.group);
         let equals = self
@@ -205,6 +217,7 @@ impl FailoverAttempt {
             .iter()
             .filter(|(a, frozen)| **a != address && holds(frozen) == Some(offset))
             .filter(|(_, frozen)| frozen.beyond(view.group) >= chosen.beyond(view.group))
+            .filter(|(_, frozen)| frozen.lacks_durability(view.group).is_none())
             .map(|(a, frozen)| (a.clone(), frozen.run_id.clone()))
             .collect();
         let offsets: Vec<(Address, Offset)> =
@@ -238,6 +251,11 @@ impl FailoverAttempt {
             is_ours && copy.synced && copy.keys > 0 && copy.history != master.history
         };
         master.keys == 0 && master.holds(view.group).is_none() && self.frozen.iter().any(has_keys)
+    }
+
+    /// Whether the best server that was read has every write that a synchronous master acknowledged.
+    fn is_lossless(&self, view: &GroupView) -> bool {
+        lossless::hold_every_acknowledged_write(view.group, self.stopped_master.as_ref(), &self.frozen)
     }
 
     fn unread_replicas(&self, view: &GroupView) -> UnreadReplicas {
@@ -296,7 +314,7 @@ impl FailoverAttempt {
         let granted = authority.lease + lease.earlier_excess();
         let lease_length =
             if lease.has_acknowledged(&view.group.master) { granted } else { authority.longest };
-        let validity = lease::ack_validity_in(view.group.lease_durability(), lease_length);
+        let validity = lease::ack_validity_in(view.group.certain_durability(), lease_length);
         let renewed_until = by_replicas.map(|at| at + with_margin(validity));
         lease.end().max(renewed_until.unwrap_or(view.now))
     }
@@ -365,7 +383,10 @@ impl FailoverAttempt {
         let Some(master) = &self.stopped_master else { return };
         let held = master.holds(view.group).or_else(|| (master.offset == 0).then_some(0));
         let lost = held.and_then(|held| offsets.writes_beyond(view.group, held));
-        let risk = risk.or_else(|| {
+        // Writes that were observed but never acknowledged are no loss.
+        let is_lossless = self.is_lossless(view);
+        let lost = lost.filter(|_| !is_lossless);
+        let risk = risk.filter(|_| !is_lossless).or_else(|| {
             let bytes = format_byte_count(lost.filter(|bytes| *bytes > 0)?);
             Some(format!(
                 "it restarted with {bytes} of its previously observed writes missing, and no replica has more data"
@@ -375,7 +396,7 @@ impl FailoverAttempt {
         let members = &view.group.sync_set().members;
         let is_same_process =
             |(at, run): (&Address, &RunId)| self.frozen.get(at).is_some_and(|f| f.run_id == *run);
-        let restart_note = match members.is_empty() || members.iter().any(is_same_process) {
+        let restart_note = match is_lossless || members.is_empty() || members.iter().any(is_same_process) {
             true => "",
             false => "; all of them restarted too, so writes not saved to disk are lost",
         };

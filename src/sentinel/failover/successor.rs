@@ -36,7 +36,10 @@ pub fn choose(
             .iter()
             .filter(|(a, f, offset)| {
                 *offset >= least
-                    && (wanted == Some(*a) && f.priority != 0 && !lacks_cluster_mode(group, f)
+                    && (wanted == Some(*a)
+                        && f.priority != 0
+                        && !lacks_cluster_mode(group, f)
+                        && f.lacks_durability(group).is_none()
                         || ineligible_reason(group, a, f).is_none())
             })
             .min_by_key(|(a, f, offset)| {
@@ -106,6 +109,13 @@ pub fn may_stay(group: &Group, master: &FrozenReplica, frozen: &BTreeMap<Address
         return false;
     }
     let had = if master.synced { master.holds(group) } else { None };
+    // Keeping it would lower the group's durability, which only data that no other server has can justify.
+    let can_replace = |(address, replica): (&Address, &FrozenReplica)| {
+        replica.holds(group) >= had.or(Some(0)) && ineligible_reason(group, address, replica).is_none()
+    };
+    if master.lacks_durability(group).is_some() && frozen.iter().any(can_replace) {
+        return false;
+    }
     let may_miss_some = !group.settings.safe() && had.is_some_and(|offset| offset > 0);
     if !may_miss_some && !UnreadReplicas::of(group, Some(master), frozen).awaited.is_empty() {
         return false;
@@ -136,6 +146,13 @@ pub fn ineligible_reason(group: &Group, address: &Address, frozen: &FrozenReplic
     }
     if lacks_cluster_mode(group, frozen) {
         return Some("not in cluster mode".to_owned());
+    }
+    if let Some(limit) = frozen.lacks_durability(group) {
+        return Some(format!(
+            "unfit for durability {}: it {}",
+            group.required_durability(),
+            limit.description()
+        ));
     }
     let pause = group.policy.instances.get(address)?;
     Some(format!("in maintenance{}", pause.describe()))

@@ -37,6 +37,7 @@ fn frozen(port: u16, history: &str, offset: Offset) -> (Address, FrozenReplica) 
         apply_failed: false,
         began_empty: false,
         cluster_mode: false,
+        durability_limit: None,
         run_id: run(port),
         history: ReplId::parse(history),
         offset,

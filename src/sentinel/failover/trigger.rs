@@ -178,7 +178,9 @@ pub(super) fn refusal_reason(
     let refusing = view.group.replicas.iter().filter_map(refuses);
     let loading = view.group.instances().filter(|address| loads(address));
     let loading = loading.map(|address| format!("; {address} is still loading its data set"));
-    let reasons = frozen.iter().filter_map(useless).chain(refusing).chain(loading);
+    let alone = view.group.may_have_acknowledged_alone();
+    let alone = alone.then(|| "; the master may have acknowledged writes while degraded".to_owned());
+    let reasons = alone.into_iter().chain(frozen.iter().filter_map(useless)).chain(refusing).chain(loading);
     let reason = reasons.fold(rule.explain(), |text, why| text + &why);
     // A healthy master does not need to be started.
     let serves = view.master_matches_ledger();

@@ -4,14 +4,22 @@
 //! use an older one, so every promise holds only as far as all open versions keep it.
 
 use super::events::{EventWriter, detail};
+use super::settings::group::{DURABILITY, WHEN_DEGRADED};
 use super::{Group, SyncSet};
 use crate::config::sentinel::defaults;
-use crate::model::Durability;
 use crate::model::event::EventKind;
+use crate::model::{Durability, WhenDegraded};
 use crate::stdx::time::Duration;
 
 /// Long enough for a redial, which tells a reset connection from a crash.
 const SYNC_CRASH_GRACE: Duration = Duration::from_millis(50);
+
+/// The state whose changes are reported as events.
+#[derive(Clone, Copy)]
+pub(super) struct Protection {
+    mode: Durability,
+    degraded: bool,
+}
 
 impl SyncSet {
     /// How many members must acknowledge a write before a synchronous master replies.
@@ -43,18 +51,48 @@ impl Group {
         self.sync_set().durability.min(self.settings.durability)
     }
 
-    /// The mode whose lease timing the master certainly applies. After `vedette recover`, it may have a sync set
+    /// The mode that the master certainly applies. After `vedette recover`, it may have a sync set
     /// that this ledger has missed.
-    pub(crate) fn lease_durability(&self) -> Durability {
+    pub(crate) fn certain_durability(&self) -> Durability {
         if self.has_recovered_sync_set() { Durability::Async } else { self.durability_in_force() }
     }
 
-    /// Whether the master may have acknowledged writes that no replica had to confirm. After `vedette recover`,
-    /// the decision that allowed it may be lost.
+    /// Whether the master may have acknowledged writes that no replica had to confirm.
     pub(crate) fn may_have_acknowledged_alone(&self) -> bool {
         let may_degrade = !self.sync_set().durability.is_async() && !self.settings.when_degraded.is_refuse();
-        self.sets.iter().any(|set| set.required_acks() == 0 && set.degraded)
-            || (may_degrade && self.has_recovered_sync_set())
+        // A restart of the master replaces the degraded set, and `vedette recover` may have lost it.
+        let set_is_gone = self.has_recovered_sync_set()
+            || (self.degraded_since_ms.is_some() && self.sets.iter().all(|set| set.members.is_empty()));
+        self.sets.iter().any(|set| set.degraded && set.members.is_empty()) || (may_degrade && set_is_gone)
+    }
+
+    /// Why this shard cannot protect slots from `source` as well as `source` does.
+    pub(crate) fn import_obstacle(&self, source: &Group) -> Option<String> {
+        let (name, needed) = (&self.name, source.durability_in_force());
+        if self.durability_in_force() < needed {
+            return Some(format!("durability {needed} is in force on '{}' but not on '{name}'", source.name));
+        }
+        self.is_degraded().then(|| format!("'{name}' has too few replicas in sync for its durability"))
+    }
+
+    /// Changes the settings that are given, as `SENTINEL SET` does.
+    pub(super) fn set_durability(
+        &mut self,
+        durability: Option<Durability>,
+        when_degraded: Option<WhenDegraded>,
+        writer: &mut EventWriter<'_>,
+    ) {
+        let when_degraded = when_degraded.filter(|new| *new != self.settings.when_degraded);
+        let durability = durability.filter(|new| *new != self.settings.durability);
+        let options = [
+            when_degraded.map(|new| (WHEN_DEGRADED.to_owned(), new.to_string())),
+            durability.map(|new| (DURABILITY.to_owned(), new.to_string())),
+        ];
+        self.set(&options.into_iter().flatten().collect::<Vec<_>>(), writer);
+    }
+
+    pub(super) fn protection(&self) -> Protection {
+        Protection { mode: self.durability_in_force(), degraded: self.sync_set().degraded }
     }
 
     /// Whether the newest sync set is to replace older ones. A set that stops all writes does not, so that the
@@ -84,22 +122,24 @@ impl Group {
     /// none, so only a grace that the operator has raised is kept.
     pub(crate) fn crash_grace(&self) -> Duration {
         let grace = self.settings.crash_grace();
-        let is_protected = !self.lease_durability().is_async() && !self.is_degraded();
+        let is_protected = !self.certain_durability().is_async() && !self.is_degraded();
         let is_raised = self.settings.crash_grace_ms > defaults::crash_grace_ms();
         if is_protected && !is_raised { grace.min(SYNC_CRASH_GRACE) } else { grace }
     }
 
     /// Emits the events that follow from a decision about the group. `before` was in force until then.
-    pub(super) fn report_durability(&mut self, before: Durability, writer: &mut EventWriter<'_>) {
+    pub(super) fn report_durability(&mut self, before: Protection, writer: &mut EventWriter<'_>) {
         let mode = self.durability_in_force();
-        if mode != before {
-            let text = format!("#durability {mode} was {before}");
+        if mode != before.mode {
+            let text = format!("#durability {mode} was {}", before.mode);
             let event = writer.master(EventKind::Durability, self, &self.master, &text);
             detail(event, "durability", mode);
-            detail(event, "previous", before);
+            detail(event, "previous", before.mode);
         }
-        if self.sync_set().degraded {
-            self.begin_degradation(writer);
+        // Also reported during an open degradation, because writes are now acknowledged without protection.
+        if self.sync_set().degraded && !before.degraded {
+            self.degraded_since_ms.get_or_insert(writer.at_ms);
+            self.emit_degraded(writer);
         }
         if !self.is_degraded()
             && let Some(since_ms) = self.degraded_since_ms.take()

@@ -1,5 +1,6 @@
 //! A server's replication state at one point in time, and how much of the group's data it holds.
 
+use super::durability::DurabilityLimit;
 use super::info::InstanceInfo;
 use crate::model::{Offset, ReplId, RunId};
 use crate::resp::Reply;
@@ -34,6 +35,7 @@ pub struct FrozenReplica {
     /// It loaded nothing at startup and never synced, so its keys were all written since.
     pub began_empty: bool,
     pub(crate) cluster_mode: bool,
+    pub(crate) durability_limit: Option<DurabilityLimit>,
 }
 
 impl FrozenReplica {
@@ -60,6 +62,7 @@ impl FrozenReplica {
             apply_failed: facts.apply_error().is_some(),
             began_empty: facts.began_empty.is_some(),
             cluster_mode: facts.cluster().is_some(),
+            durability_limit: facts.durability_limit(),
             synced: synced.as_integer() == Some(1),
             priority: facts.priority,
             keys: facts.keys,
@@ -83,6 +86,7 @@ impl FrozenReplica {
             cannot_persist: facts.cannot_persist,
             at: facts.asked_at,
             cluster_mode: facts.cluster().is_some(),
+            durability_limit: facts.durability_limit(),
             heard_at: None,
             node: facts.node().map(str::to_owned),
             may_branch: !facts.untouched,
@@ -110,6 +114,11 @@ impl FrozenReplica {
             true => self.offset.saturating_sub(self.offset2),
             false => 0,
         }
+    }
+
+    /// What prevents it from providing the group's durability.
+    pub(crate) fn lacks_durability(&self, group: &Group) -> Option<DurabilityLimit> {
+        self.durability_limit.filter(|limit| limit.prevents(group.required_durability()))
     }
 
     /// It has keys that came from the group's master, whatever replication ID it shows now.

@@ -123,7 +123,8 @@ impl Sentinel {
                 let refused = self
                     .switchover_error(now.mono, other)
                     .or_else(|| self.past_schedule_error(now, other))
-                    .or_else(|| self.forget_error(now.mono, other));
+                    .or_else(|| self.forget_error(now.mono, other))
+                    .or_else(|| self.durability_error(now.mono, other));
                 refused.map_or_else(|| other.decisions(&self.ledger), Err)
             }
         };

@@ -9,7 +9,7 @@ use crate::sentinel::group::evidence::Observations;
 use crate::sentinel::group::precheck;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::request::RequestId;
-use crate::sentinel::replicas::{min_replicas, release, reset};
+use crate::sentinel::replicas::{durability, min_replicas, release, reset};
 use crate::sentinel::{Action, Command, FailoverRequest};
 use crate::stdx::time::{Instant, Now};
 
@@ -35,6 +35,24 @@ impl Sentinel {
         let Command::Forget { name, replica } = command else { return None };
         let group = self.ledger.group(name).filter(|group| group.replicas.contains(replica))?;
         reset::forget_error(&self.ledger, self.monitor.registry(), now, group, replica)
+    }
+
+    /// The error if `SENTINEL SET` asks for a durability that the group cannot provide.
+    pub(super) fn durability_error(&mut self, now: Instant, command: &Command) -> Option<String> {
+        let Command::Set { name, options } = command else { return None };
+        let group = self.ledger.group(name)?;
+        let mut settings = group.settings.clone();
+        // An invalid option is reported by `Command::decisions`.
+        options.iter().try_for_each(|(name, value)| settings.set(name, value)).ok()?;
+        if self.config.observe && settings.uses_durability() {
+            return Some(
+                "ERR this fleet only observes, so it cannot provide synchronous durability".to_owned(),
+            );
+        }
+        let error = durability::change_refusal(group, self.monitor.registry(), &settings, now)?;
+        // The operator may have just reconfigured a server, and will try again.
+        self.monitor.poll_info(group, now);
+        Some(error)
     }
 
     /// Handles FAILOVER with FORCE in a group without a known master. Returns whether it applied.

@@ -6,9 +6,9 @@
 
 use super::foreign_data::is_foreign_replica;
 use crate::model::event::EventKind;
-use crate::model::{Address, Durability};
-use crate::sentinel::ledger::Group;
+use crate::model::{Address, Durability, Epoch};
 use crate::sentinel::ledger::settings::group::Settings;
+use crate::sentinel::ledger::{Group, quorum_for};
 use crate::sentinel::monitor::durability::DurabilityLimit;
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::sdown;
@@ -30,7 +30,7 @@ pub(super) struct SetSize {
 #[derive(Debug, Default)]
 pub(super) struct DurabilityTracker {
     /// Since when fewer members than the quorum have been healthy under the master of this epoch.
-    short_since: Option<(u64, Instant)>,
+    short_since: Option<(Epoch, Instant)>,
 }
 
 impl DurabilityTracker {
@@ -46,7 +46,7 @@ impl DurabilityTracker {
         let is_short = size.members < size.quorum;
         let waited = self.has_waited(view, out, size);
         // A new group may not have found its replicas yet.
-        let may_recover = current.durability.is_async() || has_joining_replica(view);
+        let may_recover = current.durability.is_async() || joining_replicas(view).next().is_some();
         let stays_short = is_short && (current.degraded || waited || !may_recover);
         let degraded = stays_short && !settings.when_degraded.is_refuse();
 
@@ -54,7 +54,7 @@ impl DurabilityTracker {
         let supported =
             if settings.safe() { DurabilityLimit::strongest_mode(master_limit) } else { Durability::Async };
         let kept = group.required_durability().min(supported);
-        let (mode, refusal) = match unsupported_reason(group, view.registry, settings) {
+        let (mode, refusal) = match unsupported_reason(group, view.registry, settings, view.now) {
             Some(reason) if kept == settings.durability => {
                 (kept, Some(format!("a replica is not counted or promoted in durability {kept}: {reason}")))
             }
@@ -92,10 +92,10 @@ pub(super) fn is_excluded(view: &GroupView, replica: &Address) -> bool {
     view.info(replica).is_some_and(|info| info.lacks_durability(view.group.required_durability()).is_some())
 }
 
-/// Whether a live replica outside the sync set can be expected to catch up.
-fn has_joining_replica(view: &GroupView) -> bool {
+/// The live replicas outside the sync set that can be expected to catch up.
+pub(super) fn joining_replicas<'a>(view: &'a GroupView<'a>) -> impl Iterator<Item = &'a Address> {
     let members = &view.group.sync_set().members;
-    view.group.replicas.iter().any(|address| {
+    view.group.replicas.iter().filter(move |&address| {
         let Some(replica) = view.registry.get(address) else { return false };
         let run_id = replica.current().and_then(|info| info.run_id.as_ref());
         let is_member =
@@ -108,14 +108,56 @@ fn has_joining_replica(view: &GroupView) -> bool {
     })
 }
 
+/// The error reply if an operator may not change the group's settings to `new`.
+pub(crate) fn change_refusal(
+    group: &Group,
+    registry: &Registry,
+    new: &Settings,
+    now: Instant,
+) -> Option<String> {
+    let (old, set) = (&group.settings, group.sync_set());
+    if new.durability.is_async() {
+        return None;
+    }
+    let refuse = |reason: &str| {
+        Some(format!("ERR '{}' cannot have durability {}: {reason}", group.name, new.durability))
+    };
+    if !new.safe() && (new.mode, new.durability) != (old.mode, old.durability) {
+        return refuse(AVAILABLE_MODE);
+    }
+    let is_raised = new.durability > old.durability;
+    if is_raised && let Some(reason) = unsupported_reason(group, registry, new, now) {
+        return refuse(&reason);
+    }
+    let quorum = match new.policy.sync_quorum {
+        Some(quorum) => quorum,
+        None if old.policy.sync_quorum.is_none() => set.quorum,
+        None => quorum_for(set.members.len()),
+    };
+    let is_changed = is_raised
+        || (new.when_degraded, new.policy.sync_quorum) != (old.when_degraded, old.policy.sync_quorum);
+    let writes_have_stopped = group.is_degraded() && !set.degraded;
+    if is_changed && new.when_degraded.is_refuse() && set.members.len() < quorum && !writes_have_stopped {
+        return refuse(&too_few_replicas(set.members.len(), quorum));
+    }
+    None
+}
+
 /// Why the group cannot have the durability of `settings`, whatever the size of its sync set.
-fn unsupported_reason(group: &Group, registry: &Registry, settings: &Settings) -> Option<String> {
-    if !settings.safe() {
+pub(crate) fn unsupported_reason(
+    group: &Group,
+    registry: &Registry,
+    settings: &Settings,
+    now: Instant,
+) -> Option<String> {
+    if !settings.safe() && !settings.durability.is_async() {
         return Some(AVAILABLE_MODE.to_owned());
     }
     group.instances().find_map(|address| {
-        let server = registry.get(address).filter(|server| server.ownership.foreign().is_none())?;
-        let limit = server.current()?.lacks_durability(settings.durability)?;
+        let server = registry.get(address)?;
+        let counts = server.ownership.foreign().is_none() && !sdown::down(server, group, now);
+        // The last INFO counts after a disconnect too, so that a short outage does not clear the refusal.
+        let limit = server.facts.as_ref().filter(|_| counts)?.lacks_durability(settings.durability)?;
         Some(format!("{address} {}; {}", limit.description(), limit.remedy()))
     })
 }

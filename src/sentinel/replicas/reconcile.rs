@@ -120,7 +120,8 @@ impl Reconciler {
             }
             // A server that acts as master is demoted at once, regardless of `parallel-syncs`.
             let rogue = info.is_master() && !info.awaiting();
-            let limited = switched.is_some() && stage.is_none() && !rogue;
+            let limited =
+                switched.is_some() && stage.is_none() && !rogue && !is_needed_for_writes(view, info);
             if limited && syncing >= view.group.settings.parallel_syncs {
                 continue;
             }
@@ -174,6 +175,14 @@ impl Reconciler {
             self.demoted.remove(address);
         }
     }
+}
+
+/// Whether this replica of a synchronous group can resume with a partial sync. Writes wait for such a replica, so it
+/// must not queue behind the full sync of another.
+fn is_needed_for_writes(view: &GroupView, replica: &InstanceInfo) -> bool {
+    !view.group.sync_set().durability.is_async()
+        && replica.holds_data()
+        && view.master_info().is_some_and(|master| replica.fork(view.group, master).is_none())
 }
 
 /// Sends a reconfirmed master its new epoch until INFO shows it.

@@ -6,7 +6,7 @@
 //! The sync quorum follows the number of live replicas, because a stale address would otherwise make `WAIT 1`
 //! meaningless.
 
-use super::durability::{DurabilityTracker, SetSize, is_excluded};
+use super::durability::{DurabilityTracker, SetSize, is_excluded, joining_replicas};
 use super::expiry::has_moved;
 use super::foreign_data::is_foreign_replica;
 use super::lease::LeaseTracker;
@@ -26,6 +26,10 @@ const OPEN_MAX: usize = 4;
 /// to confirm that the member has also disconnected from the master.
 const CONFIRM_PACE: Duration = Duration::from_millis(50);
 const CONFIRM_FOR: Duration = Duration::from_secs(1);
+/// A synchronous group takes no writes without members and allows no failover until they have settled. The servers
+/// concerned are therefore polled every `FAST_POLL_PACE`, for `FAST_POLL_FOR` after each new sync set.
+const FAST_POLL_PACE: Duration = Duration::from_millis(2);
+const FAST_POLL_FOR: Duration = Duration::from_millis(500);
 
 /// This leader's progress in settling the newest sync set version.
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,6 +49,8 @@ pub(crate) struct SyncSetTracker {
     /// When each unhealthy member became unhealthy.
     unhealthy_since: BTreeMap<Address, Instant>,
     durability: DurabilityTracker,
+    /// The newest version, and when this leader first worked with it.
+    newest: Option<(u64, Instant)>,
 }
 
 impl SyncSetTracker {
@@ -61,6 +67,7 @@ impl SyncSetTracker {
         if view.group.sets.len() > 1 {
             self.settle(view, out, lease);
         }
+        self.poll_awaited_servers(view, out);
         if view.group.sets.len() >= OPEN_MAX && !self.is_stuck(view, out) {
             return;
         }
@@ -83,6 +90,31 @@ impl SyncSetTracker {
                 durability,
                 degraded,
             });
+        }
+    }
+
+    fn poll_awaited_servers(&mut self, view: &GroupView, out: &mut Output) {
+        let set = view.group.sync_set();
+        self.newest.take_if(|(version, _)| *version != set.version);
+        let (_, since) = *self.newest.get_or_insert((set.version, view.now));
+        if set.durability.is_async() || view.now.since(since) > FAST_POLL_FOR {
+            return;
+        }
+        let mut awaited: Vec<&Address> = Vec::new();
+        if view.group.is_degraded() {
+            awaited.extend(joining_replicas(view));
+        }
+        if view.group.has_set_to_settle() && self.settling.adopted_at.is_some() {
+            match self.settling.offset {
+                None => awaited.push(&view.group.master),
+                Some(_) => awaited.extend(set.members.keys()),
+            }
+        }
+        for address in awaited {
+            if view.info(address).is_some_and(|info| view.now.since(info.asked_at) >= FAST_POLL_PACE) {
+                out.ensure_info_requested(view, address);
+            }
+            out.check_again_at(view.now + FAST_POLL_PACE);
         }
     }
 
@@ -142,7 +174,11 @@ impl SyncSetTracker {
                         unhealthy_since.remove(address);
                     } else {
                         let since = *unhealthy_since.entry(address.clone()).or_insert(view.now);
-                        if view.now.since(since) > down_after {
+                        // Synchronous writes may be waiting for this member, so its silence counts in full.
+                        let is_synchronous = !view.group.sync_set().durability.is_async();
+                        if view.now.since(since) > down_after
+                            || (is_synchronous && sdown::down(replica, view.group, view.now))
+                        {
                             continue;
                         }
                         out.check_again_at(since + down_after + Duration::from_millis(1));

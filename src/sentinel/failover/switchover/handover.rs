@@ -218,7 +218,8 @@ impl FailoverAttempt {
         let equal = |address: &Address| {
             let info = view.registry.get(address)?.since(since?)?;
             let same = info.offset == promoted.from && info.history == view.group.history;
-            info.run_id.clone().filter(|_| same && info.follows(old))
+            let is_fit = info.lacks_durability(view.group.required_durability()).is_none();
+            info.run_id.clone().filter(|_| same && is_fit && info.follows(old))
         };
         let others = view.group.replicas.iter().filter(|address| **address != standby.address);
         let equals: BTreeMap<Address, RunId> =

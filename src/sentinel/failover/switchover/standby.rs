@@ -102,6 +102,12 @@ pub(super) fn check_eligibility(
         Err("has priority 0 and cannot be promoted".into())
     } else if view.group.requires_cluster_mode() && info.cluster().is_none() {
         Err("is not in cluster mode".into())
+    } else if let Some(limit) = info.lacks_durability(view.group.required_durability()) {
+        Err(format!(
+            "{} and cannot provide durability {}",
+            limit.description(),
+            view.group.required_durability()
+        ))
     } else if info.bundled.as_ref().is_some_and(|b| b.stopping) {
         Err("is shutting down".into())
     } else if let Some(pause) = view.group.policy.instances.get(address) {

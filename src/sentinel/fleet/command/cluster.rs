@@ -4,6 +4,7 @@ use crate::config::clusters::{WEIGHT_MAX, parse_rate};
 use crate::config::validate::is_group_name;
 use crate::model::cluster::SlotSet;
 use crate::model::cluster::status::RebalanceMode;
+use crate::model::{Durability, WhenDegraded};
 use crate::sentinel::ledger::cluster::DEFAULT_WEIGHT;
 
 /// A forwarded command has at most 256 arguments of 64 KiB, and a cluster can have more shards than that. Its
@@ -19,7 +20,11 @@ const VERBS: &[(&str, &str, usize)] = &[
     ("MOVE", "<name> <slots> <shard>", 3),
     ("REBALANCE", "<name> [<shard>=<weight> ...]", 1),
     ("CANCEL", "<name> [<move-id>]", 1),
-    ("SET", "<name> rebalance auto|manual | move-rate <bytes-per-second>", 3),
+    (
+        "SET",
+        "<name> rebalance auto|manual | move-rate <bytes-per-second> | durability async|sync|sync-disk | when-degraded refuse|continue",
+        3,
+    ),
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +63,8 @@ pub enum ClusterOperation {
     },
     SetRebalance(RebalanceMode),
     SetMoveRate(u64),
+    SetDurability(Durability),
+    SetWhenDegraded(WhenDegraded),
 }
 
 impl ClusterCommand {
@@ -112,6 +119,12 @@ impl ClusterCommand {
             ("SET", [key, value]) if is(key, "move-rate") => ClusterOperation::SetMoveRate(
                 parse_rate(value).map_err(|why| format!("ERR move-rate: {why}"))?,
             ),
+            ("SET", [key, value]) if is(key, "durability") => ClusterOperation::SetDurability(
+                value.parse().map_err(|why| format!("ERR durability: {why}"))?,
+            ),
+            ("SET", [key, value]) if is(key, "when-degraded") => ClusterOperation::SetWhenDegraded(
+                value.parse().map_err(|why| format!("ERR when-degraded: {why}"))?,
+            ),
             _ => return Err(syntax()),
         };
         Ok((ClusterCommand { cluster: name(cluster)?, operation }, dry_run))
@@ -143,6 +156,8 @@ impl ClusterCommand {
             ClusterOperation::Cancel { id } => ("CANCEL", id.map(|id| id.to_string()).unwrap_or_default()),
             ClusterOperation::SetRebalance(rebalance) => ("SET", format!("rebalance {}", mode(rebalance))),
             ClusterOperation::SetMoveRate(rate) => ("SET", format!("move-rate {rate}")),
+            ClusterOperation::SetDurability(mode) => ("SET", format!("durability {mode}")),
+            ClusterOperation::SetWhenDegraded(policy) => ("SET", format!("when-degraded {policy}")),
         };
         let text = format!("{verb} {} {args}", self.cluster);
         text.as_bytes().chunks(PIECE_BYTES).map(|piece| String::from_utf8_lossy(piece).into_owned()).collect()

@@ -7,7 +7,7 @@ use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::decision::{Decision, ENTRY_BYTES_MAX, LOG_VERSION};
 use crate::sentinel::ledger::settings::fleet::{BLAST_RADIUS, LONGEST_LEASE, RESOLVE_HOSTNAMES};
 use crate::sentinel::ledger::settings::group::{DURABILITY, Settings, WHEN_DEGRADED};
-use crate::sentinel::ledger::{DURABILITY_LEVEL, MemberDecision, groups_max};
+use crate::sentinel::ledger::{ClusterDecision, DURABILITY_LEVEL, MemberDecision, groups_max};
 
 /// Approximate limit on decisions per entry when importing groups from the configuration file.
 const DECISIONS_PER_ENTRY: usize = 100;
@@ -79,7 +79,7 @@ fn import_file(node: &NodeView<'_>, raise: Option<Decision>) -> Vec<Decision> {
     decisions
 }
 
-/// The file's durability settings for groups that were imported at a lower level. No command could change these
+/// The file's durability settings for groups and clusters that were imported at a lower level. No command could change these
 /// settings at that level, so no runtime change is overridden.
 fn postponed_durability(node: &NodeView<'_>) -> Vec<Decision> {
     let known = node.config.masters.iter().filter(|master| node.ledger.group(&master.name).is_some());
@@ -90,7 +90,16 @@ fn postponed_durability(node: &NodeView<'_>) -> Vec<Decision> {
         ];
         Decision::Set { group: master.name.clone(), options }
     });
-    groups.collect()
+    let known = node.config.clusters.iter().filter(|config| node.ledger.clusters.contains_key(&config.name));
+    let clusters = known.filter(|config| config.uses_durability()).map(|config| {
+        Decision::Cluster(ClusterDecision::SetDurability {
+            cluster: config.name.clone(),
+            durability: Some(config.durability),
+            when_degraded: Some(config.when_degraded),
+        })
+    });
+    // A shard's own settings may be stronger than its cluster's, so they come last.
+    clusters.chain(groups).collect()
 }
 
 fn higher_feature_level(node: &NodeView<'_>) -> Option<Decision> {

@@ -312,7 +312,11 @@ impl Group {
         }
     }
 
-    fn set(&mut self, options: &[(String, String)], writer: &mut EventWriter<'_>) {
+    pub(in crate::sentinel::ledger) fn set(
+        &mut self,
+        options: &[(String, String)],
+        writer: &mut EventWriter<'_>,
+    ) {
         for (name, value) in options {
             if required_level(name, value) <= writer.level && self.settings.set(name, value).is_ok() {
                 if name.eq_ignore_ascii_case("quorum") {

@@ -23,11 +23,10 @@ impl Ledger {
         let mut writer =
             EventWriter { at_ms: entry.at_ms, level, leader, last_id: &mut last_id, out: Vec::new() };
         for decision in &entry.decisions {
-            let durability =
-                decision.group().and_then(|name| self.group(name)).map(Group::durability_in_force);
+            let protection = decision.group().and_then(|name| self.group(name)).map(Group::protection);
             self.apply_decision(index, decision, &mut writer);
             if let Some(group) = decision.group() {
-                if let Some((group, before)) = self.groups.get_mut(group).zip(durability) {
+                if let Some((group, before)) = self.groups.get_mut(group).zip(protection) {
                     group.report_durability(before, &mut writer);
                 }
                 self.refresh_shard(group, &mut writer);

@@ -4,6 +4,7 @@ use super::{Assignment, Change, Cluster, ClusterDecision, ClusterMembership, DEF
 use crate::model::cluster::status::{MoveState, RebalanceMode};
 use crate::model::cluster::{ClusterMap, SlotSet};
 use crate::model::event::{Event, EventKind};
+use crate::model::{Durability, WhenDegraded};
 use crate::sentinel::ledger::events::{EventWriter, detail};
 use crate::sentinel::ledger::{Group, Ledger};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -31,14 +32,34 @@ impl Ledger {
                     None => group.announced.remove(address),
                 };
             }
-            ClusterDecision::Create { cluster: name, assignment, rebalance, move_rate, configured } => {
+            ClusterDecision::Create {
+                cluster: name,
+                assignment,
+                rebalance,
+                move_rate,
+                configured,
+                durability,
+                when_degraded,
+            } => {
                 if *configured {
                     self.configured_clusters.insert(name.clone());
                 }
                 let mut cluster = Cluster::new(name, assignment, *rebalance, *move_rate);
+                (cluster.durability, cluster.when_degraded) = (*durability, *when_degraded);
                 cluster.assign(assignment, &self.groups, writer);
                 self.clusters.insert(name.clone(), cluster);
                 self.update_memberships(name);
+                self.inherit_durability(name, 0, writer);
+            }
+            ClusterDecision::SetDurability { cluster, durability, when_degraded } => {
+                let Some(cluster) = self.clusters.get_mut(cluster) else { return };
+                cluster.durability = durability.unwrap_or(cluster.durability);
+                cluster.when_degraded = when_degraded.unwrap_or(cluster.when_degraded);
+                for shard in &cluster.map.shards {
+                    if let Some(group) = self.groups.get_mut(&shard.name) {
+                        group.set_durability(*durability, *when_degraded, writer);
+                    }
+                }
             }
             ClusterDecision::RemoveShard { cluster, shard, .. } => self.remove_shard(cluster, shard, writer),
             _ => self.change_cluster(decision, writer),
@@ -73,6 +94,7 @@ impl Ledger {
             ClusterDecision::Abort { attempt, reason, .. } => cluster.abort_attempt(*attempt, reason, writer),
             ClusterDecision::Announce { .. }
             | ClusterDecision::Create { .. }
+            | ClusterDecision::SetDurability { .. }
             | ClusterDecision::RemoveShard { .. } => {}
         }
         if was_rebalancing && !cluster.is_rebalancing() {
@@ -80,6 +102,18 @@ impl Ledger {
         }
         if cluster.shards.len() != shard_count {
             self.update_memberships(name);
+            self.inherit_durability(name, shard_count, writer);
+        }
+    }
+
+    /// Gives the cluster's durability settings to the shards that were appended at position `first_new`.
+    fn inherit_durability(&mut self, name: &str, first_new: usize, writer: &mut EventWriter<'_>) {
+        let Some(cluster) = self.clusters.get(name) else { return };
+        for shard in cluster.map.shards.iter().skip(first_new) {
+            if let Some(group) = self.groups.get_mut(&shard.name) {
+                let settings = group.settings.inheriting(cluster.durability, cluster.when_degraded);
+                group.set_durability(Some(settings.durability), Some(settings.when_degraded), writer);
+            }
         }
     }
 
@@ -151,6 +185,8 @@ impl Cluster {
             attempts_aborted: 0,
             config_epoch: 0,
             unverified: false,
+            durability: Durability::default(),
+            when_degraded: WhenDegraded::default(),
         }
     }
 

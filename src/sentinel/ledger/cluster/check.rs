@@ -70,9 +70,9 @@ impl Ledger {
                 })?;
                 self.check_assignment(Some(cluster), assignment)
             }
-            ClusterDecision::Verified { cluster } | ClusterDecision::Set { cluster, .. } => {
-                find(cluster).map(drop)
-            }
+            ClusterDecision::Verified { cluster }
+            | ClusterDecision::Set { cluster, .. }
+            | ClusterDecision::SetDurability { cluster, .. } => find(cluster).map(drop),
             ClusterDecision::Change { cluster, change } => self.check_change(find(cluster)?, change),
             ClusterDecision::RemoveShard { cluster, shard, force } => {
                 find(cluster)?.check_removal(shard, *force)
@@ -94,6 +94,9 @@ impl Ledger {
             }
             ClusterDecision::Commit { cluster, attempt, .. } => {
                 let running = find(cluster)?.attempt(*attempt).ok_or_else(|| ended(attempt))?;
+                if let Some(obstacle) = self.durability_obstacle(&running.source, &running.target) {
+                    return Err(format!("ERR move attempt {attempt} cannot be committed: {obstacle}"));
+                }
                 let target = self.group(&running.target);
                 require(target.is_some_and(|target| running.acks >= target.import_acks()), || {
                     format!("ERR move attempt {attempt} was acknowledged by too few replicas")
@@ -103,6 +106,11 @@ impl Ledger {
                 find(cluster)?.attempt(*attempt).map(drop).ok_or_else(|| ended(attempt))
             }
         }
+    }
+
+    /// Why moving slots between these shards now would weaken the protection of their keys.
+    pub(crate) fn durability_obstacle(&self, source: &str, target: &str) -> Option<String> {
+        self.group(target)?.import_obstacle(self.group(source)?)
     }
 
     pub(crate) fn check_new_cluster(&self, name: &str) -> Result<(), String> {
@@ -215,7 +223,9 @@ impl Ledger {
                 .is_some_and(|group| group.epoch == epoch && group.run_id.is_some() && !group.failing_over());
             is_stable && cluster.map.move_of(name).is_none()
         };
-        !cluster.unverified && [&open.source, &open.target].into_iter().zip(epochs).all(is_ready)
+        !cluster.unverified
+            && self.durability_obstacle(&open.source, &open.target).is_none()
+            && [&open.source, &open.target].into_iter().zip(epochs).all(is_ready)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::MoveOrigin;
 use crate::model::cluster::status::RebalanceMode;
 use crate::model::cluster::{Announcement, MapVersion, SlotSet};
-use crate::model::{Address, Epoch, GroupId};
+use crate::model::{Address, Durability, Epoch, GroupId, WhenDegraded};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,6 +23,10 @@ pub enum ClusterDecision {
         rebalance: RebalanceMode,
         move_rate: u64,
         configured: bool,
+        #[serde(default, skip_serializing_if = "Durability::is_async")]
+        durability: Durability,
+        #[serde(default, skip_serializing_if = "WhenDegraded::is_refuse")]
+        when_degraded: WhenDegraded,
     },
     /// Takes over the slots of a newer map that the servers have.
     Adopt {
@@ -52,6 +56,12 @@ pub enum ClusterDecision {
         cluster: String,
         rebalance: Option<RebalanceMode>,
         move_rate: Option<u64>,
+    },
+    /// Changes these settings of the cluster and of every shard.
+    SetDurability {
+        cluster: String,
+        durability: Option<Durability>,
+        when_degraded: Option<WhenDegraded>,
     },
     /// Begins an attempt at a move, if both groups still have these epochs.
     Start {
@@ -120,9 +130,20 @@ impl ClusterDecision {
             | ClusterDecision::RemoveShard { cluster, .. }
             | ClusterDecision::Cancel { cluster, .. }
             | ClusterDecision::Set { cluster, .. }
+            | ClusterDecision::SetDurability { cluster, .. }
             | ClusterDecision::Start { cluster, .. }
             | ClusterDecision::Commit { cluster, .. }
             | ClusterDecision::Abort { cluster, .. } => Some(cluster),
+        }
+    }
+
+    pub(crate) fn uses_durability(&self) -> bool {
+        match self {
+            ClusterDecision::Create { durability, when_degraded, .. } => {
+                !durability.is_async() || !when_degraded.is_refuse()
+            }
+            ClusterDecision::SetDurability { .. } => true,
+            _ => false,
         }
     }
 

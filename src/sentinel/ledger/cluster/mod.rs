@@ -25,9 +25,9 @@ pub use moves::{Move, MoveOrigin};
 pub use shard::ClusterMembership;
 
 use super::{Group, Ledger};
-use crate::model::RunId;
 use crate::model::cluster::status::RebalanceMode;
 use crate::model::cluster::{ClusterMap, MoveAttempt};
+use crate::model::{Durability, RunId, WhenDegraded};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, VecDeque};
 
@@ -58,6 +58,11 @@ pub struct Cluster {
     /// Set by `vedette recover` until the leader has compared the map with those of the servers. No map is sent
     /// meanwhile, because it could unfreeze the source of a move that the lost majority committed.
     pub(crate) unverified: bool,
+    /// This and the next setting are given to every shard that joins.
+    #[serde(default, skip_serializing_if = "Durability::is_async")]
+    pub durability: Durability,
+    #[serde(default, skip_serializing_if = "WhenDegraded::is_refuse")]
+    pub when_degraded: WhenDegraded,
 }
 
 /// What the ledger keeps about a shard in addition to its map entry.

@@ -6,6 +6,7 @@ use crate::model::cluster::status::MoveState;
 use crate::model::cluster::{Announcement, MapVersion, SlotSet};
 use crate::model::event::EventKind;
 use crate::model::{Address, GroupId, ReplId};
+use crate::model::{Durability, WhenDegraded};
 use crate::sentinel::ledger::decision::{Cause, Decision, Entry};
 use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::ledger::{IDENTITY_LEVEL, Survivor, Voter};
@@ -34,7 +35,15 @@ fn assignment(version: MapVersion, slots: &[&str]) -> Assignment {
 fn create(slots: &[&str]) -> ClusterDecision {
     let assignment = assignment(MapVersion::default(), slots);
     let rebalance = RebalanceMode::Manual;
-    ClusterDecision::Create { cluster: cluster(), assignment, rebalance, move_rate: 0, configured: false }
+    ClusterDecision::Create {
+        cluster: cluster(),
+        assignment,
+        rebalance,
+        move_rate: 0,
+        configured: false,
+        durability: Durability::Async,
+        when_degraded: WhenDegraded::Refuse,
+    }
 }
 
 fn queue(slots: &str, source: u16, target: u16) -> ClusterDecision {
@@ -177,6 +186,8 @@ fn a_ledger_without_clusters_has_no_cluster_fields() {
         address: server(0, 0),
         settings,
         configured: true,
+        durability: Durability::Async,
+        when_degraded: WhenDegraded::Refuse,
     }]);
     let json = String::from_utf8(fleet.0.encode()).unwrap();
     assert!(
@@ -244,7 +255,7 @@ fn a_higher_sync_quorum_of_the_target_ends_the_attempt() {
         version: 2,
         quorum: 2,
         members: BTreeMap::new(),
-        durability: Default::default(),
+        durability: Durability::Async,
         degraded: false,
     }]);
     fleet.refuses(commit(attempt), "has ended");
@@ -406,4 +417,41 @@ proptest! {
             prop_assert_eq!(open_moves.iter().filter(|open| open.attempt.is_some()).count(), map.moves.len());
         }
     }
+}
+
+#[test]
+fn slots_are_not_committed_to_a_weaker_or_degraded_target() {
+    fn put_in_force(fleet: &mut Fleet, shard: u16, durability: Durability, has_member: bool) {
+        let group = &fleet.0.groups[&name(shard)];
+        let (epoch, version) = (group.epoch, group.sync_set().version + 1);
+        let member = has_member.then(|| (server(shard, 1), RunId::parse("replica").unwrap()));
+        let members = member.into_iter().collect();
+        fleet.apply(vec![
+            Decision::SyncSet {
+                group: name(shard),
+                epoch,
+                version,
+                quorum: 1,
+                members,
+                durability,
+                degraded: false,
+            },
+            Decision::SyncSetSettled { group: name(shard), version },
+        ]);
+    }
+    let mut fleet = Fleet::new();
+    fleet.decide(queue("0-99", 0, 2));
+    let attempt = fleet.start(1).unwrap();
+    put_in_force(&mut fleet, 0, Durability::Sync, true);
+    fleet.refuses(commit(attempt), "durability sync is in force on 's0' but not on 's2'");
+    fleet.decide(abort(attempt, false));
+    assert_eq!(fleet.start(1), None);
+
+    put_in_force(&mut fleet, 2, Durability::Sync, true);
+    let attempt = fleet.start(1).unwrap();
+    assert_eq!(fleet.cluster().map.moves[0].acks, 1);
+    put_in_force(&mut fleet, 2, Durability::Sync, false);
+    fleet.refuses(commit(attempt), "too few replicas in sync");
+    put_in_force(&mut fleet, 2, Durability::Sync, true);
+    assert_eq!(fleet.decide(commit(attempt)), [EventKind::MoveCommitted]);
 }

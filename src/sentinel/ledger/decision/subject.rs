@@ -11,6 +11,7 @@ impl Decision {
         match self {
             Decision::Monitor { settings, .. } if settings.uses_durability() => DURABILITY_LEVEL,
             Decision::SyncSet { durability, .. } if !durability.is_async() => DURABILITY_LEVEL,
+            Decision::Cluster(decision) if decision.uses_durability() => DURABILITY_LEVEL,
             Decision::Flag {
                 kind: EventKind::Degraded | EventKind::DurabilityRefused | EventKind::DurabilityRefusedEnd,
                 ..

@@ -2,11 +2,11 @@
 //! ledger. They never change the ledger: only `vedette config apply` commits them.
 
 use super::fleet::{BLAST_RADIUS, RESOLVE_HOSTNAMES};
-use super::group::{ROWS, Settings};
+use super::group::{DURABILITY, ROWS, Settings, WHEN_DEGRADED};
 use crate::config::sentinel::SentinelConfig;
 use crate::model::cluster::status::RebalanceMode;
 use crate::model::settings::{FileReport, GroupValues, RENAME_COMMAND, SettingValues, Values};
-use crate::model::{Address, NodeId};
+use crate::model::{Address, Durability, NodeId, WhenDegraded};
 use crate::sentinel::ledger::{Group, Ledger};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -32,10 +32,17 @@ impl FileSettings {
             .masters
             .iter()
             .map(|master| (master.name.clone(), (master.address.clone(), Settings::from_config(master))));
-        let clusters = config
-            .clusters
-            .iter()
-            .map(|cluster| (cluster.name.clone(), cluster_values(cluster.rebalance, cluster.move_rate)));
+        let clusters = config.clusters.iter().map(|cluster| {
+            (
+                cluster.name.clone(),
+                cluster_values(
+                    cluster.rebalance,
+                    cluster.move_rate,
+                    cluster.durability,
+                    cluster.when_degraded,
+                ),
+            )
+        });
         FileSettings {
             path: config.file.display().to_string(),
             fleet: fleet_values(Some(config.blast_radius_percent), Some(config.resolve_hostnames)),
@@ -106,7 +113,9 @@ pub(crate) fn replicated_values<'a>(
         fleet: fleet_values(ledger.fleet.blast_radius_percent, ledger.fleet.resolve_hostnames),
         groups: groups.collect(),
         clusters: clusters
-            .map(|(name, c)| (name.clone(), cluster_values(c.rebalance, c.move_rate)))
+            .map(|(name, c)| {
+                (name.clone(), cluster_values(c.rebalance, c.move_rate, c.durability, c.when_degraded))
+            })
             .collect(),
     }
 }
@@ -149,10 +158,17 @@ fn fleet_values(blast_radius_percent: Option<u64>, resolve_hostnames: Option<boo
     values.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
 }
 
-fn cluster_values(rebalance: RebalanceMode, move_rate: u64) -> Values {
+fn cluster_values(
+    rebalance: RebalanceMode,
+    move_rate: u64,
+    durability: Durability,
+    when_degraded: WhenDegraded,
+) -> Values {
     let rebalance = if rebalance == RebalanceMode::Auto { "auto" } else { "manual" };
     Values::from([
         ("rebalance".to_owned(), rebalance.to_owned()),
         ("move-rate".to_owned(), move_rate.to_string()),
+        (DURABILITY.to_owned(), durability.to_string()),
+        (WHEN_DEGRADED.to_owned(), when_degraded.to_string()),
     ])
 }

@@ -110,6 +110,12 @@ impl Settings {
         !self.durability.is_async() || !self.when_degraded.is_refuse()
     }
 
+    /// The settings of a group that becomes a shard. It keeps a durability that is stronger than the cluster's.
+    pub(crate) fn inheriting(&self, durability: Durability, when_degraded: WhenDegraded) -> Settings {
+        let when_degraded = if when_degraded.is_refuse() { self.when_degraded } else { when_degraded };
+        Settings { durability: self.durability.max(durability), when_degraded, ..self.clone() }
+    }
+
     pub fn down_after(&self) -> Duration {
         Duration::from_millis(self.down_after_ms)
     }

@@ -78,7 +78,7 @@ fn was_read(
 }
 
 /// The node that was committed for this address, unless the record is out of date or a copied directory shares it.
-fn node_of<'a>(group: &'a Group, address: &Address) -> Option<&'a str> {
+pub(crate) fn node_of<'a>(group: &'a Group, address: &Address) -> Option<&'a str> {
     let record = group.servers.get(address)?;
     let committed = match *address == group.master {
         true => group.run_id.as_ref(),

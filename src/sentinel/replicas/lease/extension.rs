@@ -7,7 +7,7 @@
 
 use super::LeaseTracker;
 use super::length::set_longest_lease;
-use crate::model::Address;
+use crate::model::{Address, Durability, lease};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::instances::Registry;
@@ -27,12 +27,33 @@ const EXTENSION_MAX: Duration = Duration::from_secs(4);
 /// the shorter lease.
 const SHRINK_AFTER: Duration = Duration::from_secs(10);
 
+/// The smallest sample of the last one to two windows.
+#[derive(Debug, Default)]
+struct RecentMinimum {
+    /// The start of the current window, and its smallest sample.
+    window: Option<(Instant, Duration)>,
+    previous_min: Option<Duration>,
+}
+
+impl RecentMinimum {
+    fn add(&mut self, now: Instant, sample: Duration) -> Duration {
+        let (start, min) = match self.window {
+            Some((start, min)) if now.since(start) < WINDOW => (start, min.min(sample)),
+            ended => {
+                self.previous_min = ended.map(|(_, min)| min);
+                (now, sample)
+            }
+        };
+        self.window = Some((start, min));
+        min.min(self.previous_min.unwrap_or(min))
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct LeaseExtension {
     first_sample_at: Option<Instant>,
-    /// The start of the current window, and its smallest delay.
-    window: Option<(Instant, Duration)>,
-    previous_min: Option<Duration>,
+    delay: RecentMinimum,
+    round_trip: RecentMinimum,
     /// The extension that the measured delay requires.
     wanted: Duration,
     /// The extension in use: as much of `wanted` as the ledger allows.
@@ -57,15 +78,7 @@ impl LeaseExtension {
     }
 
     fn observe(&mut self, now: Instant, delay: Duration, configured: Duration) {
-        let (start, min) = match self.window {
-            Some((start, min)) if now.since(start) < WINDOW => (start, min.min(delay)),
-            ended => {
-                self.previous_min = ended.map(|(_, min)| min);
-                (now, delay)
-            }
-        };
-        self.window = Some((start, min));
-        let delay = min.min(self.previous_min.unwrap_or(min));
+        let delay = self.delay.add(now, delay);
         let is_warm = now.since(*self.first_sample_at.get_or_insert(now)) >= WARM_UP;
         // Renewals use half of a lease and the heartbeat interval some more; a quarter is left for the delay.
         self.wanted = match is_warm && delay > configured / 4 {
@@ -73,6 +86,29 @@ impl LeaseExtension {
                 .min(EXTENSION_MAX),
             false => Duration::ZERO,
         };
+    }
+
+    /// Raises the wanted extension until a synchronous master's acknowledgements stay valid for a round trip and two
+    /// polling periods. Otherwise its lease would lapse between them. Call it after `observe`.
+    fn cover_acknowledgements(
+        &mut self,
+        now: Instant,
+        round_trip: Duration,
+        mode: Durability,
+        configured: Duration,
+    ) {
+        let round_trip = self.round_trip.add(now, round_trip);
+        if mode.is_async() || self.first_sample_at.is_none_or(|at| now.since(at) < WARM_UP) {
+            return;
+        }
+        let needed = round_trip + lease::ack_period(mode) * 2;
+        // The master gets a lease that is shortened by the age of the majority's confirmation.
+        let validity = |extension: Duration| {
+            lease::ack_validity_in(mode, (configured + extension).saturating_sub(round_trip))
+        };
+        while self.wanted < EXTENSION_MAX && validity(self.wanted) < needed {
+            self.wanted += Duration::from_millis(STEP_MS);
+        }
     }
 
     /// Updates the granted extension. `allowed` is the extension that the ledger is known to cover.
@@ -109,6 +145,12 @@ impl LeaseTracker {
         if let Some(round_trip) = renewal_round_trip(group, registry, now) {
             let delay = round_trip + now.since(authority.confirmed_at);
             self.extension.observe(now, delay, authority.lease);
+            self.extension.cover_acknowledgements(
+                now,
+                round_trip,
+                group.sync_set().durability,
+                authority.lease,
+            );
         }
         let allowed =
             if is_settled { authority.longest.saturating_sub(authority.lease) } else { Duration::ZERO };
@@ -162,6 +204,19 @@ mod tests {
         assert_eq!(extension.wanted, Duration::ZERO);
         observe(&mut extension, 4000, 8000, 400);
         assert_eq!(extension.wanted, Duration::from_secs(1));
+    }
+
+    #[test]
+    fn synchronous_acknowledgements_outlast_the_round_trip() {
+        let wanted = |mode, round_trip_ms| {
+            let mut extension = LeaseExtension::default();
+            observe(&mut extension, 0, 1000, round_trip_ms);
+            let round_trip = Duration::from_millis(round_trip_ms);
+            extension.cover_acknowledgements(Instant::from_millis(1000), round_trip, mode, CONFIGURED);
+            extension.wanted.as_millis()
+        };
+        assert_eq!([1, 75, 100, 400].map(|ms| wanted(Durability::Sync, ms)), [0, 0, 250, 1000]);
+        assert_eq!([1, 75, 100, 400].map(|ms| wanted(Durability::Async, ms)), [0, 0, 0, 1000]);
     }
 
     #[test]

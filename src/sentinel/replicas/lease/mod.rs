@@ -60,6 +60,10 @@ pub(crate) struct LeaseTracker {
     renewed_by_replicas: bool,
     /// The `quorum` of the last LEASE that was sent.
     quorum_sent: usize,
+    /// The sync set version of the last LEASE that was sent.
+    version_sent: u64,
+    /// The master has asked for a grant since the last LEASE.
+    grant_requested: bool,
     /// The master has confirmed that its replicas do not renew its lease.
     quorum_withdrawn: bool,
     extension: LeaseExtension,
@@ -106,6 +110,8 @@ impl LeaseTracker {
             has_lease: false,
             renewed_by_replicas: false,
             quorum_sent: 0,
+            version_sent: 0,
+            grant_requested: false,
             quorum_withdrawn: false,
             extension: LeaseExtension::default(),
         }
@@ -140,6 +146,7 @@ impl LeaseTracker {
         if known {
             self.record_reply(now, stamped);
             self.next_at = now;
+            self.grant_requested = true;
         }
         known
     }
@@ -328,6 +335,11 @@ impl LeaseTracker {
             // The current deadline may have been set while the master was idle.
             self.next_at = self.next_at.min(view.now + usual);
         }
+        let is_synchronous = view.group.sets.iter().any(|set| !set.durability.is_async());
+        if is_synchronous && self.version_sent != set.version {
+            // Writes may be waiting for the new members.
+            self.next_at = view.now;
+        }
         if self.next_at > view.now {
             out.check_again_at(self.next_at);
             return;
@@ -343,11 +355,21 @@ impl LeaseTracker {
             view.now.since(authority.confirmed_at)
         };
         let length = authority.lease.saturating_sub(unconfirmed);
+        self.version_sent = set.version;
         if length < authority.lease / 4 {
             return;
         }
-        let echo = self.stamp.map_or(0, |(stamp, _)| stamp);
-        if let Some((_, received)) = self.stamp {
+        // A grant outlasts the acknowledgements of a synchronous master and would delay its failover. While its
+        // replicas renew the lease, it gets one only on request. A LEASE without an echo grants nothing.
+        let needs_no_grant = !view.group.certain_durability().is_async()
+            && on_call
+            && self.renewed_by_replicas
+            && quorum == self.quorum_sent
+            && !view.group.failing_over();
+        let stamp = self.stamp.filter(|_| !needs_no_grant || self.grant_requested);
+        self.grant_requested = false;
+        let echo = stamp.map_or(0, |(stamp, _)| stamp);
+        if let Some((_, received)) = stamp {
             self.end = self.end.max(received + with_margin(length));
         }
         self.unanswered_since.get_or_insert(view.now);

@@ -1,0 +1,134 @@
+//! Sentinels and bundled servers together: changing the mode, failovers, degradation and refusals.
+
+use crate::cluster::fleet::info_field;
+use crate::processes::fleet::{Data, Fleet, GROUP, PATIENCE, PATIENT_RAFT, Plan};
+use crate::processes::wire::Wire;
+use std::time::Duration;
+use vedette::resp::Reply;
+
+fn plan(setting: &str) -> Plan {
+    Plan { down_after_ms: 1000, extra: format!("    {setting}\n{PATIENT_RAFT}"), ..Plan::default() }
+}
+
+fn await_event(fleet: &Fleet, event: &str) {
+    fleet.wait(event, PATIENCE, || fleet.has_logged(event));
+}
+
+fn await_mode(fleet: &Fleet, mode: &str) {
+    await_event(fleet, &format!("#durability {mode} was"));
+}
+
+fn await_commit_state(fleet: &Fleet, master: u16, state: &str) {
+    fleet.wait(state, PATIENCE, || info_field(master, "vedette_commit_state").as_deref() == Some(state));
+}
+
+fn set(fleet: &Fleet, key: &str, value: &str) -> Reply {
+    Wire::once(fleet.sentinels[fleet.leader()].port, &["SENTINEL", "SET", GROUP, key, value]).unwrap()
+}
+
+#[track_caller]
+fn assert_refused(reply: &Reply, reason: &str) {
+    assert!(reply.error().is_some_and(|error| error.contains(reason)), "{reply:?}");
+}
+
+/// Increments a counter until the connection ends or `stop` has run. Returns the last acknowledged value.
+fn count_until(master: u16, stop: impl FnOnce()) -> i64 {
+    let mut wire = Wire::connect(master, PATIENCE).unwrap();
+    let mut increment = move || wire.call(&["INCR", "counter"])?.as_integer();
+    let first = (0..50).map_while(|_| increment()).last().unwrap();
+    let writer = std::thread::spawn(move || std::iter::from_fn(increment).last().unwrap_or(first));
+    stop();
+    writer.join().unwrap()
+}
+
+fn counter(fleet: &Fleet) -> i64 {
+    let mut value = None;
+    fleet.wait("the master takes writes", PATIENCE, || {
+        let reply = fleet.master().and_then(|master| Wire::once(master, &["INCRBY", "counter", "0"]));
+        value = reply.and_then(|reply| reply.as_integer());
+        value.is_some()
+    });
+    value.unwrap()
+}
+
+#[test]
+fn mode_set_on_a_serving_group_keeps_plain_writes_through_a_failover() {
+    let mut fleet = Fleet::start(&plan("durability: async"));
+    let master = fleet.data[0].port;
+    assert_refused(&set(&fleet, "durability", "sync-disk"), "has no append-only file");
+    assert!(set(&fleet, "durability", "sync").is_ok());
+    await_mode(&fleet, "sync");
+    assert_eq!(info_field(master, "vedette_durability").as_deref(), Some("sync"));
+    assert_refused(&set(&fleet, "mode", "available"), "use mode safe");
+    assert_refused(&set(&fleet, "sync-quorum", "3"), "all writes would stop");
+
+    let acknowledged = count_until(master, || fleet.data[0].kill());
+    let (successor, _) = fleet.await_switch(master, PATIENCE);
+    assert!(counter(&fleet) >= acknowledged);
+    assert_eq!(info_field(successor, "vedette_durability").as_deref(), Some("sync"));
+    assert!(!fleet.has_logged("+data-loss-risk"), "{}", fleet.logs());
+
+    assert!(set(&fleet, "durability", "async").is_ok());
+    fleet.wait("the master is asynchronous", PATIENCE, || {
+        info_field(successor, "vedette_durability").as_deref() == Some("async")
+    });
+}
+
+#[test]
+fn degraded_group_refuses_or_continues_and_promotes_no_stale_replica() {
+    let mut fleet = Fleet::start(&Plan { nodes: 2, ..plan("durability: sync") });
+    let master = fleet.data[0].port;
+    await_mode(&fleet, "sync");
+    fleet.write(master, &["SET", "counter", "1"]);
+
+    fleet.data[1].stop();
+    await_event(&fleet, "writes refused");
+    let mut wire = Wire::connect(master, Duration::from_millis(200)).unwrap();
+    assert!(wire.call(&["SET", "refused", "1"]).is_none_or(|reply| !reply.is_ok()));
+
+    assert!(set(&fleet, "when-degraded", "continue").is_ok());
+    await_event(&fleet, "writes unprotected");
+    await_commit_state(&fleet, master, "degraded");
+    fleet.data[1].resume();
+    await_event(&fleet, "-degraded");
+    await_commit_state(&fleet, master, "protected");
+
+    fleet.data[1].stop();
+    await_commit_state(&fleet, master, "degraded");
+    fleet.write(master, &["SET", "counter", "2"]);
+    fleet.data[0].kill();
+    fleet.data[1].resume();
+    fleet.data[0].start();
+    await_event(&fleet, "-failover-abort-no-good-slave");
+    fleet.wait("the restarted master was read", PATIENCE, || {
+        info_field(master, "vedette_epoch") == info_field(fleet.data[1].port, "vedette_epoch")
+            && fleet.has_logged("+master-rebooted-empty")
+            && fleet.group_status().failover.is_none()
+    });
+    assert!(
+        !fleet.has_logged("+switch-master") && !fleet.has_logged("+master-reconfirmed"),
+        "{}",
+        fleet.logs()
+    );
+}
+
+#[test]
+fn stock_servers_are_refused_with_the_reason() {
+    let fleet = Fleet::launch(&Plan { data: Data::Stock, nodes: 1, ..plan("durability: sync") });
+    await_event(&fleet, "+durability-refused");
+    assert!(fleet.has_logged("is a stock server"), "{}", fleet.logs());
+    assert!(set(&fleet, "durability", "async").is_ok());
+    await_event(&fleet, "-durability-refused");
+    assert_refused(&set(&fleet, "durability", "sync"), "is a stock server");
+}
+
+#[test]
+fn sync_disk_group_recovers_without_a_risk_when_every_server_restarts() {
+    let mut fleet = Fleet::start(&Plan { append_only: true, ..plan("durability: sync-disk") });
+    await_mode(&fleet, "sync-disk");
+    let acknowledged =
+        count_until(fleet.data[0].port, || fleet.data.iter_mut().rev().for_each(|server| server.kill()));
+    fleet.data.iter_mut().for_each(|server| server.start());
+    assert!(counter(&fleet) >= acknowledged);
+    assert!(!fleet.has_logged("+data-loss-risk"), "{}", fleet.logs());
+}
