@@ -33,7 +33,7 @@ fn a_fence_closes_waiting_connections_and_a_second_promotion_still_waits_for_the
 }
 
 #[test]
-fn a_restarted_master_serves_no_reads_until_it_has_a_role_and_a_lease() {
+fn a_restarted_master_serves_no_reads_until_it_has_a_role_a_lease_and_a_replica() {
     let mut master = Master::start("sync", &["--appendonly", "yes"]);
     master.write("SET k 1");
     let state = master.process.path(&format!("vedette-{}.state", master.process.port));
@@ -55,7 +55,12 @@ fn a_restarted_master_serves_no_reads_until_it_has_a_role_and_a_lease() {
     reader.send(&["GET", "k"]);
     await_blocked(&mut sentinel, 1);
     grant(&mut sentinel, "g", 2, "1 9 127.0.0.1:1 DURABILITY sync ACKS 1");
-    assert_eq!(reader.next().unwrap().as_str(), Some("1"), "loaded data needs no replica");
+    // It cannot tell which of the loaded writes were committed.
+    assert_silent([&mut reader]);
+    (master.epoch, master.sentinel) = (2, sentinel);
+    master.replicas[0] = MockReplica::attach(&master.process, 1, 2);
+    master.commit();
+    assert_eq!(reader.next().unwrap().as_str(), Some("1"));
 }
 
 #[test]

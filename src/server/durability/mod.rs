@@ -189,9 +189,8 @@ impl Server {
         let appended = stream.offset().saturating_sub(self.commits.turn_end);
         self.commits.turn_end = stream.offset();
         if self.commits.batches.is_used() || self.hub.open_batch.is_awaited() {
-            // A promoted or restarted server's data is committed by the failover: the new sync set admits only
-            // replicas that have it.
-            let offset = if self.replication.has_own_writes { stream.wrote() } else { 0 };
+            // The first batch after a promotion covers the inherited data, whose last writes may be uncommitted.
+            let offset = stream.wrote().max(stream.received());
             let batches = &mut self.commits.batches;
             batches.count_held_bytes(usize::try_from(appended).unwrap_or(usize::MAX));
             batches.close(now.mono, Position { offset, logged: self.aof.position() });
@@ -213,7 +212,11 @@ impl Server {
             Some(last) => offsets.get(last).copied(),
             None => Some(Offset::MAX),
         });
-        self.commits.replicated = replicated.unwrap_or(0);
+        // What a promoted replica received was on two servers, like a write with one acknowledgement. So a group
+        // with one replica stays readable after a failover. Whether the old master had fsynced it is unknown.
+        let needs_two_copies = !on_disk && acks == Some(1);
+        let inherited = if needs_two_copies { self.replication.stream.received() } else { 0 };
+        self.commits.replicated = replicated.unwrap_or(0).max(inherited);
         self.commit(now);
         let is_possible = replicated.is_some() && (!on_disk || self.aof.is_on());
         if is_possible && self.commits.batches.is_empty() {

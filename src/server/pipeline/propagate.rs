@@ -120,7 +120,6 @@ impl Server {
         if self.cluster.moves.is_active() {
             self.observe_effect(argv);
         }
-        self.replication.has_own_writes |= self.replication.is_master();
         if self.commits.is_active() {
             self.note_write(argv);
         }

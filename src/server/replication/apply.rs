@@ -75,8 +75,6 @@ impl Server {
             upstream.parser = parser;
         }
         self.replication.role = Role::Replica(upstream);
-        // Whatever this server wrote as a master is now part of its master's stream, or was discarded.
-        self.replication.has_own_writes = false;
         if progress.durability != durability {
             self.replication.master_durability = progress.durability;
             self.log_policy_changed();

@@ -139,8 +139,6 @@ pub struct Replication {
     pub(crate) write_hold: WriteHold,
     /// Held requests may be able to run, for example because the lease was extended since the last tick.
     is_retry_due: bool,
-    /// The stream has writes of this process that it did not receive from a master.
-    pub(crate) has_own_writes: bool,
     /// On a replica: the mode that its master named in its last GETACK.
     pub(crate) master_durability: Durability,
     /// This server is shutting down, so sentinels must not choose it in a planned switchover.
@@ -186,7 +184,6 @@ impl Replication {
             releases: supervised::Releases::default(),
             write_hold: WriteHold::default(),
             is_retry_due: false,
-            has_own_writes: false,
             master_durability: Durability::Async,
             is_stopping: false,
             recovery: recovery::Recovery::default(),

@@ -29,6 +29,8 @@ pub struct Stream {
     offset: Offset,
     /// Offset at the end of the last write. Only control commands follow it.
     wrote: Offset,
+    /// Offset at the end of the last bytes that came from a master's stream. 0 after a data set was loaded.
+    received: Offset,
     /// `None` until replication is first needed, so that a standalone server has no overhead.
     backlog: Option<Backlog>,
     backlog_bytes: usize,
@@ -47,6 +49,7 @@ impl Stream {
             replid2: None,
             offset: 0,
             wrote: 0,
+            received: 0,
             backlog: None,
             backlog_bytes,
             selected: None,
@@ -70,6 +73,10 @@ impl Stream {
 
     pub fn wrote(&self) -> Offset {
         self.wrote
+    }
+
+    pub(crate) fn received(&self) -> Offset {
+        self.received
     }
 
     /// Records that the bytes appended last contained a write.
@@ -151,6 +158,7 @@ impl Stream {
         let from = self.fresh.len();
         self.fresh.extend_from_slice(bytes);
         self.record(from);
+        self.received = self.offset;
     }
 
     fn record(&mut self, from: usize) {
@@ -226,7 +234,7 @@ impl Stream {
     pub fn adopt(&mut self, replid: ReplId, offset: Offset) {
         self.replid = replid;
         self.replid2 = None;
-        (self.offset, self.wrote) = (offset, offset);
+        (self.offset, self.wrote, self.received) = (offset, offset, 0);
         self.fresh.clear();
         self.begin_backlog();
     }

@@ -309,7 +309,13 @@ impl World {
     fn on_role(&mut self, client: usize, group: usize, reply: &Reply) {
         let session = self.workload_client(client).sessions.get_mut(&group).expect("the session is open");
         session.is_verified = reply.as_array().and_then(|fields| fields.first()?.as_str()) == Some("master");
-        if let Session { is_verified: false, connection, .. } = *session {
+        let Session { is_verified, connection, node, .. } = *session;
+        if is_verified {
+            self.note(format!(
+                "client {client} uses connection {connection} to {}",
+                self.nodes[node].node.address
+            ));
+        } else {
             self.drop_client_session(client, connection);
         }
     }

@@ -37,7 +37,6 @@ impl World {
         let connections = &mut self.workload_mut().connections;
         let id = connections.len() as ConnectionId;
         connections.insert(id, Connection { client, server, is_broken: false, server_closed_us: None });
-        self.note(format!("client {client} opens connection {id} to {}", self.nodes[node].node.address));
         self.send_to_server(id, Content::Open);
         id
     }
