@@ -352,7 +352,7 @@ fn config_set_changes_the_durability_of_a_cluster_or_says_why_not() {
     let (code, text) = operate(sentinel, &["cluster", "status"]);
     assert!(code == Some(1) && text.contains("sync (wanted: sync-disk)"), "{text}");
 
-    let (code, text) = operate(sentinel, &["config", "set", "mycluster", "durability", "async"]);
+    let (code, text) = operate(sentinel, &["cluster", "set", "mycluster", "durability", "async"]);
     assert!(code == Some(0) && text.contains("mycluster: durability sync-disk -> async"), "{text}");
     assert_eq!(modes(), [serde_json::Value::Null, serde_json::Value::Null]);
     let (code, text) = operate(sentinel, &["config", "set", "shard-1", "durability", "strong"]);

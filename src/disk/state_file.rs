@@ -182,6 +182,7 @@ mod tests {
             told: AssignedRole::Master,
             peers: Vec::new(),
             known: Vec::new(),
+            durability: Default::default(),
             history: None,
         }
     }

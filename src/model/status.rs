@@ -180,10 +180,13 @@ pub struct GroupStatus {
 }
 
 impl GroupStatus {
-    /// `ok`, or the name of the group's problem: its situation, or else a problem with its durability.
+    /// `ok`, or the name of the group's problem: its situation, or a problem with its durability.
     pub(crate) fn state(&self) -> &str {
         match self.situation.as_str() {
-            situation @ ("ok" | REPLICA_AWAY) => self.durability.problem().unwrap_or(situation),
+            // With the master up, the effect on writes matters more than the state of the replicas.
+            situation @ ("ok" | REPLICA_AWAY | "no-replicas" | "none-in-sync" | "sync-quorum-short") => {
+                self.durability.problem().unwrap_or(situation)
+            }
             situation => situation,
         }
     }

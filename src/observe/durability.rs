@@ -62,7 +62,7 @@ pub(crate) fn problems(status: &DurabilityStatus) -> Vec<String> {
 fn write_problem(status: &DurabilityStatus) -> Option<String> {
     if status.degraded {
         let since = status.degraded_since_ms.map_or(String::new(), |at| {
-            format!(" since {} {}", calendar::date(Wall(at)), calendar::time_of_day(Wall(at)))
+            format!(" since {:.19} UTC", calendar::rfc3339(Wall(at)).replace('T', " "))
         });
         let effect = match status.commit_state {
             _ if status.refuses_writes() => "no write is acknowledged",
@@ -96,7 +96,7 @@ mod tests {
 
         (status.degraded, status.degraded_since_ms) = (true, Some(1_795_300_000_000));
         status.commit_state = None;
-        assert!(problems(&status)[0].starts_with("Degraded since 2026-11-21 22:26:40"));
+        assert!(problems(&status)[0].starts_with("Degraded since 2026-11-21 22:26:40 UTC: "));
         assert!(problems(&status)[0].ends_with("no write is acknowledged."));
         assert_eq!(status.problem(), Some("writes-refused"));
         status.when_degraded = WhenDegraded::Continue;

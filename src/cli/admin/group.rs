@@ -90,7 +90,7 @@ fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
             group.master.address.to_string(),
             format!("{} of {} in sync", group.sync_set.len(), group.replicas.len()),
             group.quorum.to_string(),
-            group.situation.clone(),
+            group.state().to_owned(),
             cluster_of(&status, &group.name).unwrap_or("-").to_owned(),
         ]);
     }

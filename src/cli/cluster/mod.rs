@@ -13,9 +13,12 @@ mod submit;
 mod wait;
 
 use super::{Failure, SentinelOptions};
+use crate::cli::admin::config;
+use crate::cli::interrupt::Interrupt;
 use crate::model::cluster::status::RebalanceMode;
 use crate::model::cluster::{BadSlots, SlotSet};
 use change::Change;
+use std::time::Duration;
 
 #[derive(clap::Subcommand, Clone, Debug)]
 pub(super) enum ClusterAction {
@@ -117,7 +120,7 @@ pub(super) enum ClusterAction {
     },
     /// Change a setting: `rebalance auto|manual`, or `move-rate` in bytes per second (64mb; 0 for no limit)
     ///
-    /// For `durability` and `when-degraded`, use `vedette config set`.
+    /// `durability async|sync|sync-disk` and `when-degraded refuse|continue` apply to every shard.
     Set {
         /// Cluster name, for example `mycluster`
         cluster: String,
@@ -134,6 +137,8 @@ pub(super) enum ClusterAction {
 pub(super) enum Setting {
     Rebalance,
     MoveRate,
+    Durability,
+    WhenDegraded,
 }
 
 /// Options of every subcommand that changes a cluster.
@@ -180,6 +185,12 @@ pub(super) fn run(to: &SentinelOptions, action: ClusterAction) -> Result<(), Fai
             let change = match setting {
                 Setting::Rebalance => rebalance_mode(&value).map(Change::SetRebalance),
                 Setting::MoveRate => move_rate(&value).map(Change::SetMoveRate),
+                Setting::Durability => {
+                    return set_on_shards(to, [cluster, "durability".into(), value], &options);
+                }
+                Setting::WhenDegraded => {
+                    return set_on_shards(to, [cluster, "when-degraded".into(), value], &options);
+                }
             };
             let change =
                 change.map_err(|error| Failure::usage(format!("invalid value '{value}': {error}")))?;
@@ -187,6 +198,16 @@ pub(super) fn run(to: &SentinelOptions, action: ClusterAction) -> Result<(), Fai
         }
     };
     run::run(to, &cluster, &change, &options)
+}
+
+/// Runs `vedette config set` with the cluster, the key and the value, because it waits for the shards' groups.
+fn set_on_shards(to: &SentinelOptions, words: [String; 3], options: &WaitOptions) -> Result<(), Failure> {
+    if options.dry_run || options.no_wait {
+        return Err(Failure::usage(format!("--dry-run and --no-wait do not apply to {}", words[1])));
+    }
+    let mut session =
+        session::Session::open(to, options.timeout.map(Duration::from_secs), Interrupt::listen()?)?;
+    config::set::run(&mut session, &words, Some(config::set::NamedScope::Cluster), None, options.json)
 }
 
 fn slots(text: &str) -> Result<SlotSet, String> {

@@ -20,7 +20,7 @@ Risk:
     records of failovers. A failover that was missed is recognized from the data servers.
   - If the other sentinels are only cut off and still run, two fleets will promote masters, and
     acknowledged writes can be lost. Make sure that they are stopped.
-  - Writes that only lost data servers held are gone, including those confirmed by WAIT.
+  - Writes that only lost data servers held are gone, even if confirmed by WAIT or by sync mode.
 ";
 
 #[derive(clap::Args, Clone, Debug)]

@@ -177,7 +177,10 @@ fn entry(event: &Event) -> Element {
         .child(
             el("div", "")
                 .child(head)
-                .child(el("div", "what").text(row.summary))
+                .child(
+                    el("div", "what")
+                        .text(event.durability_summary().unwrap_or_else(|| row.summary.to_owned())),
+                )
                 .child(el("div", "payload mono dim").text(&*event.payload)),
         )
 }

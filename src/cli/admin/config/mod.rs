@@ -4,7 +4,7 @@ mod apply;
 pub(super) mod change;
 mod durability;
 pub(in crate::cli) mod fetch;
-mod set;
+pub(in crate::cli) mod set;
 mod show;
 
 use crate::cli::cluster::session::Session;

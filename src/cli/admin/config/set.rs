@@ -10,12 +10,12 @@ use crate::model::settings::{Difference, Scope, SettingValues, displayed};
 use std::path::Path;
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]
-pub(super) enum NamedScope {
+pub(in crate::cli) enum NamedScope {
     Group,
     Cluster,
 }
 
-pub(super) fn run(
+pub(in crate::cli) fn run(
     session: &mut Session,
     words: &[String],
     named_scope: Option<NamedScope>,
