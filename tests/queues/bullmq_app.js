@@ -15,6 +15,9 @@ const connection = {
   // The timeouts make a client skip an unreachable sentinel quickly.
   connectTimeout: 1000,
   sentinelCommandTimeout: 1000,
+  // A server that closes a connection during a long partition cannot tell the client, which would wait for its reply for hours.
+  // The value must exceed the 5 s for which an idle worker blocks.
+  socketTimeout: 10000,
 };
 
 function record(file, ...fields) {
