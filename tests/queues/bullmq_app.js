@@ -29,7 +29,8 @@ function logError(error) {
 }
 
 async function produce(producer, rate) {
-  const queue = new Queue("work", { connection });
+  // A short event stream and `removeOnComplete` keep the data set small, and so the restarts and full syncs short.
+  const queue = new Queue("work", { connection, streams: { events: { maxLen: 100 } } });
   queue.on("error", logError);
   for (let number = 0; ; number++) {
     const pause = sleep(1000 / rate);

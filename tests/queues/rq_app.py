@@ -55,8 +55,8 @@ def produce(producer: str, rate: float) -> None:
         due, name = time.monotonic() + 1 / rate, f"{producer}-{number}"
         try:
             # Without `retry`, RQ moves a job whose worker lost its connection to the failed job registry.
-            # An abandoned job is noticed 60 s after `job_timeout`.
-            enqueued = queue.enqueue("rq_app.job", name, retry=rq.Retry(max=3), job_timeout=30)
+            # An abandoned job is noticed 60 s after `job_timeout`. Keeping no results keeps the data set small.
+            enqueued = queue.enqueue("rq_app.job", name, retry=rq.Retry(max=3), job_timeout=30, result_ttl=0)
         except redis.RedisError as error:
             print(time.strftime("%T"), name, repr(error), file=sys.stderr, flush=True)
         else:
