@@ -22,7 +22,7 @@ class Library:
     worker: list[str]
     # Of each producer.
     jobs_per_second: int
-    # The commands that count the jobs which are waiting, running, or due to be recovered by the library.
+    # The commands that count the jobs which are waiting (first), running, or due to be recovered by the library.
     pending_counts: list[tuple[str, str]]
     # The key prefix of a job's hash, and the field of it that contains the job's name.
     job_prefix: str
@@ -34,7 +34,7 @@ LIBRARIES = {
         title="BullMQ",
         producer=["node", os.path.join(HERE, "bullmq_app.js"), "producer"],
         worker=["node", os.path.join(HERE, "bullmq_app.js"), "worker"],
-        jobs_per_second=10,
+        jobs_per_second=5,
         pending_counts=[("LLEN", "bull:work:wait"), ("LLEN", "bull:work:active")],
         job_prefix="bull:work:",
         name_field="name",
@@ -45,7 +45,7 @@ LIBRARIES = {
         # SimpleWorker does not fork for each job, which saves most of the CPU time. The intervals default to 7 and 10 minutes.
         worker=[os.path.join(VENV, "rq"), "worker", "work", "--config", "rq_app", "--worker-class", "rq.worker.SimpleWorker",
                 "--worker-ttl", "20", "--maintenance-interval", "30", "--quiet"],
-        jobs_per_second=4,
+        jobs_per_second=2,
         pending_counts=[("LLEN", "rq:queue:work"), ("LLEN", "rq:queue:work:intermediate"), ("ZCARD", "rq:wip:work")],
         job_prefix="rq:job:",
         name_field="description",
