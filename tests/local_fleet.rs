@@ -348,12 +348,12 @@ fn config_set_changes_the_durability_of_a_cluster_or_says_why_not() {
 
     // A temporary fleet has no append-only file unless it starts in sync-disk.
     let (code, text) = operate(sentinel, &["config", "set", "mycluster", "durability", "sync-disk"]);
-    assert!(code == Some(1) && text.contains("shard-2: Durability sync-disk is not in force"), "{text}");
+    assert!(code == Some(1) && text.contains("has no append-only file"), "{text}");
     let (code, text) = operate(sentinel, &["cluster", "status"]);
-    assert!(code == Some(1) && text.contains("sync (wanted: sync-disk)"), "{text}");
+    assert!(code == Some(0) && text.contains("shard-2  sync        refuse"), "{text}");
 
     let (code, text) = operate(sentinel, &["cluster", "set", "mycluster", "durability", "async"]);
-    assert!(code == Some(0) && text.contains("mycluster: durability sync-disk -> async"), "{text}");
+    assert!(code == Some(0) && text.contains("mycluster: durability sync -> async"), "{text}");
     assert_eq!(modes(), [serde_json::Value::Null, serde_json::Value::Null]);
     let (code, text) = operate(sentinel, &["config", "set", "shard-1", "durability", "strong"]);
     assert!(code == Some(2) && text.contains("sync-disk"), "{text}");
