@@ -1,5 +1,5 @@
-//! A short chaos run that keeps the harness working: two faults on bundled servers, checked against the
-//! clients' histories. The full run is `tests/chaos/run`.
+//! Short chaos runs that keep the harness working: a few faults on bundled servers, checked against the
+//! clients' histories. The full runs are `tests/chaos/run` and `tests/chaos/durability`.
 
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,17 @@ fn here(name: &str) -> PathBuf {
 
 #[test]
 fn checkers_detect_injected_violations() {
+    run_unit_tests("test_checks.py");
+}
+
+#[test]
+fn linearizability_checker_detects_injected_violations() {
+    run_unit_tests("test_linearizability.py");
+}
+
+fn run_unit_tests(file: &str) {
     let output = Command::new("python3")
-        .arg(here("test_checks.py"))
+        .arg(here(file))
         .stdin(Stdio::null())
         .output()
         .expect("python3 (the Debian package is 'python3')");
@@ -69,4 +78,39 @@ fn killed_or_partitioned_master_loses_no_guaranteed_write() {
             assert_eq!(figures[counter].as_u64(), Some(0), "{scenario}: {counter}\n{report}");
         }
     }
+}
+
+#[test]
+fn sync_mode_is_linearizable_when_the_master_is_killed() {
+    let figures = durability_trial("sync", "kill-master");
+    assert!(figures["failovers"].as_u64() >= Some(1), "{figures}");
+}
+
+#[test]
+fn sync_disk_mode_is_linearizable_across_a_power_cut() {
+    let figures = durability_trial("sync-disk", "power-cut-once");
+    assert_eq!(figures["power_cuts"], 1, "{figures}");
+}
+
+/// Runs one trial, which must pass, and returns its figures.
+fn durability_trial(mode: &str, scenario: &str) -> Value {
+    let dir = tempfile::tempdir().unwrap();
+    let results = dir.path().join("results.json");
+    let output = Command::new("python3")
+        .arg(here("durability"))
+        .args(["--durability", mode, "--scenario", scenario, "--add"])
+        .arg(&results)
+        .env("VEDETTE", env!("CARGO_BIN_EXE_vedette"))
+        .env("TMPDIR", dir.path())
+        .env_remove("KEEP")
+        .stdin(Stdio::null())
+        .output()
+        .expect("python3 (the Debian package is 'python3')");
+    let report = [output.stdout, output.stderr].concat();
+    let report = String::from_utf8_lossy(&report);
+    assert!(output.status.success(), "{report}");
+    let rows: Value = serde_json::from_slice(&std::fs::read(&results).unwrap()).unwrap();
+    let figures = rows[0][1].clone();
+    assert!(figures["writes"].as_u64() > Some(100), "too few acknowledged writes\n{report}");
+    figures
 }

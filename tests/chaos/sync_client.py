@@ -36,6 +36,7 @@ REPLY_TIMEOUT_S = 5
 # Longer than any partition or pause.
 DIRECT_REPLY_TIMEOUT_S = 20
 RECONNECT_PAUSE_S = 0.05
+ROLE_POLL_S = 0.15
 ROUTED_CONNECTIONS = 4
 
 
@@ -197,7 +198,7 @@ class Client(threading.Thread):
 
     def run(self) -> None:
         for attempt in itertools.count():
-            if self.ended.wait(RECONNECT_PAUSE_S if self.waits else 2 * RECONNECT_PAUSE_S):
+            if self.ended.wait(RECONNECT_PAUSE_S if self.waits else ROLE_POLL_S):
                 break
             address = self.locate()
             try:

@@ -66,7 +66,7 @@ def line(trial: Trial, figures: Figures) -> str:
     name = f"{trial.scenario} ({trial.configuration()})"
     if "skipped" in figures:
         return f"{name}: skipped, {figures['skipped']}"
-    keys = (OK, REFUSED, UNKNOWN, "writes", "failovers", *VIOLATIONS, "dropped_bytes", "torn_files", "interrupted_rewrites")
+    keys = (OK, REFUSED, UNKNOWN, "writes", "failovers", "extra_failovers", *VIOLATIONS, "torn_files", "interrupted_rewrites")
     counts = ", ".join(f"{key} {figures[key]}" for key in keys if figures.get(key))
     return f"{name}: {counts}: " + ("FAILED: " + "; ".join(figures["failures"]) if figures["failures"] else "passed")
 
@@ -81,7 +81,9 @@ VIOLATION_TITLES = dict(zip(VIOLATIONS, ("lost writes", "stale reads", "locks he
                             strict=True))
 TITLES = {
     "failovers": "failovers",
+    "extra_failovers": "of those, unnecessary",
     "power_cuts": "power cuts",
+    "torn_files": "files cut at a random byte",
     OK: "operations answered",
     "writes": "of those, writes",
     REFUSED: "operations refused",

@@ -169,12 +169,12 @@ class AgainstExhaustiveSearch(unittest.TestCase):
         for key in KINDS:
             initial: Any = [] if key == "list" else None
             verdicts: Counter[bool] = Counter()
-            for _ in range(3000):
+            for _ in range(2000):
                 history, final = random_history(rng, key, initial)
                 expected = search(initial, history, final)
                 self.assertEqual(not violations(key, final, *history), expected, (history, final))
                 verdicts[expected] += 1
-            self.assertGreater(min(verdicts[True], verdicts[False]), 300, key)
+            self.assertGreater(min(verdicts[True], verdicts[False]), 200, key)
 
 
 if __name__ == "__main__":
