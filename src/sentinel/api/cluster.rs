@@ -21,7 +21,7 @@ pub(super) const HELP: &[&str] = &[
     "    Move slots until each shard has its share by weight.",
     "CLUSTER CANCEL <name> [<move-id>] [DRYRUN]",
     "    Cancel one open move, or all of them.",
-    "CLUSTER SET <name> rebalance auto|manual | move-rate <bytes-per-second>",
+    "CLUSTER SET <name> rebalance auto|manual | move-rate <bytes-per-second> | durability <mode> | when-degraded <policy>",
     "    Change a setting of the cluster.",
 ];
 

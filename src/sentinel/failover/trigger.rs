@@ -103,6 +103,11 @@ impl FailoverTrigger {
             let short = || refusal_reason(view, refusals, &rule, &preview.candidates, cause);
             let reason = unknown.or(by_loss).unwrap_or_else(short);
             if view.group.refused.as_deref().map(refusal_summary) != Some(refusal_summary(&reason)) {
+                // The ledger ignores a refusal while the previous failover is still re-pointing replicas. That is
+                // when a synchronous group refuses most often, because its new sync set has not settled.
+                if !view.group.sync_set().durability.is_async() {
+                    end_previous_failover(view, out);
+                }
                 out.propose(Decision::Refused { group: view.group.name.clone(), reason });
             }
             return;
@@ -119,12 +124,16 @@ impl FailoverTrigger {
     }
 }
 
+fn end_previous_failover(view: &GroupView, out: &mut Output) {
+    if let Some(failover) = &view.group.failover {
+        out.propose(Decision::End { group: view.group.name.clone(), epoch: failover.epoch, timeout: true });
+    }
+}
+
 fn begin_failover(view: &GroupView, out: &mut Output, cause: Cause, counts: bool) {
     out.poll_info_now();
     let group = view.group.name.clone();
-    if let Some(failover) = &view.group.failover {
-        out.propose(Decision::End { group: group.clone(), epoch: failover.epoch, timeout: true });
-    }
+    end_previous_failover(view, out);
     let after = view.group.last_epoch;
     out.propose(Decision::Begin { group: group.clone(), after, cause, target: None, timeout_ms: 0 });
     if !counts {

@@ -155,7 +155,9 @@ pub(crate) fn unsupported_reason(
     }
     group.instances().find_map(|address| {
         let server = registry.get(address)?;
-        let counts = server.ownership.foreign().is_none() && !sdown::down(server, group, now);
+        // A replica that is down may never return. The master counts in any case.
+        let is_gone = *address != group.master && sdown::down(server, group, now);
+        let counts = server.ownership.foreign().is_none() && !is_gone;
         // The last INFO counts after a disconnect too, so that a short outage does not clear the refusal.
         let limit = server.facts.as_ref().filter(|_| counts)?.lacks_durability(settings.durability)?;
         Some(format!("{address} {}; {}", limit.description(), limit.remedy()))
