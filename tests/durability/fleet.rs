@@ -75,6 +75,29 @@ fn mode_set_on_a_serving_group_keeps_plain_writes_through_a_failover() {
 }
 
 #[test]
+fn sentinels_that_lost_their_state_keep_the_master_synchronous() {
+    let mut fleet = Fleet::start(&Plan { nodes: 2, ..plan("durability: sync") });
+    let master = fleet.data[0].port;
+    await_mode(&fleet, "sync");
+    fleet.sentinels.iter_mut().for_each(|sentinel| sentinel.kill());
+    fleet.data[1].kill();
+    fleet.wait("the lease has ended", PATIENCE, || {
+        info_field(master, "vedette_vouched").as_deref() == Some("no")
+    });
+    for sentinel in &mut fleet.sentinels {
+        std::fs::remove_dir_all(fleet.dir.path().join(&sentinel.name)).unwrap();
+        sentinel.start();
+    }
+    fleet.wait("the lease is renewed", PATIENCE, || {
+        info_field(master, "vedette_vouched").as_deref() == Some("yes")
+    });
+    assert_eq!(info_field(master, "vedette_durability").as_deref(), Some("sync"));
+    fleet.data[1].start();
+    assert_eq!(counter(&fleet), 0);
+    assert!(!fleet.data[0].log().contains("durability is now async"), "{}", fleet.logs());
+}
+
+#[test]
 fn degraded_group_refuses_or_continues_and_promotes_no_stale_replica() {
     let mut fleet = Fleet::start(&Plan { nodes: 2, ..plan("durability: sync") });
     let master = fleet.data[0].port;

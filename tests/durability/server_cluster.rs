@@ -1,6 +1,6 @@
 //! Synchronous masters in a cluster: the bus and slot moves.
 
-use super::server_support::{MockReplica, assert_silent, grant, number};
+use super::server_support::{MockReplica, assert_error, assert_silent, grant, number};
 use crate::cluster::mock_sentinel::{MockCluster, report};
 use crate::support::eventually;
 use vedette::model::cluster::{ExportPhase, SlotSet};
@@ -34,6 +34,7 @@ fn a_message_reaches_other_shards_only_if_the_write_before_it_is_committed() {
     replica.acknowledge(committed);
     assert_eq!(subscriber.next().unwrap().as_array().unwrap()[2].as_str(), Some("committed"));
     assert_eq!(admin.line("VEDETTE FENCE shard-0 2").error(), None);
+    assert_error(&admin.line("KEYS *"), "CLUSTERDOWN");
     assert_eq!(admin.line("PUBLISH news later").error(), None);
     assert_eq!(subscriber.next().unwrap().as_array().unwrap()[2].as_str(), Some("later"));
 }

@@ -74,6 +74,22 @@ fn reads_are_refused_after_down_after_without_a_lease() {
 }
 
 #[test]
+fn a_blocked_client_is_disconnected_if_its_timeout_cannot_be_sent_without_a_lease() {
+    let master = Process::vedette(&[]);
+    let (mut sentinel, mut worker) = (master.connect(), master.connect());
+    worker.send(&["BLPOP", "queue", "0"]);
+    await_blocked(&mut sentinel, 1);
+    let reply = sentinel.line("VEDETTE LEASE g 1 0 0 1 1 127.0.0.1:1 DURABILITY sync ACKS 1 DOWNAFTER 100");
+    assert_eq!(reply.error(), None);
+    assert_error(&master.connect().line("GET k"), "READONLY");
+    let clients = sentinel.line("CLIENT LIST").as_str().unwrap().to_owned();
+    let id =
+        clients.lines().find(|line| line.contains("cmd=blpop")).unwrap().split([' ', '=']).nth(1).unwrap();
+    assert_eq!(sentinel.line(&format!("CLIENT UNBLOCK {id} TIMEOUT")), Reply::Integer(1));
+    assert_eq!(worker.rest(), b"");
+}
+
+#[test]
 fn an_unconfirmed_write_closes_its_connection_and_later_writes_are_refused_unexecuted() {
     let mut master = Master::start("sync", &[]);
     master.write("SET other 1");
@@ -86,6 +102,7 @@ fn an_unconfirmed_write_closes_its_connection_and_later_writes_are_refused_unexe
     for line in ["INCR n", "EVAL return(redis.call('INCR','n')) 0", "GET n", "DBSIZE", "PUBLISH news x"] {
         assert_error(&client.line(line), "NOREPLICAS");
     }
+    assert_error(&client.line("FUNCTION FLUSH"), "NOREPLICAS");
     assert_eq!(client.line("GET other").as_str(), Some("1"));
     eventually("the time is counted", || number(&mut client, "vedette_degraded_ms") > 0);
     master.down_after_ms = 600_000;

@@ -45,6 +45,10 @@ impl Connection {
             // Check the gate only for unsent bytes. Otherwise a server that was paused after its last reply
             // would wait for a lease, and so would the client's next requests.
             let Some(end) = self.sendable_length(service)? else {
+                if was_write_blocked {
+                    // The client has read all that it may have.
+                    self.outbox.note_untaken(0);
+                }
                 self.awaits_commit = self.gated.is_some_and(|hold| hold.batch != 0);
                 return self.check_while_blocked();
             };

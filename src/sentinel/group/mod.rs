@@ -50,7 +50,7 @@ use super::failover::hold_replicas;
 use super::failover::switchover::scheduled;
 use super::monitor::odown::Verdict;
 use super::replicas::lease::GroupActivity;
-use super::replicas::{discovery, expiry, foreign_data, reconcile};
+use super::replicas::{discovery, durability, expiry, foreign_data, reconcile};
 use super::rule::{CheckResult, GroupView, Output};
 use events::{changes, other_sentinels};
 use health::CHECK_INTERVAL_HEALTHY;
@@ -82,6 +82,7 @@ impl GroupRuntime {
         if after_recovery::catch_up_after_recovery(view, out)
             || leader.returned_replicas.tick(view, out)
             || self.epoch_raiser.tick(view, out)
+            || durability::resume_reported_mode(view, out)
             || leader.master_finder.tick(view, out, &mut leader.corrections, &leader.lease, configured)
         {
             if out.hold().is_some() {

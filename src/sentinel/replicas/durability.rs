@@ -7,6 +7,7 @@
 use super::foreign_data::is_foreign_replica;
 use crate::model::event::EventKind;
 use crate::model::{Address, Durability, Epoch};
+use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::ledger::{Group, quorum_for};
 use crate::sentinel::monitor::durability::DurabilityLimit;
@@ -14,6 +15,7 @@ use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::Instant;
+use std::collections::BTreeMap;
 
 const AVAILABLE_MODE: &str =
     "mode available may promote a replica that lacks acknowledged writes; use mode safe";
@@ -85,6 +87,35 @@ impl DurabilityTracker {
         }
         view.now >= until
     }
+}
+
+/// Starts a group that is new to this ledger in the configured mode if its servers already use it, as after the
+/// sentinels lost their state. The first lease would otherwise make the master asynchronous until a replica is
+/// admitted. Returns whether the other rules must wait for that.
+pub(crate) fn resume_reported_mode(view: &GroupView, out: &mut Output) -> bool {
+    let group = view.group;
+    if group.run_id.is_some() || group.failover.is_some() || !group.settings.safe() {
+        return false;
+    }
+    let servers = group.instances().filter_map(|address| view.info(address)?.bundled.as_ref());
+    let reported = servers.filter(|server| server.group == group.name).map(|server| server.durability).max();
+    let (durability, set) = (reported.unwrap_or_default().min(group.settings.durability), group.sync_set());
+    if durability <= set.durability || !set.members.is_empty() {
+        return false;
+    }
+    let version = set.version + 1;
+    out.propose(Decision::SyncSet {
+        group: group.name.clone(),
+        epoch: group.epoch,
+        version,
+        quorum: set.quorum,
+        members: BTreeMap::new(),
+        durability,
+        degraded: false,
+    });
+    // The earlier set has no members and was never sent to a master.
+    out.propose(Decision::SyncSetSettled { group: group.name.clone(), version });
+    true
 }
 
 /// Whether the group's mode keeps this replica out of the sync set.

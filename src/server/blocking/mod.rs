@@ -81,9 +81,9 @@ impl Server {
         if !self.blocking.is_empty() {
             self.end_forbidden_waits();
         }
-        // Serving a blocked client is a write, so it needs the write lease. The keys stay queued until the
-        // tick after the lease is renewed.
-        if self.lacks_lease(now.mono) {
+        // Serving a blocked client is a write, so it needs the write lease and must not be refused. The keys
+        // stay queued until the first tick at which it can run.
+        if self.lacks_lease(now.mono) || self.commits.is_refusing() {
             return;
         }
         while let Some((db, key)) = self.blocking.next_ready() {

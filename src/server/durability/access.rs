@@ -8,9 +8,10 @@ use crate::server::shared::table::{CommandId, Entry};
 use crate::session::Session;
 use crate::session::open_batch::BatchNumber;
 use crate::session::outbox::Hold;
-use crate::stdx::time::Instant;
+use crate::stdx::time::{Instant, Now};
 
 const NOT_MASTER: &str = "READONLY This server is not the master and its data may be out of date; ask the sentinels who is master.";
+const NO_ROLE: &str = "CLUSTERDOWN This server waits for a role, and its data may be out of date";
 const WRITE_REFUSED: &str = "NOREPLICAS Not enough good replicas to write.";
 const READ_REFUSED: &str = "NOREPLICAS The reply could show a write that too few replicas have confirmed.";
 
@@ -92,15 +93,26 @@ impl Server {
         self.commits.needed = self.commits.needed.max(self.batch_shown(session, id, argv));
     }
 
+    /// The newest batch that the reply of the running request depends on. `None` if it shows no data.
+    #[inline]
+    pub(crate) fn batch_of_request(&self) -> Option<BatchNumber> {
+        self.commits.needed
+    }
+
     /// What the reply of the request that has just run must wait for.
     #[inline]
-    pub(crate) fn reply_hold(&self, session: &Session, wrote: bool) -> Option<Hold> {
+    pub(crate) fn reply_hold(
+        &self,
+        session: &Session,
+        wrote: bool,
+        batch: Option<BatchNumber>,
+    ) -> Option<Hold> {
         if wrote {
             let hold = self.hold();
             let skips_commit = session.skips_commit || self.commits.bugs.reply_released_early;
             return Some(if skips_commit { hold.without_batch() } else { hold });
         }
-        let needed = self.commits.needed.filter(|_| !session.skips_commit)?;
+        let needed = batch.filter(|_| !session.skips_commit)?;
         let batch = if self.commits.bugs.dirty_reads { 0 } else { needed };
         if self.commits.bugs.reads_without_lease && self.commits.is_committed(batch) {
             return None;
@@ -133,10 +145,12 @@ impl Server {
             && shows(self.table.entry(id), session, argv) != Shows::Nothing
     }
 
-    /// The error for a write that could not be committed. The write is not executed, so the error is true.
+    /// The error for a write that this server must not execute, because of its role, its lease or its replicas.
     #[inline]
-    pub(crate) fn refuse_uncommittable_write(&self) -> Option<CommandError> {
-        self.commits.is_refusing().then(|| WRITE_REFUSED.into())
+    pub(crate) fn refuse_write(&self, now: Now) -> Option<CommandError> {
+        self.replication
+            .refuse_write(now)
+            .or_else(|| self.commits.is_refusing().then(|| WRITE_REFUSED.into()))
     }
 
     /// The error for a client's read whose reply could be stale, or could never be sent.
@@ -165,8 +179,7 @@ impl Server {
             .then(|| READ_REFUSED.into())
     }
 
-    /// Clients may still take a restarted, fenced or just demoted master for the master. In cluster mode, routing
-    /// holds or redirects them.
+    /// Clients may still take a restarted, fenced or just demoted master for the master.
     fn refuse_read_on_former_master(
         &self,
         session: &mut Session,
@@ -174,10 +187,14 @@ impl Server {
         argv: &[&[u8]],
     ) -> Option<CommandError> {
         let is_sought = self.replication.is_awaiting_role() && self.replication.supervision.is_sought;
-        let is_refused = !self.config.cluster.enabled
-            && (is_sought || self.is_misdirected(session))
-            && self.needs_lease(session, id, argv);
-        session.leaves |= is_refused;
-        is_refused.then(|| NOT_MASTER.into())
+        if !(is_sought || self.is_misdirected(session)) || !self.needs_lease(session, id, argv) {
+            return None;
+        }
+        if self.config.cluster.enabled {
+            // Routing has held or redirected every request with keys. Any server of a cluster may publish.
+            return (shows(self.table.entry(id), session, argv) != Shows::Message).then(|| NO_ROLE.into());
+        }
+        session.leaves = true;
+        Some(NOT_MASTER.into())
     }
 }

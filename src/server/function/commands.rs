@@ -30,7 +30,7 @@ impl Server {
         if self.is_replayed(session) {
             return Ok(());
         }
-        let refusal = self.disk_write_refusal().or_else(|| self.replication.refuse_write(now));
+        let refusal = self.disk_write_refusal().or_else(|| self.refuse_write(now));
         match refusal {
             Some(refusal) => Err(refusal),
             None if grows && self.is_out_of_memory() => {

@@ -244,10 +244,7 @@ impl Server {
     /// Checks the role, the write lease and the replica count, in that order.
     #[inline]
     fn check_writable(&self, now: Now, candidate: &Candidate<'_>) -> Verdict {
-        if !candidate.has(WRITE) {
-            return Ok(());
-        }
-        refuse_with(self.replication.refuse_write(now).or_else(|| self.refuse_uncommittable_write()))
+        if candidate.has(WRITE) { refuse_with(self.refuse_write(now)) } else { Ok(()) }
     }
 
     /// Runs after the role check, because READONLY makes a client look for the master.

@@ -8,6 +8,7 @@ use crate::resp::{Batch, Writer};
 use crate::server::metrics::calls::Call;
 use crate::server::shared::table::{CommandId, Run};
 use crate::server::{Action, Level, Server};
+use crate::session::open_batch::BatchNumber;
 use crate::session::outbox::{Drained, Hold};
 use crate::session::{Class, Close, ReplyMode, Session, SessionId, Stop, Turn};
 use crate::stdx::time::{Instant, Now};
@@ -92,8 +93,8 @@ impl Server {
             };
             let is_truncated = writer.is_full();
             match ran {
-                RequestOutcome::Done { command, wrote } => {
-                    gated = Hold::join(gated, self.reply_hold(&session, wrote));
+                RequestOutcome::Done { command, wrote, batch: shown } => {
+                    gated = Hold::join(gated, self.reply_hold(&session, wrote, shown));
                     let end = stopwatch();
                     let call =
                         Call { command, took: end.since(lap), request_bytes, reply_bytes: out.len() - mark };
@@ -209,8 +210,9 @@ impl Server {
         if session.tracks && session.multi.is_none() && spec.name != "client" {
             self.hub.tracking.command_ended(session.id);
         }
+        // Before blocked clients are served: their writes must not delay the reply to a lease or an acknowledgement.
+        let (changed, batch) = (self.propagation.writes != wrote_before, self.batch_of_request());
         self.serve_ready(now);
-        let changed = self.propagation.writes != wrote_before;
         if changed && spec.name == "flushall" && self.defer_flush_reply(session) {
             out.truncate(mark);
         }
@@ -220,7 +222,7 @@ impl Server {
         } else if self.replication.is_replica() && spec.has(READONLY) {
             session.reads_replica = true;
         }
-        RequestOutcome::Done { command: id, wrote }
+        RequestOutcome::Done { command: id, wrote, batch }
     }
 
     /// Runs an admitted command, alone or inside EXEC.
@@ -400,6 +402,8 @@ enum RequestOutcome {
     Done {
         command: CommandId,
         wrote: bool,
+        /// On a synchronous master, the newest batch that the reply shows.
+        batch: Option<BatchNumber>,
     },
     Refused,
     /// Queued in MULTI; EXEC will run it.

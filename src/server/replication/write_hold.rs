@@ -157,6 +157,11 @@ impl Server {
             self.log(Level::Warning, message);
             self.resume_held_writes(false);
         }
+        if self.replication.write_hold.timed_out && self.commits.is_active() {
+            // Reads, timeouts of blocking commands and messages wait for the lease too. Closing their connections
+            // makes the clients look for the master.
+            self.replication.silence();
+        }
     }
 
     /// Runs held requests again. With `then_close`, each connection is closed after its reply, so that the

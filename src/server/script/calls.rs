@@ -45,7 +45,7 @@ impl Server {
             if call.read_only {
                 return Some("ERR Can not execute a script with write flag using *_ro command.".into());
             }
-            if let Some(refusal) = self.replication.refuse_write(now) {
+            if let Some(refusal) = self.refuse_write(now) {
                 return Some(refusal);
             }
         }

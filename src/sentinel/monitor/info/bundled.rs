@@ -4,7 +4,7 @@
 use super::LISTED_MAX;
 use crate::model::cluster::ServerReport;
 use crate::model::info::Info;
-use crate::model::{Address, Epoch, GroupId, Offset, ReplId};
+use crate::model::{Address, Durability, Epoch, GroupId, Offset, ReplId};
 use crate::stdx::time::Duration;
 
 /// Limits the length of an apply error, because it is copied into the log and into events.
@@ -48,6 +48,8 @@ pub struct Bundled {
     pub(crate) can_release: bool,
     /// It accepts `DURABILITY` in LEASE and PROMOTE.
     pub(crate) supports_durability: bool,
+    /// Its mode as master, which survives a restart. On a replica, the mode of its master.
+    pub(crate) durability: Durability,
     pub(crate) aof_enabled: bool,
     /// It is shutting down.
     pub(crate) stopping: bool,
@@ -93,6 +95,7 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         down_after_ms: info.offset("vedette_down_after_ms"),
         can_release: capable("release"),
         supports_durability: capable("durability"),
+        durability: info.get("vedette_durability").and_then(|mode| mode.parse().ok()).unwrap_or_default(),
         aof_enabled: info.get("aof_enabled") == Some("1"),
         stopping: info.get("vedette_stopping") == Some("1"),
         apply_error: info
