@@ -31,6 +31,7 @@ x-server-environment: &server-environment
   VEDETTE_SERVER_BIND: "*"
   VEDETTE_SERVER_DIR: /data
   VEDETTE_SERVER_APPENDONLY: "yes"
+  VEDETTE_SERVER_REQUIRE_SUPERVISION: "yes"
   VEDETTE_SERVER_REQUIREPASS: ${DATA_PASSWORD:?set it in .env, as the top of compose.yaml shows}
   VEDETTE_SERVER_MASTERAUTH: ${DATA_PASSWORD}
   VEDETTE_SERVER_INITIAL_MASTER: server-1 6379

@@ -84,6 +84,16 @@ fn every_scenario_passes_and_leaves_nothing_behind() {
 }
 
 #[test]
+fn a_synchronous_master_that_restarts_empty_acknowledges_nothing() {
+    let base = fleet_port_base().to_string();
+    let scenario = ["restart-empty", "--durability", "sync", "--json"];
+    let output = drill(&scenario).args(["--down-after", "3000", "--port-base", &base]).output().unwrap();
+    let card = &scorecards(&output)[0];
+    assert_eq!(card["verdict"], "passed", "{}", card["summary"]);
+    assert_eq!(card["writes"]["promised"], card["writes"]["acknowledged"]);
+}
+
+#[test]
 fn synchronous_drills_check_every_acknowledged_write() {
     let base = fleet_port_base().to_string();
     let scenarios = ["interrupt-move", "--shards", "2", "--durability", "sync", "--json"];

@@ -64,6 +64,21 @@ fn a_restarted_master_serves_no_reads_until_it_has_a_role_a_lease_and_a_replica(
 }
 
 #[test]
+fn a_server_that_requires_supervision_serves_no_data_before_its_first_order() {
+    let server = Process::vedette(&["--require-supervision", "yes"]);
+    let mut client = server.connect();
+    for line in ["SET k 1", "GET k", "EVAL return(1) 0", "FUNCTION FLUSH"] {
+        assert_error(&client.line(line), "READONLY This server serves no data until");
+    }
+    assert_eq!(client.line("PUBLISH __sentinel__:hello x"), Reply::Integer(0));
+    grant(&mut client, "g", 1, "1 1 127.0.0.1:1");
+    assert!(client.line("SET k 1").is_ok() && client.line("VEDETTE RELEASE g").is_ok());
+    assert_error(&client.line("GET k"), "READONLY");
+    assert!(client.line("CONFIG SET require-supervision no").is_ok());
+    assert_eq!(client.line("GET k").as_str(), Some("1"));
+}
+
+#[test]
 fn reads_are_refused_after_down_after_without_a_lease() {
     let master = Process::vedette(&[]);
     let (mut sentinel, mut reader) = (master.connect(), master.connect());

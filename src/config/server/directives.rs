@@ -553,6 +553,11 @@ const GENERAL: &[Directive] = &[
     ),
     // Out-of-range values are clamped, as in Redis.
     live("hz", |c| c.hz.to_string(), |c, w| number(w, 0, COUNT_MAX).map(|v| c.hz = v.clamp(1, 500) as u32)),
+    live(
+        "require-supervision",
+        |c| yes_no_text(c.require_supervision),
+        |c, w| yes_no(w).map(|v| c.require_supervision = v),
+    ),
     start(
         "enable-drill-command",
         |c| c.enable_drill_command.clone(),

@@ -137,6 +137,8 @@ pub struct ServerConfig {
     /// Whether sentinels may kill or hang this server for a drill: `no`, `yes`, or `local` for sentinels on
     /// this machine only.
     pub enable_drill_command: String,
+    /// Serve no data while unsupervised. A master that has lost its directory cannot know that it was replaced.
+    pub require_supervision: bool,
     pub ending: shutdown::ShutdownConfig,
     pub stock: stock::StockConfig,
     pub loglevel: String,
@@ -219,6 +221,7 @@ impl Default for ServerConfig {
             clients_max_memory: ClientsMemory::Bytes(0),
             enable_debug_command: "local".into(),
             enable_drill_command: "local".into(),
+            require_supervision: false,
             ending: shutdown::ShutdownConfig::default(),
             stock: stock::StockConfig::default(),
             loglevel: "notice".into(),

@@ -12,6 +12,8 @@ use crate::stdx::time::{Instant, Now};
 
 const NOT_MASTER: &str = "READONLY This server is not the master and its data may be out of date; ask the sentinels who is master.";
 const NO_ROLE: &str = "CLUSTERDOWN This server waits for a role, and its data may be out of date";
+const UNSUPERVISED: &str = "READONLY This server serves no data until sentinels supervise it. If it has none, use \
+                            CONFIG SET require-supervision no.";
 const WRITE_REFUSED: &str = "NOREPLICAS Not enough good replicas to write.";
 const READ_REFUSED: &str = "NOREPLICAS The reply could show a write that too few replicas have confirmed.";
 
@@ -145,9 +147,17 @@ impl Server {
             && shows(self.table.entry(id), session, argv) != Shows::Nothing
     }
 
+    #[inline]
+    fn awaits_supervision(&self) -> bool {
+        self.config.require_supervision && !self.is_supervised()
+    }
+
     /// The error for a write that this server must not execute, because of its role, its lease or its replicas.
     #[inline]
     pub(crate) fn refuse_write(&self, now: Now) -> Option<CommandError> {
+        if self.awaits_supervision() {
+            return Some(UNSUPERVISED.into());
+        }
         self.replication
             .refuse_write(now)
             .or_else(|| self.commits.is_refusing().then(|| WRITE_REFUSED.into()))
@@ -163,6 +173,9 @@ impl Server {
         argv: &[&[u8]],
     ) -> Option<CommandError> {
         let replication = &self.replication;
+        if self.awaits_supervision() && self.needs_lease(session, id, argv) {
+            return Some(UNSUPERVISED.into());
+        }
         if replication.supervision.durability.is_async() {
             return None;
         }

@@ -2,6 +2,9 @@
 bind * -::*
 dir /data
 appendonly yes
+{{- if ne (get .Values.group.settings "durability" | default "async") "async" }}
+require-supervision yes
+{{- end }}
 requirepass-file /etc/vedette/secrets/data.pass
 requirepass-extra-file /etc/vedette/secrets/data.extra
 masterauth-file /etc/vedette/secrets/data.pass
