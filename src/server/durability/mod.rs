@@ -23,8 +23,8 @@ use batches::{Batches, Position};
 
 /// Limit for held replies and unacknowledged stream bytes together. Beyond it, requests wait unexecuted.
 const HELD_BYTES_MAX: usize = 16 << 20;
-/// Covers the admission of a replica after a failover, however short down-after is.
-const COMMIT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// Time for the sentinels to poll the servers and commit a new sync set.
+const COMMIT_TIMEOUT_MARGIN: Duration = Duration::from_secs(3);
 /// A much longer gap between ticks than their period is a stall of this process, not of the replicas.
 const TICK_GAP_MAX: Duration = Duration::from_millis(250);
 
@@ -292,9 +292,10 @@ impl Server {
         self.log(Level::Warning, message);
     }
 
-    /// Sentinels need down-after to drop a silent replica, and then some time to commit a degradation.
+    /// Outlasts the slowest degradation: a replica drops a silent link after down-after, and the sentinels wait
+    /// another down-after for it to return.
     fn commit_timeout(&self) -> Duration {
-        self.replication.supervision.down_after.saturating_mul(2).max(COMMIT_TIMEOUT_MIN)
+        self.replication.supervision.down_after.saturating_mul(2).saturating_add(COMMIT_TIMEOUT_MARGIN)
     }
 
     pub(crate) fn tick_commits(&mut self, now: Now) {

@@ -186,8 +186,6 @@ fn a_ledger_without_clusters_has_no_cluster_fields() {
         address: server(0, 0),
         settings,
         configured: true,
-        durability: Durability::Async,
-        when_degraded: WhenDegraded::Refuse,
     }]);
     let json = String::from_utf8(fleet.0.encode()).unwrap();
     assert!(

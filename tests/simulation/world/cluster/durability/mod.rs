@@ -218,9 +218,8 @@ impl World {
 
     /// Requires that every key takes a write and then a read. That read shows what has survived.
     pub(super) fn await_final_operations(&mut self) {
-        let phases: [(&str, fn(Command) -> bool); 2] =
-            [("write", |command| command != Command::Read), ("read", |command| command == Command::Read)];
-        for (name, is_wanted) in phases {
+        let is_write: fn(Command) -> bool = |command| command != Command::Read;
+        for (name, is_wanted) in [("write", is_write), ("read", |command| command == Command::Read)] {
             let (since_us, keys) = (self.now_us, self.cluster().plan.keys);
             while !self.checkers.failed() && !self.workload().has_served_all(keys, since_us, is_wanted) {
                 if self.now_us > since_us + RESUME_MAX_US {
