@@ -82,7 +82,7 @@ VIOLATION_TITLES = dict(zip(VIOLATIONS, ("lost writes", "stale reads", "locks he
 TITLES = {
     "failovers": "failovers",
     "extra_failovers": "of those, unnecessary",
-    "power_cuts": "power cuts",
+    "power_cuts": "power cuts in the additional scenarios",
     "torn_files": "files cut at a random byte",
     OK: "operations answered",
     "writes": "of those, writes",
