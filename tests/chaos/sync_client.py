@@ -31,8 +31,8 @@ PUSH_BOTH = "return {redis.call('RPUSH', KEYS[1], ARGV[1]), redis.call('RPUSH', 
 RELEASE = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
 # Locks have no TTL, so that no verdict depends on a clock. A client releases a lock that seems abandoned.
 ABANDONED_AFTER_S = 1
-# Above 2 x down-after, so that the server's own commit timeout is seen too.
-REPLY_TIMEOUT_S = 5
+# Above the server's own commit timeout, so that it is seen too.
+REPLY_TIMEOUT_S = 8
 # Longer than any partition or pause.
 DIRECT_REPLY_TIMEOUT_S = 20
 RECONNECT_PAUSE_S = 0.05

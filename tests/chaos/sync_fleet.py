@@ -28,7 +28,7 @@ class Observations:
 class SyncFleet(Fleet):
     def __init__(self, lab: Lab, durability: str, when_degraded: str) -> None:
         settings = "" if durability == "async" else f"    durability: {durability}\n    when-degraded: {when_degraded}\n"
-        super().__init__(lab, "vedette", settings)
+        super().__init__(lab, "vedette", settings, [] if durability == "async" else ["require-supervision yes"])
         self.durability = durability
         self.observed = Observations()
 

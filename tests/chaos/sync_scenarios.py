@@ -11,7 +11,7 @@ from sync_fleet import SyncFleet
 from wire import PASSWORD, ask, info, wait_for
 from world import World, scenario
 
-# Longer than 2 x down-after, when waiting writes time out, plus the time to commit a degradation on a busy machine.
+# Longer than the master's commit timeout, and than the time to commit a degradation on a busy machine.
 DEGRADED_S = 10
 # The data directories are in memory. Without a delay, an fsync is too short for a power cut to interrupt it.
 FSYNC_DELAY_MS = 15

@@ -27,15 +27,6 @@ def count_writes(history: Sequence[Operation], since: float, until: float) -> in
     return sum(op.changed_data() and since < op.invoked and op.returned < until for op in history)
 
 
-def without_emptied_servers(history: Sequence[Operation], emptied: Sequence[tuple[str, float, float]]) -> list[Operation]:
-    """A server that lost its directory is an ordinary empty master until the sentinels find it. Drops its first replies."""
-    kept = list(history)
-    for server, since, seconds in emptied:
-        first = min((op.returned for op in kept if op.server == server and op.invoked > since and op.outcome == OK), default=since)
-        kept = [op for op in kept if not (op.server == server and op.invoked > since and op.returned <= first + seconds)]
-    return kept
-
-
 def measure(history: Sequence[Operation], final: dict[str, Any]) -> Figures:
     broken = check(history, final)
     violations = sum(broken.values(), Counter())
@@ -98,7 +89,7 @@ def tables(results: dict[Trial, Figures]) -> str:
     columns: dict[str, list[Figures]] = {}
     apart: list[list[object]] = [["scenario", "mode", "verdict", *VIOLATION_TITLES.values()]]
     for trial, figures in finished.items():
-        is_outside = trial.is_outside_guarantee() or figures.get("has_emptied_server")
+        is_outside = trial.is_outside_guarantee()
         if not is_outside:
             columns.setdefault(trial.configuration(), []).append(figures)
         if is_outside or figures["failures"]:

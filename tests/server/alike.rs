@@ -134,7 +134,7 @@ fn all_redis_commands_exist_and_reject_bad_args_alike() {
     assert!(other.len() > 350 && other.is_subset(&own), "{:?}", other.difference(&own));
     // Vedette's own command and those newer than Redis 7.0.
     let added = "client|capa client|no-touch client|setinfo cluster|myshardid cluster|slot-stats commandlog \
-        commandlog|get commandlog|help commandlog|len commandlog|reset delex delifeq digest hexpire hexpireat \
+        commandlog|get commandlog|help commandlog|len commandlog|reset delex delifeq digest durability hexpire hexpireat \
         hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl increx msetex \
         script|show trimslots vedette waitaof xackdel xcfgset xdelex xidmprecord xnack";
     let more: Vec<&str> = own.difference(&other).map(String::as_str).collect();

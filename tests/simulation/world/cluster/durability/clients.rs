@@ -52,7 +52,7 @@ const BEHAVIORS: [Behavior; 9] = [
     behavior(Role::Writer, false, 4, 1_500, 60),
     behavior(Role::Writer, true, 1, 400, 20),
     // It outwaits the commit timeout of the server.
-    behavior(Role::Writer, true, 4, 3_000, 60),
+    behavior(Role::Writer, true, 4, 6_000, 60),
     behavior(Role::Reader, true, 2, 200, 30),
     behavior(Role::Reader, false, 1, 1_000, 30),
     behavior(Role::Subscriber, true, 1, 500, 40),
