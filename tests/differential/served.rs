@@ -203,6 +203,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ("slowlog", "its subcommands are asked"),
     ("sync", "makes the connection a replica's; tests/programs asks it with redis-cli --rdb"),
     ("trimslots", "newer than Redis 7.0; tests/cluster"),
+    ("durability", "Vedette's own"),
     ("vedette", "Vedette's own"),
     ("waitaof", "newer than Redis 7.0; tests/aof"),
     ("client|no-touch", "newer than Redis 7.0; tests/server/memory"),
