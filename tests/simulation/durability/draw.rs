@@ -74,6 +74,12 @@ pub fn draw(plan: &Plan, cluster: &ClusterPlan, durability: &DurabilityPlan) -> 
     if rng.u32(0..3) == 0 {
         add_setting_changes(plan, durability, &mut rng, &mut faults);
     }
+    // Random changes rarely select another mode, so a short sweep would otherwise have none.
+    if plan.seed.is_multiple_of(8) {
+        let original = SETTINGS.iter().position(|(_, value)| *value == durability.mode.name()).unwrap_or(0);
+        faults.push(fault(0, 0, Kind::SetDurability, Who::Nobody, 0));
+        faults.push(fault(600, 0, Kind::SetDurability, Who::Nobody, original as i64));
+    }
     faults.sort_by_key(|fault| fault.at_ms);
     let second_fault_rate = rng.u32(0..5);
     for _ in 0..plan.chaos_ms / 700 {

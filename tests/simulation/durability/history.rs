@@ -25,7 +25,7 @@ pub enum Outcome {
 pub struct Operation {
     pub connection: u64,
     pub start_us: u64,
-    /// When the reply arrived. Without a reply, when the server's end of the connection was closed.
+    /// When the reply arrived. Without a reply, the latest time at which the command can take effect.
     pub end_us: u64,
     pub command: Command,
     pub outcome: Outcome,

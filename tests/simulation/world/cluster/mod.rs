@@ -334,6 +334,7 @@ impl World {
     pub(super) fn probe_cluster(&mut self) {
         if self.has_workload() {
             self.end_finished_exemptions();
+            self.force_refused_failovers();
         }
         for group in self.cluster().checker.groups_at_risk() {
             self.extend_risk(group);

@@ -5,10 +5,13 @@ use crate::simulation::durability::coverage::is_protected;
 use crate::simulation::durability::draw::SETTINGS;
 use crate::simulation::network::{Host, NetworkFault};
 use crate::simulation::schedule::{Fault, Kind, Who};
-use crate::simulation::world::{MS, World};
+use crate::simulation::world::{MS, PROBE_US, World};
 use vedette::model::{Address, RunId};
-use vedette::sentinel::Command;
 use vedette::sentinel::ledger::Group;
+use vedette::sentinel::{Command, FailoverRequest, Switchover};
+
+/// How often the operator checks for a refused failover.
+const OPERATOR_PERIOD_US: u64 = 2_000 * MS;
 
 impl World {
     /// Returns whether the fault is one of these kinds.
@@ -71,6 +74,25 @@ impl World {
         }
         let options = vec![(option.to_owned(), value.to_owned())];
         self.schedule_operator_command(&Command::Set { name: group_name(0), options }, 1);
+    }
+
+    /// Sentinels promote no replica after a master that wrote alone has lost its data. The operator then accepts
+    /// the loss, as the refusal suggests.
+    pub(in crate::simulation::world::cluster) fn force_refused_failovers(&mut self) {
+        if self.now_us % OPERATOR_PERIOD_US >= PROBE_US {
+            return;
+        }
+        for group in 0..self.group_count() {
+            let state = &self.workload().groups[group];
+            let is_refused = |group: &Group| {
+                group.refused.as_ref().is_some_and(|reason| reason.contains("while degraded"))
+            };
+            if state.exemption.is_some() && state.committed.as_ref().is_some_and(is_refused) {
+                let how = Switchover { to: None, coordinated: false, force: true, timeout_ms: 0 };
+                let command = Command::Failover { name: group_name(group), wish: FailoverRequest::Now(how) };
+                self.schedule_operator_command(&command, 1);
+            }
+        }
     }
 
     /// Whether every group could take another failure. With `all`, every replica must be in the sync set.

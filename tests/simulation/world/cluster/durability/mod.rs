@@ -15,6 +15,7 @@ use crate::simulation::durability::{Counts, DurabilityPlan};
 use crate::simulation::process::ConnectionId;
 use crate::simulation::world::{MS, World};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use vedette::model::event::{Event, EventKind};
 use vedette::model::{Address, RunId};
 use vedette::sentinel::ledger::Group;
@@ -33,6 +34,27 @@ struct GroupState {
     committed: Option<Group>,
     coverage: Coverage,
     exemption: Option<OpenExemption>,
+    last_switch_us: u64,
+    /// When the last master that had a full sync set was promoted.
+    last_protected_switch_us: u64,
+    /// Two switches without a full sync set in between can bring back an old master's unacknowledged writes. Each
+    /// entry has the period in which they were sent, and the time of the second switch.
+    late_effects: Vec<(Range<u64>, u64)>,
+}
+
+impl GroupState {
+    fn record_switch(&mut self, now_us: u64) {
+        if self.last_protected_switch_us < self.last_switch_us {
+            self.late_effects.push((self.last_protected_switch_us..self.last_switch_us, now_us));
+        }
+        self.last_switch_us = now_us;
+    }
+
+    /// The latest time at which an operation without a reply can take effect.
+    fn latest_effect_us(&self, sent_us: u64, closed_us: u64) -> u64 {
+        let late = self.late_effects.iter().filter(|(period, _)| period.contains(&sent_us));
+        late.map(|(_, switch_us)| *switch_us).fold(closed_us, u64::max)
+    }
 }
 
 pub(super) struct Workload {
@@ -48,7 +70,14 @@ pub(super) struct Workload {
 
 impl Workload {
     pub(super) fn new(plan: DurabilityPlan, groups: usize) -> Self {
-        let group = |_| GroupState { committed: None, coverage: Coverage::new(), exemption: None };
+        let group = |_| GroupState {
+            committed: None,
+            coverage: Coverage::new(),
+            exemption: None,
+            last_switch_us: 0,
+            last_protected_switch_us: 0,
+            late_effects: Vec::new(),
+        };
         Workload {
             plan,
             clients: Vec::new(),
@@ -109,6 +138,9 @@ impl World {
                 counts.degradations += u64::from(new.sync_set().degraded && !old.degraded);
                 counts.mode_changes += u64::from(new.sync_set().durability != old.durability);
             }
+            if is_protected(&new) {
+                groups[group].last_protected_switch_us = groups[group].last_switch_us;
+            }
             groups[group].committed = Some(new);
             self.update_coverage(group);
         }
@@ -116,7 +148,11 @@ impl World {
 
     pub(super) fn on_durability_event(&mut self, event: &Event) {
         let Some(group) = group_named(&event.group) else { return };
+        let now_us = self.now_us;
         let Workload { groups, counts, .. } = self.workload_mut();
+        if event.kind == EventKind::SwitchMaster {
+            groups[group].record_switch(now_us);
+        }
         match event.kind {
             EventKind::TryFailover if event.detail("cause") == Some("forced") => {
                 self.begin_exemption(group, Reason::ForcedFailover);
@@ -233,17 +269,19 @@ impl World {
     /// I26 to I31.
     pub(in crate::simulation) fn check_history(&mut self) {
         (0..self.group_count()).for_each(|group| self.close_exemption(group));
-        let keys = self.cluster().plan.keys;
-        let Workload { operations, connections, exemptions, counts, .. } = self.workload_mut();
-        let mut by_key = vec![Vec::new(); keys];
+        let plan = self.cluster().plan.clone();
+        let Workload { operations, connections, groups, exemptions, counts, .. } = self.workload_mut();
+        let mut by_key = vec![Vec::new(); plan.keys];
         for (key, mut operation) in operations.iter().cloned() {
             match operation.outcome {
                 Outcome::Replied(_) => counts.replied += 1,
                 Outcome::Refused => counts.refused += 1,
                 Outcome::Unknown => {
                     counts.unknown += 1;
-                    operation.end_us =
-                        connections[&operation.connection].server_closed_us.unwrap_or(u64::MAX);
+                    let connection = &connections[&operation.connection];
+                    let closed_us = connection.server_closed_us.unwrap_or(u64::MAX);
+                    let group = &groups[plan.group_of(connection.server.0)];
+                    operation.end_us = group.latest_effect_us(operation.start_us, closed_us);
                 }
             }
             by_key[key].push(operation);

@@ -15,7 +15,7 @@ pub struct ClientSegment {
 
 pub(super) struct Connection {
     client: usize,
-    server: Endpoint,
+    pub(super) server: Endpoint,
     /// A segment was lost. A stream has no gaps, so nothing follows.
     is_broken: bool,
     /// From then on, no request of this connection can be executed.
