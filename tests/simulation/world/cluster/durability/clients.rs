@@ -205,8 +205,21 @@ impl World {
         }
     }
 
+    /// A reader that keeps its master reconnects to it, because only such a client can see a stale read. An
+    /// isolated master closes waiting connections before its successor takes writes.
+    pub(super) fn on_closed_by_server(&mut self, client: usize, connection: ConnectionId) {
+        let state = self.workload_client(client);
+        let Some(group) = state.group_of_connection(connection) else { return };
+        let Behavior { role, keeps_old_master, .. } = state.behavior;
+        if role == Role::Reader && keeps_old_master && state.sessions[&group].is_verified {
+            self.close_session(client, group);
+        } else {
+            self.drop_client_session(client, connection);
+        }
+    }
+
     /// Closes the connection and makes the client ask a sentinel again.
-    pub(super) fn drop_client_session(&mut self, client: usize, connection: ConnectionId) {
+    fn drop_client_session(&mut self, client: usize, connection: ConnectionId) {
         if let Some(group) = self.workload_client(client).group_of_connection(connection) {
             self.workload_client(client).masters.remove(&group);
             self.close_session(client, group);

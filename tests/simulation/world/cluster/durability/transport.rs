@@ -87,7 +87,7 @@ impl World {
         let (node, id) = (server.0, id_at_process(connection));
         match (to_server, content) {
             (None, Content::Data(bytes)) => self.client_receives(client, connection, &bytes),
-            (None, _) => self.drop_client_session(client, connection),
+            (None, _) => self.on_closed_by_server(client, connection),
             _ if server_closed_us.is_some() => {}
             _ if !self.is_running(server) => self.send_to_client(connection, Content::Close),
             // P3 excepts a server that has lost its directory until the sentinels have found it.
