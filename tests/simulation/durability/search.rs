@@ -51,7 +51,24 @@ struct Search<'a> {
     open: BTreeSet<usize>,
 }
 
+/// Gives one value to all pushes whose value no reply shows. No reply can tell them apart, and the search would
+/// otherwise try every order of the unanswered pushes of a failed master.
+fn merge_unseen_values<'a>(calls: &[Call<'a>]) -> Vec<Call<'a>> {
+    let mut seen = BTreeSet::<u64>::new();
+    for call in calls.iter().filter(|call| matches!(call.command, Command::Read | Command::Pop)) {
+        if let Expected::Output(values) = call.expected {
+            seen.extend(values);
+        }
+    }
+    let merge = |call: &Call<'a>| match call.command {
+        Command::Push(value) if !seen.contains(&value) => Call { command: Command::Push(u64::MAX), ..*call },
+        _ => *call,
+    };
+    calls.iter().map(merge).collect()
+}
+
 pub fn find_conflict(key_type: KeyType, initial: &State, calls: &[Call<'_>]) -> Option<Conflict> {
+    let calls = &merge_unseen_values(calls)[..];
     // Starts sort before ends at the same time, so such calls count as concurrent.
     let events =
         |(index, call): (usize, &Call<'_>)| [(call.start_us, false, index), (call.end_us, true, index)];
