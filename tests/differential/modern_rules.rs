@@ -104,7 +104,7 @@ fn collect_leaves(reply: &Reply, leaves: &mut Vec<String>) {
     }
 }
 
-/// docs/testing.md gives the reason for each rule.
+/// docs/internals/testing.md gives the reason for each rule.
 const RULES: &[Rule] = &[
     rule("claim-order", REDIS, |case| {
         let sorted = |reply: &Reply| {
@@ -273,9 +273,9 @@ pub fn explain(
 
 #[test]
 fn every_rule_is_documented() {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/testing.md")).unwrap();
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/internals/testing.md")).unwrap();
     for rule in RULES {
-        assert!(page.contains(&format!("| `{}` |", rule.name)), "docs/testing.md lacks {}", rule.name);
+        assert!(page.contains(&format!("| `{}` |", rule.name)), "docs/internals/testing.md lacks {}", rule.name);
     }
 }
 
