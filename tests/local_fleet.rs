@@ -1,103 +1,22 @@
 //! End-to-end tests of `vedette up`: startup, failover and cleanup.
 
-use crate::support::fleet_port_base;
-use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader};
+use crate::support::fleet::Up;
+use crate::support::{eventually, fleet_port_base};
+use rustix::process::{Pid, Signal, kill_process};
 use std::net::TcpListener;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc;
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(90);
-
-/// A running `vedette up` whose stdout is read line by line. Killed when dropped: its children end with it.
-struct Up {
-    child: Child,
-    lines: mpsc::Receiver<String>,
-    output: Vec<String>,
-}
-
-impl Up {
-    fn start(dir: &Path, port_base: u16) -> Self {
-        Self::start_with(dir, port_base, &[])
-    }
-
-    fn start_with(dir: &Path, port_base: u16, flags: &[&str]) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_vedette"));
-        command.args(["up", "--down-after", "3000", "--port-base", &port_base.to_string(), "--dir"]).arg(dir);
-        command.args(flags);
-        Self::run(command)
-    }
-
-    fn run(mut command: Command) -> Self {
-        let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
-        let stdout = BufReader::new(child.stdout.take().unwrap());
-        let (sender, lines) = mpsc::channel();
-        std::thread::spawn(move || {
-            stdout.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
-        });
-        Up { child, lines, output: Vec::new() }
-    }
-
-    /// Waits for the next line that contains `words` and returns it.
-    fn wait_for(&mut self, words: &str) -> String {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            match self.lines.recv_timeout(left) {
-                Ok(line) => {
-                    self.output.push(line.clone());
-                    if line.contains(words) {
-                        return line;
-                    }
-                }
-                Err(error) => {
-                    panic!("'{words}' was not printed ({error}); output:\n{}", self.output.join("\n"))
-                }
-            }
-        }
-    }
-
-    /// Parses the summary into `server-1` -> (role, port, pid).
-    fn summary(&mut self) -> BTreeMap<String, (String, u16, i32)> {
-        self.wait_for("The fleet is up");
-        self.wait_for("status page");
-        let parse = |line: &String| {
-            let words: Vec<&str> = line.split_whitespace().collect();
-            let [role, address, "pid", pid, name] = words[..] else { return None };
-            let port = address.rsplit(':').next()?.parse().ok()?;
-            Some((name.to_owned(), (role.to_owned(), port, pid.parse().ok()?)))
-        };
-        self.output.iter().filter_map(parse).collect()
-    }
-
-    fn signal(&self, signal: rustix::process::Signal) {
-        let pid = rustix::process::Pid::from_child(&self.child);
-        rustix::process::kill_process(pid, signal).unwrap();
-    }
-}
-
-impl Drop for Up {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+fn start_up(dir: &Path, port_base: u16, flags: &str) -> Up {
+    Up::start(Some(dir), &format!("--down-after 3000 --port-base {port_base} {flags}"))
 }
 
 fn is_running(pid: i32) -> bool {
     // A zombie that init has not reaped yet does not count as running.
     std::fs::read_to_string(format!("/proc/{pid}/stat"))
         .is_ok_and(|stat| !stat.rsplit(')').next().unwrap_or("").trim_start().starts_with('Z'))
-}
-
-fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 fn ask(port: u16, words: &[&str]) -> redis::RedisResult<String> {
@@ -114,7 +33,7 @@ fn a_killed_master_is_replaced_and_ctrl_c_leaves_nothing() {
     // The first port is occupied, so the fleet must report that and use other ports.
     let base = fleet_port_base();
     let holder = TcpListener::bind(("127.0.0.1", base));
-    let mut up = Up::start(dir.path(), base);
+    let mut up = start_up(dir.path(), base, "");
     let fleet = up.summary();
     assert_eq!(fleet.len(), 6, "{fleet:?}");
     let (_, old_port, old_pid) = fleet.values().find(|node| node.0 == "master").unwrap().clone();
@@ -122,12 +41,8 @@ fn a_killed_master_is_replaced_and_ctrl_c_leaves_nothing() {
     assert!(up.output.iter().any(|line| line.contains(&format!("port {base} is taken"))), "{:?}", up.output);
     drop(holder);
 
-    wait_until("the master accepts the first write", || ask(old_port, &["SET", "greeting", "hello"]).is_ok());
-    rustix::process::kill_process(
-        rustix::process::Pid::from_raw(old_pid).unwrap(),
-        rustix::process::Signal::KILL,
-    )
-    .unwrap();
+    eventually("the master accepts the first write", || ask(old_port, &["SET", "greeting", "hello"]).is_ok());
+    kill_process(Pid::from_raw(old_pid).unwrap(), Signal::KILL).unwrap();
     up.wait_for("was killed (SIGKILL)");
     let outcome = up.wait_for("took over");
     let line = up.wait_for("the master is now");
@@ -138,9 +53,9 @@ fn a_killed_master_is_replaced_and_ctrl_c_leaves_nothing() {
     assert!(outcome.contains("; no confirmed write lost"), "{outcome}");
     assert!(!up.output.iter().any(|line| line.contains("+switch-master")), "{:?}", up.output);
     // The new master accepts writes once it has a write lease.
-    wait_until("the new master takes writes", || ask(new_port, &["SET", "again", "1"]).is_ok());
+    eventually("the new master takes writes", || ask(new_port, &["SET", "again", "1"]).is_ok());
     let sentinel = fleet.values().find(|node| node.0 == "sentinel").unwrap().1;
-    wait_until("the status shows the new master", || {
+    eventually("the status shows the new master", || {
         let status = Command::new(env!("CARGO_BIN_EXE_vedette"))
             .args(["status", "--sentinel", &format!("127.0.0.1:{sentinel}")])
             .output()
@@ -148,9 +63,7 @@ fn a_killed_master_is_replaced_and_ctrl_c_leaves_nothing() {
         String::from_utf8_lossy(&status.stdout).contains(&format!("127.0.0.1:{new_port}"))
     });
 
-    up.signal(rustix::process::Signal::INT);
-    let ended = up.child.wait().unwrap();
-    assert_eq!(ended.code(), Some(0), "{ended:?}");
+    up.stop(Signal::INT);
     for (name, (_, _, pid)) in &fleet {
         assert!(!is_running(*pid), "{name} (pid {pid}) is still running");
     }
@@ -160,16 +73,11 @@ fn a_killed_master_is_replaced_and_ctrl_c_leaves_nothing() {
 #[test]
 fn commands_summarize_and_print_raw_events_only_with_verbose() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(dir.path(), fleet_port_base(), &["--verbose"]);
+    let mut up = start_up(dir.path(), fleet_port_base(), "--verbose");
     let fleet = up.summary();
-    let sentinel = format!("127.0.0.1:{}", fleet["sentinel-1"].1);
-    let run = |args: &[&str]| {
-        let output =
-            Command::new(env!("CARGO_BIN_EXE_vedette")).args(args).args(["-s", &sentinel]).output().unwrap();
-        (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
-    };
+    let run = |args: &[&str]| operate(fleet["sentinel-1"].1, args);
     let switch_over = |flags: &[&str]| {
-        wait_until("the fleet is healthy", || run(&["status"]).0 == Some(0));
+        eventually("the fleet is healthy", || run(&["status"]).0 == Some(0));
         let (code, text) = run(&[&["failover", "mymaster", "--timeout", "60000"], flags].concat());
         assert_eq!(code, Some(0), "{text}");
         text
@@ -189,7 +97,7 @@ fn commands_summarize_and_print_raw_events_only_with_verbose() {
         "{text}"
     );
 
-    wait_until("the summary says healthy", || {
+    eventually("the summary says healthy", || {
         run(&["status"]).1.starts_with("Healthy: mymaster has master ")
     });
     let (brief, verbose) = (run(&["status"]).1, run(&["status", "--verbose"]).1);
@@ -198,10 +106,10 @@ fn commands_summarize_and_print_raw_events_only_with_verbose() {
     assert!(has_events(&verbose), "{verbose}");
 
     // A killed sentinel would be restarted before it counts as down, so this one is paused instead.
-    let pid = rustix::process::Pid::from_raw(fleet["sentinel-3"].2).unwrap();
-    rustix::process::kill_process(pid, rustix::process::Signal::STOP).unwrap();
+    let pid = Pid::from_raw(fleet["sentinel-3"].2).unwrap();
+    kill_process(pid, Signal::STOP).unwrap();
     up.wait_for("sentinel 3 is down; 2 of 3 sentinels reachable");
-    rustix::process::kill_process(pid, rustix::process::Signal::CONT).unwrap();
+    kill_process(pid, Signal::CONT).unwrap();
     up.wait_for("sentinel 3 is back");
 }
 
@@ -209,26 +117,24 @@ fn commands_summarize_and_print_raw_events_only_with_verbose() {
 #[test]
 fn sighup_stops_the_fleet_and_leaves_no_directory() {
     let temporary = tempfile::tempdir().unwrap();
+    let (tmpdir, base) = (format!("TMPDIR={}", temporary.path().display()), fleet_port_base().to_string());
     // The test runner may ignore SIGHUP, for example under nohup.
-    let mut command = Command::new("env");
-    command.args(["--default-signal=HUP", env!("CARGO_BIN_EXE_vedette"), "up", "--port-base"]);
-    command.arg(fleet_port_base().to_string()).env("TMPDIR", temporary.path());
-    let mut up = Up::run(command);
+    let args = ["--default-signal=HUP", &tmpdir, env!("CARGO_BIN_EXE_vedette"), "up", "--port-base", &base];
+    let mut up = Up::run("env".into(), args);
     up.wait_for("starting ");
-    up.signal(rustix::process::Signal::HUP);
-    assert_eq!(up.child.wait().unwrap().code(), Some(0), "{:?}", up.output);
+    up.stop(Signal::HUP);
     assert_eq!(std::fs::read_dir(temporary.path()).unwrap().count(), 0);
 }
 
 #[test]
 fn sigkill_of_up_leaves_no_process() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(dir.path(), fleet_port_base());
+    let mut up = start_up(dir.path(), fleet_port_base(), "");
     let fleet = up.summary();
-    up.signal(rustix::process::Signal::KILL);
-    assert_eq!(up.child.wait().unwrap().signal(), Some(9));
+    up.process.signal(Signal::KILL);
+    assert_eq!(up.process.wait().signal(), Some(9));
     for (name, (_, _, pid)) in &fleet {
-        wait_until(&format!("{name} ends with its parent"), || !is_running(*pid));
+        eventually(&format!("{name} ends with its parent"), || !is_running(*pid));
     }
     assert_eq!(leftovers(dir.path()), Vec::<i32>::new());
 }
@@ -239,7 +145,7 @@ fn data_directory_survives_sigint_and_sigkill() {
     let dir = tempfile::tempdir().unwrap();
     let base = fleet_port_base();
     let start = || {
-        let mut up = Up::start(dir.path(), base);
+        let mut up = start_up(dir.path(), base, "");
         let fleet = up.summary();
         let (_, port, pid) = fleet.values().find(|node| node.0 == "master").unwrap().clone();
         (up, fleet, port, pid)
@@ -247,7 +153,7 @@ fn data_directory_survives_sigint_and_sigkill() {
     // Use WAIT, because an unreplicated write is lost with its master.
     let written = |port: u16, key: &str| {
         let client = redis::Client::open(format!("redis://127.0.0.1:{port}/")).unwrap();
-        wait_until("a replica has the write", || {
+        eventually("a replica has the write", || {
             let Ok(mut connection) = client.get_connection() else { return false };
             let set: redis::RedisResult<String> =
                 redis::cmd("SET").arg(key).arg("kept").query(&mut connection);
@@ -258,23 +164,22 @@ fn data_directory_survives_sigint_and_sigkill() {
     };
     let (mut up, _, port, pid) = start();
     written(port, "first");
-    let pid = rustix::process::Pid::from_raw(pid).unwrap();
-    rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
+    let pid = Pid::from_raw(pid).unwrap();
+    kill_process(pid, Signal::KILL).unwrap();
     let line = up.wait_for("the master is now");
     let port = line.split([':', ' ']).filter_map(|word| word.parse().ok()).next().unwrap();
     written(port, "second");
-    up.signal(rustix::process::Signal::INT);
-    assert_eq!(up.child.wait().unwrap().code(), Some(0));
+    up.stop(Signal::INT);
 
     let (mut up, fleet, port, _) = start();
     for key in ["first", "second"] {
         assert_eq!(ask(port, &["GET", key]).as_deref(), Ok("kept"), "{key} after Ctrl-C");
     }
     written(port, "third");
-    up.signal(rustix::process::Signal::KILL);
-    up.child.wait().unwrap();
+    up.process.signal(Signal::KILL);
+    up.process.wait();
     for (name, (_, _, pid)) in &fleet {
-        wait_until(&format!("{name} ends with its parent"), || !is_running(*pid));
+        eventually(&format!("{name} ends with its parent"), || !is_running(*pid));
     }
 
     let (_up, _, port, _) = start();
@@ -294,8 +199,8 @@ fn operate(sentinel: u16, args: &[&str]) -> (Option<i32>, String) {
 fn durability_is_in_force_when_ready_and_can_change_on_restart() {
     let dir = tempfile::tempdir().unwrap();
     let base = fleet_port_base();
-    let run = |flags: &[&str], mode: &str, policy: &str| {
-        let mut up = Up::start_with(dir.path(), base, flags);
+    let run = |flags: &str, mode: &str, policy: &str| {
+        let mut up = start_up(dir.path(), base, flags);
         let fleet = up.summary();
         assert!(
             up.output.contains(&format!("  durability   {mode}, when-degraded {policy}")),
@@ -307,36 +212,22 @@ fn durability_is_in_force_when_ready_and_can_change_on_restart() {
         assert!(info.contains(&format!("vedette_durability:{mode}\r\n")), "{info}");
         ask(master, &["SET", "key", mode]).unwrap();
         let sentinel = fleet["sentinel-1"].1;
-        wait_until("the sentinel reports the commit latency", || {
+        eventually("the sentinel reports the commit latency", || {
             ask(sentinel, &["INFO", "raft"]).unwrap().contains(",commit_p99_usec=")
         });
         let text = operate(sentinel, &["status"]).1;
         assert!(text.contains(&format!("Durability: {mode}, when-degraded {policy}")), "{text}");
         assert!(!text.contains("settings differ"), "{text}");
-        up.signal(rustix::process::Signal::INT);
-        assert_eq!(up.child.wait().unwrap().code(), Some(0));
+        up.stop(Signal::INT);
     };
-    run(&["--durability", "sync", "--when-degraded", "continue"], "sync", "continue");
-    run(&["--durability", "sync-disk"], "sync-disk", "continue");
+    run("--durability sync --when-degraded continue", "sync", "continue");
+    run("--durability sync-disk", "sync-disk", "continue");
 }
 
 #[test]
 fn config_set_changes_the_durability_of_a_cluster_or_says_why_not() {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_vedette"));
-    command.args([
-        "up",
-        "--json",
-        "--shards",
-        "2",
-        "--replicas",
-        "1",
-        "--sentinels",
-        "1",
-        "--durability",
-        "sync",
-    ]);
-    command.args(["--down-after", "3000", "--port-base", &fleet_port_base().to_string()]);
-    let mut up = Up::run(command);
+    let flags = "--json --shards 2 --replicas 1 --sentinels 1 --durability sync --down-after 3000";
+    let mut up = Up::start(None, &format!("{flags} --port-base {}", fleet_port_base()));
     let ready: serde_json::Value = serde_json::from_str(&up.wait_for("mycluster")).unwrap();
     let sentinel = ready["sentinels"][0].as_str().unwrap().rsplit(':').next().unwrap().parse().unwrap();
     let modes = || -> Vec<serde_json::Value> {
@@ -357,8 +248,7 @@ fn config_set_changes_the_durability_of_a_cluster_or_says_why_not() {
     assert_eq!(modes(), [serde_json::Value::Null, serde_json::Value::Null]);
     let (code, text) = operate(sentinel, &["config", "set", "shard-1", "durability", "strong"]);
     assert!(code == Some(2) && text.contains("sync-disk"), "{text}");
-    up.signal(rustix::process::Signal::INT);
-    assert_eq!(up.child.wait().unwrap().code(), Some(0));
+    up.stop(Signal::INT);
 }
 
 #[test]
@@ -366,7 +256,7 @@ fn client_library_follows_a_switchover() {
     let python = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/venv/bin/python");
     assert!(python.exists(), "{} is missing; tests/run makes it", python.display());
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(dir.path(), fleet_port_base());
+    let mut up = start_up(dir.path(), fleet_port_base(), "");
     let fleet = up.summary();
     let sentinels = fleet.values().filter(|node| node.0 == "sentinel").map(|node| node.1.to_string());
     let output = Command::new(python)

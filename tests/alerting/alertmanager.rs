@@ -1,7 +1,8 @@
 //! A real Alertmanager: a master that is down is an active alert there, and no longer when it is back.
 
 use super::tools::{eventually, get_json, start};
-use crate::processes::fleet::{Fleet, Plan, free_ports};
+use crate::support::fleet::Fleet;
+use crate::support::free_port;
 use serde_json::Value;
 
 fn active(port: u16, name: &str) -> Vec<Value> {
@@ -13,7 +14,7 @@ fn active(port: u16, name: &str) -> Vec<Value> {
 #[test]
 fn a_master_that_is_down_is_an_active_alert_until_it_is_back() {
     let dir = tempfile::tempdir().unwrap();
-    let port = free_ports(1)[0];
+    let port = free_port();
     let config = dir.path().join("alertmanager.yml");
     std::fs::write(&config, "route: { receiver: nobody }\nreceivers: [{ name: nobody }]\n").unwrap();
     let args = vec![
@@ -31,7 +32,7 @@ fn a_master_that_is_down_is_an_active_alert_until_it_is_back() {
         "webhooks:\n  - {{ name: am, url: \"http://127.0.0.1:{port}/api/v2/alerts\", format: alertmanager }}\n"
     );
     // Without a replica there is no failover, so the alert lasts until the master restarts.
-    let mut fleet = Fleet::start(&Plan { nodes: 1, extra, ..Plan::default() });
+    let mut fleet = Fleet::builder().nodes(1).extra(extra).start();
     let report = || format!("{}{}", alertmanager.log(), fleet.logs());
     eventually("no alert is active", &report, || active(port, "VedetteOdown").is_empty());
     fleet.data[0].stop();

@@ -2,8 +2,8 @@
 
 use super::receiver::Receiver;
 use super::tools::PATIENCE;
-use crate::processes::fleet::{Fleet, Plan};
-use crate::processes::wire::Wire;
+use crate::support::Wire;
+use crate::support::fleet::Fleet;
 use std::net::TcpListener;
 
 #[test]
@@ -16,7 +16,7 @@ fn hung_receiver_delays_neither_failover_nor_other_receivers() {
         "webhooks:\n  - {{ name: silent, url: \"http://127.0.0.1:{silent_port}/\", severity: notice }}\n  - {{ name: ops, url: \"http://127.0.0.1:{}/\", severity: notice }}\n",
         receiver.port
     );
-    let mut fleet = Fleet::start(&Plan { nodes: 2, extra, ..Plan::default() });
+    let mut fleet = Fleet::builder().nodes(2).extra(extra).start();
     // Keep the connections open so that the sender keeps waiting.
     let mut held = Vec::new();
     fleet.wait("the sentinel connects to the silent receiver", PATIENCE, || {

@@ -1,12 +1,12 @@
 //! Tests a real HAProxy with the documented configuration: its clients must follow the master.
 
 use super::tools::{PATIENCE, eventually, get, get_with, http_port, repository, run, start, succeeded};
-use crate::processes::fleet::{Data, Fleet, GROUP, Plan, Process, free_ports};
-use crate::processes::wire::Wire;
+use crate::support::fleet::{Daemon, Data, Fleet, GROUP};
+use crate::support::{Wire, free_ports};
 use std::time::Duration;
 
 /// Starts HAProxy. The ports are those for writers, for readers and for its own health checks.
-fn start_haproxy(fleet: &Fleet) -> (Process, Vec<u16>) {
+fn start_haproxy(fleet: &Fleet) -> (Daemon, Vec<u16>) {
     let own = free_ports(3);
     let mut text = std::fs::read_to_string(repository("docs/monitoring/haproxy.cfg")).unwrap();
     let mut ports = vec![(6390, own[0]), (6391, own[1]), (26390, own[2])];
@@ -36,10 +36,10 @@ fn role(port: u16) -> Option<String> {
 /// Uses stock Redis servers, because they accept writes without a sentinel majority.
 #[test]
 fn clients_behind_haproxy_stay_connected_while_sentinels_stop_and_hang() {
-    let mut fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
+    let mut fleet = Fleet::builder().data(Data::Stock).start();
     let (haproxy, own) = start_haproxy(&fleet);
     eventually("HAProxy routes to the master", &|| haproxy.log(), || role(own[0]).is_some());
-    let mut client = Wire::connect(own[0], PATIENCE).unwrap();
+    let mut client = Wire::with_timeout(own[0], PATIENCE).unwrap();
     let (master, replica) = (fleet.data[0].port, fleet.data[1].port);
     // The same check that HAProxy makes, through the same proxy.
     let check = |state: &str, port: u16| {
@@ -50,7 +50,7 @@ fn clients_behind_haproxy_stay_connected_while_sentinels_stop_and_hang() {
         for _ in 0..12 {
             let codes = (check("UP", master), check("DOWN", replica));
             assert_eq!(codes, (Some(200), Some(503)), "{what}\n{}{}", haproxy.log(), fleet.logs());
-            let reply = client.call(&["SET", "k", what]);
+            let reply = client.try_ask(&["SET", "k", what]);
             assert!(reply.is_some_and(|reply| reply.is_ok()), "{what}\n{}{}", haproxy.log(), fleet.logs());
             std::thread::sleep(Duration::from_millis(60));
         }
@@ -85,11 +85,11 @@ fn clients_behind_haproxy_stay_connected_while_sentinels_stop_and_hang() {
 
 #[test]
 fn clients_behind_haproxy_follow_the_master_through_a_crash() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let (haproxy, own) = start_haproxy(&fleet);
     let report = || format!("{}{}", haproxy.log(), fleet.logs());
     let set = |value: &str| Wire::once(own[0], &["SET", "k", value]).is_some_and(|reply| reply.is_ok());
-    eventually("HAProxy listens", &report, || Wire::connect(own[0], PATIENCE).is_some());
+    eventually("HAProxy listens", &report, || Wire::with_timeout(own[0], PATIENCE).is_some());
     for _ in 0..10 {
         assert_ne!(role(own[0]).as_deref(), Some("slave"), "a writer reached a replica after the start");
     }
@@ -101,10 +101,10 @@ fn clients_behind_haproxy_follow_the_master_through_a_crash() {
     });
     let old = fleet.master().unwrap();
     let index = fleet.index_of(old);
-    let connect = || Wire::connect(own[0], PATIENCE).unwrap();
+    let connect = || Wire::with_timeout(own[0], PATIENCE).unwrap();
     let mut held = connect();
     eventually("a write succeeds on a persistent connection", &report, || {
-        let taken = held.call(&["SET", "k", "held"]).is_some_and(|reply| reply.is_ok());
+        let taken = held.try_ask(&["SET", "k", "held"]).is_some_and(|reply| reply.is_ok());
         if !taken {
             // A single late health check disconnects all clients.
             held = connect();
@@ -117,7 +117,7 @@ fn clients_behind_haproxy_follow_the_master_through_a_crash() {
     eventually("writes go on through HAProxy", &report, || set("after"));
     let value = Wire::once(successor, &["GET", "k"]).and_then(|reply| reply.as_str().map(str::to_owned));
     assert_eq!(value.as_deref(), Some("after"), "at the new master");
-    assert!(held.call(&["PING"]).is_none(), "the old master's clients were cut off");
+    assert!(held.try_ask(&["PING"]).is_none(), "the old master's clients were cut off");
     // The old master returns as a replica: it gets no writes.
     fleet.data[index].start();
     fleet.await_replicas(successor);

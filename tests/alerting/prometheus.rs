@@ -2,7 +2,8 @@
 //! expression is valid and uses existing metrics, and an alert fires when a master dies.
 
 use super::tools::{escape, eventually, get, get_json, http_port, repository, run, start, succeeded};
-use crate::processes::fleet::{Fleet, Plan, free_ports};
+use crate::support::fleet::Fleet;
+use crate::support::free_port;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -46,14 +47,14 @@ fn metrics(text: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
     let extra = "webhooks:\n  - { name: ops, url: \"http://127.0.0.1:9/\" }\n".to_owned();
-    let mut fleet = Fleet::start(&Plan { extra, ..Plan::default() });
+    let mut fleet = Fleet::builder().extra(extra).start();
     let (code, text) = get(http_port(&fleet, 0), "/metrics").expect("the metrics");
     assert_eq!(code, 200);
     let checked = run("promtool", PACKAGE, &["check", "metrics"], &text);
     let lint_output = succeeded(&checked);
     assert!(lint_output.trim().is_empty(), "promtool reported problems: {lint_output}");
 
-    let port = free_ports(1)[0];
+    let port = free_port();
     let targets: Vec<String> =
         (0..3).map(|index| format!("\"127.0.0.1:{}\"", http_port(&fleet, index))).collect();
     let documented = std::fs::read_to_string(repository("docs/monitoring/prometheus.yml")).unwrap();

@@ -2,9 +2,8 @@
 //! `vedette status`, through a certificate rotation.
 
 use super::tools::{eventually, get, run, start, succeeded};
-use crate::processes::fleet::{Process, free_ports, vedette};
-use crate::security::redis_cli;
-use crate::support::Peer;
+use crate::support::fleet::Daemon;
+use crate::support::{Peer, free_ports, redis_cli, vedette};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::fs;
 use std::path::Path;
@@ -37,7 +36,7 @@ fn issue(dir: &Path, name: &str, end: u64, issuer: &Issuer<'_, KeyPair>) -> [Str
     [certificate, key]
 }
 
-fn server(dir: &Path, name: &str, program: &Path, port: u16, [certificate, key]: &[String; 2]) -> Process {
+fn server(dir: &Path, name: &str, program: &Path, port: u16, [certificate, key]: &[String; 2]) -> Daemon {
     let home = dir.join(name);
     fs::create_dir(&home).unwrap();
     let config = dir.join(format!("{name}.conf"));
@@ -107,7 +106,7 @@ fn server_figures_and_certificate_dates_follow_the_servers() {
     let value = |series: &str| -> Option<u64> {
         scrape().lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok())
     };
-    let of_server = |server: &Process, name: &str| {
+    let of_server = |server: &Daemon, name: &str| {
         value(&format!(
             "vedette_instance_{name}{{address=\"127.0.0.1:{}\",group=\"{}\"}}",
             server.port, server.name

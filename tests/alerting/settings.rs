@@ -2,20 +2,20 @@
 
 use super::receiver::{ReceivedRequest, Receiver};
 use super::tools::{eventually, run, start, succeeded};
-use crate::processes::fleet::{Fleet, GROUP, PATIENCE, Plan, Process, free_ports, vedette};
-use crate::processes::wire::Wire;
+use crate::support::fleet::{Daemon, Fleet, GROUP};
+use crate::support::{DEADLINE, Wire, free_port, vedette};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
 
 /// A fleet of one sentinel without groups, on a system without CA certificates.
 struct Sentinel {
-    process: Process,
+    process: Daemon,
 }
 
 impl Sentinel {
     fn start(dir: &Path, webhooks: &str) -> Sentinel {
-        let port = free_ports(1)[0];
+        let port = free_port();
         let text = format!(
             "id: 1\nbind: 127.0.0.1\nport: {port}\ndir: {}/state\npeers: [{{ id: 1, address: \"127.0.0.1:{port}\" }}]\n\
              webhooks:\n{webhooks}",
@@ -193,7 +193,7 @@ fn removing_a_group_resolves_its_pagerduty_alerts() {
         "webhooks:\n  - {{ name: pd, url: \"http://127.0.0.1:{}/\", format: pagerduty, key-file: {key} }}\n",
         pager.port
     );
-    let mut fleet = Fleet::start(&Plan { extra, ..Plan::default() });
+    let mut fleet = Fleet::builder().extra(extra).start();
     let open = || {
         let mut open = BTreeSet::new();
         for got in pager.requests() {
@@ -208,10 +208,10 @@ fn removing_a_group_resolves_its_pagerduty_alerts() {
     };
     fleet.data[1].kill();
     fleet.data[2].kill();
-    fleet.wait("both replicas have an alert", PATIENCE, || {
+    fleet.wait("both replicas have an alert", DEADLINE, || {
         let has_alert = |port| open().iter().any(|key| key.ends_with(&format!(":{port}/sdown")));
         has_alert(fleet.data[1].port) && has_alert(fleet.data[2].port)
     });
     fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "REMOVE", GROUP]);
-    fleet.wait("no alert is left", PATIENCE, || open().is_empty());
+    fleet.wait("no alert is left", DEADLINE, || open().is_empty());
 }

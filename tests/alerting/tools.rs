@@ -1,6 +1,6 @@
 //! Helpers to run third-party programs on private ports, and a minimal HTTP client for them.
 
-use crate::processes::fleet::{Fleet, Process};
+use crate::support::fleet::{Daemon, Fleet};
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -20,11 +20,9 @@ pub(super) fn eventually(what: &str, report: &dyn Fn() -> String, mut condition:
 }
 
 /// Starts a long-running program that logs into `dir`.
-pub(super) fn start(name: &str, port: u16, program: &str, args: Vec<String>, dir: &Path) -> Process {
+pub(super) fn start(name: &str, port: u16, program: &str, args: Vec<String>, dir: &Path) -> Daemon {
     let log = dir.join(format!("{name}.log"));
-    let mut process = Process::new(name.to_owned(), port, program.into(), args, log);
-    process.start();
-    process
+    Daemon::new(name.to_owned(), port, program.into(), args, log).started()
 }
 
 /// Runs a program to completion. Its output is shown on failure.

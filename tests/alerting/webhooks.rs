@@ -2,8 +2,8 @@
 
 use super::receiver::Receiver;
 use super::tools::{PATIENCE, eventually};
-use crate::processes::fleet::{Fleet, GROUP, PATIENT_RAFT, Plan, vedette};
-use crate::processes::wire::Wire;
+use crate::support::fleet::{Fleet, GROUP, PATIENT_RAFT};
+use crate::support::{Wire, vedette};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -66,7 +66,7 @@ fn no_event_is_lost_when_receiver_is_offline_and_leader_dies() {
     let mut receiver = Receiver::start();
     let gone = Receiver::start();
     let extra = format!("webhooks:\n{}{}{PATIENT_RAFT}", webhook("ops", &receiver), webhook("gone", &gone));
-    let mut fleet = Fleet::start(&Plan { nodes: 2, extra, ..Plan::default() });
+    let mut fleet = Fleet::builder().nodes(2).extra(extra).start();
     fleet.wait("the events so far are delivered", PATIENCE, || {
         let committed = committed_event_ids(&fleet);
         !committed.is_empty() && committed.is_subset(&received(&receiver))

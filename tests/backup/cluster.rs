@@ -2,20 +2,20 @@
 
 use super::Operator;
 use super::data::{KEYS, contents, fill, run};
-use crate::cluster::fleet::Fleet;
+use crate::support::fleet::Cluster;
 use crate::support::{Process, Wire};
 use vedette::model::cluster::status::MoveState;
 use vedette::resp::Reply;
 
 const PLAIN_KEYS: u64 = 300;
 
-fn masters(fleet: &Fleet) -> Vec<u16> {
+fn masters(fleet: &Cluster) -> Vec<u16> {
     fleet.cluster().shards.iter().map(|shard| shard.master.port).collect()
 }
 
 #[test]
 fn backups_fit_any_layout_and_have_each_key_once_while_slots_move() {
-    let fleet = Fleet::start("--shards 2 --spare-shards 1 --replicas 1");
+    let fleet = Cluster::start("--shards 2 --spare-shards 1 --replicas 1");
     let dir = tempfile::tempdir().unwrap();
     let operator = Operator { dir: dir.path(), sentinel: fleet.sentinels[0] };
 

@@ -2,16 +2,15 @@
 
 use super::Operator;
 use super::data::{KEYS, contents, fill, run};
-use crate::cluster::fleet::{Ended, info_field};
-use crate::processes::fleet::{Data, Fleet, PATIENCE, Plan};
-use crate::support::{Peer, Wire, eventually};
+use crate::support::fleet::{Data, Fleet, info_field};
+use crate::support::{DEADLINE, Ended, Peer, Wire, eventually};
 use std::os::unix::fs::PermissionsExt;
 use vedette::resp::Reply;
 
 const DATABASES: &[u32] = &[0, 3];
 
 fn start(data: Data, nodes: usize) -> Fleet {
-    let fleet = Fleet::launch(&Plan { data, nodes, ..Plan::default() });
+    let fleet = Fleet::builder().data(data).nodes(nodes).launch();
     for server in &fleet.data {
         fleet.write(server.port, &["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
     }
@@ -91,7 +90,7 @@ fn bundled_group_is_restored_and_survives_a_failover() {
     run(&mut wire, &["WAIT 2 0"]);
 
     fleet.data[0].kill();
-    let (successor, _) = fleet.await_switch(master, PATIENCE);
+    let (successor, _) = fleet.await_switch(master, DEADLINE);
     assert_eq!(contents(&[successor], DATABASES), expected);
 }
 

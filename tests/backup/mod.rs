@@ -5,7 +5,7 @@ mod data;
 mod files;
 mod group;
 
-use crate::cluster::fleet::Ended;
+use crate::support::Ended;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};

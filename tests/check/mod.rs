@@ -1,7 +1,7 @@
 //! `vedette check`: recognition of files, and findings that depend on this host. `units` compares its verdict
 //! with that of a real systemd.
 
-use crate::security::certificates::Authority;
+use crate::support::Authority;
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -3,8 +3,8 @@
 //! The programs in `tests/clients/cluster` write without pause. For each line on stdin, a program completes 50
 //! more writes, reads back what it wrote since the previous line, and prints a [`Report`] as JSON.
 
-use super::fleet::{CLUSTER, Fleet};
 use crate::support::DEADLINE;
+use crate::support::fleet::{CLUSTER, Cluster};
 use redis::Commands;
 use serde::Deserialize;
 use std::io::{BufRead, BufReader, Write};
@@ -82,7 +82,7 @@ fn redis_rs(port: u16) -> Client {
     Client { name: "redis-rs", requests, reports, process: None }
 }
 
-fn reports(fleet: &Fleet, clients: &[Client]) -> Vec<(&'static str, Report)> {
+fn reports(fleet: &Cluster, clients: &[Client]) -> Vec<(&'static str, Report)> {
     clients.iter().for_each(|client| client.requests.send(()).unwrap());
     let report_of = |client: &Client| match client.reports.recv_timeout(DEADLINE) {
         Ok(report) => (client.name, report),
@@ -92,7 +92,7 @@ fn reports(fleet: &Fleet, clients: &[Client]) -> Vec<(&'static str, Report)> {
 }
 
 #[track_caller]
-fn assert_undisturbed(fleet: &Fleet, clients: &[Client]) {
+fn assert_undisturbed(fleet: &Cluster, clients: &[Client]) {
     for (name, report) in reports(fleet, clients) {
         assert!(
             report.written >= 50 && report.missing == 0 && report.errors.is_empty(),
@@ -110,7 +110,7 @@ fn run(line: &str) -> String {
 }
 
 /// Runs redis-cli against a replica, which has to redirect every write.
-fn check_with_redis_cli(fleet: &Fleet, value: &str) {
+fn check_with_redis_cli(fleet: &Cluster, value: &str) {
     fleet.wait_until_healthy();
     let port = fleet.shard("shard-2").replicas[0].port;
     for key in ["a", "b", "c"] {
@@ -128,7 +128,7 @@ fn run_redis_benchmark(port: u16) {
 
 #[test]
 fn clients_follow_a_failover_and_a_rebalance() {
-    let fleet = Fleet::start("--shards 3 --replicas 1 --spare-shards 1");
+    let fleet = Cluster::start("--shards 3 --replicas 1 --spare-shards 1");
     let seed = fleet.master("shard-3");
     let mut python = Command::new(path("target/venv/bin/python"));
     let mut clients = vec![

@@ -1,9 +1,7 @@
 //! The replies of a server in cluster mode: compared with a one-node Redis cluster, and for several shards.
 
 use super::mock_sentinel::{MockCluster, node};
-use crate::security::certificates::Authority;
-use crate::security::redis_cli;
-use crate::support::{Process, eventually, free_port};
+use crate::support::{Authority, Process, eventually, free_port, redis_cli};
 use vedette::model::cluster::{SlotSet, key_slot};
 use vedette::resp::Reply;
 

@@ -1,9 +1,8 @@
 //! `vedette cluster import` against real clusters of redis-server.
 
-use super::fleet::{Ended, info_field, vedette};
 use super::workload::{Client, keys_in};
-use crate::processes::fleet::Process as Sentinel;
-use crate::support::{Peer, Process, Wire, eventually, free_port};
+use crate::support::fleet::{Daemon, info_field};
+use crate::support::{Ended, Peer, Process, Wire, eventually, free_port, spawn_vedette};
 use rustix::process::{Pid, Signal, kill_process};
 use std::process::Child;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ const LIBRARY: &str = "#!lua name=lib\nredis.register_function('answer', functio
 struct Setup {
     old: Vec<Process>,
     new: Vec<Process>,
-    sentinel: Sentinel,
+    sentinel: Daemon,
     dir: tempfile::TempDir,
 }
 
@@ -89,7 +88,7 @@ impl Setup {
         std::fs::write(&config, yaml).unwrap();
         let args = vec!["sentinel".to_owned(), "--config".to_owned(), config.display().to_string()];
         let program = env!("CARGO_BIN_EXE_vedette").into();
-        let mut sentinel = Sentinel::new("sentinel".to_owned(), port, program, args, dir.path().join("log"));
+        let mut sentinel = Daemon::new("sentinel".to_owned(), port, program, args, dir.path().join("log"));
         sentinel.start();
         let new = (0..servers).map(|_| Process::vedette(&["--cluster-enabled", "yes"])).collect();
         let setup = Setup { old: start_old_cluster(start_old_node), new, sentinel, dir };
@@ -112,7 +111,7 @@ impl Setup {
             servers.join(","),
             self.sentinel.port
         );
-        vedette(line.split_whitespace())
+        spawn_vedette(line.split_whitespace())
     }
 
     fn import(&self, flags: &str) -> Ended {

@@ -1,8 +1,8 @@
 //! A move under writes finishes without loss when a process is killed at any of its steps.
 
-use super::fleet::{Ended, Fleet, report};
 use super::workload::{Client, Writer, keys_in};
-use crate::support::{DEADLINE, Wire};
+use crate::support::fleet::{Cluster, report};
+use crate::support::{DEADLINE, Ended, Wire};
 use vedette::model::cluster::{ExportPhase, SlotSet};
 
 /// Each point of `DEBUG CLUSTER-HOLD-MOVE`, and the phase that the source reports there.
@@ -23,7 +23,7 @@ enum Victim {
 
 /// Moves the same slots back and forth in one cluster, once per hold point.
 fn kill_at_every_step(victim: Victim) {
-    let fleet = Fleet::start("--shards 2");
+    let fleet = Cluster::start("--shards 2");
     let slots = SlotSet::range(0, 3999);
     let keys = keys_in(&SlotSet::all(), "key", 400);
     Client::new(&fleet.servers).fill(&keys);

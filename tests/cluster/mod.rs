@@ -3,7 +3,6 @@
 mod clients;
 mod commands;
 mod drill;
-pub mod fleet;
 mod import;
 mod interrupted_moves;
 pub mod mock_sentinel;

@@ -1,13 +1,13 @@
 //! `vedette cluster` on a running cluster: reshaping, cancelling, bad input, and converting a group.
 
-use super::fleet::{Ended, Fleet, info_field, report, vedette};
 use super::workload::{Client, Writer, keys_in};
-use crate::support::{Process, Wire};
+use crate::support::fleet::{Cluster, info_field, report};
+use crate::support::{Ended, Process, Wire, spawn_vedette};
 use rustix::process::{Pid, Signal, kill_process};
 use vedette::model::cluster::SlotSet;
 use vedette::model::cluster::status::MoveState;
 
-fn slot_counts(fleet: &Fleet) -> Vec<usize> {
+fn slot_counts(fleet: &Cluster) -> Vec<usize> {
     let mut counts: Vec<usize> = fleet.layout().iter().map(|(_, slots)| slots.len()).collect();
     counts.sort_unstable();
     counts
@@ -15,7 +15,7 @@ fn slot_counts(fleet: &Fleet) -> Vec<usize> {
 
 #[test]
 fn shards_are_added_drained_and_removed_under_writes() {
-    let fleet = Fleet::start("--shards 2 --spare-shards 1 --replicas 1");
+    let fleet = Cluster::start("--shards 2 --spare-shards 1 --replicas 1");
     assert!(fleet.line.contains(r#""spare_shards":[{"name":"shard-3","#), "{}", fleet.line);
     let keys = keys_in(&SlotSet::all(), "key", 300);
     Client::new(&fleet.servers).fill(&keys);
@@ -50,7 +50,7 @@ fn shards_are_added_drained_and_removed_under_writes() {
 
 #[test]
 fn a_move_outlasts_its_command_and_can_be_cancelled_or_joined() {
-    let fleet = Fleet::start("--shards 2 --replicas 1");
+    let fleet = Cluster::start("--shards 2 --replicas 1");
     let keys = keys_in(&SlotSet::range(0, 999), "key", 50);
     Client::new(&fleet.servers).fill(&keys);
     let layout = fleet.layout();
@@ -96,7 +96,7 @@ fn a_move_outlasts_its_command_and_can_be_cancelled_or_joined() {
 
 #[test]
 fn a_drain_finishes_when_one_of_its_targets_is_drained_too() {
-    let fleet = Fleet::start("--shards 3 --replicas 1");
+    let fleet = Cluster::start("--shards 3 --replicas 1");
     let source = fleet.master("shard-1");
     let hold = |point| assert!(Wire::connect(source).ask(&["DEBUG", "CLUSTER-HOLD-MOVE", point]).is_ok());
     hold("connecting");
@@ -106,14 +106,14 @@ fn a_drain_finishes_when_one_of_its_targets_is_drained_too() {
     fleet.eventually("both shards are empty", || slot_counts(&fleet) == [0, 0, 16384]);
 }
 
-fn monitor(fleet: &Fleet, name: &str, master: &Process) {
+fn monitor(fleet: &Cluster, name: &str, master: &Process) {
     let mut leader = Wire::connect(fleet.leader());
     assert!(leader.line(&format!("SENTINEL MONITOR {name} 127.0.0.1 {} 2", master.port)).is_ok());
 }
 
 #[test]
 fn bad_input_is_refused_and_changes_nothing() {
-    let fleet = Fleet::start("--shards 2 --spare-shards 2 --replicas 1");
+    let fleet = Cluster::start("--shards 2 --spare-shards 2 --replicas 1");
     let stock = Process::redis(&[]);
     let other_database = Process::vedette(&[]);
     let mut wire = other_database.connect();
@@ -178,7 +178,7 @@ fn bad_input_is_refused_and_changes_nothing() {
 #[test]
 fn a_group_becomes_a_cluster_by_a_rolling_restart() {
     // Only the sentinels of this fleet are needed.
-    let fleet = Fleet::start("--shards 1 --replicas 1");
+    let fleet = Cluster::start("--shards 1 --replicas 1");
     let first = Process::vedette(&[]);
     let master = format!("127.0.0.1 {}", first.port);
     let replica = || Process::vedette(&["--replicaof", &master]);
@@ -199,7 +199,7 @@ fn a_group_becomes_a_cluster_by_a_rolling_restart() {
     for server in &mut servers {
         if server.port == fleet.master("old") {
             let sentinel = format!("127.0.0.1:{}", fleet.leader());
-            let ended = Ended::of(vedette(["failover", "old", "--sentinel", &sentinel]));
+            let ended = Ended::of(spawn_vedette(["failover", "old", "--sentinel", &sentinel]));
             assert_eq!(ended.code, Some(0), "{ended:?}");
         }
         assert_eq!(server.terminate(), Some(0));
@@ -216,7 +216,7 @@ fn a_group_becomes_a_cluster_by_a_rolling_restart() {
 
 #[test]
 fn the_manual_page_and_completions_list_the_subcommands() {
-    let manual = Ended::of(vedette(["man"])).stdout;
+    let manual = Ended::of(spawn_vedette(["man"])).stdout;
     assert!(manual.contains("vedette cluster rebalance"), "{manual}");
-    assert!(Ended::of(vedette(["completions", "bash"])).stdout.contains("drain-shard"));
+    assert!(Ended::of(spawn_vedette(["completions", "bash"])).stdout.contains("drain-shard"));
 }

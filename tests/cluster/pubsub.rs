@@ -2,8 +2,7 @@
 
 use super::mock_sentinel::{MockCluster, node};
 use crate::replication::follow;
-use crate::security::certificates::Authority;
-use crate::support::{Process, Wire, eventually, free_port};
+use crate::support::{Authority, Process, Wire, eventually, free_port};
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use vedette::model::cluster::{Announcement, Node};

@@ -1,15 +1,15 @@
 //! `vedette up --shards`: the JSON line, restarts from a directory, and shard failovers.
 
-use super::fleet::{CLUSTER, Ended, Fleet, port_of, report, vedette};
 use super::workload::{Client, Writer, keys_in};
-use crate::support::Wire;
+use crate::support::fleet::{CLUSTER, Cluster, port_of, report};
+use crate::support::{Ended, Wire, spawn_vedette};
 use serde_json::Value;
 use vedette::model::cluster::SlotSet;
 use vedette::resp::Reply;
 
 #[test]
 fn the_json_line_describes_a_usable_cluster_that_resumes_with_its_data() {
-    let mut fleet = Fleet::start("--shards 3 --replicas 2");
+    let mut fleet = Cluster::start("--shards 3 --replicas 2");
     let addresses = |ports: &[u16]| {
         ports.iter().map(|port| format!("\"127.0.0.1:{port}\"")).collect::<Vec<_>>().join(",")
     };
@@ -20,7 +20,7 @@ fn the_json_line_describes_a_usable_cluster_that_resumes_with_its_data() {
     let (sentinels, shards) = (addresses(&fleet.sentinels), shards.collect::<Vec<_>>().join(","));
     assert_eq!(
         fleet.line,
-        format!("{{\"cluster\":\"mycluster\",\"sentinels\":[{sentinels}],\"shards\":[{shards}]}}\n")
+        format!("{{\"cluster\":\"mycluster\",\"sentinels\":[{sentinels}],\"shards\":[{shards}]}}")
     );
     assert_eq!((fleet.sentinels.len(), fleet.servers.len()), (3, 9));
 
@@ -43,18 +43,19 @@ fn the_json_line_describes_a_usable_cluster_that_resumes_with_its_data() {
     fleet.fail_over(&["shard-3"]);
     fleet.wait_until_healthy();
     let layout = fleet.layout();
-    assert_eq!(fleet.stop(), "");
+    assert_eq!(fleet.stop(), Vec::<String>::new());
 
     for (flags, error) in [("--shards 2", "--shards 3"), ("--shards 3 --spare-shards 1", "--spare-shards 0")]
     {
-        let ended = Ended::of(vedette(["up", "--dir", fleet.dir()].into_iter().chain(flags.split(' '))));
+        let ended =
+            Ended::of(spawn_vedette(["up", "--dir", fleet.dir()].into_iter().chain(flags.split(' '))));
         assert!(ended.code == Some(2) && ended.stderr.contains(error), "{ended:?}");
     }
     let stored = std::fs::read_to_string(format!("{}/fleet.json", fleet.dir())).unwrap();
     let stored: Value = serde_json::from_str(&stored).unwrap();
     assert!(stored["version"] == 2 && stored.get("data").is_none(), "an older release would read {stored}");
 
-    fleet.resume("");
+    fleet.resume();
     let line: Value = serde_json::from_str(&fleet.line).unwrap();
     assert_eq!(line["cluster"], CLUSTER);
     assert_eq!(port_of(&line["shards"][2]["master"]), fleet.master("shard-3"));
@@ -74,7 +75,7 @@ fn conflicting_options_are_refused() {
         ("--spare-shards 1", "--shards"),
         ("--shards 0", "--shards"),
     ] {
-        let ended = Ended::of(vedette(["up"].into_iter().chain(flags.split(' '))));
+        let ended = Ended::of(spawn_vedette(["up"].into_iter().chain(flags.split(' '))));
         assert!(ended.code == Some(2) && ended.stderr.contains(error), "{flags}: {ended:?}");
     }
     assert_eq!(std::fs::read_to_string(dir.path().join("fleet.json")).unwrap(), plan);
@@ -82,7 +83,7 @@ fn conflicting_options_are_refused() {
 
 #[test]
 fn the_only_shard_fails_over() {
-    let fleet = Fleet::start("--shards 1");
+    let fleet = Cluster::start("--shards 1");
     let writer = Writer::start(&fleet.servers, keys_in(&SlotSet::all(), "list", 4));
     fleet.fail_over(&["shard-1"]);
     writer.verify(&fleet.servers);
@@ -97,7 +98,7 @@ fn the_only_shard_fails_over() {
 
 #[test]
 fn one_failover_leaves_other_shards_alone_and_all_masters_can_fail_together() {
-    let fleet = Fleet::start("--shards 3");
+    let fleet = Cluster::start("--shards 3");
     let failing = fleet.shard("shard-1").slots;
     let everywhere = Writer::start(&fleet.servers, keys_in(&SlotSet::all(), "all", 12));
     // This writer must never connect to a server of shard-1.

@@ -1,8 +1,7 @@
 //! `vedette health` against servers and sentinels.
 
 use super::Setup;
-use crate::security::certificates::Authority;
-use crate::support::{all_threads_stopped, free_port};
+use crate::support::{Authority, all_threads_stopped, free_port, redis_cli};
 
 #[test]
 fn readiness_follows_supervision_with_tls_and_passwords_from_variables() {
@@ -53,7 +52,7 @@ fn readiness_follows_supervision_with_tls_and_passwords_from_variables() {
         format!("-s 127.0.0.1:{} --password-file env:PASSWORD {}", sentinel.port, flags.join(" "));
     let proxy = setup.start(&format!("proxy m --listen 127.0.0.1:{listen} {sentinel_flags}"));
     proxy.until_ready(&format!("proxy 127.0.0.1:{listen}"));
-    assert!(crate::security::redis_cli(listen, &flags, &["PING"]).starts_with("NOAUTH"));
+    assert!(redis_cli(listen, &flags, &["PING"]).starts_with("NOAUTH"));
 
     drop(master);
     drop(sentinel);

@@ -1,8 +1,7 @@
 //! End-to-end failover drills: every scenario on real processes, and faulty fleets that must not pass.
 
-use crate::processes::fleet::{Fleet, GROUP, Plan, vedette};
-use crate::processes::wire::Wire;
-use crate::support::{eventually, fleet_port_base};
+use crate::support::fleet::{Fleet, GROUP};
+use crate::support::{Wire, eventually, fleet_port_base, vedette};
 use serde_json::Value;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -181,7 +180,7 @@ fn keys_left(fleet: &Fleet) -> usize {
 /// refused during the cool-down.
 #[test]
 fn live_kill_passes_and_restores_master() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let master = fleet.master().unwrap();
     let index = fleet.index_of(master);
     let live = LiveDrill::start(&fleet, &["kill", "--cool-down", "0"]);
@@ -212,7 +211,7 @@ fn live_kill_passes_and_restores_master() {
 
 #[test]
 fn a_master_that_refuses_faults_blocks_only_the_drills_that_need_them() {
-    let fleet = Fleet::start(&Plan::default());
+    let fleet = Fleet::start();
     let denied = Wire::once(fleet.master().unwrap(), &["ACL", "SETUSER", "default", "-vedette|drill"]);
     assert!(denied.unwrap().error().is_none());
     let refusal = |scenario: &str| {
@@ -228,7 +227,7 @@ fn a_master_that_refuses_faults_blocks_only_the_drills_that_need_them() {
 /// Deleting writes that WAIT acknowledged must fail the drill and emit an event.
 #[test]
 fn a_lost_write_fails_a_live_drill() {
-    let fleet = Fleet::start(&Plan::default());
+    let fleet = Fleet::start();
     let live = LiveDrill::start(&fleet, &["planned", "--cool-down", "0", "--stay"]);
     let mut removed = 0;
     let output = live.follow(|| {
@@ -259,7 +258,7 @@ fn a_lost_write_fails_a_live_drill() {
 /// The CLI must not keep waiting for a dead sentinel. An aborted drill exits with status 2.
 #[test]
 fn cli_follows_drill_after_its_sentinel_dies() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let leader = fleet.leader();
     let asked = (leader + 1) % fleet.sentinels.len();
     let (leader, port) = (fleet.sentinels[leader].port, fleet.sentinels[asked].port);
@@ -281,7 +280,7 @@ fn cli_follows_drill_after_its_sentinel_dies() {
 #[test]
 fn drill_is_refused_if_canary_lacks_permission() {
     let extra = "users: [\"default on nopass ~* &* +@all -sentinel|status\"]\n";
-    let fleet = Fleet::start(&Plan { extra: extra.to_owned(), ..Plan::default() });
+    let fleet = Fleet::builder().extra(extra).start();
     let port = fleet.sentinels[0].port;
     fleet.wait("the drill is refused with a hint", PATIENCE, || {
         let start = ["SENTINEL", "DRILL", "START", GROUP, "planned", "COOL-DOWN-SECONDS", "0"];
@@ -299,7 +298,7 @@ fn drill_is_refused_if_canary_lacks_permission() {
 #[test]
 fn scheduled_drill_runs_and_reports_missed_slo() {
     let extra = "drills:\n  - name: often\n    group: mymaster\n    scenario: planned\n    schedule: \"*/5 * * * * *\"\n    cool-down-seconds: 0\n    slo-gap-ms: 1\n    return-master: no\n";
-    let fleet = Fleet::start(&Plan { extra: extra.to_owned(), ..Plan::default() });
+    let fleet = Fleet::builder().extra(extra).start();
     let began = Instant::now();
     let result = loop {
         let drills = status(&fleet)["drills"]["results"].clone();

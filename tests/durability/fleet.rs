@@ -1,17 +1,16 @@
 //! Sentinels and bundled servers together: changing the mode, failovers, degradation and refusals.
 
-use crate::cluster::fleet::info_field;
-use crate::processes::fleet::{Data, Fleet, GROUP, PATIENCE, PATIENT_RAFT, Plan};
-use crate::processes::wire::Wire;
+use crate::support::fleet::{Builder, Data, Fleet, GROUP, PATIENT_RAFT, info_field};
+use crate::support::{DEADLINE, Wire};
 use std::time::Duration;
 use vedette::resp::Reply;
 
-fn plan(setting: &str) -> Plan {
-    Plan { down_after_ms: 1000, extra: format!("    {setting}\n{PATIENT_RAFT}"), ..Plan::default() }
+fn plan(setting: &str) -> Builder {
+    Fleet::builder().down_after_ms(1000).extra(format!("    {setting}\n{PATIENT_RAFT}"))
 }
 
 fn await_event(fleet: &Fleet, event: &str) {
-    fleet.wait(event, PATIENCE, || fleet.has_logged(event));
+    fleet.wait(event, DEADLINE, || fleet.has_logged(event));
 }
 
 fn await_mode(fleet: &Fleet, mode: &str) {
@@ -19,7 +18,7 @@ fn await_mode(fleet: &Fleet, mode: &str) {
 }
 
 fn await_commit_state(fleet: &Fleet, master: u16, state: &str) {
-    fleet.wait(state, PATIENCE, || info_field(master, "vedette_commit_state").as_deref() == Some(state));
+    fleet.wait(state, DEADLINE, || info_field(master, "vedette_commit_state").as_deref() == Some(state));
 }
 
 fn set(fleet: &Fleet, key: &str, value: &str) -> Reply {
@@ -33,8 +32,8 @@ fn assert_refused(reply: &Reply, reason: &str) {
 
 /// Increments a counter until the connection ends or `stop` has run. Returns the last acknowledged value.
 fn count_until(master: u16, stop: impl FnOnce()) -> i64 {
-    let mut wire = Wire::connect(master, PATIENCE).unwrap();
-    let mut increment = move || wire.call(&["INCR", "counter"])?.as_integer();
+    let mut wire = Wire::with_timeout(master, DEADLINE).unwrap();
+    let mut increment = move || wire.try_ask(&["INCR", "counter"])?.as_integer();
     let first = (0..50).map_while(|_| increment()).last().unwrap();
     let writer = std::thread::spawn(move || std::iter::from_fn(increment).last().unwrap_or(first));
     stop();
@@ -43,7 +42,7 @@ fn count_until(master: u16, stop: impl FnOnce()) -> i64 {
 
 fn counter(fleet: &Fleet) -> i64 {
     let mut value = None;
-    fleet.wait("the master takes writes", PATIENCE, || {
+    fleet.wait("the master takes writes", DEADLINE, || {
         let reply = fleet.master().and_then(|master| Wire::once(master, &["INCRBY", "counter", "0"]));
         value = reply.and_then(|reply| reply.as_integer());
         value.is_some()
@@ -53,7 +52,7 @@ fn counter(fleet: &Fleet) -> i64 {
 
 #[test]
 fn mode_set_on_a_serving_group_keeps_plain_writes_through_a_failover() {
-    let mut fleet = Fleet::start(&plan("durability: async"));
+    let mut fleet = plan("durability: async").start();
     let master = fleet.data[0].port;
     assert_refused(&set(&fleet, "durability", "sync-disk"), "has no append-only file");
     assert!(set(&fleet, "durability", "sync").is_ok());
@@ -63,32 +62,32 @@ fn mode_set_on_a_serving_group_keeps_plain_writes_through_a_failover() {
     assert_refused(&set(&fleet, "sync-quorum", "3"), "all writes would stop");
 
     let acknowledged = count_until(master, || fleet.data[0].kill());
-    let (successor, _) = fleet.await_switch(master, PATIENCE);
+    let (successor, _) = fleet.await_switch(master, DEADLINE);
     assert!(counter(&fleet) >= acknowledged);
     assert_eq!(info_field(successor, "vedette_durability").as_deref(), Some("sync"));
     assert!(!fleet.has_logged("+data-loss-risk"), "{}", fleet.logs());
 
     assert!(set(&fleet, "durability", "async").is_ok());
-    fleet.wait("the master is asynchronous", PATIENCE, || {
+    fleet.wait("the master is asynchronous", DEADLINE, || {
         info_field(successor, "vedette_durability").as_deref() == Some("async")
     });
 }
 
 #[test]
 fn sentinels_that_lost_their_state_keep_the_master_synchronous() {
-    let mut fleet = Fleet::start(&Plan { nodes: 2, ..plan("durability: sync") });
+    let mut fleet = plan("durability: sync").nodes(2).start();
     let master = fleet.data[0].port;
     await_mode(&fleet, "sync");
     fleet.sentinels.iter_mut().for_each(|sentinel| sentinel.kill());
     fleet.data[1].kill();
-    fleet.wait("the lease has ended", PATIENCE, || {
+    fleet.wait("the lease has ended", DEADLINE, || {
         info_field(master, "vedette_vouched").as_deref() == Some("no")
     });
     for sentinel in &mut fleet.sentinels {
         std::fs::remove_dir_all(fleet.dir.path().join(&sentinel.name)).unwrap();
         sentinel.start();
     }
-    fleet.wait("the lease is renewed", PATIENCE, || {
+    fleet.wait("the lease is renewed", DEADLINE, || {
         info_field(master, "vedette_vouched").as_deref() == Some("yes")
     });
     assert_eq!(info_field(master, "vedette_durability").as_deref(), Some("sync"));
@@ -99,15 +98,15 @@ fn sentinels_that_lost_their_state_keep_the_master_synchronous() {
 
 #[test]
 fn degraded_group_refuses_or_continues_and_promotes_no_stale_replica() {
-    let mut fleet = Fleet::start(&Plan { nodes: 2, ..plan("durability: sync") });
+    let mut fleet = plan("durability: sync").nodes(2).start();
     let master = fleet.data[0].port;
     await_mode(&fleet, "sync");
     fleet.write(master, &["SET", "counter", "1"]);
 
     fleet.data[1].stop();
     await_event(&fleet, "writes refused");
-    let mut wire = Wire::connect(master, Duration::from_millis(200)).unwrap();
-    assert!(wire.call(&["SET", "refused", "1"]).is_none_or(|reply| !reply.is_ok()));
+    let mut wire = Wire::with_timeout(master, Duration::from_millis(200)).unwrap();
+    assert!(wire.try_ask(&["SET", "refused", "1"]).is_none_or(|reply| !reply.is_ok()));
 
     assert!(set(&fleet, "when-degraded", "continue").is_ok());
     await_event(&fleet, "writes unprotected");
@@ -123,7 +122,7 @@ fn degraded_group_refuses_or_continues_and_promotes_no_stale_replica() {
     fleet.data[1].resume();
     fleet.data[0].start();
     await_event(&fleet, "-failover-abort-no-good-slave");
-    fleet.wait("the restarted master was read", PATIENCE, || {
+    fleet.wait("the restarted master was read", DEADLINE, || {
         info_field(master, "vedette_epoch") == info_field(fleet.data[1].port, "vedette_epoch")
             && fleet.has_logged("+master-rebooted-empty")
             && fleet.group_status().failover.is_none()
@@ -137,7 +136,7 @@ fn degraded_group_refuses_or_continues_and_promotes_no_stale_replica() {
 
 #[test]
 fn stock_servers_are_refused_with_the_reason() {
-    let fleet = Fleet::launch(&Plan { data: Data::Stock, nodes: 1, ..plan("durability: sync") });
+    let fleet = plan("durability: sync").data(Data::Stock).nodes(1).launch();
     await_event(&fleet, "+durability-refused");
     assert!(fleet.has_logged("is a stock server"), "{}", fleet.logs());
     assert!(set(&fleet, "durability", "async").is_ok());
@@ -147,7 +146,7 @@ fn stock_servers_are_refused_with_the_reason() {
 
 #[test]
 fn sync_disk_group_recovers_without_a_risk_when_every_server_restarts() {
-    let mut fleet = Fleet::start(&Plan { append_only: true, ..plan("durability: sync-disk") });
+    let mut fleet = plan("durability: sync-disk").append_only().start();
     await_mode(&fleet, "sync-disk");
     let acknowledged =
         count_until(fleet.data[0].port, || fleet.data.iter_mut().rev().for_each(|server| server.kill()));

@@ -1,12 +1,12 @@
 //! The durability settings of a cluster, on real processes.
 
-use crate::cluster::fleet::{CLUSTER, Fleet, info_field};
 use crate::support::Wire;
+use crate::support::fleet::{CLUSTER, Cluster, info_field};
 use vedette::model::settings::SettingsReport;
 
 #[test]
 fn every_shard_gets_the_mode_and_no_slot_moves_to_a_weaker_one() {
-    let fleet = Fleet::start("--shards 1 --replicas 1 --spare-shards 1");
+    let fleet = Cluster::start("--shards 1 --replicas 1 --spare-shards 1");
     let ask = |line: &str| Wire::try_connect(fleet.leader()).unwrap().line(line);
     let mode = |group: &str| info_field(fleet.master(group), "vedette_durability").unwrap_or_default();
     fleet.wait_until_healthy();

@@ -2,8 +2,8 @@
 //! snapshot.
 
 use super::{head, host, masters};
-use crate::processes::fleet::{Process, vedette};
-use crate::support::{eventually_with_logs, free_port};
+use crate::support::fleet::Daemon;
+use crate::support::{eventually_with_logs, free_port, vedette};
 use std::fs;
 use vedette::consensus::MAX_STATE;
 use vedette::model::{Address, ReplId, RunId};
@@ -14,7 +14,7 @@ use vedette::sentinel::ledger::{Ancestor, GROUPS_MAX, Ledger};
 
 /// A fleet of one whose groups point at a loopback port where nothing listens.
 struct SingleSentinel {
-    process: Process,
+    process: Daemon,
     dir: tempfile::TempDir,
 }
 
@@ -23,7 +23,7 @@ impl SingleSentinel {
         let dir = tempfile::tempdir().unwrap();
         let args = vec!["sentinel".to_owned(), dir.path().join("sentinel.yaml").display().to_string()];
         SingleSentinel {
-            process: Process::new("sentinel".into(), free_port(), vedette(), args, dir.path().join("log")),
+            process: Daemon::new("sentinel".into(), free_port(), vedette(), args, dir.path().join("log")),
             dir,
         }
     }

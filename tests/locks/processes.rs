@@ -1,8 +1,8 @@
 //! Tests `vedette lock` on three Redis servers and three bundled servers: contention, server crashes, crashed
 //! and paused holders, signals and exit statuses.
 
-use crate::processes::fleet::{Fleet, GROUP, PATIENCE, Plan};
-use crate::support::{Process, all_threads_stopped, eventually, eventually_with_logs};
+use crate::support::fleet::{Fleet, GROUP};
+use crate::support::{DEADLINE, Process, Wire, all_threads_stopped, eventually, eventually_with_logs};
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
@@ -298,7 +298,7 @@ fn no_majority_error_names_unreachable_servers() {
 /// The master dies while it stores the lock. The new master has the key, and the holder switches to it.
 #[test]
 fn group_lock_survives_master_failover() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let old = fleet.master().unwrap();
     fleet.await_replicas(old);
     let sentinels: Vec<String> =
@@ -312,10 +312,10 @@ fn group_lock_survives_master_failover() {
     let mut holder = Holder::start(command, &script, &log);
     let index = fleet.index_of(old);
     fleet.data[index].kill();
-    let (new, _) = fleet.await_switch(old, PATIENCE);
+    let (new, _) = fleet.await_switch(old, DEADLINE);
     let mut left = i64::MAX;
-    fleet.wait("it is renewed at the new master", PATIENCE, || {
-        let now = crate::processes::wire::Wire::once(new, &["PTTL", "job"]);
+    fleet.wait("it is renewed at the new master", DEADLINE, || {
+        let now = Wire::once(new, &["PTTL", "job"]);
         let now = now.and_then(|reply| reply.as_integer()).unwrap_or(i64::MAX);
         let renewed = now > left;
         left = now;

@@ -1,7 +1,8 @@
 //! Tests the status page of a real fleet in headless Chromium. A script drives the page while this module
 //! injects faults.
 
-use crate::processes::fleet::{Fleet, PATIENCE, PATIENT_RAFT, Plan};
+use crate::support::DEADLINE;
+use crate::support::fleet::{Fleet, PATIENT_RAFT};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -34,7 +35,7 @@ fn page_shows_and_triggers_a_failover() {
         "http-users:\n  - name: ops\n    secret-file: {}\n    may: act\n{PATIENT_RAFT}",
         secret.display()
     );
-    let mut fleet = Fleet::start(&Plan { extra, down_after_ms: 5000, ..Plan::default() });
+    let mut fleet = Fleet::builder().extra(extra).down_after_ms(5000).start();
     let first = fleet.master().unwrap();
     // Use a follower: its page shows the same state and forwards actions to the leader.
     let follower = (fleet.leader() + 1) % 3;
@@ -62,7 +63,7 @@ fn page_shows_and_triggers_a_failover() {
     assert!(status.success(), "{}\n{}", output.join("\n"), fleet.logs());
     assert_eq!(output.last().map(String::as_str), Some("done"), "{output:?}");
     let moved: u16 = output.iter().find_map(|line| line.strip_prefix("moved to ")).unwrap().parse().unwrap();
-    fleet.wait("every sentinel reports the master that the page shows", PATIENCE, || {
+    fleet.wait("every sentinel reports the master that the page shows", DEADLINE, || {
         fleet.sentinels.iter().all(|sentinel| fleet.named_by(sentinel) == Some(moved))
     });
 }

@@ -1,7 +1,7 @@
 //! The day-two commands on a running fleet: lists of sentinels, cli.yaml, `config`, `group` and `replica`.
 
-use super::fleet::{Fleet, GROUP, PATIENCE, Plan, Process, free_ports, vedette};
-use super::wire::Wire;
+use crate::support::fleet::{Daemon, Fleet, GROUP};
+use crate::support::{DEADLINE, Wire, free_port, vedette};
 use serde_json::Value;
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -51,12 +51,12 @@ fn edit(fleet: &Fleet, ids: &[usize], change: impl Fn(String) -> String) {
 }
 
 /// Starts a server outside the fleet's group.
-fn lone_server(fleet: &Fleet, extra: &[&str]) -> Process {
-    let port = free_ports(1)[0];
+fn lone_server(fleet: &Fleet, extra: &[&str]) -> Daemon {
+    let port = free_port();
     let dir = fleet.dir.path().join(format!("lone-{port}"));
     fs::create_dir(&dir).unwrap();
     let args = ["server", "--port", &port.to_string(), "--dir", dir.to_str().unwrap()].map(str::to_owned);
-    let mut server = Process::new("lone".into(), port, vedette(), args.to_vec(), dir.join("log"));
+    let mut server = Daemon::new("lone".into(), port, vedette(), args.to_vec(), dir.join("log"));
     server.add_arguments(extra);
     server.start();
     server
@@ -64,14 +64,14 @@ fn lone_server(fleet: &Fleet, extra: &[&str]) -> Process {
 
 #[test]
 fn settings_are_compared_set_and_applied() {
-    let fleet = Fleet::start(&Plan::default());
+    let fleet = Fleet::start();
     expect(&fleet, "config diff", 0, &["match"]);
     expect(&fleet, "config apply", 0, &["Nothing to change"]);
     expect(&fleet, "config set mymaster parallel-syncs 3", 0, &["parallel-syncs 1 -> 3", "sentinel-3.yaml"]);
     expect(&fleet, "config set blast-radius-percent 60", 0, &["0 -> 60"]);
     expect(&fleet, "config diff", 1, &["mymaster parallel-syncs", "blast-radius-percent"]);
     expect(&fleet, "config show mymaster", 0, &["DIFFERS: 1"]);
-    fleet.wait("a healthy status warns about all files", PATIENCE, || {
+    fleet.wait("a healthy status warns about all files", DEADLINE, || {
         let (code, text, _) = run(&fleet, "status");
         code == 0 && text.contains("sentinels 1, 2, 3: blast-radius-percent, mymaster parallel-syncs")
     });
@@ -124,11 +124,11 @@ fn groups_are_added_and_stay_removed() {
         fs::write(path(name), format!("{name}\n")).unwrap();
     }
     let extra = format!("cluster-secret-file: {}\n", path("cluster-secret-of-the-test"));
-    let mut fleet = Fleet::start(&Plan { nodes: 2, extra, ..Plan::default() });
+    let mut fleet = Fleet::builder().nodes(2).extra(extra).start();
     let (open, locked) = (lone_server(&fleet, &[]), lone_server(&fleet, &["--requirepass", "own-password"]));
 
     let add = format!("group add locked 127.0.0.1:{}", locked.port);
-    fleet.wait("the missing password is explained", PATIENCE, || {
+    fleet.wait("the missing password is explained", DEADLINE, || {
         let (code, _, error) = run(&fleet, &format!("{add} --timeout 0"));
         code == 1 && error.contains("--auth-pass-file")
     });
@@ -150,8 +150,8 @@ fn groups_are_added_and_stay_removed() {
     expect(&fleet, "config apply", 0, &["was removed"]);
 
     // A leader that starts with the edited file must not import the group again.
-    fleet.sentinels.iter_mut().for_each(Process::kill);
-    fleet.sentinels.iter_mut().for_each(Process::start);
+    fleet.sentinels.iter_mut().for_each(Daemon::kill);
+    fleet.sentinels.iter_mut().for_each(Daemon::start);
     fleet.await_ready(1);
     expect(&fleet, "config set mymaster parallel-syncs 1", 0, &["already"]);
     expect(&fleet, "config diff", 1, &["open was removed"]);
@@ -160,7 +160,7 @@ fn groups_are_added_and_stay_removed() {
 
 #[test]
 fn one_stopped_replica_is_forgotten() {
-    let mut fleet = Fleet::start(&Plan { nodes: 4, ..Plan::default() });
+    let mut fleet = Fleet::builder().nodes(4).start();
     let ports: Vec<u16> = fleet.data.iter().map(|server| server.port).collect();
     let forget = |index: usize| format!("replica forget mymaster 127.0.0.1:{}", ports[index]);
     expect(&fleet, &forget(0), 2, &["is the master"]);
@@ -173,7 +173,7 @@ fn one_stopped_replica_is_forgotten() {
 
 #[test]
 fn commands_use_any_listed_sentinel_and_print_json() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let mut watch = Command::new(vedette())
         .args(["watch", "--json", "--sentinel", &addresses(&fleet).join(",")])
         .env("VEDETTE_CLI_CONFIG", "")
@@ -197,7 +197,7 @@ fn commands_use_any_listed_sentinel_and_print_json() {
     assert_eq!(json(&fleet, "failover mymaster --cancel")["group"], GROUP);
     assert_eq!(json(&fleet, "group list")[0]["name"], GROUP);
 
-    fleet.sentinels.iter_mut().for_each(Process::kill);
+    fleet.sentinels.iter_mut().for_each(Daemon::kill);
     let all = addresses(&fleet);
     expect(&fleet, "status", 1, &["none of the 3 sentinels", &all[0], &all[1], &all[2]]);
 }
@@ -206,7 +206,7 @@ fn commands_use_any_listed_sentinel_and_print_json() {
 fn cli_yaml_credentials_go_only_to_its_sentinels() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name);
-    let port = free_ports(1)[0];
+    let port = free_port();
     fs::write(path("pass"), "sentinel-password\n").unwrap();
     let home = dir.path().display();
     let config = format!(
@@ -215,10 +215,11 @@ fn cli_yaml_credentials_go_only_to_its_sentinels() {
     );
     fs::write(path("sentinel.yaml"), config).unwrap();
     let args = vec!["sentinel".to_owned(), format!("{home}/sentinel.yaml")];
-    let mut sentinel = Process::new("sentinel".into(), port, vedette(), args, path("sentinel.log"));
+    let mut sentinel = Daemon::new("sentinel".into(), port, vedette(), args, path("sentinel.log"));
     sentinel.start();
-    let fleet = Fleet { dir: tempfile::tempdir().unwrap(), data: Vec::new(), sentinels: vec![sentinel] };
-    fleet.wait("the sentinel answers", PATIENCE, || Wire::once(port, &["PING"]).is_some());
+    let mut fleet = Fleet::builder().nodes(0).data_only();
+    fleet.sentinels.push(sentinel);
+    fleet.wait("the sentinel answers", DEADLINE, || Wire::once(port, &["PING"]).is_some());
     let defaults = path("cli.yaml");
     fs::write(&defaults, format!("sentinels: [\"127.0.0.1:{port}\"]\npassword-file: pass\n")).unwrap();
 

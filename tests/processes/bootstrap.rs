@@ -1,7 +1,7 @@
 //! `--bootstrap-expect`: sentinels configured only with their masters bootstrap a fleet.
 
-use super::fleet::{Fleet, Plan, Process, free_ports, peers, vedette};
-use super::wire::Wire;
+use crate::support::fleet::{Daemon, Fleet, peers};
+use crate::support::{Wire, free_port, vedette};
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use vedette::resp::Reply;
 const LONG: Duration = Duration::from_secs(60);
 
 /// Returns a sentinel on a Debian-style configuration, the file's path and its original content.
-fn sentinel(fleet: &Fleet, master: u16, number: usize) -> (Process, PathBuf, String) {
-    let port = free_ports(1)[0];
+fn sentinel(fleet: &Fleet, master: u16, number: usize) -> (Daemon, PathBuf, String) {
+    let port = free_port();
     let name = format!("redis-sentinel-{number}");
     let home = fleet.dir.path().join(&name);
     fs::create_dir_all(&home).unwrap();
@@ -23,7 +23,7 @@ fn sentinel(fleet: &Fleet, master: u16, number: usize) -> (Process, PathBuf, Str
     let file = home.join("sentinel.conf");
     fs::write(&file, &text).unwrap();
     let args = ["sentinel", file.to_str().unwrap(), "--bootstrap-expect", "3"].map(str::to_owned);
-    let mut process = Process::new(name, port, vedette(), args.to_vec(), home.join("log"));
+    let mut process = Daemon::new(name, port, vedette(), args.to_vec(), home.join("log"));
     process.start();
     (process, file, text)
 }
@@ -41,7 +41,7 @@ fn await_log(fleet: &Fleet, at: usize, text: &str) {
 
 #[test]
 fn three_unmodified_configs_bootstrap_and_a_fourth_joins_as_non_voter() {
-    let mut fleet = Fleet::data_only(&Plan::default());
+    let mut fleet = Fleet::builder().data_only();
     let master = fleet.data[0].port;
     let mut files = Vec::new();
     for number in 1..=2 {
@@ -90,8 +90,8 @@ fn three_unmodified_configs_bootstrap_and_a_fourth_joins_as_non_voter() {
     let index = fleet.index_of(master);
     fleet.data[index].kill();
     let (successor, _) = fleet.await_switch(master, LONG);
-    fleet.sentinels.iter_mut().for_each(Process::kill);
-    fleet.sentinels.iter_mut().for_each(Process::start);
+    fleet.sentinels.iter_mut().for_each(Daemon::kill);
+    fleet.sentinels.iter_mut().for_each(Daemon::start);
     fleet.wait("the same voters name the same master", LONG, || {
         fleet.sentinels.iter().all(|sentinel| {
             voters(sentinel.port) == expected_voters && fleet.named_by(sentinel) == Some(successor)

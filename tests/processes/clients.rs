@@ -1,7 +1,8 @@
 //! Unmodified clients (redis-py, redis-rs and redis-cli) survive a failover. Each queries sentinels
 //! differently.
 
-use super::fleet::{Fleet, GROUP, PATIENCE, Plan};
+use crate::support::DEADLINE;
+use crate::support::fleet::{Fleet, GROUP};
 use redis::sentinel::{SentinelClient, SentinelServerType};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -74,7 +75,7 @@ print("switched", second[1], flush=True)
 "#;
 
 fn run_python_failover(protocol: u8) {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let old = fleet.master().unwrap();
     let ports: Vec<_> = fleet.sentinels.iter().map(|sentinel| sentinel.port.to_string()).collect();
     let mut client = Command::new(python())
@@ -121,13 +122,13 @@ fn redis_py_survives_failover_in_resp3() {
 
 #[test]
 fn redis_rs_survives_failover() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let old = fleet.master().unwrap();
     let nodes: Vec<String> =
         fleet.sentinels.iter().map(|sentinel| format!("redis://127.0.0.1:{}/", sentinel.port)).collect();
     let mut client =
         SentinelClient::build(nodes, GROUP.to_owned(), None, SentinelServerType::Master).unwrap();
-    fleet.wait("the first write is accepted", PATIENCE, || {
+    fleet.wait("the first write is accepted", DEADLINE, || {
         let connection = client.get_connection();
         connection.and_then(|mut it| redis::cmd("SET").arg("story").arg("before").exec(&mut it)).is_ok()
     });
@@ -153,7 +154,7 @@ fn redis_rs_survives_failover() {
 
 #[test]
 fn redis_cli_queries_sentinel_and_sees_failover_events() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let old = fleet.master().unwrap();
     let cli = |port: u16, args: &[&str]| {
         let output = Command::new("redis-cli").arg("-p").arg(port.to_string()).args(args).output().unwrap();
@@ -161,15 +162,15 @@ fn redis_cli_queries_sentinel_and_sees_failover_events() {
     };
     let sentinel = fleet.sentinels[1].port;
     for alias in ["get-master-addr-by-name", "get-master-addr", "get-primary-addr-by-name"] {
-        fleet.wait(alias, PATIENCE, || {
+        fleet.wait(alias, DEADLINE, || {
             cli(sentinel, &["sentinel", alias, GROUP]) == format!("127.0.0.1\n{old}\n")
         });
     }
-    fleet.wait("CKQUORUM reports three usable sentinels", PATIENCE, || {
+    fleet.wait("CKQUORUM reports three usable sentinels", DEADLINE, || {
         cli(sentinel, &["sentinel", "ckquorum", GROUP]).starts_with("OK 3 usable Sentinels")
     });
     assert_eq!(cli(sentinel, &["role"]), format!("sentinel\n{GROUP}\n"));
-    fleet.wait("the group is healthy", PATIENCE, || {
+    fleet.wait("the group is healthy", DEADLINE, || {
         cli(sentinel, &["info", "sentinel"]).contains("status=ok")
     });
     let mut subscriber = Command::new("redis-cli")
@@ -187,14 +188,14 @@ fn redis_cli_queries_sentinel_and_sees_failover_events() {
         }
     });
     // The subscription is confirmed before the fault, so that nothing is missed.
-    assert_eq!(received.recv_timeout(PATIENCE).as_deref(), Ok("psubscribe"));
+    assert_eq!(received.recv_timeout(DEADLINE).as_deref(), Ok("psubscribe"));
     let index = fleet.index_of(old);
     fleet.data[index].kill();
     let (successor, _) = fleet.await_switch(old, SWITCH_MAX);
     let mut events = Vec::new();
     let wanted = format!("{GROUP} 127.0.0.1 {old} 127.0.0.1 {successor}");
     while !events.contains(&wanted) {
-        match received.recv_timeout(PATIENCE) {
+        match received.recv_timeout(DEADLINE) {
             Ok(line) => events.push(line),
             Err(_) => panic!("+switch-master did not come; seen: {events:#?}"),
         }

@@ -1,8 +1,8 @@
 //! Operator errors and disk faults. Each yields a message with the location and the fix, and exit status 1 (2
 //! if a restart cannot help), without a panic or a change on disk.
 
-use super::fleet::{Fleet, PATIENCE, Plan, Process, free_ports, vedette};
-use super::wire::Wire;
+use crate::support::fleet::{Daemon, Fleet, GROUP};
+use crate::support::{DEADLINE, Wire, free_port, free_ports, vedette};
 use std::fs;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ fn run(args: &[&str]) -> Output {
     let pid = rustix::process::Pid::from_child(&child);
     let (sender, ended) = std::sync::mpsc::channel();
     let waiter = std::thread::spawn(move || sender.send(child.wait_with_output().unwrap()).unwrap());
-    let output = ended.recv_timeout(PATIENCE).unwrap_or_else(|_| {
+    let output = ended.recv_timeout(DEADLINE).unwrap_or_else(|_| {
         let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
         panic!("{args:?} should have ended with an error")
     });
@@ -50,7 +50,7 @@ fn config_error_names_its_location() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("sentinel.yaml");
     let file = path.to_str().unwrap();
-    let port = free_ports(1)[0];
+    let port = free_port();
     let cases: [(&str, &[&str]); 7] = [
         ("quorom: 2\n", &["quorom", "line"]),
         ("masters:\n  - { name: m, address: \"127.0.0.1:1\", down-after: 5 }\n", &["down-after", "line"]),
@@ -84,7 +84,7 @@ fn a_taken_port_and_a_bad_directory_are_named() {
     let path = dir.path().join("sentinel.yaml");
     fs::write(&path, yaml(dir.path(), port, "")).unwrap();
     assert_refused(&["sentinel", "--config", path.to_str().unwrap()], &[&text]);
-    let free = free_ports(1)[0].to_string();
+    let free = free_port().to_string();
     assert_refused(&["server", "--port", &free, "--dir", "/proc/no/such"], &["/proc/no/such"]);
     let file = dir.path().join("a-file");
     fs::write(&file, "x").unwrap();
@@ -97,7 +97,7 @@ fn a_taken_port_and_a_bad_directory_are_named() {
 fn a_peer_off_loopback_needs_the_cluster_secret() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("sentinel.yaml");
-    let port = free_ports(1)[0];
+    let port = free_port();
     let text =
         yaml(dir.path(), port, "").replace("masters", "") + "  - { id: 2, address: \"192.0.2.1:26379\" }\n";
     fs::write(&path, text).unwrap();
@@ -106,7 +106,7 @@ fn a_peer_off_loopback_needs_the_cluster_secret() {
 
 #[test]
 fn a_corrupted_log_and_a_foreign_cluster_are_refused() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     fleet.sentinels[2].kill();
     let home = fleet.dir.path().join(&fleet.sentinels[2].name);
     let log_file = home.join("raft.redb");
@@ -125,12 +125,12 @@ fn a_corrupted_log_and_a_foreign_cluster_are_refused() {
     assert!(!text.contains("panicked"), "{text}");
     assert_eq!(fs::read(&log_file).unwrap(), bad, "a corrupted log is left unchanged for inspection");
     // The log of another fleet's sentinel.
-    let other = Fleet::start(&Plan::default());
+    let other = Fleet::start();
     let foreign = other.dir.path().join(&other.sentinels[2].name).join("raft.redb");
     fs::write(&log_file, fs::read(foreign).unwrap()).unwrap();
     drop(other);
     fleet.sentinels[2].start();
-    fleet.wait("the sentinel logs that its Raft log belongs to another cluster", PATIENCE, || {
+    fleet.wait("the sentinel logs that its Raft log belongs to another cluster", DEADLINE, || {
         fleet.sentinels[2].log().contains("belongs to another cluster")
     });
     assert_eq!(
@@ -138,7 +138,7 @@ fn a_corrupted_log_and_a_foreign_cluster_are_refused() {
         None,
         "a sentinel with a foreign log must not report a master"
     );
-    fleet.wait("the others name a master", PATIENCE, || fleet.named_by(&fleet.sentinels[0]).is_some());
+    fleet.wait("the others name a master", DEADLINE, || fleet.named_by(&fleet.sentinels[0]).is_some());
     fleet.sentinels[2].kill();
     // With its own log restored, it rejoins.
     fs::write(&log_file, &good).unwrap();
@@ -149,22 +149,22 @@ fn a_corrupted_log_and_a_foreign_cluster_are_refused() {
 /// The output must not claim that automatic failovers have resumed while something else still blocks them.
 #[test]
 fn remaining_failover_blockers_are_reported() {
-    let fleet = Fleet::start(&Plan::default());
+    let fleet = Fleet::start();
     let sentinel = format!("127.0.0.1:{}", fleet.sentinels[(fleet.leader() + 1) % 3].port);
     let ask = |command: &str| {
-        let output = run(&[command, super::fleet::GROUP, "--sentinel", &sentinel]);
+        let output = run(&[command, GROUP, "--sentinel", &sentinel]);
         (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
     };
-    fleet.wait("maintenance begins", PATIENCE, || ask("pause").0);
-    fleet.wait("acknowledge does not end maintenance", PATIENCE, || {
+    fleet.wait("maintenance begins", DEADLINE, || ask("pause").0);
+    fleet.wait("acknowledge does not end maintenance", DEADLINE, || {
         let (_, stdout) = ask("acknowledge");
         stdout.contains("still held back") && stdout.contains("in maintenance")
     });
-    fleet.wait("resume enables failovers again", PATIENCE, || ask("resume").1.contains("enabled again"));
+    fleet.wait("resume enables failovers again", DEADLINE, || ask("resume").1.contains("enabled again"));
 }
 
-pub(super) fn wait_for_exit(process: &mut Process) -> std::process::ExitStatus {
-    let deadline = Instant::now() + PATIENCE;
+pub(super) fn wait_for_exit(process: &mut Daemon) -> std::process::ExitStatus {
+    let deadline = Instant::now() + DEADLINE;
     loop {
         if let Some(status) = process.ended() {
             return status;
@@ -191,7 +191,7 @@ fn sentinel_without_quorum_answers_ping_and_names_no_master() {
     );
     fs::write(&path, text).unwrap();
     let args = vec!["sentinel".into(), "--config".into(), path.display().to_string()];
-    let mut sentinel = Process::new("s".into(), ports[0], vedette(), args, dir.path().join("s.log"));
+    let mut sentinel = Daemon::new("s".into(), ports[0], vedette(), args, dir.path().join("s.log"));
     let mut took = Duration::MAX;
     // Retry, because a busy machine may delay a single start.
     for _ in 0..5 {
@@ -199,7 +199,7 @@ fn sentinel_without_quorum_answers_ping_and_names_no_master() {
         let started = Instant::now();
         sentinel.start();
         while Wire::once(ports[0], &["PING"]).is_none() {
-            assert!(started.elapsed() < PATIENCE, "no PONG at all:\n{}", sentinel.log());
+            assert!(started.elapsed() < DEADLINE, "no PONG at all:\n{}", sentinel.log());
             std::thread::sleep(Duration::from_millis(10));
         }
         took = started.elapsed();
@@ -216,7 +216,7 @@ fn sentinel_without_quorum_answers_ping_and_names_no_master() {
 /// Malformed input gets an error or a disconnect, and other clients are still served.
 #[test]
 fn malformed_input_does_not_affect_other_clients() {
-    let fleet = Fleet::start(&Plan::default());
+    let fleet = Fleet::start();
     let hostile: [&[u8]; 8] = [
         b"*1\r\n$9223372036854775807\r\n",
         b"*-5\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$-1\r\n",
@@ -229,8 +229,8 @@ fn malformed_input_does_not_affect_other_clients() {
     ];
     for port in [fleet.data[0].port, fleet.sentinels[0].port] {
         for bytes in hostile {
-            let mut wire = Wire::connect(port, PATIENCE).unwrap();
-            wire.send_raw(bytes);
+            let mut wire = Wire::with_timeout(port, DEADLINE).unwrap();
+            wire.try_send_raw(bytes);
             let (answer, _) = wire.drain(Duration::from_millis(300));
             let text = String::from_utf8_lossy(&answer);
             assert!(

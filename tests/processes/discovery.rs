@@ -1,7 +1,7 @@
 //! Discovery replies of a sentinel right after startup, without a quorum, and with many groups.
 
-use super::fleet::{Data, Fleet, GROUP, Plan, field, free_ports};
-use super::wire::Wire;
+use crate::support::fleet::{Data, Fleet, GROUP, field};
+use crate::support::{Wire, free_port};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -16,13 +16,13 @@ fn flags(list: &Reply) -> Vec<String> {
 
 #[test]
 fn discovery_waits_for_the_majority_and_flags_what_may_be_out_of_date() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let index = (fleet.leader() + 1) % 3;
     let port = fleet.sentinels[index].port;
     let connect = |fleet: &Fleet| {
         let mut wire = None;
         fleet.wait("the port is open", PATIENCE, || {
-            wire = Wire::connect(port, PATIENCE);
+            wire = Wire::with_timeout(port, PATIENCE);
             wire.is_some()
         });
         wire.unwrap()
@@ -33,9 +33,10 @@ fn discovery_waits_for_the_majority_and_flags_what_may_be_out_of_date() {
         fleet.sentinels[index].kill();
         fleet.sentinels[index].start();
         let mut wire = connect(&fleet);
-        wire.send_raw(format!("SENTINEL MASTERS\r\nSENTINEL MASTER {GROUP}\r\nPING\r\n").as_bytes()).unwrap();
-        let (masters, master) = (wire.receive().unwrap(), wire.receive().unwrap());
-        assert_eq!(wire.receive().unwrap().as_str(), Some("PONG"), "replies keep their order");
+        wire.try_send_raw(format!("SENTINEL MASTERS\r\nSENTINEL MASTER {GROUP}\r\nPING\r\n").as_bytes())
+            .unwrap();
+        let (masters, master) = (wire.next().unwrap(), wire.next().unwrap());
+        assert_eq!(wire.next().unwrap().as_str(), Some("PONG"), "replies keep their order");
         let fresh = |map: &Reply| field(map, "vedette-fresh").as_deref() == Some("yes");
         masters.as_array().is_some_and(|list| list.len() == 1 && fresh(&list[0])) && fresh(&master)
     });
@@ -47,19 +48,19 @@ fn discovery_waits_for_the_majority_and_flags_what_may_be_out_of_date() {
         fleet.sentinels[other].kill();
     }
     fleet.wait("it names no master", PATIENCE, || fleet.named_by(&fleet.sentinels[index]).is_none());
-    assert_eq!(flags(&wire.call(&["SENTINEL", "MASTERS"]).unwrap()), ["s_down,master,disconnected"]);
-    let replicas = flags(&wire.call(&["SENTINEL", "REPLICAS", GROUP]).unwrap());
+    assert_eq!(flags(&wire.try_ask(&["SENTINEL", "MASTERS"]).unwrap()), ["s_down,master,disconnected"]);
+    let replicas = flags(&wire.try_ask(&["SENTINEL", "REPLICAS", GROUP]).unwrap());
     assert_eq!(replicas.iter().filter(|flags| flags.starts_with("s_down,slave,disconnected")).count(), 2);
-    let master = wire.call(&["SENTINEL", "MASTER", GROUP]).unwrap();
+    let master = wire.try_ask(&["SENTINEL", "MASTER", GROUP]).unwrap();
     assert!(master.error().is_some_and(|text| text.starts_with("NOQUORUM")), "{master:?}");
 }
 
 #[test]
 fn config_set_takes_settings_of_every_scope_at_once() {
-    let fleet = Fleet::start(&Plan::default());
+    let fleet = Fleet::start();
     let port = fleet.sentinels[(fleet.leader() + 1) % 3].port;
     let ask = |line: &str| {
-        Wire::connect(port, PATIENCE).unwrap().call(&line.split(' ').collect::<Vec<_>>()).unwrap()
+        Wire::with_timeout(port, PATIENCE).unwrap().try_ask(&line.split(' ').collect::<Vec<_>>()).unwrap()
     };
     let value = |name: &str| field(&ask(&format!("SENTINEL CONFIG GET {name}")), name).unwrap();
     let values = || ["resolve-hostnames", "sentinel-user", "loglevel"].map(value);
@@ -79,7 +80,7 @@ fn config_set_takes_settings_of_every_scope_at_once() {
 /// Uses more groups than one event loop iteration reads, and a master that is monitored by host name.
 #[test]
 fn http_lists_every_group_and_matches_host_name_by_ip() {
-    let mut fleet = Fleet::launch(&Plan { data: Data::Stock, nodes: 1, ..Plan::default() });
+    let mut fleet = Fleet::builder().data(Data::Stock).nodes(1).launch();
     let master = fleet.data[0].port;
     let file = fleet.dir.path().join("sentinel-1.yaml");
     let text = std::fs::read_to_string(&file).unwrap();
@@ -88,7 +89,7 @@ fn http_lists_every_group_and_matches_host_name_by_ip() {
         sentinel.kill();
     }
     // These groups only have to exist.
-    let unused = free_ports(1)[0];
+    let unused = free_port();
     let port = fleet.sentinels[0].port;
     let mut text = format!(
         "id: 1\nbind: 127.0.0.1\nport: {port}\nhttp: {http}\ndir: {}\npeers: [{{ id: 1, address: '127.0.0.1:{port}' }}]\n\

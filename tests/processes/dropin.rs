@@ -3,8 +3,8 @@
 //! names and times are masked. Intended differences are listed with reasons in [`KNOWN_DIFFERENCES`] and
 //! [`REDIS_ONLY_EVENTS`].
 
-use super::fleet::{Data, Fleet, GROUP, Plan, Process, free_ports};
-use super::wire::Wire;
+use crate::support::fleet::{Daemon, Data, Fleet, GROUP, field};
+use crate::support::{Wire, free_ports};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -214,15 +214,15 @@ fn numbers_masked(text: &str) -> String {
 fn ask(port: u16, protocol: &str, request: &str) -> Reply {
     let args: Vec<String> = request.split(' ').map(|word| word.trim_matches('"').to_owned()).collect();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    let mut wire = Wire::connect(port, Duration::from_secs(10)).expect("a sentinel that listens");
-    wire.call(&["HELLO", protocol]).expect("HELLO is answered");
-    wire.call(&args).unwrap_or_else(|| panic!("{request} is not answered on port {port}"))
+    let mut wire = Wire::with_timeout(port, Duration::from_secs(10)).expect("a sentinel that listens");
+    wire.try_ask(&["HELLO", protocol]).expect("HELLO is answered");
+    wire.try_ask(&args).unwrap_or_else(|| panic!("{request} is not answered on port {port}"))
 }
 
 /// A fleet of stock Redis servers and Redis Sentinels.
 struct Stock {
-    data: Vec<Process>,
-    sentinels: Vec<Process>,
+    data: Vec<Daemon>,
+    sentinels: Vec<Daemon>,
 }
 
 impl Stock {
@@ -231,9 +231,7 @@ impl Stock {
         let (data_ports, sentinel_ports) = ports.split_at(3);
         let process = |name: String, port: u16, args: Vec<String>| {
             let log = dir.join(format!("{name}.log"));
-            let mut process = Process::new(name, port, "redis-server".into(), args, log);
-            process.start();
-            process
+            Daemon::new(name, port, "redis-server".into(), args, log).started()
         };
         let data = data_ports.iter().enumerate().map(|(index, port)| {
             let name = format!("stock-data-{index}");
@@ -250,7 +248,7 @@ impl Stock {
             }
             process(name, *port, words)
         });
-        let data: Vec<Process> = data.collect();
+        let data: Vec<Daemon> = data.collect();
         let sentinels = sentinel_ports.iter().enumerate().map(|(index, port)| {
             let name = format!("stock-sentinel-{index}");
             let home = dir.join(&name);
@@ -290,7 +288,7 @@ fn wait(what: &str, mut condition: impl FnMut() -> bool) {
 fn replica_flags(port: u16) -> Vec<String> {
     let reply = ask(port, "2", "SENTINEL REPLICAS mymaster");
     let maps = reply.as_array().unwrap_or_default().iter();
-    let mut flags: Vec<String> = maps.filter_map(|map| super::fleet::field(map, "flags")).collect();
+    let mut flags: Vec<String> = maps.filter_map(|map| field(map, "flags")).collect();
     flags.sort();
     flags
 }
@@ -364,12 +362,12 @@ impl Listener {
     fn subscribe(ports: impl IntoIterator<Item = u16>) -> Self {
         let heard = Arc::new(Mutex::new(Vec::new()));
         for port in ports {
-            let mut wire = Wire::connect(port, PATIENCE * 4).expect("a sentinel that listens");
-            wire.call(&["PSUBSCRIBE", "*"]).expect("the subscription is confirmed");
+            let mut wire = Wire::with_timeout(port, PATIENCE * 4).expect("a sentinel that listens");
+            wire.try_ask(&["PSUBSCRIBE", "*"]).expect("the subscription is confirmed");
             let heard = heard.clone();
             // Ends when its sentinel does.
             std::thread::spawn(move || {
-                while let Some(reply) = wire.receive() {
+                while let Some(reply) = wire.next() {
                     let args = reply.as_array().unwrap_or_default();
                     let word =
                         |at: usize| args.get(at).and_then(Reply::as_str).unwrap_or_default().to_owned();
@@ -425,7 +423,7 @@ fn word_shape(word: &str) -> String {
 
 #[test]
 fn replies_and_events_match_redis_sentinel() {
-    let mut ours = Fleet::start(&Plan { data: Data::Stock, down_after_ms: DOWN_AFTER_MS, ..Plan::default() });
+    let mut ours = Fleet::builder().data(Data::Stock).down_after_ms(DOWN_AFTER_MS).start();
     let mut stock = Stock::start(ours.dir.path());
     let (their_port, our_port) = (stock.sentinels[0].port, ours.sentinels[0].port);
     let healthy = vec!["slave".to_owned(); 2];

@@ -1,9 +1,9 @@
 //! Failover guarantees on real processes, bundled and stock: kill, stop, empty restart, and loss of leader
 //! and master together.
 
-use super::fleet::{Data, Fleet, GROUP, PATIENCE, PATIENT_RAFT, Plan};
-use super::wire::Wire;
 use super::writer::{Writer, confirmed_count, lost};
+use crate::support::fleet::{Data, Fleet, GROUP, PATIENT_RAFT};
+use crate::support::{DEADLINE, Wire};
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 use vedette::model::Address;
@@ -18,10 +18,10 @@ fn sentinel_ports(fleet: &Fleet) -> Vec<u16> {
 
 /// Retries until both replicas have all writes, because on a busy machine the master may briefly refuse them.
 fn write_to_all(fleet: &Fleet, port: u16, keys: &[String], value: &str) {
-    fleet.wait("both replicas have the writes", PATIENCE, || {
-        let Some(mut client) = Wire::connect(port, PATIENCE) else { return false };
-        keys.iter().all(|key| client.call(&["SET", key, value]).is_some_and(|reply| reply.is_ok()))
-            && client.call(&["WAIT", "2", "20000"]).and_then(|reply| reply.as_integer()) == Some(2)
+    fleet.wait("both replicas have the writes", DEADLINE, || {
+        let Some(mut client) = Wire::with_timeout(port, DEADLINE) else { return false };
+        keys.iter().all(|key| client.try_ask(&["SET", key, value]).is_some_and(|reply| reply.is_ok()))
+            && client.try_ask(&["WAIT", "2", "20000"]).and_then(|reply| reply.as_integer()) == Some(2)
     });
 }
 
@@ -29,12 +29,12 @@ fn write_to_all(fleet: &Fleet, port: u16, keys: &[String], value: &str) {
 /// every write with `WAIT 1`.
 #[test]
 fn twenty_master_kills_lose_no_confirmed_write() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let writer = Writer::start(sentinel_ports(&fleet));
     for round in 1..=20 {
         let master = fleet.master().expect("a master is named");
         let before = confirmed_count(&writer.acknowledged());
-        fleet.wait("the writer makes progress", PATIENCE, || {
+        fleet.wait("the writer makes progress", DEADLINE, || {
             confirmed_count(&writer.acknowledged()) > before + 20 && writer.last_port() == Some(master)
         });
         let index = fleet.index_of(master);
@@ -60,13 +60,13 @@ fn twenty_master_kills_lose_no_confirmed_write() {
 /// those sent after it resumes.
 #[test]
 fn a_resumed_master_acknowledges_nothing() {
-    let fleet = Fleet::start(&Plan::default());
+    let fleet = Fleet::start();
     let old = fleet.master().unwrap();
     let index = fleet.index_of(old);
     // Retry until a write is accepted, so that no reply is left pending.
-    let mut queued = Wire::connect(old, PATIENCE).unwrap();
-    fleet.wait("the first write is accepted", PATIENCE, || {
-        queued.call(&["SET", "before", "1"]).is_some_and(|reply| reply.is_ok())
+    let mut queued = Wire::with_timeout(old, DEADLINE).unwrap();
+    fleet.wait("the first write is accepted", DEADLINE, || {
+        queued.try_ask(&["SET", "before", "1"]).is_some_and(|reply| reply.is_ok())
     });
     fleet.data[index].stop();
     // These requests queue up in the socket of the stopped process.
@@ -80,12 +80,12 @@ fn a_resumed_master_acknowledges_nothing() {
     let text = String::from_utf8_lossy(&bytes);
     assert!(!text.contains("+OK"), "the old master acknowledged: {text}");
     fleet.await_replicas(successor);
-    let mut late = Wire::connect(old, PATIENCE).unwrap();
-    let reply = late.call(&["SET", "late", "3"]);
+    let mut late = Wire::with_timeout(old, DEADLINE).unwrap();
+    let reply = late.try_ask(&["SET", "late", "3"]);
     assert!(reply.is_some_and(|reply| reply.error().is_some_and(|text| text.starts_with("READONLY"))));
     // The link is up before the sync completes. Writers get disconnected, so each check uses a new
     // connection.
-    fleet.wait("the old master has the write made on the new master", PATIENCE, || {
+    fleet.wait("the old master has the write made on the new master", DEADLINE, || {
         Wire::once(old, &["GET", "after"]).is_some_and(|reply| reply.as_str() == Some("2"))
     });
     assert_eq!(Wire::once(old, &["EXISTS", "queued"]).and_then(|reply| reply.as_integer()), Some(0));
@@ -94,7 +94,7 @@ fn a_resumed_master_acknowledges_nothing() {
 /// P4: a master that is killed and immediately restarted empty must not wipe its replicas.
 #[test]
 fn master_restarted_empty_does_not_wipe_replicas() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     for round in 0..5 {
         let old = fleet.master().unwrap();
         let keys: Vec<String> = (0..100).map(|key| format!("key:{round}:{key}")).collect();
@@ -111,7 +111,7 @@ fn master_restarted_empty_does_not_wipe_replicas() {
         let (successor, _) = fleet.await_switch(old, SWITCH_MAX);
         fleet.await_replicas(successor);
         for process in &fleet.data {
-            fleet.wait(&format!("{} holds all of round {round}", process.name), PATIENCE, || {
+            fleet.wait(&format!("{} holds all of round {round}", process.name), DEADLINE, || {
                 let size = Wire::once(process.port, &["DBSIZE"]);
                 size.and_then(|reply| reply.as_integer()) == Some((round + 1) * 100)
             });
@@ -123,7 +123,7 @@ fn master_restarted_empty_does_not_wipe_replicas() {
 /// P6: the remaining sentinels fail over when the master and the Raft leader die together.
 #[test]
 fn master_and_leader_die_together() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let old = fleet.master().unwrap();
     let (leader, index) = (fleet.leader(), fleet.index_of(old));
     fleet.sentinels[leader].kill();
@@ -141,7 +141,7 @@ fn master_and_leader_die_together() {
 /// for the new leader.
 #[test]
 fn master_lookup_during_election_waits_for_new_leader() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let master = fleet.master().unwrap();
     let first = fleet.leader();
     fleet.sentinels[first].kill();
@@ -152,7 +152,7 @@ fn master_lookup_during_election_waits_for_new_leader() {
         info.as_ref().and_then(Reply::as_str).is_some_and(|text| text.contains("raft_role:leader"))
     };
     let asked = Cell::new(0);
-    fleet.wait("another sentinel becomes leader", PATIENCE, || {
+    fleet.wait("another sentinel becomes leader", DEADLINE, || {
         for port in &others {
             let began = Instant::now();
             let reply = Wire::once(*port, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP]);
@@ -168,7 +168,7 @@ fn master_lookup_during_election_waits_for_new_leader() {
 
 #[test]
 fn stock_redis_fails_over_and_the_returned_master_follows() {
-    let mut fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
+    let mut fleet = Fleet::builder().data(Data::Stock).start();
     let old = fleet.master().unwrap();
     write_to_all(&fleet, old, &["k".to_owned()], "v");
     let index = fleet.index_of(old);
@@ -190,7 +190,7 @@ fn stock_redis_fails_over_and_the_returned_master_follows() {
 /// Two data servers, the smallest group that can fail over.
 #[test]
 fn a_group_of_two_fails_over() {
-    let mut fleet = Fleet::start(&Plan { nodes: 2, ..Plan::default() });
+    let mut fleet = Fleet::builder().nodes(2).start();
     let old = fleet.master().unwrap();
     let index = fleet.index_of(old);
     fleet.data[index].kill();
@@ -227,16 +227,15 @@ fn fleet_state(fleet: &Fleet) -> FleetState {
 /// stalls do not trigger an election.
 #[test]
 fn a_healthy_fleet_is_left_alone() {
-    let fleet =
-        Fleet::start(&Plan { down_after_ms: 5000, extra: PATIENT_RAFT.to_owned(), ..Plan::default() });
-    fleet.wait("all startup events are published", PATIENCE, || {
+    let fleet = Fleet::builder().down_after_ms(5000).extra(PATIENT_RAFT).start();
+    fleet.wait("all startup events are published", DEADLINE, || {
         let events = fleet_state(&fleet).events;
         let count = |name: &str| events.iter().filter(|event| event.contains(name)).count();
         (count(" +sentinel "), count(" +slave ")) == (3, 2)
     });
     let before = fleet_state(&fleet);
     let writer = Writer::start(sentinel_ports(&fleet));
-    fleet.wait("two thousand writes", PATIENCE, || writer.acknowledged().len() > 2000);
+    fleet.wait("two thousand writes", DEADLINE, || writer.acknowledged().len() > 2000);
     writer.finish();
     assert_eq!(fleet_state(&fleet), before);
 }
@@ -244,7 +243,7 @@ fn a_healthy_fleet_is_left_alone() {
 /// A master that is silent for less than down-after is not replaced.
 #[test]
 fn short_pause_does_not_trigger_failover() {
-    let fleet = Fleet::start(&Plan { down_after_ms: 5000, ..Plan::default() });
+    let fleet = Fleet::builder().down_after_ms(5000).start();
     let master = fleet.master().unwrap();
     let index = fleet.index_of(master);
     fleet.data[index].stop();

@@ -3,8 +3,8 @@
 //! acknowledged by the new one. The programs are in `tests/clients`; their output is checked against the
 //! servers.
 
-use super::fleet::{Fleet, GROUP, PATIENCE, Plan};
-use super::wire::Wire;
+use crate::support::fleet::{Fleet, GROUP};
+use crate::support::{DEADLINE, Wire};
 use fred::prelude::{
     Builder, ClientLike, Config, ConnectionConfig, KeysInterface, PerformanceConfig, ReconnectPolicy, Server,
     ServerConfig,
@@ -80,7 +80,7 @@ fn value_at(port: u16, key: &str) -> Option<String> {
 }
 
 fn run_client_failover(interpreter: &str, package: &str, script: &str) {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let old = fleet.master().unwrap();
     let client = Client::start(interpreter, package, script, &fleet);
     assert_eq!(client.expect_line("writing", START_MAX, &fleet), [u64::from(old)]);
@@ -125,7 +125,7 @@ fn perl_client_survives_failover() {
 
 #[test]
 fn fred_survives_failover() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let old = fleet.master().unwrap();
     let config = Config {
         server: ServerConfig::Sentinel {
@@ -158,7 +158,7 @@ fn fred_survives_failover() {
         .expect("fred connects in time")
         .unwrap();
     let mut number = 0;
-    fleet.wait("the first write is accepted", PATIENCE, || {
+    fleet.wait("the first write is accepted", DEADLINE, || {
         number += 1;
         write(number).is_ok()
     });

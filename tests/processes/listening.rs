@@ -1,8 +1,8 @@
 //! A sentinel started from a `sentinel.conf` listens on each `bind` address, or on all addresses if there is
 //! none, as Redis Sentinel does.
 
-use super::fleet::{Process, free_ports, vedette};
-use crate::support::{DEADLINE, eventually_with_logs};
+use crate::support::fleet::Daemon;
+use crate::support::{DEADLINE, eventually_with_logs, free_port, report_skipped, vedette};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
@@ -17,12 +17,15 @@ fn answers(host: &str, port: u16) -> bool {
 fn sentinel_conf_binds_the_same_addresses_as_redis() {
     let dir = tempfile::tempdir().unwrap();
     let has_ipv6 = TcpListener::bind("[::1]:0").is_ok();
+    if !has_ipv6 {
+        report_skipped("with IPv6: ::1 cannot be bound");
+    }
     let cases: [(&str, &str, &[&str], &[&str]); 2] = [
         ("silent", "", &["127.0.0.1", "127.0.0.3", "::1"], &[]),
         ("several", "bind 127.0.0.2 127.0.0.1 -192.0.2.1\n", &["127.0.0.2", "127.0.0.1"], &["127.0.0.3"]),
     ];
     for (name, bind, reachable, unreachable_hosts) in cases {
-        let port = free_ports(1)[0];
+        let port = free_port();
         let home = dir.path().join(name);
         std::fs::create_dir_all(&home).unwrap();
         let file = home.join("sentinel.conf");
@@ -31,7 +34,7 @@ fn sentinel_conf_binds_the_same_addresses_as_redis() {
         std::fs::write(&file, text).unwrap();
         let peers = format!("1=127.0.0.1:{port}");
         let args = ["sentinel", file.to_str().unwrap(), "--id", "1", "--peers", &peers].map(str::to_owned);
-        let mut one = Process::new(name.to_owned(), port, vedette(), args.to_vec(), home.join("log"));
+        let mut one = Daemon::new(name.to_owned(), port, vedette(), args.to_vec(), home.join("log"));
         one.start();
         for host in reachable.iter().filter(|host| has_ipv6 || !host.contains(':')) {
             eventually_with_logs(&format!("{name}: listens on {host}"), || one.log(), || answers(host, port));

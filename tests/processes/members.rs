@@ -1,8 +1,8 @@
 //! Membership changes on real processes, with a running writer and failovers.
 
-use super::fleet::{Fleet, PATIENCE, Plan, Process, field, free_ports, peers, vedette};
-use super::wire::Wire;
 use super::writer::{Writer, confirmed_count, lost};
+use crate::support::fleet::{Daemon, Fleet, GROUP, field, peers};
+use crate::support::{DEADLINE, Wire, free_port, free_ports, vedette};
 use std::fs;
 use std::process::Command;
 use vedette::resp::Reply;
@@ -13,8 +13,8 @@ fn members(port: u16) -> Vec<(u64, String)> {
 }
 
 /// Starts a sentinel that waits to be added: its configuration has `join` and no `peers`.
-fn start_joining_sentinel(fleet: &Fleet, id: u64) -> Process {
-    let port = free_ports(1)[0];
+fn start_joining_sentinel(fleet: &Fleet, id: u64) -> Daemon {
+    let port = free_port();
     let name = format!("sentinel-{id}");
     let text = format!(
         "id: {id}\nport: {port}\ndir: {}\njoin: [\"127.0.0.1:{}\"]\n",
@@ -23,23 +23,19 @@ fn start_joining_sentinel(fleet: &Fleet, id: u64) -> Process {
     );
     let config = fleet.dir.path().join(format!("{name}.yaml"));
     fs::write(&config, text).unwrap();
-    let args = vec!["sentinel".into(), "--config".into(), config.display().to_string()];
-    let mut process =
-        Process::new(name.clone(), port, vedette(), args, fleet.dir.path().join(format!("{name}.log")));
-    process.start();
-    process
+    Daemon::with_config("sentinel", &name, port, &config)
 }
 
 fn await_members(fleet: &Fleet, expected: &[u64]) {
     let expected: Vec<(u64, String)> = expected.iter().map(|id| (*id, "voter".to_owned())).collect();
-    fleet.wait(&format!("all sentinels report the members {expected:?}"), PATIENCE, || {
+    fleet.wait(&format!("all sentinels report the members {expected:?}"), DEADLINE, || {
         fleet.sentinels.iter().filter(|s| s.is_running()).all(|s| members(s.port) == expected)
     });
 }
 
 #[test]
 fn fleet_grows_from_three_to_five_during_writes_and_failover() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let writer = Writer::start(fleet.sentinels.iter().map(|sentinel| sentinel.port).collect());
     for id in [4, 5] {
         let process = start_joining_sentinel(&fleet, id);
@@ -50,7 +46,7 @@ fn fleet_grows_from_three_to_five_during_writes_and_failover() {
             await_members_ready(&fleet, &[1, 2, 3, 4]);
             // Loss can only be detected with confirmed writes both before and after the change.
             await_confirmed_write(&fleet, &writer);
-            fleet.fail_over(PATIENCE);
+            fleet.fail_over(DEADLINE);
             await_confirmed_write(&fleet, &writer);
         }
     }
@@ -60,7 +56,7 @@ fn fleet_grows_from_three_to_five_during_writes_and_failover() {
     fleet.sentinels[0].kill();
     fleet.sentinels[1].kill();
     let mut named = Vec::new();
-    fleet.wait("three of five name a master", PATIENCE, || {
+    fleet.wait("three of five name a master", DEADLINE, || {
         named = fleet.sentinels[2..].iter().filter_map(|sentinel| fleet.named_by(sentinel)).collect();
         named.len() == 3
     });
@@ -74,7 +70,7 @@ fn fleet_grows_from_three_to_five_during_writes_and_failover() {
 /// Waits until one more write is confirmed by WAIT.
 fn await_confirmed_write(fleet: &Fleet, writer: &Writer) {
     let before = confirmed_count(&writer.acknowledged());
-    fleet.wait("a write is confirmed by WAIT", PATIENCE, || confirmed_count(&writer.acknowledged()) > before);
+    fleet.wait("a write is confirmed by WAIT", DEADLINE, || confirmed_count(&writer.acknowledged()) > before);
 }
 
 fn await_members_ready(fleet: &Fleet, expected: &[u64]) {
@@ -85,26 +81,26 @@ fn await_members_ready(fleet: &Fleet, expected: &[u64]) {
 /// A removed leader transfers leadership, reports its removal and stops naming a master.
 #[test]
 fn removed_leader_stops_serving_and_others_continue() {
-    let fleet = Fleet::start(&Plan::default());
+    let fleet = Fleet::start();
     let leader = fleet.leader();
     let id = (leader + 1).to_string();
     fleet.sentinel_command(fleet.sentinels[leader].port, &["SENTINEL", "PEER", "REMOVE", &id]);
     let left: Vec<(u64, String)> =
         (1..=3).filter(|n| *n != leader as u64 + 1).map(|n| (n, "voter".to_owned())).collect();
-    let others: Vec<&Process> =
+    let others: Vec<&Daemon> =
         fleet.sentinels.iter().enumerate().filter(|(at, _)| *at != leader).map(|(_, s)| s).collect();
-    fleet.wait("two are left", PATIENCE, || others.iter().all(|s| members(s.port) == left));
+    fleet.wait("two are left", DEADLINE, || others.iter().all(|s| members(s.port) == left));
     let gone = &fleet.sentinels[leader];
-    fleet.wait("the removed sentinel logs its removal", PATIENCE, || {
+    fleet.wait("the removed sentinel logs its removal", DEADLINE, || {
         gone.log().contains("was removed from the fleet")
     });
-    fleet.wait("the removed sentinel reports no master", PATIENCE, || fleet.named_by(gone).is_none());
-    let refused = Wire::once(gone.port, &["SENTINEL", "SET", super::fleet::GROUP, "quorum", "1"]);
+    fleet.wait("the removed sentinel reports no master", DEADLINE, || fleet.named_by(gone).is_none());
+    let refused = Wire::once(gone.port, &["SENTINEL", "SET", GROUP, "quorum", "1"]);
     assert!(refused.is_some_and(|reply| reply.error().is_some_and(|text| text.contains("removed"))));
-    fleet.wait("the others name the master", PATIENCE, || others.iter().all(|s| fleet.named_by(s).is_some()));
+    fleet.wait("the others name the master", DEADLINE, || others.iter().all(|s| fleet.named_by(s).is_some()));
     // Both remaining sentinels are needed, so a further removal must be refused.
     let last = (others[0].name.rsplit('-').next().unwrap()).to_owned();
-    fleet.wait("a second removal is refused", PATIENCE, || {
+    fleet.wait("a second removal is refused", DEADLINE, || {
         let reply = Wire::once(others[1].port, &["SENTINEL", "PEER", "REMOVE", &last]);
         assert!(!reply.as_ref().is_some_and(Reply::is_ok), "it was removed as well");
         reply.as_ref().and_then(Reply::error).is_some_and(|text| text.contains("quorum"))
@@ -115,15 +111,15 @@ fn removed_leader_stops_serving_and_others_continue() {
 /// those in its file are taken. It then restarts from its file, edited as the error advises.
 #[test]
 fn a_damaged_log_rejoins_by_the_printed_command() {
-    let mut fleet = Fleet::start(&Plan::default());
-    let (asked, unused_address) = (fleet.sentinels[0].port, format!("127.0.0.1:{}", free_ports(1)[0]));
+    let mut fleet = Fleet::start();
+    let (asked, unused_address) = (fleet.sentinels[0].port, format!("127.0.0.1:{}", free_port()));
     fleet.sentinel_command(asked, &["SENTINEL", "PEER", "ADD", "4", &unused_address]);
     fleet.sentinel_command(asked, &["SENTINEL", "PEER", "REMOVE", "4"]);
     await_members(&fleet, &[1, 2, 3]);
     fleet.sentinels[2].kill();
     fs::write(fleet.dir.path().join("sentinel-3/raft.redb"), "").unwrap();
     fleet.sentinels[2].start();
-    fleet.wait("the sentinel logs the recovery command", PATIENCE, || {
+    fleet.wait("the sentinel logs the recovery command", DEADLINE, || {
         fleet.sentinels[2].log().contains("--no-wait && ")
     });
     let log = fleet.sentinels[2].log();
@@ -139,7 +135,7 @@ fn a_damaged_log_rejoins_by_the_printed_command() {
     assert!(asked.status.success(), "{ask}: {}", String::from_utf8_lossy(&asked.stderr));
     let port = fleet.sentinels[2].port;
     let log = fleet.dir.path().join("again.log");
-    fleet.sentinels[2] = Process::new("sentinel-5".into(), port, vedette(), extra_args(start), log.clone());
+    fleet.sentinels[2] = Daemon::new("sentinel-5".into(), port, vedette(), extra_args(start), log.clone());
     fleet.sentinels[2].start();
     await_members(&fleet, &[1, 2, 5]);
     fleet.await_ready(2);
@@ -149,7 +145,7 @@ fn a_damaged_log_rejoins_by_the_printed_command() {
     let text = fs::read_to_string(&file).unwrap().replace("id: 3", "id: 5");
     fs::write(&file, text).unwrap();
     let again = vec!["sentinel".into(), file.display().to_string()];
-    fleet.sentinels[2] = Process::new("sentinel-5".into(), port, vedette(), again, log);
+    fleet.sentinels[2] = Daemon::new("sentinel-5".into(), port, vedette(), again, log);
     fleet.sentinels[2].start();
     fleet.await_ready(2);
 }
@@ -157,9 +153,9 @@ fn a_damaged_log_rejoins_by_the_printed_command() {
 /// Settings and membership changed at runtime survive a rolling restart.
 #[test]
 fn rolling_restart_keeps_committed_state() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let port = fleet.sentinels[0].port;
-    fleet.sentinel_command(port, &["SENTINEL", "SET", super::fleet::GROUP, "parallel-syncs", "7"]);
+    fleet.sentinel_command(port, &["SENTINEL", "SET", GROUP, "parallel-syncs", "7"]);
     let master = fleet.master().unwrap();
     for index in 0..3 {
         fleet.sentinels[index].kill();
@@ -177,7 +173,7 @@ fn rolling_restart_keeps_committed_state() {
 /// files must remain unchanged.
 #[test]
 fn an_unmodified_sentinel_conf_starts_a_fleet() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let master = fleet.master().unwrap();
     let ports = free_ports(3);
     let peers: Vec<String> =
@@ -205,7 +201,7 @@ fn an_unmodified_sentinel_conf_starts_a_fleet() {
         let extra_args =
             [file.to_str().unwrap(), "--peers", &peers, "--id", &(at + 1).to_string()].map(str::to_owned);
         let args = std::iter::once("sentinel".to_owned()).chain(extra_args).collect();
-        let mut process = Process::new(name.clone(), *port, vedette(), args, home.join("log"));
+        let mut process = Daemon::new(name.clone(), *port, vedette(), args, home.join("log"));
         process.start();
         fleet.sentinels.push(process);
         files.push((file, text));
@@ -213,7 +209,7 @@ fn an_unmodified_sentinel_conf_starts_a_fleet() {
     fleet.await_ready(2);
     let index = fleet.index_of(master);
     fleet.data[index].kill();
-    fleet.await_switch(master, PATIENCE);
+    fleet.await_switch(master, DEADLINE);
     for (file, text) in &files {
         assert_eq!(&fs::read_to_string(file).unwrap(), text, "the file is never rewritten");
         let checked = Command::new(vedette()).arg("check").arg(file).output().unwrap();
@@ -243,18 +239,18 @@ fn an_unmodified_sentinel_conf_starts_a_fleet() {
 /// Followers exchange no Raft messages, but the reported silence between them must stay bounded.
 #[test]
 fn follower_sees_other_follower_as_alive() {
-    let fleet = Fleet::start(&Plan::default());
+    let fleet = Fleet::start();
     let leader = fleet.leader();
     let [asked, other] = [1, 2].map(|step| (leader + step) % 3);
     let id = (other + 1).to_string();
     let silence_ms = || -> Option<u64> {
-        let reply = Wire::once(fleet.sentinels[asked].port, &["SENTINEL", "SENTINELS", super::fleet::GROUP])?;
+        let reply = Wire::once(fleet.sentinels[asked].port, &["SENTINEL", "SENTINELS", GROUP])?;
         let maps = reply.as_array()?;
         let map = maps.iter().find(|map| field(map, "vedette-id").as_deref() == Some(&id))?;
         field(map, "last-ok-ping-reply")?.parse().ok()
     };
     let mut longest = 0;
-    fleet.wait("last-ok-ping-reply is reset", PATIENCE, || {
+    fleet.wait("last-ok-ping-reply is reset", DEADLINE, || {
         let now = silence_ms().unwrap_or(longest);
         longest = longest.max(now);
         now < longest
@@ -264,7 +260,7 @@ fn follower_sees_other_follower_as_alive() {
 /// The sentinel is in no `peers` list, so only the replicated state has its previous address.
 #[test]
 fn joined_sentinel_reverts_address_when_announce_ip_is_cleared() {
-    let mut fleet = Fleet::start(&Plan { nodes: 2, ..Plan::default() });
+    let mut fleet = Fleet::builder().nodes(2).start();
     let process = start_joining_sentinel(&fleet, 4);
     let port = process.port;
     fleet.sentinels.push(process);
@@ -274,7 +270,7 @@ fn joined_sentinel_reverts_address_when_announce_ip_is_cleared() {
     for (announce_ip, host) in [("localhost", "localhost"), ("", "127.0.0.1")] {
         fleet.sentinel_command(port, &["SENTINEL", "CONFIG", "SET", "announce-ip", announce_ip]);
         let reported = (4, format!("{host}:{port}"), "voter".to_owned());
-        fleet.wait(&format!("all sentinels list the new member at {host}"), PATIENCE, || {
+        fleet.wait(&format!("all sentinels list the new member at {host}"), DEADLINE, || {
             fleet.sentinels.iter().all(|sentinel| peers(sentinel.port).contains(&reported))
         });
     }
@@ -284,8 +280,8 @@ fn joined_sentinel_reverts_address_when_announce_ip_is_cleared() {
 /// be used.
 #[test]
 fn sentinels_that_all_moved_find_each_other_by_their_files() {
-    let mut fleet = Fleet::start(&Plan::default());
-    fleet.sentinels.iter_mut().for_each(Process::kill);
+    let mut fleet = Fleet::start();
+    fleet.sentinels.iter_mut().for_each(Daemon::kill);
     let moved: Vec<(u16, u16)> = fleet.sentinels.iter().map(|s| s.port).zip(free_ports(3)).collect();
     for (index, (_, port)) in moved.iter().enumerate() {
         let name = format!("sentinel-{}", index + 1);
@@ -296,13 +292,13 @@ fn sentinels_that_all_moved_find_each_other_by_their_files() {
         fs::write(&file, text).unwrap();
         let args = vec!["sentinel".into(), "--config".into(), file.display().to_string()];
         let log = fleet.dir.path().join(format!("{name}.log"));
-        fleet.sentinels[index] = Process::new(name, *port, vedette(), args, log);
+        fleet.sentinels[index] = Daemon::new(name, *port, vedette(), args, log);
         fleet.sentinels[index].start();
     }
     fleet.await_ready(2);
     let expected: Vec<String> = moved.iter().map(|(_, port)| format!("127.0.0.1:{port}")).collect();
-    fleet.wait("the new addresses are committed", PATIENCE, || {
-        let reported = |s: &Process| peers(s.port).into_iter().map(|(_, at, _)| at).collect::<Vec<_>>();
+    fleet.wait("the new addresses are committed", DEADLINE, || {
+        let reported = |s: &Daemon| peers(s.port).into_iter().map(|(_, at, _)| at).collect::<Vec<_>>();
         fleet.sentinels.iter().all(|sentinel| reported(sentinel) == expected)
     });
 }

@@ -1,14 +1,14 @@
 //! `vedette migrate` on a live group.
 
-use super::fleet::{Data, Fleet, GROUP, PATIENCE, PATIENT_RAFT, Plan, vedette};
 use super::writer::{Writer, lost};
-use crate::support::{Peer, Process, Wire};
+use crate::support::fleet::{Data, Fleet, GROUP, PATIENT_RAFT};
+use crate::support::{DEADLINE, Peer, Process, Wire, vedette};
 use std::process::Command;
 use vedette::resp::Reply;
 
 fn stock_fleet(data: Data) -> Fleet {
-    let plan = Plan { data, nodes: 2, extra: PATIENT_RAFT.to_owned(), ..Plan::default() };
-    let fleet = Fleet::launch(&plan);
+    let plan = Fleet::builder().data(data).nodes(2).extra(PATIENT_RAFT);
+    let fleet = plan.launch();
     for server in &fleet.data {
         fleet.write(server.port, &["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
     }
@@ -72,7 +72,7 @@ fn migrate_there_and_back_and_there(data: Data) {
     }
     let writer = Writer::start(fleet.sentinels.iter().map(|sentinel| sentinel.port).collect());
     let await_writes_at =
-        |fleet: &Fleet, port| fleet.wait("a write", PATIENCE, || writer.last_port() == port);
+        |fleet: &Fleet, port| fleet.wait("a write", DEADLINE, || writer.last_port() == port);
     await_writes_at(&fleet, fleet.master());
 
     assert_eq!(migrate(&fleet, &["--servers", &servers, "--dry-run"]).unwrap()["phase"], "not-started");
@@ -141,7 +141,7 @@ fn incompatibilities_and_different_data_stop_a_migration() {
     assert!(result["warnings"].to_string().contains("maxmemory-policy"), "{result}");
     let mut wire = new.connect();
     run(&mut wire, &["CONFIG SET maxmemory 1"]);
-    fleet.wait("the key with a TTL is evicted", PATIENCE, || wire.line("EXISTS text") == Reply::Integer(0));
+    fleet.wait("the key with a TTL is evicted", DEADLINE, || wire.line("EXISTS text") == Reply::Integer(0));
     run(&mut wire, &["CONFIG SET maxmemory 0"]);
     let error = migrate(&fleet, &["--servers", &new.address()]).unwrap_err();
     assert!(error.contains("differs from the master in the key 'text' in database 0"), "{error}");

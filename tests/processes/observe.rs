@@ -1,18 +1,16 @@
 //! `vedette sentinel --observe` beside a real Redis Sentinel.
 
-use super::fleet::{GROUP, Process, vedette};
 use crate::security::flat;
-use crate::support::{self, Wire, eventually_with_logs, free_port};
+use crate::support::fleet::{Daemon, GROUP};
+use crate::support::{self, Wire, eventually_with_logs, free_port, vedette};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-fn start(dir: &Path, name: &str, port: u16, program: PathBuf, args: &[&str]) -> Process {
+fn start(dir: &Path, name: &str, port: u16, program: PathBuf, args: &[&str]) -> Daemon {
     let args = args.iter().map(|&arg| arg.to_owned()).collect();
-    let mut process = Process::new(name.to_owned(), port, program, args, dir.join(format!("{name}.log")));
-    process.start();
-    process
+    Daemon::new(name.to_owned(), port, program, args, dir.join(format!("{name}.log"))).started()
 }
 
 fn run(port: u16, args: &[&str]) -> String {
@@ -107,7 +105,7 @@ fn observer_forms_a_fleet_only_with_observers() {
         start(dir.path(), &id.to_string(), port, vedette(), &args)
     };
     let fleet = [sentinel(0, "yes"), sentinel(1, "yes"), sentinel(2, "no")];
-    let logs = || fleet.iter().map(Process::log).collect::<String>();
+    let logs = || fleet.iter().map(Daemon::log).collect::<String>();
     eventually_with_logs("the observers have a majority", logs, || {
         run(ports[0], &["status"]).contains("2 of 3 sentinels reachable")
     });

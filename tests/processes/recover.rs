@@ -1,7 +1,7 @@
 //! `vedette recover` with real processes: two of three machines are lost for good.
 
-use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan, peers, vedette};
-use super::wire::Wire;
+use crate::support::fleet::{Data, Fleet, GROUP, peers};
+use crate::support::{DEADLINE, Wire, vedette};
 use std::fs;
 use std::process::{Command, Stdio};
 
@@ -27,9 +27,9 @@ fn expect((status, output): (Option<i32>, String), wanted: i32, text: &str) -> S
 
 /// A fleet with a write that every server holds.
 fn fleet_with_data(data: Data) -> Fleet {
-    let fleet = Fleet::start(&Plan { data, ..Plan::default() });
+    let fleet = Fleet::builder().data(data).start();
     fleet.write(fleet.data[0].port, &["SET", "kept", "yes"]);
-    fleet.wait("every server has the write", PATIENCE, || {
+    fleet.wait("every server has the write", DEADLINE, || {
         fleet.data.iter().all(|server| has_data(server.port))
     });
     fleet
@@ -48,7 +48,7 @@ fn lose_two_machines(fleet: &mut Fleet, surviving_server: usize) {
 }
 
 fn await_writable(fleet: &Fleet, port: u16) {
-    fleet.wait("the surviving server is master", PATIENCE, || {
+    fleet.wait("the surviving server is master", DEADLINE, || {
         fleet.named_by(&fleet.sentinels[0]) == Some(port)
     });
     fleet.write(port, &["SET", "after", "1"]);
@@ -62,7 +62,7 @@ fn check_surviving_replica_promotion(data: Data) {
     fleet.sentinels[0].start();
     let address = format!("127.0.0.1:{}", fleet.sentinels[0].port);
     let force = format!("vedette failover {GROUP} --force");
-    fleet.wait("status names the command", PATIENCE, || run(&["status", "-s", &address]).1.contains(&force));
+    fleet.wait("status names the command", DEADLINE, || run(&["status", "-s", &address]).1.contains(&force));
     let printed = output.lines().find(|line| line.contains(&force)).unwrap();
     expect(run(&printed.split_whitespace().skip(1).collect::<Vec<_>>()), 0, "confirmed writes may be lost");
     await_writable(&fleet, fleet.data[1].port);
@@ -91,14 +91,14 @@ fn a_surviving_master_takes_writes_again_by_itself() {
 
 #[test]
 fn recover_refuses_until_it_is_needed_and_confirmed() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     expect(recover(&fleet, 0, &["--yes"]), 1, "is still running. Stop it");
     fleet.sentinels[0].kill();
     fleet.sentinels[1].kill();
     expect(recover(&fleet, 0, &["--yes"]), 1, "the majority is not lost: sentinel 3 answers");
 
     let last = fleet.sentinels[2].port;
-    fleet.wait("the last sentinel logs the remedy", PATIENCE, || {
+    fleet.wait("the last sentinel logs the remedy", DEADLINE, || {
         fleet.sentinels[2].log().contains("vedette recover")
     });
     let address = format!("127.0.0.1:{last}");
@@ -127,11 +127,11 @@ fn recover_refuses_until_it_is_needed_and_confirmed() {
 #[test]
 fn recovery_keeps_state_and_rejects_old_sentinels() {
     let mut fleet = fleet_with_data(Data::Bundled);
-    fleet.fail_over(PATIENCE);
+    fleet.fail_over(DEADLINE);
     fleet.await_ready(2);
     let survivor = fleet.sentinels[0].port;
     fleet.sentinel_command(survivor, &["SENTINEL", "SET", GROUP, "parallel-syncs", "3"]);
-    fleet.wait("the setting is applied", PATIENCE, || fleet.group_field(survivor, "parallel-syncs") == "3");
+    fleet.wait("the setting is applied", DEADLINE, || fleet.group_field(survivor, "parallel-syncs") == "3");
     let before = fleet.status();
     assert!(!before.incidents.is_empty());
     fleet.sentinels.iter_mut().for_each(|sentinel| sentinel.kill());
@@ -139,7 +139,7 @@ fn recovery_keeps_state_and_rejects_old_sentinels() {
     expect(recover(&fleet, 0, &["--yes"]), 0, "raft.redb.before-recover");
     expect(recover(&fleet, 0, &["--yes"]), 0, "nothing was changed");
     fleet.sentinels[0].start();
-    fleet.wait("the group has a new epoch", PATIENCE, || {
+    fleet.wait("the group has a new epoch", DEADLINE, || {
         fleet.group_status().epoch > before.groups[0].epoch + 1_000_000
     });
     let after = fleet.status();
@@ -159,16 +159,16 @@ fn recovery_keeps_state_and_rejects_old_sentinels() {
         assert!(fleet.sentinels[old].log().contains("Move all files out"), "{}", fleet.logs());
         fleet.sentinels[old].kill();
     }
-    fleet.wait("both replicas are in sync", PATIENCE, || fleet.group_status().sync_set.len() == 2);
+    fleet.wait("both replicas are in sync", DEADLINE, || fleet.group_status().sync_set.len() == 2);
     let master = fleet.master().unwrap();
     let index = fleet.index_of(master);
     fleet.data[index].kill();
-    await_writable(&fleet, fleet.await_switch(master, PATIENCE).0);
+    await_writable(&fleet, fleet.await_switch(master, DEADLINE).0);
 }
 
 #[test]
 fn replacements_with_empty_directories_get_their_votes_and_the_quorum_returns() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let survivor = fleet.sentinels[0].port;
     for lost in &mut fleet.sentinels[1..] {
         lost.kill();
@@ -176,25 +176,25 @@ fn replacements_with_empty_directories_get_their_votes_and_the_quorum_returns() 
     }
     // One replacement is already running, like a pod that restarted immediately.
     fleet.sentinels[1].start();
-    fleet.wait("it waits for a majority", PATIENCE, || fleet.sentinels[1].log().contains("vedette recover"));
+    fleet.wait("it waits for a majority", DEADLINE, || fleet.sentinels[1].log().contains("vedette recover"));
     fleet.sentinels[0].kill();
     expect(recover(&fleet, 0, &["--yes"]), 0, "runs with an empty directory");
     fleet.sentinels[0].start();
     fleet.sentinels[2].start();
     let voters = || peers(survivor).iter().filter(|(_, _, state)| state == "voter").count();
-    fleet.wait("all three vote", PATIENCE, || voters() == 3);
+    fleet.wait("all three vote", DEADLINE, || voters() == 3);
     assert_eq!(fleet.group_field(survivor, "quorum"), "2");
     fleet.await_ready(2);
 
     let master = fleet.data[0].port;
     fleet.sentinels[0].kill();
     fleet.data[0].kill();
-    fleet.await_switch(master, PATIENCE);
+    fleet.await_switch(master, DEADLINE);
 }
 
 #[test]
 fn the_backup_undoes_a_recovery() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     fleet.sentinels.iter_mut().for_each(|sentinel| sentinel.kill());
     expect(recover(&fleet, 0, &["--yes"]), 0, "Recovered.");
     let home = fleet.dir.path().join(&fleet.sentinels[0].name);

@@ -1,13 +1,13 @@
 //! Behaviour and reporting when a server's ACL lacks a permission or another client has paused it.
 
-use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan};
 use super::switchover::{PlainWriter, members, writes};
-use super::wire::Wire;
+use crate::support::fleet::{Data, Fleet, GROUP};
+use crate::support::{DEADLINE, Wire};
 use std::time::Duration;
 use vedette::resp::Reply;
 
 fn start(data: Data) -> Fleet {
-    Fleet::start(&Plan { data, down_after_ms: 3000, ..Plan::default() })
+    Fleet::builder().data(data).down_after_ms(3000).start()
 }
 
 fn set_rule(fleet: &Fleet, rule: &str) {
@@ -17,8 +17,8 @@ fn set_rule(fleet: &Fleet, rule: &str) {
 }
 
 fn plain_failover(fleet: &Fleet) -> Reply {
-    let mut sentinel = Wire::connect(fleet.sentinels[0].port, PATIENCE).unwrap();
-    sentinel.call(&["SENTINEL", "FAILOVER", GROUP]).unwrap()
+    let mut sentinel = Wire::with_timeout(fleet.sentinels[0].port, DEADLINE).unwrap();
+    sentinel.try_ask(&["SENTINEL", "FAILOVER", GROUP]).unwrap()
 }
 
 fn setting(port: u16, name: &str) -> Option<String> {
@@ -30,16 +30,16 @@ fn check_switchover_without_pause_permission(data: Data) {
     let old = fleet.master().unwrap();
     set_rule(&fleet, "-client|pause");
     let writer = PlainWriter::start(fleet.sentinels.iter().map(|sentinel| sentinel.port).collect());
-    fleet.wait("the writer makes progress", PATIENCE, || writes(old) > Some(50));
+    fleet.wait("the writer makes progress", DEADLINE, || writes(old) > Some(50));
     let reply = plain_failover(&fleet);
     assert!(reply.is_ok(), "{reply:?}\n{}", fleet.logs());
-    let (new, _) = fleet.await_switch(old, PATIENCE);
+    let (new, _) = fleet.await_switch(old, DEADLINE);
     let before = writes(new);
-    fleet.wait("the writer continues on the new master", PATIENCE, || writes(new) > before);
+    fleet.wait("the writer continues on the new master", DEADLINE, || writes(new) > before);
     let acknowledged = writer.finish().acknowledged;
     assert!(acknowledged.is_subset(&members(new)), "{}", fleet.logs());
     fleet.await_replicas(new);
-    fleet.wait("the status names the missing permission", PATIENCE, || {
+    fleet.wait("the status names the missing permission", DEADLINE, || {
         fleet.group_status().summary.contains("+client|pause")
     });
 }
@@ -61,7 +61,7 @@ fn switchover_after_a_pause(data: Data, mode: &str, delay: Duration) {
     let old = fleet.master().unwrap();
     fleet.write(old, &["SET", "last", "1"]);
     if matches!(data, Data::Stock) {
-        fleet.wait("the master pings its replicas every second", PATIENCE, || {
+        fleet.wait("the master pings its replicas every second", DEADLINE, || {
             ["repl-ping-replica-period", "min-replicas-to-write"]
                 .iter()
                 .all(|name| setting(old, name).as_deref() == Some("1"))
@@ -70,12 +70,12 @@ fn switchover_after_a_pause(data: Data, mode: &str, delay: Duration) {
     // The new period applies from the next connection on.
     fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "DEBUG", "publish-period", "100"]);
     assert!(Wire::once(old, &["CLIENT", "KILL", "TYPE", "normal"]).is_some());
-    fleet.wait("the sentinels are back", PATIENCE, || fleet.group_status().situation == "ok");
+    fleet.wait("the sentinels are back", DEADLINE, || fleet.group_status().situation == "ok");
     assert!(Wire::once(old, &["CLIENT", "PAUSE", "60000", mode]).unwrap().is_ok());
     std::thread::sleep(delay);
     let reply = plain_failover(&fleet);
     assert!(reply.is_ok(), "{reply:?}\n{}", fleet.logs());
-    let (new, _) = fleet.await_switch(old, PATIENCE);
+    let (new, _) = fleet.await_switch(old, DEADLINE);
     assert_eq!(Wire::once(new, &["GET", "last"]).unwrap().as_str(), Some("1"));
 }
 
@@ -107,32 +107,32 @@ fn failover_fails_until_acl_permission_is_granted() {
     let reply = plain_failover(&fleet);
     assert!(reply.error().is_some_and(|error| error.contains("needs +slaveof")), "{reply:?}");
     fleet.write(old, &["SET", "k", "v"]);
-    fleet.wait("the status names the missing permission", PATIENCE, || {
+    fleet.wait("the status names the missing permission", DEADLINE, || {
         let group = fleet.group_status();
         group.situation == "command-refused" && group.summary.contains("needs +slaveof")
     });
     set_rule(&fleet, "+slaveof");
-    fleet.wait("the grant is noticed", PATIENCE, || fleet.group_status().situation == "ok");
+    fleet.wait("the grant is noticed", DEADLINE, || fleet.group_status().situation == "ok");
     assert!(plain_failover(&fleet).is_ok(), "{}", fleet.logs());
-    fleet.await_switch(old, PATIENCE);
+    fleet.await_switch(old, DEADLINE);
 }
 
 #[test]
 fn acl_errors_are_reported_for_never_supervised_bundled_group() {
     for permission in ["vedette", "info"] {
-        let plan = Plan::default();
-        let mut fleet = Fleet::launch(&plan);
+        let plan = Fleet::builder();
+        let mut fleet = plan.launch();
         // Restart the sentinels with empty directories after revoking the permission.
         fleet.sentinels.iter_mut().for_each(|sentinel| sentinel.kill());
         for id in 1..=3 {
             let _ = std::fs::remove_dir_all(fleet.dir.path().join(format!("sentinel-{id}")));
         }
         for server in &fleet.data {
-            fleet.wait("the server is up", PATIENCE, || Wire::once(server.port, &["PING"]).is_some());
+            fleet.wait("the server is up", DEADLINE, || Wire::once(server.port, &["PING"]).is_some());
         }
         set_rule(&fleet, &format!("-{permission}"));
         fleet.sentinels.iter_mut().for_each(|sentinel| sentinel.start());
-        fleet.wait("the status names the missing permission", PATIENCE, || {
+        fleet.wait("the status names the missing permission", DEADLINE, || {
             let status = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);
             status.as_ref().and_then(Reply::as_str).is_some_and(|text| {
                 text.contains(r#""situation":"command-refused""#)
@@ -141,7 +141,7 @@ fn acl_errors_are_reported_for_never_supervised_bundled_group() {
         });
         set_rule(&fleet, &format!("+{permission}"));
         fleet.await_ready(2);
-        fleet.wait("the refusal ends", PATIENCE, || fleet.group_status().situation == "ok");
+        fleet.wait("the refusal ends", DEADLINE, || fleet.group_status().situation == "ok");
     }
 }
 
@@ -156,14 +156,14 @@ fn config_permission_is_reported_only_while_missing_and_needed() {
         )
     };
     set_rule(&fleet, "-config|get");
-    fleet.wait("the missing permission is reported", PATIENCE, is_reported);
+    fleet.wait("the missing permission is reported", DEADLINE, is_reported);
     assert_eq!(fleet.group_status().situation, "ok");
     manage("no");
-    fleet.wait("the permission is no longer needed", PATIENCE, || !is_reported());
+    fleet.wait("the permission is no longer needed", DEADLINE, || !is_reported());
     manage("yes");
-    fleet.wait("the permission is needed again", PATIENCE, is_reported);
+    fleet.wait("the permission is needed again", DEADLINE, is_reported);
     set_rule(&fleet, "+config|get");
-    fleet.wait("the grant is noticed", PATIENCE, || !is_reported());
+    fleet.wait("the grant is noticed", DEADLINE, || !is_reported());
 }
 
 /// The pause hides the master from the sentinels, while its replicas still get its pings.
@@ -171,12 +171,12 @@ fn config_permission_is_reported_only_while_missing_and_needed() {
 fn paused_stock_master_is_not_failed_over_while_replicas_get_pings() {
     let fleet = start(Data::Stock);
     let master = fleet.master().unwrap();
-    fleet.wait("the master pings its replicas every second", PATIENCE, || {
+    fleet.wait("the master pings its replicas every second", DEADLINE, || {
         setting(master, "repl-ping-replica-period").as_deref() == Some("1")
     });
     assert!(Wire::once(master, &["CLIENT", "PAUSE", "8000", "ALL"]).unwrap().is_ok());
-    fleet.wait("the sentinels mark the master down", PATIENCE, || fleet.has_logged("+sdown master"));
-    fleet.wait("the master is up again or a failover starts", PATIENCE, || {
+    fleet.wait("the sentinels mark the master down", DEADLINE, || fleet.has_logged("+sdown master"));
+    fleet.wait("the master is up again or a failover starts", DEADLINE, || {
         fleet.has_logged("-sdown master") || fleet.has_logged("+try-failover")
     });
     assert!(!fleet.has_logged("+try-failover"), "{}", fleet.logs());
@@ -184,23 +184,23 @@ fn paused_stock_master_is_not_failed_over_while_replicas_get_pings() {
 
 #[test]
 fn a_stock_master_takes_every_write_when_its_frozen_replica_returns() {
-    let fleet = Fleet::start(&Plan { data: Data::Stock, nodes: 2, down_after_ms: 1000, ..Plan::default() });
+    let fleet = Fleet::builder().data(Data::Stock).nodes(2).down_after_ms(1000).start();
     let master = fleet.master().unwrap();
     let needs = |count| setting(master, "min-replicas-to-write").as_deref() == Some(count);
-    fleet.wait("the master needs its replica", PATIENCE, || needs("1"));
+    fleet.wait("the master needs its replica", DEADLINE, || needs("1"));
     let replica = fleet.data.iter().find(|server| server.port != master).unwrap();
     replica.stop();
-    fleet.wait("the master no longer counts it", PATIENCE, || {
+    fleet.wait("the master no longer counts it", DEADLINE, || {
         let info = Wire::once(master, &["INFO", "replication"]);
         let lag =
             info.as_ref().and_then(|info| info.as_str()?.split("lag=").nth(1)?.lines().next()?.parse().ok());
         needs("0") && lag > Some(5_u64)
     });
     replica.resume();
-    let mut client = Wire::connect(master, PATIENCE).unwrap();
-    fleet.wait("the master needs its replica again", PATIENCE, || {
+    let mut client = Wire::with_timeout(master, DEADLINE).unwrap();
+    fleet.wait("the master needs its replica again", DEADLINE, || {
         let is_needed = needs("1");
-        let reply = client.call(&["SET", "k", "v"]).unwrap();
+        let reply = client.try_ask(&["SET", "k", "v"]).unwrap();
         assert!(reply.is_ok(), "{reply:?}");
         is_needed
     });

@@ -1,26 +1,26 @@
 //! Data servers that close the sentinels' connections.
 
-use super::fleet::{Data, Fleet, PATIENCE, Plan};
-use super::wire::Wire;
+use crate::support::fleet::{Data, Fleet};
+use crate::support::{DEADLINE, Wire};
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 fn rejected_connections(wire: &mut Wire) -> u64 {
-    let info = Wire::call(wire, &["INFO", "stats"]).unwrap();
+    let info = wire.try_ask(&["INFO", "stats"]).unwrap();
     let count = info.as_str().unwrap().lines().find_map(|line| line.strip_prefix("rejected_connections:"));
     count.unwrap().trim().parse().unwrap()
 }
 
 #[test]
 fn master_at_maxclients_is_reported_and_neither_replaced_nor_flooded() {
-    let fleet = Fleet::start(&Plan { data: Data::Stock, down_after_ms: 1000, ..Plan::default() });
+    let fleet = Fleet::builder().data(Data::Stock).down_after_ms(1000).start();
     let master = fleet.master().unwrap();
-    let mut admin = Wire::connect(master, PATIENCE).unwrap();
+    let mut admin = Wire::with_timeout(master, DEADLINE).unwrap();
     let began = Instant::now();
-    Wire::call(&mut admin, &["CONFIG", "SET", "maxclients", "1"]).unwrap();
-    Wire::call(&mut admin, &["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
-    fleet.wait("status and log give the reason for longer than down-after", PATIENCE, || {
+    admin.try_ask(&["CONFIG", "SET", "maxclients", "1"]).unwrap();
+    admin.try_ask(&["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
+    fleet.wait("status and log give the reason for longer than down-after", DEADLINE, || {
         let reason = "max number of clients reached";
         began.elapsed() > Duration::from_secs(3)
             && format!("{:?}", fleet.group_status()).contains(reason)
@@ -31,8 +31,8 @@ fn master_at_maxclients_is_reported_and_neither_replaced_nor_flooded() {
     assert!((1..=20 * (began.elapsed().as_secs() + 1)).contains(&rejected), "{rejected} connections");
     assert!(!fleet.has_logged("+sdown master"), "{}", fleet.logs());
 
-    Wire::call(&mut admin, &["CONFIG", "SET", "maxclients", "100"]).unwrap();
-    fleet.wait("the sentinels are connected again", PATIENCE, || {
+    admin.try_ask(&["CONFIG", "SET", "maxclients", "100"]).unwrap();
+    fleet.wait("the sentinels are connected again", DEADLINE, || {
         !format!("{:?}", fleet.group_status()).contains("rejects")
     });
     assert_eq!(fleet.master(), Some(master));
@@ -41,7 +41,7 @@ fn master_at_maxclients_is_reported_and_neither_replaced_nor_flooded() {
 #[test]
 fn a_server_that_closes_each_connection_after_the_login_is_redialled_with_back_off() {
     const CONNECTIONS: u32 = 45;
-    let fleet = Fleet::start(&Plan::default());
+    let fleet = Fleet::start();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let port = listener.local_addr().unwrap().port().to_string();
@@ -51,7 +51,7 @@ fn a_server_that_closes_each_connection_after_the_login_is_redialled_with_back_o
     assert_eq!(reply.as_ref().and_then(|reply| reply.as_str()), Some("OK"));
     let mut connections = 0;
     while connections < CONNECTIONS {
-        assert!(began.elapsed() < PATIENCE, "only {connections} connections\n{}", fleet.logs());
+        assert!(began.elapsed() < DEADLINE, "only {connections} connections\n{}", fleet.logs());
         let Ok((mut stream, _)) = listener.accept() else {
             std::thread::sleep(Duration::from_millis(1));
             continue;

@@ -1,7 +1,7 @@
 //! Sentinels as pods: restarted without a volume, scaled up, and moved.
 
-use super::fleet::{Fleet, GROUP, PATIENCE, Plan, Process, free_ports, peers, vedette};
-use super::wire::Wire;
+use crate::support::fleet::{Daemon, Fleet, GROUP, peers};
+use crate::support::{DEADLINE, Wire, free_port, free_ports, vedette};
 use std::fs;
 use std::process::Command;
 
@@ -10,7 +10,7 @@ fn states(port: u16) -> Vec<String> {
 }
 
 fn await_states(fleet: &Fleet, expected: &[&str]) {
-    fleet.wait(&format!("all name the master and list {expected:?}"), PATIENCE, || {
+    fleet.wait(&format!("all name the master and list {expected:?}"), DEADLINE, || {
         let mut running = fleet.sentinels.iter().filter(|sentinel| sentinel.is_running());
         running.all(|sentinel| states(sentinel.port) == expected && fleet.named_by(sentinel).is_some())
     });
@@ -19,7 +19,7 @@ fn await_states(fleet: &Fleet, expected: &[&str]) {
 fn await_addresses(fleet: &Fleet) {
     let mut expected: Vec<String> = fleet.sentinels.iter().map(|s| format!("127.0.0.1:{}", s.port)).collect();
     expected.sort();
-    fleet.wait("all list the current addresses", PATIENCE, || {
+    fleet.wait("all list the current addresses", DEADLINE, || {
         fleet.sentinels.iter().all(|sentinel| {
             let mut listed: Vec<String> = peers(sentinel.port).into_iter().map(|peer| peer.1).collect();
             listed.sort();
@@ -34,7 +34,7 @@ fn wipe(fleet: &mut Fleet, index: usize) {
 }
 
 /// Starts a sentinel whose directory is named like the process. `membership`: its `id` and `peers`, or an alternative.
-fn start(fleet: &Fleet, name: &str, port: u16, membership: &str) -> Process {
+fn start(fleet: &Fleet, name: &str, port: u16, membership: &str) -> Daemon {
     let (root, master) = (fleet.dir.path(), fleet.data[0].port);
     let text = format!(
         "bind: 127.0.0.1\nport: {port}\ndir: {}\n{membership}\nmasters:\n  - {{ name: {GROUP}, \
@@ -43,10 +43,7 @@ fn start(fleet: &Fleet, name: &str, port: u16, membership: &str) -> Process {
     );
     let file = root.join(format!("{name}.yaml"));
     fs::write(&file, text).unwrap();
-    let args = vec!["sentinel".into(), "--config".into(), file.display().to_string()];
-    let mut process = Process::new(name.into(), port, vedette(), args, root.join(format!("{name}.log")));
-    process.start();
-    process
+    Daemon::with_config("sentinel", name, port, &file)
 }
 
 fn with_peers(id: usize, ports: &[u16]) -> String {
@@ -61,7 +58,7 @@ fn ports(fleet: &Fleet) -> Vec<u16> {
 /// The next restart begins as soon as the previous sentinel names the master, as behind a readiness probe.
 #[test]
 fn a_rolling_restart_without_volumes_keeps_the_fleet_and_its_settings() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, "parallel-syncs", "7"]);
     let leader = fleet.leader();
     for step in 0..3 {
@@ -69,13 +66,13 @@ fn a_rolling_restart_without_volumes_keeps_the_fleet_and_its_settings() {
         wipe(&mut fleet, index);
         if step == 1 {
             let mut ports = ports(&fleet);
-            ports[index] = free_ports(1)[0];
+            ports[index] = free_port();
             let name = fleet.sentinels[index].name.clone();
             fleet.sentinels[index] = start(&fleet, &name, ports[index], &with_peers(index + 1, &ports));
         } else {
             fleet.sentinels[index].start();
         }
-        fleet.wait("it names the master", PATIENCE, || fleet.named_by(&fleet.sentinels[index]).is_some());
+        fleet.wait("it names the master", DEADLINE, || fleet.named_by(&fleet.sentinels[index]).is_some());
     }
     await_states(&fleet, &["voter"; 3]);
     await_addresses(&fleet);
@@ -84,16 +81,16 @@ fn a_rolling_restart_without_volumes_keeps_the_fleet_and_its_settings() {
         assert!(!sentinel.log().contains("another fleet"), "{}", sentinel.log());
     }
     fleet.await_ready(2);
-    fleet.fail_over(PATIENCE);
+    fleet.fail_over(DEADLINE);
 }
 
 #[test]
 fn duplicate_id_joins_after_original_stops_and_locks_it_out() {
-    let mut fleet = Fleet::start(&Plan { nodes: 2, ..Plan::default() });
+    let mut fleet = Fleet::builder().nodes(2).start();
     let mut ports = ports(&fleet);
-    ports[2] = free_ports(1)[0];
+    ports[2] = free_port();
     let duplicate = start(&fleet, "duplicate", ports[2], &with_peers(3, &ports));
-    fleet.wait("it is refused", PATIENCE, || {
+    fleet.wait("it is refused", DEADLINE, || {
         duplicate.log().contains("another running sentinel has the id 3")
     });
     assert_eq!(fleet.named_by(&duplicate), None);
@@ -105,19 +102,19 @@ fn duplicate_id_joins_after_original_stops_and_locks_it_out() {
 
     fleet.sentinels[2].kill();
     original.start();
-    fleet.wait("the original exits", PATIENCE, || original.ended().is_some());
+    fleet.wait("the original exits", DEADLINE, || original.ended().is_some());
     assert_eq!(original.ended().unwrap().code(), Some(2));
     assert!(original.log().contains("it rejoins under the id 3"), "{}", original.log());
 }
 
 #[test]
 fn two_wiped_sentinels_do_not_bootstrap_while_one_survives() {
-    let mut fleet = Fleet::start(&Plan { nodes: 2, ..Plan::default() });
+    let mut fleet = Fleet::builder().nodes(2).start();
     wipe(&mut fleet, 1);
     wipe(&mut fleet, 2);
-    fleet.sentinels[1..].iter_mut().for_each(Process::start);
+    fleet.sentinels[1..].iter_mut().for_each(Daemon::start);
     for sentinel in &fleet.sentinels[1..] {
-        fleet.wait("the sentinel logs the recovery command", PATIENCE, || {
+        fleet.wait("the sentinel logs the recovery command", DEADLINE, || {
             sentinel
                 .log()
                 .lines()
@@ -133,7 +130,7 @@ fn two_wiped_sentinels_do_not_bootstrap_while_one_survives() {
 
 #[test]
 fn added_sentinels_answer_clients_and_vote_only_after_peer_add() {
-    let mut fleet = Fleet::start(&Plan { nodes: 2, ..Plan::default() });
+    let mut fleet = Fleet::builder().nodes(2).start();
     let ports = [ports(&fleet), free_ports(2)].concat();
     for id in [4, 5] {
         let added = start(&fleet, &format!("sentinel-{id}"), ports[id - 1], &with_peers(id, &ports));
@@ -154,17 +151,17 @@ fn added_sentinels_answer_clients_and_vote_only_after_peer_add() {
     await_states(&fleet, &["voter", "voter", "voter", "voter", "non-voter"]);
 
     // Three of five sentinels are left, but only two of four voters.
-    fleet.sentinels[..2].iter_mut().for_each(Process::kill);
-    fleet.wait("no sentinel reports a master", PATIENCE, || {
+    fleet.sentinels[..2].iter_mut().for_each(Daemon::kill);
+    fleet.wait("no sentinel reports a master", DEADLINE, || {
         fleet.sentinels[2..].iter().all(|sentinel| fleet.named_by(sentinel).is_none())
     });
 }
 
 #[test]
 fn a_bootstrapped_fleet_survives_a_lost_directory_and_new_addresses() {
-    let mut fleet = Fleet::data_only(&Plan { nodes: 2, ..Plan::default() });
+    let mut fleet = Fleet::builder().nodes(2).data_only();
     let start_at_new_address = |fleet: &Fleet, index: usize| {
-        start(fleet, &format!("sentinel-{index}"), free_ports(1)[0], "bootstrap-expect: 3")
+        start(fleet, &format!("sentinel-{index}"), free_port(), "bootstrap-expect: 3")
     };
     fleet.sentinels = (0..3).map(|index| start_at_new_address(&fleet, index)).collect();
     await_states(&fleet, &["voter"; 3]);

@@ -1,7 +1,8 @@
 //! Replacing a permanently lost sentinel, and moving one to a new address under the same ID. Each is followed
 //! by a failover on real processes.
 
-use super::fleet::{Fleet, Plan, Process, free_ports, peers, vedette};
+use crate::support::fleet::{Daemon, Fleet, peers};
+use crate::support::{free_port, vedette};
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
@@ -19,11 +20,11 @@ fn await_voters(fleet: &Fleet, expected: &[(u64, u16)]) {
 /// Runs the documented command, which blocks until the replacement is complete.
 #[test]
 fn a_dead_sentinel_is_replaced_and_the_fleet_fails_over_without_it() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let leader = fleet.leader();
     let dead = leader as u64 + 1;
     fleet.sentinels[leader].kill();
-    let port = free_ports(1)[0];
+    let port = free_port();
     let other = fleet.sentinels[(leader + 1) % 3].port;
     let file = fleet.dir.path().join("sentinel-4.yaml");
     let home = fleet.dir.path().join("sentinel-4");
@@ -32,10 +33,7 @@ fn a_dead_sentinel_is_replaced_and_the_fleet_fails_over_without_it() {
         format!("id: 4\nport: {port}\ndir: {}\njoin: [\"127.0.0.1:{other}\"]\n", home.display()),
     )
     .unwrap();
-    let args = vec!["sentinel".into(), "--config".into(), file.display().to_string()];
-    let mut successor =
-        Process::new("sentinel-4".into(), port, vedette(), args, fleet.dir.path().join("sentinel-4.log"));
-    successor.start();
+    let successor = Daemon::with_config("sentinel", "sentinel-4", port, &file);
     fleet.sentinels[leader] = successor;
     let output = Command::new(vedette())
         .args(["peer", "replace", &dead.to_string(), "4", &format!("127.0.0.1:{port}")])
@@ -61,9 +59,9 @@ fn a_dead_sentinel_is_replaced_and_the_fleet_fails_over_without_it() {
 /// Only the moved sentinel's file is updated; the other files still have its old address.
 #[test]
 fn moved_sentinel_keeps_id_and_announces_address() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let old = fleet.sentinels[2].port;
-    let new = free_ports(1)[0];
+    let new = free_port();
     let file = fleet.dir.path().join("sentinel-3.yaml");
     fleet.sentinels[2].kill();
     let text = fs::read_to_string(&file).unwrap();
@@ -75,7 +73,7 @@ fn moved_sentinel_keeps_id_and_announces_address() {
     .unwrap();
     let args = vec!["sentinel".into(), "--config".into(), file.display().to_string()];
     let log = fleet.dir.path().join("moved.log");
-    fleet.sentinels[2] = Process::new("sentinel-3".into(), new, vedette(), args, log);
+    fleet.sentinels[2] = Daemon::new("sentinel-3".into(), new, vedette(), args, log);
     fleet.sentinels[2].start();
     let ports: Vec<u16> = fleet.sentinels.iter().map(|sentinel| sentinel.port).collect();
     let expected = [(1, ports[0]), (2, ports[1]), (3, new)];

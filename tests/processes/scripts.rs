@@ -1,7 +1,7 @@
 //! Redis Sentinel scripts and hooks run once per fleet, not once per sentinel, even if the leader crashes.
 
-use super::fleet::{Fleet, GROUP, PATIENCE, PATIENT_RAFT, Plan, vedette};
-use super::wire::Wire;
+use crate::support::fleet::{Fleet, GROUP, PATIENT_RAFT, field};
+use crate::support::{DEADLINE, Wire, vedette};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -29,12 +29,12 @@ fn scripts_do_not_inherit_the_allocator_options_of_the_sentinel() {
     let log = dir.path().join("environment");
     let script = program(dir.path(), "notify", &format!("{{ env; echo END; }} >> '{}'", log.display()));
     let extra = format!("    notification-script: {}\n", script.display());
-    let mut fleet = Fleet::start(&Plan { extra, ..Plan::default() });
+    let mut fleet = Fleet::builder().extra(extra).start();
     let own = std::fs::read(format!("/proc/{}/environ", fleet.sentinels[0].pid().as_raw_nonzero())).unwrap();
     assert!(String::from_utf8_lossy(&own).contains("MIMALLOC_"));
     let master = fleet.index_of(fleet.master().unwrap());
     fleet.data[master].kill();
-    fleet.wait("the script has run", PATIENCE, || lines(&log).iter().any(|line| line == "END"));
+    fleet.wait("the script has run", DEADLINE, || lines(&log).iter().any(|line| line == "END"));
     let is_inherited = |name| lines(&log).iter().any(|line| line.starts_with(name));
     assert!(is_inherited("PATH="));
     assert!(!is_inherited("MIMALLOC_PURGE_DELAY=") && !is_inherited("MIMALLOC_ALLOW_THP="));
@@ -60,18 +60,18 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
         asked.display(),
         done.display()
     );
-    let mut fleet = Fleet::start(&Plan { extra, down_after_ms: 5000, ..Plan::default() });
+    let mut fleet = Fleet::builder().extra(extra).down_after_ms(5000).start();
     let first = fleet.master().unwrap();
     let index = fleet.index_of(first);
     fleet.data[index].kill();
-    let (second, _) = fleet.await_switch(first, PATIENCE);
+    let (second, _) = fleet.await_switch(first, DEADLINE);
     let switched = format!("+switch-master|{GROUP} 127.0.0.1 {first} 127.0.0.1 {second}");
     let ended =
         |name: &str| lines(&at(name)).iter().filter(|line| line.starts_with("+failover-end|")).count();
     // The dead master is also reported down as a replica, and its return is reported as a replica's.
     let replica_sdown =
         format!("+sdown|slave 127.0.0.1:{first} 127.0.0.1 {first} @ {GROUP} 127.0.0.1 {second}");
-    fleet.wait("the scripts have run", PATIENCE, || {
+    fleet.wait("the scripts have run", DEADLINE, || {
         ended("told.log") > 0
             && lines(&at("told.log")).contains(&replica_sdown)
             && !lines(&at("moved.log")).is_empty()
@@ -93,16 +93,16 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
     // The leader crashes during the next failover; its successor completes it, including the scripts.
     fleet.data[index].start();
     fleet.await_replicas(second);
-    fleet.wait("both replicas are in the sync set again", PATIENCE, || {
+    fleet.wait("both replicas are in the sync set again", DEADLINE, || {
         let reply = Wire::once(fleet.sentinels[fleet.leader()].port, &["SENTINEL", "MASTER", GROUP]);
         reply
-            .and_then(|map| super::fleet::field(&map, "vedette-in-sync-set"))
+            .and_then(|map| field(&map, "vedette-in-sync-set"))
             .is_some_and(|set| set.split(',').count() == 2)
     });
     let leader = fleet.leader();
     let port = fleet.sentinels[leader].port;
     let follower = fleet.sentinels[(leader + 1) % 3].port;
-    fleet.wait("only the failing script is still pending", PATIENCE, || {
+    fleet.wait("only the failing script is still pending", DEADLINE, || {
         let left = Wire::once(follower, &["SENTINEL", "PENDING-SCRIPTS"]);
         matches!(left, Some(Reply::Array(scripts)) if scripts.len() == 1)
     });
@@ -114,21 +114,21 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
     // Ask another sentinel, because the leader is about to crash.
     fleet.sentinel_command(fleet.sentinels[other].port, &["SENTINEL", "FAILOVER", GROUP]);
     let mut status = None;
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + DEADLINE;
     while status.is_none() && std::time::Instant::now() < deadline {
         status = fleet.sentinels[leader].ended();
         std::thread::sleep(Duration::from_millis(20));
     }
     assert_eq!(status.and_then(|status| status.code()), Some(99), "{}", fleet.logs());
     fleet.sentinels[leader].kill();
-    let (third, _) = fleet.await_switch(second, PATIENCE);
+    let (third, _) = fleet.await_switch(second, DEADLINE);
     let switched = format!("{GROUP} leader start 127.0.0.1 {second} 127.0.0.1 {third}");
-    fleet.wait("the next leader runs the script", PATIENCE, || lines(&at("moved.log")).contains(&switched));
+    fleet.wait("the next leader runs the script", DEADLINE, || lines(&at("moved.log")).contains(&switched));
     assert_eq!(lines(&at("moved.log")), [expected, switched], "the script is not rerun for the first switch");
 
     // It restarts with the same ID.
     fleet.sentinels[leader].start();
-    fleet.wait("it answers again", PATIENCE, || my_id(port).is_some());
+    fleet.wait("it answers again", DEADLINE, || my_id(port).is_some());
     assert_eq!(my_id(port), Some(identity));
 }
 
@@ -141,7 +141,7 @@ fn veto_ends_manual_failover_and_its_record() {
         "hooks:\n  pre-failover: {{ program: {}, deadline-milliseconds: 20000 }}\n{PATIENT_RAFT}",
         refuses.display()
     );
-    let fleet = Fleet::start(&Plan { extra, down_after_ms: 5000, ..Plan::default() });
+    let fleet = Fleet::builder().extra(extra).down_after_ms(5000).start();
     let sentinel = format!("127.0.0.1:{}", fleet.sentinels[0].port);
     let ask =
         |args: &[&str]| Command::new(vedette()).args(args).args(["--sentinel", &sentinel]).output().unwrap();
@@ -168,7 +168,7 @@ fn hung_sentinel_is_reported_and_fleet_is_unhealthy_until_it_resumes() {
     let log = dir.path().join("told.log");
     let notify_script = program(dir.path(), "told", &format!("echo \"$1|$2\" >> '{}'", log.display()));
     let extra = format!("    notification-script: {}\n", notify_script.display());
-    let fleet = Fleet::start(&Plan { extra, ..Plan::default() });
+    let fleet = Fleet::builder().extra(extra).start();
     let master = fleet.master().unwrap();
     let leader = fleet.leader();
     let (hung, asked) = (&fleet.sentinels[(leader + 1) % 3], &fleet.sentinels[(leader + 2) % 3]);
@@ -177,7 +177,7 @@ fn hung_sentinel_is_reported_and_fleet_is_unhealthy_until_it_resumes() {
         let output = Command::new(vedette()).args(["status", "--sentinel", &address]).output().unwrap();
         (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
     };
-    fleet.wait("the fleet is healthy", PATIENCE, || status().0 == Some(0));
+    fleet.wait("the fleet is healthy", DEADLINE, || status().0 == Some(0));
     let subject = format!(
         "sentinel {} 127.0.0.1 {} @ {GROUP} 127.0.0.1 {master}",
         my_id(hung.port).unwrap(),
@@ -185,13 +185,13 @@ fn hung_sentinel_is_reported_and_fleet_is_unhealthy_until_it_resumes() {
     );
     hung.stop();
     let down = format!("+sdown|{subject}");
-    fleet.wait("the script receives +sdown", PATIENCE, || lines(&log).contains(&down));
-    fleet.wait("the status shows the down sentinel and the remaining quorum", PATIENCE, || {
+    fleet.wait("the script receives +sdown", DEADLINE, || lines(&log).contains(&down));
+    fleet.wait("the status shows the down sentinel and the remaining quorum", DEADLINE, || {
         let (code, output) = status();
         code == Some(1) && output.contains("is down: 2 of 3 are left, and a failover needs 2.")
     });
     hung.resume();
     let back = format!("-sdown|{subject}");
-    fleet.wait("the script receives -sdown", PATIENCE, || lines(&log).contains(&back));
-    fleet.wait("the fleet is healthy again", PATIENCE, || status().0 == Some(0));
+    fleet.wait("the script receives -sdown", DEADLINE, || lines(&log).contains(&back));
+    fleet.wait("the fleet is healthy again", DEADLINE, || status().0 == Some(0));
 }

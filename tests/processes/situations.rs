@@ -2,8 +2,8 @@
 //! stock server at a group address.
 
 use super::configuration_errors::wait_for_exit;
-use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan, Process, free_ports, vedette};
-use super::wire::Wire;
+use crate::support::fleet::{Daemon, Data, Fleet, GROUP};
+use crate::support::{DEADLINE, Wire, free_port, free_ports, vedette};
 use std::fs;
 use std::io::Write;
 use std::path::Path;
@@ -27,7 +27,7 @@ fn copy(from: &Path, to: &Path) {
 /// is freed, it resumes from its log.
 #[test]
 fn sentinel_with_full_disk_logs_error_and_exits() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let name = fleet.sentinels[2].name.clone();
     let home = fleet.dir.path().join(&name);
     let config = fleet.dir.path().join(format!("{name}.yaml"));
@@ -44,10 +44,10 @@ fn sentinel_with_full_disk_logs_error_and_exits() {
     args.extend(["sentinel".into(), "--config".into(), config.display().to_string()]);
     let log = fleet.dir.path().join("sentinel-3-full.log");
     let mut full =
-        Process::new("sentinel-3-full".into(), fleet.sentinels[2].port, "unshare".into(), args, log);
+        Daemon::new("sentinel-3-full".into(), fleet.sentinels[2].port, "unshare".into(), args, log);
     full.start();
     let master = fleet.master().unwrap();
-    fleet.wait("the sentinel is running on the tmpfs", PATIENCE, || {
+    fleet.wait("the sentinel is running on the tmpfs", DEADLINE, || {
         assert!(full.ended().is_none(), "it ended (unshare is of the package util-linux):\n{}", full.log());
         fleet.named_by(&full) == Some(master)
     });
@@ -59,7 +59,7 @@ fn sentinel_with_full_disk_logs_error_and_exits() {
     while ballast.write(&[1; 4096]).is_ok_and(|written| written > 0) {}
     // Every entry committed now must also be written by this sentinel.
     let mut value = 1000;
-    fleet.wait("the sentinel exits", PATIENCE, || {
+    fleet.wait("the sentinel exits", DEADLINE, || {
         value = 2001 - value;
         let words = ["SENTINEL", "SET", GROUP, "down-after-milliseconds", &value.to_string()];
         Wire::once(fleet.sentinels[0].port, &words);
@@ -71,13 +71,13 @@ fn sentinel_with_full_disk_logs_error_and_exits() {
         assert!(text.contains(words), "it should say '{words}':\n{text}");
     }
     assert!(!text.contains("panicked"), "{text}");
-    fleet.wait("the other sentinels report the disk failure", PATIENCE, || {
+    fleet.wait("the other sentinels report the disk failure", DEADLINE, || {
         fleet.sentinels[..2].iter().all(|sentinel| has_event(sentinel.port, "+sentinel-disk-failed"))
     });
     let index = fleet.index_of(master);
     fleet.data[index].kill();
     let stopped = fleet.sentinels.pop().unwrap();
-    let (new, _) = fleet.await_switch(master, PATIENCE);
+    let (new, _) = fleet.await_switch(master, DEADLINE);
     // After space is freed, it still has every vote it cast.
     fs::remove_dir_all(&home).unwrap();
     let kept = format!("/proc/{}/fd/{}/.", std::process::id(), std::os::fd::AsRawFd::as_raw_fd(&disk));
@@ -85,20 +85,20 @@ fn sentinel_with_full_disk_logs_error_and_exits() {
     fs::remove_file(home.join("ballast")).unwrap();
     fleet.sentinels.push(stopped);
     fleet.sentinels[2].start();
-    fleet.wait("the sentinel has rejoined", PATIENCE, || fleet.named_by(&fleet.sentinels[2]) == Some(new));
+    fleet.wait("the sentinel has rejoined", DEADLINE, || fleet.named_by(&fleet.sentinels[2]) == Some(new));
 }
 
 /// A cloned sentinel is rejected and reported while the original runs. A second process on the same directory
 /// does not start.
 #[test]
 fn cloned_sentinel_is_rejected_and_reported() {
-    let mut fleet = Fleet::start(&Plan::default());
+    let mut fleet = Fleet::start();
     let name = fleet.sentinels[2].name.clone();
     let config = fleet.dir.path().join(format!("{name}.yaml"));
     let process = |name: &str, port: u16, config: &Path| {
         let args = vec!["sentinel".into(), "--config".into(), config.display().to_string()];
         let log = fleet.dir.path().join(format!("{name}.log"));
-        Process::new(name.to_owned(), port, vedette(), args, log)
+        Daemon::new(name.to_owned(), port, vedette(), args, log)
     };
     let mut second = process("second", fleet.sentinels[2].port, &config);
     let ports = free_ports(2);
@@ -122,14 +122,14 @@ fn cloned_sentinel_is_rejected_and_reported() {
         .replace(&fleet.sentinels[2].port.to_string(), &ports[0].to_string());
     fs::write(&copied_config, text).unwrap();
     clone.start();
-    fleet.wait("every sentinel reports the duplicate ID", PATIENCE, || {
+    fleet.wait("every sentinel reports the duplicate ID", DEADLINE, || {
         fleet.sentinels.iter().all(|sentinel| has_event(sentinel.port, "+sentinel-duplicate-id"))
     });
     assert_eq!(fleet.named_by(&clone), None, "the clone must not report a master");
     let master = fleet.master().unwrap();
     let index = fleet.index_of(master);
     fleet.data[index].kill();
-    fleet.await_switch(master, PATIENCE);
+    fleet.await_switch(master, DEADLINE);
     assert_eq!(fleet.named_by(&clone), None, "the clone must not report a master");
     assert!(!clone.log().contains("panicked"), "{}", clone.log());
 }
@@ -143,12 +143,12 @@ fn role(port: u16) -> Option<String> {
 }
 
 /// A standalone stock server on `dir`, without `replicaof`. The caller starts it.
-fn stock(name: &str, port: u16, dir: &Path, more: &[&str]) -> Process {
+fn stock(name: &str, port: u16, dir: &Path, more: &[&str]) -> Daemon {
     let port_text = port.to_string();
     let home = dir.display().to_string();
     let args = ["--port", &port_text, "--bind", "127.0.0.1", "--dir", &home, "--save", ""];
     let args = args.iter().chain(more).map(|word| (*word).to_owned()).collect();
-    Process::new(name.to_owned(), port, "redis-server".into(), args, dir.join("server.log"))
+    Daemon::new(name.to_owned(), port, "redis-server".into(), args, dir.join("server.log"))
 }
 
 fn fill(fleet: &Fleet, port: u16, keys: usize, prefix: &str) {
@@ -161,16 +161,16 @@ fn fill(fleet: &Fleet, port: u16, keys: usize, prefix: &str) {
 /// is readopted.
 #[test]
 fn a_foreign_stock_server_is_left_alone_and_a_restarted_one_is_not() {
-    let mut fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
+    let mut fleet = Fleet::builder().data(Data::Stock).start();
     let master = fleet.master().unwrap();
     let index = fleet.data.iter().position(|process| process.port != master).unwrap();
     let port = fleet.data[index].port;
     fill(&fleet, master, 20, "ours:");
-    fleet.wait("the replica has all keys", PATIENCE, || integer(port, &["DBSIZE"]) == Some(20));
+    fleet.wait("the replica has all keys", DEADLINE, || integer(port, &["DBSIZE"]) == Some(20));
 
     let elsewhere = fleet.dir.path().join("elsewhere");
     fs::create_dir(&elsewhere).unwrap();
-    let first_port = free_ports(1)[0];
+    let first_port = free_port();
     let mut foreign = stock("foreign", first_port, &elsewhere, &[]);
     foreign.start();
     fill(&fleet, first_port, 50, "theirs:");
@@ -179,7 +179,7 @@ fn a_foreign_stock_server_is_left_alone_and_a_restarted_one_is_not() {
     fleet.data[index].kill();
     let mut foreign = stock("foreign", port, &elsewhere, &[]);
     foreign.start();
-    fleet.wait("every sentinel reports foreign data", PATIENCE, || {
+    fleet.wait("every sentinel reports foreign data", DEADLINE, || {
         fleet.sentinels.iter().all(|sentinel| has_event(sentinel.port, "+foreign-data"))
     });
     assert_eq!(role(port).as_deref(), Some("master"));
@@ -188,19 +188,19 @@ fn a_foreign_stock_server_is_left_alone_and_a_restarted_one_is_not() {
 
     fleet.data[index].start();
     fleet.await_replicas(master);
-    fleet.wait("the foreign data warning is cleared", PATIENCE, || {
+    fleet.wait("the foreign data warning is cleared", DEADLINE, || {
         has_event(fleet.sentinels[0].port, "-foreign-data")
     });
     let home = fleet.dir.path().join(&fleet.data[index].name);
     let taken_back = |fleet: &Fleet| {
         fleet.await_replicas(master);
-        fleet.wait("it has the group's data", PATIENCE, || integer(port, &["DBSIZE"]) == Some(20));
+        fleet.wait("it has the group's data", DEADLINE, || integer(port, &["DBSIZE"]) == Some(20));
     };
     assert!(Wire::once(port, &["SAVE"]).unwrap().is_ok());
     // The sentinels read key counts from INFO. The decisions below depend on the counts from before each
     // restart.
     assert!(Wire::once(port, &["CONFIG", "SET", "appendonly", "yes"]).unwrap().is_ok());
-    fleet.wait("the AOF rewrite is complete", PATIENCE, || {
+    fleet.wait("the AOF rewrite is complete", DEADLINE, || {
         let reply = Wire::once(port, &["INFO", "persistence"]);
         reply.as_ref().and_then(|reply| reply.as_str()).is_some_and(|text| {
             text.contains("aof_enabled:1")
@@ -230,15 +230,15 @@ fn a_foreign_stock_server_is_left_alone_and_a_restarted_one_is_not() {
 /// replication ID. It is demoted like any returned master.
 #[test]
 fn an_emptied_stock_master_that_was_written_to_is_taken_back() {
-    let mut fleet = Fleet::start(&Plan { data: Data::Stock, down_after_ms: 5000, ..Plan::default() });
+    let mut fleet = Fleet::builder().data(Data::Stock).down_after_ms(5000).start();
     let old = fleet.master().unwrap();
     fill(&fleet, old, 200, "ours:");
-    fleet.wait("the replicas have it all", PATIENCE, || {
+    fleet.wait("the replicas have it all", DEADLINE, || {
         fleet.data.iter().all(|process| integer(process.port, &["DBSIZE"]) == Some(200))
     });
     let index = fleet.index_of(old);
     fleet.data[index].kill();
-    let (new, _) = fleet.await_switch(old, PATIENCE);
+    let (new, _) = fleet.await_switch(old, DEADLINE);
     let (stop, accepted) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
     let writer = std::thread::spawn({
         let (stop, accepted) = (stop.clone(), accepted.clone());
@@ -251,19 +251,19 @@ fn an_emptied_stock_master_that_was_written_to_is_taken_back() {
         }
     });
     // It has no data file. Pause the sentinels so that a client writes to it first.
-    fleet.sentinels.iter().for_each(Process::stop);
+    fleet.sentinels.iter().for_each(Daemon::stop);
     fleet.data[index].start();
-    fleet.wait("a client writes to the emptied master", PATIENCE, || accepted.load(Ordering::Relaxed) > 0);
-    fleet.sentinels.iter().for_each(Process::resume);
+    fleet.wait("a client writes to the emptied master", DEADLINE, || accepted.load(Ordering::Relaxed) > 0);
+    fleet.sentinels.iter().for_each(Daemon::resume);
     let started = Instant::now();
-    fleet.wait("it follows the new master", PATIENCE, || role(old).as_deref() == Some("slave"));
+    fleet.wait("it follows the new master", DEADLINE, || role(old).as_deref() == Some("slave"));
     println!("an emptied stock master was demoted {:?} after the sentinels resumed", started.elapsed());
     fleet.await_replicas(new);
     stop.store(true, Ordering::Relaxed);
     writer.join().unwrap();
     let keys = integer(new, &["DBSIZE"]);
     assert!(keys >= Some(200), "{keys:?} keys are left of the group's 200");
-    fleet.wait("it has the group's data", PATIENCE, || integer(old, &["DBSIZE"]) == keys);
+    fleet.wait("it has the group's data", DEADLINE, || integer(old, &["DBSIZE"]) == keys);
     assert!(!has_event(fleet.sentinels[0].port, "+foreign-data"), "{}", fleet.logs());
 }
 
@@ -272,15 +272,15 @@ fn an_emptied_stock_master_that_was_written_to_is_taken_back() {
 #[test]
 fn a_stock_server_that_moved_here_with_its_data_is_left_alone() {
     let dir = tempfile::tempdir().unwrap();
-    let first_port = free_ports(1)[0];
+    let first_port = free_port();
     let mut foreign = stock("foreign", first_port, dir.path(), &[]);
     foreign.start();
-    let mut fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
+    let mut fleet = Fleet::builder().data(Data::Stock).start();
     let master = fleet.master().unwrap();
     let index = fleet.data.iter().position(|process| process.port != master).unwrap();
     let port = fleet.data[index].port;
     fill(&fleet, first_port, 50, "theirs:");
-    fleet.wait("the foreign server has been up for more than 11 s", PATIENCE, || {
+    fleet.wait("the foreign server has been up for more than 11 s", DEADLINE, || {
         let reply = Wire::once(first_port, &["INFO", "server"]);
         let text = reply.as_ref().and_then(|reply| reply.as_str()).unwrap_or("");
         let uptime = text.lines().find_map(|line| line.strip_prefix("uptime_in_seconds:"));
@@ -288,7 +288,7 @@ fn a_stock_server_that_moved_here_with_its_data_is_left_alone() {
     });
     fleet.data[index].kill();
     assert!(Wire::once(first_port, &["CONFIG", "SET", "port", &port.to_string()]).unwrap().is_ok());
-    fleet.wait("every sentinel reports foreign data", PATIENCE, || {
+    fleet.wait("every sentinel reports foreign data", DEADLINE, || {
         fleet.sentinels.iter().all(|sentinel| has_event(sentinel.port, "+foreign-data"))
     });
     assert_eq!(role(port).as_deref(), Some("master"));

@@ -1,7 +1,7 @@
 //! Stock servers: write limits on a partitioned master, demotion of a returned master, and the host agent.
 
-use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan, Process, vedette};
-use super::wire::Wire;
+use crate::support::fleet::{Daemon, Data, Fleet, GROUP};
+use crate::support::{DEADLINE, Wire};
 use std::time::{Duration, Instant};
 use vedette::resp::Reply;
 
@@ -18,24 +18,24 @@ fn role(port: u16) -> Option<String> {
 /// are restored.
 #[test]
 fn returned_stock_master_is_demoted_and_its_settings_are_restored() {
-    let fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
+    let fleet = Fleet::builder().data(Data::Stock).start();
     let old = fleet.master().unwrap();
-    fleet.wait("the master needs a replica to take writes", PATIENCE, || {
+    fleet.wait("the master needs a replica to take writes", DEADLINE, || {
         setting(old, "min-replicas-to-write").as_deref() == Some("1")
     });
     let index = fleet.index_of(old);
     fleet.data[index].stop();
-    let (new, _) = fleet.await_switch(old, PATIENCE);
+    let (new, _) = fleet.await_switch(old, DEADLINE);
     fleet.data[index].resume();
     let resumed = Instant::now();
-    fleet.wait("it follows the new master", PATIENCE, || role(old).as_deref() == Some("slave"));
+    fleet.wait("it follows the new master", DEADLINE, || role(old).as_deref() == Some("slave"));
     println!("a returned stock master was demoted after {:?}", resumed.elapsed());
-    fleet.wait("the old master has its original settings again", PATIENCE, || {
+    fleet.wait("the old master has its original settings again", DEADLINE, || {
         setting(old, "min-replicas-to-write").as_deref() == Some("0")
             && setting(old, "min-replicas-max-lag").as_deref() == Some("10")
     });
     fleet.await_replicas(new);
-    fleet.wait("the new master has min-replicas-to-write 1", PATIENCE, || {
+    fleet.wait("the new master has min-replicas-to-write 1", DEADLINE, || {
         setting(new, "min-replicas-to-write").as_deref() == Some("1")
     });
 }
@@ -44,26 +44,26 @@ fn returned_stock_master_is_demoted_and_its_settings_are_restored() {
 /// the operator is kept.
 #[test]
 fn a_stock_master_whose_replicas_are_gone_takes_writes_and_an_operators_value_stays() {
-    let mut fleet = Fleet::start(&Plan { data: Data::Stock, nodes: 2, ..Plan::default() });
+    let mut fleet = Fleet::builder().data(Data::Stock).nodes(2).start();
     let master = fleet.master().unwrap();
     let to_write = || setting(master, "min-replicas-to-write");
-    fleet.wait("the master needs its replica", PATIENCE, || to_write().as_deref() == Some("1"));
+    fleet.wait("the master needs its replica", DEADLINE, || to_write().as_deref() == Some("1"));
     let index = fleet.data.iter().position(|process| process.port != master).unwrap();
     fleet.data[index].kill();
-    fleet.wait("the master takes writes alone", PATIENCE, || {
+    fleet.wait("the master takes writes alone", DEADLINE, || {
         to_write().as_deref() == Some("0")
             && Wire::once(master, &["SET", "k", "v"]).is_some_and(|reply| reply.is_ok())
     });
-    fleet.wait("-min-replicas is published", PATIENCE, || {
+    fleet.wait("-min-replicas is published", DEADLINE, || {
         let told = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);
         told.as_ref().and_then(|reply| reply.as_str()).is_some_and(|text| text.contains("-min-replicas"))
     });
     fleet.data[index].start();
-    fleet.wait("the master needs its replica again", PATIENCE, || to_write().as_deref() == Some("1"));
+    fleet.wait("the master needs its replica again", DEADLINE, || to_write().as_deref() == Some("1"));
     // Wait until the setting has been read and verified, so that a later change counts as the operator's.
     std::thread::sleep(Duration::from_secs(1));
     assert!(Wire::once(master, &["CONFIG", "SET", "min-replicas-to-write", "2"]).unwrap().is_ok());
-    fleet.wait("the operator's value is in effect", PATIENCE, || {
+    fleet.wait("the operator's value is in effect", DEADLINE, || {
         let status = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);
         status.is_some() && to_write().as_deref() == Some("2")
     });
@@ -75,7 +75,7 @@ fn a_stock_master_whose_replicas_are_gone_takes_writes_and_an_operators_value_st
 /// has quorum contact.
 #[test]
 fn agent_fences_its_server_without_a_write_lease() {
-    let mut fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
+    let mut fleet = Fleet::builder().data(Data::Stock).start();
     let master = fleet.master().unwrap();
     let sentinels: Vec<String> =
         fleet.sentinels.iter().map(|sentinel| format!("\"127.0.0.1:{}\"", sentinel.port)).collect();
@@ -85,33 +85,30 @@ fn agent_fences_its_server_without_a_write_lease() {
         sentinels.join(", ")
     );
     std::fs::write(&config, text).unwrap();
-    let args = vec!["agent".into(), "--config".into(), config.display().to_string()];
-    let log = fleet.dir.path().join("agent.log");
-    let mut agent = Process::new("agent".into(), 0, vedette(), args, log);
-    agent.start();
+    let agent = Daemon::with_config("agent", "agent", 0, &config);
     let writes = || {
-        let mut client = Wire::connect(master, Duration::from_millis(300))?;
-        client.call(&["SET", "k", "v"])
+        let mut client = Wire::with_timeout(master, Duration::from_millis(300))?;
+        client.try_ask(&["SET", "k", "v"])
     };
-    fleet.wait("a server with a lease accepts writes", PATIENCE, || {
+    fleet.wait("a server with a lease accepts writes", DEADLINE, || {
         writes().is_some_and(|reply| reply.is_ok())
     });
     for sentinel in &mut fleet.sentinels {
         sentinel.kill();
     }
-    fleet.wait("the agent logs the lost lease", PATIENCE, || {
+    fleet.wait("the agent logs the lost lease", DEADLINE, || {
         agent.log().contains("no sentinel grants a lease")
     });
-    fleet.wait("writes are paused", PATIENCE, || writes().is_none());
+    fleet.wait("writes are paused", DEADLINE, || writes().is_none());
     // A single sentinel has no quorum, so it cannot grant a lease.
     fleet.sentinels[0].start();
-    fleet.wait("a single sentinel answers", PATIENCE, || {
+    fleet.wait("a single sentinel answers", DEADLINE, || {
         Wire::once(fleet.sentinels[0].port, &["PING"]).is_some()
     });
     std::thread::sleep(Duration::from_secs(1));
     assert!(writes().is_none(), "{}", agent.log());
     fleet.sentinels[1].start();
-    fleet.wait("two of three sentinels grant a lease again", PATIENCE, || {
+    fleet.wait("two of three sentinels grant a lease again", DEADLINE, || {
         writes().is_some_and(|reply| reply.is_ok())
     });
 }
@@ -119,16 +116,14 @@ fn agent_fences_its_server_without_a_write_lease() {
 /// A misspelled group name must not fence a healthy master.
 #[test]
 fn rejected_agent_reports_it_and_does_not_fence() {
-    let fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
+    let fleet = Fleet::builder().data(Data::Stock).start();
     let master = fleet.master().unwrap();
     let sentinel = fleet.sentinels[0].port;
     let config = fleet.dir.path().join("agent.yaml");
     let text = format!("group: nosuch\nserver: 127.0.0.1:{master}\nsentinels: [\"127.0.0.1:{sentinel}\"]\n");
     std::fs::write(&config, text).unwrap();
-    let args = vec!["agent".into(), "--config".into(), config.display().to_string()];
-    let mut agent = Process::new("agent".into(), 0, vedette(), args, fleet.dir.path().join("agent.log"));
-    agent.start();
-    fleet.wait("the agent logs the error", PATIENCE, || {
+    let agent = Daemon::with_config("agent", "agent", 0, &config);
+    fleet.wait("the agent logs the error", DEADLINE, || {
         let log = agent.log();
         log.contains("No such master") && log.contains("NOT GUARDED")
     });
@@ -140,27 +135,27 @@ fn rejected_agent_reports_it_and_does_not_fence() {
 /// all would sync from the old master and lose later writes.
 #[test]
 fn after_a_power_cut_the_newest_master_has_its_role_and_every_write() {
-    let mut fleet = Fleet::start(&Plan { data: Data::StockWithFile, ..Plan::default() });
+    let mut fleet = Fleet::builder().data(Data::StockWithFile).start();
     let old = fleet.master().unwrap();
     fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP]);
-    let (new, _) = fleet.await_switch(old, PATIENCE);
+    let (new, _) = fleet.await_switch(old, DEADLINE);
     fleet.await_replicas(new);
-    let file = |process: &Process| {
+    let file = |process: &Daemon| {
         std::fs::read_to_string(fleet.dir.path().join(format!("{}.conf", process.name))).unwrap()
     };
-    fleet.wait("every configuration file reflects the new master", PATIENCE, || {
+    fleet.wait("every configuration file reflects the new master", DEADLINE, || {
         let follows = format!("replicaof 127.0.0.1 {new}");
         fleet.data.iter().all(|process| match process.port == new {
             true => !file(process).contains("replicaof"),
             false => file(process).contains(&follows),
         })
     });
-    let has_managed_limit = |process: &Process| file(process).contains("min-replicas-to-write 1");
+    let has_managed_limit = |process: &Daemon| file(process).contains("min-replicas-to-write 1");
     assert!(
         !fleet.data.iter().any(has_managed_limit),
         "the min-replicas-to-write value set by the sentinels must not be persisted"
     );
-    fleet.wait("the AOF rewrite after the new master's full sync is complete", PATIENCE, || {
+    fleet.wait("the AOF rewrite after the new master's full sync is complete", DEADLINE, || {
         let info = Wire::once(new, &["INFO", "persistence"]);
         let has_field = |expected: &str| {
             info.as_ref().and_then(Reply::as_str).is_some_and(|text| text.contains(expected))
@@ -170,9 +165,9 @@ fn after_a_power_cut_the_newest_master_has_its_role_and_every_write() {
     for key in 0..100 {
         fleet.write(new, &["SET", &format!("key:{key}"), "v"]);
     }
-    fleet.data.iter_mut().chain(&mut fleet.sentinels).for_each(Process::kill);
-    fleet.data.iter_mut().chain(&mut fleet.sentinels).for_each(Process::start);
-    fleet.wait("the master takes writes again", PATIENCE, || {
+    fleet.data.iter_mut().chain(&mut fleet.sentinels).for_each(Daemon::kill);
+    fleet.data.iter_mut().chain(&mut fleet.sentinels).for_each(Daemon::start);
+    fleet.wait("the master takes writes again", DEADLINE, || {
         fleet.master() == Some(new)
             && Wire::once(new, &["SET", "after", "v"]).is_some_and(|reply| reply.is_ok())
     });
@@ -184,7 +179,7 @@ fn after_a_power_cut_the_newest_master_has_its_role_and_every_write() {
 /// Unprotected, its replicas would sync from it within milliseconds.
 #[test]
 fn replicas_keep_newer_data_when_master_restarts_without_failover() {
-    let mut fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
+    let mut fleet = Fleet::builder().data(Data::Stock).start();
     let first = fleet.master().unwrap();
     let index = fleet.index_of(first);
     for (name, value) in [("failovers-max", "1"), ("failovers-window", "600000")] {
@@ -193,7 +188,7 @@ fn replicas_keep_newer_data_when_master_restarts_without_failover() {
     // Use a hang, because a failover no longer counts toward the limit once the old process is gone and all
     // servers are back.
     fleet.data[index].stop();
-    let (successor, _) = fleet.await_switch(first, PATIENCE);
+    let (successor, _) = fleet.await_switch(first, DEADLINE);
     fleet.data[index].resume();
     let others: Vec<u16> =
         fleet.data.iter().map(|process| process.port).filter(|p| *p != successor).collect();
@@ -201,10 +196,10 @@ fn replicas_keep_newer_data_when_master_restarts_without_failover() {
     // Switch back, because only the first server restarts as a master from its command line.
     let to = format!("127.0.0.1:{first}");
     let back = ["SENTINEL", "FAILOVER", GROUP, "COORDINATED", "TO", &to];
-    fleet.wait("the failover has ended and the next request is accepted", PATIENCE, || {
+    fleet.wait("the failover has ended and the next request is accepted", DEADLINE, || {
         Wire::once(fleet.sentinels[0].port, &back).is_some_and(|reply| reply.is_ok())
     });
-    fleet.await_switch(successor, PATIENCE);
+    fleet.await_switch(successor, DEADLINE);
     fleet.await_replicas(first);
     let fill = |fleet: &Fleet, keys: std::ops::Range<usize>| {
         keys.for_each(|key| fleet.write(first, &["SET", &format!("key:{key}"), "v"]));
@@ -214,20 +209,20 @@ fn replicas_keep_newer_data_when_master_restarts_without_failover() {
     fill(&fleet, 100..200);
     let replicas: Vec<u16> = fleet.data.iter().map(|process| process.port).filter(|p| *p != first).collect();
     let keys = |port: u16| Wire::once(port, &["DBSIZE"]).and_then(|reply| reply.as_integer());
-    fleet.wait("the replicas have all", PATIENCE, || replicas.iter().all(|port| keys(*port) == Some(200)));
+    fleet.wait("the replicas have all", DEADLINE, || replicas.iter().all(|port| keys(*port) == Some(200)));
     fleet.data[index].kill();
     let is_detached = |port: &u16| {
         let info = Wire::once(*port, &["INFO", "replication"]);
         info.as_ref().and_then(Reply::as_str).is_some_and(|text| text.contains("master_port:1\r\n"))
     };
-    fleet.wait("the replicas are detached from the master", PATIENCE, || replicas.iter().all(is_detached));
+    fleet.wait("the replicas are detached from the master", DEADLINE, || replicas.iter().all(is_detached));
     assert_eq!(
         fleet.group_field(fleet.sentinels[0].port, "port"),
         first.to_string(),
         "no failover took place"
     );
     fleet.data[index].start();
-    fleet.wait("the master has everything", PATIENCE, || fleet.master().and_then(keys) == Some(200));
+    fleet.wait("the master has everything", DEADLINE, || fleet.master().and_then(keys) == Some(200));
     fleet.await_replicas(fleet.master().unwrap());
     assert!(fleet.data.iter().all(|process| keys(process.port) == Some(200)), "{}", fleet.logs());
 }

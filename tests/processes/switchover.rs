@@ -1,8 +1,8 @@
 //! Planned switchovers lose no write, clients see only READONLY or a disconnect, and a failed switchover is
 //! rolled back.
 
-use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan};
-use super::wire::Wire;
+use crate::support::fleet::{Data, Fleet, GROUP};
+use crate::support::{DEADLINE, Wire};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -36,12 +36,12 @@ impl PlainWriter {
                         let found = Wire::once(port, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP])?;
                         let port = found.as_array()?.get(1)?.as_integer()?;
                         // The timeout exceeds any pause, so that a paused write is not abandoned.
-                        Wire::connect(port as u16, PATIENCE)
+                        Wire::with_timeout(port as u16, DEADLINE)
                     });
                     continue;
                 };
                 value += 1;
-                match Wire::call(connection, &["SADD", "plain", &value.to_string()]) {
+                match connection.try_ask(&["SADD", "plain", &value.to_string()]) {
                     Some(Reply::Integer(_)) => {
                         results.acknowledged.insert(value);
                         continue;
@@ -66,7 +66,8 @@ impl PlainWriter {
 }
 
 pub(super) fn members(port: u16) -> BTreeSet<u64> {
-    let reply = Wire::connect(port, PATIENCE).and_then(|mut wire| wire.call(&["SMEMBERS", "plain"])).unwrap();
+    let reply =
+        Wire::with_timeout(port, DEADLINE).and_then(|mut wire| wire.try_ask(&["SMEMBERS", "plain"])).unwrap();
     reply.as_array().unwrap().iter().filter_map(|m| m.as_str()?.parse().ok()).collect()
 }
 
@@ -75,24 +76,24 @@ pub(super) fn writes(port: u16) -> Option<u64> {
 }
 
 fn check_repeated_switchovers(data: Data) {
-    let fleet = Fleet::start(&Plan { data, down_after_ms: 5000, ..Plan::default() });
+    let fleet = Fleet::builder().data(data).down_after_ms(5000).start();
     let writer = PlainWriter::start(fleet.sentinels.iter().map(|s| s.port).collect());
     for round in 0..4 {
         let old = fleet.master().unwrap();
         let before = writes(old).unwrap_or(0);
         fleet
-            .wait("the writer makes progress", PATIENCE, || writes(old).is_some_and(|now| now > before + 50));
+            .wait("the writer makes progress", DEADLINE, || writes(old).is_some_and(|now| now > before + 50));
         let target = fleet.data.iter().map(|process| process.port).find(|&port| port != old).unwrap();
         // The previous sync set must settle, and a machine stall may roll a switchover back, so retry. A
         // repeated request is harmless during a switchover and refused after it.
         let to = format!("127.0.0.1:{target}");
-        fleet.wait("the switchover is done", PATIENCE, || {
+        fleet.wait("the switchover is done", DEADLINE, || {
             let args = ["SENTINEL", "FAILOVER", GROUP, "COORDINATED", "TO", &to];
             let _ = Wire::once(fleet.sentinels[round % 3].port, &args);
             fleet.master() == Some(target)
         });
-        let (new, _) = fleet.await_switch(old, PATIENCE);
-        fleet.wait("the writer continues on the new master", PATIENCE, || {
+        let (new, _) = fleet.await_switch(old, DEADLINE);
+        fleet.wait("the writer continues on the new master", DEADLINE, || {
             writes(new).is_some_and(|now| now > before + 100)
         });
         fleet.await_replicas(new);
@@ -119,12 +120,12 @@ fn a_planned_switchover_of_stock_servers_loses_nothing_and_fails_no_write() {
 /// The target replica is frozen: the old master keeps accepting writes in the same epoch, and the reason is
 /// reported.
 fn assert_rolled_back(data: Data) {
-    let fleet = Fleet::start(&Plan { data, down_after_ms: 5000, ..Plan::default() });
+    let fleet = Fleet::builder().data(data).down_after_ms(5000).start();
     let old = fleet.master().unwrap();
     let standby = fleet.data.iter().find(|process| process.port != old).unwrap();
-    let mut client = Wire::connect(old, PATIENCE).unwrap();
-    fleet.wait("the first write is accepted", PATIENCE, || {
-        client.call(&["SET", "before", "1"]).is_some_and(|reply| reply.is_ok())
+    let mut client = Wire::with_timeout(old, DEADLINE).unwrap();
+    fleet.wait("the first write is accepted", DEADLINE, || {
+        client.try_ask(&["SET", "before", "1"]).is_some_and(|reply| reply.is_ok())
     });
     let epoch = || fleet.group_field(fleet.sentinels[0].port, "config-epoch");
     let before = epoch();
@@ -134,7 +135,7 @@ fn assert_rolled_back(data: Data) {
         fleet.sentinels[0].port,
         &["SENTINEL", "FAILOVER", GROUP, "TO", &to, "TIMEOUT", "300"],
     );
-    fleet.wait("the rollback and its reason are reported", PATIENCE, || {
+    fleet.wait("the rollback and its reason are reported", DEADLINE, || {
         let reply = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);
         reply
             .as_ref()
@@ -142,8 +143,8 @@ fn assert_rolled_back(data: Data) {
             .is_some_and(|text| text.contains("-switchover-rolled-back") && text.contains("does not answer"))
     });
     // A machine stall longer than the lease may cause a refusal regardless of the rollback.
-    fleet.wait("writes continue on the same connection", PATIENCE, || {
-        client.call(&["SET", "after", "2"]).is_some_and(|reply| reply.is_ok())
+    fleet.wait("writes continue on the same connection", DEADLINE, || {
+        client.try_ask(&["SET", "after", "2"]).is_some_and(|reply| reply.is_ok())
     });
     assert_eq!(fleet.master(), Some(old));
     assert_eq!(epoch(), before, "the epoch is unchanged");
@@ -164,37 +165,37 @@ fn failed_stock_switchover_is_rolled_back() {
 /// The switchover starts without a further request.
 #[test]
 fn a_scheduled_switchover_begins_at_its_time() {
-    let fleet = Fleet::start(&Plan::default());
+    let fleet = Fleet::start();
     let old = fleet.master().unwrap();
     let wall = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     // Leaves enough time to list the schedule before the switchover starts.
     let at = (wall.as_secs() + 10).to_string();
     let sentinel = fleet.sentinels[1].port;
     fleet.sentinel_command(sentinel, &["SENTINEL", "FAILOVER", GROUP, "AT", &at]);
-    fleet.wait("it is listed", PATIENCE, || {
+    fleet.wait("it is listed", DEADLINE, || {
         let listed = Wire::once(sentinel, &["SENTINEL", "FAILOVER", GROUP, "SCHEDULED"]);
         listed.as_ref().and_then(Reply::as_array).map(<[Reply]>::len) == Some(2)
     });
     assert_eq!(fleet.master(), Some(old));
-    fleet.await_switch(old, PATIENCE);
+    fleet.await_switch(old, DEADLINE);
 }
 
 /// A writer and a subscriber on the old master are both disconnected. Otherwise they would get READONLY
 /// forever or miss all messages.
 fn assert_clients_disconnected(data: Data) {
-    let fleet = Fleet::start(&Plan { data, down_after_ms: 5000, ..Plan::default() });
+    let fleet = Fleet::builder().data(data).down_after_ms(5000).start();
     let old = fleet.master().unwrap();
-    let mut listener = Wire::connect(old, PATIENCE).unwrap();
-    assert!(listener.call(&["SUBSCRIBE", "news"]).is_some());
+    let mut listener = Wire::with_timeout(old, DEADLINE).unwrap();
+    assert!(listener.try_ask(&["SUBSCRIBE", "news"]).is_some());
     let writers: Vec<_> = (0..10)
         .map(|_| {
-            let mut wire = Wire::connect(old, PATIENCE).unwrap();
+            let mut wire = Wire::with_timeout(old, DEADLINE).unwrap();
             // Returns `true` on a disconnect or read timeout, and `false` if it is still being served at the
             // deadline.
             std::thread::spawn(move || {
                 let began = std::time::Instant::now();
-                while wire.call(&["SET", "k", "v"]).is_some() {
-                    if began.elapsed() > 2 * PATIENCE {
+                while wire.try_ask(&["SET", "k", "v"]).is_some() {
+                    if began.elapsed() > 2 * DEADLINE {
                         return false;
                     }
                     std::thread::sleep(Duration::from_millis(1));
@@ -204,13 +205,13 @@ fn assert_clients_disconnected(data: Data) {
         })
         .collect();
     fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP]);
-    fleet.await_switch(old, PATIENCE);
+    fleet.await_switch(old, DEADLINE);
     assert!(
         writers.into_iter().all(|writer| writer.join().unwrap()),
         "a writer was not disconnected\n{}",
         fleet.logs()
     );
-    assert!(listener.drain(PATIENCE).1, "the subscriber was not disconnected\n{}", fleet.logs());
+    assert!(listener.drain(DEADLINE).1, "the subscriber was not disconnected\n{}", fleet.logs());
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Migration from Redis Sentinel using its files. After a failover they list the old master only as a
 //! replica, and it may be down.
 
-use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan, Process, field, free_ports, vedette};
-use super::wire::Wire;
+use crate::support::fleet::{Daemon, Data, Fleet, GROUP, field};
+use crate::support::{DEADLINE, Wire, free_ports, vedette};
 use std::fs;
 use vedette::resp::Reply;
 
@@ -12,7 +12,7 @@ fn role(port: u16) -> Option<String> {
 
 /// Three stock servers whose first master died and was replaced by the second, as Redis Sentinel does it.
 fn switched() -> Fleet {
-    let mut fleet = Fleet::data_only(&Plan { data: Data::Stock, ..Plan::default() });
+    let mut fleet = Fleet::builder().data(Data::Stock).data_only();
     let ports: Vec<u16> = fleet.data.iter().map(|process| process.port).collect();
     fleet.await_replicas(ports[0]);
     fleet.data[0].kill();
@@ -47,7 +47,7 @@ fn take_over(fleet: &mut Fleet, master: u16, replicas: &[u16], use_bootstrap: bo
         } else {
             args.extend(["--id".to_owned(), (at + 1).to_string(), "--peers".to_owned(), peers.join(",")]);
         }
-        let mut process = Process::new(name, *port, vedette(), args, home.join("log"));
+        let mut process = Daemon::new(name, *port, vedette(), args, home.join("log"));
         process.start();
         fleet.sentinels.push(process);
     }
@@ -57,7 +57,7 @@ fn check_old_master_is_demoted(use_bootstrap: bool) {
     let mut fleet = switched();
     let (old, new, third) = (fleet.data[0].port, fleet.data[1].port, fleet.data[2].port);
     take_over(&mut fleet, new, &[third, old], use_bootstrap);
-    fleet.wait("all name the new master, and know the old one", PATIENCE, || {
+    fleet.wait("all name the new master, and know the old one", DEADLINE, || {
         fleet.sentinels.iter().all(|sentinel| {
             let replicas = Wire::once(sentinel.port, &["SENTINEL", "REPLICAS", GROUP]);
             let count = replicas.as_ref().and_then(Reply::as_array).map(<[Reply]>::len);
@@ -66,7 +66,7 @@ fn check_old_master_is_demoted(use_bootstrap: bool) {
     });
     // It restarts with its original arguments, so as a master.
     fleet.data[0].start();
-    fleet.wait("the old master is a replica", PATIENCE, || role(old).as_deref() == Some("slave"));
+    fleet.wait("the old master is a replica", DEADLINE, || role(old).as_deref() == Some("slave"));
     fleet.await_replicas(new);
     let refused = Wire::once(old, &["SET", "k", "v"]).unwrap();
     assert!(refused.error().is_some_and(|error| error.starts_with("READONLY")), "{refused:?}");
@@ -89,7 +89,7 @@ fn returned() -> (Fleet, u16, u16) {
     let mut fleet = switched();
     let (old, new) = (fleet.data[0].port, fleet.data[1].port);
     fleet.data[0].start();
-    fleet.wait("the old master follows the new one", PATIENCE, || {
+    fleet.wait("the old master follows the new one", DEADLINE, || {
         Wire::once(old, &["REPLICAOF", "127.0.0.1", &new.to_string()]).is_some_and(|reply| reply.is_ok())
     });
     fleet.await_replicas(new);
@@ -101,7 +101,7 @@ fn stale_sentinel_conf_leads_to_the_current_master() {
     let (mut fleet, old, new) = returned();
     let third = fleet.data[2].port;
     take_over(&mut fleet, old, &[new, third], false);
-    fleet.wait("all sentinels report the current master", PATIENCE, || {
+    fleet.wait("all sentinels report the current master", DEADLINE, || {
         fleet.sentinels.iter().all(|sentinel| fleet.named_by(sentinel) == Some(new))
     });
     fleet.await_ready(2);
@@ -115,7 +115,7 @@ fn configured_master_that_is_a_replica_is_marked_down_and_suggested_fix_works() 
     let (mut fleet, old, new) = returned();
     take_over(&mut fleet, old, &[], false);
     let remedy = ["group", "add", GROUP, &format!("127.0.0.1:{new}"), "--quorum", "2"];
-    fleet.wait("all sentinels mark the master down and suggest the fix", PATIENCE, || {
+    fleet.wait("all sentinels mark the master down and suggest the fix", DEADLINE, || {
         fleet.sentinels.iter().all(|sentinel| {
             let master = Wire::once(sentinel.port, &["SENTINEL", "MASTER", GROUP]);
             let flags = master.as_ref().and_then(|map| field(map, "flags"));
@@ -128,7 +128,7 @@ fn configured_master_that_is_a_replica_is_marked_down_and_suggested_fix_works() 
     assert_eq!(role(old).as_deref(), Some("slave"), "its role is unchanged");
     let asked = format!("127.0.0.1:{}", fleet.sentinels[0].port);
     for args in [&["group", "remove", GROUP, "--yes"][..], &remedy[..]] {
-        let mut command = std::process::Command::new(super::fleet::vedette());
+        let mut command = std::process::Command::new(vedette());
         let output = command.args(args).args(["--sentinel", &asked]).output().unwrap();
         assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
     }

@@ -1,9 +1,9 @@
 //! Bundled servers under a stock Redis Sentinel, which sends `MULTI`, `REPLICAOF`, `CONFIG REWRITE` and
 //! `CLIENT KILL`, and relies on a restarted server reading its master from its configuration file.
 
-use super::fleet::{GROUP, Process, vedette};
 use crate::security::flat;
-use crate::support::{Wire, eventually_with_logs, free_port};
+use crate::support::fleet::{Daemon, GROUP};
+use crate::support::{Wire, eventually_with_logs, free_port, vedette};
 use std::fs;
 use std::path::PathBuf;
 
@@ -27,9 +27,7 @@ fn failover_updates_replicaof_in_config_files() {
         let at = usize::from(flags == ["server"]);
         args.insert(at, file(index).display().to_string());
         let log = dir.path().join(format!("{index}.log"));
-        let mut process = Process::new(index.to_string(), port, program, args, log);
-        process.start();
-        process
+        Daemon::new(index.to_string(), port, program, args, log).started()
     };
     let mut master = start(vedette(), 0, String::new(), &["server"]);
     let replica = start(vedette(), 1, format!("replicaof 127.0.0.1 {}\n", ports[0]), &["server"]);

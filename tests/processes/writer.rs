@@ -1,8 +1,8 @@
 //! A writer that records only acknowledged writes. It adds unique members to one set, each followed by `WAIT
 //! 1`, at the address the sentinels publish.
 
-use super::fleet::{GROUP, PATIENCE};
-use super::wire::Wire;
+use crate::support::fleet::GROUP;
+use crate::support::{DEADLINE, Wire};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use vedette::resp::Reply;
 
-const DEADLINE: Duration = Duration::from_millis(700);
+const TIMEOUT: Duration = Duration::from_millis(700);
 
 /// An acknowledged write and the server that acknowledged it.
 #[derive(Clone, Copy, Debug)]
@@ -60,17 +60,17 @@ fn run(sentinels: &[u16], stop: &AtomicBool, log: &Mutex<Vec<Acknowledged>>) {
     let mut wire: Option<(u16, Wire)> = None;
     while !stop.load(Ordering::Relaxed) {
         let Some((port, connection)) = wire.as_mut() else {
-            wire = published(sentinels).and_then(|port| Some((port, Wire::connect(port, DEADLINE)?)));
+            wire = published(sentinels).and_then(|port| Some((port, Wire::with_timeout(port, TIMEOUT)?)));
             if wire.is_none() {
                 std::thread::sleep(Duration::from_millis(5));
             }
             continue;
         };
         value += 1;
-        let added = connection.call(&["SADD", "written", &value.to_string()]);
+        let added = connection.try_ask(&["SADD", "written", &value.to_string()]);
         let replicas = match added {
             Some(Reply::Integer(_)) => {
-                connection.call(&["WAIT", "1", "300"]).and_then(|reply| reply.as_integer())
+                connection.try_ask(&["WAIT", "1", "300"]).and_then(|reply| reply.as_integer())
             }
             _ => None,
         };
@@ -89,8 +89,8 @@ fn run(sentinels: &[u16], stop: &AtomicBool, log: &Mutex<Vec<Acknowledged>>) {
 
 fn published(sentinels: &[u16]) -> Option<u16> {
     sentinels.iter().find_map(|&sentinel| {
-        let mut wire = Wire::connect(sentinel, Duration::from_millis(200))?;
-        let reply = wire.call(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP])?;
+        let mut wire = Wire::with_timeout(sentinel, Duration::from_millis(200))?;
+        let reply = wire.try_ask(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP])?;
         reply.as_array()?.get(1)?.as_integer().map(|port| port as u16)
     })
 }
@@ -102,8 +102,8 @@ pub fn confirmed_count(acknowledged: &[Acknowledged]) -> usize {
 
 /// Writes confirmed by WAIT that are missing from the set at `port`.
 pub fn lost(port: u16, acknowledged: &[Acknowledged]) -> Vec<u64> {
-    let mut wire = Wire::connect(port, PATIENCE).expect("the master answers");
-    let members = wire.call(&["SMEMBERS", "written"]).expect("the set is read");
+    let mut wire = Wire::with_timeout(port, DEADLINE).expect("the master answers");
+    let members = wire.try_ask(&["SMEMBERS", "written"]).expect("the set is read");
     let present: BTreeSet<u64> = members
         .as_array()
         .unwrap_or_default()

@@ -1,7 +1,8 @@
 //! ACL replies compared with redis-server, exactly where possible, and ACLs on the sentinel port.
 
 use super::flat;
-use crate::support::{Process, Wire, eventually};
+use crate::support::fleet::Daemon;
+use crate::support::{Process, Wire, eventually, free_port};
 use std::process::Command;
 use vedette::resp::Reply;
 
@@ -222,7 +223,7 @@ fn sentinel_port_supports_acl_users_and_reload() {
     let admin = "user admin on >admin-pass ~* &* +@all\n";
     let app = "user app on >app-pass resetchannels &* +@connection +sentinel|get-master-addr-by-name +ping\n";
     std::fs::write(&path, format!("user default off\n{admin}{app}")).unwrap();
-    let port = crate::processes::fleet::free_ports(1)[0];
+    let port = free_port();
     let config = dir.path().join("sentinel.yaml");
     let text = format!(
         "id: 1\nport: {port}\ndir: {}\naclfile: {}\npeers:\n  - {{ id: 1, address: \"127.0.0.1:{port}\" }}\n",
@@ -232,8 +233,8 @@ fn sentinel_port_supports_acl_users_and_reload() {
     std::fs::write(&config, text).unwrap();
     let args = vec!["sentinel".into(), "--config".into(), config.display().to_string()];
     let log = dir.path().join("log");
-    let vedette = crate::processes::fleet::vedette();
-    let mut sentinel = crate::processes::fleet::Process::new("s".into(), port, vedette.clone(), args, log);
+    let vedette = crate::support::vedette();
+    let mut sentinel = Daemon::new("s".into(), port, vedette.clone(), args, log);
     sentinel.start();
     eventually("it answers", || {
         Wire::try_connect(port).is_some_and(|mut wire| wire.try_ask(&["PING"]).is_some())

@@ -1,8 +1,7 @@
 //! Address handling with NAT, host names and an unresponsive resolver.
 
 use super::one::{sentinel, sentinel_with_wrapper};
-use crate::processes::fleet::{free_ports, vedette};
-use crate::support::{Process, eventually_with_logs};
+use crate::support::{Process, eventually_with_logs, free_ports, vedette};
 use std::fs;
 use std::net::UdpSocket;
 use std::time::Duration;

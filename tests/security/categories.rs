@@ -3,8 +3,8 @@
 //! The commands are taken from running processes, so a new one is covered without a change here.
 
 use super::flat;
-use crate::processes::fleet::{self, vedette};
-use crate::support::{Process, Wire, eventually, free_port};
+use crate::support::fleet::Daemon;
+use crate::support::{Process, Wire, eventually, free_port, vedette};
 use std::collections::BTreeSet;
 use vedette::session::acl::catalogue;
 
@@ -20,7 +20,7 @@ const READ_ONLY: &[&str] = &[
     "sentinel|vouch",
 ];
 
-fn sentinel() -> (fleet::Process, tempfile::TempDir) {
+fn sentinel() -> (Daemon, tempfile::TempDir) {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
     let config = dir.path().join("sentinel.yaml");
     let home = dir.path().join("home");
@@ -30,7 +30,7 @@ fn sentinel() -> (fleet::Process, tempfile::TempDir) {
     );
     std::fs::write(&config, text).unwrap();
     let args = vec!["sentinel".to_owned(), config.display().to_string()];
-    let mut process = fleet::Process::new("sentinel".into(), port, vedette(), args, dir.path().join("log"));
+    let mut process = Daemon::new("sentinel".into(), port, vedette(), args, dir.path().join("log"));
     process.start();
     eventually("it answers", || {
         Wire::try_connect(port).is_some_and(|mut wire| wire.try_ask(&["PING"]).is_some())

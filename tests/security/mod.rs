@@ -4,7 +4,6 @@
 mod acl;
 mod addresses;
 mod categories;
-pub mod certificates;
 mod metadata;
 mod moved_name;
 mod one;
@@ -20,20 +19,7 @@ mod tls_peers;
 mod tls_server;
 mod tls_tools;
 
-use std::process::Command;
 use vedette::resp::Reply;
-
-/// What redis-cli prints for one command, errors included.
-pub fn redis_cli(port: u16, flags: &[String], args: &[&str]) -> String {
-    let output = Command::new("redis-cli")
-        .args(["-h", "127.0.0.1", "-p", &port.to_string()])
-        .args(flags)
-        .args(args)
-        .output()
-        .unwrap_or_else(|error| panic!("redis-cli cannot be run: {error}; install the package redis-tools"));
-    let text = [output.stdout, output.stderr].concat();
-    String::from_utf8_lossy(&text).trim_end().to_owned()
-}
 
 /// Flattens a reply to text, with a space after each array element.
 pub fn flat(reply: &Reply) -> String {

@@ -1,13 +1,13 @@
 //! A single test sentinel: its configuration, process and query helpers.
 
-use crate::processes::fleet::{Process, vedette};
-use crate::support::{Wire, eventually, eventually_with_logs};
+use crate::support::fleet::Daemon;
+use crate::support::{Wire, eventually, eventually_with_logs, vedette};
 use std::fs;
 use std::path::{Path, PathBuf};
 use vedette::resp::Reply;
 
 pub struct TestSentinel {
-    pub process: Process,
+    pub process: Daemon,
     pub port: u16,
     pub home: PathBuf,
 }
@@ -39,7 +39,7 @@ pub fn sentinel_with_wrapper(
         .unwrap();
     let own = ["sentinel".to_owned(), "--config".to_owned(), config.display().to_string()];
     let args = args.into_iter().chain(own).collect();
-    let mut process = Process::new(name.clone(), port, program, args, dir.join(format!("{name}.log")));
+    let mut process = Daemon::new(name.clone(), port, program, args, dir.join(format!("{name}.log")));
     process.start();
     TestSentinel { process, port, home }
 }

@@ -1,8 +1,8 @@
 //! Per-sentinel settings changed at runtime reach the peers and survive a restart.
 
 use super::flat;
-use crate::processes::fleet::{Fleet, GROUP, PATIENCE, Plan};
-use crate::processes::wire::Wire;
+use crate::support::fleet::{Fleet, GROUP};
+use crate::support::{DEADLINE, Wire};
 
 fn ask(port: u16, words: &[&str]) -> String {
     Wire::once(port, words).map(|reply| flat(&reply)).unwrap_or_default()
@@ -10,18 +10,18 @@ fn ask(port: u16, words: &[&str]) -> String {
 
 #[test]
 fn announced_address_set_at_runtime_survives_restart() {
-    let mut fleet = Fleet::start(&Plan { nodes: 2, ..Plan::default() });
+    let mut fleet = Fleet::builder().nodes(2).start();
     let ports: Vec<u16> = fleet.sentinels.iter().map(|sentinel| sentinel.port).collect();
     let (moved, others) = (ports[2], [ports[0], ports[1]]);
     let set = |fleet: &Fleet, words: &[&str]| {
         let words: Vec<&str> = ["SENTINEL", "CONFIG", "SET"].iter().chain(words).copied().collect();
-        fleet.wait("the setting is committed", PATIENCE, || {
+        fleet.wait("the setting is committed", DEADLINE, || {
             Wire::once(moved, &words).is_some_and(|reply| reply.is_ok())
         });
     };
     let await_announced = |fleet: &Fleet, host: &str| {
         let words = format!("ip {host} port {moved} ");
-        fleet.wait(&format!("the other sentinels list it at {host}"), PATIENCE, || {
+        fleet.wait(&format!("the other sentinels list it at {host}"), DEADLINE, || {
             others.iter().all(|port| ask(*port, &["SENTINEL", "SENTINELS", GROUP]).contains(&words))
         });
     };
@@ -38,13 +38,13 @@ fn announced_address_set_at_runtime_survives_restart() {
 
     fleet.sentinels[2].kill();
     fleet.sentinels[2].start();
-    fleet.wait("the settings survive the restart", PATIENCE, || {
+    fleet.wait("the settings survive the restart", DEADLINE, || {
         let config = ask(moved, &["SENTINEL", "CONFIG", "GET", "*"]);
         ["announce-ip localhost", "announce-hostnames no", "sentinel-user watcher"]
             .iter()
             .all(|words| config.contains(words))
     });
-    fleet.wait("it is connected again", PATIENCE, || {
+    fleet.wait("it is connected again", DEADLINE, || {
         let usable = |port: &u16| ask(*port, &["SENTINEL", "CKQUORUM", GROUP]).contains("3 usable");
         ports.iter().all(usable)
     });

@@ -1,16 +1,17 @@
 //! `requirepass-extra-file` and `tls-allow-plaintext` on a server and a sentinel. The recipes that use them are
 //! in tests/install.
 
-use super::certificates::{Authority, Pair};
+use super::flat;
 use super::one::sentinel;
 use super::tls_server::hangup;
-use super::{flat, redis_cli};
-use crate::processes::fleet::{Process, free_ports, vedette};
-use crate::support::{Wire, eventually, eventually_with_logs};
+use crate::support::fleet::Daemon;
+use crate::support::{
+    Authority, Pair, Wire, eventually, eventually_with_logs, free_port, free_ports, redis_cli, vedette,
+};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-fn server(dir: &Path, name: &str, port: u16, directives: &str) -> Process {
+fn server(dir: &Path, name: &str, port: u16, directives: &str) -> Daemon {
     let home = dir.join(name);
     fs::create_dir_all(&home).unwrap();
     let config = dir.join(format!("{name}.conf"));
@@ -20,13 +21,13 @@ fn server(dir: &Path, name: &str, port: u16, directives: &str) -> Process {
     )
     .unwrap();
     let args = vec!["server".to_owned(), config.display().to_string()];
-    let mut process = Process::new(name.into(), port, vedette(), args, dir.join(format!("{name}.log")));
+    let mut process = Daemon::new(name.into(), port, vedette(), args, dir.join(format!("{name}.log")));
     process.start();
     await_reply(&process);
     process
 }
 
-fn await_reply(process: &Process) {
+fn await_reply(process: &Daemon) {
     let answers = || Wire::try_connect(process.port).and_then(|mut wire| wire.try_ask(&["PING"])).is_some();
     eventually_with_logs("it answers", || process.log(), answers);
 }
@@ -35,18 +36,18 @@ fn ask(wire: &mut Wire, line: &str) -> String {
     flat(&wire.ask(&line.split(' ').collect::<Vec<_>>()))
 }
 
-fn accepts(process: &Process, password: &str) -> bool {
+fn accepts(process: &Daemon, password: &str) -> bool {
     ask(&mut Wire::connect(process.port), &format!("AUTH {password}")) == "OK"
 }
 
-fn login(process: &Process, password: &str) -> Wire {
+fn login(process: &Daemon, password: &str) -> Wire {
     let mut wire = Wire::connect(process.port);
     assert_eq!(ask(&mut wire, &format!("AUTH {password}")), "OK");
     wire
 }
 
 /// Writes the file and waits until the process has logged `expected` once more.
-fn reload(process: &Process, file: &Path, text: &str, expected: &str) {
+fn reload(process: &Daemon, file: &Path, text: &str, expected: &str) {
     let before = process.log().matches(expected).count();
     fs::write(file, text).unwrap();
     hangup(process);
@@ -61,7 +62,7 @@ fn password_files(dir: &Path, extra_text: &str) -> (PathBuf, PathBuf) {
 }
 
 /// `process` was started with `old-secret` and the half-written extra password `new`.
-fn assert_rotation_works(process: &Process, pass: &Path, extra: &Path) {
+fn assert_rotation_works(process: &Daemon, pass: &Path, extra: &Path) {
     assert!(accepts(process, "old-secret") && !accepts(process, "new") && !accepts(process, ""));
     assert!(process.log().contains("end it with a newline"), "{}", process.log());
 
@@ -109,7 +110,7 @@ fn server_rotates_its_password() {
     let dir = tempfile::tempdir().unwrap();
     let (pass, extra) = password_files(dir.path(), "new");
     let text = format!("requirepass-file {}\nrequirepass-extra-file {}\n", pass.display(), extra.display());
-    assert_rotation_works(&server(dir.path(), "data", free_ports(1)[0], &text), &pass, &extra);
+    assert_rotation_works(&server(dir.path(), "data", free_port(), &text), &pass, &extra);
 }
 
 #[test]
@@ -129,7 +130,7 @@ fn extra_passwords_are_never_saved_and_survive_acl_load() {
     let users = dir.path().join("users.acl");
     fs::write(&users, "user default on >old-secret ~* &* +@all\n").unwrap();
     let text = format!("aclfile {}\nrequirepass-extra-file {}\n", users.display(), extra.display());
-    let process = server(dir.path(), "data", free_ports(1)[0], &text);
+    let process = server(dir.path(), "data", free_port(), &text);
     let mut admin = login(&process, "new-secret");
     for command in ["ACL SAVE", "ACL LOAD", "CONFIG REWRITE"] {
         assert_eq!(ask(&mut admin, command), "OK");
@@ -192,7 +193,7 @@ fn silent_clients_do_not_block_plaintext() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
     // This allows 5 connections whose transport is not known yet.
-    let process = server(dir.path(), "data", free_ports(1)[0], "maxclients 20\n");
+    let process = server(dir.path(), "data", free_port(), "maxclients 20\n");
     let mut admin = Wire::connect(process.port);
     let directives = tls_directives(&ca, &ca.issue("server"), process.port);
     assert_eq!(ask(&mut admin, &format!("CONFIG SET {directives}")), "OK");
@@ -247,9 +248,7 @@ fn agent_reloads_its_password() {
         pass.display()
     );
     fs::write(&config, text).unwrap();
-    let args = vec!["agent".into(), "--config".into(), config.display().to_string()];
-    let mut agent = Process::new("agent".into(), 0, vedette(), args, dir.path().join("agent.log"));
-    agent.start();
+    let agent = Daemon::with_config("agent", "agent", 0, &config);
     let mut admin = login(&data, "new-secret");
     eventually("the old password is tried", || ask(&mut admin, "ACL LOG").contains("auth"));
     assert!(!ask(&mut admin, "CLIENT LIST").contains("agent"));

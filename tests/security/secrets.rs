@@ -2,8 +2,7 @@
 
 use super::one::{TestSentinel, sentinel};
 use super::tls_server::hangup;
-use crate::processes::fleet::free_ports;
-use crate::support::{Process, Wire, eventually, eventually_with_logs};
+use crate::support::{Process, Wire, eventually, eventually_with_logs, free_ports};
 use std::fs;
 use std::path::Path;
 use vedette::resp::Reply;

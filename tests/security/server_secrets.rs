@@ -1,21 +1,18 @@
 //! Password files of the bundled server are reloaded at runtime, on a master and on its replica.
 
-use super::redis_cli;
 use super::tls_server::hangup;
-use crate::processes::fleet::{Process, free_ports, vedette};
-use crate::support::eventually;
+use crate::support::fleet::Daemon;
+use crate::support::{eventually, free_port, free_ports, redis_cli, vedette};
 use std::fs;
 use std::path::Path;
 
-fn server(dir: &Path, name: &str, port: u16, more: &[&str]) -> Process {
+fn server(dir: &Path, name: &str, port: u16, more: &[&str]) -> Daemon {
     let home = dir.join(name);
     fs::create_dir_all(&home).unwrap();
     let mut args: Vec<String> = ["server", "--bind", "127.0.0.1", "--save", ""].map(str::to_owned).to_vec();
     args.extend(["--port".to_owned(), port.to_string(), "--dir".to_owned(), home.display().to_string()]);
     args.extend(more.iter().map(|&word| word.to_owned()));
-    let mut process = Process::new(name.into(), port, vedette(), args, dir.join(format!("{name}.log")));
-    process.start();
-    process
+    Daemon::new(name.into(), port, vedette(), args, dir.join(format!("{name}.log"))).started()
 }
 
 fn login(port: u16, password: &str, command: &[&str]) -> String {
@@ -71,7 +68,7 @@ fn aclfile_is_reloaded_on_sighup() {
     let dir = tempfile::tempdir().unwrap();
     let users = dir.path().join("users.acl");
     fs::write(&users, "user default on nopass ~* &* +@all\n").unwrap();
-    let port = free_ports(1)[0];
+    let port = free_port();
     let process = server(dir.path(), "data", port, &["--aclfile", &users.display().to_string()]);
     eventually("it answers", || redis_cli(port, &[], &["PING"]) == "PONG");
     fs::write(&users, "user default on nopass ~* &* +@all\nuser bob on >secret ~* +ping\n").unwrap();
@@ -97,7 +94,7 @@ fn only_a_new_requirepass_changes_the_default_user() {
     fs::write(&users, "user default on >secret ~* &* +@all\n").unwrap();
     fs::write(&pass, "first\n").unwrap();
     let (users, pass_text) = (users.display().to_string(), pass.display().to_string());
-    let port = free_ports(1)[0];
+    let port = free_port();
     let process = server(dir.path(), "file", port, &["--aclfile", &users, "--masterauth-file", &pass_text]);
     let is_closed = || redis_cli(port, &[], &["PING"]).contains("NOAUTH");
     eventually("it answers", is_closed);
@@ -114,7 +111,7 @@ fn only_a_new_requirepass_changes_the_default_user() {
     });
     assert!(is_closed());
 
-    let port = free_ports(1)[0];
+    let port = free_port();
     let _process = server(dir.path(), "flag", port, &["--requirepass", "old"]);
     eventually("it answers", || login(port, "old", &["PING"]) == "PONG");
     assert_eq!(login(port, "old", &["ACL", "SETUSER", "default", "resetpass", ">new"]), "OK");

@@ -1,12 +1,10 @@
 //! Unfinished TLS handshakes are closed after a deadline and limited in number, on both the data and sentinel
 //! ports.
 
-use super::certificates::Authority;
-use super::redis_cli;
-use super::tls_fleet::start;
+use super::tls_fleet::tls_fleet;
 use super::tls_server::server;
-use crate::processes::fleet::free_ports;
-use crate::support::eventually;
+use crate::support::fleet::Data;
+use crate::support::{Authority, eventually, free_port, redis_cli};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -37,13 +35,12 @@ fn is_closed(stream: &mut TcpStream) -> bool {
 fn unfinished_handshake_times_out_on_both_ports() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
-    let fleet = start(dir.path(), &ca, "vedette");
-    fleet.await_ready();
+    let fleet = tls_fleet(&ca, Data::Bundled).start();
     for port in [fleet.data[0].port, fleet.sentinels[0].port] {
         // One client sends a partial handshake and one sends nothing.
         let mut slow = [begin_handshake(port), TcpStream::connect(("127.0.0.1", port)).unwrap()];
         slow[1].set_read_timeout(Some(Duration::from_millis(20))).unwrap();
-        assert_eq!(redis_cli(port, &fleet.flags, &["PING"]), "PONG", "others are served meanwhile");
+        assert_eq!(fleet.cli(port, &["PING"]), "PONG", "others are served meanwhile");
         eventually(&format!("both are closed\n{}", fleet.logs()), || slow.iter_mut().all(is_closed));
     }
 }
@@ -52,7 +49,7 @@ fn unfinished_handshake_times_out_on_both_ports() {
 fn handshakes_count_against_a_quarter_of_maxclients() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
-    let (port, member) = (free_ports(1)[0], ca.cli(Some(&ca.issue("client"))));
+    let (port, member) = (free_port(), ca.cli(Some(&ca.issue("client"))));
     let directives = ca.directives(&ca.issue("server"), port);
     let process = server("vedette", dir.path(), "data", &directives, &["--maxclients", "8"]);
     eventually("it answers", || redis_cli(port, &member, &["PING"]) == "PONG");

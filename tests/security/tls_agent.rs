@@ -1,10 +1,8 @@
 //! TLS connections from the host agent and from the canary of a live drill.
 
-use super::certificates::Authority;
-use super::redis_cli;
-use super::tls_fleet::start;
-use crate::processes::fleet::{GROUP, Process, vedette};
-use crate::support::eventually;
+use super::tls_fleet::tls_fleet;
+use crate::support::fleet::{Daemon, Data, GROUP};
+use crate::support::{Authority, eventually, vedette};
 use std::fs;
 use std::process::Command;
 
@@ -12,8 +10,7 @@ use std::process::Command;
 fn agent_renews_lease_and_fences_over_tls() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
-    let mut fleet = start(dir.path(), &ca, "redis-server");
-    fleet.await_ready();
+    let mut fleet = tls_fleet(&ca, Data::Stock).start();
     let (master, own) = (fleet.data[0].port, ca.issue("agent"));
     let sentinels: Vec<String> =
         fleet.sentinels.iter().map(|sentinel| format!("\"127.0.0.1:{}\"", sentinel.port)).collect();
@@ -26,10 +23,8 @@ fn agent_renews_lease_and_fences_over_tls() {
     );
     let config = dir.path().join("agent.yaml");
     fs::write(&config, text).unwrap();
-    let args = vec!["agent".into(), "--config".into(), config.display().to_string()];
-    let mut agent = Process::new("agent".into(), 0, vedette(), args, dir.path().join("agent.log"));
-    agent.start();
-    let flags = fleet.flags.clone();
+    let agent = Daemon::with_config("agent", "agent", 0, &config);
+    let flags = fleet.tls_flags.clone();
     // A fenced server blocks the write instead of rejecting it, so the client needs a timeout.
     let writes = || {
         let output = Command::new("timeout")
@@ -55,13 +50,12 @@ fn agent_renews_lease_and_fences_over_tls() {
 fn live_drill_canary_writes_over_tls() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
-    let fleet = start(dir.path(), &ca, "vedette");
-    fleet.await_ready();
+    let fleet = tls_fleet(&ca, Data::Bundled).start();
     let at = format!("127.0.0.1:{}", fleet.sentinels[0].port);
     let drill = || {
         Command::new(vedette())
             .args(["drill", "planned", "--live", "--yes", "--json", "--group", GROUP, "--sentinel", &at])
-            .args(&fleet.flags)
+            .args(&fleet.tls_flags)
             .output()
             .unwrap()
     };
@@ -80,5 +74,5 @@ fn live_drill_canary_writes_over_tls() {
     let cards: serde_json::Value = serde_json::from_str(&text).expect("it prints JSON");
     let card = cards.as_array().and_then(|cards| cards.first()).unwrap_or(&cards);
     assert!(card["writes"]["promised"].as_u64().is_some_and(|count| count > 0), "{report}");
-    assert!(redis_cli(fleet.sentinels[0].port, &fleet.flags, &["PING"]) == "PONG");
+    assert!(fleet.cli(fleet.sentinels[0].port, &["PING"]) == "PONG");
 }

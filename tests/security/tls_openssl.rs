@@ -1,10 +1,9 @@
 //! Certificates like those of Redis' `utils/gen-test-certs.sh`: RSA, a common name and no subjectAltName, and X.509
 //! version 1 where no extension is given.
 
-use super::redis_cli;
 use super::tls_server::server;
-use crate::processes::fleet::{GROUP, Process, free_ports, vedette};
-use crate::support::eventually_with_logs;
+use crate::support::fleet::{Daemon, GROUP};
+use crate::support::{eventually_with_logs, free_ports, redis_cli, vedette};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -124,11 +123,9 @@ fn vedette_output(args: &[&str]) -> String {
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
-fn start_sentinel(dir: &Path, file: &str, port: u16, flags: &[&str]) -> Process {
+fn start_sentinel(dir: &Path, file: &str, port: u16, flags: &[&str]) -> Daemon {
     let args = ["sentinel", file].iter().chain(flags).map(|word| (*word).to_owned()).collect();
-    let mut process = Process::new("sentinel".into(), port, vedette(), args, dir.join(format!("{port}.log")));
-    process.start();
-    process
+    Daemon::new("sentinel".into(), port, vedette(), args, dir.join(format!("{port}.log"))).started()
 }
 
 #[test]

@@ -1,9 +1,7 @@
 //! With `tls-peers`, a sentinel accepts peers only over TLS, on any port.
 
-use super::certificates::{Authority, Pair};
 use super::one::sentinel;
-use crate::processes::fleet::free_ports;
-use crate::support::eventually;
+use crate::support::{Authority, Pair, eventually, free_ports};
 use std::fs;
 use std::sync::Arc;
 use vedette::model::Address;

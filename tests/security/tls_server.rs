@@ -1,13 +1,13 @@
 //! TLS on the bundled server: redis-cli, replication to and from redis-server, and certificate renewal.
 
-use super::certificates::{Authority, Pair};
-use super::redis_cli;
-use crate::processes::fleet::{Process, free_ports, vedette};
-use crate::support::{eventually, eventually_with_logs};
+use crate::support::fleet::Daemon;
+use crate::support::{
+    Authority, Pair, eventually, eventually_with_logs, free_port, free_ports, redis_cli, vedette,
+};
 use std::fs;
 use std::path::Path;
 
-pub fn server(program: &str, dir: &Path, name: &str, tls: &[String], more: &[&str]) -> Process {
+pub fn server(program: &str, dir: &Path, name: &str, tls: &[String], more: &[&str]) -> Daemon {
     let home = dir.join(name);
     fs::create_dir_all(&home).unwrap();
     let mut args: Vec<String> = Vec::new();
@@ -23,12 +23,10 @@ pub fn server(program: &str, dir: &Path, name: &str, tls: &[String], more: &[&st
     args.extend(tls.iter().cloned());
     args.extend(more.iter().map(|&word| word.to_owned()));
     let program = if program == "vedette" { vedette() } else { program.into() };
-    let mut process = Process::new(name.into(), port, program, args, dir.join(format!("{name}.log")));
-    process.start();
-    process
+    Daemon::new(name.into(), port, program, args, dir.join(format!("{name}.log"))).started()
 }
 
-fn await_pong(process: &Process, flags: &[String]) {
+fn await_pong(process: &Daemon, flags: &[String]) {
     eventually_with_logs(
         &format!("{} answers", process.name),
         || process.log(),
@@ -36,8 +34,8 @@ fn await_pong(process: &Process, flags: &[String]) {
     );
 }
 
-pub fn hangup(process: &Process) {
-    rustix::process::kill_process(process.pid(), rustix::process::Signal::HUP).unwrap();
+pub fn hangup(process: &Daemon) {
+    process.signal(rustix::process::Signal::HUP);
 }
 
 #[test]
@@ -46,7 +44,7 @@ fn only_trusted_tls_clients_connect() {
     let ours = Authority::new(dir.path(), "ours");
     let theirs = Authority::new(dir.path(), "theirs");
     let (own, client, untrusted) = (ours.issue("server"), ours.issue("client"), theirs.issue("stranger"));
-    let port = free_ports(1)[0];
+    let port = free_port();
     let process = server("vedette", dir.path(), "data", &ours.directives(&own, port), &[]);
     let member = ours.cli(Some(&client));
     await_pong(&process, &member);
@@ -78,7 +76,7 @@ fn renewed_certificate_applies_and_invalid_one_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
     let expired = ca.issue_for("server", &["127.0.0.1"], 2002);
-    let port = free_ports(1)[0];
+    let port = free_port();
     let process =
         server("vedette", dir.path(), "data", &ca.directives(&expired, port), &["--tls-auth-clients", "no"]);
     let flags = ca.cli(None);
@@ -133,7 +131,7 @@ fn tls_replication_with_redis_works_both_ways() {
     // A replica does not sync from a master with an untrusted certificate.
     let untrusted_ca = Authority::new(dir.path(), "theirs");
     let own = untrusted_ca.issue("stranger");
-    let port = free_ports(1)[0];
+    let port = free_port();
     let more = ["--replicaof", "127.0.0.1", &ports[0].to_string()];
     let mut tls = untrusted_ca.directives(&own, port);
     tls.extend(["--tls-auth-clients".to_owned(), "no".to_owned()]);
@@ -158,7 +156,7 @@ fn tls_is_enabled_renewed_and_restricted_at_runtime() {
         set(&["tls-cert-file", &files[0], "tls-key-file", &files[1], "tls-ca-cert-file", &files[2]]).is_ok()
     );
     assert!(set(&["tls-auth-clients", "no"]).is_ok());
-    let port = (0..20).map(|_| free_ports(1)[0]).find(|port| set(&["tls-port", &port.to_string()]).is_ok());
+    let port = (0..20).map(|_| free_port()).find(|port| set(&["tls-port", &port.to_string()]).is_ok());
     let port = port.expect("a free port");
     let flags = ca.cli(None);
     assert_eq!(redis_cli(port, &flags, &["PING"]), "PONG");

@@ -1,15 +1,13 @@
 //! TLS connections made by `vedette lock`, and by MIGRATE with `tls-cluster`.
 
-use super::certificates::Authority;
-use super::redis_cli;
 use super::tls_server::server;
-use crate::processes::fleet::{Process, free_ports, vedette};
-use crate::support::eventually_with_logs;
+use crate::support::fleet::Daemon;
+use crate::support::{Authority, eventually_with_logs, free_port, redis_cli, vedette};
 use std::path::Path;
 use std::process::{Command, Output};
 
-fn start_server(program: &str, dir: &Path, name: &str, ca: &Authority, more: &[&str]) -> Process {
-    let port = free_ports(1)[0];
+fn start_server(program: &str, dir: &Path, name: &str, ca: &Authority, more: &[&str]) -> Daemon {
+    let port = free_port();
     let own = ca.issue(name);
     let process = server(program, dir, name, &ca.directives(&own, port), more);
     let flags = ca.cli(Some(&own));
@@ -27,7 +25,7 @@ fn lock_uses_tls_and_rejects_untrusted_servers() {
     let ours = Authority::new(dir.path(), "ours");
     let theirs = Authority::new(dir.path(), "theirs");
     let client = ours.issue("client");
-    let servers: Vec<Process> = ["one", "two", "three"]
+    let servers: Vec<Daemon> = ["one", "two", "three"]
         .iter()
         .zip(["vedette", "redis-server", "vedette"])
         .map(|(name, program)| start_server(program, dir.path(), name, &ours, &[]))
@@ -71,8 +69,8 @@ fn migrate_uses_tls_as_redis_does() {
     let redis = start_server("redis-server", dir.path(), "redis", &ca, &["--tls-cluster", "yes"]);
     let by_tls = start_server("vedette", dir.path(), "by-tls", &ca, &["--tls-cluster", "yes"]);
     let in_plain = start_server("vedette", dir.path(), "in-plain", &ca, &[]);
-    let ask = |process: &Process, args: &[&str]| redis_cli(process.port, &flags, args);
-    let migrate = |from: &Process, to: &Process| {
+    let ask = |process: &Daemon, args: &[&str]| redis_cli(process.port, &flags, args);
+    let migrate = |from: &Daemon, to: &Daemon| {
         let port = to.port.to_string();
         ask(from, &["MIGRATE", "127.0.0.1", &port, "key", "0", "5000"])
     };

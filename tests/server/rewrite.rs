@@ -1,16 +1,16 @@
 //! CONFIG REWRITE writes the current settings and preserves unrelated lines. Each of Vedette and redis-server
 //! must read the other's output.
 
-use crate::processes::fleet::{Process, vedette};
 use crate::security::flat;
-use crate::support::{Wire, eventually_with_logs, free_port};
+use crate::support::fleet::Daemon;
+use crate::support::{Wire, eventually_with_logs, free_port, vedette};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use vedette::resp::Reply;
 
 /// Starts a server with its configuration file as the only argument, and connects to it.
-fn started(program: &str, file: &Path) -> (Process, Wire) {
+fn started(program: &str, file: &Path) -> (Daemon, Wire) {
     let text = fs::read_to_string(file).unwrap();
     let port = text.lines().find_map(|line| line.strip_prefix("port ")).unwrap().parse().unwrap();
     let (mut args, mut path) = (vec![file.display().to_string()], PathBuf::from(program));
@@ -19,7 +19,7 @@ fn started(program: &str, file: &Path) -> (Process, Wire) {
         path = vedette();
     }
     let log = file.with_extension("log");
-    let mut process = Process::new(program.into(), port, path, args, log);
+    let mut process = Daemon::new(program.into(), port, path, args, log);
     process.start();
     let mut wire = None;
     eventually_with_logs(

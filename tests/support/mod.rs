@@ -3,17 +3,22 @@
 //!
 //! All waits poll a condition with a deadline instead of sleeping for a fixed time.
 
-// Each test file uses only some of these helpers.
-#![allow(dead_code)]
+#![allow(dead_code, unused_imports, reason = "each test binary uses only some of these helpers")]
 
+mod certificates;
+mod commands;
+pub(crate) mod fleet;
 mod peer;
+mod ports;
 pub mod wire;
 
+pub(crate) use certificates::{Authority, Pair};
+pub(crate) use commands::{Ended, redis_cli, spawn_vedette, vedette};
 pub use peer::Peer;
-use std::net::TcpListener;
+pub(crate) use ports::{fleet_port_base, free_port, free_ports};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 pub use wire::Wire;
 
@@ -27,31 +32,11 @@ pub const WAIT_FOR_CLIENTS_SCRIPT: &str = "redis.call('SET', KEYS[1], 'x') local
     came = tonumber(string.match(redis.call('INFO', 'clients'), 'connected_clients:(%d+)')) \
     until came >= tonumber(ARGV[1]) return 'over'";
 
-/// A port that is currently free. Another process may take it before it is used, so callers retry with
-/// another port.
-pub fn free_port() -> u16 {
-    // Stay below the ephemeral range, where an outgoing connection could take a killed process's port before
-    // it restarts. A counter keeps tests from sharing a port.
-    const FIRST: u32 = 11_000;
-    const COUNT: u32 = 14_000;
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let start = std::process::id().wrapping_mul(131);
-    for _ in 0..COUNT {
-        let step = start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed));
-        let port = u16::try_from(FIRST + step % COUNT).expect("the range ends below 65536");
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
-    panic!("none of {COUNT} ports of loopback is free");
-}
-
-/// A distinct base port for a fleet that picks its own ports. Its data servers are below the range of
-/// [`free_port`]; its sentinels, 20,000 higher, are between that range and the ephemeral ports.
-pub fn fleet_port_base() -> u16 {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let place = NEXT.fetch_add(1, Ordering::Relaxed) % 10;
-    u16::try_from(5_000 + std::process::id() % 16 * 300 + place * 10).expect("it ends below 10,000")
+/// Reports that the calling test, or a part of it, did not run.
+pub(crate) fn report_skipped(reason: &str) {
+    let line = format!("SKIPPED: {} {reason}\n", std::thread::current().name().unwrap_or("a test"));
+    // Written directly, because the test harness hides `eprintln!` of a test that passes.
+    let _ = std::io::stderr().write_all(line.as_bytes());
 }
 
 /// Polls until the condition holds, or panics at the deadline.

@@ -1,6 +1,6 @@
 //! Current Redis and Valkey, which are optional. `tests/run` installs them where conda-forge is available.
 
-use std::io::Write;
+use super::report_skipped;
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,9 +31,7 @@ impl Peer {
         if program.exists() {
             return Some(program);
         }
-        // Written directly, because the test harness hides `eprintln!` of a test that passes.
-        let test = std::thread::current().name().unwrap_or("a test").to_owned();
-        let _ = writeln!(std::io::stderr(), "SKIPPED: {test} with {}: set {variable}", self.name());
+        report_skipped(&format!("with {}: set {variable}", self.name()));
         None
     }
 }

@@ -1,9 +1,9 @@
 //! A minimal RESP client that sends commands or raw bytes and parses replies.
 
 use super::DEADLINE;
-use std::io::{Read, Write};
-use std::net::{Shutdown, TcpStream};
-use std::time::Duration;
+use std::io::{ErrorKind, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::time::{Duration, Instant};
 use vedette::resp::{Reply, encode, reply};
 
 pub struct Wire {
@@ -22,6 +22,22 @@ impl Wire {
         stream.set_nodelay(true).ok()?;
         stream.set_read_timeout(Some(DEADLINE)).ok()?;
         Some(Wire { stream, buffer: Vec::new() })
+    }
+
+    /// Like `try_connect`, with a timeout for connecting and for each read and write.
+    pub fn with_timeout(port: u16, timeout: Duration) -> Option<Self> {
+        let address = SocketAddr::from(([127, 0, 0, 1], port));
+        let stream = TcpStream::connect_timeout(&address, timeout).ok()?;
+        stream.set_read_timeout(Some(timeout)).ok()?;
+        stream.set_write_timeout(Some(timeout)).ok()?;
+        stream.set_nodelay(true).ok()?;
+        Some(Wire { stream, buffer: Vec::new() })
+    }
+
+    /// Sends one command on a new connection. Returns `None` on any failure. The timeout is long to allow for
+    /// busy machines.
+    pub fn once(port: u16, args: &[&str]) -> Option<Reply> {
+        Self::with_timeout(port, Duration::from_secs(10))?.try_ask(args)
     }
 
     /// Sends a command and waits for the reply.
@@ -68,7 +84,7 @@ impl Wire {
             match self.stream.read(&mut piece) {
                 Ok(count) if count > 0 => self.buffer.extend_from_slice(&piece[..count]),
                 // The kernel does not restart a read with a timeout after SIGSTOP.
-                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 ended => {
                     eprintln!(
                         "connection ended: {ended:?}; unread {:?}",
@@ -87,7 +103,7 @@ impl Wire {
         match self.stream.read_to_end(&mut bytes) {
             Ok(_) => bytes,
             // A close with unread data arrives as a reset.
-            Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => bytes,
+            Err(error) if error.kind() == ErrorKind::ConnectionReset => bytes,
             Err(error) => {
                 panic!("the server did not close: {error}; so far {:?}", bytes.escape_ascii().to_string())
             }
@@ -102,7 +118,7 @@ impl Wire {
         while !bytes.ends_with(end) {
             match self.stream.read(&mut piece) {
                 Ok(count) if count > 0 => bytes.extend_from_slice(&piece[..count]),
-                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 ended => panic!("received {} bytes without the expected ending: {ended:?}", bytes.len()),
             }
         }
@@ -121,6 +137,25 @@ impl Wire {
         bytes
     }
 
+    /// Reads until the peer closes or `within` has passed. Returns the bytes and whether the peer closed.
+    pub fn drain(&mut self, within: Duration) -> (Vec<u8>, bool) {
+        let deadline = Instant::now() + within;
+        let mut all = std::mem::take(&mut self.buffer);
+        let mut chunk = [0; 4096];
+        loop {
+            let left = deadline.saturating_duration_since(Instant::now());
+            if left.is_zero() || self.stream.set_read_timeout(Some(left)).is_err() {
+                return (all, false);
+            }
+            match self.stream.read(&mut chunk) {
+                Ok(0) => return (all, true),
+                Ok(read) => all.extend_from_slice(&chunk[..read]),
+                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
+                Err(_) => return (all, true),
+            }
+        }
+    }
+
     /// Whether no byte arrives within `duration`.
     pub fn is_silent_for(&mut self, duration: Duration) -> bool {
         if !self.buffer.is_empty() {
@@ -129,7 +164,7 @@ impl Wire {
         let _ = self.stream.set_read_timeout(Some(duration));
         let mut one = [0];
         // Unlike `read`, this retries when a signal for another test's child interrupts it.
-        let silent = matches!(self.stream.read_exact(&mut one), Err(error) if matches!(error.kind(), std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut));
+        let silent = matches!(self.stream.read_exact(&mut one), Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut));
         let _ = self.stream.set_read_timeout(Some(DEADLINE));
         if !silent {
             self.buffer.push(one[0]);

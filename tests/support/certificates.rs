@@ -3,9 +3,11 @@
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+#[derive(Clone)]
 pub struct Authority {
-    issuer: Issuer<'static, KeyPair>,
+    issuer: Arc<Issuer<'static, KeyPair>>,
     pub ca: PathBuf,
     dir: PathBuf,
 }
@@ -26,7 +28,7 @@ impl Authority {
         let key = KeyPair::generate().unwrap();
         let ca = dir.join(format!("{name}-ca.crt"));
         fs::write(&ca, parameters.self_signed(&key).unwrap().pem()).unwrap();
-        Authority { issuer: Issuer::new(parameters, key), ca, dir: dir.to_owned() }
+        Authority { issuer: Arc::new(Issuer::new(parameters, key)), ca, dir: dir.to_owned() }
     }
 
     /// Issues a certificate for 127.0.0.1 and `localhost`, valid until 2090.
