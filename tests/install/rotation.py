@@ -1,4 +1,4 @@
-"""An application that writes during the recipes of docs/rotation.md, and helpers for those scenarios."""
+"""An application that writes during the recipes of docs/security.md, and helpers for those scenarios."""
 
 import contextlib
 import json
@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from harness import wait_until
 
-PAGE = "docs/rotation.md"
+PAGE = "docs/security.md"
 HOSTS = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
 SENTINEL_PORT = 26379
 

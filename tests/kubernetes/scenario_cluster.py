@@ -35,7 +35,7 @@ def main():
     release.lose(list(release.pods("server", "sentinel")))
     writer.verify()
 
-    # "Scaling down" in docs/kubernetes.md.
+    # "Scaling down" in docs/containers.md.
     release.vedette("cluster", "drain-shard", "mycluster", "shard-3")
     release.vedette("cluster", "remove-shard", "mycluster", "shard-3")
     release.vedette("group", "remove", "shard-3", "--yes")

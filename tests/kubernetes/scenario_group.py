@@ -70,7 +70,7 @@ def check_installation(release, password):
 
 
 def scale_down(release):
-    """Follows "Scaling down" in docs/kubernetes.md."""
+    """Follows "Scaling down" in docs/containers.md."""
     refused("confirmScaleDown", *release.helm_command("sentinel.replicas=3"))
     release.vedette("peer", "remove", "5")
     release.vedette("peer", "remove", "4")

@@ -71,7 +71,7 @@ def renew_certificate(release):
 
 
 def rotate_passwords(release, writer, tls):
-    """Follows "Rotating the passwords" in docs/kubernetes.md."""
+    """Follows "Rotating the passwords" in docs/containers.md."""
     step("rotating the passwords")
     kinds = {"data": "server", "sentinel": "sentinel"}
     old = {kind: release.secret("vedette-auth", f"{kind}.pass") for kind in kinds}

@@ -1,10 +1,10 @@
-"""Follows the recipes of docs/administration.md on a fleet with TLS and passwords."""
+"""Follows the recipes of docs/operations.md on a fleet with TLS and passwords."""
 
 import json
 
 from harness import Fleet, wait_until
 
-PAGE = "docs/administration.md"
+PAGE = "docs/operations.md"
 
 with Fleet() as fleet:
     fleet.install("--tls")

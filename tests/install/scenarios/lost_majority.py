@@ -1,10 +1,10 @@
-"""Two of three sentinels are lost. The steps in docs/operations.md and those that Vedette prints restore the fleet."""
+"""Two of three sentinels are lost. The steps in the manual and those that Vedette prints restore the fleet."""
 
 import re
 
 from harness import Fleet, blocks, wait_until
 
-PAGE = "docs/operations.md"
+PAGE = "docs/troubleshooting.md"
 
 with Fleet() as fleet:
     fleet.install("--tls")
@@ -18,6 +18,6 @@ with Fleet() as fleet:
     wait_until("the printed status command succeeds", lambda: first.succeeds(status))
 
     for host in others:
-        host.run(blocks(PAGE, "A lost directory")[0].replace("3", str(host.number)))
+        host.run(blocks("docs/operations.md", "A lost directory")[0].replace("3", str(host.number)))
     wait_until("every sentinel votes", lambda: first.attempt("vedette peer list").stdout.count(" voter ") == 2)
     fleet.wait_until_healthy()

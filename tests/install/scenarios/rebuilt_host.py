@@ -14,10 +14,10 @@ with Fleet() as fleet:
     first, *others = fleet.hosts
     assert first.run(f"printf 'SET greeting hello\\nWAIT 2 30000\\n' | {CLI}").split() == ["OK", "2"]
 
-    first.recipe("docs/rotation.md", "Changing the data password", 0)
+    first.recipe("docs/security.md", "Changing the data password", 0)
     for step in (1, 2, 3):
         for host in fleet.hosts:
-            host.recipe("docs/rotation.md", "Changing the data password", step)
+            host.recipe("docs/security.md", "Changing the data password", step)
 
     first.power_off()
     wait_until("a replica is promoted", lambda: any(role(host) == "master" for host in others))
