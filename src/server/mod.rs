@@ -221,6 +221,8 @@ pub struct Server {
     pub(crate) stats: metrics::stats::Stats,
     pub(crate) latency: metrics::latency::Latency,
     pub(crate) monitors: metrics::monitor::Monitors,
+    pub(crate) size_logs: metrics::commandlog::SizeLogs,
+    pub(crate) pending_calls: metrics::calls::PendingCalls,
     pub(crate) admin: admin::Admin,
     pub(crate) eviction: memory::evict::Eviction,
     pub(crate) run_id: RunId,

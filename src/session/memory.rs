@@ -28,12 +28,12 @@ pub(super) fn subscription_bytes(name: &[u8]) -> usize {
 /// The parts of a session's memory that are too slow to compute on demand. Each is valid only while the session
 /// is in the matching state, so the code that ends the state need not reset it.
 #[derive(Debug, Default)]
-pub(crate) struct SessionMemory {
-    pub watched_keys: usize,
-    pub subscriptions: usize,
-    pub tracking_prefixes: usize,
+pub struct SessionMemory {
+    pub(crate) watched_keys: usize,
+    pub(crate) subscriptions: usize,
+    pub(crate) tracking_prefixes: usize,
     /// The stored arguments of a blocked command.
-    pub blocked_command: usize,
+    pub(crate) blocked_command: usize,
     /// The session's total before its previous request.
     last_total: usize,
 }

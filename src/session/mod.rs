@@ -90,9 +90,9 @@ pub struct Session {
     pub protocol: Protocol,
     pub authenticated: bool,
     /// The entry of a replica's link to its master, which has no connection of this hub.
-    pub(crate) is_master_link: bool,
+    pub is_master_link: bool,
     /// A TCP connection without TLS.
-    pub(crate) is_plaintext: bool,
+    pub is_plaintext: bool,
     /// The ACL user.
     pub user: String,
     /// The ACL version at which the user was last found unrestricted, or 0.
@@ -122,7 +122,7 @@ pub struct Session {
     /// Memory used by the queued requests.
     pub multi_bytes: usize,
     /// The database of the last SELECT queued since MULTI. ACL rules are checked against it.
-    pub(crate) queued_db: Option<usize>,
+    pub queued_db: Option<usize>,
     /// Keys being WATCHed.
     pub watching: usize,
     pub blocked: bool,
@@ -140,10 +140,10 @@ pub struct Session {
     /// READONLY is on: a replica serves, instead of redirecting, this client's reads.
     pub is_readonly: bool,
     /// CLIENT CAPA redirect: a standalone replica sends this client to its master.
-    pub(crate) follows_redirects: bool,
+    pub follows_redirects: bool,
     /// DURABILITY ASYNC: on a synchronous master, replies do not wait for commits.
-    pub(crate) skips_commit: bool,
-    pub(crate) memory: memory::SessionMemory,
+    pub skips_commit: bool,
+    pub memory: memory::SessionMemory,
     /// A pseudo-session that runs a script's commands.
     pub in_script: bool,
     /// EXEC is rechecking the queued commands.

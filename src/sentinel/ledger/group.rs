@@ -90,7 +90,7 @@ pub struct Group {
     pub servers: BTreeMap<Address, ServerRecord>,
     /// Set by `vedette recover`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) recovered: Option<super::recovered::GroupRecovery>,
+    pub recovered: Option<super::recovered::GroupRecovery>,
     /// The cluster that the group is, or last was, a shard of.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterMembership>,
@@ -99,7 +99,7 @@ pub struct Group {
     pub announced: BTreeMap<Address, Announcement>,
     /// In observe mode: what the fleet would do now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) planned: Vec<super::PlannedAction>,
+    pub planned: Vec<super::PlannedAction>,
     /// When the open `+degraded` was reported (Unix time in milliseconds). The short wait for a replica after
     /// a failover is not reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]

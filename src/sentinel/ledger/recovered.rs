@@ -26,11 +26,11 @@ pub(crate) struct FleetRecovery {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct GroupRecovery {
+pub struct GroupRecovery {
     /// Epochs below this one are from before the recovery.
-    pub epoch_floor: Epoch,
+    pub(crate) epoch_floor: Epoch,
     /// The master's replication ID as the survivor knew it.
-    pub history: Option<ReplId>,
+    pub(crate) history: Option<ReplId>,
     /// The version of the sync set as the survivor knew it, after the jump.
     sync_set_version: u64,
     /// The operator's quorum, while a lower one is in force because the fleet is too small for it.

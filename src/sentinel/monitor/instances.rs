@@ -53,7 +53,7 @@ pub struct PendingRequest {
 pub struct Instance {
     pub group: String,
     /// Another supervisor manages this server, so it gets only probes.
-    pub(crate) read_only: bool,
+    pub read_only: bool,
     pub link: Link,
     /// Incremented per connection. Everything learned on one connection is about one process.
     pub generation: u64,
@@ -80,7 +80,7 @@ pub struct Instance {
     pub hanging_up: bool,
     pub facts: Option<InstanceInfo>,
     /// Whether the server that answers here belongs to the group.
-    pub(crate) ownership: Ownership,
+    pub ownership: Ownership,
     /// Request id and time of the last full INFO.
     pub whole_info: Option<(u64, Instant)>,
     /// The state of this address when it last held the group's data.
@@ -88,7 +88,7 @@ pub struct Instance {
     /// The text of the last full INFO, for SENTINEL INFO-CACHE.
     pub info: Option<Arc<str>>,
     /// The figures of the last full INFO. Informational only.
-    pub(crate) stats: Option<Arc<ServerStats>>,
+    pub stats: Option<Arc<ServerStats>>,
     /// When the reported role last changed.
     pub role_since: Instant,
     /// The run id changed, and the event is not committed yet.
@@ -104,7 +104,7 @@ pub struct Instance {
     pub next_dial: Instant,
     pub dial_failures: u32,
     /// Estimated round-trip time of a request.
-    pub(crate) latency: Latency,
+    pub latency: Latency,
     /// Probe statistics. Informational only.
     pub probe: ProbeStatus,
 }

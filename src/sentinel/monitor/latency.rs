@@ -11,7 +11,7 @@ const WINDOW: Duration = Duration::from_millis(900);
 const LATENCY_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Latency {
+pub struct Latency {
     estimate: Option<Duration>,
     /// When the current window began, and its lowest sample.
     window: Option<(Instant, Duration)>,

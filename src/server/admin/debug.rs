@@ -32,7 +32,7 @@ fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Wr
             let seconds = parse_f64(seconds).filter(|s| (0.0..=SLEEP_MAX_S).contains(s));
             let duration = Duration::from_secs_f64(seconds.ok_or(CommandError::NotFloat)?);
             // Block the engine itself to simulate a hung server. The reply is sent afterwards.
-            s.admin.pending_calls.add_stall(duration);
+            s.pending_calls.add_stall(duration);
             s.actions.push(Action::Stall { duration });
             if s.propagation.in_exec {
                 // A transaction has a single reply, so the sleep happens after EXEC completes.

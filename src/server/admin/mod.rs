@@ -33,9 +33,6 @@ pub struct ProcessInfo {
 #[derive(Debug, Default)]
 pub struct Admin {
     pub slowlog: super::metrics::slowlog::Slowlog,
-    pub(crate) large_requests: super::metrics::slowlog::Slowlog,
-    pub(crate) large_replies: super::metrics::slowlog::Slowlog,
-    pub(crate) pending_calls: super::metrics::calls::PendingCalls,
     pub snapshot: super::persistence::snapshot::Snapshot,
     pub ending: shutdown::ShutdownState,
     /// Set by `DEBUG SET-ACTIVE-EXPIRE 0`.

@@ -77,7 +77,7 @@ impl Server {
         self.aof.waits.forget(id);
         self.cluster.holds.forget(id);
         self.replication.session_closed(id);
-        self.admin.pending_calls.forget(id);
+        self.pending_calls.forget(id);
         self.admin.ending.forget(id);
         self.hub.close(id);
     }

@@ -65,6 +65,8 @@ impl Server {
             table,
             renames: renames::Renames::default(),
             // Save points count from the start, not from 1970.
+            size_logs: Default::default(),
+            pending_calls: Default::default(),
             admin: admin::Admin::starting(now),
             eviction: evict::Eviction::default(),
             run_id: RunId::random(&mut rng),

@@ -87,11 +87,11 @@ impl Server {
             slot: self.counted_slot(call.command, argv),
             words: shortened(argv, self.config.commandlog.entry),
         };
-        self.admin.pending_calls.blocked.insert(id, blocked);
+        self.pending_calls.blocked.insert(id, blocked);
     }
 
     pub(crate) fn record_deferred_reply(&mut self, id: SessionId, reply: &[u8]) {
-        let Some(blocked) = self.admin.pending_calls.blocked.remove(&id) else { return };
+        let Some(blocked) = self.pending_calls.blocked.remove(&id) else { return };
         let call = Call { reply_bytes: reply.len(), ..blocked.call };
         if let Some(error) = reply.strip_prefix(b"-") {
             self.stats.calls[blocked.stats_index].failed += 1;
@@ -115,8 +115,8 @@ impl Server {
     /// Updates the command statistics and the latency monitor. Returns the duration, including any stall.
     #[inline]
     fn count_call(&mut self, now: Now, command: CommandId, mut took: Duration, argv: &[&[u8]]) -> Duration {
-        if !self.admin.pending_calls.stall.is_zero() {
-            took += std::mem::take(&mut self.admin.pending_calls.stall);
+        if !self.pending_calls.stall.is_zero() {
+            took += std::mem::take(&mut self.pending_calls.stall);
         }
         let stats_index = self.table.slot(command, argv);
         self.stats.called(stats_index, took);
@@ -161,11 +161,11 @@ impl Server {
             self.admin.slowlog.push(entry.clone(), self.config.slowlog_len_max);
         }
         for (log, config, bytes) in [
-            (&mut self.admin.large_requests, self.config.commandlog.requests, call.request_bytes),
-            (&mut self.admin.large_replies, self.config.commandlog.replies, call.reply_bytes),
+            (&mut self.size_logs.requests, self.config.commandlog.requests, call.request_bytes),
+            (&mut self.size_logs.replies, self.config.commandlog.replies, call.reply_bytes),
         ] {
             if config.records(bytes) {
-                log.push(Entry { bytes: Some(bytes), ..entry.clone() }, config.len_max);
+                log.push_with_size(entry.clone(), bytes, config.len_max);
             }
         }
     }

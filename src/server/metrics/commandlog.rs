@@ -11,20 +11,27 @@ use crate::stdx::time::Now;
 
 type Done = Result<(), CommandError>;
 
+/// The logs of large requests and large replies.
+#[derive(Debug, Default)]
+pub(crate) struct SizeLogs {
+    pub(super) requests: Slowlog,
+    pub(super) replies: Slowlog,
+}
+
 impl Server {
     /// Applies lower length limits after a configuration change.
     pub(crate) fn trim_command_logs(&mut self) {
         self.admin.slowlog.entries.truncate(self.config.slowlog_len_max);
-        self.admin.large_requests.entries.truncate(self.config.commandlog.requests.len_max);
-        self.admin.large_replies.entries.truncate(self.config.commandlog.replies.len_max);
+        self.size_logs.requests.entries.truncate(self.config.commandlog.requests.len_max);
+        self.size_logs.replies.entries.truncate(self.config.commandlog.replies.len_max);
     }
 }
 
 fn log_named<'a>(server: &'a mut Server, name: &[u8]) -> Result<&'a mut Slowlog, CommandError> {
     match name.to_ascii_lowercase().as_slice() {
         b"slow" => Ok(&mut server.admin.slowlog),
-        b"large-request" => Ok(&mut server.admin.large_requests),
-        b"large-reply" => Ok(&mut server.admin.large_replies),
+        b"large-request" => Ok(&mut server.size_logs.requests),
+        b"large-reply" => Ok(&mut server.size_logs.replies),
         _ => Err("ERR type should be one of the following: slow, large-request, large-reply".into()),
     }
 }

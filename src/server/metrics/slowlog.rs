@@ -16,6 +16,9 @@ use std::collections::VecDeque;
 pub struct Slowlog {
     /// Newest first.
     pub entries: VecDeque<Entry>,
+    /// In the logs of large requests and replies, the size reported instead of the duration for the entry at
+    /// the same index. It is kept here because a new field in `Entry` would break struct literals.
+    sizes: VecDeque<usize>,
     next_id: i64,
 }
 
@@ -27,8 +30,6 @@ pub struct Entry {
     pub words: Vec<Vec<u8>>,
     pub peer: String,
     pub name: String,
-    /// In the logs of large requests and replies, the size that is reported instead of the duration.
-    pub(super) bytes: Option<usize>,
 }
 
 /// Indexes of the arguments to redact: passwords and ACL user definitions.
@@ -73,7 +74,7 @@ pub(super) fn shortened(argv: &[&[u8]], limits: EntryLimits) -> Vec<Vec<u8>> {
 impl Entry {
     /// The log assigns the ID.
     pub(super) fn new(at: Wall, session: &Session, took: Duration, words: Vec<Vec<u8>>) -> Self {
-        Entry { id: 0, at, took, words, peer: session.peer_text(), name: session.name.clone(), bytes: None }
+        Entry { id: 0, at, took, words, peer: session.peer_text(), name: session.name.clone() }
     }
 }
 
@@ -88,14 +89,20 @@ impl Slowlog {
         self.entries.truncate(len_max);
     }
 
+    pub(super) fn push_with_size(&mut self, entry: Entry, bytes: usize, len_max: usize) {
+        self.push(entry, len_max);
+        self.sizes.push_front(bytes);
+        self.sizes.truncate(self.entries.len());
+    }
+
     /// Writes the newest `count` entries.
     pub(super) fn write(&self, count: usize, out: &mut Writer<'_>) {
         out.array(self.entries.len().min(count));
-        for entry in self.entries.iter().take(count) {
+        for (index, entry) in self.entries.iter().take(count).enumerate() {
             out.array(6);
             out.integer(entry.id);
             out.integer((entry.at.as_millis() / 1000) as i64);
-            out.integer(entry.bytes.map_or(entry.took.as_micros() as i64, |bytes| bytes as i64));
+            out.integer(self.sizes.get(index).map_or(entry.took.as_micros() as i64, |&bytes| bytes as i64));
             out.array(entry.words.len());
             entry.words.iter().for_each(|arg| out.bulk(arg));
             out.bulk(entry.peer.as_bytes());

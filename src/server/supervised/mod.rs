@@ -45,9 +45,9 @@ pub struct Supervision {
     pub node: String,
     pub group: String,
     /// Set by the first accepted order that carries one, and never changed afterwards.
-    pub(crate) group_id: Option<GroupId>,
+    pub group_id: Option<GroupId>,
     /// The epoch of the last SUPPLY. It has an effect only while the server is fenced at that epoch.
-    supply_epoch: Option<Epoch>,
+    pub supply_epoch: Option<Epoch>,
     /// 0 if the server is not supervised.
     pub epoch: Epoch,
     pub told: Option<AssignedRole>,
@@ -83,16 +83,16 @@ pub struct Supervision {
     /// Sessions that have sent VEDETTE commands. Role changes do not disconnect them.
     pub supervisors: BTreeSet<SessionId>,
     /// The group's down-after: the limit for held writes and for a silent replication link.
-    pub(crate) down_after: Duration,
+    pub down_after: Duration,
     /// The last LEASE came from a sentinel that starts a switchover when this master shuts down.
-    pub(crate) leader_can_switch_over: bool,
-    pub(crate) last_order_at: Instant,
+    pub leader_can_switch_over: bool,
+    pub last_order_at: Instant,
     /// The mode of this server's current or last time as master.
-    pub(crate) durability: Durability,
+    pub durability: Durability,
     /// The mode in the last record that was handed to the state file.
-    stored_durability: Durability,
+    pub stored_durability: Durability,
     /// Number of members that must acknowledge a write. `None` until a synchronous LEASE of this epoch.
-    pub(crate) acks: Option<usize>,
+    pub acks: Option<usize>,
 }
 
 /// The reason for refusing an order.

@@ -37,8 +37,8 @@ pub struct Entry {
     pub at: Wall,
     pub client: String,
     /// Assigned by the log.
-    pub(super) id: u64,
-    pub(super) created: Wall,
+    pub id: u64,
+    pub created: Wall,
 }
 
 #[derive(Debug)]
@@ -48,8 +48,8 @@ pub struct Log {
     /// Total denials by reason (auth, command, key, channel), including those no longer in the log.
     pub denied: [(&'static str, u64); 4],
     /// Total denials by database rules.
-    pub(crate) denied_databases: u64,
-    next_id: u64,
+    pub denied_databases: u64,
+    pub next_id: u64,
 }
 
 impl Default for Log {

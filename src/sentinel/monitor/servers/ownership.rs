@@ -24,7 +24,7 @@ pub(super) enum Verdict {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Ownership {
+pub struct Ownership {
     verdict: Verdict,
     /// The process that the remaining fields describe.
     run_id: Option<RunId>,
