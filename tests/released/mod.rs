@@ -1,11 +1,13 @@
-//! Compatibility with commit 0395119: what it stored or sent is read completely, and what is sent to it
-//! keeps its exact bytes. README.md in this directory describes the fixtures.
+//! Compatibility with the releases: what they stored or sent is read completely, and what is sent to them
+//! keeps its exact bytes. The files of this directory test commit 0395119, and each later release has its own
+//! module. README.md describes the fixtures.
 
 mod ledger;
 mod newer;
 mod peers;
 mod public_paths;
 mod raft_log;
+mod release_6960f0bb;
 mod server;
 
 use std::fs;
@@ -23,9 +25,12 @@ fn fixture_text(name: &str) -> String {
     String::from_utf8(fixture(name)).unwrap()
 }
 
-/// Copies a file, or a directory of files, because opening it may write to it.
 fn copy_fixture(name: &str, to: &Path) {
-    let from = fixture_path(name);
+    copy_path(&fixture_path(name), to);
+}
+
+/// Copies a file, or a directory of files, because opening it may write to it.
+fn copy_path(from: &Path, to: &Path) {
     if from.is_dir() {
         fs::create_dir_all(to).unwrap();
         for file in fs::read_dir(from).unwrap().map(Result::unwrap) {
@@ -45,7 +50,7 @@ fn assert_same_bytes(what: &str, actual: &[u8], expected: &[u8]) {
     };
     assert!(
         actual == expected,
-        "{what} differs from commit 0395119 at byte {at}\n     now: {}\nreleased: {}",
+        "{what} differs from the release at byte {at}\n     now: {}\nreleased: {}",
         near(actual),
         near(expected)
     );

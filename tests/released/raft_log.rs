@@ -60,9 +60,13 @@ fn describe_log(stored: &Stored, identity: &NodeIdentity) -> String {
     lines.join("\n") + "\n"
 }
 
-fn start_sentinel(stored: Stored, node: &NodeIdentity) -> Result<Sentinel, StartError> {
+pub(super) fn start_sentinel(
+    stored: Stored,
+    node: &NodeIdentity,
+    settings: &str,
+) -> Result<Sentinel, StartError> {
     let yaml = format!("id: {0}\ndir: unused\npeers: [{{ id: {0}, address: '127.0.0.1:26379' }}]\n", node.id);
-    let config = vedette::config::sentinel::parse(&yaml).unwrap();
+    let config = vedette::config::sentinel::parse(&(yaml + settings)).unwrap();
     let identity = Identity { uuid: node.uuid.clone(), run_id: "0".repeat(40) };
     let now = Now { mono: Instant::from_millis(1), wall: Wall(1_800_000_000_000) };
     Sentinel::new(&config, identity, stored, 1, now, BTreeMap::new()).map(|(sentinel, _)| sentinel)
@@ -97,7 +101,7 @@ fn the_same_log_is_written_with_the_same_records() {
 fn a_sentinel_starts_with_the_same_ledger_and_opens_its_sealed_passwords() {
     let dir = released_directory();
     let (_log, stored, identity) = raft_log::open(dir.path(), NODE).unwrap();
-    let mut sentinel = start_sentinel(stored, &identity).unwrap();
+    let mut sentinel = start_sentinel(stored, &identity, "").unwrap();
     assert_same_bytes("the ledger", &sentinel.ledger().encode(), &fixture("raft-ledger.bin"));
     let settings = &sentinel.ledger().group("mymaster").unwrap().settings;
     assert_eq!(settings.sealed_pass, Some(fixture_text("password.sealed")));

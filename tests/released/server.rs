@@ -21,14 +21,14 @@ fn start_from(name: &str, directives: &[&str]) -> Process {
     server
 }
 
-fn info(server: &Process) -> BTreeMap<String, String> {
+pub(super) fn info(server: &Process) -> BTreeMap<String, String> {
     let reply = server.connect().line("INFO everything");
     let fields = reply.as_str().unwrap().lines().filter_map(|line| line.split_once(':'));
     fields.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
 /// In the form of `data.jsonl`, where each byte is one Latin-1 character.
-fn to_json(reply: &Reply) -> Value {
+pub(super) fn to_json(reply: &Reply) -> Value {
     match reply {
         Reply::Simple(text) => text.as_str().into(),
         Reply::Bulk(bytes) => bytes.iter().copied().map(char::from).collect::<String>().into(),
