@@ -5,7 +5,6 @@
 mod ledger;
 mod newer;
 mod peers;
-mod public_paths;
 mod raft_log;
 mod release_6960f0bb;
 mod server;

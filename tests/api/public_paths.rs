@@ -1,0 +1,4 @@
+//! Every public path of each release. Removing or renaming one is a compile error.
+
+include!("0395119/public-paths.inc");
+include!("6960f0bb/public-paths.inc");
