@@ -1,4 +1,5 @@
-//! Keeps docs/limits.md and the constants in `src/` in step. Both are read as text, so private constants count too.
+//! Keeps docs/reference/limits.md and the constants in `src/` in step. Both are read as text, so private constants
+//! count too.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +10,7 @@ fn root() -> &'static Path {
 
 /// The value, file and constant of every row; a row may name several constants.
 fn documented() -> Vec<(String, String, String)> {
-    let page = fs::read_to_string(root().join("docs/limits.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/reference/limits.md")).unwrap();
     let mut rows = Vec::new();
     for line in page.lines().filter(|line| line.contains(".rs` `")) {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
@@ -51,7 +52,8 @@ fn every_documented_limit_has_the_value_of_its_constant() {
         let source =
             fs::read_to_string(root().join("src").join(&file)).unwrap_or_else(|_| panic!("no {file}"));
         let found = constants(&source).find(|(known, _)| *known == name);
-        let (_, expression) = found.unwrap_or_else(|| panic!("{file} has no {name}; correct docs/limits.md"));
+        let (_, expression) =
+            found.unwrap_or_else(|| panic!("{file} has no {name}; correct docs/reference/limits.md"));
         let (number, unit) = shown.split_once(' ').unwrap_or((&shown, ""));
         let second = if name.contains("_MS") { 1000 } else { 1 };
         let factor = match unit {
@@ -86,5 +88,5 @@ fn every_limit_on_configuration_and_templates_is_documented() {
             }
         }
     }
-    assert!(missing.is_empty(), "add these to docs/limits.md: {missing:?}");
+    assert!(missing.is_empty(), "add these to docs/reference/limits.md: {missing:?}");
 }
