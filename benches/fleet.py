@@ -12,10 +12,9 @@ import tempfile
 import time
 
 import resp
+from programs import ROOT, VEDETTE  # noqa: F401
 from resp import ReplyError, pairs, wait_for, write_between  # noqa: F401
 
-ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-VEDETTE = os.environ.get("VEDETTE", os.path.join(ROOT, "target", "release", "vedette"))
 GROUP = "mymaster"
 
 

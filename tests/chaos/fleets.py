@@ -10,10 +10,8 @@ import sys
 import threading
 import time
 
-from wire import GROUP, PASSWORD, Connection, ReplyError, ask, info, pairs, wait_for
+from wire import GROUP, PASSWORD, ROOT, VEDETTE, Connection, ReplyError, ask, info, pairs, wait_for
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-VEDETTE = os.environ.get("VEDETTE", os.path.join(ROOT, "target", "release", "vedette"))
 # name: (our sentinels, our data servers)
 SYSTEMS = {"vedette": (True, True), "vedette+redis": (True, False), "redis-sentinel": (False, False)}
 DOWN_AFTER_MS = 2000

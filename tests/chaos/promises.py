@@ -5,13 +5,13 @@ ALWAYS = ("astray", "lost_waited", "false_failovers", "missing_failovers", "wipe
           "lists", "told_twice", "unheard", "webhooks")
 # A stock master cannot be leased: it may acknowledge for a while beside its successor, and be read.
 BUNDLED = ("old_acks", "registers_unkept")
-# Neither a planned switchover (docs/drop-in.md) nor a disk that is synced for each write loses anything, WAIT or not.
+# Neither a planned switchover (docs/failover.md#planned-switchover) nor a disk that is synced for each write loses anything, WAIT or not.
 ALSO = {"switchover": ("lost",), "power-cut-always": ("lost",)}
 # When power fails everywhere, `appendfsync everysec` gives the last second away, whoever had confirmed it. That it is
 # only the last one is in `astray`.
 EXCUSED = {"power-cut": ("lost_waited", "registers_unkept", "fences_reused")}
 # A stock replica may take over the nothing of an emptied master before the sentinels stop it, and confirm what is
-# written to it then (docs/reliability.md). Those writes still have to fall into the time that `astray` allows.
+# written to it then (docs/internals/reliability.md). Those writes still have to fall into the time that `astray` allows.
 # An old master that returns alone has nobody to follow, and is a master until there is one.
 STOCK_EXCUSED = {"restart-empty": ("lost_waited",), "last-replica": ("astray",)}
 

@@ -1,4 +1,6 @@
-"""What a run found, in words: a line a trial for the terminal, and the tables of docs/reliability.md."""
+"""What a run found, in words: a line a trial for the terminal, and the tables of docs/internals/reliability.md."""
+
+import csv
 
 import errors
 from promises import EXCUSED, broken
@@ -8,6 +10,9 @@ LINE = ("acked", "lost", "waited", "lost_waited", "old_acks", "astray", "registe
         "webhooks")
 HEAD = ("scenario", "system", "acknowledged", "lost", "with WAIT", "of those lost", "by an old master", "registers broken (confirmed)",
         "locks held twice", "failovers (false)", "wiped", "outage", "converged (allowed)", "broken promises")
+CSV_HEAD = HEAD + ("master fault", "refused", "failed", "more errors than Redis Sentinel")
+# A trial with any of these is shown on the page, even if the pass criteria allow it.
+FAILURES = ("error", "lost", "old_acks", "registers_broken", "locks_overlap", "fences_reused", "false_failovers", "missing_failovers", "wiped")
 
 
 # Over all scenarios: (measure, how it adds up, the figure).
@@ -50,14 +55,14 @@ def line(system, kind, name, found):
 
 def row(system, kind, name, found):
     if "error" in found:
-        return "| %s | %s | %s |%s\n" % (name, system, found["error"].replace("|", "/").replace("\n", " "), " |" * (len(HEAD) - 3))
+        return [name, system, found["error"].replace("|", "/").replace("\n", " ")] + [""] * (len(HEAD) - 3)
     cells = [name, system] + [found[key] for key in ("acked", "lost", "waited", "lost_waited", "old_acks")]
     cells += ["%d (%d) of %d" % (found["registers_broken"], found["registers_unkept"], found["registers"]), found["locks_overlap"]]
     cells += ["%d (%d)" % (found["failovers"], found["false_failovers"]), "yes" if found["wiped"] else "no", seconds(found["outage_s"])]
     # Nobody promised anything for Redis Sentinel.
     cells += [seconds(found["converged_s"]) + (" (%g)" % found["settled_s"] if kind[0] else "")]
     cells += [(", ".join(broken(*kind, name, found)) or "none") if kind[0] else ""]
-    return "| %s |\n" % " | ".join(str(cell) for cell in cells)
+    return [str(cell) for cell in cells]
 
 
 def summary(results, names, systems):
@@ -90,8 +95,26 @@ def client_errors(results, names, systems):
     return text
 
 
-def full(results, names, systems):
-    """`systems`: name -> kind."""
+def trials(results, names, systems):
+    """The arguments of `row` for each trial. `systems`: name -> kind."""
+    return [(system, systems[system], name, results[name, system]) for name in names for system in systems if (name, system) in results]
+
+
+def failures(results, names, systems):
     text = "| %s |\n|---|---|%s--:|---|\n" % (" | ".join(HEAD), "--:|" * 8 + "---|--:|")
-    shown = [(name, system) for name in names for system in systems if (name, system) in results]
-    return text + "".join(row(system, systems[system], name, results[name, system]) for name, system in shown)
+    for system, kind, name, found in trials(results, names, systems):
+        if any(found.get(key) for key in FAILURES) or found["converged_s"] is None or broken(*kind, name, found):
+            text += "| %s |\n" % " | ".join(row(system, kind, name, found))
+    return text
+
+
+def write_trials(path, results, names, systems):
+    with open(path, "w", newline="") as file:
+        writer = csv.DictWriter(file, CSV_HEAD, lineterminator="\n")
+        writer.writeheader()
+        for system, kind, name, found in trials(results, names, systems):
+            cells = row(system, kind, name, found)
+            if "error" not in found:
+                cells += ["yes" if found["master_fault"] else "no", errors.describe(found, "refused"), errors.describe(found, "failed")]
+                cells += [found["excess_errors"]]
+            writer.writerow(dict(zip(CSV_HEAD, cells)))

@@ -1,5 +1,7 @@
 """The judges judged: each finds what was planted, and finds nothing in an honest history."""
 
+import csv
+import tempfile
 import types
 import unittest
 
@@ -166,6 +168,18 @@ class Promises(unittest.TestCase):
         lines = tables.summary(results, ["a", "b", "c", "power-cut"], ["x", "y"]).splitlines()
         self.assertEqual([lines[0], lines[2]], ["| over 2 scenarios, without power-cut | x | y |", "| acknowledged writes lost | 2 | 2 |"])
         self.assertEqual(lines[-1], "| slowest convergence | 1.0 s | never |")
+
+    def test_the_page_lists_failed_trials_and_the_data_file_lists_all(self):
+        clean = dict.fromkeys(tables.LINE + ("registers", "outage_s", "converged_s", "refused", "failed", "excess_errors"), 0)
+        clean |= {"settled_s": 5, "master_fault": False, "refused_by": {}, "failed_by": {}}
+        trials = {"clean": clean, "lossy": clean | {"lost": 3}, "late": clean | {"converged_s": 6}, "unfinished": {"error": "no port"}}
+        results, systems = {(name, "x"): found for name, found in trials.items()}, {"x": (True, True)}
+        rows = tables.failures(results, trials, systems).splitlines()[2:]
+        self.assertEqual([row.split()[1] for row in rows], ["lossy", "late", "unfinished"])
+        with tempfile.NamedTemporaryFile("r") as file:
+            tables.write_trials(file.name, results, trials, systems)
+            lost = {row["scenario"]: row["lost"] for row in csv.DictReader(file)}
+        self.assertEqual(lost, {"clean": "0", "lossy": "3", "late": "0", "unfinished": ""})
 
 
 class ClientErrors(unittest.TestCase):
