@@ -1,0 +1,178 @@
+"""The fleets that are upgraded: their configuration, and queries about their state."""
+
+import contextlib
+import json
+import time
+
+from .node import DEADLINE_SECONDS, HOST, CheckFailed, ErrorReply, Node, pairs
+
+CLUSTER = "mycluster"
+GROUP = "mymaster"
+# Sentinels get it through SENTINEL SET only, so they can log in only while the sealed copy opens.
+PASSWORD = "upgrade-test-password"
+
+
+class Fleet:
+    """Three sentinels, and three servers in each group."""
+
+    group_names = (GROUP,)
+    directives = ()
+
+    def __init__(self, directory, bundled):
+        self.bundled = bundled
+        self.groups = {
+            group: [Node(f"{group}-server-{n + 1}", directory, PASSWORD) for n in range(3)]
+            for group in self.group_names
+        }
+        self.servers = [server for servers in self.groups.values() for server in servers]
+        self.sentinels = [Node(f"sentinel-{n + 1}", directory) for n in range(3)]
+        for servers in self.groups.values():
+            for server in servers:
+                self.configure_server(server, servers[0])
+        secret = directory / "cluster.secret"
+        secret.touch(mode=0o600)
+        secret.write_text("upgrade-test-cluster-secret\n")
+        for sentinel in self.sentinels:
+            self.configure_sentinel(sentinel, secret)
+
+    def configure_server(self, server, master):
+        lines = [f"port {server.port}", f"bind {HOST}", f'dir "{server.directory}"', 'save ""']
+        lines += ["appendonly yes", "repl-diskless-sync-delay 0", *self.directives]
+        lines += [f"requirepass {PASSWORD}", f"masterauth {PASSWORD}"]
+        if server is not master:
+            lines.append(f"replicaof {HOST} {master.port}")
+        config = server.directory / "redis.conf"
+        config.write_text("\n".join(lines) + "\n")
+        server.arguments = ["server", config] if self.bundled else [config]
+
+    def configure_sentinel(self, sentinel, secret):
+        settings = {
+            "id": self.sentinels.index(sentinel) + 1,
+            "bind": HOST,
+            "port": sentinel.port,
+            "dir": str(sentinel.directory),
+            "cluster-secret-file": str(secret),
+            "peers": [{"id": n + 1, "address": f"{HOST}:{s.port}"} for n, s in enumerate(self.sentinels)],
+            # Long enough that a busy machine does not change the leader in the middle of a step.
+            "raft": {"election-milliseconds-min": 1000, "election-milliseconds-max": 2000},
+            **self.monitored(),
+        }
+        config = sentinel.directory.with_suffix(".yaml")
+        config.write_text(json.dumps(settings, indent=2))
+        sentinel.arguments = ["sentinel", "--config", config]
+
+    def monitored(self):
+        masters = [
+            {"name": group, "address": f"{HOST}:{servers[0].port}", "quorum": 2, "failovers-max": 0}
+            for group, servers in self.groups.items()
+        ]
+        return {"masters": masters}
+
+    def group_of(self, _key):
+        return GROUP
+
+    def start_all(self, binary):
+        for server in self.servers:
+            server.start(binary if self.bundled else "redis-server")
+        for sentinel in self.sentinels:
+            sentinel.start(binary)
+
+    def kill_all(self):
+        for node in self.sentinels + self.servers:
+            node.kill()
+
+    def wait_for(self, description, condition):
+        """Polls until `condition` is true. Fails at once if a process exits by itself."""
+        deadline, last_error = time.monotonic() + DEADLINE_SECONDS, None
+        while time.monotonic() < deadline:
+            for node in self.sentinels + self.servers:
+                node.check_running()
+            try:
+                if result := condition():
+                    return result
+            except (OSError, ErrorReply) as error:
+                last_error = error
+            time.sleep(0.1)
+        raise CheckFailed(f"timed out waiting for {description} (last error: {last_error})")
+
+    def master(self, group, sentinel=None):
+        reply = (sentinel or self.sentinels[0]).call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", group)
+        if reply is None:
+            raise ErrorReply("no master is known")
+        return next(server for server in self.servers if server.port == int(reply[1]))
+
+    def wait_for_leader(self, candidates):
+        def leader():
+            return next((node for node in candidates if node.info()["raft_role"] == "leader"), None)
+
+        return self.wait_for("a leader", leader)
+
+    def is_healthy(self):
+        return all(self.is_group_healthy(group) for group in self.groups)
+
+    def is_group_healthy(self, name):
+        master = self.master(name)
+        for sentinel in self.sentinels:
+            status = self.status(sentinel)
+            group = next((group for group in status["groups"] if group["name"] == name), None)
+            if not status["fresh"] or not group:
+                return False
+            synced = [r for r in group["replicas"] if r["in_sync_set"] and r["link_up"] and r["reachable"]]
+            if group["failover"] or len(synced) != 2 or not all(p["connected"] for p in status["peers"]):
+                return False
+            if self.master(name, sentinel) is not master:
+                return False
+        # The sentinels' view can predate a restart, so the servers are asked as well.
+        seen = {replica["run_id"] for replica in synced}
+        replicas = [server.info() for server in self.groups[name] if server is not master]
+        return all(info.get("master_link_status") == "up" and info["run_id"] in seen for info in replicas)
+
+    def status(self, sentinel):
+        return json.loads(sentinel.call("SENTINEL", "STATUS"))
+
+    def incidents(self, sentinel):
+        return {incident["id"]: incident for incident in json.loads(sentinel.call("SENTINEL", "INCIDENTS"))}
+
+    def feature_level(self, sentinel):
+        return self.status(sentinel).get("feature_level")
+
+    def log_version(self, sentinel):
+        peers = [pairs(peer) for peer in sentinel.call("SENTINEL", "PEERS")]
+        return next(int(peer["log-version"]) for peer in peers if peer["myself"] == "yes")
+
+
+class SyncFleet(Fleet):
+    directives = ("require-supervision yes",)
+
+    def monitored(self):
+        return {"masters": [group | {"durability": "sync"} for group in super().monitored()["masters"]]}
+
+    def is_healthy(self):
+        if not super().is_healthy():
+            return False
+        reports = [self.status(sentinel)["groups"][0].get("durability") for sentinel in self.sentinels]
+        in_force = all(report and report["mode"] == "sync" and not report["degraded"] for report in reports)
+        return in_force and self.master(GROUP).info().get("vedette_durability") == "sync"
+
+
+class ClusterFleet(Fleet):
+    group_names = ("shard-1", "shard-2")
+    directives = ("cluster-enabled yes",)
+
+    def monitored(self):
+        return super().monitored() | {"clusters": [{"name": CLUSTER, "shards": self.group_names}]}
+
+    def group_of(self, key):
+        """Uses the slot map of the first server that has one, as a cluster client does."""
+        groups = {server.port: group for group, servers in self.groups.items() for server in servers}
+        for server in self.servers:
+            with contextlib.suppress(OSError, ErrorReply):
+                slot = server.call("CLUSTER", "KEYSLOT", key)
+                for first, last, master, *_ in server.call("CLUSTER", "SLOTS"):
+                    if first <= slot <= last:
+                        return groups[master[1]]
+        raise ErrorReply(f"no server knows the shard of {key}")
+
+    def is_healthy(self):
+        reports = (self.status(sentinel).get("clusters") for sentinel in self.sentinels)
+        return super().is_healthy() and all(r and r[0]["serving"] and r[0]["converged"] for r in reports)
