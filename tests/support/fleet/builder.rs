@@ -180,9 +180,12 @@ impl Builder {
             );
         }
         let mut settings = vec![format!("down-after-milliseconds: {}", self.down_after_ms)];
+        // A single sentinel refuses the default quorum of 2.
+        if !self.minimal_config || ports.len() == 1 {
+            settings.insert(0, format!("quorum: {}", ports.len() / 2 + 1));
+        }
         if !self.minimal_config {
             listeners = format!("bind: 127.0.0.1\n{listeners}http: 127.0.0.1:{}\n", free_port());
-            settings.insert(0, format!("quorum: {}", ports.len() / 2 + 1));
             let failover = ["failovers-max: 0", "failover-timeout: 20000", "parallel-syncs: 1", "mode: safe"];
             settings.extend(failover.map(str::to_owned));
         }
