@@ -161,3 +161,16 @@ fn sentinel_conf_is_detected_under_any_file_name() {
     let output = vedette(&["check", file.to_str().unwrap()]);
     assert_eq!(output.status.code(), Some(0), "{}", stderr_text(&output));
 }
+
+#[test]
+fn help_groups_the_commands_by_task() {
+    for flag in ["--help", "-h", "help"] {
+        let help = String::from_utf8(vedette(&[flag]).stdout).unwrap();
+        for section in
+            ["Set up:\n  up ", "Inspect:\n  status ", "Back up and recover:\n  backup ", "Options:\n"]
+        {
+            assert!(help.contains(section), "{flag} lacks {section:?}:\n{help}");
+        }
+        assert!(!help.contains('\x1b'), "escape codes in a pipe:\n{help}");
+    }
+}

@@ -14,6 +14,7 @@ mod connection;
 mod daemons;
 mod drill;
 mod durability;
+mod help;
 mod init;
 mod inspect;
 mod interrupt;
@@ -27,16 +28,16 @@ mod transfer;
 mod up;
 
 use crate::daemon::process::logging::{LogFormat, LogLevel};
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use connection::options::SentinelOptions;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 #[derive(Parser)]
-#[command(name = "vedette", version, propagate_version = true, max_term_width = 100)]
+#[command(name = "vedette", version, propagate_version = true, max_term_width = help::WIDTH_MAX)]
 #[command(about = "High availability for Redis: Raft-based sentinels and a Redis-compatible data server")]
-#[command(after_help = "Try it: vedette up")]
+#[command(after_help = "Try it: vedette up\nOptions of a command: vedette help COMMAND")]
 struct Cli {
     #[command(flatten)]
     process: ProcessOptions,
@@ -280,7 +281,8 @@ impl From<std::io::Error> for Failure {
 }
 
 pub fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = Cli::from_arg_matches(&help::group_commands(Cli::command()).get_matches())
+        .unwrap_or_else(|error| error.format(&mut Cli::command()).exit());
     match run(cli) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
