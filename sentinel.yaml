@@ -1,4 +1,4 @@
-# Configuration of one Vedette sentinel. docs/configuration.md is the reference.
+# Configuration of one Vedette sentinel. docs/reference/configuration.md is the reference.
 #
 # Start:    vedette sentinel --config sentinel.yaml
 # Validate: vedette check sentinel.yaml
@@ -146,7 +146,7 @@ lease-milliseconds: 500
 blast-radius-percent: 0
 
 # Run beside another supervisor, change nothing, and report what this fleet would have done.
-# See docs/drop-in.md.
+# See docs/reference/sentinel-compatibility.md.
 observe: no
 
 # ---- Monitored groups ---------------------------------------------------------------------------
@@ -158,7 +158,7 @@ observe: no
 
 # A group is one master and its replicas. The fleet stores a group's settings when it first sees the
 # name. After that, change them with `vedette config set` or `apply`. Credentials, TLS settings, scripts
-# and hooks are the exception: each sentinel takes them from its own file. docs/limits.md lists the
+# and hooks are the exception: each sentinel takes them from its own file. docs/reference/limits.md lists the
 # size limits.
 masters:
   - name: mymaster
@@ -186,7 +186,7 @@ masters:
     # async: the master replies without waiting for replicas.
     # sync: it replies once the sync quorum has the write, so no failover loses an acknowledged write.
     # sync-disk: it also waits for their fsync and its own. Every server needs `appendonly yes`.
-    # The last two need bundled servers and mode safe. See docs/durability.md.
+    # The last two need bundled servers and mode safe. See docs/failover.md#durability.
     durability: async
     # With fewer replicas in sync than the sync quorum, a synchronous group acknowledges no writes
     # (refuse), or acknowledges them with the replicas that are left (continue).
@@ -261,7 +261,7 @@ deny-scripts-reconfig: yes
 # ---- Webhooks -----------------------------------------------------------------------------------
 
 # The leader delivers events in order, at least once, with stable ids. Any sentinel can lead, so use
-# the same list on each. See docs/webhooks.md.
+# the same list on each. See docs/monitoring.md#webhooks.
 webhooks: []
 #webhooks:
 #  - name: ops
@@ -329,7 +329,7 @@ clusters: []
 # ---- Drills -------------------------------------------------------------------------------------
 
 # Scheduled practice failovers (cron, UTC). The leader runs one only if all safety checks pass.
-# Use the same list on every sentinel. See docs/drills.md.
+# Use the same list on every sentinel. See docs/failover.md#drills.
 drills: []
 #drills:
 #  - name: weekly-kill

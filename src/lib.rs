@@ -6,10 +6,10 @@
 //!   [`lock::Keeper`].
 //! - [`redlock`] is the same algorithm without I/O, and defines the lock's options and results.
 //!
-//! `docs/locks.md` has an example and the guarantees.
+//! `docs/reference/locks.md` has an example and the guarantees.
 //!
 //! All other modules are internal. They are public for the binary, the tests and the benchmarks, and their
-//! released paths keep compiling. `docs/architecture.md` describes them.
+//! released paths keep compiling. `docs/internals/architecture.md` describes them.
 
 pub mod lock;
 pub mod redlock;

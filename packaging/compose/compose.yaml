@@ -6,7 +6,7 @@
 name: vedette
 
 x-container: &container
-  image: ${VEDETTE_IMAGE:-vedette:0.1.0}
+  image: ${VEDETTE_IMAGE:-vedette:0.2.0}
   read_only: true
   cap_drop: [ALL]
   security_opt: [no-new-privileges]
@@ -53,7 +53,7 @@ x-sentinel-environment: &sentinel-environment
   VEDETTE_SENTINEL_MASTERS__0__NAME: mymaster
   VEDETTE_SENTINEL_MASTERS__0__ADDRESS: server-1:6379
   VEDETTE_SENTINEL_MASTERS__0__REPLICAS: server-2:6379,server-3:6379
-  # Initial values. Later, use `vedette config set mymaster durability sync`. See docs/durability.md.
+  # Initial values. Later, use `vedette config set mymaster durability sync`. See docs/failover.md#durability.
   VEDETTE_SENTINEL_MASTERS__0__DURABILITY: ${DURABILITY:-async}
   VEDETTE_SENTINEL_MASTERS__0__WHEN_DEGRADED: ${WHEN_DEGRADED:-refuse}
   VEDETTE_SENTINEL_AUTH_PASS: ${DATA_PASSWORD}

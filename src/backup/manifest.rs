@@ -1,4 +1,4 @@
-//! `manifest.json`, the first file of a cluster's archive. docs/formats.md specifies it.
+//! `manifest.json`, the first file of a cluster's archive. docs/internals/formats.md specifies it.
 
 use super::error::BackupError;
 use super::snapshot::Snapshot;

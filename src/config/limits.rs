@@ -1,4 +1,4 @@
-//! Limits on the size of a configuration, and the errors that name them. docs/limits.md lists every limit of the
+//! Limits on the size of a configuration, and the errors that name them. docs/reference/limits.md lists every limit of the
 //! product, and a test compares that page with the constants.
 
 use super::ConfigError;

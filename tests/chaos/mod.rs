@@ -56,8 +56,8 @@ fn killed_or_partitioned_master_loses_no_guaranteed_write() {
         format!("{}\n{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     let text = std::fs::read_to_string(&found).unwrap_or_else(|error| panic!("{error}:\n{report}"));
     let rows: Vec<(String, String, Value)> = serde_json::from_str(&text).unwrap();
-    // The partition scenario is skipped where network namespaces are not permitted.
-    assert!(!rows.is_empty(), "{report}");
+    let scenarios: Vec<&str> = rows.iter().map(|(scenario, ..)| scenario.as_str()).collect();
+    assert_eq!(scenarios, ["kill-master", "minority"], "a partition needs root and nftables\n{report}");
     for (scenario, _, figures) in rows {
         assert!(figures["acked"].as_u64() > Some(100), "{scenario}: too few acknowledged writes\n{report}");
         assert!(figures["failovers"].as_u64() >= Some(1), "{scenario}\n{report}");

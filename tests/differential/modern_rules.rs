@@ -273,9 +273,14 @@ pub fn explain(
 
 #[test]
 fn every_rule_is_documented() {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/internals/testing.md")).unwrap();
+    let page =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/internals/testing.md")).unwrap();
     for rule in RULES {
-        assert!(page.contains(&format!("| `{}` |", rule.name)), "docs/internals/testing.md lacks {}", rule.name);
+        assert!(
+            page.contains(&format!("| `{}` |", rule.name)),
+            "docs/internals/testing.md lacks {}",
+            rule.name
+        );
     }
 }
 

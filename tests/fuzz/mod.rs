@@ -2,15 +2,13 @@
 //! failure stay in the corpus.
 //!
 //! Checks for panics, excess memory, empty errors and target-specific properties. `VEDETTE_FUZZ_SECONDS=600
-//! cargo test --test tests fuzz::` runs each target longer.
+//! tests/run fuzz::` runs each target longer.
 
 mod backups;
-pub mod bench;
 mod certificates;
 mod cluster_commands;
 mod cluster_nodes;
 mod mutate;
-pub mod peak;
 mod server_stats;
 mod slot_map;
 mod slot_moves;
@@ -19,6 +17,7 @@ mod targets;
 mod unit_files;
 mod variables;
 
+use crate::support::peak;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

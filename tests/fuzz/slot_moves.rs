@@ -1,7 +1,7 @@
 //! Fuzzes both directions of a slot move: the stream that a target applies, and the responses that a source reads.
 
-use super::bench::now;
 use super::{Target, Verdict};
+use crate::support::bench::now;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use vedette::config::server::ServerConfig;

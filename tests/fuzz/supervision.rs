@@ -1,8 +1,8 @@
 //! Fuzzes the parsers for a server's state file, its role file, the reply to `REPLCONF vedette-group`, and the
 //! durability options of `VEDETTE`.
 
-use super::bench::Bench;
 use super::{Target, Verdict};
+use crate::support::bench::Bench;
 use vedette::model::Address;
 use vedette::server::replication::handshake::{Handshake, Outcome};
 use vedette::server::supervised::{AssignedRole, Record, ReleasedRole};

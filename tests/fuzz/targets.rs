@@ -1,11 +1,11 @@
 //! The fuzz targets and the properties they check.
 
-use super::bench::{Bench, now};
 use super::certificates::certificate;
 use super::cluster_commands::cluster_command;
 use super::server_stats::server_stats;
 use super::unit_files::unit_file;
 use super::{Target, Verdict, corpus};
+use crate::support::bench::{Bench, now};
 use crc_fast::CrcAlgorithm;
 use vedette::config::sentinel_conf::{self, Fleet};
 use vedette::config::server::ServerConfig;

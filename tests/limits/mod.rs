@@ -1,4 +1,4 @@
-//! Input past a limit is refused with the limit's name, and docs/limits.md lists the limits.
+//! Input past a limit is refused with the limit's name, and docs/reference/limits.md lists the limits.
 
 mod files;
 mod groups;

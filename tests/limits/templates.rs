@@ -1,7 +1,7 @@
 //! Tests the memory budget of webhook templates: it bounds every kind of growth and does not change the
 //! output.
 
-use crate::fuzz::peak;
+use crate::support::peak;
 use vedette::alerts::{Files, Target, request};
 use vedette::config::webhook::WebhookConfig;
 use vedette::model::event::{Event, EventKind};

@@ -2,7 +2,7 @@
 
 use super::mock_master::{MockLink, MockMaster, REPLID, encoded, snapshot};
 use super::*;
-use crate::fuzz::bench::Bench;
+use crate::support::bench::Bench;
 use vedette::model::ReplId;
 use vedette::server::Action;
 use vedette::stdx::time::Duration;

@@ -1,6 +1,6 @@
 //! Replication from a master older than Redis 7, which propagates scripts verbatim.
 
-use crate::fuzz::bench::Bench;
+use crate::support::bench::Bench;
 use vedette::model::ReplId;
 use vedette::resp::encode;
 use vedette::server::Action;

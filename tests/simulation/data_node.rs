@@ -1,5 +1,5 @@
 //! A model of a data server, as seen by sentinels, replicas and clients. Bundled nodes follow
-//! `docs/formats.md`. Stock nodes behave like Redis 7, which includes restarting as master.
+//! `docs/internals/formats.md`. Stock nodes behave like Redis 7, which includes restarting as master.
 //!
 //! A data set is a list of writes, and replication offsets count its entries. Keep-alives (entry 0) also take
 //! an offset, as GETACK does in the real stream.

@@ -2,8 +2,8 @@
 //! injects faults while checking safety, heals at least a majority, and then requires convergence.
 //!
 //! A failure prints the seed and a minimized schedule, which can be saved in `regressions`. `VEDETTE_SEED=<n>
-//! cargo test --release simulation::replay -- --ignored --nocapture` replays a seed with its trace, and
-//! `VEDETTE_SCHEDULE=<file>` replays a saved schedule. See docs/testing.md for run sizes.
+//! tests/run simulation::replay --ignored --nocapture` replays a seed with its trace, and
+//! `VEDETTE_SCHEDULE=<file>` replays a saved schedule. See docs/internals/testing.md for run sizes.
 
 mod adapter;
 mod checkers;

@@ -223,8 +223,7 @@ impl Draw<'_> {
 /// The normal run. More seeds: `VEDETTE_SHAPE=operations` with `simulation::sweep`.
 #[test]
 fn guarantees_hold_in_ordinary_operation() {
-    let seeds = if cfg!(debug_assertions) { 20 } else { 100 };
-    let (failure, totals) = sweep(1, Plan::operations, |totals| totals.seeds >= seeds);
+    let (failure, totals) = sweep(1, Plan::operations, |totals| totals.seeds >= 100);
     if let Some((plan, outcome)) = failure {
         fail_with_schedule(&plan, &outcome);
     }

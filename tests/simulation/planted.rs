@@ -97,11 +97,10 @@ fn shape(seed: u64, bug: &Planted) -> Plan {
 #[test]
 fn every_planted_bug_is_caught() {
     let only = std::env::var("VEDETTE_BUG").ok();
-    let stride = if cfg!(debug_assertions) { 9 } else { 1 };
     let mut missed = Vec::new();
     let chosen: Vec<&Planted> = match &only {
         Some(name) => vec![named(name)],
-        None => BUGS.iter().step_by(stride).collect(),
+        None => BUGS.iter().collect(),
     };
     for bug in chosen {
         let most = bug.seeds_max.min(number("VEDETTE_SEEDS").unwrap_or(u64::MAX));

@@ -94,7 +94,7 @@ pub fn fail_with_schedule(plan: &Plan, outcome: &Outcome) -> ! {
     };
     panic!(
         "{}\ncut down, for a file in tests/simulation/regressions:\n{}\nreplay: {shape}VEDETTE_SEED={} \
-         cargo test --release simulation::replay -- --ignored --nocapture",
+         tests/run simulation::replay --ignored --nocapture",
         report(plan, outcome),
         write(&smaller, &fewer),
         plan.seed
@@ -131,8 +131,7 @@ pub fn shape_from_env(usual: fn(u64) -> Plan) -> fn(u64) -> Plan {
 #[test]
 fn guarantees_hold_under_every_seed() {
     let (seeds, failovers) = (number("VEDETTE_SEEDS"), number("VEDETTE_FAILOVERS"));
-    let usual = if cfg!(debug_assertions) { 40 } else { 250 };
-    let seeds_max = seeds.unwrap_or(if failovers.is_some() { u64::MAX } else { usual });
+    let seeds_max = seeds.unwrap_or(if failovers.is_some() { u64::MAX } else { 250 });
     let failovers_max = failovers.unwrap_or(u64::MAX);
     let started = Instant::now();
     let reported_at = Mutex::new(Instant::now());
@@ -184,8 +183,5 @@ fn same_seed_gives_same_digest() {
         let (first, second) = (run(plan.clone(), draw(&plan)), run(plan.clone(), draw(&plan)));
         assert_eq!(first.digest, second.digest, "seed {seed} is not deterministic");
         assert_eq!(first.failure, None, "seed {seed}");
-        if cfg!(debug_assertions) && seed > 40 {
-            break;
-        }
     }
 }

@@ -5,9 +5,11 @@
 
 #![allow(dead_code, unused_imports, reason = "each test binary uses only some of these helpers")]
 
+pub(crate) mod bench;
 mod certificates;
 mod commands;
 pub(crate) mod fleet;
+pub(crate) mod peak;
 mod peer;
 mod ports;
 pub mod wire;

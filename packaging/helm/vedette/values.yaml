@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains these values and the operations that change them.
+# docs/containers.md#kubernetes explains these values and the operations that change them.
 
 # Prefix of all resource names. Default: the release name, with "-vedette" unless it contains that word.
 fullnameOverride: ""
@@ -16,7 +16,7 @@ image:
 # 0: one group. 1 or more: a cluster with the shards shard-1 to shard-N. A release cannot change between the two.
 shards: 0
 
-# Allows an upgrade to lower `shards` or a number of replicas. Read "Scaling down" in docs/kubernetes.md first.
+# Allows an upgrade to lower `shards` or a number of replicas. Read "Scaling down" in docs/containers.md#kubernetes first.
 confirmScaleDown: false
 
 group:
@@ -25,7 +25,7 @@ group:
   # Group keys of sentinel.yaml, for the group or for every shard. For example:
   #   down-after-milliseconds: 3000
   #   sync-quorum: 1
-  #   durability: sync        # async (default), sync or sync-disk; see docs/durability.md
+  #   durability: sync        # async (default), sync or sync-disk; see docs/failover.md#durability
   #   when-degraded: refuse   # refuse (default) or continue
   settings: {}
 

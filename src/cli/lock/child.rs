@@ -2,7 +2,7 @@
 //!
 //! The child never outlives this process, even after SIGKILL. If the lock is lost, the child gets SIGTERM,
 //! then SIGKILL before another client can acquire the lock (unless this process is paused: see
-//! docs/locks.md). With a terminal the child stays in the foreground. Without one it gets its own process
+//! docs/reference/locks.md). With a terminal the child stays in the foreground. Without one it gets its own process
 //! group, and signals go to the whole group.
 
 use crate::cli::Failure;

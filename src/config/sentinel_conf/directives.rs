@@ -28,7 +28,7 @@ const GROUP_KEYS: &[&str] = &[
 
 const SCRIPT_ONCE: &str = "it runs once for the whole fleet, on the leader, whereas Redis Sentinel runs it on every sentinel; a \
      script that changes its own machine (a virtual IP, a local HAProxy file) needs another approach: see \
-     Scripts in docs/drop-in.md";
+     Scripts in docs/reference/sentinel-compatibility.md";
 
 impl ConfParser {
     pub(super) fn refuse(&mut self, key: &str, message: impl Into<String>) {

@@ -1,5 +1,5 @@
 //! SENTINEL VOUCH: reports whether a server is the committed master. Used by the agents that run next to
-//! stock servers; see docs/agent.md.
+//! stock servers; see docs/failover.md#fencing-stock-servers.
 
 use super::Outcome;
 use super::family::Call;

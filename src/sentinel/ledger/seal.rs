@@ -7,7 +7,7 @@
 //!
 //! | Version | Prefix | Cipher | Written |
 //! |---|---|---|---|
-//! | 1 | `sealed:` | SIV construction from HMAC-SHA256 | below feature level 6, for release 0.1.0 |
+//! | 1 | `sealed:` | SIV construction from HMAC-SHA256 | below feature level 6, for release 0395119 |
 //! | 2 | `sealed-v2:` | AES-256-SIV (RFC 5297) | from feature level 6 |
 
 use crate::config::Secret;
@@ -117,7 +117,7 @@ pub(crate) fn is_sealed_v1(text: &str) -> bool {
     decode_v1(text).is_some()
 }
 
-/// The minimum feature level for setting option `name` to `value`, or 0 for any level. Release 0.1.0 skips a
+/// The minimum feature level for setting option `name` to `value`, or 0 for any level. Release 0395119 skips a
 /// version 2 password when it applies an entry, so all sentinels must skip it below this level.
 pub(crate) fn required_level(name: &str, value: &str) -> u16 {
     let is_password = ["auth-pass", "sentinel-pass"].iter().any(|option| option.eq_ignore_ascii_case(name));
@@ -148,7 +148,7 @@ fn prf(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
     mac.finalize().into_bytes().into()
 }
 
-/// Accepts `+f` as the byte `0f`, as release 0.1.0 does. The format check decides how a log entry is applied,
+/// Accepts `+f` as the byte `0f`, as release 0395119 does. The format check decides how a log entry is applied,
 /// so all releases must accept the same values.
 fn decode_v1(sealed: &str) -> Option<Vec<u8>> {
     let digits = sealed.strip_prefix(V1_PREFIX)?.bytes().enumerate();

@@ -1,5 +1,5 @@
 //! Handlers for the orders that sentinels send: VEDETTE LEASE, FENCE, PROMOTE, FOLLOW, SUPPLY, NOSWITCHOVER
-//! and RELEASE, as specified in `docs/formats.md`.
+//! and RELEASE, as specified in `docs/internals/formats.md`.
 //!
 //! An order that changes persistent state is first written to the state file, then executed, then answered.
 //! Only fencing a master takes effect before the write. If the write fails, for example on a full disk, an

@@ -1,6 +1,6 @@
 //! Supervision state of a data server: its epoch, the role assigned by the sentinels, and its write lease.
 //! These enforce guarantees P3 (a master without a lease acknowledges no writes) and P4 (no data is taken
-//! from an older epoch). The protocol is specified in `docs/formats.md` and handled in [`commands`].
+//! from an older epoch). The protocol is specified in `docs/internals/formats.md` and handled in [`commands`].
 //!
 //! This module does no I/O: persistent state leaves as a [`Record`] in an action, and the reply is sent after
 //! it is written.

@@ -161,7 +161,6 @@ fn run_grid(cluster: &ClusterPlan, usual_stride: u64) {
     let applies = |fault: &Fault| !cluster.real_servers || fault.kind != Kind::ApplyError;
     let cells: Vec<Fault> = faults().into_iter().filter(applies).flat_map(at_every_step).collect();
     // Strides are odd, so that a sample has all eight steps.
-    let usual_stride = if cfg!(debug_assertions) { usual_stride * 13 } else { usual_stride };
     let stride = number("VEDETTE_STRIDE").unwrap_or(usual_stride) as usize;
     let next = AtomicUsize::new(number("VEDETTE_FIRST").unwrap_or(0) as usize);
     let failures = Mutex::new(Vec::new());

@@ -97,7 +97,7 @@ fn other_shards_serve_during_a_failover() {
 /// `VEDETTE_SHARDS` sets another size.
 #[test]
 fn five_hundred_shards_serve_again_within_five_seconds() {
-    let shards = number("VEDETTE_SHARDS").unwrap_or(if cfg!(debug_assertions) { 50 } else { 500 }) as usize;
+    let shards = number("VEDETTE_SHARDS").unwrap_or(500) as usize;
     // With two keys per shard, rounding leaves no shard without one.
     let world = start(1, shards, ClusterPlan { shards, keys: 2 * shards, ..ClusterPlan::default() });
     let (mut world, outage_us) = kill_masters(world, 0..shards);

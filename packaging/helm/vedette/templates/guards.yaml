@@ -13,12 +13,12 @@
     {{- fail (printf "cluster.name cannot change; set it to %s" (first $live.clusters).name) }}
   {{- end }}
   {{- if ne (hasKey $live "tls-port") (hasKey $next "tls-port") }}
-    {{- fail "tls.enabled cannot change in a rolling update, because old and new pods could not talk to each other; see \"TLS\" in docs/kubernetes.md" }}
+    {{- fail "tls.enabled cannot change in a rolling update, because old and new pods could not talk to each other; see \"TLS\" in docs/containers.md#kubernetes" }}
   {{- end }}
   {{- $servers := len (first $live.masters).replicas | add1 }}
   {{- $shrinks := or (lt (len $next.masters) (len $live.masters)) (lt (len $next.peers) (len $live.peers)) (lt (int $.Values.server.replicas) $servers) }}
   {{- if and $shrinks (not $.Values.confirmScaleDown) }}
-    {{- fail "this upgrade removes servers, sentinels or shards; follow \"Scaling down\" in docs/kubernetes.md, then add --set confirmScaleDown=true" }}
+    {{- fail "this upgrade removes servers, sentinels or shards; follow \"Scaling down\" in docs/containers.md#kubernetes, then add --set confirmScaleDown=true" }}
   {{- end }}
 {{- end }}
 {{- $durability := get .Values.group.settings "durability" | default "async" }}

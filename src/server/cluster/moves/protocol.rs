@@ -1,4 +1,4 @@
-//! The messages of a slot move. docs/formats.md describes the exchange.
+//! The messages of a slot move. docs/internals/formats.md describes the exchange.
 //!
 //! The source sends a stream of RESP commands, cut into chunks that travel as `REPLCONF` arguments. Routing, ACL
 //! key rules and request size limits therefore never see the commands, and the target can answer while it is

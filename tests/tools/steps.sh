@@ -1,0 +1,43 @@
+# shellcheck shell=bash
+# Runs named steps in parallel and prints the time of each. Source this file from the project's root.
+
+declare -A step_pids=()
+
+# start_step NAME COMMAND...
+# The output goes to target/logs/NAME.log, and is printed in one piece when the step ends.
+start_step() {
+    local name=$1 log=target/logs/$1.log started=$SECONDS
+    shift
+    mkdir -p target/logs
+    echo "== $name: started, see $log"
+    (
+        # Bash would make a background job ignore Ctrl-C, and the processes under test would inherit that.
+        trap - INT QUIT
+        set +e
+        (set -e; "$@") </dev/null >"$log" 2>&1
+        status=$? result=passed
+        [ $status = 0 ] || result=FAILED
+        echo "== $name: $result in $((SECONDS - started)) s" >>"$log"
+        flock target/logs cat "$log"
+        exit $status
+    ) &
+    step_pids[$name]=$!
+}
+
+# Waits for all started steps, and fails if one of them did.
+finish_steps() {
+    local name failed=()
+    for name in "${!step_pids[@]}"; do
+        wait "${step_pids[$name]}" || failed+=("$name")
+    done
+    step_pids=()
+    [ ${#failed[@]} -gt 0 ] || return 0
+    echo "FAILED: ${failed[*]}; see target/logs" >&2
+    return 1
+}
+
+# For steps that only compute, so that they do not delay processes whose timeouts are under test.
+low_priority() {
+    renice --priority 19 --pid "$BASHPID" >/dev/null
+    "$@"
+}
