@@ -13,10 +13,7 @@ PEER_HELP = "take the stock server and sentinel from target/peers (default: redi
 
 
 def build_vedette(examples: bool = False) -> None:
-    """Builds the optimized binary, unless the variable VEDETTE names one. `examples` adds the load generators.
-
-    An existing file is not enough, because tests/run leaves a slower, checked build at the same path.
-    """
+    """Builds the optimized binary, unless the variable VEDETTE names one. `examples` adds the load generators."""
     if not os.environ.get("VEDETTE"):
         # Examples enable the features of the test dependencies, so the measured binary is built without them.
         for targets in (["--examples"], []) if examples else ([],):
