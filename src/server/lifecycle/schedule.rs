@@ -52,6 +52,7 @@ impl Server {
         self.hub.end_pause(Some(now.mono));
         self.expire_blocked(now);
         self.tick_replication(now);
+        self.retry_state_write(now);
         self.tick_commits(now);
         self.tick_write_hold(now.mono);
         self.tick_snapshot(now);

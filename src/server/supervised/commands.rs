@@ -26,8 +26,8 @@ type Done = Result<(), CommandError>;
 
 /// Maximum lease duration. A failover may have to wait for the lease to expire.
 const TTL_MAX: Duration = Duration::from_secs(60);
-/// Delay before a failed write of the group id is repeated. Each failure is logged.
-const GROUP_ID_RETRY: Duration = Duration::from_secs(10);
+/// Delay before a failed write of the state file is repeated. Each failure is logged.
+const WRITE_RETRY: Duration = Duration::from_secs(10);
 const MEMBERS_MAX: usize = 128;
 
 fn refused(refusal: Refusal) -> CommandError {
@@ -213,7 +213,7 @@ impl Server {
             if self.adopt_group_id(&request) {
                 // Only a `LEASE` gets here with a new id. The id is persisted after the reply, so that a slow
                 // disk cannot make the lease expire.
-                self.replication.orders.group_id_write_at = Some(now.mono);
+                self.replication.orders.write_at = Some(now.mono);
             }
             self.execute_order(now, &request);
             out.raw(&self.order_reply(now, &request));
@@ -260,8 +260,7 @@ impl Server {
         if let Order::Supply = request.order {
             self.check_supply(request.epoch)?;
         }
-        let id_is_stored =
-            supervision.group_id.is_some() && self.replication.orders.group_id_write_at.is_none();
+        let id_is_stored = supervision.group_id.is_some() && self.replication.orders.write_at.is_none();
         let brings_id = request.group_id.is_some() && !id_is_stored;
         let new = supervision
             .check_order(&request.group, request.epoch, request.order.assigned_role())
@@ -292,9 +291,10 @@ impl Server {
             return;
         }
         let Some(request) = self.replication.orders.pending.remove(&ticket) else {
-            self.retry_group_id_if(result.is_err(), now);
-            if let Err(reason) = result {
-                self.log(Level::Error, format!("cannot write the state file: {reason}"));
+            self.retry_write_if(result.is_err(), now);
+            match result {
+                Ok(()) => self.replication.supervision.is_forgetful = false,
+                Err(reason) => self.log(Level::Error, format!("cannot write the state file: {reason}")),
             }
             return;
         };
@@ -318,7 +318,7 @@ impl Server {
                 self.must_persist(&request).map(|_| {
                     self.adopt_group_id(&request);
                     self.execute_order(now, &request);
-                    self.retry_group_id_if(result.is_err(), now);
+                    self.retry_write_if(result.is_err(), now);
                     self.order_reply(now, &request)
                 })
             }
@@ -346,9 +346,9 @@ impl Server {
         is_new
     }
 
-    fn retry_group_id_if(&mut self, write_failed: bool, now: Now) {
-        if write_failed && self.replication.supervision.group_id.is_some() {
-            self.replication.orders.group_id_write_at = Some(now.mono + GROUP_ID_RETRY);
+    fn retry_write_if(&mut self, write_failed: bool, now: Now) {
+        if write_failed && self.replication.supervision.is_supervised() {
+            self.replication.orders.write_at = Some(now.mono + WRITE_RETRY);
         }
     }
 
@@ -457,13 +457,29 @@ impl Server {
         let is_known = supervision.peers == peers
             && supervision.history == history
             && supervision.stored_durability == supervision.durability;
-        let id_is_due = orders.group_id_write_at.is_some_and(|at| at <= now.mono);
-        if (is_known && !id_is_due) || !orders.pending.is_empty() {
+        let is_due = orders.write_at.is_some_and(|at| at <= now.mono);
+        if (is_known && !is_due) || !orders.pending.is_empty() {
             return;
         }
         supervision.know(peers);
         supervision.history = history;
-        let record = supervision.record_of(&supervision.group, supervision.epoch, AssignedRole::Master, None);
+        self.write_current_record(AssignedRole::Master);
+    }
+
+    /// Repeats a failed write of the state file. A timer calls this, because a replica may get no further order.
+    pub(crate) fn retry_state_write(&mut self, now: Now) {
+        let orders = &self.replication.orders;
+        if orders.write_at.is_some_and(|at| at <= now.mono)
+            && orders.pending.is_empty()
+            && let Some(role) = self.replication.supervision.told
+        {
+            self.write_current_record(role);
+        }
+    }
+
+    fn write_current_record(&mut self, role: AssignedRole) {
+        let supervision = &self.replication.supervision;
+        let record = supervision.record_of(&supervision.group, supervision.epoch, role, None);
         let group_id = supervision.group_id.clone();
         self.write_record(record, group_id);
     }

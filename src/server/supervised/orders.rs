@@ -72,16 +72,16 @@ impl Pending {
 pub struct Orders {
     pub(super) pending: BTreeMap<u64, Pending>,
     next_ticket: u64,
-    /// Set while the group id is in memory only: the earliest time to write it.
-    pub(super) group_id_write_at: Option<Instant>,
+    /// Set while the state file lacks a new group id or the content of a failed write: when to write it.
+    pub(super) write_at: Option<Instant>,
 }
 
 impl Orders {
     /// Allocates the ticket under which the daemon reports the next change of the state file. That change
-    /// supersedes a delayed write of the group id.
+    /// supersedes a delayed write.
     pub(super) fn new_ticket(&mut self) -> u64 {
         self.next_ticket += 1;
-        self.group_id_write_at = None;
+        self.write_at = None;
         self.next_ticket
     }
 
