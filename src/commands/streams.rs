@@ -242,8 +242,8 @@ pub(super) const ROWS: &[DataRow] = &[
     Command::new("xadd", AtLeast(5), WRITE | DENYOOM | FAST, "Adds an entry to a stream.")
         .acl(acl::STREAM).keys(&[KeySpec::at(1, RW | UPDATE)])
         .docs(DocGroup::Stream, "5.0.0", "O(1)")
-        .args("key:key [NOMKSTREAM@6.2.0] [condition(KEEPREF|DELREF|ACKED)@8.2.0] \
-               [idmp(IDMPAUTO=pid|IDMP=idmp(pid iid))@8.6.0] [trim(strategy(MAXLEN|MINID@6.2.0) [operator(==equal:token|\
+        .args("key:key [NOMKSTREAM@6.2.0] [condition@8.2.0(KEEPREF|DELREF|ACKED)] \
+               [idmp@8.6.0(IDMPAUTO=pid|IDMP=idmp(pid iid))] [trim(strategy(MAXLEN|MINID@6.2.0) [operator(==equal:token|\
                ~=approximately:token)] threshold [LIMIT=count:int@6.2.0])] id_or_auto(*=auto_id:token|\
                id) field_value(field value)...")
         .tips("nondeterministic_output")
@@ -255,7 +255,7 @@ pub(super) const ROWS: &[DataRow] = &[
         .docs(DocGroup::Stream, "5.0.0", "O(N)")
         .args("key:key trim(strategy(MAXLEN|MINID@6.2.0) [operator(==equal:token|\
                ~=approximately:token)] threshold [LIMIT=count:int@6.2.0] \
-               [condition(KEEPREF|DELREF|ACKED)@8.2.0])")
+               [condition@8.2.0(KEEPREF|DELREF|ACKED)])")
         .tips("nondeterministic_output")
         .history(&[("6.2.0", "`MINID`, `LIMIT`."), ("8.2.0", "`KEEPREF`, `DELREF`, `ACKED`.")])
         .data(xtrim).notify(Notify::Key(class::STREAM, "xtrim")),

@@ -19,7 +19,7 @@ impl Instant {
     }
 
     pub const fn from_millis(ms: u64) -> Self {
-        Instant(ms * 1000)
+        Instant(ms.saturating_mul(1000))
     }
 
     pub const fn as_micros(self) -> u64 {
@@ -39,7 +39,7 @@ impl Instant {
 
     /// Subtracts `duration`, saturating at zero.
     pub fn earlier_by(self, duration: Duration) -> Instant {
-        Instant::from_micros(self.as_micros().saturating_sub(duration.as_micros() as u64))
+        Instant(self.0.saturating_sub(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)))
     }
 
     /// Time since `earlier`; zero when `earlier` is not earlier.

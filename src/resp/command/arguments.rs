@@ -13,7 +13,7 @@
 //! | `[count:int]` | optional |
 //! | `member...` | repeatable |
 //! | `[GET=pattern]...` | optional and repeatable, with the token each time |
-//! | `GT@6.2.0`, `address!2.8.12` | added, or deprecated, in this Redis version |
+//! | `GT@6.2.0`, `mode@8.2.0(ON\|OFF)`, `address!2.8.12` | added, or deprecated, in this Redis version |
 
 /// One argument, with the fields of COMMAND DOCS.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -349,6 +349,8 @@ mod tests {
         assert_eq!(state.vouched_by(Instant::from_millis(10_400), &[]), LeaseSource::Nobody);
         state.renew(Instant::from_millis(10_000), grant(50_000, 1, 0));
         assert_eq!(state.lease_until, Instant::from_millis(10_400), "a future timestamp is ignored");
+        state.renew(Instant::from_millis(10_000), grant((1 << 61) + 10_000, 1, 0));
+        assert_eq!(state.lease_until, Instant::from_millis(10_400), "a huge timestamp does not wrap around");
         state.renew(Instant::from_millis(10_000), grant(0, 1, 0));
         assert_eq!(state.lease_until, Instant::from_millis(10_400), "the first LEASE has nothing to echo");
     }
