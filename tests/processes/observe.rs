@@ -77,7 +77,7 @@ fn observer_reports_a_failover_of_redis_sentinel_and_sends_only_probes() {
         "{report}"
     );
     assert!(report.contains("to the same replica") && report.contains("only observes"), "{report}");
-    assert!(observer.log().contains("+would-failover"), "{}", observer.log());
+    observer.await_log("+would-failover");
     let named = Wire::connect(observer_port).line(&format!("SENTINEL GET-MASTER-ADDR-BY-NAME {GROUP}"));
     assert!(flat(&named).contains(&replica.port.to_string()));
 

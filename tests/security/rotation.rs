@@ -64,7 +64,7 @@ fn password_files(dir: &Path, extra_text: &str) -> (PathBuf, PathBuf) {
 /// `process` was started with `old-secret` and the half-written extra password `new`.
 fn assert_rotation_works(process: &Daemon, pass: &Path, extra: &Path) {
     assert!(accepts(process, "old-secret") && !accepts(process, "new") && !accepts(process, ""));
-    assert!(process.log().contains("end it with a newline"), "{}", process.log());
+    process.await_log("end it with a newline");
 
     reload(process, extra, "old-secret\r\n\nnew-secret\n", "new secrets loaded");
     eventually("the new password is accepted", || accepts(process, "new-secret"));

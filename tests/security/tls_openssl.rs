@@ -170,7 +170,7 @@ fn sentinel_conf_works_unchanged_and_yaml_error_names_cause() {
             replicas.contains("master-link-status\nok") && sentinel.log().contains("is for another name")
         },
     );
-    assert!(sentinel.log().contains("tls-verify-name is optional"), "{}", sentinel.log());
+    sentinel.await_log("tls-verify-name is optional");
     let address = format!("127.0.0.1:{}", sentinel.port);
     let status = |more: &[&str]| vedette_output(&[&["status", "-s", &address], &flags[..], more].concat());
     assert!(status(&[]).contains("has no subjectAltName"));

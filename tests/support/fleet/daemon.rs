@@ -115,6 +115,12 @@ impl Daemon {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 
+    /// Waits for a log line. A thread of its own writes the log, so a line can appear after a later reply.
+    #[track_caller]
+    pub(crate) fn await_log(&self, text: &str) {
+        eventually_with_logs(text, || self.log(), || self.log().contains(text));
+    }
+
     pub(super) fn log_tail(&self) -> String {
         format!("--- {} (port {})\n{}", self.name, self.port, log_tail(&self.log))
     }
