@@ -66,8 +66,8 @@ impl TlsFault {
                 "it requires a client certificate and none is configured; set tls-cert-file and tls-key-file"
             }
             TlsFault::OursRefused => {
-                "it does not accept our certificate; the certificate must be signed by a CA that it trusts and \
-                 be within its validity period"
+                "it does not accept our certificate; the certificate must be signed by a CA that it trusts, \
+                 be within its validity period, and allow clientAuth"
             }
             TlsFault::NothingInCommon => "it offers no supported TLS version (1.2 or 1.3) or cipher suite",
             TlsFault::NotTls => {

@@ -2,8 +2,9 @@
 //! rolled back.
 
 use crate::support::fleet::{Data, Fleet, GROUP};
-use crate::support::{DEADLINE, Wire};
+use crate::support::{DEADLINE, Wire, spawn_vedette};
 use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -222,4 +223,20 @@ fn old_master_disconnects_clients() {
 #[test]
 fn old_stock_master_disconnects_clients() {
     assert_clients_disconnected(Data::Stock);
+}
+
+#[test]
+fn command_names_the_new_master_while_it_waits_for_replicas() {
+    let fleet = Fleet::builder().data(Data::Stock).start();
+    // With this password, the old master cannot replicate from its successor.
+    let old = fleet.master().unwrap();
+    assert_eq!(fleet.cli(old, &["CONFIG", "SET", "masterauth", "wrong"]).trim(), "OK");
+    let sentinel = format!("127.0.0.1:{}", fleet.sentinels[0].port);
+    let mut command = spawn_vedette(["failover", GROUP, "--sentinel", &sentinel]);
+    let mut notice = String::new();
+    BufReader::new(command.stderr.as_mut().unwrap()).read_line(&mut notice).unwrap();
+    fleet.cli(old, &["CONFIG", "SET", "masterauth", ""]);
+    assert!(command.wait().unwrap().success(), "{notice}");
+    let new = fleet.await_switch(old, DEADLINE).0;
+    assert!(notice.contains(&format!("127.0.0.1:{new} is the master; waiting")), "{notice}");
 }

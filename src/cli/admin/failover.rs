@@ -12,6 +12,7 @@ use crate::model::status::{GroupStatus, Status};
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 use serde_json::json;
+use std::io::Write;
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(100);
@@ -20,6 +21,8 @@ const RETRY_GRACE: Duration = Duration::from_secs(2);
 /// With FORCE, an abort that was already in flight may be reported first, and reaching the servers takes
 /// time.
 const FORCE_GRACE: Duration = Duration::from_secs(5);
+/// Replicas normally follow the new master within this time.
+const NOTICE_AFTER: Duration = Duration::from_secs(3);
 const FOLLOW_SECONDS: u64 = 180;
 
 #[derive(clap::Args, Clone, Debug)]
@@ -130,7 +133,7 @@ fn execute(mut target: Target, name: &str, options: &Request) -> Result<Output, 
     let timeout = Duration::from_secs(options.follow);
 
     let started = Instant::now();
-    let mut switched = false;
+    let (mut switched, mut notified) = (false, false);
     // When to report failure, and the reason. Cleared if another attempt starts first.
     let mut aborted: Option<(Instant, String)> = None;
     loop {
@@ -166,6 +169,14 @@ fn execute(mut target: Target, name: &str, options: &Request) -> Result<Output, 
             switched |= group.master.address != old_master;
             if switched && group.failover.is_none() {
                 return Ok(outcome(&status, group));
+            }
+            if switched && !notified && started.elapsed() > NOTICE_AFTER {
+                notified = true;
+                let _ = writeln!(
+                    std::io::stderr(),
+                    "{name}: {} is the master; waiting for the replicas to follow it (see vedette status)",
+                    group.master.address
+                );
             }
         } else if let Ok(again) = Client::connect_any(&target) {
             client = again;

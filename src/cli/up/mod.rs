@@ -43,7 +43,7 @@ pub(super) struct UpOptions {
     /// directory, removed at the end]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Port of the first server; sentinel ports start 20000 higher
+    /// Port of the first server; sentinel ports start 20000 higher and are 100 apart
     #[arg(long, default_value_t = 6379, value_name = "PORT", value_parser = drill::port_base())]
     port_base: u16,
     /// Start a cluster with this many shards instead of a single group
