@@ -15,8 +15,8 @@ def check_contents(host):
     assert host.run("dpkg --verify vedette") == ""
     assert host.run("readelf --sections /usr/bin/vedette | grep -c 'symtab\\|debug_' || true").strip() == "0"
     host.run("getent group vedette; vedette check /usr/share/doc/vedette/examples/*")
-    listed = host.run("vedette --help", quiet=True).split("Commands:")[1].split("Options:")[0]
-    commands = [name for name in re.findall(r"^  (\S+)", listed, re.MULTILINE) if name != "help"]
+    listed = host.run("vedette --help", quiet=True).split("Usage:")[1].split("Options:")[0]
+    commands = re.findall(r"^  (\S+)", listed, re.MULTILINE)
     assert "check" in commands, commands
     host.run(f"man -w vedette vedette-peer-replace {' '.join(f'vedette-{name}' for name in commands)}", quiet=True)
     host.run("bash -n /usr/share/bash-completion/completions/vedette; zsh -n /usr/share/zsh/vendor-completions/_vedette")
