@@ -91,7 +91,8 @@ class Release:
         before = self.addresses()
         for worker in workers:
             worker.lose()
-        run("kubectl", "delete", "pod", *names)
+        # kubectl can mistake a replacement of the same name for the deleted pod, and then waits for ever.
+        run("kubectl", "delete", "pod", "--wait=false", *names)
 
         def are_replaced():
             ready = [worker for worker in list(self.kubelet.workers.values()) if worker.is_ready]
