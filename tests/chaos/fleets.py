@@ -66,6 +66,8 @@ class Fleet:
         if not self.vedette:
             # What Redis' documentation recommends beside Sentinel.
             lines += ["min-replicas-to-write 1", "min-replicas-max-lag 10"]
+        if not self.bundled:
+            lines.append("enable-debug-command yes")
         if machine is not self.data[0]:
             lines.append("replicaof %s %d" % (self.data[0].ip, DATA_PORT))
         with open(self.conf(machine), "w") as file:

@@ -6,7 +6,8 @@ import time
 from wire import PASSWORD, Connection, wait_for
 from world import scenario
 
-# A script and not DEBUG SLEEP: stock servers disable that, and the bundled server does not run it as an ordinary command.
+# For the bundled server, which does not run DEBUG SLEEP as an ordinary command. On current Redis this would never end,
+# because TIME stands still during a script.
 BUSY_SCRIPT = """
 local function now_ms()
     local time = redis.call('TIME')
@@ -43,13 +44,16 @@ def set_sentinel_disks(fleet, order=None):
 
 
 # A stall of 0.8 times down-after or more may be taken for a hang, because silence counts from the last answer.
-@scenario("slow-commands", "the master runs scripts of 0.6, 0.9, 1.2 and 1.5 s, 1.5 s apart", 0, master_fault=False)
+@scenario("slow-commands", "the master runs commands of 0.6, 0.9, 1.2 and 1.5 s, 1.5 s apart", 0, master_fault=False)
 def slow_commands(world):
     address = world.fleet.address(world.fleet.master())
     for duration_ms in (600, 900, 1200, 1500):
         connection = Connection(address, 10, PASSWORD)
         world.fault()
-        connection.call("EVAL", BUSY_SCRIPT, 0, duration_ms)
+        if world.fleet.bundled:
+            connection.call("EVAL", BUSY_SCRIPT, 0, duration_ms)
+        else:
+            connection.call("DEBUG", "SLEEP", str(duration_ms / 1000))
         connection.close()
         time.sleep(1.5)
 
