@@ -19,6 +19,8 @@ pub mod problem;
 pub(crate) mod problem_id;
 pub(crate) mod recovery;
 pub(crate) mod rotation;
+#[doc(hidden)]
+pub mod safeguard;
 pub mod server_stats;
 pub mod settings;
 pub mod status;

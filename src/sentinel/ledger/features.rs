@@ -13,6 +13,8 @@ pub const BASE_LEVEL: u16 = 5;
 pub const IDENTITY_LEVEL: u16 = 6;
 /// Adds synchronous durability: its settings, the mode of a sync set, and degradation.
 pub const DURABILITY_LEVEL: u16 = 7;
+/// Adds the records that protect the last copy of a write (P15), and scheduled verification.
+pub(crate) const LAST_COPY_LEVEL: u16 = 8;
 
 impl Ledger {
     pub fn feature_level(&self) -> u16 {

@@ -1,0 +1,48 @@
+//! Switches with which tests turn off one protection against data loss, to show that the simulator notices.
+//!
+//! No configuration or command reaches them. A switch applies to one thread, because the simulator runs all
+//! sentinels and servers of a world on one thread, and some protections act before a server exists.
+
+use std::cell::Cell;
+
+thread_local! {
+    static DISABLED: Cell<Option<Safeguard>> = const { Cell::new(None) };
+}
+
+/// A protection of guarantee P15 or P18.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Safeguard {
+    /// The promotion rule covers every replica that can acknowledge to a stock master.
+    StockAcknowledgers,
+    /// Members that follow an empty or short sync set count only once they have settled.
+    SettledMembers,
+    /// After restarts, a failover waits for every server that may hold a better copy.
+    AwaitBetterCopy,
+    /// No write is acknowledged in a weaker mode than the one that was accepted.
+    DurabilityInForce,
+    /// A planned switchover delivers the reply of every executed request.
+    SwitchoverReplies,
+    /// The target of a slot move saves the keys before the source deletes them.
+    SaveMovedKeys,
+    /// Stored state is used only by the installation that wrote it.
+    InstallationName,
+    /// A second live process with a known node uuid is not admitted.
+    UniqueNode,
+    /// A replication position is kept only if the loaded files are the ones that the server wrote.
+    VerifiedPosition,
+    /// A retired server that returns as a master is demoted.
+    WatchRetired,
+}
+
+impl Safeguard {
+    /// Turns off `safeguard` on this thread, and turns on all others.
+    pub fn disable_on_this_thread(safeguard: Option<Self>) {
+        DISABLED.set(safeguard);
+    }
+
+    /// True, except in a test that has disabled it.
+    pub fn is_enabled(self) -> bool {
+        DISABLED.get() != Some(self)
+    }
+}
