@@ -8,6 +8,7 @@ use crate::sentinel::ledger::{Group, Rule};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::servers::acknowledgers;
 use crate::stdx::time::Instant;
 use std::collections::BTreeMap;
 
@@ -46,7 +47,7 @@ pub(crate) fn preview_failover(
             candidates.insert(address.clone(), frozen);
         }
     }
-    let rule = group.promotion_rule(&reachable);
+    let rule = acknowledgers::promotion_rule(group, registry, &reachable, &candidates);
     let choice = match successor::choose(group, &candidates, None, !group.settings.safe()) {
         // The failover would first copy the writes that only an ineligible replica holds.
         Choice::Nobody(reason) => successor::tail_transfer(group, &candidates, None)

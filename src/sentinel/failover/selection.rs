@@ -18,6 +18,7 @@ use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::servers::acknowledgers;
 use crate::sentinel::monitor::servers::copies::{self, UnreadReplicas};
 use crate::sentinel::replicas::foreign_data::is_foreign_replica;
 use crate::sentinel::replicas::lease::{LeaseTracker, with_margin};
@@ -58,7 +59,7 @@ impl FailoverAttempt {
             };
             view.group.promotion_rule(&holding.iter().map(named).collect())
         } else {
-            view.group.promotion_rule(&holding)
+            acknowledgers::promotion_rule(view.group, view.registry, &holding, &self.frozen)
         };
         if view.bugs.restarted_master_kept && self.reconfirm(view, out, deps.offsets, failover) {
             return;

@@ -103,11 +103,8 @@ impl FailoverTrigger {
             let short = || refusal_reason(view, refusals, &rule, &preview.candidates, cause);
             let reason = unknown.or(by_loss).unwrap_or_else(short);
             if view.group.refused.as_deref().map(refusal_summary) != Some(refusal_summary(&reason)) {
-                // The ledger ignores a refusal while the previous failover is still re-pointing replicas. That is
-                // when a synchronous group refuses most often, because its new sync set has not settled.
-                if !view.group.sync_set().durability.is_async() {
-                    end_previous_failover(view, out);
-                }
+                // The ledger ignores a refusal while the previous failover is still re-pointing replicas.
+                end_previous_failover(view, out);
                 out.propose(Decision::Refused { group: view.group.name.clone(), reason });
             }
             return;
@@ -189,7 +186,14 @@ pub(super) fn refusal_reason(
     let loading = loading.map(|address| format!("; {address} is still loading its data set"));
     let alone = view.group.may_have_acknowledged_alone();
     let alone = alone.then(|| "; the master may have acknowledged writes while degraded".to_owned());
-    let reasons = alone.into_iter().chain(frozen.iter().filter_map(useless)).chain(refusing).chain(loading);
+    let awaited = awaited_non_members(view, frozen, cause);
+    let may_hold_more = awaited.iter().take(4).map(|address| format!("; {address} may hold the last copy"));
+    let reasons = alone
+        .into_iter()
+        .chain(may_hold_more)
+        .chain(frozen.iter().filter_map(useless))
+        .chain(refusing)
+        .chain(loading);
     let reason = reasons.fold(rule.explain(), |text, why| text + &why);
     // A healthy master does not need to be started.
     let serves = view.master_matches_ledger();
@@ -232,9 +236,27 @@ pub(super) fn refusal_reason(
     let force_helps = view.master_restarted()
         || frozen.iter().any(fit)
         || successor::last_resort(view.group, frozen).is_some();
-    let remedy = rule.remedy(&view.group.name, master_to_start, force_helps);
+    let mut missing = if let Rule::Short { missing, .. } = &rule { missing.clone() } else { Vec::new() };
+    missing.retain(|address| !awaited.contains(address));
+    missing.extend(awaited.into_iter().chain(master_to_start.cloned()));
+    let remedy = Rule::start_or_force(&view.group.name, &missing, force_helps);
     let wait = || (serves && rule == Rule::NobodyInSync).then(|| "wait until one has synced".to_owned());
     remedy.or_else(wait).map_or_else(|| reason.clone(), |remedy| format!("{reason}; {remedy}"))
+}
+
+/// The servers outside the sync set that a restarted master waits for.
+fn awaited_non_members(
+    view: &GroupView,
+    frozen: &BTreeMap<Address, FrozenReplica>,
+    cause: Cause,
+) -> Vec<Address> {
+    if !master_may_stay(view, cause) {
+        return Vec::new();
+    }
+    let master = view.master_info().and_then(FrozenReplica::from_facts);
+    let mut awaited = UnreadReplicas::of(view.group, master.as_ref(), frozen).awaited;
+    awaited.retain(|address| !view.group.in_open_set(address));
+    awaited
 }
 
 /// The committed refusal, updated with the servers that are missing now.

@@ -102,7 +102,7 @@ pub(crate) fn diagnose(
     }
     let in_sync = view.group.sync_set().members.len();
     match view.group.settings.policy.sync_quorum {
-        _ if in_sync == 0 => Situation::NoneInSync,
+        _ if in_sync == 0 || view.group.lacks_settled_members() => Situation::NoneInSync,
         Some(wanted) if wanted > in_sync => Situation::SyncQuorumShort { wanted, in_sync },
         _ => match unavailable_replicas(view) {
             unavailable if unavailable.is_empty() => Situation::Ok,

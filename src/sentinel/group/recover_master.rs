@@ -67,9 +67,11 @@ impl MasterFinder {
             out.propose(Decision::Relocate { group, to: last });
             return true;
         }
-        // Other unreachable replicas are not needed, and are rediscovered when they return.
+        // Other unreachable replicas are rediscovered when they return. They are needed only if the servers of the
+        // latest epoch have lost their data.
+        let has_data = view.group.instances().filter_map(|at| view.info(at)).any(InstanceInfo::holds_data);
         let unreachable_replicas: Vec<Address> = view.group.replicas.iter().filter(silent).cloned().collect();
-        if !unreachable_replicas.is_empty() {
+        if !unreachable_replicas.is_empty() && (has_data || self.data_loss_accepted) {
             let reason = "not needed to find the last master".to_owned();
             out.propose(Decision::Dismiss { group, replicas: unreachable_replicas, reason });
             return true;

@@ -8,6 +8,7 @@ use super::settings::group::{DURABILITY, WHEN_DEGRADED};
 use super::{Group, SyncSet};
 use crate::config::sentinel::defaults;
 use crate::model::event::EventKind;
+use crate::model::safeguard::Safeguard;
 use crate::model::{Durability, WhenDegraded};
 use crate::stdx::time::Duration;
 
@@ -101,18 +102,19 @@ impl Group {
         self.sets.len() > 1 && !self.sync_set().is_empty_and_refusing()
     }
 
-    /// Whether no replica is known to hold every acknowledged write.
-    ///
-    /// In a synchronous group, the oldest open set also covers everything that the master held before it. If
-    /// that set is empty, later members prove that they have caught up only by settling. An empty set that
-    /// follows another one changes nothing, because the master acknowledges no write under it.
+    /// Whether no sync set covers the writes from before the open ones. The oldest open set does so if it has
+    /// members. Those that follow an empty set prove that they hold these writes only by settling.
+    pub(crate) fn lacks_settled_members(&self) -> bool {
+        let proven = if Safeguard::SettledMembers.is_enabled() { 1 } else { self.sets.len() };
+        self.sets.iter().take(proven).all(|set| set.members.is_empty())
+    }
+
+    /// Whether no replica is known to hold every acknowledged write. An empty set that follows another one
+    /// changes nothing if the master acknowledges no write under it.
     pub(super) fn master_may_hold_only_copy(&self) -> bool {
         let newest = self.sync_set();
-        let oldest_is_empty = self.sets.first().is_some_and(SyncSet::is_empty_and_refusing);
-        let all_empty = self.sets.iter().all(|set| set.members.is_empty());
-        (newest.members.is_empty() && !newest.is_empty_and_refusing())
-            || all_empty
-            || oldest_is_empty
+        self.lacks_settled_members()
+            || (newest.members.is_empty() && !newest.is_empty_and_refusing())
             || self.may_have_acknowledged_alone()
     }
 

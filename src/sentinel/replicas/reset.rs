@@ -100,9 +100,7 @@ fn has_serving_master(ledger: &Ledger, registry: &Registry, group: &str, now: In
     let Some(master) = registry.get(&group.master) else { return false };
     let serves = |master: &Instance| {
         master.current().is_some_and(|info| {
-            // A stock server that restarted with its data serves again without being confirmed.
-            let known = info.run_id == group.run_id || (info.bundled.is_none() && info.holds_data());
-            info.is_master() && !info.awaiting() && !info.loading && known
+            info.is_master() && !info.awaiting() && !info.loading && info.run_id == group.run_id
         })
     };
     serves(master) && !sdown::suspect(master, group, now)

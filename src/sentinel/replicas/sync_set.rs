@@ -11,7 +11,8 @@ use super::expiry::has_moved;
 use super::foreign_data::is_foreign_replica;
 use super::lease::LeaseTracker;
 use super::master_sample::MasterSample;
-use crate::model::{Address, Offset, RunId};
+use crate::model::safeguard::Safeguard;
+use crate::model::{Address, Epoch, Offset, RunId};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::quorum_for;
 use crate::sentinel::monitor::instances::Instance;
@@ -26,7 +27,7 @@ const OPEN_MAX: usize = 4;
 /// to confirm that the member has also disconnected from the master.
 const CONFIRM_PACE: Duration = Duration::from_millis(50);
 const CONFIRM_FOR: Duration = Duration::from_secs(1);
-/// A synchronous group takes no writes without members and allows no failover until they have settled. The servers
+/// A group confirms no writes without members and allows no failover until they have settled. The servers
 /// concerned are therefore polled every `FAST_POLL_PACE`, for `FAST_POLL_FOR` after each new sync set.
 const FAST_POLL_PACE: Duration = Duration::from_millis(2);
 const FAST_POLL_FOR: Duration = Duration::from_millis(500);
@@ -35,11 +36,14 @@ const FAST_POLL_FOR: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy, Debug, Default)]
 struct Settling {
     version: u64,
+    epoch: Epoch,
     since: Option<Instant>,
     /// When the master adopted it.
     adopted_at: Option<Instant>,
     /// The master's first offset read after `adopted_at`. The members must reach it.
     offset: Option<Offset>,
+    /// A next version that needs settling was proposed, and may still be committed.
+    unsettled_proposal: bool,
 }
 
 /// Proposes new versions of the sync set and settles them.
@@ -49,8 +53,6 @@ pub(crate) struct SyncSetTracker {
     /// When each unhealthy member became unhealthy.
     unhealthy_since: BTreeMap<Address, Instant>,
     durability: DurabilityTracker,
-    /// The newest version, and when this leader first worked with it.
-    newest: Option<(u64, Instant)>,
 }
 
 impl SyncSetTracker {
@@ -64,9 +66,8 @@ impl SyncSetTracker {
         if view.group.confirm || !view.master_matches_ledger() {
             return;
         }
-        if view.group.sets.len() > 1 {
-            self.settle(view, out, lease);
-        }
+        self.note_adoption(view, lease);
+        self.settle(view, out);
         self.poll_awaited_servers(view, out);
         if view.group.sets.len() >= OPEN_MAX && !self.is_stuck(view, out) {
             return;
@@ -74,6 +75,11 @@ impl SyncSetTracker {
         let mut members = self.wanted_members(view, out, master_sample);
         drop_absent_members(view, out, &mut members);
         let set = view.group.sync_set();
+        // The first members are admitted only with all earlier writes, so that they can be promoted at once.
+        let are_first = set.members.is_empty() && Safeguard::SettledMembers.is_enabled();
+        if are_first {
+            members.retain(|address, _| self.holds_earlier_writes(view, address));
+        }
         let quorum = wanted_quorum(view, members.len());
         let healthy = members.keys().filter(|member| !self.unhealthy_since.contains_key(member)).count();
         let (durability, degraded) =
@@ -81,6 +87,10 @@ impl SyncSetTracker {
         if members != set.members
             || (quorum, durability, degraded) != (set.quorum, set.durability, set.degraded)
         {
+            // Until the master adopts the new version, it confirms nothing under the empty one.
+            let is_settled =
+                are_first && !members.is_empty() && !set.degraded && durability == set.durability;
+            self.settling.unsettled_proposal |= !is_settled;
             out.propose(Decision::SyncSet {
                 group: view.group.name.clone(),
                 epoch: view.group.epoch,
@@ -90,21 +100,25 @@ impl SyncSetTracker {
                 durability,
                 degraded,
             });
+            if !self.settling.unsettled_proposal {
+                out.propose(Decision::SyncSetSettled {
+                    group: view.group.name.clone(),
+                    version: set.version + 1,
+                });
+            }
         }
     }
 
-    fn poll_awaited_servers(&mut self, view: &GroupView, out: &mut Output) {
+    fn poll_awaited_servers(&self, view: &GroupView, out: &mut Output) {
         let set = view.group.sync_set();
-        self.newest.take_if(|(version, _)| *version != set.version);
-        let (_, since) = *self.newest.get_or_insert((set.version, view.now));
-        if set.durability.is_async() || view.now.since(since) > FAST_POLL_FOR {
+        if self.settling.since.is_none_or(|since| view.now.since(since) > FAST_POLL_FOR) {
             return;
         }
         let mut awaited: Vec<&Address> = Vec::new();
-        if view.group.is_degraded() {
+        if set.members.len() < set.quorum {
             awaited.extend(joining_replicas(view));
         }
-        if view.group.has_set_to_settle() && self.settling.adopted_at.is_some() {
+        if (view.group.has_set_to_settle() || set.members.is_empty()) && self.settling.adopted_at.is_some() {
             match self.settling.offset {
                 None => awaited.push(&view.group.master),
                 Some(_) => awaited.extend(set.members.keys()),
@@ -198,44 +212,34 @@ impl SyncSetTracker {
         wanted
     }
 
-    fn settle(&mut self, view: &GroupView, out: &mut Output, lease: &LeaseTracker) {
-        let set = view.group.sync_set();
-        if view.bugs.sets_settle_at_once {
-            let (group, version) = (view.group.name.clone(), set.version);
-            return out.propose(Decision::SyncSetSettled { group, version });
+    /// Records when the master adopted the newest version, and its offset after that.
+    fn note_adoption(&mut self, view: &GroupView, lease: &LeaseTracker) {
+        let (version, epoch) = (view.group.sync_set().version, view.group.epoch);
+        if (self.settling.version, self.settling.epoch) != (version, epoch) {
+            self.settling = Settling { version, epoch, since: Some(view.now), ..Settling::default() };
         }
-        if self.settling.version != set.version {
-            let since = Some(view.now);
-            self.settling = Settling { version: set.version, since, ..Settling::default() };
-        }
-        if !view.group.has_set_to_settle() {
-            return;
-        }
-        let adopted_at = if view.group.bundled {
-            lease.adopted_at(set.version)
-        } else {
-            // A stock master counts every connected replica, so the new set applies at once.
-            Some(self.settling.adopted_at.unwrap_or(view.now))
-        };
+        // A stock master knows no sync set. `acknowledgers` covers the other replicas that it counts.
+        let adopted_at = if view.group.bundled { lease.adopted_at(version) } else { Some(view.now) };
         let settling = &mut self.settling;
         settling.adopted_at = settling.adopted_at.or(adopted_at);
-        let Some(adopted_at) = settling.adopted_at else { return };
-        let sample = |address: &Address| {
-            view.registry
-                .get(address)
-                .and_then(|i| i.since(adopted_at))
-                .map(|info| (info.offset, info.history.clone()))
-        };
-        if settling.offset.is_none() {
-            settling.offset = sample(&view.group.master).map(|(offset, _)| offset);
-        }
-        let Some(needed_offset) = settling.offset else { return };
-        let holding = set
-            .members
-            .keys()
-            .filter(|a| sample(a).is_some_and(|(o, h)| o >= needed_offset && h == view.group.history))
-            .count();
-        if holding >= set.quorum.min(set.members.len()) {
+        settling.offset =
+            settling.offset.or_else(|| Some(view.master()?.since(settling.adopted_at?)?.offset));
+    }
+
+    /// Whether this replica has every write that was confirmed under an earlier version.
+    fn holds_earlier_writes(&self, view: &GroupView, address: &Address) -> bool {
+        let info = self.settling.adopted_at.and_then(|at| view.registry.get(address)?.since(at));
+        info.zip(self.settling.offset)
+            .is_some_and(|(info, needed)| info.offset >= needed && info.history == view.group.history)
+    }
+
+    fn settle(&self, view: &GroupView, out: &mut Output) {
+        let set = view.group.sync_set();
+        let holding = || set.members.keys().filter(|member| self.holds_earlier_writes(view, member)).count();
+        let is_settled = view.group.has_set_to_settle()
+            && self.settling.offset.is_some()
+            && holding() >= set.quorum.min(set.members.len());
+        if is_settled || (view.bugs.sets_settle_at_once && view.group.sets.len() > 1) {
             out.propose(Decision::SyncSetSettled { group: view.group.name.clone(), version: set.version });
         }
     }

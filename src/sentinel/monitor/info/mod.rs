@@ -74,6 +74,8 @@ pub struct InstanceInfo {
 
 /// Limit on replica lines read from one INFO.
 const LISTED_MAX: usize = 128;
+/// A working replica acknowledges every second, and the master reports its lag in whole seconds.
+const WORKING_LAG_MAX_S: u64 = 2;
 
 impl InstanceInfo {
     pub fn is_master(&self) -> bool {
@@ -104,6 +106,12 @@ impl InstanceInfo {
 
     pub fn lists(&self, replica: &Address) -> bool {
         self.replicas.iter().any(|listed| listed.address == *replica)
+    }
+
+    /// Whether this replica is online and still sends acknowledgements. Redis lists a dead one for another minute.
+    pub(crate) fn is_acknowledged_by(&self, replica: &Address) -> bool {
+        let mut online = self.replicas.iter().filter(|listed| listed.online).zip(&self.replica_lags);
+        online.any(|(listed, lag)| listed.address == *replica && *lag <= WORKING_LAG_MAX_S)
     }
 
     /// How many online replicas have acknowledged within this many seconds.

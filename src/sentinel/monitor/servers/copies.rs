@@ -1,7 +1,9 @@
 //! Determines which replicas must be read before a group continues without the promotion rule, after a
-//! restart of its master or of all its servers. The leader waits only for servers that may hold acknowledged
-//! data. A bundled server counts as read at any address where its node id answers.
+//! restart of its master or of all its servers. In `safe` mode the leader waits for every server that may hold
+//! more than the best copy that it has read (P15). A bundled server counts as read at any address where its
+//! node id answers.
 
+use crate::model::safeguard::Safeguard;
 use crate::model::{Address, Offset};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::frozen::FrozenReplica;
@@ -25,15 +27,18 @@ impl UnreadReplicas {
     ) -> Self {
         let copies = || master.into_iter().chain(replicas.values());
         let best = copies().filter_map(|copy| copy.holds(group)).max().unwrap_or(0);
+        let has_loaded_data = |copy: &FrozenReplica| copy.keys > 0 && !copy.began_empty;
         // A stock server that loaded an append-only file has its data and no offset to compare.
-        let incomparable = !group.bundled && best == 0 && copies().any(|copy| copy.keys > 0);
+        let incomparable = !group.bundled && best == 0 && copies().any(has_loaded_data);
         let may_hold_more = |up_to: Offset| best < up_to && !incomparable;
-        let loaded_data = master.is_some_and(|master| master.keys > 0 && !master.began_empty);
+        let loaded_data = master.is_some_and(has_loaded_data);
+        let accepts_loss = !group.settings.safe() || !Safeguard::AwaitBetterCopy.is_enabled();
         let mut unread = UnreadReplicas::default();
         for address in group.replicas.iter().filter(|address| !was_read(group, address, master, replicas)) {
             match group.absence(address).filter(|_| !group.in_open_set(address)) {
                 Some(absence) if !may_hold_more(absence.up_to) => {}
-                Some(absence) if absence.covered => unread.given_up.push(address.clone()),
+                // The servers that covered its writes have lost them.
+                Some(absence) if absence.covered && accepts_loss => unread.given_up.push(address.clone()),
                 // A stock server cannot be recognised at its new address, and its master serves what it loaded.
                 _ if !group.bundled && loaded_data && group.is_replaced(address) => {
                     unread.given_up.push(address.clone())

@@ -9,9 +9,11 @@
 //! | `aliases` | one server under a host name and an IP address |
 //! | `group_id` | the id that bundled servers store |
 //! | `records` | what the leader commits about each address |
+//! | `acknowledgers` | which replicas the promotion rule covers |
 //! | `copies` | which replicas must be read before the promotion rule is waived |
 //! | `naming` | when the committed master's address is withheld from clients |
 
+pub(crate) mod acknowledgers;
 mod aliases;
 mod classify;
 pub(crate) mod copies;

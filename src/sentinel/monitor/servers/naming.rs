@@ -35,6 +35,6 @@ pub(crate) fn is_emptied(group: &Group, registry: &Registry) -> bool {
     }
     group.replicas.iter().any(|replica| match last_seen(replica) {
         Some(facts) => holds(facts) && facts.keys > 0,
-        None => group.in_open_set(replica),
+        None => group.in_open_set(replica) || group.absence(replica).is_some_and(|absence| absence.up_to > 0),
     })
 }

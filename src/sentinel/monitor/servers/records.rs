@@ -32,7 +32,15 @@ pub(crate) fn changed(
                 record.absence = None;
                 note_identity(group, registry, address, facts, &mut record);
             }
-            (Some(master), None) => record.absence = absence(group, address, instance, master, now),
+            (Some(master), None) => {
+                record.absence = absence(group, address, instance, master, now);
+                if !group.bundled && record.absence.is_some_and(|absence| absence.up_to == Offset::MAX) {
+                    // It confirms writes, so a failover must read this very process.
+                    let last_seen = instance.facts.as_ref().and_then(|facts| facts.run_id.clone());
+                    record.run_id = record.run_id.or(last_seen);
+                    record.was_master = false;
+                }
+            }
             (None, _) => {}
         }
         if record != committed {
@@ -113,8 +121,11 @@ fn absence(
     let away = committed.is_some() || sdown::suspect(instance, group, now) || instance.refuses_login();
     let settled = group.sets.len() == 1 && !group.sync_set().members.is_empty();
     let listed_as = group.servers.get(address).and_then(|record| record.listed_as.as_ref());
-    // While the master lists the replica, the replica may still receive more data.
-    let up_to = match master.lists(listed_as.unwrap_or(address)) {
+    let listed_as = listed_as.unwrap_or(address);
+    let is_connected =
+        if group.bundled { master.lists(listed_as) } else { master.is_acknowledged_by(listed_as) };
+    // A connected replica may still receive more data.
+    let up_to = match is_connected {
         true => Offset::MAX,
         false => last_write(master).min(committed.map_or(Offset::MAX, |absence| absence.up_to)),
     };

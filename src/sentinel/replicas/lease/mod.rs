@@ -335,9 +335,8 @@ impl LeaseTracker {
             // The current deadline may have been set while the master was idle.
             self.next_at = self.next_at.min(view.now + usual);
         }
-        let is_synchronous = view.group.sets.iter().any(|set| !set.durability.is_async());
-        if is_synchronous && self.version_sent != set.version {
-            // Writes may be waiting for the new members.
+        if self.version_sent != set.version {
+            // Writes or `WAIT` may be waiting for the new members.
             self.next_at = view.now;
         }
         if self.next_at > view.now {

@@ -1,0 +1,75 @@
+//! Extends the promotion rule to every replica that can confirm a write. A bundled master counts only the sync set
+//! for `WAIT`. A stock master counts every connected replica, also one that the sentinels cannot reach.
+
+use crate::model::safeguard::Safeguard;
+use crate::model::{Address, Offset, RunId};
+use crate::sentinel::ledger::{Group, Rule};
+use crate::sentinel::monitor::frozen::FrozenReplica;
+use crate::sentinel::monitor::instances::{Instance, Registry};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Whether the replicas that were read overlap with every set of replicas that may have confirmed a write.
+/// `counted` has the processes that count as members, and `copies` has everything that was read.
+pub(crate) fn promotion_rule(
+    group: &Group,
+    registry: &Registry,
+    counted: &BTreeMap<Address, RunId>,
+    copies: &BTreeMap<Address, FrozenReplica>,
+) -> Rule {
+    let rule = group.promotion_rule(counted);
+    if rule != Rule::Met || !counts_non_members(group) {
+        return rule;
+    }
+    let best = copies.values().filter_map(|copy| copy.holds(group)).max().unwrap_or(0);
+    let members = group.sets.iter().flat_map(|set| &set.members);
+    let unread_members = members.filter(|(_, run_id)| !counted.values().any(|read| read == *run_id));
+    let unread_others = group.replicas.iter().filter(|address| {
+        !group.in_open_set(address)
+            && may_hold_unread_write(group, registry, address, copies.get(*address), best)
+    });
+    let unread: BTreeSet<&Address> =
+        unread_members.map(|(address, _)| address).chain(unread_others).collect();
+    let quorum = group.sets.iter().map(|set| set.quorum).min().unwrap_or(1).max(1);
+    if unread.len() < quorum {
+        return Rule::Met;
+    }
+    let frozen = counted.keys().filter(|address| !unread.contains(address)).count();
+    let needed = frozen + unread.len() + 1 - quorum;
+    let (restarted, missing) = unread.into_iter().cloned().partition(|address| copies.contains_key(address));
+    Rule::Short { frozen, needed, missing, restarted }
+}
+
+/// A group without an ID has no server records yet, so its dead replicas cannot be told from connected ones.
+fn counts_non_members(group: &Group) -> bool {
+    !group.bundled && group.id.is_some() && Safeguard::StockAcknowledgers.is_enabled()
+}
+
+/// Whether a replica outside the sync set may have confirmed a write beyond `best`, the highest offset read.
+fn may_hold_unread_write(
+    group: &Group,
+    registry: &Registry,
+    address: &Address,
+    copy: Option<&FrozenReplica>,
+    best: Offset,
+) -> bool {
+    let record = group.servers.get(address);
+    // An old master confirms nothing until it follows its successor.
+    if record.is_some_and(|record| record.was_master) {
+        return false;
+    }
+    match group.absence(address) {
+        Some(absence) => {
+            let last_seen = record.and_then(|record| record.run_id.as_ref());
+            let is_intact = |copy: &FrozenReplica| {
+                copy.holds(group).is_some() && last_seen.is_none_or(|run_id| *run_id == copy.run_id)
+            };
+            absence.up_to > best && !copy.is_some_and(is_intact)
+        }
+        None => {
+            let is_not_replicating = |server: &Instance| {
+                server.loads() || server.ownership.is_alias() || server.ownership.foreign().is_some()
+            };
+            copy.is_none() && !registry.get(address).is_some_and(is_not_replicating)
+        }
+    }
+}
