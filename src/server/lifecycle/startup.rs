@@ -148,6 +148,11 @@ impl Server {
         );
     }
 
+    /// For the simulator, whose checks must also see the data of a server that refuses reads.
+    pub fn keyspace(&self) -> &Keyspace {
+        &self.keyspace
+    }
+
     pub fn key_count(&self) -> usize {
         self.keyspace.total_len()
     }

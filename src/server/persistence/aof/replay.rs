@@ -207,7 +207,7 @@ impl Server {
 
     /// Call after the last chunk of a file. A batch can be shorter than it declares without being torn: an
     /// operator may have deleted a command from it, such as an accidental FLUSHALL. Such a batch is applied.
-    pub(crate) fn replay_edited_batches(&mut self, replay: &mut Replay, now: Now) -> Result<(), ReplayFault> {
+    pub fn replay_edited_batches(&mut self, replay: &mut Replay, now: Now) -> Result<(), ReplayFault> {
         loop {
             let rest = &replay.buffer[replay.used..];
             match memchr::memchr(b'\n', rest) {
