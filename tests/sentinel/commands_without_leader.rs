@@ -2,7 +2,7 @@
 
 use super::world::World;
 use vedette::model::Address;
-use vedette::sentinel::Command;
+use vedette::sentinel::{Command, Input};
 
 fn down_after(ms: &str) -> Command {
     let options = vec![("down-after-milliseconds".to_owned(), ms.to_owned())];
@@ -30,6 +30,26 @@ fn command_waits_for_first_leader() {
         let settings = world.sentinels.values().map(|s| &s.ledger().group("m").unwrap().settings);
         assert!(settings.into_iter().all(|settings| settings.down_after().as_millis() == 1234));
     }
+}
+
+/// The leader can commit with the other follower, while this one still writes the entry to its disk.
+#[test]
+fn follower_answers_a_command_after_applying_it() {
+    let mut world = World::new(3, 1, true, "safe", 1, 0);
+    world.run(3000);
+    assert_ne!(world.leader(), 1);
+    world.sentinels.get_mut(&1).unwrap().write_in_background();
+    let down_after_ms =
+        |world: &World, id| world.sentinels[&id].ledger().group("m").unwrap().settings.down_after_ms;
+    world.command(&down_after("1234"));
+    world.run(100);
+    assert_eq!(down_after_ms(&world, world.leader()), 1234);
+    assert_ne!(down_after_ms(&world, 1), 1234);
+    assert!(answers(&mut world).is_empty());
+    world.handle(1, Input::Persisted { count: 1 });
+    world.run(100);
+    assert_eq!(answers(&mut world), ["+OK"]);
+    assert_eq!(down_after_ms(&world, 1), 1234);
 }
 
 #[test]

@@ -54,6 +54,7 @@ impl Sentinel {
         self.commit_webhook_progress(now, actions);
         self.tick_drills(now, actions);
         self.commit_job_progress(now, actions);
+        self.proposals.answer_accepted(now.mono, self.consensus.applied(), actions);
         self.proposals.expire_forwarded(now.mono, actions);
         self.retry_queued_commands(now, actions);
         self.answer_failovers(now.mono, actions);

@@ -100,7 +100,13 @@ impl Sentinel {
             }
             PeerMessage::Join(request) => self.admit(now, &request, actions),
             PeerMessage::Forwarded { id, error } => {
-                self.proposals.on_leader_reply(id, error.as_deref(), actions);
+                self.proposals.on_leader_reply(
+                    now.mono,
+                    self.consensus.last_index(),
+                    id,
+                    error.as_deref(),
+                    actions,
+                );
             }
         }
     }

@@ -6,13 +6,15 @@ use crate::consensus::Role;
 use crate::sentinel::fleet::command::Command;
 use crate::sentinel::fleet::peer::codec;
 use crate::sentinel::fleet::view::NodeView;
-use crate::sentinel::{Action, PeerMessage};
+use crate::sentinel::{Action, PeerMessage, SessionId};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::VecDeque;
 
 const TOO_LONG: &str = "ERR the command is too long to forward to the leader: split it into several commands";
 /// Minimum time to wait for the leader's reply.
 const FORWARD_LIMIT: Duration = Duration::from_secs(5);
+/// How long an accepted command's reply waits for this sentinel's own disk. The command is committed in any case.
+const APPLY_LIMIT: Duration = Duration::from_secs(2);
 /// Limit on queued commands. Further ones are refused at once.
 const QUEUED_MAX: usize = 128;
 
@@ -22,6 +24,15 @@ pub(crate) struct QueuedCommand {
     pub reply_to: ReplyTo,
     pub command: Command,
     pub until: Instant,
+}
+
+/// A forwarded command that the leader has accepted.
+#[derive(Debug)]
+pub(super) struct AcceptedCommand {
+    session: SessionId,
+    /// The last index of this sentinel's log when the reply arrived. The leader sends the entry before the reply.
+    index: u64,
+    until: Instant,
 }
 
 /// The message for a command that expects no reply. Request id 0 is never assigned, so a reply is ignored.
@@ -64,11 +75,35 @@ impl Proposals {
         Ok(())
     }
 
-    /// Passes the leader's reply to the client.
-    pub(crate) fn on_leader_reply(&mut self, id: u64, error: Option<&str>, actions: &mut Vec<Action>) {
-        if let Some((session, _)) = self.forwarded.remove(&id) {
-            actions.push(respond(session, error));
+    /// Passes the leader's reply to the client. OK waits until this sentinel has applied the command, so that the
+    /// client can read back what it has set.
+    pub(crate) fn on_leader_reply(
+        &mut self,
+        now: Instant,
+        last_index: u64,
+        id: u64,
+        error: Option<&str>,
+        actions: &mut Vec<Action>,
+    ) {
+        let Some((session, _)) = self.forwarded.remove(&id) else { return };
+        match error {
+            Some(_) => actions.push(respond(session, error)),
+            None => self.accepted.push_back(AcceptedCommand {
+                session,
+                index: last_index,
+                until: now + APPLY_LIMIT,
+            }),
         }
+    }
+
+    /// Answers the accepted commands that are applied, or have waited too long.
+    pub(crate) fn answer_accepted(&mut self, now: Instant, applied: u64, actions: &mut Vec<Action>) {
+        let due = self
+            .accepted
+            .iter()
+            .take_while(|command| command.index <= applied || command.until <= now)
+            .count();
+        actions.extend(self.accepted.drain(..due).map(|command| respond(command.session, None)));
     }
 
     /// Answers the forwarded commands that the leader has not answered in time.
@@ -114,8 +149,9 @@ impl Proposals {
         }
     }
 
-    /// Refuses all queued commands, when this sentinel can no longer route them.
+    /// Refuses all queued commands, when this sentinel can no longer route them. Accepted ones get their OK.
     pub(crate) fn refuse_queued(&mut self, error: &str, actions: &mut Vec<Action>) {
+        actions.extend(self.accepted.drain(..).map(|command| respond(command.session, None)));
         for queued in self.take_queued() {
             queued.reply_to.answer(Some(error), actions);
         }
@@ -124,6 +160,7 @@ impl Proposals {
     /// The earliest time at which a forwarded or queued command expires.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let queued = self.queued.front().map(|queued| queued.until);
-        self.forwarded.values().map(|(_, deadline)| *deadline).chain(queued).min()
+        let accepted = self.accepted.front().map(|accepted| accepted.until);
+        self.forwarded.values().map(|(_, deadline)| *deadline).chain(queued).chain(accepted).min()
     }
 }

@@ -93,6 +93,8 @@ pub(crate) struct Proposals {
     pending: BTreeMap<u64, (u64, ReplyTo)>,
     /// Commands that wait for the leader's reply, by request id, each with its deadline.
     forwarded: BTreeMap<u64, (SessionId, Instant)>,
+    /// Forwarded commands that wait until this sentinel has applied them, oldest first.
+    accepted: VecDeque<forward::AcceptedCommand>,
     /// The last request id. Ids start at 1, because 0 marks a message that expects no reply.
     last_forward_id: u64,
     /// Commands that wait for a leader, oldest first.
