@@ -46,7 +46,8 @@ pub struct Node {
     /// The epoch of each promotion.
     pub promoted: Vec<u64>,
     pub wiped: u64,
-    pub attached: Vec<Address>,
+    /// Its replicas, each with the time of its last acknowledgement.
+    pub attached: Vec<(Address, u64)>,
     /// Fenced as master, but still streaming to its replicas.
     pub draining: bool,
     /// The divergent data it reported saving when it was last made a replica.
@@ -299,7 +300,8 @@ impl Node {
                 }
                 self.set_version = number(7);
                 self.peers = split_list(args.get(8));
-                let attached = self.attached.iter().filter(|at| self.peers.contains(&at.to_string())).count();
+                let attached =
+                    self.attached.iter().filter(|(at, _)| self.peers.contains(&at.to_string())).count();
                 self.renewed_by_replicas = durability.is_some() && (1..=attached as u64).contains(&number(6));
                 self.durability = durability;
                 Reply::Array(vec![
@@ -405,10 +407,11 @@ impl Node {
         info.field("master_link_status", if self.link_up { "up" } else { "down" });
         info.field("slave_repl_offset", self.offset).field("slave_priority", self.priority);
         let state = if self.slow_to_count { "wait_bgsave" } else { "online" };
-        for (at, replica) in self.attached.iter().enumerate() {
+        for (at, (replica, acknowledged_at)) in self.attached.iter().enumerate() {
+            let lag = now.saturating_sub(*acknowledged_at) / 1000;
             info.field(
                 &format!("slave{at}"),
-                format!("ip={},port={},state={state}", replica.host, replica.port),
+                format!("ip={},port={},state={state},lag={lag}", replica.host, replica.port),
             );
         }
         info.field("master_replid", format!("{:040x}", self.replid));

@@ -265,10 +265,10 @@ impl World {
 
     fn replicate(&mut self) {
         let before = self.nodes.clone();
-        let mut attached: BTreeMap<&Address, Vec<Address>> = BTreeMap::new();
+        let mut attached: BTreeMap<&Address, Vec<(Address, u64)>> = BTreeMap::new();
         for other in before.values().filter(|other| other.alive && other.link_up) {
             if let Some(master) = &other.follows {
-                attached.entry(master).or_default().push(other.address.clone());
+                attached.entry(master).or_default().push((other.address.clone(), other.heard_at));
             }
         }
         for node in self.nodes.values_mut() {

@@ -107,6 +107,9 @@ fn promotion_rule_covers_every_open_sync_set() {
         group.sets = vec![set(2, quorum, members)];
         assert_eq!(group.promotion_rule(&have(frozen)) == Rule::Met, met, "{members:?} {frozen:?}");
     }
+    // Members that follow an empty set may lack earlier writes until they have settled.
+    group.sets = vec![set(2, 1, &[]), set(3, 1, &[2])];
+    assert_eq!(group.promotion_rule(&have(&[2])), Rule::NobodyInSync);
     // A removed member counts until the removal is settled.
     group.sets = vec![set(2, 1, &[2, 3]), set(3, 1, &[2])];
     let missing = Rule::Short { frozen: 1, needed: 2, missing: vec![address(3)], restarted: vec![] };

@@ -335,8 +335,9 @@ impl LeaseTracker {
             // The current deadline may have been set while the master was idle.
             self.next_at = self.next_at.min(view.now + usual);
         }
-        if self.version_sent != set.version {
-            // Writes or `WAIT` may be waiting for the new members.
+        let is_synchronous = view.group.sets.iter().any(|set| !set.durability.is_async());
+        if self.version_sent != set.version && (is_synchronous || !set.members.is_empty()) {
+            // Writes or `WAIT` may be waiting for the new version.
             self.next_at = view.now;
         }
         if self.next_at > view.now {
