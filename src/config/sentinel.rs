@@ -17,6 +17,7 @@ pub use super::webhook::WebhookConfig;
 use super::yaml::Sources;
 use super::yes_no;
 use super::{ConfigError, Origins};
+use crate::model::installation::InstallationName;
 use crate::model::{Address, Durability, NodeId, WhenDegraded};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -97,6 +98,12 @@ pub struct SentinelConfig {
     #[serde(default)]
     pub http_view: HttpView,
     pub dir: PathBuf,
+    /// Stored state is used only under the name with which it was written.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub installation: Option<InstallationName>,
+    /// State of this other installation is given new identities instead of being refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_from_installation: Option<InstallationName>,
     /// Required if any peer is not on loopback.
     #[serde(default)]
     pub cluster_secret_file: Option<PathBuf>,

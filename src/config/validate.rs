@@ -5,6 +5,7 @@ use super::ConfigError;
 use super::bind::Bind;
 use super::sentinel::{MasterConfig, SentinelConfig};
 use super::{limits, webhook};
+use crate::model::installation;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns all validation errors, in file order.
@@ -15,6 +16,11 @@ pub fn validate(config: &SentinelConfig) -> Vec<ConfigError> {
         return errors;
     }
     fleet(config, &mut errors);
+    if let Err(why) =
+        installation::check_settings(config.installation.as_ref(), config.restore_from_installation.as_ref())
+    {
+        errors.push(ConfigError::key("restore-from-installation", why));
+    }
     if config.auth_user.is_some() && config.auth_pass_file.is_none() {
         errors.push(ConfigError::key(
             "auth-user",

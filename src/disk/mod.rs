@@ -6,6 +6,7 @@ pub mod claim;
 mod compat;
 pub mod config_files;
 pub mod divergent;
+pub(crate) mod installation_file;
 pub(crate) mod map_file;
 pub mod raft_log;
 mod role_file;

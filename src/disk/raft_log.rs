@@ -19,7 +19,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, cho
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
-const FILE: &str = "raft.redb";
+pub(crate) const FILE: &str = "raft.redb";
 const BACKUP: &str = "raft.redb.before-recover";
 const UNFINISHED: &str = "raft.redb.new";
 /// Version of the tables and of the records in them. Every later format must keep it in `meta`.
@@ -150,7 +150,7 @@ pub fn open_to_join(dir: &Path, id: NodeId) -> Result<(RaftLog, Stored, NodeIden
 }
 
 /// The first of `name`, `name.2`, `name.3`, ... that is not taken.
-fn free_name(dir: &Path, name: &str) -> PathBuf {
+pub(crate) fn free_name(dir: &Path, name: &str) -> PathBuf {
     let numbered = (2..).map(|number| dir.join(format!("{name}.{number}")));
     let mut names = std::iter::once(dir.join(name)).chain(numbered);
     names.find(|path| !path.exists()).unwrap_or_else(|| dir.join(name))

@@ -6,6 +6,7 @@
 
 use super::atomic_file;
 use super::claim::Claim;
+use super::installation_file::InstallationFile;
 use super::map_file::MapFile;
 use super::role_file::RoleFile;
 use crate::model::{Address, GroupId};
@@ -18,6 +19,7 @@ const FORMER_NAME: &str = "vedette.state";
 const BYTES_MAX: u64 = 64 * 1024;
 /// Prefix of the last line, which names the data files.
 const DATA: &str = "data ";
+const INSTALLATION_EXTENSION: &str = "installation";
 
 #[derive(Debug)]
 pub struct StateFile {
@@ -48,7 +50,12 @@ impl StateFile {
         if !file.path.exists()
             && let Some(moved) = file.find_under_another_port(dir)
         {
-            // The map moves first, so that the next start completes an interrupted move.
+            // The state file moves last, so that the next start completes an interrupted move.
+            let name = moved.with_extension(INSTALLATION_EXTENSION);
+            if name.exists() {
+                std::fs::rename(&name, file.installation_file().path)
+                    .map_err(|error| format!("{} cannot be renamed: {error}", name.display()))?;
+            }
             file.map_file().take_over(&MapFile::beside(&moved))?;
             std::fs::rename(&moved, &file.path)
                 .map_err(|error| format!("{} cannot be renamed: {error}", moved.display()))?;
@@ -56,6 +63,11 @@ impl StateFile {
         let Some(stored) = read(&file.path)? else { return Ok((file, None)) };
         file.group_id = stored.group_id;
         Ok((file, Some(stored.record)))
+    }
+
+    pub(crate) fn installation_file(&self) -> InstallationFile {
+        let has_state = self.path.exists() || self.path.with_extension("role").exists();
+        InstallationFile { path: self.path.with_extension(INSTALLATION_EXTENSION), has_state }
     }
 
     pub(crate) fn map_file(&self) -> MapFile {

@@ -4,6 +4,9 @@
 use super::Durability;
 use crate::stdx::time::Duration;
 
+/// How long a server obeys only one fleet after an order or a renewal from it. Long enough for an election.
+pub(crate) const FLEET_CLAIM: Duration = Duration::from_secs(6);
+
 /// Three of the master's acknowledgement polling periods, so that one reply may be lost or late.
 const ACK_VALIDITY_MIN: Duration = Duration::from_millis(300);
 

@@ -13,6 +13,8 @@ pub mod explain;
 pub mod ids;
 pub mod incident;
 pub mod info;
+#[doc(hidden)]
+pub mod installation;
 pub mod lease;
 pub mod policy;
 pub mod problem;

@@ -558,6 +558,8 @@ const GENERAL: &[Directive] = &[
         |c| yes_no_text(c.require_supervision),
         |c, w| yes_no(w).map(|v| c.require_supervision = v),
     ),
+    super::installation::INSTALLATION,
+    super::installation::RESTORE_FROM,
     start(
         "enable-drill-command",
         |c| c.enable_drill_command.clone(),

@@ -9,6 +9,7 @@ pub mod directives;
 mod environment;
 pub(crate) mod flags;
 mod ignored;
+mod installation;
 pub mod latency;
 pub mod memory;
 mod notes;
@@ -34,6 +35,7 @@ use crate::config::Secret;
 pub use crate::config::compat::in_server::*;
 use crate::config::tls::AuthClients;
 use crate::model::Address;
+use crate::model::installation::InstallationName;
 use crate::stdx::time::Duration;
 use aof::AofConfig;
 pub use directives::{DIRECTIVES, Directive};
@@ -139,6 +141,10 @@ pub struct ServerConfig {
     pub enable_drill_command: String,
     /// Serve no data while unsupervised. A master that has lost its directory cannot know that it was replaced.
     pub require_supervision: bool,
+    /// Stored state is used only under the name with which it was written.
+    pub installation: Option<InstallationName>,
+    /// State of this other installation is given new identities instead of being refused.
+    pub restore_from_installation: Option<InstallationName>,
     pub ending: shutdown::ShutdownConfig,
     pub stock: stock::StockConfig,
     pub loglevel: String,
@@ -222,6 +228,8 @@ impl Default for ServerConfig {
             enable_debug_command: "local".into(),
             enable_drill_command: "local".into(),
             require_supervision: false,
+            installation: None,
+            restore_from_installation: None,
             ending: shutdown::ShutdownConfig::default(),
             stock: stock::StockConfig::default(),
             loglevel: "notice".into(),

@@ -74,6 +74,7 @@ impl Recovery {
                  as root or as that sentinel's user. If no directory is left, start all sentinels with empty ones"
             )));
         }
+        bootstrap::installation::verify_for_recovery(&config)?;
         bootstrap::load_stored_membership(&mut config)?;
         let (log, stored, node) = raft_log::open(&config.dir, config.id).map_err(|error| match error {
             OpenError::InUse { .. } => Fatal::Failed(format!(

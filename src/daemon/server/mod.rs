@@ -8,6 +8,7 @@ mod cluster_links;
 pub(crate) mod config_applier;
 pub(crate) mod engine;
 pub(crate) mod file_locks;
+mod installation;
 pub(crate) mod lazy_free;
 pub(crate) mod loading;
 mod map_writer;
@@ -110,7 +111,8 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
     let port_of = |listeners: &[std::net::TcpListener]| {
         listeners.first().and_then(|listener| listener.local_addr().ok()).map_or(0, |at| at.port())
     };
-    let (mut state, saved_record) = open_state(&config)?;
+    let (mut state, mut saved_record) = open_state(&config)?;
+    installation::verify(&config, &mut state, saved_record.as_mut(), &logger)?;
     state.load_released_role(&mut config.replicaof).map_err(ServerError)?;
     let (mut server, progress) = build_server(
         &config,

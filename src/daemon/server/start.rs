@@ -14,7 +14,7 @@ use crate::daemon::process::{clock, memory_meter};
 use crate::daemon::secrets::acl_file;
 use crate::disk::map_file::{MapFile, MapFileError};
 use crate::disk::state_file::StateFile;
-use crate::model::GroupId;
+use crate::model::{GroupId, installation};
 use crate::net::io_threads::IoThreads;
 use crate::net::replica_link::ReplicaLink;
 use crate::server::Server;
@@ -73,6 +73,8 @@ fn load_users(server: &mut Server, config: &ServerConfig) -> Result<(), ServerEr
 /// Otherwise returns whether `requirepass` or the users make clients log in. Nothing is written, and no port
 /// is opened.
 pub(crate) fn check(config: &ServerConfig) -> Result<bool, ServerError> {
+    installation::check_settings(config.installation.as_ref(), config.restore_from_installation.as_ref())
+        .map_err(|why| ServerError(format!("restore-from-installation: {why}")))?;
     config.tls_server().map_err(ServerError)?;
     config.tls_dialling().map_err(ServerError)?;
     let mut server = Server::new(config.clone(), 0, clock::now());

@@ -3,7 +3,7 @@
 
 use crate::model::{Address, Epoch};
 use crate::sentinel::ledger::Group;
-use crate::sentinel::monitor::info::{InstanceInfo, Role};
+use crate::sentinel::monitor::info::{Bundled, BundledRole, InstanceInfo, Role};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::probe::configured_master_is_replica;
 use crate::sentinel::rule::GroupView;
@@ -55,6 +55,33 @@ impl<'a> ReportedEpochs<'a> {
             all.extend(peers.into_iter().filter(|peer| !all.contains(peer)).collect::<Vec<_>>());
         }
         all
+    }
+
+    /// Describes the servers that may have the most data and do not answer.
+    pub(crate) fn missing_servers(&self) -> Vec<String> {
+        let answering = self.group.instances().filter(|address| self.answers(address));
+        let answering: Vec<&Bundled> =
+            answering.filter_map(|at| self.current(at)?.bundled.as_ref()).collect();
+        let restored = answering.iter().map(|server| server.restored_servers).max().unwrap_or(0);
+        // Restored servers know how many peers they had, but not where those are now.
+        let mut needed = self.latest_epoch_servers();
+        if restored > 0 {
+            needed.retain(|address| !self.group.knows(address));
+            needed.extend(self.group.instances().cloned());
+        }
+        let silent: Vec<String> =
+            needed.iter().filter(|at| !self.answers(at)).map(Address::to_string).collect();
+        if restored == 0 || !silent.is_empty() {
+            return silent;
+        }
+        let mut latest = answering.iter().filter(|server| server.epoch == self.latest());
+        if latest.all(|server| server.last_role == Some(BundledRole::Replica)) {
+            vec!["the server that was master at the snapshot".to_owned()]
+        } else if answering.len() < restored {
+            vec![format!("one of the {restored} servers in the snapshot")]
+        } else {
+            Vec::new()
+        }
     }
 
     /// Whether the server has current INFO and is not loading. A hung server passes this check, but is
@@ -114,8 +141,7 @@ fn unknown_last_master_reason(view: &GroupView) -> Option<String> {
     if !epochs.has_no_master() {
         return None;
     }
-    let silent = epochs.latest_epoch_servers().into_iter().filter(|address| !epochs.answers(address));
-    let silent: Vec<String> = silent.map(|address| address.to_string()).collect();
+    let silent = epochs.missing_servers();
     let name = &view.group.name;
     (!silent.is_empty()).then(|| {
         format!(

@@ -84,6 +84,15 @@ impl EpochRaiser {
     }
 }
 
+/// Holds the group while its servers obey another fleet. An open failover runs until it ends or times out,
+/// because the group cannot be removed before that.
+pub(crate) fn yield_to_other_fleet(view: &GroupView, out: &mut Output) -> bool {
+    let conflict = view.master().and_then(|master| master.ownership.fleet_conflict());
+    let Some(reason) = conflict.filter(|_| !view.group.failing_over()) else { return false };
+    out.set_hold(Hold { guard: Guard::RivalFleet, reason: reason.to_owned(), until_ms: None });
+    true
+}
+
 /// Whether the committed master reports the master role and no other server does so in a later epoch.
 fn master_has_latest_epoch(view: &GroupView) -> bool {
     let epoch_as_master = |address: &Address| {
@@ -100,7 +109,7 @@ pub(crate) fn update_server_records(view: &GroupView, out: &mut Output) {
         return;
     }
     let master = view.master_info().filter(|_| view.master_matches_ledger());
-    let changed = records::changed(view.group, view.registry, master, view.now);
+    let changed = records::changed(view.group, view.registry, master, view.feature_level, view.now);
     let all_known = master.is_some_and(|master| {
         master.bundled.is_some() || undiscovered(view, master.replicas.iter()).is_empty()
     });

@@ -79,7 +79,8 @@ impl GroupRuntime {
 
         // 1. Bring the ledger up to date with the servers. The other rules would act on stale state until
         // then.
-        if after_recovery::catch_up_after_recovery(view, out)
+        if identity::yield_to_other_fleet(view, out)
+            || after_recovery::catch_up_after_recovery(view, out)
             || leader.returned_replicas.tick(view, out)
             || self.epoch_raiser.tick(view, out)
             || durability::resume_reported_mode(view, out)

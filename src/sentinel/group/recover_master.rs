@@ -59,7 +59,7 @@ impl MasterFinder {
             return true;
         }
         let silent = |at: &&Address| !epochs.answers(at);
-        if !self.data_loss_accepted && witnesses.iter().any(|at| silent(&at)) {
+        if !self.data_loss_accepted && !epochs.missing_servers().is_empty() {
             return false;
         }
         let Some(last) = last_master(view) else { return false };

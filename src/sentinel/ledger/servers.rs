@@ -30,6 +30,9 @@ pub struct ServerRecord {
     /// Why the replica cannot apply its master's stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) apply_error: Option<String>,
+    /// The process here that ran at the same time as another server with its node uuid.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) duplicate: Option<RunId>,
 }
 
 /// A replica that does not answer and is in no open sync set.

@@ -3,6 +3,7 @@
 
 pub(crate) mod credentials;
 pub(crate) mod durability;
+mod fleet_claim;
 pub(crate) mod frozen;
 pub(crate) mod hello;
 pub(crate) mod info;

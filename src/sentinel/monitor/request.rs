@@ -123,6 +123,12 @@ pub enum Request {
     GetMap {
         group: String,
     },
+    /// Names this sentinel's fleet and, unless `ttl_ms` is 0, claims the server for it.
+    Fleet {
+        group: String,
+        fleet: String,
+        ttl_ms: u64,
+    },
 }
 
 impl Request {
@@ -150,6 +156,8 @@ impl Request {
             Request::CheckRight { right, .. } => right,
             // Their errors concern the map, and the cluster status reports them.
             Request::Map { .. } | Request::GetMap { .. } => return None,
+            // Its success does not show that the server can execute orders.
+            Request::Fleet { .. } => return None,
             order if order.is_vedette_command() => "vedette",
             _ => return None,
         })
@@ -174,6 +182,7 @@ impl Request {
                 | Request::NoSwitchover { .. }
                 | Request::Map { .. }
                 | Request::GetMap { .. }
+                | Request::Fleet { .. }
         )
     }
 
@@ -190,6 +199,9 @@ impl Request {
                 ];
             }
             Request::GetMap { group } => vec!["VEDETTE".into(), "GETMAP".into(), group.clone()],
+            Request::Fleet { group, fleet, ttl_ms } => {
+                vec!["VEDETTE".into(), "FLEET".into(), group.clone(), fleet.clone(), ttl_ms.to_string()]
+            }
             Request::Ping => vec!["PING".into()],
             Request::Info => vec!["INFO".into()],
             Request::Hello { payload } => {

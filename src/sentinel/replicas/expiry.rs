@@ -58,6 +58,10 @@ fn obsolete_reason(view: &GroupView, configured: &[Address], replica: &Address) 
     if view.group.in_open_set(replica) || is_kept_permanently(configured, replica) {
         return None;
     }
+    // It would announce itself again, and the verdict would be lost.
+    if instance.ownership.is_duplicate() && instance.up() {
+        return None;
+    }
     if instance.ownership.is_alias() {
         let recorded = view.group.servers.values().any(|record| record.listed_as.as_ref() == Some(replica));
         return (replica.is_ip() && (recorded || is_unlisted(view, replica)))

@@ -42,6 +42,7 @@ impl Server {
         self.check_identity(&String::from_utf8_lossy(group), group_id.as_ref())?;
         match (map, &self.cluster.topology) {
             (Some(map), _) => {
+                self.replication.fleets.check_order(now.mono, session.id)?;
                 self.accept_map(now, map)?;
                 self.replication.supervision.supervisors.insert(session.id);
                 out.ok();

@@ -136,6 +136,7 @@ pub struct Replication {
     /// Sentinel commands that take effect once persisted.
     pub orders: supervised::commands::Orders,
     pub(crate) releases: supervised::Releases,
+    pub(crate) fleets: supervised::FleetClaims,
     pub(crate) write_hold: WriteHold,
     /// Held requests may be able to run, for example because the lease was extended since the last tick.
     is_retry_due: bool,
@@ -182,6 +183,7 @@ impl Replication {
             generation: 0,
             orders: supervised::commands::Orders::default(),
             releases: supervised::Releases::default(),
+            fleets: supervised::FleetClaims::default(),
             write_hold: WriteHold::default(),
             is_retry_due: false,
             master_durability: Durability::Async,
@@ -299,6 +301,7 @@ impl Replication {
     pub fn session_closed(&mut self, id: SessionId) {
         self.waits.forget(id);
         self.write_hold.forget(id);
+        self.fleets.forget(id);
         self.supervision.supervisors.remove(&id);
         self.supervision.lessor.take_if(|lessor| *lessor == id);
         if self.replicas.remove(id).is_some() {

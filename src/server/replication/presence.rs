@@ -38,6 +38,7 @@ impl Server {
     pub(crate) fn announce_presence(&mut self) {
         let supervision = &self.replication.supervision;
         let mut peers = [supervision.peers.as_slice(), &supervision.known].concat();
+        peers.retain(|peer| !peer.is_placeholder());
         peers.extend(self.config.replicaof.clone().filter(|master| !peers.contains(master)));
         if peers.is_empty() || !matches!(self.replication.role, Role::Awaiting) {
             return;

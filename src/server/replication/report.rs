@@ -9,7 +9,7 @@ use crate::server::supervised::record::list;
 use crate::stdx::time::{Instant, Now};
 
 /// Protocol extensions that a sentinel may use with this server.
-const CAPABILITIES: &str = "group-id,supply,down-after,release,shutdown-switchover,cluster,durability";
+const CAPABILITIES: &str = "group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet";
 
 impl Replication {
     /// Writes the Replication and Vedette sections of INFO.
@@ -154,6 +154,9 @@ impl Replication {
         out.field("vedette_synced", i32::from(self.synced));
         if supervised {
             out.field("vedette_down_after_ms", supervision.down_after.as_millis());
+        }
+        if let Some(fleet) = self.fleets.owner(now) {
+            out.field("vedette_fleet", fleet);
         }
         if self.is_stopping {
             out.field("vedette_stopping", 1);

@@ -20,9 +20,7 @@ const READER_DISCONNECT_DELAY: Duration = Duration::from_millis(500);
 
 /// A random uuid, version 4.
 pub fn new_uuid(rng: &mut Rng) -> String {
-    let bits = (rng.u128(..) & !(0xf << 76) & !(0b11 << 62)) | (4 << 76) | (0b10 << 62);
-    let hex = format!("{bits:032x}");
-    format!("{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
+    crate::model::ids::node_uuid(rng)
 }
 
 impl Server {

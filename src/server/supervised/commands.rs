@@ -57,6 +57,9 @@ fn vedette(
         }
         return server.release(session, now, None, out);
     }
+    if super::fleet::is_fleet_command(argv) {
+        return server.fleet_command(session.id, now.mono, argv).map(|()| out.ok());
+    }
     if is_map_command(argv) {
         return server.map_command(session, now, argv, out);
     }
@@ -87,9 +90,11 @@ fn vedette(
     // only the group's name, and an order from an earlier epoch, which is refused later as stale.
     let is_stale = supervision.group == group && epoch < supervision.epoch;
     if (group_id.is_some() || !(is_drill || is_stale))
-        && let Err(refusal) = server.check_identity(&group, group_id.as_ref())
+        && let Err(refusal) = server
+            .check_identity(&group, group_id.as_ref())
+            .and_then(|()| server.replication.fleets.admit_order(now.mono, session.id))
     {
-        // A sentinel of another group must not get shutdown notices or count as a supervisor in a switchover.
+        // A sentinel of another group or fleet must not get shutdown notices or count as a supervisor in a switchover.
         server.replication.supervision.supervisors.remove(&session.id);
         return Err(refusal);
     }
@@ -156,7 +161,7 @@ fn vedette(
         _ => {
             return Err(
                 "ERR unknown subcommand of VEDETTE; expected LEASE, FENCE, PROMOTE, FOLLOW, SUPPLY, DRILL, \
-                 NOSWITCHOVER, MAP, GETMAP or RELEASE"
+                 NOSWITCHOVER, MAP, GETMAP, FLEET, TAKEOVER or RELEASE"
                     .into(),
             );
         }
@@ -546,6 +551,7 @@ const SUBCOMMANDS: &[Command] = &[
     Command::new("vedette|drill", AtLeast(4), ADMIN, "Injects a fault for a drill."),
     Command::new("vedette|fence", AtLeast(4), ADMIN,
         "Stops the server from accepting writes and from replicating."),
+    Command::new("vedette|fleet", AtLeast(5), ADMIN, "Names the sentinel's fleet and renews its claim."),
     Command::new("vedette|follow", AtLeast(4), ADMIN, "Makes the server a replica."),
     Command::new("vedette|getmap", AtLeast(3), ADMIN, "Returns the server's slot map."),
     Command::new("vedette|lease", AtLeast(4), ADMIN, "Grants or renews the write lease."),
@@ -556,6 +562,7 @@ const SUBCOMMANDS: &[Command] = &[
     Command::new("vedette|release", AtLeast(3), ADMIN, "Ends supervision."),
     Command::new("vedette|supply", AtLeast(4), ADMIN,
         "Lets a replica synchronize from a server that is not the master."),
+    Command::new("vedette|takeover", AtLeast(4), ADMIN, "Makes the server obey another fleet."),
 ];
 
 #[rustfmt::skip]

@@ -7,6 +7,7 @@
 
 pub mod commands;
 mod drill;
+mod fleet;
 pub(crate) mod identity;
 mod lease_request;
 mod options;
@@ -15,6 +16,8 @@ mod pause;
 pub mod record;
 mod release;
 mod released_role;
+#[doc(hidden)]
+pub mod restore;
 pub(super) mod shutdown_switchover;
 
 use crate::model::{Address, Durability, Epoch, GroupId, ReplId, lease};
@@ -22,6 +25,7 @@ use crate::model::{Address, Durability, Epoch, GroupId, ReplId, lease};
 pub use crate::server::compat::in_supervised::*;
 use crate::session::SessionId;
 use crate::stdx::time::{Duration, Instant};
+pub(crate) use fleet::FleetClaims;
 pub use identity::GroupIdentity;
 pub use record::{AssignedRole, Record};
 pub(crate) use release::Releases;

@@ -96,6 +96,7 @@ impl Server {
         let until = now.mono + LATE_ORDER_WINDOW;
         replication.releases.removed =
             epoch.map(|epoch| RemovedGroup { name: name.clone(), id, epoch, until });
+        replication.fleets.expire_all();
         replication.open_gate();
         if self.replication.is_awaiting_role() {
             match &master {
@@ -127,7 +128,8 @@ impl Server {
         if supervision.told_before == Some(AssignedRole::Master) || supervision.history.is_some() {
             None
         } else {
-            supervision.peers.first().or(self.config.replicaof.as_ref()).cloned()
+            let stored = supervision.peers.first().filter(|peer| !peer.is_placeholder());
+            stored.or(self.config.replicaof.as_ref()).cloned()
         }
     }
 

@@ -7,6 +7,7 @@
 
 mod file;
 mod hello;
+pub(super) mod installation;
 mod late_join;
 mod listener;
 mod search;

@@ -62,6 +62,7 @@ pub(crate) async fn start(
     // Bind the ports first, so that a second instance fails before it touches the running sentinel's log.
     let (mut new_clients, mut to_peers) =
         open_ports(&config, &tls_context, descriptors.pending_connections, &logger)?;
+    bootstrap::installation::verify(&config, &logger)?;
     let mut notifier = Notifier::from_environment();
     let bootstrap_io = bootstrap::BootstrapIo {
         clients: &mut new_clients,

@@ -27,6 +27,8 @@ pub struct Bundled {
     pub last_role: Option<BundledRole>,
     /// While awaiting a role: its last master, or its last sync set members.
     pub last_peers: Vec<Address>,
+    /// After a restore from another installation: how many servers it knew, including itself. Otherwise 0.
+    pub(crate) restored_servers: usize,
     /// While awaiting a role: its replication ID when it was last master, regardless of the data it has now
     /// loaded.
     pub last_history: Option<ReplId>,
@@ -51,6 +53,10 @@ pub struct Bundled {
     /// Its mode as master, which survives a restart. On a replica, the mode of its master.
     pub(crate) durability: Durability,
     pub(crate) aof_enabled: bool,
+    /// It knows `VEDETTE FLEET`.
+    pub(crate) takes_fleet: bool,
+    /// The live fleet that it obeys.
+    pub(crate) fleet: Option<Box<str>>,
     /// It is shutting down.
     pub(crate) stopping: bool,
     /// Set in cluster mode.
@@ -87,12 +93,17 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
     let capable = |name: &str| {
         info.get("vedette_capabilities").is_some_and(|all| all.split(',').any(|one| one == name))
     };
+    let peers = info.get("vedette_last_peers").into_iter().flat_map(|peers| peers.split(','));
+    let (placeholders, last_peers): (Vec<Address>, Vec<Address>) =
+        peers.filter_map(|peer| peer.parse().ok()).take(LISTED_MAX).partition(Address::is_placeholder);
     Some(Bundled {
         group_id: info.get("vedette_group_id").and_then(GroupId::parse),
         takes_group_id: capable("group-id"),
         can_supply: capable("supply"),
         takes_down_after: capable("down-after"),
         down_after_ms: info.offset("vedette_down_after_ms"),
+        takes_fleet: capable("fleet"),
+        fleet: info.get("vedette_fleet").map(Into::into),
         can_release: capable("release"),
         supports_durability: capable("durability"),
         durability: info.get("vedette_durability").and_then(|mode| mode.parse().ok()).unwrap_or_default(),
@@ -114,9 +125,8 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
             "replica" => BundledRole::Replica,
             _ => BundledRole::Awaiting,
         }),
-        last_peers: info.get("vedette_last_peers").map_or(Vec::new(), |peers| {
-            peers.split(',').filter_map(|peer| peer.parse().ok()).take(LISTED_MAX).collect()
-        }),
+        last_peers,
+        restored_servers: placeholders.len(),
         last_history: info.get("vedette_last_history").and_then(ReplId::parse),
         diverged: info.get("vedette_diverged").and_then(diverged),
         cluster: info.get("vedette_cluster").and_then(ServerReport::decode).map(Box::new),

@@ -6,10 +6,10 @@ mod replies;
 mod requests;
 mod views;
 
-use super::Monitor;
 use super::instances::{Instance, Link};
 use super::request::Request;
 use super::timers::{self, Timer};
+use super::{Monitor, fleet_claim};
 use crate::model::Address;
 use crate::sentinel::Action;
 use crate::sentinel::ledger::{Group, Ledger};
@@ -93,7 +93,7 @@ impl Monitor {
         address: &Address,
         ledger: &Ledger,
         urgency_of: impl FnOnce(&str) -> Urgency,
-        hello_sender: impl FnOnce() -> Option<HelloSender<'a>>,
+        hello_sender: impl Fn() -> Option<HelloSender<'a>>,
         actions: &mut Vec<Action>,
     ) {
         let Some(instance) = self.registry.get(address) else { return };
@@ -113,7 +113,7 @@ impl Monitor {
             instance.latest_info().is_some() && instance.next_hello <= now + slack && !failing_over;
         // Redis Sentinel trusts the highest epoch it hears, so a hello from a stale sentinel could point it
         // at an old master.
-        let hello = hello_due.then(hello_sender).flatten().map(|sender| {
+        let hello = hello_due.then(&hello_sender).flatten().map(|sender| {
             format!(
                 "{},{},{},{},{},{},{},{}",
                 sender.address.host,
@@ -162,6 +162,12 @@ impl Monitor {
                     };
                     instance.next_info = soon(pace.min(fleet.info_period()));
                     if !instance.awaits(|request| *request == Request::Info) {
+                        // Sentinels without a majority cannot supervise, so they must not keep another fleet out.
+                        if let Some(claim) =
+                            hello_sender().and_then(|_| fleet_claim::renewal(instance, ledger, now))
+                        {
+                            send(instance, address, now, claim, group, next_request, actions);
+                        }
                         send(instance, address, now, Request::Info, group, next_request, actions);
                     }
                 }

@@ -6,8 +6,8 @@
 //! sentinels that monitor it. The remaining case, a lone stock server with keys, is handled by
 //! `holds_foreign_data`.
 
-use super::aliases;
 use super::ownership::Verdict;
+use super::{aliases, duplicates};
 use crate::model::{Address, GroupId, ReplId};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::{Bundled, InstanceInfo};
@@ -53,9 +53,13 @@ pub(super) fn classify<'a>(
         let mut classification = match (instance.latest_info(), instance.ownership.foreign()) {
             (Some(facts), _) => rules.classify_server(address, instance, facts),
             // It stays foreign across a reconnect, until INFO shows another server.
+            (None, _) if instance.ownership.is_duplicate() => Verdict::Duplicate.into(),
             (None, Some(reason)) => foreign(reason.to_owned()),
             (None, None) => Verdict::Ours.into(),
         };
+        if classification.verdict == Verdict::Ours {
+            classification.verdict = duplicates::verdict(group, registry, address).unwrap_or_default();
+        }
         if *address == group.master {
             rules.master = classification.verdict.clone();
         } else if classification.verdict == Verdict::Ours

@@ -7,6 +7,7 @@
 //! | `classify` | the rules that reach the verdict |
 //! | `other_fleet` | sentinels of another fleet among a server's clients |
 //! | `aliases` | one server under a host name and an IP address |
+//! | `duplicates` | two live processes with one node uuid |
 //! | `group_id` | the id that bundled servers store |
 //! | `records` | what the leader commits about each address |
 //! | `acknowledgers` | which replicas the promotion rule covers |
@@ -17,6 +18,7 @@ pub(crate) mod acknowledgers;
 mod aliases;
 mod classify;
 pub(crate) mod copies;
+mod duplicates;
 pub(crate) mod group_id;
 pub(crate) mod naming;
 mod other_fleet;
@@ -28,7 +30,7 @@ pub(crate) use ownership::Ownership;
 use super::peer_reports::Peer;
 use super::request::Request;
 use super::timers::Timer;
-use super::{Monitor, probe};
+use super::{Monitor, fleet_claim, probe};
 use crate::model::{Address, NodeId};
 use crate::resp::Reply;
 use crate::sentinel::Action;
@@ -52,10 +54,11 @@ impl Monitor {
         let verdicts = classify::classify(group, &self.registry, ledger.feature_level(), now);
         let mut changed = false;
         for (address, classification) in verdicts {
+            let needs_info = duplicates::needs_info(group, &self.registry, address);
             let Some(instance) = self.registry.get_mut(address) else { continue };
             let facts = instance.facts.as_ref().filter(|_| instance.latest_info().is_some());
             let was_alive = instance.ownership.counts_as_alive();
-            let foreign = matches!(classification.verdict, Verdict::Foreign(_));
+            let foreign = matches!(classification.verdict, Verdict::Foreign(_) | Verdict::Duplicate);
             changed |= instance.ownership.update(facts, classification.verdict, classification.proven);
             let answers = facts.is_some();
             if foreign && answers {
@@ -70,12 +73,25 @@ impl Monitor {
                 instance.next_ping = now;
                 self.schedule.sooner(&Timer::Instance(address.clone()), now);
             }
+            if needs_info {
+                instance.next_info = instance.next_info.min(now + duplicates::INFO_DELAY);
+                self.schedule.sooner(&Timer::Instance(address.clone()), instance.next_info);
+            }
+            if let Some(request) = fleet_claim::identification(instance, ledger) {
+                probe::send(instance, address, now, request, group, &mut self.next_request, actions);
+            }
             if classification.needs_clients && !instance.awaits(|request| *request == Request::ListClients) {
                 let next_request = &mut self.next_request;
                 probe::send(instance, address, now, Request::ListClients, group, next_request, actions);
             }
         }
         aliases::resolve_master_aliases(group, &mut self.registry);
+        let conflict = fleet_claim::conflict(group, &self.registry, &ledger.cluster_id);
+        for address in group.instances() {
+            let Some(instance) = self.registry.get_mut(address) else { continue };
+            changed |= instance.ownership.claim.conflict != conflict;
+            instance.ownership.claim.conflict.clone_from(&conflict);
+        }
         changed
     }
 

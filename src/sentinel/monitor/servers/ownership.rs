@@ -1,6 +1,7 @@
 //! The ownership verdict for the server at one address, and the per-process state needed to update it.
 
 use crate::model::RunId;
+use crate::sentinel::monitor::fleet_claim::FleetClaim;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::stdx::time::{Duration, Instant};
 
@@ -21,6 +22,8 @@ pub(super) enum Verdict {
     Alias,
     /// It belongs to another installation, for this reason.
     Foreign(String),
+    /// It ran at the same time as another server with its node uuid. It is treated as foreign.
+    Duplicate,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -36,6 +39,7 @@ pub struct Ownership {
     too_many_clients: bool,
     /// Whether sentinels of another fleet were connected, and when that was asked.
     other_fleet: Option<(bool, Instant)>,
+    pub(in crate::sentinel::monitor) claim: FleetClaim,
 }
 
 impl Ownership {
@@ -47,6 +51,10 @@ impl Ownership {
         self.verdict == Verdict::Alias
     }
 
+    pub(crate) fn is_duplicate(&self) -> bool {
+        self.verdict == Verdict::Duplicate
+    }
+
     pub(crate) fn counts_as_alive(&self) -> bool {
         matches!(self.verdict, Verdict::Ours | Verdict::Alias)
     }
@@ -55,8 +63,14 @@ impl Ownership {
     pub(crate) fn foreign(&self) -> Option<&str> {
         match &self.verdict {
             Verdict::Foreign(reason) => Some(reason),
+            Verdict::Duplicate => Some(super::duplicates::REASON),
             _ => None,
         }
+    }
+
+    /// Set while the server's group obeys another fleet: the problem and its remedy.
+    pub(crate) fn fleet_conflict(&self) -> Option<&str> {
+        self.claim.conflict.as_deref()
     }
 
     fn describes(&self, facts: &InstanceInfo) -> bool {
@@ -69,6 +83,15 @@ impl Ownership {
 
     pub(super) fn was_foreign(&self, facts: &InstanceInfo) -> bool {
         self.describes(facts) && self.foreign().is_some()
+    }
+
+    pub(super) fn was_duplicate(&self, facts: &InstanceInfo) -> bool {
+        self.describes(facts) && self.is_duplicate()
+    }
+
+    /// When the first INFO that this process answered was sent.
+    pub(super) fn first_seen(&self, facts: &InstanceInfo) -> Instant {
+        self.first_seen.filter(|_| self.describes(facts)).unwrap_or(facts.asked_at)
     }
 
     pub(super) fn began_empty(&self, facts: &InstanceInfo) -> bool {

@@ -2,7 +2,7 @@
 
 use super::aliases;
 use crate::model::{Address, Offset};
-use crate::sentinel::ledger::{Absence, Group, ServerRecord};
+use crate::sentinel::ledger::{Absence, Group, LAST_COPY_LEVEL, ServerRecord};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
@@ -15,6 +15,7 @@ pub(crate) fn changed(
     group: &Group,
     registry: &Registry,
     master: Option<&InstanceInfo>,
+    level: u16,
     now: Instant,
 ) -> Vec<(Address, ServerRecord)> {
     let mut changed = Vec::new();
@@ -42,6 +43,14 @@ pub(crate) fn changed(
                 }
             }
             (None, _) => {}
+        }
+        let is_duplicate = instance.ownership.is_duplicate();
+        if let Some(facts) = instance.latest_info().filter(|_| level >= LAST_COPY_LEVEL) {
+            record.duplicate = facts.run_id.clone().filter(|_| is_duplicate);
+        }
+        // No server of the group was ever seen here, so no failover has to wait for this address.
+        if is_duplicate && record.node.is_none() && *address != group.master && !group.in_open_set(address) {
+            record.absence = Some(Absence { up_to: 0, covered: true });
         }
         if record != committed {
             changed.push((address.clone(), record));

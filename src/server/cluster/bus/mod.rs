@@ -164,6 +164,7 @@ impl Server {
             encode::command(&mut handshake, &args);
             for shard in &map.shards {
                 let others = shard.nodes().filter(|node| Some(&node.announced.id) != own_id.as_ref());
+                let others = others.filter(|node| !node.address.is_placeholder());
                 peers.extend(others.map(|node| (node.address.clone(), shard.name == own_shard.name)));
             }
         }
