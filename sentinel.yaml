@@ -79,6 +79,11 @@ http-users: []
 # The unit vedette-sentinel@N can write only to /var/lib/vedette/sentinel-N.
 dir: /var/lib/vedette/sentinel-1
 
+# A directory that was written under another name is refused, so that a copy never contacts its original.
+# To run a copy, also name the original; see docs/backup.md#restoring-volume-snapshots.
+#installation: staging
+#restore-from-installation: production
+
 # Secret with which sentinels authenticate each other. It must be the same on all of them, and is
 # required if any peer is not on loopback. The systemd unit copies /etc/credstore/vedette.cluster-secret
 # (owner root, mode 0600) to the path below, in which 1 is the unit's instance.

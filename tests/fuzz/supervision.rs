@@ -1,9 +1,10 @@
-//! Fuzzes the parsers for a server's state file, its role file, the reply to `REPLCONF vedette-group`, and the
-//! durability options of `VEDETTE`.
+//! Fuzzes the parsers for a server's state file, its role file, the installation file, the reply to
+//! `REPLCONF vedette-group`, and the options of `VEDETTE`.
 
 use super::{Target, Verdict};
 use crate::support::bench::Bench;
 use vedette::model::Address;
+use vedette::model::installation::InstallationName;
 use vedette::server::replication::handshake::{Handshake, Outcome};
 use vedette::server::supervised::{AssignedRole, Record, ReleasedRole};
 use vedette::server::{Action, Input};
@@ -24,6 +25,14 @@ fn role_file(input: &[u8], _: &mut Rng) -> Verdict {
     match ReleasedRole::decode(&role.encode()) {
         Ok(again) if again == role => Ok(()),
         _ => Err("the role changed when it was written again".into()),
+    }
+}
+
+fn installation_file(input: &[u8], _: &mut Rng) -> Verdict {
+    let Ok(name) = InstallationName::decode(&String::from_utf8_lossy(input)) else { return Ok(()) };
+    match InstallationName::decode(&name.encode()) {
+        Ok(again) if again == name => Ok(()),
+        _ => Err("the name changed when it was written again".into()),
     }
 }
 
@@ -90,6 +99,12 @@ fn state_files() {
 #[test]
 fn role_files() {
     Target { name: "role_files", mutations: 500, memory_max: 4 << 20, judge: role_file }.run();
+}
+
+#[test]
+fn installation_files() {
+    Target { name: "installation_files", mutations: 500, memory_max: 4 << 20, judge: installation_file }
+        .run();
 }
 
 #[test]

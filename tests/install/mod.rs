@@ -106,6 +106,20 @@ fn secrets_are_private_shared_by_hosts_and_never_printed() {
 }
 
 #[test]
+fn all_processes_get_one_installation_name() {
+    let workspace = Workspace::new();
+    workspace.succeed(&["init", "--hosts", HOSTS]);
+    for (host, id) in [("10.0.0.1", 1), ("fd00::3", 3)] {
+        assert_eq!(workspace.sentinel(host, id).installation.unwrap().to_string(), "mymaster@10.0.0.1");
+        assert!(
+            workspace
+                .read(&format!("{host}/server-6379.conf"))
+                .contains("\ninstallation mymaster@10.0.0.1\n")
+        );
+    }
+}
+
+#[test]
 fn invalid_input_is_refused_and_writes_nothing() {
     let workspace = Workspace::new();
     let too_many = addresses(24).join(",");

@@ -5,6 +5,7 @@ mod administration;
 mod bootstrap;
 mod clients;
 mod configuration_errors;
+mod copies;
 mod discovery;
 mod dropin;
 mod failover;

@@ -19,6 +19,10 @@ shards: 0
 # Allows an upgrade to lower `shards` or a number of replicas. Read "Scaling down" in docs/containers.md#kubernetes first.
 confirmScaleDown: false
 
+# NAMESPACE/RELEASE of the release from whose snapshots the volumes were made. It can stay set afterwards.
+# See docs/backup.md#restoring-volume-snapshots.
+restoreFromInstallation: ""
+
 group:
   # The name that Sentinel clients ask for. Not used in a cluster.
   name: mymaster

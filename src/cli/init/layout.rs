@@ -23,6 +23,8 @@ const HTTP_PORT: u16 = 26380;
 pub(super) struct Layout {
     /// Name of the group, or of the cluster.
     pub(super) name: String,
+    /// Not random, so that files generated again for the same hosts still match their stored state.
+    installation: String,
     pub(super) is_cluster: bool,
     pub(super) tls: bool,
     pub(super) durability: Durability,
@@ -73,6 +75,7 @@ impl Layout {
         durability: DurabilityOptions,
     ) -> Result<Self, String> {
         check_hosts(hosts)?;
+        let installation = format!("{name}@{}", hosts[0]);
         let groups = match shards {
             None => vec![GroupLayout::new(name.to_owned(), FIRST_DATA_PORT, hosts.iter().collect(), 0)],
             Some(shards) => place_shards(hosts, shards),
@@ -82,6 +85,7 @@ impl Layout {
         let hosts = (1..).zip(hosts).map(|(id, host)| HostLayout::new(host, id, id <= voters, &groups));
         Ok(Layout {
             name: name.to_owned(),
+            installation,
             is_cluster: shards.is_some(),
             tls,
             durability: durability.durability.unwrap_or_default(),

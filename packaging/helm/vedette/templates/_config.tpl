@@ -1,6 +1,10 @@
 {{- define "vedette.serverConfig" -}}
 bind * -::*
 dir /data
+installation {{ include "vedette.installation" . }}
+{{- with .Values.restoreFromInstallation }}
+restore-from-installation {{ quote . }}
+{{- end }}
 appendonly yes
 {{- if ne (get .Values.group.settings "durability" | default "async") "async" }}
 require-supervision yes
@@ -47,6 +51,7 @@ cluster-preferred-endpoint-type hostname
 {{- $config := dict
   "id" (last .)
   "dir" "/data/sentinel"
+  "installation" (include "vedette.installation" $root)
   "bind" (list "*" "-::*")
   "port" 26379
   "peers" (include "vedette.peers" $root | fromJsonArray)
@@ -56,6 +61,12 @@ cluster-preferred-endpoint-type hostname
   "auth-pass-file" "/etc/vedette/secrets/data.pass"
   "masters" $masters
 }}
+{{- with $values.restoreFromInstallation }}
+  {{- if eq . $config.installation }}
+    {{- fail "restoreFromInstallation names this release; leave it empty to restore volumes in place" }}
+  {{- end }}
+  {{- $_ := set $config "restore-from-installation" . }}
+{{- end }}
 {{- if $values.shards }}
   {{- $cluster := dict "name" $values.cluster.name "shards" $names "rebalance" "auto" }}
   {{- $_ := set $config "clusters" (list (merge $cluster (pick $values.group.settings "durability" "when-degraded"))) }}

@@ -4,6 +4,11 @@
 {{- .Values.fullnameOverride | default $name | trunc 43 | trimSuffix "-" -}}
 {{- end }}
 
+{{/* Not a value, because values are copied together with the volumes. */}}
+{{- define "vedette.installation" -}}
+{{ .Release.Namespace }}/{{ .Release.Name }}
+{{- end }}
+
 {{- define "vedette.domain" -}}
 {{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
