@@ -150,6 +150,8 @@ catalogue! {
     DegradedEnd        "-degraded"                      Notice  "the group is no longer short of replicas for synchronous writes";
     DurabilityRefused  "+durability-refused"            Warning "the configured durability is not in force, or a server cannot provide it; the text says why";
     DurabilityRefusedEnd "-durability-refused"          Notice  "nothing prevents the configured durability any more";
+    RetiredMaster      "+retired-master"                Warning "a master runs at the address of an old master that has left the group";
+    RetiredMasterEnd   "-retired-master"                Notice  "the master at a retired address has stopped, or the address is no longer watched";
 }
 
 impl EventKind {

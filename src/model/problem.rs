@@ -118,6 +118,8 @@ impl EventKind {
                 | EventKind::ApplyErrorEnd
                 | EventKind::ForeignData
                 | EventKind::ForeignDataEnd
+                | EventKind::RetiredMaster
+                | EventKind::RetiredMasterEnd
                 | EventKind::CommandRefused
                 | EventKind::CommandObeyed
         )

@@ -54,6 +54,7 @@ impl OpenProblems {
         EventKind::FailoversHeld,
         EventKind::WebhookDisabled,
         EventKind::ApplyError,
+        EventKind::RetiredMaster,
         EventKind::Degraded,
         EventKind::DurabilityRefused,
     ];

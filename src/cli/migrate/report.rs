@@ -97,8 +97,7 @@ impl Report {
         if !self.stopped.is_empty() {
             let stopped: Vec<String> = self.stopped.iter().map(Address::to_string).collect();
             text += &format!(
-                "Shut down and removed: {}. Disable their services, or they join the group again. Remove their addresses \
-                 from sentinel.yaml.\n",
+                "Shut down and removed: {}. Disable their services, and remove their addresses from sentinel.yaml.\n",
                 stopped.join(", ")
             );
         }

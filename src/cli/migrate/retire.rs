@@ -22,15 +22,29 @@ pub(super) fn stop_all(group: &mut Group, kind: Kind, operator: &Operator) -> Re
             return Ok(stopped);
         };
         if stopped.contains(&server.address) {
-            return Err(Failure::new(format!(
-                "{} has started again; disable its service, and run the command again",
-                server.address
-            )));
+            return Err(started_again(&server.address));
         }
         operator.note(&format!("shutting down {}", server.address));
-        stop(group, server)?;
+        let address = server.address.to_string();
+        if let Err(failure) = stop(group, server) {
+            // In maintenance, a server that returns as a master is not demoted. The first error is the one to show.
+            let _ = group.request("RESUME", &["INSTANCE", &address]);
+            return Err(failure);
+        }
+        if kind == Kind::Stock
+            && let Err(failure) = group.request("RETIRE", &[&address])
+        {
+            operator.note(&format!("warning: {address} is not watched for a restart: {}", failure.message));
+        }
         stopped.push(server.address.clone());
     }
+}
+
+fn started_again(address: &Address) -> Failure {
+    Failure::new(format!(
+        "{address} has started again and stays in the group as a replica; stop and disable its service, and run the \
+         command again"
+    ))
 }
 
 fn check_remaining_servers(status: &GroupStatus, leaving: Kind) -> Result<(), Failure> {
@@ -84,7 +98,7 @@ fn stop(group: &mut Group, server: &InstanceStatus) -> Result<(), Failure> {
             replicas.any(|replica| replica.reachable && replica.run_id != server.run_id)
         };
         if group.wait(RESET_INTERVAL, |status| is_gone(status) || is_back(status))? {
-            return Ok(());
+            return if is_gone(&group.status()?) { Ok(()) } else { Err(started_again(address)) };
         }
     }
     Err(Failure::new(format!("{address} is still in the group; stop it yourself, and run the command again")))

@@ -53,6 +53,14 @@ pub(super) fn forget(call: &mut Call<'_, '_>) -> Outcome {
     }
 }
 
+pub(super) fn retire(call: &mut Call<'_, '_>) -> Outcome {
+    let Some(name) = known_name(call) else { return Outcome::Replied };
+    match std::str::from_utf8(call.argv[3]).ok().and_then(|text| text.parse().ok()) {
+        Some(address) => submit(Command::Retire { name, address }),
+        None => call.error("ERR Invalid address: expected host:port"),
+    }
+}
+
 /// Replies with the number of groups that matched when the command arrived.
 pub(super) fn reset(call: &mut Call<'_, '_>) -> Outcome {
     let Ok(pattern) = std::str::from_utf8(call.argv[2]) else {

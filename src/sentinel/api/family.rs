@@ -351,6 +351,16 @@ const TABLE: &[Row] = &[
         &["RESUME <master-name> [INSTANCE <host:port>]", "    End maintenance."],
     ),
     row(
+        &["RETIRE"],
+        Exactly(4),
+        Admin,
+        change::retire,
+        &[
+            "RETIRE <master-name> <host:port>",
+            "    Watch a former server's address, and stop its writes if it returns as a master.",
+        ],
+    ),
+    row(
         &["SENTINELS"],
         Exactly(3),
         Admin,

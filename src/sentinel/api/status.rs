@@ -235,6 +235,16 @@ fn group_summary(group: &Group, registry: &Registry, situation: &Situation) -> S
             text.push_str(&format!(" {address} does not acknowledge writes: {error}."));
         }
     }
+    for (address, state) in group.retired.running() {
+        text.push_str(&format!(" {}.", state.describe(&group.name, address)));
+    }
+    let master = registry.get(&group.master).and_then(Instance::current);
+    if !group.failing_over() && master.is_some_and(|info| info.is_frozen() && info.run_id != group.run_id) {
+        text.push_str(&format!(
+            " {} has restarted and is read-only until a failover compares the copies.",
+            group.master
+        ));
+    }
     let essential =
         refusals::sentences(group, true).filter(|_| !matches!(situation, Situation::CommandRefused(_)));
     for refusal in essential.chain(refusals::sentences(group, false)) {

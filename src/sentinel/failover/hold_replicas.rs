@@ -1,31 +1,29 @@
-//! Freezes the replicas of a failed stock master while the automatic failover limit delays a failover.
+//! Freezes stock servers while a failover is held or refused (guarantees P3 and P4).
 //!
-//! A restarted stock server serves whatever was on its disk, and its replicas resync from it within
-//! milliseconds, before a sentinel can inspect its data. A returning master is confirmed or replaced at once
-//! regardless of the limit, so its replicas stay frozen until then, as in a failover. A frozen replica falls
-//! behind, so replicas are not frozen when the master's return would not trigger that decision: after a
-//! refused failover, under the blast-radius guard, and in maintenance.
+//! A restarted stock master serves whatever was on its disk, and its replicas resync from it before a sentinel can
+//! inspect its data, so they are frozen as soon as it is lost. Frozen replicas fall behind, so a restarted master
+//! either gets them back or is frozen too.
 //!
-//! `reconcile` repoints them once the master is back unchanged.
+//! `reconcile` unfreezes the servers once the master is back unchanged, confirmed or replaced.
 
-use crate::model::Address;
-use crate::sentinel::ledger::policy::Guard;
+use super::loss::OffsetHistory;
+use super::restarted_master::may_lack_writes;
+use crate::model::{Address, RunId};
+use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
-use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::naming;
 use crate::sentinel::replicas::foreign_data::is_foreign_replica;
 use crate::sentinel::replicas::refusals::Refusals;
-use crate::sentinel::rule::hold::Hold;
 use crate::sentinel::rule::{Corrections, GroupView, Output};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub(crate) struct ReplicaFreezer {
-    /// Stock replicas that are frozen outside a failover because the failover limit is reached.
-    frozen: BTreeSet<Address>,
+    /// The processes that were seen frozen during this wait.
+    frozen: BTreeMap<Address, Option<RunId>>,
 }
 
 impl ReplicaFreezer {
@@ -35,38 +33,70 @@ impl ReplicaFreezer {
         out: &mut Output,
         corrections: &mut Corrections,
         refusals: &Refusals,
+        offsets: &OffsetHistory,
         verdict: Verdict,
     ) {
+        let group = view.group;
         let lost = matches!(verdict, Verdict::Down { .. } | Verdict::Crashed { .. });
-        let is_limit = |hold: &Hold| hold.guard == Guard::AntiFlap;
-        let limited = lost && !view.group.bundled && out.hold().is_some_and(is_limit);
-        let paused = view.group.policy.pause.is_some();
-        if !limited && !paused {
-            self.frozen.clear();
+        let waits = out.hold().is_some() || group.refused.is_some();
+        if !waits || group.run_id.is_none() || !(lost || view.master_restarted()) {
+            if view.master_matches_ledger() {
+                self.frozen.clear();
+            }
             return;
         }
-        for address in &view.group.replicas {
-            let is_responsive = |replica: &&Instance| !sdown::suspect(replica, view.group, view.now);
-            let replica = view.registry.get(address).filter(is_responsive).and_then(Instance::current);
-            let Some(info) = replica.filter(|info| info.bundled.is_none()) else { continue };
-            let is_frozen = info.follows(&Request::frozen_master());
-            if paused || view.in_maintenance(address) {
-                // Undo the freeze, so that the operator finds the replica as configured.
-                if is_frozen && self.frozen.contains(address) {
-                    corrections.send(
-                        view,
-                        out,
-                        address,
-                        Request::ReplicaOf { master: view.group.master.clone() },
-                    );
+        let master_serves = !lost && self.restarted_master_may_serve(view, offsets);
+        for address in group.instances() {
+            let Some(info) = reconfigurable_server(view, refusals, address) else { continue };
+            let is_master = *address == group.master;
+            if info.is_frozen() && master_serves {
+                self.frozen.remove(address);
+                corrections.send(view, out, address, Request::ReplicaOf { master: group.master.clone() });
+            } else if info.is_frozen() {
+                self.frozen.insert(address.clone(), info.run_id.clone());
+            } else if !self.was_unfrozen_by_operator(view, address, info) {
+                let must_freeze = match (is_master, info.is_master()) {
+                    (true, accepts_writes) => accepts_writes && !master_serves,
+                    (false, true) => is_returned_master(view, address, info),
+                    (false, false) => info.follows(&group.master) && !master_serves,
+                };
+                if must_freeze && corrections.send(view, out, address, Request::Freeze) && info.is_master() {
+                    // Its clients ask for the master again only when they reconnect.
+                    out.send(view, address, Request::Disconnect { subscribers: false });
                 }
-            } else if is_frozen {
-                self.frozen.insert(address.clone());
-            } else if may_freeze(view, refusals, address, info) {
-                corrections.send(view, out, address, Request::Freeze);
             }
         }
     }
+
+    fn restarted_master_may_serve(&self, view: &GroupView, offsets: &OffsetHistory) -> bool {
+        let info =
+            view.master_info().filter(|info| info.bundled.is_none() && info.is_master() && !info.loading);
+        info.is_some_and(|info| {
+            self.was_unfrozen_by_operator(view, &view.group.master, info)
+                || FrozenReplica::from_facts(info)
+                    .is_some_and(|master| !may_lack_writes(view, offsets, &master))
+        })
+    }
+
+    /// A manual change is left in place during maintenance.
+    fn was_unfrozen_by_operator(&self, view: &GroupView, address: &Address, info: &InstanceInfo) -> bool {
+        is_paused(view, address) && self.frozen.get(address) == Some(&info.run_id)
+    }
+}
+
+fn is_paused(view: &GroupView, address: &Address) -> bool {
+    view.group.policy.pause.is_some() || view.in_maintenance(address)
+}
+
+/// Whether an old master runs in that role again. A sync set member that is a master was promoted by an
+/// operator, and after a recovery the ledger may have missed a failover.
+fn is_returned_master(view: &GroupView, address: &Address, info: &InstanceInfo) -> bool {
+    let group = view.group;
+    let is_promoted = info.run_id.as_ref().is_some_and(|run_id| group.counts_process(run_id));
+    group.may_restart_as_master(address)
+        && !is_promoted
+        && !group.has_recovered_sync_set()
+        && !is_paused(view, address)
 }
 
 /// Fences a bundled master that lost its data directory and so accepts writes like a new server. While its
@@ -88,9 +118,22 @@ pub(crate) fn fence_emptied_master(view: &GroupView, out: &mut Output, correctio
     }
 }
 
-/// Excludes a replica that an operator pointed elsewhere, and one that refuses SLAVEOF, where retries
-/// would only fill its log.
-fn may_freeze(view: &GroupView, refusals: &Refusals, address: &Address, info: &InstanceInfo) -> bool {
-    let accepts_replicaof = refusals.replicaof_refusal(address).is_none();
-    accepts_replicaof && info.follows(&view.group.master) && !is_foreign_replica(view, address)
+/// The INFO of a responsive stock server of the group, other than the committed master process. One that refuses
+/// SLAVEOF is excluded, because retries would only fill its log.
+fn reconfigurable_server<'a>(
+    view: &GroupView<'a>,
+    refusals: &Refusals,
+    address: &Address,
+) -> Option<&'a InstanceInfo> {
+    let server = view.registry.get(address).filter(|server| !sdown::suspect(server, view.group, view.now))?;
+    server.current().filter(|info| {
+        // A replica that was started from an append-only file looks foreign, but is about to copy our master.
+        let is_ours = info.follows(&view.group.master) || !is_foreign_replica(view, address);
+        info.bundled.is_none()
+            && !info.loading
+            && info.run_id != view.group.run_id
+            && is_ours
+            && refusals.replicaof_refusal(address).is_none()
+            && !view.group.policy.spared.contains(address)
+    })
 }

@@ -27,6 +27,7 @@ mod lossless;
 pub(crate) mod maintenance;
 pub(crate) mod pre_hook;
 pub(crate) mod preview;
+mod restarted_master;
 pub(crate) mod retry;
 mod selection;
 pub(crate) mod successor;

@@ -94,6 +94,9 @@ pub(crate) fn diagnose(
     if view.group.other_sentinels {
         return Situation::OtherSentinels(view.group.master.clone());
     }
+    if view.group.retired.running().any(|(_, state)| state.accepts_writes()) {
+        return Situation::RetiredMaster;
+    }
     if !view.group.foreign.is_empty() {
         return Situation::ForeignData(view.group.foreign.iter().cloned().collect());
     }

@@ -124,7 +124,7 @@ impl GroupRuntime {
             reconcile::unfreeze_master(view, out, corrections);
             identity::record_master_identity(view, out);
             self.trigger.tick(view, out, &mut leader.retry, &leader.refusals, &self.offsets, verdict);
-            self.replica_freezer.tick(view, out, corrections, &leader.refusals, verdict);
+            self.replica_freezer.tick(view, out, corrections, &leader.refusals, &self.offsets, verdict);
             hold_replicas::fence_emptied_master(view, out, corrections);
             scheduled::run_scheduled_switchover(view, out, situation, verdict);
             leader.shutdown_switchover.tick(view, out, corrections, situation, verdict);
@@ -148,6 +148,7 @@ impl GroupRuntime {
             leader.reconciler.tick(view, out, &mut leader.corrections, leader.failover.phase_since());
             self.preferred_handover.tick(view, out, verdict);
             expiry::forget_absent_replicas(view, out, configured);
+            leader.retired.tick(view, out);
         }
 
         // 7. Commit the hold that a rule above has set, or release the committed one.

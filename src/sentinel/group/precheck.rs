@@ -44,8 +44,9 @@ pub(crate) fn switchover_error(
     let reachable: Vec<&Address> = group.replicas.iter().filter(|address| live(address).is_some()).collect();
     // A restarted master may get its role back even if all replicas are unreachable.
     let current = registry.get(&group.master).and_then(Instance::current);
-    let restarted =
-        |info: &InstanceInfo| info.awaiting() || (info.is_master() && info.run_id != group.run_id);
+    let restarted = |info: &InstanceInfo| {
+        info.awaiting() || ((info.is_master() || info.is_frozen()) && info.run_id != group.run_id)
+    };
     if switchover.force && reachable.is_empty() && current.is_some_and(restarted) {
         return None;
     }

@@ -33,6 +33,11 @@ impl GroupRuntime {
         self.leader.refusals.note(address, request, reply);
     }
 
+    /// Handles any reply from an address that has left the group.
+    pub(crate) fn on_retired_reply(&mut self, address: &Address, request: &Request, reply: &Reply) {
+        self.leader.retired.on_reply(address, request, reply);
+    }
+
     /// Handles the reply to a command that reconfigures an instance. Returns whether the group must be
     /// checked at once.
     pub(crate) fn on_command_reply(

@@ -25,6 +25,7 @@ use crate::sentinel::replicas::master_sample::MasterSample;
 use crate::sentinel::replicas::min_replicas::MinReplicasManager;
 use crate::sentinel::replicas::reconcile::Reconciler;
 use crate::sentinel::replicas::refusals::Refusals;
+use crate::sentinel::replicas::retired::RetiredWatcher;
 use crate::sentinel::replicas::script_kill::ScriptKiller;
 use crate::sentinel::replicas::sync_set::SyncSetTracker;
 use crate::sentinel::rule::Corrections;
@@ -70,6 +71,7 @@ pub(super) struct LeaderState {
     pub sync_set: SyncSetTracker,
     pub min_replicas: MinReplicasManager,
     pub reconciler: Reconciler,
+    pub retired: RetiredWatcher,
     pub corrections: Corrections,
 }
 
@@ -88,6 +90,7 @@ impl LeaderState {
             sync_set: SyncSetTracker::default(),
             min_replicas: MinReplicasManager::default(),
             reconciler: Reconciler::default(),
+            retired: RetiredWatcher::default(),
             corrections: Corrections::default(),
         }
     }

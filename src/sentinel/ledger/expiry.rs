@@ -52,6 +52,7 @@ impl Group {
         replica: &Address,
         writer: &'a mut EventWriter<'_>,
     ) -> &'a mut crate::model::event::Event {
+        self.retire_if_former_master(replica, writer);
         self.set_record(replica, ServerRecord::default(), writer);
         self.replicas.remove(replica);
         self.down.remove(replica);

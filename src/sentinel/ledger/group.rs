@@ -88,6 +88,9 @@ pub struct Group {
     /// What is known about the server behind each address. Default records are left out.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub servers: BTreeMap<Address, ServerRecord>,
+    /// Old stock masters, which are watched after they have left the group.
+    #[serde(default, skip_serializing_if = "super::RetiredServers::is_empty")]
+    pub retired: super::RetiredServers,
     /// Set by `vedette recover`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovered: Option<super::recovered::GroupRecovery>,
@@ -376,6 +379,7 @@ impl Group {
             managed: BTreeMap::new(),
             id: None,
             servers: BTreeMap::new(),
+            retired: super::RetiredServers::default(),
             recovered: None,
             cluster: None,
             announced: BTreeMap::new(),

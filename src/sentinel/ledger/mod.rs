@@ -24,6 +24,7 @@ pub mod policy;
 mod problems;
 mod recovered;
 mod relocation;
+mod retired;
 pub(crate) mod seal;
 mod sentinel_down;
 mod servers;
@@ -57,6 +58,8 @@ pub use membership::{Job, Member, MemberDecision, Membership};
 pub use observed::{Observation, PlannedAction};
 pub use plans::MinReplicas;
 pub(crate) use recovered::Survivor;
+pub use retired::{RetiredChange, RetiredProcess, RetiredServers};
+pub(crate) use retired::{RetiredServer, RetiredState};
 pub use servers::{Absence, ServerRecord};
 
 /// Number of recent events kept for late subscribers and lagging webhooks.

@@ -63,6 +63,9 @@ impl Group {
         for server in &self.down {
             writer.instance(EventKind::SDown, self, server, "");
         }
+        for (server, state) in self.retired.running() {
+            self.emit_retired_master(server, state, writer);
+        }
         for server in &self.foreign {
             writer.instance(EventKind::ForeignData, self, server, "");
         }

@@ -34,6 +34,7 @@ impl Group {
         if std::mem::take(&mut self.lease_lost) {
             writer.master(EventKind::LeaseBack, self, &old, "#switched");
         }
+        self.note_former_master(writer.level);
         self.replicas.remove(&successor);
         self.replicas.insert(old.clone());
         if writer.level >= IDENTITY_LEVEL {

@@ -54,6 +54,8 @@ pub struct Instance {
     pub group: String,
     /// Another supervisor manages this server, so it gets only probes.
     pub read_only: bool,
+    /// The address has left the group, and is watched only for the return of an old master.
+    pub retired: bool,
     pub link: Link,
     /// Incremented per connection. Everything learned on one connection is about one process.
     pub generation: u64,
@@ -124,6 +126,7 @@ impl Instance {
         Instance {
             group: group.to_owned(),
             read_only: false,
+            retired: false,
             link: Link::Down,
             generation: 0,
             link_since: now,
@@ -215,7 +218,12 @@ pub struct Registry {
 }
 
 impl Registry {
+    /// A member of any group.
     pub fn get(&self, address: &Address) -> Option<&Instance> {
+        self.get_with_retired(address).filter(|instance| !instance.retired)
+    }
+
+    pub(crate) fn get_with_retired(&self, address: &Address) -> Option<&Instance> {
         self.instances.get(address)
     }
 

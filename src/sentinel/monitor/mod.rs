@@ -141,10 +141,16 @@ impl Monitor {
         self.sync_credentials(ledger, name, actions);
         let auth = self.credentials.auth_of(ledger, name);
         let Some(group) = ledger.group(name) else { return };
-        for address in group.instances() {
-            if self.registry.get(address).is_none() {
+        for address in group.instances().chain(group.retired.watched.keys()) {
+            let retired = !group.knows(address);
+            // The address has passed from one group to another.
+            if self.registry.get_with_retired(address).is_some_and(|known| known.group != name) {
+                self.registry.remove(address);
+                actions.push(Action::Unwatch { instance: address.clone() });
+            }
+            if self.registry.get_with_retired(address).is_none() {
                 actions.push(Action::Watch { instance: address.clone(), auth: auth.clone() });
-                let instance = Instance { read_only: self.read_only, ..Instance::new(name, now) };
+                let instance = Instance { read_only: self.read_only, retired, ..Instance::new(name, now) };
                 self.registry.insert(address.clone(), instance);
                 self.schedule.set(&Timer::Instance(address.clone()), now);
             }
@@ -156,10 +162,16 @@ impl Monitor {
     /// links, because it may still expect a reply on them.
     pub(crate) fn remove_departed(&mut self, ledger: &Ledger, name: &str) -> Vec<Address> {
         let group = ledger.group(name);
+        let is_kept = |address: &Address, instance: &Instance| {
+            group.is_some_and(|group| match instance.retired {
+                true => group.retired.watched.contains_key(address),
+                false => group.knows(address),
+            })
+        };
         let departed: Vec<Address> = self
             .registry
             .iter()
-            .filter(|(address, instance)| instance.group == name && !group.is_some_and(|g| g.knows(address)))
+            .filter(|(address, instance)| instance.group == name && !is_kept(address, instance))
             .map(|(address, _)| address.clone())
             .collect();
         for address in &departed {

@@ -71,6 +71,8 @@ pub enum Situation {
     ReplicaAway(Vec<(Address, ReplicaProblem)>),
     /// These addresses answer with data that is not the group's.
     ForeignData(Vec<Address>),
+    /// A master accepts writes at an address that has left the group.
+    RetiredMaster,
     /// The quorum exceeds the number of sentinels.
     QuorumTooLarge {
         quorum: usize,
@@ -124,6 +126,7 @@ impl Situation {
         "quorum-too-large",
         "foreign-data",
         "other-sentinels",
+        "retired-master",
         "master-suspect",
         "master-unreachable",
         "master-down",
@@ -156,6 +159,7 @@ impl Situation {
             Situation::QuorumTooLarge { .. } => "quorum-too-large",
             Situation::ForeignData(_) => "foreign-data",
             Situation::OtherSentinels(_) => "other-sentinels",
+            Situation::RetiredMaster => "retired-master",
             Situation::MasterSuspect => "master-suspect",
             Situation::MasterUnreachable => "master-unreachable",
             Situation::MasterDown => "master-down",
@@ -208,6 +212,7 @@ impl Situation {
                 "The master is up, but sentinels outside this fleet also monitor it (CLIENT LIST TYPE pubsub at {master} \
                  shows them). Stop them, or each fleet will promote a replica at the next failure."
             ),
+            Situation::RetiredMaster => "The master is up, but clients with an old address may write elsewhere.".into(),
             Situation::MasterSuspect => "The master is not responding normally; waiting for the other sentinels' reports.".into(),
             Situation::MasterUnreachable => {
                 "The sentinels cannot reach the master, but replicas still receive data from it: no failover.".into()

@@ -42,8 +42,11 @@ impl Sentinel {
         actions: &mut Vec<Action>,
     ) {
         let Some((group, asked)) = self.monitor.complete_request(now, address, id) else { return };
-        if let Some(runtime) = self.groups.get_mut(&group) {
-            runtime.note_outcome(address, &asked.request, reply);
+        let is_retired = self.monitor.registry().get(address).is_none();
+        match self.groups.get_mut(&group) {
+            Some(runtime) if is_retired => runtime.on_retired_reply(address, &asked.request, reply),
+            Some(runtime) => runtime.note_outcome(address, &asked.request, reply),
+            None => {}
         }
         let changed = match &asked.request {
             Request::Ping | Request::Hello { .. } | Request::CountListeners => {
@@ -64,8 +67,9 @@ impl Sentinel {
             Request::ListClients => {
                 let run_id = &self.local.identity().run_id;
                 self.monitor.note_clients(now, address, reply, &self.ledger, &self.peers, run_id);
-                self.monitor.identify_servers(now, &self.ledger, &group, actions)
+                self.monitor.identify_servers(now, &self.ledger, &group, actions) || is_retired
             }
+            _ if is_retired => true,
             Request::RelayedLease { to, .. } => {
                 self.relay_lease_reply(*to, &group, address, reply, actions);
                 false

@@ -7,6 +7,7 @@
 
 use crate::model::Address;
 use crate::model::event::EventKind;
+use crate::sentinel::ledger::RetiredChange;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
@@ -109,7 +110,10 @@ fn remove_obsolete_replicas(view: &GroupView, out: &mut Output, configured: &[Ad
             out.propose_event(view, replica, EventKind::ForeignDataEnd, "");
         }
         let (group, reason) = (view.group.name.clone(), reason.to_owned());
-        out.propose(Decision::Dismiss { group, replicas, reason });
+        out.propose(Decision::Dismiss { group: group.clone(), replicas: replicas.clone(), reason });
+        for address in replicas.into_iter().filter(|replica| view.group.foreign.contains(replica)) {
+            out.propose(Decision::Retired { group: group.clone(), address, change: RetiredChange::Unwatch });
+        }
     }
 }
 

@@ -39,7 +39,7 @@ pub(crate) fn holds_foreign_data(group: &Group, instance: &Instance) -> bool {
     !(same_process || same_history || (info.forgets_history && similar_key_count(info.keys, own.keys)))
 }
 
-fn similar_key_count(keys: u64, before: u64) -> bool {
+pub(super) fn similar_key_count(keys: u64, before: u64) -> bool {
     keys <= before * 2 + KEYS_SLACK && before <= keys * 2 + KEYS_SLACK
 }
 
@@ -68,6 +68,8 @@ fn matches_master_data(view: &GroupView, address: &Address, instance: &Instance)
     // recorded key count may be long out of date.
     let was_ours = match &instance.own {
         Some(_) => true,
+        // It was started to wait for a role from the sentinels.
+        None if info.is_frozen() => true,
         None => view.group.failovers > 0 && !view.group.foreign.contains(address),
     };
     // A fast-growing data set is larger now than at the restart, and was smaller at the last probe before

@@ -8,6 +8,7 @@
 //! | `reconcile`, `persist_role` | repoints replicas and demotes old masters; CONFIG REWRITE |
 //! | `discovery`, `expiry`, `reset` | adds replicas; removes them; protects them from SENTINEL RESET |
 //! | `foreign_data`, `rogue_master` | servers whose data must not be overwritten |
+//! | `retired` | old masters that run again after they have left the group |
 //! | `refusals/` | commands that a server refuses |
 //! | `script_kill` | kills a script that blocks a server |
 //! | `release` | ends the supervision of a removed group's servers |
@@ -24,6 +25,7 @@ pub(crate) mod reconcile;
 pub(crate) mod refusals;
 pub(crate) mod release;
 pub(crate) mod reset;
+pub(crate) mod retired;
 pub(crate) mod rogue_master;
 pub(crate) mod script_kill;
 pub(crate) mod sync_set;

@@ -101,13 +101,14 @@ impl Reconciler {
                 continue;
             }
             // A server in maintenance is left to the operator, unless it has no role.
-            let in_maintenance = switched.is_none() && view.in_maintenance(address) && !info.awaiting();
+            let in_maintenance =
+                switched.is_none() && view.in_maintenance(address) && !info.awaiting() && !info.is_frozen();
             // Its data is unknown until it has loaded, and a stock server would be wiped.
             let unread = info.loading && info.bundled.is_none();
             if in_maintenance || unread || foreign || protected.contains(address) {
                 continue;
             }
-            if paused {
+            if paused && !info.is_frozen() {
                 held_actions.push(format!("{address} would be made a replica of {}", view.group.master));
                 continue;
             }
@@ -131,7 +132,9 @@ impl Reconciler {
             if !corrections.send(view, out, address, request) {
                 continue;
             }
-            if !bundled && rogue {
+            // Clients were sent to a frozen master until the switch.
+            let was_named = switched.is_some_and(|f| !f.cause.planned() && f.old_master == *address);
+            if !bundled && (rogue || was_named) {
                 self.demoted.insert(address.clone(), view.now);
             } else if !bundled {
                 persist_role(view, out, address);
@@ -219,8 +222,7 @@ fn promote_stock(view: &GroupView, out: &mut Output, corrections: &mut Correctio
 /// is safe.
 pub(crate) fn unfreeze_master(view: &GroupView, out: &mut Output, corrections: &mut Corrections) {
     let Some(info) = view.master_info() else { return };
-    let is_frozen = info.bundled.is_none() && info.follows(&Request::frozen_master());
-    if is_frozen && info.run_id == view.group.run_id {
+    if info.is_frozen() && info.run_id == view.group.run_id {
         // Also in maintenance: a switchover that was undone there must not leave the group without a master.
         let master = &view.group.master;
         if corrections.send(view, out, master, Request::ReplicaOfNoOne) {

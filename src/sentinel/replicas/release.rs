@@ -79,7 +79,8 @@ impl Releases {
     }
 }
 
-/// The RELEASE for each server of a group whose removal is about to be applied.
+/// The RELEASE for each bundled server of a group whose removal is about to be applied, and the SLAVEOF for each
+/// frozen stock replica.
 pub(crate) fn release_requests<'a>(group: &'a Group, registry: &Registry) -> Vec<(&'a Address, Request)> {
     // The ledger ignores a removal during a failover.
     if group.failing_over() {
@@ -99,5 +100,10 @@ pub(crate) fn release_requests<'a>(group: &'a Group, registry: &Registry) -> Vec
         !is_old_master && info.bundled.as_ref().is_some_and(|bundled| bundled.can_release)
     };
     let release = || Request::Release { group: group.name.clone(), epoch: group.last_epoch };
-    group.instances().filter(may_release).map(|address| (address, release())).collect()
+    let is_frozen = |address: &&Address| {
+        registry.get(address).and_then(|instance| instance.current()).is_some_and(|info| info.is_frozen())
+    };
+    let unfreeze = |address| (address, Request::ReplicaOf { master: group.master.clone() });
+    let frozen = group.replicas.iter().filter(is_frozen).map(unfreeze);
+    group.instances().filter(may_release).map(|address| (address, release())).chain(frozen).collect()
 }

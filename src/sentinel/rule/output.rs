@@ -109,8 +109,10 @@ impl Output {
     /// Queues a request. Returns false, and queues nothing, if the link does not accept it.
     pub(crate) fn send(&mut self, view: &GroupView, address: &Address, request: Request) -> bool {
         let queued = self.queued_requests(address).count();
-        let accepted =
-            view.registry.get(address).is_some_and(|instance| probe::can_send(instance, &request, queued));
+        let accepted = view
+            .registry
+            .get_with_retired(address)
+            .is_some_and(|instance| probe::can_send(instance, &request, queued));
         if accepted {
             self.result.effects.push(Effect::Send { instance: address.clone(), request });
         }
@@ -137,7 +139,7 @@ impl Output {
         let awaits = |instance: &Instance| {
             instance.asked.iter().any(|asked| asked.request == Request::Info && asked.at >= since)
         };
-        let outstanding = view.registry.get(address).is_some_and(awaits)
+        let outstanding = view.registry.get_with_retired(address).is_some_and(awaits)
             || self.queued_requests(address).any(|request| *request == Request::Info);
         if !outstanding {
             self.request_info(view, address);

@@ -65,9 +65,11 @@ pub(super) fn run(to: &SentinelOptions, options: &ImportOptions) -> Result<(), F
     let nodes = state.run_ids.keys().chain(state.failed.iter().filter(|node| !not_paused.contains(node)));
     let nodes: Vec<Address> = nodes.cloned().collect();
     if let Err(reason) = serving {
+        import.retire_old_nodes(&state);
         return Err(Failure::new(format!("{reason}\n{}", report::paused_advice(&nodes))));
     }
     let stop_errors = options.stop_source.then(|| import.source.shut_down(&state, &nodes));
+    import.retire_old_nodes(&state);
     report = Report::new(options, &import.shards, &state);
     report.complete(pause, nodes, not_paused, stop_errors.as_ref().is_some_and(Vec::is_empty));
     report.print(options.json)?;
@@ -134,6 +136,19 @@ impl<'a> Import<'a> {
         Err(format!(
             "the old cluster changed during each of {CUTOVER_ATTEMPTS} pauses; try again when it is stable"
         ))
+    }
+
+    /// Has the sentinels watch the old nodes, because a restart ends a node's pause.
+    fn retire_old_nodes(&mut self, state: &SourceState) {
+        let retired = self.shards.iter().zip(&state.masters).try_for_each(|(shard, master)| {
+            state.nodes_of(master).try_for_each(|node| {
+                let command = ["SENTINEL", "RETIRE", &shard.name, &node.to_string()];
+                self.sentinels.request(&command, retry_for(REMOVE_TIMEOUT))
+            })
+        });
+        if let Err(error) = retired {
+            self.operator.note(&format!("warning: the old nodes are not watched for a restart: {error}"));
+        }
     }
 
     /// Resumes the old cluster, removes the new groups and empties the new servers.

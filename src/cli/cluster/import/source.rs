@@ -35,6 +35,8 @@ pub(super) struct SourceState {
     pub(super) masters: Vec<OldMaster>,
     /// The run ID of each live node.
     pub(super) run_ids: BTreeMap<Address, String>,
+    /// The replication ID of each live node, which a master shares with its replicas.
+    replication_ids: BTreeMap<Address, String>,
     /// Nodes without slots that the cluster has marked as failed.
     pub(super) failed: Vec<Address>,
 }
@@ -61,6 +63,12 @@ impl From<SourceError> for String {
 }
 
 impl SourceState {
+    /// The master and its live replicas.
+    pub(super) fn nodes_of<'a>(&'a self, master: &'a OldMaster) -> impl Iterator<Item = &'a Address> {
+        let id = master.info.text("master_replid");
+        self.replication_ids.iter().filter(move |(_, own)| *own == id).map(|(address, _)| address)
+    }
+
     /// Whether the same processes have the same roles and slots.
     pub(super) fn has_same_topology(&self, other: &SourceState) -> bool {
         let theirs = other.masters.iter().map(|master| (&master.address, &master.slots));
@@ -99,7 +107,12 @@ impl Source {
         let answers = in_parallel(self.select(live.keys()), |connection| {
             read_node(connection).map(|answer| (connection.address.clone(), answer))
         });
-        let mut state = SourceState { masters: Vec::new(), run_ids: BTreeMap::new(), failed };
+        let mut state = SourceState {
+            masters: Vec::new(),
+            run_ids: BTreeMap::new(),
+            replication_ids: BTreeMap::new(),
+            failed,
+        };
         for answer in answers {
             let (address, (view, info)) = answer?;
             let Some(node) = live.get(&address) else { continue };
@@ -112,6 +125,7 @@ impl Source {
                 )));
             }
             state.run_ids.insert(address.clone(), info.text("run_id").to_owned());
+            state.replication_ids.insert(address.clone(), info.text("master_replid").to_owned());
             if !node.slots.is_empty() {
                 state.masters.push(OldMaster { address, slots: node.slots.clone(), info });
             }

@@ -246,7 +246,8 @@ impl FailoverAttempt {
 /// writes and no replica streams from it.
 pub(super) fn can_hand_over(view: &GroupView) -> bool {
     let reachable = view.master_info();
-    reachable.is_some_and(|info| !view.group.bundled || info.run_id == view.group.run_id)
+    reachable
+        .is_some_and(|info| !(view.group.bundled || info.is_frozen()) || info.run_id == view.group.run_id)
 }
 
 /// Whether the master restarted or is objectively down. A briefly unreachable master keeps serving and

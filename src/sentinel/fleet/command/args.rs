@@ -33,6 +33,9 @@ impl Command {
             Command::Forget { name, replica } => {
                 args.extend(["FORGET".into(), name.clone(), replica.to_string()])
             }
+            Command::Retire { name, address } => {
+                args.extend(["RETIRE".into(), name.clone(), address.to_string()])
+            }
             Command::Configure { options } => {
                 args.push("CONFIGURE".into());
                 args.extend(options.iter().flat_map(|(name, value)| [name.clone(), value.clone()]));
@@ -96,6 +99,9 @@ impl Command {
             ["FORGET", name, replica] => {
                 Command::Forget { name: (*name).to_owned(), replica: replica.parse().ok()? }
             }
+            ["RETIRE", name, address] => {
+                Command::Retire { name: (*name).to_owned(), address: address.parse().ok()? }
+            }
             ["RESET", pattern] => Command::Reset { pattern: (*pattern).to_owned() },
             ["WEBHOOKS", args @ ..] => webhook(args)?,
             other => Command::Policy(PolicyCommand::parse(other)?),
@@ -126,6 +132,9 @@ impl Command {
             ("PEER", args) => Command::Peer(PeerCommand::parse(args)?),
             ("FORGET", [name, replica]) => {
                 Command::Forget { name: (*name).to_owned(), replica: replica.parse().ok()? }
+            }
+            ("RETIRE", [name, address]) => {
+                Command::Retire { name: (*name).to_owned(), address: address.parse().ok()? }
             }
             ("RESET", [pattern]) => Command::Reset { pattern: (*pattern).to_owned() },
             ("WEBHOOKS", args) => webhook(args)?,
@@ -195,6 +204,7 @@ mod tests {
             Command::Failover { name: "m".into(), wish: FailoverRequest::Cancel },
             Command::Reset { pattern: "*".into() },
             Command::Forget { name: "m".into(), replica: Address::new("::1", 7) },
+            Command::Retire { name: "m".into(), address: Address::new("::1", 7) },
             Command::Configure { options: vec![("ping-period".into(), "70".into())] },
             Command::Own {
                 node: 2,

@@ -9,9 +9,8 @@ use crate::config::limits::NAME_BYTES_MAX;
 use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::sentinel::ledger::decision::{Cause, Decision};
-use crate::sentinel::ledger::policy::Guard;
 use crate::sentinel::ledger::settings::group::{Settings, is_durability_key};
-use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, Ledger};
+use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, LAST_COPY_LEVEL, Ledger, RetiredChange};
 use crate::stdx::glob;
 
 const OPTIONS_MAX: usize = 64;
@@ -91,14 +90,6 @@ impl Command {
                 if group.failing_over() {
                     return Err("INPROG Failover in progress; remove the group when it has ended".to_owned());
                 }
-                // After the removal, no sentinel would assign a master to the frozen replicas.
-                if !group.bundled && group.policy.held.as_ref().is_some_and(|h| h.guard == Guard::AntiFlap) {
-                    return Err(format!(
-                        "INPROG the replicas of '{name}' are frozen until it has a master; vedette \
-                         acknowledge {name} promotes one, vedette pause {name} reconnects them to the old \
-                         master"
-                    ));
-                }
                 Ok(vec![Decision::Remove { group: name.clone() }])
             }
             Command::Failover { name, wish } => failover(ledger.group(name).ok_or_else(unknown)?, wish),
@@ -144,11 +135,31 @@ impl Command {
                 if *replica == group.master {
                     return Err(format!("ERR {replica} is the master of '{name}'; switch over first"));
                 }
+                // Only while a master is reported there, so that repeating a FORGET does not end the watch.
+                if group.retired.running().any(|(address, _)| address == replica) {
+                    let (group, address) = (name.clone(), replica.clone());
+                    return Ok(vec![Decision::Retired { group, address, change: RetiredChange::Unwatch }]);
+                }
                 if !group.replicas.contains(replica) {
                     return Err(format!("ERR {replica} is not a known replica of '{name}'"));
                 }
                 // `Reset` also handles a replica that returns while the entry is being committed.
                 Ok(vec![Decision::Reset { group: name.clone(), forget: vec![replica.clone()] }])
+            }
+            Command::Retire { name, address } => {
+                let group = ledger.group(name).ok_or_else(unknown)?.name.clone();
+                if ledger.feature_level() < LAST_COPY_LEVEL {
+                    return Err(
+                        "ERR retired addresses cannot be watched yet; upgrade every sentinel".to_owned()
+                    );
+                }
+                if let Some(owner) = ledger.group_of(address) {
+                    return Err(format!(
+                        "ERR {address} belongs to the group '{}'; stop and forget it first",
+                        owner.name
+                    ));
+                }
+                Ok(vec![Decision::Retired { group, address: address.clone(), change: RetiredChange::Watch }])
             }
             Command::Reset { pattern } => Ok(ledger
                 .groups

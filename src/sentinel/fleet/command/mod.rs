@@ -63,4 +63,9 @@ pub enum Command {
         name: String,
         replica: Address,
     },
+    /// Watches an address outside the group for the return of an old master.
+    Retire {
+        name: String,
+        address: Address,
+    },
 }

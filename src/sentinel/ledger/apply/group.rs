@@ -283,6 +283,7 @@ impl Group {
             | Decision::Monitor { .. }
             | Decision::Remove { .. }
             | Decision::AddReplica { .. }
+            | Decision::Retired { .. }
             | Decision::EpochFloor { .. }
             | Decision::Configure { .. }
             | Decision::Own { .. }

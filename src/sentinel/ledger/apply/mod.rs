@@ -97,6 +97,7 @@ impl Ledger {
                 }
                 let taken = self.group_of(address).is_some() || self.groups.contains_key(group);
                 if !taken && self.groups.len() < groups_max(self.feature_level()) {
+                    self.unwatch_retired(address, writer);
                     let new_group = Group::new(group, address, settings, epoch);
                     let extra = format!("quorum {}", settings.quorum);
                     writer.master(EventKind::Monitor, &new_group, address, &extra);
@@ -184,10 +185,14 @@ impl Ledger {
             },
             Decision::Drill(decision) => self.apply_drill(decision, writer),
             Decision::Cluster(decision) => self.apply_cluster(decision, writer),
+            Decision::Retired { group, address, change } => {
+                self.apply_retired(group, address, change, writer)
+            }
             Decision::AddReplica { group, address } => {
                 if self.group_of(address).is_some() {
                     return;
                 }
+                self.unwatch_retired(address, writer);
                 if let Some(group) = self.groups.get_mut(group)
                     && group.replicas.len() < REPLICAS_MAX
                 {

@@ -349,6 +349,12 @@ pub enum Decision {
         epoch: Epoch,
         observation: Observation,
     },
+    /// Changes what is known about an address that has left the group.
+    Retired {
+        group: String,
+        address: Address,
+        change: super::RetiredChange,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,6 +16,7 @@ impl Decision {
                 kind: EventKind::Degraded | EventKind::DurabilityRefused | EventKind::DurabilityRefusedEnd,
                 ..
             } => DURABILITY_LEVEL,
+            Decision::Retired { .. } => crate::sentinel::ledger::LAST_COPY_LEVEL,
             Decision::GroupId { .. }
             | Decision::Server { .. }
             | Decision::Branch { .. }
@@ -89,6 +90,7 @@ impl Decision {
             | Decision::Server { group, .. }
             | Decision::Branch { group, .. }
             | Decision::Uncounted { group }
+            | Decision::Retired { group, .. }
             | Decision::Observe { group, .. }
             | Decision::Reconfirm { group, .. } => Some(group),
         }

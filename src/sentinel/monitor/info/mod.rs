@@ -123,6 +123,11 @@ impl InstanceInfo {
         self.master.as_ref() == Some(master)
     }
 
+    /// Whether this is a stock server that follows the closed port, so that it accepts no write and serves no sync.
+    pub(crate) fn is_frozen(&self) -> bool {
+        self.bundled.is_none() && self.follows(&super::request::Request::frozen_master())
+    }
+
     /// The replication ID and offset at which this server diverged from the master, if it holds data beyond
     /// that point. Under an unknown replication ID all its data counts as divergent.
     pub fn fork(&self, group: &Group, master: &InstanceInfo) -> Option<(ReplId, Offset)> {

@@ -74,6 +74,8 @@ impl Monitor {
         let pause = if established {
             instance.dial_failures = 0;
             Duration::ZERO
+        } else if instance.retired {
+            DIAL_PACE_MAX
         } else if let (LinkError::Rejected(_), Some(group)) = (why, ledger.group(&instance.group)) {
             // Each rejection is a sign of life, so it takes the place of a PING.
             healthy_ping_interval(group, ledger.fleet.ping_period())

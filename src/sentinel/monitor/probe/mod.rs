@@ -96,7 +96,7 @@ impl Monitor {
         hello_sender: impl Fn() -> Option<HelloSender<'a>>,
         actions: &mut Vec<Action>,
     ) {
-        let Some(instance) = self.registry.get(address) else { return };
+        let Some(instance) = self.registry.get_with_retired(address) else { return };
         let Some(group) = ledger.group(&instance.group) else { return };
         let down_after = group.settings.down_after();
         let fleet = &ledger.fleet;
@@ -109,8 +109,10 @@ impl Monitor {
         let soon = |pace| timers::aligned_deadline(now, pace, address, instances);
         let slack = if instance.next_ping <= now { ping_pace / 2 } else { Duration::ZERO };
         // No hello is published on a server until INFO has shown which group it belongs to.
-        let hello_due =
-            instance.latest_info().is_some() && instance.next_hello <= now + slack && !failing_over;
+        let hello_due = instance.latest_info().is_some()
+            && instance.next_hello <= now + slack
+            && !failing_over
+            && !instance.retired;
         // Redis Sentinel trusts the highest epoch it hears, so a hello from a stale sentinel could point it
         // at an old master.
         let hello = hello_due.then(&hello_sender).flatten().map(|sender| {

@@ -312,6 +312,8 @@ impl Rules<'_> {
 
     fn is_known(&self, address: &Address) -> bool {
         let mut listed_as = self.group.servers.values().filter_map(|record| record.listed_as.as_ref());
-        self.group.knows(address) || listed_as.any(|listed| listed == address)
+        self.group.knows(address)
+            || self.group.retired.watched.contains_key(address)
+            || listed_as.any(|listed| listed == address)
     }
 }

@@ -25,7 +25,7 @@ mod other_fleet;
 mod ownership;
 pub(crate) mod records;
 
-pub(crate) use ownership::Ownership;
+pub(crate) use ownership::{CLIENTS_LISTED_MAX, Ownership};
 
 use super::peer_reports::Peer;
 use super::request::Request;

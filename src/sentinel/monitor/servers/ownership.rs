@@ -10,7 +10,7 @@ const NEW_FOR: Duration = Duration::from_secs(10);
 /// CLIENT LIST is repeated this often for as long as a verdict rests on it.
 const CLIENTS_VALID_FOR: Duration = Duration::from_secs(10);
 /// With more clients the answer to CLIENT LIST could exceed the size limit of a reply, which closes the link.
-const CLIENTS_LISTED_MAX: u64 = 1000;
+pub(crate) const CLIENTS_LISTED_MAX: u64 = 1000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -116,6 +116,11 @@ impl Ownership {
             Some((seen, at)) => (Some(seen), now.since(at) >= CLIENTS_VALID_FOR),
             None => (None, true),
         }
+    }
+
+    /// Whether the last CLIENT LIST showed sentinels of another fleet.
+    pub(crate) fn has_other_fleet(&self) -> bool {
+        self.other_fleet.is_some_and(|(seen, _)| seen)
     }
 
     pub(super) fn note_other_fleet(&mut self, now: Instant, seen: bool) {

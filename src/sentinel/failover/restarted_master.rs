@@ -1,0 +1,44 @@
+//! Decides whether a restarted stock master may serve while its failover is held or refused. Stock replicas copy
+//! whatever answers at their master's address, so a master that may lack confirmed writes must serve no sync.
+
+use super::loss::OffsetHistory;
+use super::preview::preview_failover;
+use crate::sentinel::ledger::{Group, Rule};
+use crate::sentinel::monitor::frozen::FrozenReplica;
+use crate::sentinel::monitor::servers::copies::UnreadReplicas;
+use crate::sentinel::monitor::servers::naming;
+use crate::sentinel::replicas::foreign_data::is_foreign_replica;
+use crate::sentinel::rule::GroupView;
+
+/// Whether a replica, reachable or not, may have writes that the restarted master lacks.
+pub(super) fn may_lack_writes(view: &GroupView, offsets: &OffsetHistory, master: &FrozenReplica) -> bool {
+    let group = view.group;
+    if naming::is_emptied(group, view.registry) {
+        return true;
+    }
+    if !group.settings.safe() {
+        return false;
+    }
+    let preview = preview_failover(group, view.registry, offsets, view.now);
+    let mut replicas = preview.candidates.iter().filter(|(address, _)| !is_foreign_replica(view, address));
+    if replicas.any(|(_, replica)| may_hold_more(group, replica, master)) {
+        return true;
+    }
+    // A master that loaded an append-only file has no offset to compare with that of an absent replica. It keeps
+    // serving, which also lets replicas at new addresses find it.
+    let is_comparable = master.holds(group).is_some() || master.keys == 0 || master.began_empty;
+    is_comparable
+        && preview.rule != Rule::Met
+        && !UnreadReplicas::of(group, Some(master), &preview.candidates).awaited.is_empty()
+}
+
+fn may_hold_more(group: &Group, replica: &FrozenReplica, master: &FrozenReplica) -> bool {
+    let is_continued = replica.history == master.history2 && replica.offset <= master.offset2;
+    if replica.history == master.history || is_continued {
+        return false;
+    }
+    match master.holds(group) {
+        Some(held) => replica.holds(group) > Some(held),
+        None => replica.keys > 0 && (replica.synced || master.keys == 0 || master.began_empty),
+    }
+}
