@@ -22,6 +22,9 @@ PACE_MS = 20
 
 
 class Fleet:
+    # Appended to the command line of each data server that is started.
+    data_arguments = ()
+
     def __init__(self, lab, system, extra="", directives=()):
         """`extra`: more YAML for the group; `directives`: more lines for the data servers."""
         self.lab, self.extra, self.directives = lab, extra, directives
@@ -74,7 +77,7 @@ class Fleet:
             file.write("\n".join(lines) + "\n")
 
     def start_data(self, machine):
-        machine.spawn(machine.name, ([VEDETTE, "server"] if self.bundled else ["redis-server"]) + [self.conf(machine)], True)
+        machine.spawn(machine.name, ([VEDETTE, "server"] if self.bundled else ["redis-server"]) + [self.conf(machine), *self.data_arguments], True)
 
     def sentinel_config(self, machine, number):
         with open(self.conf(machine), "w") as file:
@@ -170,8 +173,10 @@ class Fleet:
             try:
                 connection.send("SENTINEL", "MASTER", GROUP)
                 connection.send("SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP)
-                found, address = pairs(connection.reply()), connection.reply()
-                if found and address:
+                # A switch between two replies would pair the new address with the old epoch.
+                connection.send("SENTINEL", "MASTER", GROUP)
+                found, address, after = pairs(connection.reply()), connection.reply(), pairs(connection.reply())
+                if found and address and found.get("config-epoch") == after.get("config-epoch"):
                     said.append((machine.name, "%s:%s" % tuple(address), int(found.get("config-epoch", 0))))
             except (OSError, ReplyError, ValueError):
                 pass

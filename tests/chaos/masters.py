@@ -45,7 +45,9 @@ def old_records(history, samples, faults):
         begun, master = terms[index]
         previous = terms[index - 1][0]
         until = terms[index + 1][0] - 1 if index + 1 < len(terms) else INFINITE
-        first = next((r[4] for r in acked if r[6] == master and r[4] > max(previous, begun - 3)), None)
+        # Before the fault that led to its promotion, the server can have acknowledged only as a restarted old master.
+        earliest = max([previous, begun - 3] + [when for when in faults if when < begun])
+        first = next((r[4] for r in acked if r[6] == master and r[4] > earliest), None)
         if first is None:
             continue
         fault = max((when for when in faults if when < first), default=begun)

@@ -12,8 +12,7 @@ ALSO = {"switchover": ("lost",), "power-cut-always": ("lost",)}
 EXCUSED = {"power-cut": ("lost_waited", "registers_unkept", "fences_reused")}
 # A stock replica may take over the nothing of an emptied master before the sentinels stop it, and confirm what is
 # written to it then (docs/internals/reliability.md). Those writes still have to fall into the time that `astray` allows.
-# An old master that returns alone has nobody to follow, and is a master until there is one.
-STOCK_EXCUSED = {"restart-empty": ("lost_waited",), "last-replica": ("astray",)}
+STOCK_EXCUSED = {"restart-empty": ("lost_waited",)}
 
 
 def broken(ours, bundled, name, found):

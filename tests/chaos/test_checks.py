@@ -4,9 +4,11 @@ import csv
 import tempfile
 import types
 import unittest
+import unittest.mock
 
 import checks
 import errors
+import fleets
 import masters
 import promises
 import tables
@@ -93,6 +95,20 @@ class Masters(unittest.TestCase):
         history = [record("set", "k", 1, 9.5, 9.6, server="B"), record("set", "k", 1, 20.4, 20.5, server="A")]
         self.assertEqual(old_acks(history, samples, [5, 19]), 0)
         self.assertEqual(old_acks(history + [record("set", "k", 1, 18, 18.1, server="A")], samples, [5, 19]), 1)
+
+    def test_writes_of_a_restarted_old_master_do_not_date_its_later_promotion(self):
+        samples = self.samples + [(22.4, "s1", "A", 3)]
+        writes = [(9.5, "B"), (20, "A"), (21, "B"), (21.5, "B"), (22.3, "A"), (23, "B")]
+        history = [record("set", "k", 1, at, at + 0.01, server=server) for at, server in writes]
+        blamed = masters.old_records(history, samples, [5, 22])
+        self.assertEqual([(r[3], r[6]) for r in blamed], [(20, "A"), (23, "B")])
+
+    def test_a_sample_that_spans_a_switch_is_discarded(self):
+        fleet = types.SimpleNamespace(sentinels=[types.SimpleNamespace(name="s1")], address=lambda _: None)
+        for epoch_before, expected in (("1", []), ("2", [("s1", "B:1", 2)])):
+            with unittest.mock.patch("fleets.Connection") as connection:
+                connection.return_value.reply.side_effect = [["config-epoch", epoch_before], ["B", "1"], ["config-epoch", "2"]]
+                self.assertEqual(fleets.Fleet.published(fleet), expected)
 
     def test_epochs_and_switches(self):
         self.assertEqual(masters.reigns(self.samples), [(0, "A"), (10, "B")])
