@@ -297,12 +297,18 @@ fn refusals_and_failures_change_nothing_and_allow_another_try() {
     assert!(ended.stderr.contains("pausing writes"), "{ended:?}");
     setup.assert_unchanged(&ended, "requires a cluster secret");
 
+    ok(&setup.old[2], "SAVE");
     let ended = setup.import("--stop-source");
     assert_eq!(ended.code, Some(0), "{ended:?}\n{}", setup.sentinel.log());
     assert!(ended.stdout.contains("is shut down") && ended.stdout.contains("ACL users"), "{ended:?}");
     assert!(setup.old.iter_mut().all(|node| node.wait() == Some(0)));
     let probe = &keys_in(&slots(2), "probe", 1)[0];
     assert_eq!(Client::new(&new).ask(&["GET", probe]).as_str(), Some("1"));
+
+    // A restart ends the import's pause, so the sentinel pauses the node again.
+    setup.old[2].restart();
+    let is_reported = |status: Status| status.groups[2].summary.contains("has its writes paused");
+    eventually("the old master is paused again", || setup.status().is_some_and(is_reported));
 }
 
 fn import_field_expiry_from(peer: Peer) {

@@ -26,6 +26,7 @@ mod replace;
 mod scripts;
 mod situations;
 mod stock;
+mod stock_restarts;
 mod supervision;
 mod switchover;
 mod takeover;

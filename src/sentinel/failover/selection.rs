@@ -242,14 +242,15 @@ impl FailoverAttempt {
     }
 
     /// Whether a stock master restarted empty while a replica has keys under another replication ID. This
-    /// happens when the previous master process exited before its replication ID was committed.
+    /// happens when the previous master process exited before its replication ID was committed, or when
+    /// the replica restarted from an append-only file.
     fn only_replicas_have_keys(&self, view: &GroupView) -> bool {
         let Some(master) = self.stopped_master.as_ref().filter(|_| !view.group.bundled) else {
             return false;
         };
         let has_keys = |(address, copy): (&Address, &FrozenReplica)| {
             let is_ours = !is_foreign_replica(view, address) && !took_foreign_data(view, copy);
-            is_ours && copy.synced && copy.keys > 0 && copy.history != master.history
+            is_ours && copy.keys > 0 && copy.history != master.history
         };
         master.keys == 0 && master.holds(view.group).is_none() && self.frozen.iter().any(has_keys)
     }

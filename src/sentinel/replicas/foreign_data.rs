@@ -33,7 +33,8 @@ pub(crate) fn holds_foreign_data(group: &Group, instance: &Instance) -> bool {
     if info.keys == 0 || info.loading || group.history.is_none() || has_group_repl_id(group, info) {
         return false;
     }
-    let Some(own) = &instance.own else { return true };
+    // A frozen server waits for a role from the sentinels. After a power cut, nothing else shows whose it is.
+    let Some(own) = &instance.own else { return !(info.is_frozen() && info.forgets_history) };
     let same_process = own.run_id.is_some() && own.run_id == info.run_id;
     let same_history = own.history.is_some() && [&info.history, &info.history2].contains(&&own.history);
     !(same_process || same_history || (info.forgets_history && similar_key_count(info.keys, own.keys)))
@@ -68,8 +69,6 @@ fn matches_master_data(view: &GroupView, address: &Address, instance: &Instance)
     // recorded key count may be long out of date.
     let was_ours = match &instance.own {
         Some(_) => true,
-        // It was started to wait for a role from the sentinels.
-        None if info.is_frozen() => true,
         None => view.group.failovers > 0 && !view.group.foreign.contains(address),
     };
     // A fast-growing data set is larger now than at the restart, and was smaller at the last probe before
