@@ -5,6 +5,8 @@ pub mod certificate;
 pub mod cluster;
 pub mod commit_stats;
 mod compat;
+#[doc(hidden)]
+pub mod condition;
 pub mod drill;
 pub mod durability;
 pub mod durability_status;

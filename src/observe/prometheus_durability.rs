@@ -1,4 +1,4 @@
-//! Metrics for synchronous durability. Asynchronous groups have no series except `vedette_group_durability`.
+//! Metrics for synchronous durability. Asynchronous groups report only their mode and their missing conditions.
 
 use super::{Metrics, flag, seconds};
 use crate::model::commit_stats::{CommitHistogram, CommitStats};
@@ -14,6 +14,24 @@ pub(super) fn groups(m: &Metrics, status: &Status) -> Result<(), prometheus::Err
         "Always 1; the label is the durability mode in force.",
         ["group", "mode"],
         status.groups.iter().map(|group| ([group.name.clone(), group.durability.mode.to_string()], 1.0)),
+    )?;
+    m.gauge(
+        "vedette_group_condition_missing",
+        "1 for each condition of a guarantee that the group does not meet; absent otherwise.",
+        ["group", "condition", "guarantee"],
+        status.groups.iter().flat_map(|group| {
+            let conditions = group.missing_conditions.iter();
+            conditions
+                .map(|missing| ([group.name.clone(), missing.name.clone(), missing.guarantee.clone()], 1.0))
+        }),
+    )?;
+    m.gauge(
+        "vedette_group_protection_reduced",
+        "1 while a missing condition makes a synchronous group unhealthy.",
+        ["group"],
+        status.groups.iter().map(|group| {
+            ([group.name.clone()], flag(group.missing_conditions.iter().any(|missing| missing.critical)))
+        }),
     )?;
     let synchronous = || status.groups.iter().filter(|group| !group.durability.is_async());
     m.gauge(

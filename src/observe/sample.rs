@@ -79,6 +79,7 @@ pub(crate) fn group(name: &str, subnet: &str) -> GroupStatus {
         policy: Default::default(),
         lease_lost: false,
         durability: Default::default(),
+        missing_conditions: Vec::new(),
     }
 }
 

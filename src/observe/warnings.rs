@@ -1,5 +1,5 @@
-//! Warnings for the status page and `vedette status` about problems that do not make a group unhealthy:
-//! expiring certificates and failed persistence.
+//! Warnings for the status page and `vedette status`: expiring certificates, failed persistence, and missing
+//! conditions of the guarantees.
 
 use crate::model::certificate::{CertificateFile, Validity};
 use crate::model::status::{InstanceStatus, Status};
@@ -29,7 +29,14 @@ pub(crate) fn of(status: &Status) -> Vec<String> {
             .then(|| format!("The certificate of {} {}; renew it.", server.address, expiry(validity, now_ms)))
     });
     let failures = servers().filter_map(persistence).chain(servers().filter_map(handshake));
-    let mut all = failures.chain(files).chain(presented);
+    let conditions = |critical: bool| {
+        status.groups.iter().flat_map(move |group| {
+            let selected =
+                group.missing_conditions.iter().filter(move |missing| missing.critical == critical);
+            selected.map(|missing| missing.sentence(&group.name))
+        })
+    };
+    let mut all = failures.chain(conditions(true)).chain(files).chain(presented).chain(conditions(false));
     let mut shown: Vec<String> = all.by_ref().take(SHOWN_MAX).collect();
     match all.count() {
         0 => {}

@@ -130,7 +130,7 @@ fn add(to: &SentinelOptions, options: &AddOptions, json: bool) -> Result<(), Fai
     }
     change::commit(&mut session, Scope::Group, name, &assignments).map_err(|failure| {
         Failure::new(format!(
-            "{name} is monitored, but its settings were not stored: {}. Repeat the command, or run: vedette \
+            "{name} is monitored, but its settings did not take effect: {}. Repeat the command, or run: vedette \
              group remove {name}",
             failure.message
         ))
@@ -221,6 +221,9 @@ fn remove(to: &SentinelOptions, name: &str, is_confirmed: bool, json: bool) -> R
         )));
     }
     let mut text = format!("{name}: removed. Its servers are no longer supervised: {}\n", servers.join(", "));
+    if group.master.bundled && !status.observing {
+        text.push_str("To use them without sentinels, they need: CONFIG SET require-supervision no\n");
+    }
     // The group is removed, so a sentinel that cannot report its file is no reason to fail.
     // An observer's file may be that of the Redis Sentinel that still supervises the group.
     let comparison = Comparison::fetch(session.target()).ok().filter(|_| !status.observing);

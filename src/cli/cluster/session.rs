@@ -137,9 +137,11 @@ impl Session {
     /// Sends one command once.
     pub(in crate::cli) fn send(&mut self, args: &[String]) -> Sent {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
+        // The reply to a change of durability waits until the mode is in force.
+        let call = if args.contains(&"durability") { Client::call_raw_slow } else { Client::call_raw };
         let sent = match self.client() {
             Err(failure) => Sent::Retry(failure),
-            Ok(client) => match client.call_raw(&args) {
+            Ok(client) => match call(client, &args) {
                 Err(failure) => Sent::Unknown(failure),
                 Ok(Reply::Error(error)) => {
                     if let Some(reason) = error.strip_prefix("TRYAGAIN ") {

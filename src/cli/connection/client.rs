@@ -138,6 +138,12 @@ impl Client {
         self.read(false)
     }
 
+    /// Like `call_raw`, for a command whose reply may take several seconds.
+    pub(in crate::cli) fn call_raw_slow(&mut self, args: &[&str]) -> Result<Reply, Failure> {
+        self.write(args)?;
+        self.read(true)
+    }
+
     fn exchange(&mut self, args: &[&str], slow: bool) -> Result<Reply, Failure> {
         self.write(args)?;
         match self.read(slow)? {

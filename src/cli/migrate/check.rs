@@ -101,7 +101,7 @@ fn why_unusable(
         "replicates with other servers; use an unused server".to_owned()
     } else if info.keys() > 0 || info.number("loading") > 0 {
         "is not empty, and the sync would replace its data; use an empty server".to_owned()
-    } else if server.call(&["FUNCTION", "LIST"])?.as_array().is_some_and(|list| !list.is_empty()) {
+    } else if server.info_section("memory")?.number("number_of_libraries") > 0 {
         "has functions, which the sync would replace; send it FUNCTION FLUSH".to_owned()
     } else {
         return Ok(None);

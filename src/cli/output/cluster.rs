@@ -61,7 +61,7 @@ fn durability_table(cluster: &ClusterStatus, fleet: &Status) -> String {
     }
     let mut rows = table(&["shard", "durability", "when-degraded", "time degraded", "commit latency"]);
     let mut problems = String::new();
-    for GroupStatus { name, durability: status, .. } in groups() {
+    for GroupStatus { name, durability: status, missing_conditions, .. } in groups() {
         rows.add_row([
             name.clone(),
             durability::mode(status),
@@ -70,6 +70,7 @@ fn durability_table(cluster: &ClusterStatus, fleet: &Status) -> String {
             status.commit_latency.map(durability::latency).unwrap_or_default(),
         ]);
         problems.extend(durability::problems(status).iter().map(|problem| format!("{name}: {problem}\n")));
+        problems.extend(missing_conditions.iter().map(|missing| format!("{}\n", missing.sentence(name))));
     }
     format!("\n{}{problems}", indent(&rows))
 }

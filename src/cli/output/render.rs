@@ -329,6 +329,7 @@ pub(in crate::cli) mod tests {
                 policy: Default::default(),
                 lease_lost: false,
                 durability: Default::default(),
+                missing_conditions: Vec::new(),
             }],
             ..Status::default()
         }

@@ -258,9 +258,7 @@ impl Plan {
             if self.cluster.is_some() {
                 argv.extend(to_args(&["--cluster-enabled", "yes"]));
             }
-            if !self.durability.mode.is_async() {
-                argv.extend(to_args(&["--require-supervision", "yes"]));
-            }
+            argv.extend(to_args(&["--require-supervision", "yes"]));
             let master = index - index % self.group_size();
             if index != master {
                 argv.extend(to_args(&["--replicaof", &format!("{HOST} {}", self.data[master])]));

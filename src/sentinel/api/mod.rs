@@ -11,6 +11,7 @@
 pub mod change;
 mod cluster;
 mod commands;
+mod conditions;
 pub mod debug;
 mod drill;
 mod durability;

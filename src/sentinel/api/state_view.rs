@@ -6,6 +6,7 @@ use crate::sentinel::fleet::proposals::latency::CommitLatency;
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::group::GroupRuntime;
 use crate::sentinel::ledger::Group;
+use crate::sentinel::ledger::settings::file_durability::FileDurability;
 use crate::sentinel::monitor::instances::Registry;
 use crate::stdx::time::Duration;
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use std::collections::BTreeMap;
 pub(crate) struct StateView<'a> {
     pub node: NodeView<'a>,
     pub registry: &'a Registry,
+    pub file_durability: &'a FileDurability,
     pub groups: &'a BTreeMap<String, Box<GroupRuntime>>,
     pub guard: &'a FleetGuard,
     pub blast_radius_percent: u64,

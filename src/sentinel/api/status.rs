@@ -1,7 +1,9 @@
 //! Builds the status for SENTINEL STATUS, the status page and metrics. Committed state comes from the ledger and
 //! observations from the registry. This module makes no decisions.
 
+use super::conditions;
 use super::state_view::{StateView, distinct_replicas, ms};
+use crate::model::condition::MissingCondition;
 use crate::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
 use crate::model::status::{FailoverStatus, GroupStatus, InstanceStatus, PeerStatus, ProbeStatus, Status};
 use crate::model::{Address, RunId};
@@ -15,6 +17,7 @@ use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::naming;
 use crate::sentinel::monitor::situation::Situation;
+use crate::sentinel::monitor::wanted_durability;
 use crate::sentinel::replicas::refusals;
 use crate::stdx::time::{Instant, Now};
 use std::ops::Bound;
@@ -133,7 +136,19 @@ fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -> GroupStat
         lease_lost: group.lease_lost,
         master_withheld: naming::withheld(group, state.registry).is_some(),
         durability: super::durability::status(group, state.registry, now),
+        missing_conditions: missing_conditions(state, group, now),
     }
+}
+
+fn missing_conditions(state: &StateView<'_>, group: &Group, now: Instant) -> Vec<MissingCondition> {
+    // An observer gives no guarantees.
+    if state.node.config.observe {
+        return Vec::new();
+    }
+    let (registry, feature_level) = (state.registry, state.node.ledger.feature_level());
+    let wanted = wanted_durability::uncommitted(group, registry, state.file_durability, feature_level);
+    let uncommitted = wanted.map(|wanted| wanted.mode);
+    conditions::missing(&conditions::Facts { group, registry, now, feature_level, uncommitted })
 }
 
 fn instance_status(

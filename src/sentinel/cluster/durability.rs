@@ -6,7 +6,8 @@ use crate::sentinel::ledger::cluster::{Change, Cluster};
 use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::replicas::durability::{change_refusal, unsupported_reason};
 
-/// Checks new settings against every shard. Returns whether they change anything.
+/// Checks new settings against every shard. Returns whether they change anything or are not in force yet, since only
+/// the reply to a committed command waits for that.
 pub(super) fn check_settings(
     view: ClusterView<'_>,
     cluster: &Cluster,
@@ -24,7 +25,8 @@ pub(super) fn check_settings(
         if let Some(error) = change_refusal(group, view.registry, &settings, view.now) {
             return Err(error);
         }
-        changes |= settings != group.settings;
+        changes |=
+            settings != group.settings || durability.is_some_and(|mode| group.certain_durability() < mode);
     }
     Ok(changes)
 }

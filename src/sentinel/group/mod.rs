@@ -83,7 +83,7 @@ impl GroupRuntime {
             || after_recovery::catch_up_after_recovery(view, out)
             || leader.returned_replicas.tick(view, out)
             || self.epoch_raiser.tick(view, out)
-            || durability::resume_reported_mode(view, out)
+            || durability::adopt_stronger_mode(view, out)
             || leader.master_finder.tick(view, out, &mut leader.corrections, &leader.lease, configured)
         {
             if out.hold().is_some() {

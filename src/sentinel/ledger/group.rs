@@ -113,6 +113,10 @@ pub struct Group {
     /// Why the configured durability is not in force or, if it is, why a replica is excluded from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability_refusal: Option<String>,
+    /// The strongest mode that an operator has replaced with a weaker one. A file or a server that still names
+    /// it does not restore it.
+    #[serde(default, skip_serializing_if = "Durability::is_async")]
+    pub overridden_durability: Durability,
 }
 
 fn is_zero(value: &u64) -> bool {
@@ -387,6 +391,7 @@ impl Group {
             degraded_since_ms: None,
             degraded_total_ms: 0,
             durability_refusal: None,
+            overridden_durability: Durability::Async,
         }
     }
 

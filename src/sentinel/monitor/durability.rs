@@ -1,7 +1,11 @@
 //! Which durability modes a server supports, according to its INFO.
 
 use super::info::InstanceInfo;
-use crate::model::Durability;
+use super::instances::Registry;
+use super::sdown;
+use crate::model::{Address, Durability};
+use crate::sentinel::ledger::Group;
+use crate::stdx::time::Instant;
 
 /// Why a server does not support every mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,4 +61,20 @@ impl InstanceInfo {
     pub(crate) fn lacks_durability(&self, mode: Durability) -> Option<DurabilityLimit> {
         self.durability_limit().filter(|limit| limit.prevents(mode))
     }
+}
+
+/// The servers that keep the group from raising its mode, each with its limit.
+pub(crate) fn limits<'a>(
+    group: &'a Group,
+    registry: &'a Registry,
+    now: Instant,
+) -> impl Iterator<Item = (&'a Address, DurabilityLimit)> {
+    group.instances().filter_map(move |address| {
+        let server = registry.get(address)?;
+        // A replica that is down may never return. The master counts in any case.
+        let is_gone = *address != group.master && sdown::down(server, group, now);
+        let counts = server.ownership.foreign().is_none() && !is_gone;
+        // The last INFO counts after a disconnect too, so that a short outage does not clear the refusal.
+        Some((address, server.facts.as_ref().filter(|_| counts)?.durability_limit()?))
+    })
 }

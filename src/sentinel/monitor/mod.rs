@@ -20,6 +20,7 @@ pub(crate) mod sdown;
 pub(crate) mod servers;
 pub(crate) mod situation;
 pub(crate) mod timers;
+pub(crate) mod wanted_durability;
 
 use super::ledger::{Group, Ledger};
 use super::{Action, Auth};

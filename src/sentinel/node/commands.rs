@@ -129,7 +129,9 @@ impl Sentinel {
             }
         };
         let decisions = match decisions {
-            Ok(decisions) if decisions.is_empty() => return reply_to.answer(None, actions),
+            Ok(decisions) if decisions.is_empty() => {
+                return self.answer_repeated_command(now.mono, reply_to, command, actions);
+            }
             Ok(mut decisions) => {
                 let through = match reply_to {
                     ReplyTo::Session(_) => self.config.id,
@@ -137,6 +139,7 @@ impl Sentinel {
                 };
                 self.attach_request_evidence(now, through, &mut decisions);
                 self.protect_replicas_from_reset(now.mono, &mut decisions);
+                self.apply_file_durability(&mut decisions);
                 self.prevent_import_after_removal(&mut decisions);
                 self.restore_min_replicas_on_remove(now.mono, &decisions, actions);
                 decisions

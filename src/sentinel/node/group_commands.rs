@@ -9,6 +9,7 @@ use crate::sentinel::group::evidence::Observations;
 use crate::sentinel::group::precheck;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::request::RequestId;
+use crate::sentinel::replicas::durability_replies::ModeChange;
 use crate::sentinel::replicas::{durability, min_replicas, release, reset};
 use crate::sentinel::{Action, Command, FailoverRequest};
 use crate::stdx::time::{Instant, Now};
@@ -84,7 +85,7 @@ impl Sentinel {
     }
 
     /// Replies to a command whose entry was applied. The reply is deferred if the command began a plain
-    /// switchover.
+    /// switchover or set a synchronous mode.
     pub(super) fn reply_to_applied_command(
         &mut self,
         now: Instant,
@@ -99,7 +100,8 @@ impl Sentinel {
             reply_to,
             self.proposals.latency().latest(),
         ) {
-            reply_to.answer(None, actions);
+            let change = ModeChange::from_decisions(&self.ledger, decisions);
+            self.answer_when_in_force(now, reply_to, change, actions);
         }
     }
 

@@ -48,6 +48,7 @@ impl Sentinel {
             authority,
             observes: self.config.observe,
             feature_level,
+            file_durability: &self.durability.loaded,
             fleet: &fleet,
             voter_count: self.consensus.members().voters.len(),
             fleet_round_trip,

@@ -24,6 +24,7 @@ mod apply;
 mod clusters;
 mod commands;
 mod drills;
+mod durability;
 mod duties;
 mod faults;
 mod group_commands;
@@ -60,6 +61,7 @@ use crate::config::sentinel::SentinelConfig;
 use crate::consensus::{self, Consensus};
 use crate::stdx::time::{Duration, Instant, Now};
 use apply::ApplyState;
+use durability::DurabilityChanges;
 pub use start::StartError;
 use std::collections::BTreeMap;
 
@@ -86,6 +88,7 @@ pub struct Sentinel {
     guard: FleetGuard,
     releases: Releases,
     failover_replies: FailoverReplies,
+    durability: DurabilityChanges,
     hooks: Hooks,
     drills: DrillCoordinator,
     clusters: Clusters,
@@ -173,6 +176,7 @@ impl Sentinel {
                 None => break,
             }
         }
+        self.advance_durability_changes(now.mono, actions);
     }
 
     /// The latest time at which `handle` must be called with [`Input::Tick`].
@@ -186,6 +190,7 @@ impl Sentinel {
             self.leadership.next_deadline(&self.consensus),
             self.proposals.next_deadline(),
             self.releases.next_deadline(),
+            self.durability.replies.next_deadline(),
             self.clusters.next_deadline(),
             self.hooks.next_deadline().filter(|_| self.is_active_leader()),
         ];

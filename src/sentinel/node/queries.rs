@@ -187,6 +187,7 @@ impl Sentinel {
     fn state_view(&self) -> StateView<'_> {
         StateView {
             node: view!(self),
+            file_durability: self.file.durability(),
             registry: self.monitor.registry(),
             groups: &self.groups,
             guard: &self.guard,

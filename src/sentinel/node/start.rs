@@ -4,6 +4,7 @@
 
 use super::Sentinel;
 use super::apply::ApplyState;
+use super::durability::DurabilityChanges;
 use crate::config::sentinel::SentinelConfig;
 use crate::consensus::{self, Consensus};
 use crate::model::{Address, NodeId};
@@ -94,6 +95,7 @@ impl Sentinel {
             guard: FleetGuard::default(),
             releases: Releases::default(),
             failover_replies: FailoverReplies::default(),
+            durability: DurabilityChanges::new(config),
             hooks: Hooks::default(),
             drills: DrillCoordinator::new(now.mono),
             clusters: Clusters::default(),

@@ -1,7 +1,7 @@
 //! Decides the durability mode of the next sync set and whether it is degraded, and reports what prevents the
 //! configured mode.
 //!
-//! A mode is raised only if every server supports it and writes can continue. It is lowered only by the operator,
+//! A mode is raised as far as every server supports it. It is lowered only by the operator,
 //! or when the master itself lacks it. A replica that lacks it later is left out of the sync set instead.
 
 use super::foreign_data::is_foreign_replica;
@@ -9,16 +9,20 @@ use crate::model::event::EventKind;
 use crate::model::{Address, Durability, Epoch};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::settings::group::Settings;
-use crate::sentinel::ledger::{Group, quorum_for};
-use crate::sentinel::monitor::durability::DurabilityLimit;
+use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, quorum_for};
+use crate::sentinel::monitor::durability::{DurabilityLimit, limits};
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::Instant;
+use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 const AVAILABLE_MODE: &str =
     "mode available may promote a replica that lacks acknowledged writes; use mode safe";
+
+/// Writes wait while a group that is becoming synchronous looks for replicas, so `continue` does not wait for all of
+/// down-after.
+const FIRST_REPLICA_WAIT: Duration = Duration::from_secs(2);
 
 /// The size of the sync set that is about to be proposed.
 #[derive(Clone, Copy, Debug)]
@@ -56,17 +60,20 @@ impl DurabilityTracker {
         let supported =
             if settings.safe() { DurabilityLimit::strongest_mode(master_limit) } else { Durability::Async };
         let kept = group.required_durability().min(supported);
-        let (mode, refusal) = match unsupported_reason(group, view.registry, settings, view.now) {
-            Some(reason) if kept == settings.durability => {
-                (kept, Some(format!("a replica is not counted or promoted in durability {kept}: {reason}")))
-            }
-            Some(reason) => (kept, Some(not_in_force(settings, &reason))),
-            None if kept.is_async() && is_short && !degraded => {
-                let reason = || not_in_force(settings, &too_few_replicas(size.members, size.quorum));
-                (kept, stays_short.then(reason).or_else(|| group.durability_refusal.clone()))
-            }
-            None => (settings.durability, None),
+        // The lease already holds writes back, and a short synchronous set would count as degraded.
+        let awaits_first_members = kept.is_async() && is_short && !stays_short;
+        let mode = if awaits_first_members {
+            kept
+        } else {
+            kept.max(view.supported_durability(settings.durability))
         };
+        let refusal = unsupported_reason(group, view.registry, settings, view.now).map(|reason| {
+            if kept == settings.durability {
+                format!("a replica is not counted or promoted in durability {kept}: {reason}")
+            } else {
+                not_in_force(settings, &reason)
+            }
+        });
         report_refusal(view, out, refusal);
         if stays_short && !degraded && group.is_degraded() && group.degraded_since_ms.is_none() {
             out.propose_event(view, &group.master, EventKind::Degraded, "");
@@ -81,7 +88,10 @@ impl DurabilityTracker {
             return false;
         }
         let (_, since) = *self.short_since.get_or_insert((view.group.epoch, view.now));
-        let until = since + view.group.settings.down_after();
+        let settings = &view.group.settings;
+        let is_brief = view.group.sync_set().durability.is_async() && !settings.when_degraded.is_refuse();
+        let until = since
+            + if is_brief { settings.down_after().min(FIRST_REPLICA_WAIT) } else { settings.down_after() };
         if view.now < until {
             out.check_again_at(until);
         }
@@ -89,10 +99,23 @@ impl DurabilityTracker {
     }
 }
 
+/// Commits a stronger mode that the file asks for or that the servers use. Returns whether the other rules must wait
+/// for that.
+pub(crate) fn adopt_stronger_mode(view: &GroupView, out: &mut Output) -> bool {
+    if view.feature_level < DURABILITY_LEVEL || view.group.failover.is_some() {
+        return false;
+    }
+    if let Some(wanted) = view.uncommitted_durability() {
+        out.propose(Decision::Set { group: view.group.name.clone(), options: wanted.options() });
+        // A known master needs its lease meanwhile, which carries the mode already.
+        return view.group.run_id.is_none();
+    }
+    resume_reported_mode(view, out)
+}
+
 /// Starts a group that is new to this ledger in the configured mode if its servers already use it, as after the
-/// sentinels lost their state. The first lease would otherwise make the master asynchronous until a replica is
-/// admitted. Returns whether the other rules must wait for that.
-pub(crate) fn resume_reported_mode(view: &GroupView, out: &mut Output) -> bool {
+/// sentinels lost their state. A replica that lacks the mode would otherwise lower it.
+fn resume_reported_mode(view: &GroupView, out: &mut Output) -> bool {
     let group = view.group;
     if group.run_id.is_some() || group.failover.is_some() || !group.settings.safe() {
         return false;
@@ -184,15 +207,9 @@ pub(crate) fn unsupported_reason(
     if !settings.safe() && !settings.durability.is_async() {
         return Some(AVAILABLE_MODE.to_owned());
     }
-    group.instances().find_map(|address| {
-        let server = registry.get(address)?;
-        // A replica that is down may never return. The master counts in any case.
-        let is_gone = *address != group.master && sdown::down(server, group, now);
-        let counts = server.ownership.foreign().is_none() && !is_gone;
-        // The last INFO counts after a disconnect too, so that a short outage does not clear the refusal.
-        let limit = server.facts.as_ref().filter(|_| counts)?.lacks_durability(settings.durability)?;
-        Some(format!("{address} {}; {}", limit.description(), limit.remedy()))
-    })
+    let (address, limit) =
+        limits(group, registry, now).find(|(_, limit)| limit.prevents(settings.durability))?;
+    Some(format!("{address} {}; {}", limit.description(), limit.remedy()))
 }
 
 fn too_few_replicas(members: usize, quorum: usize) -> String {

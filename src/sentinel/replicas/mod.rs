@@ -5,6 +5,7 @@
 //! | `lease/` | grants the write lease of a bundled master |
 //! | `min_replicas` | manages `min-replicas-to-write` on a stock master |
 //! | `sync_set`, `master_sample` | which replicas count for WAIT and promotion; when one has caught up |
+//! | `durability`, `durability_replies` | the mode of the next sync set; the reply to a change of mode |
 //! | `reconcile`, `persist_role` | repoints replicas and demotes old masters; CONFIG REWRITE |
 //! | `discovery`, `expiry`, `reset` | adds replicas; removes them; protects them from SENTINEL RESET |
 //! | `foreign_data`, `rogue_master` | servers whose data must not be overwritten |
@@ -15,6 +16,7 @@
 
 pub(crate) mod discovery;
 pub(crate) mod durability;
+pub(crate) mod durability_replies;
 pub(crate) mod expiry;
 pub(crate) mod foreign_data;
 pub(crate) mod lease;

@@ -2,15 +2,19 @@
 
 use super::hold::FleetView;
 use crate::config::hooks::HookConfig;
-use crate::model::{Address, Epoch, NodeId};
+use crate::model::safeguard::Safeguard;
+use crate::model::{Address, Durability, Epoch, NodeId};
 use crate::sentinel::injected_bugs::InjectedBugs;
+use crate::sentinel::ledger::DURABILITY_LEVEL;
 use crate::sentinel::ledger::Group;
-use crate::sentinel::monitor::durability::DurabilityLimit;
+use crate::sentinel::ledger::settings::file_durability::{FileDurability, WantedDurability};
+use crate::sentinel::monitor::durability::{DurabilityLimit, limits};
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::peer_reports::Peer;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::wanted_durability;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
@@ -44,6 +48,7 @@ pub(crate) struct GroupView<'a> {
     pub observes: bool,
     /// The ledger's feature level. Decisions that need a higher one are dropped after the check.
     pub feature_level: u16,
+    pub file_durability: &'a FileDurability,
     pub fleet: &'a FleetView,
     /// Number of voting sentinels.
     pub voter_count: usize,
@@ -117,11 +122,52 @@ impl<'a> GroupView<'a> {
         if self.bugs.epoch_reused { self.group.epoch } else { epoch }
     }
 
+    /// A stronger mode than the group's setting that the file or the servers ask for.
+    pub(crate) fn uncommitted_durability(&self) -> Option<WantedDurability> {
+        let is_older = |peer: &Peer| (1..DURABILITY_LEVEL).contains(&peer.log_version);
+        let wanted = wanted_durability::uncommitted(
+            self.group,
+            self.registry,
+            self.file_durability,
+            self.feature_level,
+        )?;
+        // An older sentinel would neither relay the mode nor keep it as leader.
+        (self.group.settings.safe() && !self.peers.values().any(is_older)).then_some(wanted)
+    }
+
+    /// The strongest mode up to `wanted` that the group and all its servers support.
+    pub(crate) fn supported_durability(&self, wanted: Durability) -> Durability {
+        if wanted.is_async() || !self.group.settings.safe() {
+            return Durability::Async;
+        }
+        let limits = limits(self.group, self.registry, self.now);
+        limits.map(|(_, limit)| DurabilityLimit::strongest_mode(Some(limit))).fold(wanted, Durability::min)
+    }
+
+    /// The weakest mode to send to a master. It applies before any sync set has it, so that a new group holds
+    /// writes until a replica can confirm them.
+    pub(crate) fn minimum_durability(&self) -> Durability {
+        let group = self.group;
+        // A new leader may not have read the server that caused the refusal yet.
+        let is_unread = |address| self.registry.get(address).is_none_or(|server| server.facts.is_none());
+        let may_be_unsupported = group.durability_refusal.is_some() && group.instances().any(is_unread);
+        if may_be_unsupported || !Safeguard::DurabilityInForce.is_enabled() {
+            return Durability::Async;
+        }
+        self.supported_durability(
+            self.uncommitted_durability().map_or(group.settings.durability, |wanted| wanted.mode),
+        )
+    }
+
     /// The command that makes this bundled server the master. An operator can force the role on a server that
     /// lacks the group's durability mode, and that server would reject the option.
     pub(crate) fn promote_request(&self, address: &Address, epoch: Epoch) -> Request {
         let limit = self.info(address).and_then(InstanceInfo::durability_limit);
-        let durability = self.group.required_durability().min(DurabilityLimit::strongest_mode(limit));
+        let durability = self
+            .group
+            .required_durability()
+            .max(self.minimum_durability())
+            .min(DurabilityLimit::strongest_mode(limit));
         Request::Promote { group: self.group.name.clone(), epoch, durability }
     }
 

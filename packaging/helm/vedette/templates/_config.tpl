@@ -6,9 +6,7 @@ installation {{ include "vedette.installation" . }}
 restore-from-installation {{ quote . }}
 {{- end }}
 appendonly yes
-{{- if ne (get .Values.group.settings "durability" | default "async") "async" }}
 require-supervision yes
-{{- end }}
 requirepass-file /etc/vedette/secrets/data.pass
 requirepass-extra-file /etc/vedette/secrets/data.extra
 masterauth-file /etc/vedette/secrets/data.pass

@@ -85,9 +85,16 @@ pub(super) fn run(session: &mut Session, file: Option<&Path>, options: &Options)
             })),
             Err(failure) => {
                 let name = if scope == Scope::Fleet { "the fleet" } else { name };
-                report.errors.push(format!("the settings of {name} were not applied: {}", failure.message));
+                report
+                    .errors
+                    .push(format!("the settings of {name} did not take effect: {}", failure.message));
             }
         }
+    }
+    if !options.dry_run && report.errors.is_empty() {
+        // This also covers added groups, and modes that an earlier run has committed.
+        let result = super::durability::wait_for_groups(session, |name| wanted.groups.contains_key(name));
+        report.errors.extend(result.err().map(|failure| failure.message));
     }
     for name in wanted.clusters.keys().filter(|name| !settings.replicated.clusters.contains_key(*name)) {
         report.notes.push(format!(

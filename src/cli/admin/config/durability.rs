@@ -17,13 +17,31 @@ pub(super) fn wait_until_in_force(
     name: &str,
     mode: Durability,
 ) -> Result<(), Failure> {
-    // The refusal of an earlier setting stays for a moment after the change.
-    let about_mode = format!("durability {mode} is not in force");
+    wait_while_pending(session, |status| pending(status, scope, name, mode).collect())
+}
+
+/// Fails with the reason if one of the selected groups uses a weaker mode than its setting.
+pub(super) fn wait_for_groups(
+    session: &mut Session,
+    is_selected: impl Fn(&str) -> bool,
+) -> Result<(), Failure> {
+    let is_pending =
+        |group: &&GroupStatus| group.durability.mode < group.durability.wanted && is_selected(&group.name);
+    wait_while_pending(session, |status| status.groups.iter().filter(is_pending).collect())
+}
+
+fn wait_while_pending(
+    session: &mut Session,
+    pending: impl Fn(&Status) -> Vec<&GroupStatus>,
+) -> Result<(), Failure> {
     let is_refused = |group: &GroupStatus| {
+        // The refusal of an earlier setting stays for a moment after the change.
+        let about_mode = format!("durability {} is not in force", group.durability.wanted);
         group.durability.refusal.as_ref().is_some_and(|reason| reason.contains(&about_mode))
     };
-    let (status, _) = session.poll(TIMEOUT, |status| pending(status, scope, name, mode).all(is_refused))?;
-    let reasons: Vec<String> = pending(&status, scope, name, mode)
+    let (status, _) = session.poll(TIMEOUT, |status| pending(status).into_iter().all(is_refused))?;
+    let reasons: Vec<String> = pending(&status)
+        .into_iter()
         .map(|group| match problems(&group.durability).pop() {
             Some(problem) => format!("{}: {problem}", group.name),
             None => {
@@ -44,7 +62,7 @@ pub(super) fn wait_until_in_force(
 fn pending<'a>(
     status: &'a Status,
     scope: Scope,
-    name: &'a str,
+    name: &str,
     mode: Durability,
 ) -> impl Iterator<Item = &'a GroupStatus> {
     let cluster = status.clusters.iter().find(|cluster| cluster.name == name);

@@ -60,7 +60,7 @@ impl NewServer {
             "is loading data; use an empty server".to_owned()
         } else if info.keys() > 0 {
             format!("is not empty (keys: {}); use an empty server", info.keys())
-        } else if connection.call(&["FUNCTION", "LIST"])?.as_array().is_some_and(|list| !list.is_empty()) {
+        } else if info.number("number_of_libraries") > 0 {
             "has functions, which the import would replace; send it FUNCTION FLUSH".to_owned()
         } else {
             let run_id = info.text("run_id").to_owned();
@@ -108,6 +108,10 @@ impl NewServer {
 
     fn stop_following(&mut self) -> Result<(), String> {
         self.connection.call(&["REPLICAOF", "NO", "ONE"])?;
+        self.restore_directives()
+    }
+
+    fn restore_directives(&mut self) -> Result<(), String> {
         while let Some((name, value)) = self.saved_directives.last() {
             self.connection.call(&["CONFIG", "SET", name, value])?;
             self.saved_directives.pop();
@@ -129,8 +133,12 @@ impl NewServer {
             info = self.connection.info()?;
         }
         self.stop_following()?;
-        self.connection.call(&["FLUSHALL", "ASYNC"])?;
-        self.connection.call(&["FUNCTION", "FLUSH"]).map(drop)
+        // An unsupervised server would refuse both commands.
+        self.override_directive("require-supervision", "no")?;
+        let flushed = [["FLUSHALL", "ASYNC"], ["FUNCTION", "FLUSH"]]
+            .iter()
+            .try_for_each(|command| self.connection.call(command).map(drop));
+        flushed.and(self.restore_directives())
     }
 }
 

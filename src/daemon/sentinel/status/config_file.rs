@@ -20,6 +20,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinHandle;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -128,11 +129,16 @@ pub(crate) struct ConfigFile {
     /// Clients that asked after it began. They may have edited the file since.
     queued: Vec<(SessionId, SettingsQuery)>,
     next_periodic_check: Option<Instant>,
+    hangups: Option<Signal>,
+    /// A SIGHUP has arrived since the last check began.
+    reload_requested: bool,
+    /// The running check began after a SIGHUP.
+    is_reloading: bool,
 }
 
 impl ConfigFile {
     pub(crate) fn new(reader: Option<Reader>) -> Self {
-        ConfigFile { reader, ..ConfigFile::default() }
+        ConfigFile { reader, hangups: signal(SignalKind::hangup()).ok(), ..ConfigFile::default() }
     }
 
     pub(crate) fn check_if_due(&mut self, now: Instant) {
@@ -145,6 +151,7 @@ impl ConfigFile {
     fn start_check(&mut self) {
         let Some(mut reader) = self.reader.take() else { return };
         self.waiting.append(&mut self.queued);
+        self.is_reloading = std::mem::take(&mut self.reload_requested);
         self.running = Some(tokio::task::spawn_blocking(move || {
             let check = reader.check();
             (reader, check)
@@ -155,6 +162,11 @@ impl ConfigFile {
     }
 
     pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Check> {
+        while self.hangups.as_mut().is_some_and(|hangups| hangups.poll_recv(context) == Poll::Ready(Some(())))
+        {
+            self.reload_requested = true;
+            self.start_check();
+        }
         let Some(running) = &mut self.running else {
             self.waker = Some(context.waker().clone());
             return Poll::Pending;
@@ -185,8 +197,11 @@ impl Shell {
             Check::Loaded(file) => self.core.note_edited_file(Some(*file)),
             Check::Invalid => self.core.note_edited_file(None),
         }
+        if self.config_file.is_reloading {
+            self.core.reload_durability(clock::now().mono);
+        }
         let answered = std::mem::take(&mut self.config_file.waiting);
-        if !self.config_file.queued.is_empty() {
+        if !self.config_file.queued.is_empty() || self.config_file.reload_requested {
             self.config_file.start_check();
         }
         answered.into_iter().try_for_each(|(session, query)| self.answer_settings(session, query))

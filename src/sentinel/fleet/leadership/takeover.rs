@@ -5,9 +5,12 @@ use crate::sentinel::fleet::feature_level;
 use crate::sentinel::fleet::membership::voter_decision;
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::decision::{Decision, ENTRY_BYTES_MAX, LOG_VERSION};
+use crate::sentinel::ledger::settings::file_durability::FileDurability;
 use crate::sentinel::ledger::settings::fleet::{BLAST_RADIUS, LONGEST_LEASE, RESOLVE_HOSTNAMES};
 use crate::sentinel::ledger::settings::group::{DURABILITY, Settings, WHEN_DEGRADED};
-use crate::sentinel::ledger::{ClusterDecision, DURABILITY_LEVEL, MemberDecision, groups_max};
+use crate::sentinel::ledger::{
+    ClusterDecision, DURABILITY_LEVEL, LAST_COPY_LEVEL, MemberDecision, groups_max,
+};
 
 /// Approximate limit on decisions per entry when importing groups from the configuration file.
 const DECISIONS_PER_ENTRY: usize = 100;
@@ -75,6 +78,8 @@ fn import_file(node: &NodeView<'_>, raise: Option<Decision>) -> Vec<Decision> {
     let mut decisions: Vec<Decision> = raise.into_iter().chain(configured_groups(node, level)).collect();
     if before < DURABILITY_LEVEL && level >= DURABILITY_LEVEL {
         decisions.extend(postponed_durability(node));
+    } else if before < LAST_COPY_LEVEL && level >= LAST_COPY_LEVEL {
+        decisions.extend(earlier_overrides(node));
     }
     decisions
 }
@@ -100,6 +105,23 @@ fn postponed_durability(node: &NodeView<'_>) -> Vec<Decision> {
     });
     // A shard's own settings may be stronger than its cluster's, so they come last.
     clusters.chain(groups).collect()
+}
+
+/// Marks the file's mode as overridden in groups that have a weaker one, so that an upgrade changes no mode. Lower
+/// levels did not record that. For an existing group, `Monitor` changes no setting.
+fn earlier_overrides(node: &NodeView<'_>) -> Vec<Decision> {
+    let file = FileDurability::new(node.config);
+    let marks = node.ledger.groups.values().filter_map(|group| {
+        let durability = file.of(group).filter(|wanted| wanted.mode > group.settings.durability)?.mode;
+        let settings = Settings { durability, ..group.settings.clone() };
+        Some(Decision::Monitor {
+            group: group.name.clone(),
+            address: group.master.clone(),
+            settings,
+            configured: true,
+        })
+    });
+    marks.collect()
 }
 
 fn higher_feature_level(node: &NodeView<'_>) -> Option<Decision> {

@@ -318,6 +318,7 @@ impl Group {
         options: &[(String, String)],
         writer: &mut EventWriter<'_>,
     ) {
+        let mode_before = self.settings.durability;
         for (name, value) in options {
             if required_level(name, value) <= writer.level && self.settings.set(name, value).is_ok() {
                 if name.eq_ignore_ascii_case("quorum") {
@@ -327,6 +328,7 @@ impl Group {
                 writer.master(EventKind::Set, self, &self.master, &payload);
             }
         }
+        self.note_overridden_mode(mode_before, writer.level);
     }
 
     fn flag(

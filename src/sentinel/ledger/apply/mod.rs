@@ -94,6 +94,10 @@ impl Ledger {
             Decision::Monitor { group, address, settings, configured } => {
                 if *configured {
                     self.configured.insert(group.clone());
+                    let level = self.feature_level();
+                    if let Some(known) = self.groups.get_mut(group) {
+                        known.note_overridden_mode(settings.durability, level);
+                    }
                 }
                 let taken = self.group_of(address).is_some() || self.groups.contains_key(group);
                 if !taken && self.groups.len() < groups_max(self.feature_level()) {

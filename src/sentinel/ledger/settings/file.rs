@@ -1,6 +1,7 @@
 //! The values that a configuration file gives for the replicated settings, and their comparison with the
-//! ledger. They never change the ledger: only `vedette config apply` commits them.
+//! ledger. Only `vedette config apply` commits them, except for the modes in [`FileDurability`].
 
+use super::file_durability::FileDurability;
 use super::fleet::{BLAST_RADIUS, RESOLVE_HOSTNAMES};
 use super::group::{DURABILITY, ROWS, Settings, WHEN_DEGRADED};
 use crate::config::sentinel::SentinelConfig;
@@ -22,6 +23,7 @@ pub(crate) struct FileSettings {
     fleet: Values,
     groups: BTreeMap<String, (Address, Settings)>,
     clusters: BTreeMap<String, Values>,
+    durability: FileDurability,
     restart_keys: Vec<String>,
     invalid: bool,
 }
@@ -48,6 +50,7 @@ impl FileSettings {
             fleet: fleet_values(Some(config.blast_radius_percent), Some(config.resolve_hostnames)),
             groups: groups.collect(),
             clusters: clusters.collect(),
+            durability: FileDurability::new(config),
             restart_keys: Vec::new(),
             invalid: false,
         }
@@ -59,6 +62,10 @@ impl FileSettings {
 
     pub(crate) fn mark_invalid(&mut self) {
         self.invalid = true;
+    }
+
+    pub(crate) fn durability(&self) -> &FileDurability {
+        &self.durability
     }
 
     pub(crate) fn has_group(&self, name: &str) -> bool {

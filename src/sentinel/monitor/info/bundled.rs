@@ -53,6 +53,8 @@ pub struct Bundled {
     /// Its mode as master, which survives a restart. On a replica, the mode of its master.
     pub(crate) durability: Durability,
     pub(crate) aof_enabled: bool,
+    /// `None` from a release that does not report the directive.
+    pub(crate) requires_supervision: Option<bool>,
     /// It knows `VEDETTE FLEET`.
     pub(crate) takes_fleet: bool,
     /// The live fleet that it obeys.
@@ -108,6 +110,7 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         supports_durability: capable("durability"),
         durability: info.get("vedette_durability").and_then(|mode| mode.parse().ok()).unwrap_or_default(),
         aof_enabled: info.get("aof_enabled") == Some("1"),
+        requires_supervision: info.get("vedette_require_supervision").map(|value| value == "1"),
         stopping: info.get("vedette_stopping") == Some("1"),
         apply_error: info
             .get("vedette_apply_error")

@@ -13,7 +13,7 @@ pub(crate) mod relay;
 
 use crate::model::{Address, Durability, Epoch, NodeId, lease};
 use crate::resp::Reply;
-use crate::sentinel::ledger::Phase;
+use crate::sentinel::ledger::{DURABILITY_LEVEL, Phase};
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::{probe, timers};
 use crate::sentinel::rule::{GroupView, Output};
@@ -388,8 +388,8 @@ impl LeaseTracker {
                 .map(|(at, run_id)| view.group.listed_address(at, run_id).clone())
                 .collect(),
             on_call,
-            durability: set.durability,
-            acks: set.required_acks(),
+            durability: set.durability.max(view.minimum_durability()),
+            acks: required_acks(view),
         };
         send_lease(view, out, path, request);
         // A PING that is due before the next renewal goes with this one.
@@ -397,6 +397,14 @@ impl LeaseTracker {
             out.ping_now(&view.group.master);
         }
     }
+}
+
+/// Below the feature level of durability no degradation can be committed, so `continue` applies without one.
+fn required_acks(view: &GroupView) -> usize {
+    let set = view.group.sync_set();
+    let continues = view.feature_level < DURABILITY_LEVEL
+        && view.uncommitted_durability().is_some_and(|wanted| !wanted.when_degraded.is_refuse());
+    if continues { set.quorum.min(set.members.len()) } else { set.required_acks() }
 }
 
 /// The number of members whose acknowledgements together renew the master's lease. 0 means that only

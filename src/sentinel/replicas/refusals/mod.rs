@@ -77,6 +77,12 @@ impl Refusals {
     }
 }
 
+/// The servers with a committed refusal of the command that needs this ACL permission.
+pub(crate) fn servers_refusing<'a>(group: &'a Group, right: &'a str) -> impl Iterator<Item = &'a Address> {
+    let refusals = group.refusing.iter().filter(move |(_, text)| reasons::right_of(text) == Some(right));
+    refusals.map(|(address, _)| address)
+}
+
 /// One sentence for each committed refusal. `essential` selects the refusals that prevent supervision or
 /// failover if true, and the others if false.
 pub(crate) fn sentences(group: &Group, essential: bool) -> impl Iterator<Item = String> {

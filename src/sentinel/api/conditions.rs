@@ -1,0 +1,275 @@
+//! Lists the conditions of the guarantees that a group does not meet, as far as a sentinel can see them.
+//!
+//! To add one, write a function, list it in [`CHECKS`], and add its row to `docs/monitoring.md`.
+
+use super::state_view::distinct_replicas;
+use crate::model::condition::MissingCondition;
+use crate::model::{Address, Durability};
+use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, quorum_for};
+use crate::sentinel::monitor::durability::DurabilityLimit;
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::sdown;
+use crate::sentinel::replicas::refusals::servers_refusing;
+use crate::stdx::time::Instant;
+
+/// A stock master pings its replicas at most once a second, and they report the silence in whole seconds.
+const STOCK_DOWN_AFTER_MIN_MS: u64 = 2000;
+
+type Check = fn(&Facts<'_>) -> Option<MissingCondition>;
+
+const CHECKS: &[Check] = &[
+    durability_committed,
+    durability_in_force,
+    durability_supported,
+    append_only,
+    persistence,
+    full_quorum,
+    require_supervision,
+    supervision_reported,
+    one_fleet,
+    safe_mode,
+    sync_quorum,
+    current_sync_set,
+    min_replicas,
+    stock_down_after,
+    config_rewrite,
+];
+
+pub(super) struct Facts<'a> {
+    pub group: &'a Group,
+    pub registry: &'a Registry,
+    pub now: Instant,
+    pub feature_level: u16,
+    /// A stronger mode than the group's setting that this sentinel's file or the servers ask for.
+    pub uncommitted: Option<Durability>,
+}
+
+pub(super) fn missing(facts: &Facts<'_>) -> Vec<MissingCondition> {
+    CHECKS.iter().filter_map(|check| check(facts)).collect()
+}
+
+impl Facts<'_> {
+    fn is_synchronous(&self) -> bool {
+        !self.group.settings.durability.is_async() || self.uncommitted.is_some()
+    }
+
+    fn server(&self, address: &Address) -> Option<&Instance> {
+        self.registry.get(address).filter(|server| server.ownership.foreign().is_none())
+    }
+
+    /// The servers whose last INFO matches, or `None` if there are none.
+    fn servers_with(&self, matches: impl Fn(&InstanceInfo) -> bool) -> Option<Vec<Address>> {
+        let all = std::iter::once(&self.group.master).chain(distinct_replicas(self.group, self.registry));
+        let info = |address: &Address| self.server(address)?.facts.as_ref();
+        non_empty(all.filter(|address| info(address).is_some_and(|info| matches(info))))
+    }
+
+    /// The master, if it is a stock server that could be failed over.
+    fn stock_master(&self) -> Option<Vec<Address>> {
+        let group = self.group;
+        (group.run_id.is_some() && !group.bundled && !group.replicas.is_empty())
+            .then(|| vec![group.master.clone()])
+    }
+
+    /// Only a synchronous group promises to keep every write, so only it becomes unhealthy.
+    fn lacks(
+        &self,
+        name: &str,
+        guarantee: &str,
+        servers: Vec<Address>,
+        problem: &str,
+        remedy: &str,
+    ) -> MissingCondition {
+        MissingCondition {
+            name: name.to_owned(),
+            guarantee: guarantee.to_owned(),
+            servers,
+            problem: problem.to_owned(),
+            remedy: remedy.to_owned(),
+            critical: self.is_synchronous(),
+        }
+    }
+
+    fn set_command(&self, assignment: &str) -> String {
+        format!("run `vedette config set {} {assignment}`", self.group.name)
+    }
+}
+
+fn non_empty<'a>(servers: impl Iterator<Item = &'a Address>) -> Option<Vec<Address>> {
+    let servers: Vec<Address> = servers.cloned().collect();
+    (!servers.is_empty()).then_some(servers)
+}
+
+fn durability_committed(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let mode = facts.uncommitted?;
+    let problem = format!("durability {mode} is configured, but the sentinels have not committed it");
+    let remedy = if facts.feature_level < DURABILITY_LEVEL {
+        "start or upgrade every sentinel"
+    } else {
+        "run `vedette config apply`"
+    };
+    Some(facts.lacks("durability-committed", "P12", Vec::new(), &problem, remedy))
+}
+
+fn durability_in_force(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let group = facts.group;
+    let (mode, wanted) = (group.durability_in_force(), group.settings.durability);
+    (mode < wanted).then(|| {
+        let problem = format!("durability {wanted} is configured, but only {mode} is in force");
+        let remedy = if group.durability_refusal.is_some() {
+            "remove the cause of the refusal, which `vedette status` shows"
+        } else {
+            "make sure that the sentinels reach the master and that a replica is in sync"
+        };
+        facts.lacks("durability-in-force", "P12", vec![group.master.clone()], &problem, remedy)
+    })
+}
+
+fn durability_supported(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let mode = facts.group.settings.durability.min(Durability::Sync);
+    let servers = facts.servers_with(|info| info.lacks_durability(mode).is_some())?;
+    let problem = "a stock server or an older release cannot work synchronously";
+    Some(facts.lacks(
+        "durability-supported",
+        "P12",
+        servers,
+        problem,
+        "run the current `vedette server` there",
+    ))
+}
+
+/// `appendfsync` is no condition, because `sync-disk` overrides it.
+fn append_only(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let mode = facts.group.settings.durability;
+    let servers = facts.servers_with(|info| info.lacks_durability(mode) == Some(DurabilityLimit::NoAof))?;
+    Some(facts.lacks(
+        "append-only",
+        "P12",
+        servers,
+        "there is no append-only file to fsync",
+        "set `appendonly yes`",
+    ))
+}
+
+fn persistence(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let needs_disk = facts.group.settings.durability == Durability::SyncDisk;
+    let servers = facts.servers_with(|info| needs_disk && info.cannot_persist)?;
+    Some(facts.lacks(
+        "persistence",
+        "P12",
+        servers,
+        "writing to disk fails",
+        "check the server's log and its disk",
+    ))
+}
+
+/// A new replica that is still catching up does not count, because the quorum has not fallen for it.
+fn full_quorum(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let (group, set) = (facts.group, facts.group.sync_set());
+    if set.durability.is_async() || group.settings.policy.sync_quorum.is_some() {
+        return None;
+    }
+    let replicas = || distinct_replicas(group, facts.registry);
+    let is_away = |address: &&Address| {
+        facts.server(address).is_none_or(|server| sdown::suspect(server, group, facts.now))
+    };
+    let away = non_empty(replicas().filter(is_away))?;
+    let full = quorum_for(replicas().filter(|at| away.contains(at) || set.members.contains_key(*at)).count());
+    (set.quorum < full).then(|| {
+        let problem =
+            format!("replicas are down, so the sync quorum has fallen from {full} to {}", set.quorum);
+        facts.lacks(
+            "full-quorum",
+            "P12",
+            away,
+            &problem,
+            "start them, or remove them with `vedette replica forget`",
+        )
+    })
+}
+
+fn require_supervision(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let servers = facts.servers_with(|info| {
+        info.bundled.as_ref().is_some_and(|server| server.requires_supervision == Some(false))
+    })?;
+    Some(facts.lacks(
+        "require-supervision",
+        if facts.is_synchronous() { "P12" } else { "P3" },
+        servers,
+        "a server that restarts without its directory would acknowledge writes that are then lost",
+        "add `require-supervision yes` to its file and apply it with CONFIG SET",
+    ))
+}
+
+/// Only a warning, because the directive may be set, and a rolling upgrade waits for a healthy group.
+fn supervision_reported(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let servers = facts.servers_with(|info| {
+        facts.is_synchronous()
+            && info.bundled.as_ref().is_some_and(|server| server.requires_supervision.is_none())
+    })?;
+    let problem = "an older release does not report whether `require-supervision` is on";
+    Some(MissingCondition {
+        critical: false,
+        ..facts.lacks("supervision-reported", "P12", servers, problem, "upgrade it")
+    })
+}
+
+fn one_fleet(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let problem = "sentinels outside this fleet monitor the master and can promote a replica";
+    facts.group.other_sentinels.then(|| facts.lacks("one-fleet", "P1", Vec::new(), problem, "stop them"))
+}
+
+fn safe_mode(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let problem = "mode available may promote a replica that lacks confirmed writes";
+    (!facts.group.settings.safe())
+        .then(|| facts.lacks("safe-mode", "P2", Vec::new(), problem, &facts.set_command("mode safe")))
+}
+
+fn sync_quorum(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let members = facts.group.sync_set().members.len();
+    let quorum = facts.group.settings.policy.sync_quorum.filter(|quorum| *quorum > members)?;
+    let problem = format!("{members} of the {quorum} replicas that must confirm a write are in sync");
+    Some(facts.lacks("sync-quorum", "P2", Vec::new(), &problem, "add replicas, or lower sync-quorum"))
+}
+
+fn current_sync_set(facts: &Facts<'_>) -> Option<MissingCondition> {
+    facts.group.has_recovered_sync_set().then(|| {
+        let problem = "the sync set may be out of date after `vedette recover`";
+        let remedy = "make sure that the sentinels reach the master";
+        facts.lacks("current-sync-set", "P2", vec![facts.group.master.clone()], problem, remedy)
+    })
+}
+
+fn min_replicas(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let master = facts.stock_master()?;
+    let is_refused = |right| servers_refusing(facts.group, right).next().is_some();
+    let remedy = if !facts.group.settings.manage_min_replicas {
+        facts.set_command("manage-min-replicas yes")
+    } else if is_refused("config|get") || is_refused("config|set") {
+        "allow the sentinels to use CONFIG GET and CONFIG SET".to_owned()
+    } else {
+        return None;
+    };
+    let problem =
+        "min-replicas-to-write is not managed, so a partitioned master may keep acknowledging writes";
+    Some(facts.lacks("min-replicas", "P3", master, problem, &remedy))
+}
+
+fn stock_down_after(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let master =
+        facts.stock_master().filter(|_| facts.group.settings.down_after_ms < STOCK_DOWN_AFTER_MIN_MS)?;
+    let problem = "down-after is too short for replicas to report an idle stock master as alive";
+    let remedy = facts.set_command(&format!("down-after-milliseconds {STOCK_DOWN_AFTER_MIN_MS}"));
+    Some(facts.lacks("stock-down-after", "P5", master, problem, &remedy))
+}
+
+fn config_rewrite(facts: &Facts<'_>) -> Option<MissingCondition> {
+    Some(facts.lacks(
+        "config-rewrite",
+        "P9",
+        non_empty(servers_refusing(facts.group, "config|rewrite"))?,
+        "CONFIG REWRITE fails, so a restart would restore an old role",
+        "allow the command, and make the server's file and its directory writable",
+    ))
+}
