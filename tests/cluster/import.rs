@@ -90,7 +90,9 @@ impl Setup {
         let program = env!("CARGO_BIN_EXE_vedette").into();
         let mut sentinel = Daemon::new("sentinel".to_owned(), port, program, args, dir.path().join("log"));
         sentinel.start();
-        let new = (0..servers).map(|_| Process::vedette(&["--cluster-enabled", "yes"])).collect();
+        let new = (0..servers)
+            .map(|_| Process::vedette(&["--cluster-enabled", "yes", "--require-supervision", "yes"]))
+            .collect();
         let setup = Setup { old: start_old_cluster(start_old_node), new, sentinel, dir };
         eventually("the sentinel leads", || {
             setup.status().is_some_and(|status| status.fresh && status.feature_level >= 6)

@@ -16,7 +16,7 @@ fn every_shard_gets_the_mode_and_no_slot_moves_to_a_weaker_one() {
     let refused = ask(&format!("SENTINEL CLUSTER SET {CLUSTER} durability sync-disk"));
     assert!(refused.error().is_some_and(|error| error.contains("has no append-only file")), "{refused:?}");
     assert_eq!(ask(&format!("SENTINEL CLUSTER SET {CLUSTER} durability sync")).error(), None);
-    fleet.eventually("the shard is synchronous", || mode("shard-1") == "sync");
+    assert_eq!(mode("shard-1"), "sync");
     let settings: SettingsReport =
         serde_json::from_slice(ask("SENTINEL SETTINGS").as_bytes().unwrap()).unwrap();
     assert_eq!(settings.replicated.clusters[CLUSTER]["durability"], "sync");

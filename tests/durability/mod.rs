@@ -2,6 +2,7 @@
 
 mod fleet;
 mod fleet_cluster;
+mod in_force;
 mod server;
 mod server_cluster;
 mod server_failures;

@@ -49,6 +49,9 @@ with Fleet(count=1, binary=False) as fleet:
         systemctl enable --now {UNITS}
         """
     )
+    # The example sentinel has no majority on one host, so the server stays unsupervised.
+    assert "until sentinels supervise it" in host.attempt(f"{CLI} set key value").stdout
+    host.run(f"sed -i '/^require-supervision/s/yes/no/' /etc/vedette/server-6379.conf; systemctl restart {UNITS}")
     assert host.run(f"{CLI} set key value").strip() == "OK"
     configuration = host.run(FINGERPRINT.format("/etc/vedette"), quiet=True)
     processes = host.run(f"systemctl show -p MainPID -p ActiveState {UNITS}")

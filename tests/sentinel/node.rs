@@ -439,6 +439,9 @@ impl Node {
             if !self.older_release {
                 info.field("vedette_capabilities", "durability");
             }
+            if let Some((mode, _acks)) = self.durability.as_ref().and_then(|option| option.split_once(' ')) {
+                info.field("vedette_durability", mode);
+            }
             if let Some(id) = &self.node_id {
                 info.field("vedette_node", id);
             }

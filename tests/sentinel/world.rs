@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use vedette::config::sentinel::{SentinelConfig, parse};
 use vedette::consensus::{Persist, Stored};
 use vedette::model::Address;
+use vedette::model::Durability;
 use vedette::model::event::EventKind;
+use vedette::model::status::GroupStatus;
 use vedette::resp::Reply;
 use vedette::sentinel::ledger::decision::LOG_VERSION;
 use vedette::sentinel::{Action, Command, Identity, Input, LinkError, Sentinel, Verdict};
@@ -159,6 +161,16 @@ impl World {
     /// Sets the lease in every configuration, effective at the next start.
     pub fn set_lease(&mut self, ms: u64) {
         self.configs.values_mut().for_each(|config| config.lease_milliseconds = ms);
+    }
+
+    /// Sets the first group's mode in every configuration, effective at the next start.
+    pub fn set_file_durability(&mut self, mode: Durability) {
+        self.configs.values_mut().for_each(|config| config.masters[0].durability = mode);
+    }
+
+    /// The leader's status of the first group.
+    pub fn group_status(&self) -> GroupStatus {
+        self.sentinels[&self.leader()].status(self.current_time()).groups.remove(0)
     }
 
     pub fn copy_disks(&mut self) {

@@ -10,7 +10,10 @@ impl Sentinel {
     /// Records the edited file, or `None` if it no longer loads. The running configuration does not change.
     pub(crate) fn note_edited_file(&mut self, file: Option<FileSettings>) {
         match file {
-            Some(file) => self.file = file,
+            Some(file) => {
+                self.durability.loaded.drop_withdrawn(file.durability());
+                self.file = file;
+            }
             None => self.file.mark_invalid(),
         }
     }

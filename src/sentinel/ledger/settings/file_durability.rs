@@ -49,6 +49,13 @@ impl FileDurability {
         }
     }
 
+    /// Drops the modes that the edited file no longer asks for, so that a group that is added again does not get them.
+    pub(crate) fn drop_withdrawn(&mut self, edited: &Self) {
+        for (own, edited) in [(&mut self.groups, &edited.groups), (&mut self.clusters, &edited.clusters)] {
+            own.retain(|name, wanted| edited.get(name).is_some_and(|edited| edited.mode >= wanted.mode));
+        }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.groups.is_empty() && self.clusters.is_empty()
     }
