@@ -58,7 +58,7 @@ fn migrate_there_and_back_and_there(data: Data) {
     if data != Data::Stock {
         run(&mut old, &["HPEXPIREAT hash 4102444800000 FIELDS 2 f1 f500"]);
     }
-    let new = [Process::vedette(&[]), Process::vedette(&[])];
+    let new = [Process::vedette(&["--require-supervision", "yes"]), Process::vedette(&[])];
     let servers = format!("{},{}", new[0].address(), new[1].address());
     if data == Data::Peer(Peer::Redis8) {
         run(&mut old, &["ARSET array 0 x"]);
