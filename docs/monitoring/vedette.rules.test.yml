@@ -456,6 +456,10 @@ tests:
         values: "0x20"
       - series: 'vedette_group_durability_in_force{group="jobs",instance="s1",job="vedette"}'
         values: "1 0 1x18"
+      - series: 'vedette_group_protection_reduced{group="orders",instance="s1",job="vedette"}'
+        values: "1x20"
+      - series: 'vedette_group_protection_reduced{group="jobs",instance="s1",job="vedette"}'
+        values: "0 1 0x18"
       - series: 'vedette_commit_latency_seconds_bucket{group="orders",address="h:1",le="0.1",instance="s1",job="vedette"}'
         values: "0+0x20"
       - series: 'vedette_commit_latency_seconds_bucket{group="orders",address="h:1",le="0.25",instance="s1",job="vedette"}'
@@ -477,6 +481,13 @@ tests:
             exp_annotations:
               summary: "orders: the configured durability is not in force"
               description: "`vedette status` shows the reason."
+      - alertname: VedetteProtectionReduced
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { group: orders, severity: warning }
+            exp_annotations:
+              summary: "orders: a condition of a guarantee is missing"
+              description: "`vedette status` shows the remedy."
       - { alertname: VedetteCommitLatencyHigh, eval_time: 5m, exp_alerts: [] }
       - alertname: VedetteCommitLatencyHigh
         eval_time: 15m

@@ -161,6 +161,13 @@ groups:
         annotations:
           summary: "{{ $labels.group }}: the configured durability is not in force"
           description: "`vedette status` shows the reason."
+      - alert: VedetteProtectionReduced
+        expr: max by (group) (vedette_group_protection_reduced and on (instance, job) vedette_fresh == 1) == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.group }}: a condition of a guarantee is missing"
+          description: "`vedette status` shows the remedy."
       - alert: VedetteCommitLatencyHigh
         expr: vedette:commit_latency_seconds:p99 > 0.1
         for: 10m
