@@ -132,8 +132,11 @@ impl Setup {
                 has_field(server, "role", "master") && has_field(server, "vedette_role", "unsupervised"),
                 "{ended:?}"
             );
+            assert!(has_field(server, "vedette_require_supervision", "1"), "{ended:?}");
+            ok(server, "CONFIG SET require-supervision no");
             assert_eq!(server.connect().line("DBSIZE"), Reply::Integer(0));
             assert_eq!(server.connect().line("FUNCTION LIST"), Reply::Array(Vec::new()));
+            ok(server, "CONFIG SET require-supervision yes");
         }
         let status = self.status().unwrap();
         assert!(status.groups.is_empty() && status.clusters.is_empty(), "{ended:?}");
