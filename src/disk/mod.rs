@@ -8,6 +8,7 @@ pub mod config_files;
 pub mod divergent;
 pub(crate) mod installation_file;
 pub(crate) mod map_file;
+pub(crate) mod position_file;
 pub mod raft_log;
 mod role_file;
 pub mod snapshot;

@@ -8,6 +8,7 @@ use super::atomic_file;
 use super::claim::Claim;
 use super::installation_file::InstallationFile;
 use super::map_file::MapFile;
+use super::position_file::PositionFile;
 use super::role_file::RoleFile;
 use crate::model::{Address, GroupId};
 use crate::server::supervised::{Record, record};
@@ -72,6 +73,10 @@ impl StateFile {
 
     pub(crate) fn map_file(&self) -> MapFile {
         MapFile::beside(&self.path)
+    }
+
+    pub(crate) fn position_file(&self) -> PositionFile {
+        PositionFile::beside(&self.path)
     }
 
     pub(crate) fn group_id(&self) -> Option<&GroupId> {

@@ -6,6 +6,7 @@ use crate::cli::output::events::{self, EventCursor};
 use crate::cli::output::summary::{self, Naming};
 use crate::cli::{Failure, SentinelOptions, print, print_result};
 use crate::model::Address;
+use crate::model::condition::UNMODIFIED_MASTER;
 use crate::model::event::EventKind;
 use crate::model::status::FAILOVER_GIVEN_UP;
 use crate::model::status::{GroupStatus, Status};
@@ -225,6 +226,10 @@ fn check_successor(options: &Request, group: &GroupStatus) -> Result<(), Failure
     let (name, old_master) = (&group.name, &group.master.address);
     let Some(wanted) = &options.successor else { return Ok(()) };
     if wanted == old_master {
+        let is_modified = group.missing_conditions.iter().any(|missing| missing.name == UNMODIFIED_MASTER);
+        if options.force && is_modified {
+            return Ok(());
+        }
         return Err(Failure::usage(format!("{old_master} is already the master of {name}")));
     }
     if group.replicas.iter().any(|replica| replica.address == *wanted) {

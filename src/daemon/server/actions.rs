@@ -23,6 +23,7 @@ use std::sync::mpsc::Sender;
 
 /// The worker threads and paths that actions use.
 pub(super) struct Workers {
+    pub position_file: crate::disk::position_file::PositionFile,
     pub(super) dir: std::path::PathBuf,
     /// File name of the RDB snapshot in `dir`.
     pub(super) snapshot: String,

@@ -7,11 +7,12 @@ use super::aof_writer::AofWriter;
 use super::engine::Engine;
 use crate::config::server::ServerConfig;
 use crate::daemon::process::clock;
+use crate::disk::position_file::PositionFile;
 use crate::rdb::{Position, RdbError};
 use crate::server::persistence::aof::queue::Queue;
 use crate::server::persistence::loading::Progress;
 use crate::stdx::time::Duration;
-use slog::{Logger, info};
+use slog::{Logger, info, warn};
 use std::fs::File;
 use std::io::{BufReader, ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -26,6 +27,7 @@ pub(crate) struct Loader {
     pub config: ServerConfig,
     /// Path of the RDB snapshot (`dbfilename`).
     pub snapshot: PathBuf,
+    pub position_file: PositionFile,
     pub queue: Arc<Queue>,
     pub progress: Arc<Progress>,
 }
@@ -68,6 +70,9 @@ impl Loader {
             let position = self.load_snapshot(&engine.logger)?;
             (aof_start::closed(config, &engine.logger), position)
         };
+        if let Err(reason) = self.check_shutdown_position(position.as_ref()) {
+            warn!(engine.logger, "{reason}; remove the file, which holds no data");
+        }
         let log_bytes = log.bytes();
         let writer_engine = engine.clone();
         let writer = AofWriter::start(log, self.queue.clone(), engine.gate.clone(), move |input| {
@@ -86,6 +91,12 @@ impl Loader {
         drop(server);
         engine.wakeup.notify_one();
         Ok(())
+    }
+
+    fn check_shutdown_position(&self, loaded: Option<&Position>) -> Result<(), String> {
+        let Some(recorded) = self.position_file.read()? else { return Ok(()) };
+        let is_needed = self.engine.server.lock().check_shutdown_position(&recorded, loaded);
+        if is_needed { Ok(()) } else { self.position_file.remove() }
     }
 
     fn load_snapshot(&self, logger: &Logger) -> Result<Option<Position>, ServerError> {

@@ -136,12 +136,13 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
             "io_uring is unavailable ({error}): using separate system calls for each socket"
         );
     }
+    let position_file = state.position_file();
     let workers = start_workers(&config, state, &engine, &threads, &credentials)?;
     let clients_max = config.clients_max;
     // Absolute, so that it stays valid if the working directory changes.
     let config_file = config.file.as_ref().and_then(|path| std::path::absolute(path).ok());
     let snapshot = config.dir.join(&config.dbfilename);
-    let loader = Loader { engine: engine.clone(), config, snapshot, queue, progress };
+    let loader = Loader { engine: engine.clone(), config, snapshot, position_file, queue, progress };
     let ended = runtime.block_on(async {
         let mut loading = Loading::begin(loader)?;
         let mut signals = Signals::listen()
@@ -246,6 +247,10 @@ async fn run_loop(
         engine.write_waiting();
         if let Some(code) = execute(engine, workers, actions) {
             finish_log(engine);
+            let position = engine.server.lock().shutdown_position();
+            if let Some(Err(reason)) = position.map(|position| workers.position_file.store(&position)) {
+                warn!(engine.logger, "{reason}; the next start cannot notice replaced data files");
+            }
             tokio::time::sleep(EXIT_FLUSH_TIME).await;
             return if code == 0 { Ok(()) } else { Err(ServerError(format!("exited with code {code}"))) };
         }

@@ -123,6 +123,7 @@ pub(super) fn start_workers(
         snapshot_writer::start(snapshot_path, base_path, move |input| engine.send_input(input))
             .map_err(cannot_start("snapshot"))?
     };
+    let position_file = state.position_file();
     let map = config.cluster.enabled.then(|| MapWriter::start(state.map_file(), engine.logger.clone()));
     let map = map.transpose().map_err(cannot_start("slot map"))?;
     let state = {
@@ -142,6 +143,7 @@ pub(super) fn start_workers(
             .map_err(cannot_start("lazy-free"))?
     };
     Ok(Workers {
+        position_file,
         dir: config.dir.clone(),
         snapshot: config.dbfilename.clone(),
         log_folder: config.aof.directory.clone(),

@@ -3,7 +3,7 @@
 //! To add one, write a function, list it in [`CHECKS`], and add its row to `docs/monitoring.md`.
 
 use super::state_view::distinct_replicas;
-use crate::model::condition::MissingCondition;
+use crate::model::condition::{MissingCondition, UNMODIFIED_MASTER};
 use crate::model::{Address, Durability};
 use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, quorum_for};
 use crate::sentinel::monitor::durability::DurabilityLimit;
@@ -27,6 +27,8 @@ const CHECKS: &[Check] = &[
     full_quorum,
     require_supervision,
     supervision_reported,
+    unmodified_master,
+    unmodified_replicas,
     one_fleet,
     safe_mode,
     sync_quorum,
@@ -212,6 +214,27 @@ fn supervision_reported(facts: &Facts<'_>) -> Option<MissingCondition> {
     Some(MissingCondition {
         critical: false,
         ..facts.lacks("supervision-reported", "P12", servers, problem, "upgrade it")
+    })
+}
+
+fn unmodified_master(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let Group { name, master, .. } = facts.group;
+    facts.server(master)?.current()?.holds_modified_data().then(|| {
+        let problem = "the master's data files changed while it was stopped";
+        let remedy = format!("to keep that data, run `vedette failover {name} --force --to {master}`");
+        facts.lacks(UNMODIFIED_MASTER, "P2", vec![master.clone()], problem, &remedy)
+    })
+}
+
+/// Only a warning, because these servers have the master's data again.
+fn unmodified_replicas(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let servers = facts
+        .servers_with(|info| info.bundled.as_ref().is_some_and(|server| server.replaced_modified_data))?;
+    let problem = "data files changed while the server was stopped, and a full sync has replaced that data";
+    let remedy = "if you need it, see divergent-* in the server's directory; a restart ends this warning";
+    Some(MissingCondition {
+        critical: false,
+        ..facts.lacks("unmodified-replicas", "P2", servers, problem, remedy)
     })
 }
 

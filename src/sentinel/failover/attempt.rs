@@ -252,6 +252,9 @@ impl FailoverAttempt {
         if !failover.cause.planned() && adopt_new_master(view, out, failover) {
             return;
         }
+        if self.handle_modified_master(view, out, failover) {
+            return;
+        }
         // Writes are not paused until the hook has answered.
         if self.blocked_by_hook(view, out, deps.offsets, failover, failover.cause.planned()) {
             return;

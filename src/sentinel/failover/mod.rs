@@ -9,6 +9,7 @@
 //! | | `preview`, `loss` | what a failover would choose and lose |
 //! | | `lossless` | whether restarted servers have every write of a synchronous group |
 //! | | `external`, `unknown_master` | a role change made by someone else; a master that was never seen |
+//! | | `modified_master` | a master whose data files changed while it was stopped |
 //! | during | `attempt` | runs the phases of the open failover |
 //! | | `pre_hook` | calls the pre-failover hook |
 //! | | `freeze` | stops the old master and the replicas |
@@ -25,6 +26,7 @@ pub(crate) mod limits;
 pub(crate) mod loss;
 mod lossless;
 pub(crate) mod maintenance;
+mod modified_master;
 pub(crate) mod pre_hook;
 pub(crate) mod preview;
 mod restarted_master;

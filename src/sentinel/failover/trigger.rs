@@ -3,6 +3,7 @@
 use super::external::{self, Change};
 use super::limits::can_skip_failover_limit;
 use super::loss::OffsetHistory;
+use super::modified_master;
 use super::preview::preview_failover;
 use super::retry::{self, RetryState};
 use super::selection::master_may_stay;
@@ -90,7 +91,7 @@ impl FailoverTrigger {
         }
         let (reachable, rule, loss_error) = (preview.reachable, preview.rule, preview.loss_refusal);
         let feasible = rule == Rule::Met || (!view.group.settings.safe() && !reachable.is_empty());
-        let unknown = unknown_master_reason(view);
+        let unknown = unknown_master_reason(view).or_else(|| modified_master::refusal(view));
         let feasible = feasible && loss_error.is_none();
         let master = view.master_info().and_then(FrozenReplica::from_facts);
         let all_read =

@@ -32,6 +32,10 @@ pub(crate) fn switchover_error(
         registry.get(address).filter(|i| i.current().is_some() && !sdown::suspect(i, group, now))
     };
     let master = live(&group.master).and_then(Instance::current);
+    if switchover.force && switchover.to.as_ref() == Some(&group.master) {
+        let is_modified = master.is_some_and(InstanceInfo::holds_modified_data);
+        return (!is_modified).then(|| format!("ERR {} is already the master", group.master));
+    }
     let master_healthy = master.is_some_and(|f| f.is_master() && !f.awaiting() && f.run_id == group.run_id);
     if switchover.coordinated && !master_healthy {
         return Some(format!(

@@ -98,6 +98,8 @@ impl Server {
         let old = std::mem::replace(&mut self.keyspace, loaded.keyspace);
         self.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
         self.take_functions(&loaded.functions);
+        self.aof.base_loaded(loaded.position.as_ref(), self.keyspace.total_len());
+        self.admin.snapshot.position = loaded.position.clone().filter(|_| !self.config.aof.enabled);
         self.admin.snapshot.last_saved = now.wall;
         // A snapshot with a replication ID keeps its expired keys, so that their deletion reaches the replicas.
         let awaits_expiry = loaded.position.is_some() && self.drops_expired_at_load();
@@ -167,6 +169,7 @@ impl Server {
     pub fn take_up_role(&mut self, now: Now, position: Option<Position>) {
         let following = self.config.replicaof.clone().filter(|_| !self.is_supervised());
         let master = matches!(self.replication.role, Role::Master) && following.is_none();
+        let position = self.verified_position(position);
         // A stream whose selected database no longer exists cannot be resumed.
         let position = position.filter(|position| position.stream_db < self.keyspace.databases());
         // With a library missing, the data does not match the replication offset.
@@ -184,7 +187,7 @@ impl Server {
                 // Use a new replication ID: old replicas may have received different writes after the last
                 // save.
                 let fresh = ReplId::random(&mut self.rng);
-                self.replication.stream.fork(fresh);
+                self.begin_history(fresh);
             }
         }
         if let Some(address) = following {

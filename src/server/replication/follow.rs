@@ -269,6 +269,9 @@ impl Server {
         self.keyspace.replace_data(data);
         self.replication.stream.adopt(replid, offset);
         self.replication.synced = true;
+        if self.replication.holds_modified_data() {
+            self.replication.modified_files = Some(super::ModifiedFiles::Replaced);
+        }
         // The AOF on disk describes the old data set.
         self.invalidate_aof(now);
         self.touch_databases(&Vec::from_iter(0..self.keyspace.databases()));

@@ -67,6 +67,16 @@ pub enum Role {
     Awaiting,
 }
 
+/// What became of data from files that changed while the server was stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ModifiedFiles {
+    Loaded,
+    /// The server became master with that data.
+    Accepted,
+    /// A full sync replaced it.
+    Replaced,
+}
+
 /// The replication settings from the server configuration.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -123,6 +133,7 @@ pub struct Replication {
     pub freshness: freshness::Freshness,
     /// The data set comes from a completed sync, or this server is or was its master.
     pub synced: bool,
+    pub(crate) modified_files: Option<ModifiedFiles>,
     /// Divergent writes found when this server was last told to follow a master.
     pub diverged: Option<divergent::Diverged>,
     /// When data was last received from a master.
@@ -176,6 +187,7 @@ impl Replication {
             no_replicas_since: None,
             freshness: freshness::Freshness::default(),
             synced: true,
+            modified_files: None,
             diverged: None,
             master_heard_at: None,
             restored_db: 0,
@@ -222,6 +234,10 @@ impl Replication {
 
     pub(crate) fn is_awaiting_role(&self) -> bool {
         matches!(self.role, Role::Awaiting)
+    }
+
+    pub(crate) fn holds_modified_data(&self) -> bool {
+        self.modified_files == Some(ModifiedFiles::Loaded)
     }
 
     pub fn upstream(&self) -> Option<&Upstream> {

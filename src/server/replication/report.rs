@@ -1,7 +1,7 @@
 //! Replication status: the Replication and Vedette sections of INFO, and ROLE.
 
 use super::upstream::LinkPhase;
-use super::{Replication, Role, Settings};
+use super::{ModifiedFiles, Replication, Role, Settings};
 use crate::model::info::InfoWriter;
 use crate::resp::Writer;
 use crate::server::supervised::LeaseSource;
@@ -181,6 +181,14 @@ impl Replication {
         }
         if matches!(self.role, Role::Awaiting) && !supervision.peers.is_empty() {
             out.field("vedette_last_peers", list(&supervision.peers));
+        }
+        if let Some(modified) = self.modified_files {
+            let state = match modified {
+                ModifiedFiles::Loaded => "loaded",
+                ModifiedFiles::Accepted => "accepted",
+                ModifiedFiles::Replaced => "replaced",
+            };
+            out.field("vedette_modified_files", state);
         }
         if let Some(diverged) = &self.diverged {
             out.field("vedette_diverged", diverged);

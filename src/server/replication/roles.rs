@@ -48,8 +48,8 @@ impl Server {
         self.replication.recovery = Recovery::default();
         self.hub.role = "master";
         let replid = ReplId::random(&mut self.rng);
-        if self.replication.stream.is_active() {
-            self.replication.stream.fork(replid);
+        if self.replication.stream.is_active() || self.replication.holds_modified_data() {
+            self.begin_history(replid);
         }
         // Replicas reconnect and resync partially under the new ID. Connections still in the handshake can
         // stay.

@@ -245,7 +245,7 @@ impl FailoverAttempt {
 /// Whether the master is reachable and has its role. A restarted bundled master has no role: it takes no
 /// writes and no replica streams from it.
 pub(super) fn can_hand_over(view: &GroupView) -> bool {
-    let reachable = view.master_info();
+    let reachable = view.master_info().filter(|info| !info.holds_modified_data());
     reachable
         .is_some_and(|info| !(view.group.bundled || info.is_frozen()) || info.run_id == view.group.run_id)
 }

@@ -208,7 +208,11 @@ fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, Stri
     if group.replicas.is_empty() || group.run_id.is_none() {
         return Err("NOGOODSLAVE No suitable replica to promote".to_owned());
     }
-    if let Some(to) = &switchover.to {
+    // FORCE can choose a master whose data files were modified. The leader's precheck refuses any other master.
+    let keeps_master = |to| switchover.force && at_ms.is_none() && to == &group.master;
+    if let Some(to) = &switchover.to
+        && !keeps_master(to)
+    {
         if *to == group.master {
             return Err(format!("ERR {to} is already the master"));
         }

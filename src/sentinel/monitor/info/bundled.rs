@@ -59,6 +59,10 @@ pub struct Bundled {
     pub(crate) takes_fleet: bool,
     /// The live fleet that it obeys.
     pub(crate) fleet: Option<Box<str>>,
+    /// Its data comes from files that changed while it was stopped, and it has not been master since.
+    pub(crate) holds_modified_data: bool,
+    /// A full sync has replaced such data.
+    pub(crate) replaced_modified_data: bool,
     /// It is shutting down.
     pub(crate) stopping: bool,
     /// Set in cluster mode.
@@ -111,6 +115,8 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         durability: info.get("vedette_durability").and_then(|mode| mode.parse().ok()).unwrap_or_default(),
         aof_enabled: info.get("aof_enabled") == Some("1"),
         requires_supervision: info.get("vedette_require_supervision").map(|value| value == "1"),
+        holds_modified_data: info.get("vedette_modified_files") == Some("loaded"),
+        replaced_modified_data: info.get("vedette_modified_files") == Some("replaced"),
         stopping: info.get("vedette_stopping") == Some("1"),
         apply_error: info
             .get("vedette_apply_error")

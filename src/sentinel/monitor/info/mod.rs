@@ -104,6 +104,10 @@ impl InstanceInfo {
         self.bundled.as_ref()?.apply_error.as_deref()
     }
 
+    pub(crate) fn holds_modified_data(&self) -> bool {
+        !self.loading && self.bundled.as_ref().is_some_and(|bundled| bundled.holds_modified_data)
+    }
+
     pub fn lists(&self, replica: &Address) -> bool {
         self.replicas.iter().any(|listed| listed.address == *replica)
     }

@@ -4,6 +4,7 @@
 //! The output does not depend on when it is loaded: all times are absolute. The replication ID and offset
 //! come last, so they apply only if the file is complete.
 
+use super::checksum::Checksum;
 use crate::commands::rebuild::release_args;
 use crate::commands::{stream_idempotence, stream_trim};
 use crate::rdb::{Part, Position, RdbWriter};
@@ -27,7 +28,7 @@ impl FileWriter {
     pub fn take_part(&mut self) -> Part {
         match self {
             FileWriter::Image(image) => image.take_part(),
-            FileWriter::Commands(commands) => Part::of(std::mem::take(&mut commands.out)),
+            FileWriter::Commands(commands) => Part::of(commands.take_bytes()),
         }
     }
 
@@ -84,6 +85,9 @@ pub struct CommandWriter {
     out: Vec<u8>,
     db: Option<usize>,
     position: Option<Position>,
+    checksum: Checksum,
+    /// Written before the first part.
+    time_s: Option<u64>,
 }
 
 impl CommandWriter {
@@ -92,22 +96,30 @@ impl CommandWriter {
         for text in libraries {
             encode::command(&mut out, &[&b"FUNCTION"[..], b"LOAD", text]);
         }
-        CommandWriter { out, db: None, position }
+        CommandWriter { out, db: None, position, checksum: Checksum::default(), time_s: None }
     }
 
     /// Starts the file with the annotation by which `redis-check-aof` truncates to a time.
     pub(super) fn with_timestamp(mut self, time_s: Option<u64>) -> Self {
-        if let Some(time_s) = time_s {
-            self.out.splice(..0, format!("#TS:{time_s}\r\n").into_bytes());
-        }
+        self.time_s = time_s;
         self
     }
 
-    fn finish(mut self) -> Vec<u8> {
-        if let Some(Position { replid, offset, stream_db }) = self.position {
-            self.out.extend_from_slice(format!("#H:{replid}\r\n#P:{offset}:{stream_db}\r\n").as_bytes());
+    fn take_bytes(&mut self) -> Vec<u8> {
+        self.checksum.update(&self.out);
+        if let Some(time_s) = self.time_s.take() {
+            self.out.splice(..0, format!("#TS:{time_s}\r\n").into_bytes());
         }
-        self.out
+        std::mem::take(&mut self.out)
+    }
+
+    fn finish(mut self) -> Vec<u8> {
+        let mut bytes = self.take_bytes();
+        if let Some(Position { replid, offset, stream_db }) = self.position {
+            let checksum = self.checksum.at(offset);
+            bytes.extend(format!("#H:{replid}\r\n#C:{checksum:x}\r\n#P:{offset}:{stream_db}\r\n").bytes());
+        }
+        bytes
     }
 
     fn put(&mut self, args: &[&[u8]]) {

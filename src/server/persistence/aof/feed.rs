@@ -7,8 +7,10 @@
 //! depend on them may fail on replay.
 //!
 //! A supervised server starts each such turn with `#B:<bytes>`, the length up to the end of `#P`. The loader
-//! drops a turn that a power failure cut short, so the data set always has an offset.
+//! drops a turn that a power failure cut short, so the data set always has an offset. `checksum` describes
+//! `#C` and `#S`.
 
+use super::checksum::{Checksum, NO_BASE};
 use super::{Aof, State};
 use crate::model::Offset;
 use crate::resp::encode;
@@ -122,20 +124,34 @@ impl Server {
         let stream = &self.replication.stream;
         // Record the final offset on shutdown. Replication control commands advance the offset but are not in
         // the AOF, so a replica would otherwise appear to be ahead of the restarted master.
-        let ends =
-            self.actions.iter().any(|action| matches!(action, Action::Exit { .. })) && aof.is_appending();
-        if !aof.pending.is_empty() || ends {
-            if stream.is_active() && !aof.multi_written {
+        let ends = self.actions.iter().any(|action| matches!(action, Action::Exit { .. }));
+        let is_position_due = std::mem::take(&mut aof.is_position_due) || ends;
+        // A valid position would make modified files look unmodified after the next restart.
+        let has_position =
+            stream.is_active() && !aof.multi_written && !self.replication.holds_modified_data();
+        if !aof.pending.is_empty() || (is_position_due && has_position && aof.is_appending()) {
+            // The files of a server that does not replicate stay free of annotations.
+            let seed = aof.next_seed.take_if(|seed| has_position || *seed != NO_BASE);
+            if let Some(seed) = seed {
+                aof.checksum = Checksum::seeded(seed);
+            }
+            aof.checksum.update(&aof.pending);
+            if has_position {
                 if aof.replid.as_ref() != Some(stream.replid()) {
                     aof.replid = Some(stream.replid().clone());
                     aof.line(format_args!("#H:{}", stream.replid()));
                 }
                 let db = self.replication.stream_db();
-                aof.line(format_args!("#P:{}:{db}", stream.offset()));
+                let (offset, checksum) = (stream.offset(), aof.checksum.at(stream.offset()));
+                aof.line(format_args!("#C:{checksum:x}\r\n#P:{offset}:{db}"));
+                aof.offset = offset;
                 if is_supervised {
                     let bytes = aof.pending.len();
                     aof.prepend_line(format_args!("#B:{bytes}"));
                 }
+            }
+            if let Some(seed) = seed {
+                aof.prepend_line(format_args!("#S:{seed:x}"));
             }
             let now_s = now.wall.as_millis() / 1000;
             if self.config.aof.timestamps && now_s > aof.stamped_s {

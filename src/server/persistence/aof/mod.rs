@@ -8,6 +8,7 @@
 
 pub mod base;
 mod checkpoint;
+mod checksum;
 mod disk_monitor;
 pub mod feed;
 pub mod queue;
@@ -20,10 +21,12 @@ pub mod waits;
 use crate::commands::CommandError;
 use crate::config::server::aof::Fsync;
 use crate::model::{Offset, ReplId};
+use crate::rdb::Position;
 use crate::server::shared::gate::Durability;
 use crate::server::{Level, Server};
 use crate::session::outbox::Hold;
 use crate::stdx::time::{Duration, Instant, Now};
+use checksum::Checksum;
 use disk_monitor::{DiskMonitor, DiskTransition, Positions};
 use queue::{Policy, Queue};
 use std::collections::VecDeque;
@@ -73,6 +76,14 @@ pub struct Aof {
     multi_written: bool,
     /// The replication ID last written to the current file.
     replid: Option<ReplId>,
+    /// The replication offset last written.
+    offset: Offset,
+    /// The next flush writes the position even without a command.
+    pub(super) is_position_due: bool,
+    /// Covers everything that was loaded or queued.
+    checksum: Checksum,
+    /// The seed for the `#S` line that the next position needs, after a rewrite began.
+    next_seed: Option<u32>,
     stamped_s: u64,
     /// Pairs of AOF position and the replication offset it covers, oldest first.
     stamps: VecDeque<(u64, Offset)>,
@@ -95,6 +106,10 @@ impl Default for Aof {
             has_gap: false,
             multi_written: false,
             replid: None,
+            offset: 0,
+            is_position_due: false,
+            checksum: Checksum::default(),
+            next_seed: None,
             stamped_s: 0,
             stamps: VecDeque::new(),
             synced_offset: 0,
@@ -119,6 +134,19 @@ impl Aof {
     /// Current AOF position. All writes so far are durable once the fsynced position reaches it.
     pub fn position(&self) -> u64 {
         self.fed
+    }
+
+    /// Starts the checksum at a loaded base file. One without a position is identified by its key count.
+    pub(crate) fn base_loaded(&mut self, position: Option<&Position>, keys: usize) {
+        self.checksum = Checksum::seeded(position.map_or(keys as u32, checksum::seed_of));
+    }
+
+    /// The last replication ID and offset in the files, if everything is fsynced.
+    pub(super) fn final_position(&self, durable: u64) -> Option<(ReplId, Offset)> {
+        self.replid
+            .clone()
+            .filter(|_| self.is_on() && durable >= self.fed)
+            .map(|replid| (replid, self.offset))
     }
 
     /// The error to return for writes, if they are currently refused.

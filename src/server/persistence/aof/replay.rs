@@ -9,11 +9,12 @@
 //! A batch (`#B`) is also applied completely or not at all. Its replication offset comes last, so a part of a
 //! batch would leave a data set that the sentinels cannot compare with other copies after a power failure.
 
+use super::checksum::Verifier;
 use crate::model::ReplId;
 use crate::rdb::Position;
 use crate::resp::{Argv, Limits, Parser, Writer};
-use crate::server::replication::apply;
 use crate::server::replication::foreign::{ClusterRecord, UnsupportedWrite, describe_unsupported_payload};
+use crate::server::replication::{ModifiedFiles, apply};
 use crate::server::shared::table::Run;
 use crate::server::{Level, Server};
 use crate::session::{Outbox, Session};
@@ -82,6 +83,7 @@ pub struct Replay {
     /// A script excluded writes from the AOF being replayed.
     has_gaps: bool,
     failed: u64,
+    verifier: Verifier,
 }
 
 impl Replay {
@@ -102,6 +104,7 @@ impl Replay {
             commands: 0,
             has_gaps: false,
             failed: 0,
+            verifier: Verifier::default(),
         }
     }
 
@@ -137,10 +140,19 @@ impl Replay {
         }
     }
 
-    fn annotation(&mut self, line: &[u8]) {
+    /// `end` is the file offset after the line.
+    fn annotation(&mut self, line: &[u8], end: u64) {
         let text = std::str::from_utf8(line).unwrap_or_default();
         if text == "#G" {
             self.has_gaps = true;
+            self.verifier.checksum.update(b"#G\r\n");
+        } else if text.starts_with("#B:") {
+            self.verifier.begin_batch(end + batch_bytes(line) as u64);
+        } else if let Some(hex) = text.strip_prefix("#C:") {
+            self.verifier.state(hex);
+        } else if let Some(hex) = text.strip_prefix("#S:") {
+            let loaded = self.position();
+            self.verifier.restart(hex, loaded.as_ref());
         } else if let Some(id) = text.strip_prefix("#H:") {
             self.replid = ReplId::parse(id);
         } else if let Some(place) = text.strip_prefix("#P:").filter(|_| self.multi.is_none()) {
@@ -148,6 +160,7 @@ impl Replay {
             let place = place.split_once(':');
             self.offset_and_db =
                 place.and_then(|(offset, db)| Some((offset.parse().ok()?, db.parse().ok()?)));
+            self.verifier.check_position(self.offset_and_db.map_or(0, |(offset, _)| offset), end);
         }
     }
 }
@@ -199,7 +212,15 @@ impl Server {
         replay.buffer.extend_from_slice(piece);
         let buffer = std::mem::take(&mut replay.buffer);
         let mut parser = std::mem::take(&mut replay.parser);
+        if replay.multi.is_none() {
+            replay.verifier.checksum = self.aof.checksum;
+        }
         let result = self.replay_buffer(replay, &mut parser, now, &buffer);
+        if replay.multi.is_none() {
+            self.aof.checksum = replay.verifier.checksum;
+        }
+        let is_modified = replay.verifier.is_modified(replay.offset_and_db.is_some(), self.is_supervised());
+        self.replication.modified_files = is_modified.then_some(ModifiedFiles::Loaded);
         replay.parser = parser;
         replay.buffer = buffer;
         result
@@ -214,6 +235,7 @@ impl Server {
                 Some(end) if rest.starts_with(b"#B:") && !is_torn_batch(rest) => replay.used += end + 1,
                 _ => return Ok(()),
             }
+            replay.verifier.begin_batch(u64::MAX);
             self.replay(replay, now, &[])?;
         }
     }
@@ -238,7 +260,7 @@ impl Server {
                             if batch_bytes(line) > rest.len() - (end + 1) {
                                 return Ok(());
                             }
-                            replay.annotation(line);
+                            replay.annotation(line, at + end as u64 + 1);
                             replay.used += end + 1;
                         }
                         None if head.len() == LINE_BYTES_MAX => {
@@ -257,6 +279,11 @@ impl Server {
                     }
                     replay.used += used;
                     self.replay_command(replay, now, at, &argv)?;
+                    if replay.multi.as_ref().is_some_and(|multi| multi.at == at) {
+                        // The file is truncated here if EXEC is missing.
+                        self.aof.checksum = replay.verifier.checksum;
+                    }
+                    replay.verifier.checksum.update(&rest[..used]);
                 }
                 _ => return Err(damaged("expected the start of a command")),
             }

@@ -5,6 +5,7 @@
 //! invalidated. A void rewrite still runs to completion and is then restarted.
 
 use super::base::{CommandWriter, FileWriter};
+use super::checksum::{NO_BASE, seed_of};
 use super::{Aof, State};
 use crate::commands::CommandError;
 use crate::rdb::{Dialect, RdbWriter};
@@ -105,8 +106,12 @@ impl Server {
 
     fn begin_rewrite(&mut self, now: Now) -> bool {
         // Flush first, so that earlier writes precede the base file and the replication position it records.
+        // The old files must end at that position, because they stay in use if the rewrite fails.
+        self.aof.is_position_due = true;
         self.flush_log(now);
         let position = self.replication.position();
+        let seed =
+            position.as_ref().filter(|_| !self.replication.holds_modified_data()).map_or(NO_BASE, seed_of);
         let sink = if self.config.aof.rdb_preamble {
             let created_s = now.wall.as_millis() / 1000;
             let dialect = Dialect::oldest_for(self.keyspace.format_needs());
@@ -124,6 +129,7 @@ impl Server {
         let aof = &mut self.aof;
         aof.queue.rotate(aof.state != State::On);
         aof.reset_file_state();
+        aof.next_seed = Some(seed);
         aof.rewrite.running = Some(Running { began: now.mono, void: false });
         aof.rewrite.scheduled = false;
         self.log(Level::Info, "append-only file: rewrite started");

@@ -11,7 +11,7 @@ mod flushed;
 use super::super::{Action, Level, Server};
 use super::aof::base::FileWriter;
 use crate::commands::CommandError;
-use crate::rdb::{Dialect, PART_BYTES, RdbWriteOptions, RdbWriter};
+use crate::rdb::{Dialect, PART_BYTES, Position, RdbWriteOptions, RdbWriter};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 use crate::server::ServerRow;
@@ -43,7 +43,9 @@ pub struct Snapshot {
     /// The process exits when the running snapshot is on disk.
     then_exit: bool,
     /// BGSAVE SCHEDULE arrived while the keyspace was being serialized for another purpose.
-    scheduled: bool,
+    pub(super) scheduled: bool,
+    /// The position of the file on disk, if this process has loaded or written it.
+    pub(crate) position: Option<Position>,
     flushed: flushed::Flushed,
 }
 
@@ -51,6 +53,7 @@ pub struct Snapshot {
 struct Running {
     /// Whether this writes an AOF base file instead of an RDB snapshot.
     is_base: bool,
+    position: Option<Position>,
     began: Instant,
     /// Number of keys to write.
     keys: usize,
@@ -150,6 +153,7 @@ impl Server {
         self.admin.snapshot.scheduled = false;
         self.admin.snapshot.running = Some(Running {
             is_base: false,
+            position,
             began: now.mono,
             keys: self.keyspace.total_len(),
             dirty: self.stats.dirty,
@@ -174,6 +178,7 @@ impl Server {
         }
         self.admin.snapshot.running = Some(Running {
             is_base: true,
+            position: None,
             began: now.mono,
             keys: self.keyspace.total_len(),
             dirty: 0,
@@ -288,6 +293,8 @@ impl Server {
         // A snapshot that began before writes were paused lacks the latest writes, so the next tick starts
         // another.
         let then_exit = self.admin.snapshot.then_exit && (running.is_last || result.is_err());
+        // A failure may come after the rename, so it leaves the position unknown.
+        self.admin.snapshot.position = running.position.filter(|_| result.is_ok());
         let reply = match &result {
             Ok(()) => {
                 self.stats.dirty -= running.dirty.min(self.stats.dirty);

@@ -1,0 +1,85 @@
+//! A master that restarted from data files that changed while it was stopped. The change may be an operator's rescue
+//! or damage, and the sentinels cannot tell which. While a replica has unchanged data, they leave both copies alone
+//! until an operator forces a failover.
+
+use super::attempt::FailoverAttempt;
+use crate::sentinel::ledger::Failover;
+use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::monitor::servers::copies::UnreadReplicas;
+use crate::sentinel::rule::{GroupView, Output};
+
+fn is_modified(view: &GroupView) -> bool {
+    !view.master_is_foreign() && view.master_info().is_some_and(InstanceInfo::holds_modified_data)
+}
+
+fn has_unmodified_replica(view: &GroupView) -> bool {
+    let mut replicas = view.group.replicas.iter().filter_map(|address| view.info(address));
+    replicas.any(|info| info.loading || (info.holds_data() && !info.holds_modified_data()))
+}
+
+/// Why no automatic failover may choose between the copies.
+pub(super) fn refusal(view: &GroupView) -> Option<String> {
+    let (name, master) = (&view.group.name, &view.group.master);
+    let has_keys = view.master_info().is_some_and(|info| info.keys > 0);
+    (view.group.settings.safe() && is_modified(view) && has_keys && has_unmodified_replica(view)).then(|| {
+        format!(
+            "the data files of {master} changed while it was stopped, so its replicas have other data; keep its data \
+             with `vedette failover {name} --force --to {master}`, or theirs with `vedette failover {name} --force`"
+        )
+    })
+}
+
+impl FailoverAttempt {
+    /// Returns whether the usual selection must not run in this check.
+    pub(super) fn handle_modified_master(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        failover: &Failover,
+    ) -> bool {
+        let address = &view.group.master;
+        let has_other_history =
+            self.stopped_master.as_ref().is_some_and(|copy| copy.synced && copy.holds(view.group).is_none());
+        if has_other_history && view.master_info().is_some_and(|info| info.loading) {
+            // Its last INFO is from before it had checked its files.
+            out.ensure_info_requested(view, address);
+            return true;
+        }
+        let is_chosen = failover.target.as_ref() == Some(address);
+        let reason = match failover.cause {
+            _ if is_chosen && !is_modified(view) => {
+                Some(format!("{address} no longer reports modified data files"))
+            }
+            Cause::Forced => None,
+            _ => refusal(view),
+        };
+        if let Some(reason) = reason {
+            self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
+            return true;
+        }
+        if is_chosen {
+            self.read_restarted_master(view, out);
+        }
+        let Some(master) = self.stopped_master.as_ref().filter(|_| is_modified(view)) else {
+            return is_chosen;
+        };
+        let has_no_alternative = failover.cause == Cause::Restarted
+            && master.keys > 0
+            && !has_unmodified_replica(view)
+            && UnreadReplicas::of(view.group, Some(master), &self.frozen).awaited.is_empty();
+        if !is_chosen && !has_no_alternative {
+            return false;
+        }
+        let reason = if is_chosen { "an operator chose its data" } else { "no replica has unmodified data" };
+        out.propose(Decision::Reconfirm {
+            group: view.group.name.clone(),
+            epoch: failover.epoch,
+            run_id: master.run_id.clone(),
+            reason: reason.to_owned(),
+            lost: None,
+            risk: Some("its data files changed while it was stopped".to_owned()),
+        });
+        true
+    }
+}

@@ -1,0 +1,112 @@
+//! What a server does when its data files changed while it was stopped. Equal replication IDs and offsets must mean
+//! equal data, so such a server takes a new ID, and the sentinels or an operator decide which copy continues.
+//!
+//! Checksums reveal changes inside the files. Files that were cut at a batch boundary or replaced as a whole are valid
+//! in themselves, and only the [`ShutdownPosition`] reveals them.
+
+use crate::model::safeguard::Safeguard;
+use crate::model::{Epoch, Offset, ReplId};
+use crate::rdb::Position;
+use crate::server::replication::ModifiedFiles;
+use crate::server::supervised::AssignedRole;
+use crate::server::{Level, Server};
+
+const HEAD: &str = "vedette-position 1\n";
+
+/// The position of a supervised server's data files at its last clean shutdown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShutdownPosition {
+    /// An earlier release leaves the record in place, so it counts only in its own epoch.
+    epoch: Epoch,
+    is_aof: bool,
+    replid: ReplId,
+    offset: Offset,
+}
+
+impl ShutdownPosition {
+    pub fn encode(&self) -> String {
+        let kind = if self.is_aof { "aof" } else { "rdb" };
+        format!("{HEAD}{} {kind} {} {}\n", self.epoch, self.replid, self.offset)
+    }
+
+    pub fn decode(text: &str) -> Option<Self> {
+        let words: Vec<&str> = text.strip_prefix(HEAD)?.strip_suffix('\n')?.splitn(4, ' ').collect();
+        let [epoch, kind @ ("aof" | "rdb"), replid, offset] = words[..] else { return None };
+        Some(ShutdownPosition {
+            epoch: epoch.parse().ok()?,
+            is_aof: kind == "aof",
+            replid: ReplId::parse(replid)?,
+            offset: offset.parse().ok()?,
+        })
+    }
+}
+
+impl Server {
+    /// Call it after the last fsync before exit. `None` if the content of the files is not certain.
+    pub fn shutdown_position(&self) -> Option<ShutdownPosition> {
+        if !self.is_supervised() || self.loading {
+            return None;
+        }
+        let is_aof = self.config.aof.enabled;
+        let (replid, offset) = if self.replication.holds_modified_data() {
+            // No file reaches this offset, so the decision is still open after the restart.
+            (self.replication.stream.replid().clone(), Offset::MAX)
+        } else if is_aof {
+            self.aof.final_position(self.gate.durable())?
+        } else {
+            let saved =
+                self.admin.snapshot.position.as_ref().filter(|_| !self.admin.snapshot.is_running())?;
+            (ReplId::parse(&saved.replid)?, saved.offset)
+        };
+        Some(ShutdownPosition { epoch: self.replication.supervision.epoch, is_aof, replid, offset })
+    }
+
+    /// Call it before [`Server::take_up_role`]. Returns whether the record must be kept: a master that awaits a
+    /// decision needs it after a crash, and every decision ends the record's epoch.
+    pub fn check_shutdown_position(
+        &mut self,
+        recorded: &ShutdownPosition,
+        loaded: Option<&Position>,
+    ) -> bool {
+        let supervision = &self.replication.supervision;
+        let applies = recorded.epoch == supervision.epoch && recorded.is_aof == self.config.aof.enabled;
+        let differs = match loaded {
+            Some(loaded) => loaded.replid != recorded.replid.as_str() || loaded.offset < recorded.offset,
+            None => self.keyspace.total_len() > 0,
+        };
+        if applies && differs {
+            self.replication.modified_files = Some(ModifiedFiles::Loaded);
+        }
+        applies && differs && supervision.told_before == Some(AssignedRole::Master)
+    }
+
+    /// The position that the loaded data may claim.
+    pub(crate) fn verified_position(&mut self, loaded: Option<Position>) -> Option<Position> {
+        self.replication.modified_files.take_if(|_| !Safeguard::VerifiedPosition.is_enabled());
+        if !self.replication.holds_modified_data() {
+            return loaded;
+        }
+        self.log(
+            Level::Warning,
+            "the data files changed while the server was stopped; it takes a new replication ID, because its data \
+             may differ from that of other servers",
+        );
+        // Offset 0 means that a server holds nothing, and then its files would not be kept at a full sync.
+        let offset = loaded.map_or(0, |position| position.offset).max(1);
+        Some(Position { replid: ReplId::random(&mut self.rng).to_string(), offset, stream_db: 0 })
+    }
+
+    /// Starts the replication history of a new master.
+    pub(crate) fn begin_history(&mut self, replid: ReplId) {
+        if !self.replication.holds_modified_data() {
+            return self.replication.stream.fork(replid);
+        }
+        // With a previous ID, the sentinels would count the other copies as a prefix of this one.
+        let offset = self.replication.stream.offset();
+        self.replication.stream.adopt(replid, offset);
+        self.replication.modified_files = Some(ModifiedFiles::Accepted);
+        // The files must name the new history before the next restart, even without a write.
+        self.aof.is_position_due = true;
+        self.admin.snapshot.scheduled |= !self.config.aof.enabled && !self.config.save.is_empty();
+    }
+}
