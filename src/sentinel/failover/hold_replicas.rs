@@ -15,7 +15,7 @@ use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::naming;
-use crate::sentinel::replicas::foreign_data::is_foreign_replica;
+use crate::sentinel::replicas::foreign_data::{is_foreign_replica, is_foreign_to_lost_master};
 use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::rule::{Corrections, GroupView, Output};
 use std::collections::BTreeMap;
@@ -38,7 +38,8 @@ impl ReplicaFreezer {
     ) {
         let group = view.group;
         let lost = matches!(verdict, Verdict::Down { .. } | Verdict::Crashed { .. });
-        let waits = out.hold().is_some() || group.refused.is_some();
+        // `confirm` covers the backoff after an aborted attempt.
+        let waits = out.hold().is_some() || group.refused.is_some() || group.confirm;
         if !waits || group.run_id.is_none() || !(lost || view.master_restarted()) {
             if view.master_matches_ledger() {
                 self.frozen.clear();
@@ -128,7 +129,9 @@ fn reconfigurable_server<'a>(
     let server = view.registry.get(address).filter(|server| !sdown::suspect(server, view.group, view.now))?;
     server.current().filter(|info| {
         // A replica that was started from an append-only file looks foreign, but is about to copy our master.
-        let is_ours = info.follows(&view.group.master) || !is_foreign_replica(view, address);
+        let is_ours = info.follows(&view.group.master)
+            || !is_foreign_replica(view, address)
+            || (info.is_master() && !is_foreign_to_lost_master(view, address));
         info.bundled.is_none()
             && !info.loading
             && info.run_id != view.group.run_id

@@ -24,10 +24,19 @@ pub(super) fn may_lack_writes(view: &GroupView, offsets: &OffsetHistory, master:
     if replicas.any(|(_, replica)| may_hold_more(group, replica, master)) {
         return true;
     }
-    // A master that loaded an append-only file has no offset to compare with that of an absent replica. It keeps
-    // serving, which also lets replicas at new addresses find it.
-    let is_comparable = master.holds(group).is_some() || master.keys == 0 || master.began_empty;
-    is_comparable
+    // Replicas at new addresses can be found only through a master that serves syncs. For absent replicas it is
+    // therefore frozen only if it is known to have lost data.
+    let has_lost_data = match master.holds(group) {
+        Some(held) => {
+            let last_seen =
+                group.replicas.iter().filter_map(|address| view.registry.get(address)?.facts.as_ref());
+            let mut copies = last_seen.filter_map(FrozenReplica::from_facts);
+            copies.any(|replica| may_hold_more(group, &replica, master))
+                || offsets.loss(group, held, view.now).is_some_and(|loss| loss.bytes > 0)
+        }
+        None => master.keys == 0 || master.began_empty,
+    };
+    has_lost_data
         && preview.rule != Rule::Met
         && !UnreadReplicas::of(group, Some(master), &preview.candidates).awaited.is_empty()
 }

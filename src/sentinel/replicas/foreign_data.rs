@@ -45,8 +45,19 @@ pub(super) fn similar_key_count(keys: u64, before: u64) -> bool {
 }
 
 pub(crate) fn is_foreign_replica(view: &GroupView, address: &Address) -> bool {
+    differs_from_group(view, address, committed_master_info(view))
+}
+
+/// Like [`is_foreign_replica`], but compares with the master's last INFO even if the master is gone. That is enough
+/// to freeze a server, which keeps its data.
+pub(crate) fn is_foreign_to_lost_master(view: &GroupView, address: &Address) -> bool {
+    differs_from_group(view, address, view.master().and_then(|master| master.facts.as_ref()))
+}
+
+fn differs_from_group(view: &GroupView, address: &Address, master: Option<&InstanceInfo>) -> bool {
     let is_replica = *address != view.group.master;
-    let foreign = |i: &Instance| holds_foreign_data(view.group, i) && !matches_master_data(view, address, i);
+    let foreign =
+        |i: &Instance| holds_foreign_data(view.group, i) && !matches_master_data(view, address, i, master);
     is_replica && view.registry.get(address).is_some_and(foreign)
 }
 
@@ -59,8 +70,13 @@ fn committed_master_info<'a>(view: &GroupView<'a>) -> Option<&'a InstanceInfo> {
 /// Whether the server's data matches the master's. After a power cut no sentinel remembers what an
 /// address held, and an AOF stores no replication ID. A server matches if it shares a replication ID with
 /// the committed master, or if it belonged to the group and its key count fits the master's current one.
-fn matches_master_data(view: &GroupView, address: &Address, instance: &Instance) -> bool {
-    let (Some(info), Some(master)) = (instance.current(), committed_master_info(view)) else {
+fn matches_master_data(
+    view: &GroupView,
+    address: &Address,
+    instance: &Instance,
+    master: Option<&InstanceInfo>,
+) -> bool {
+    let (Some(info), Some(master)) = (instance.current(), master) else {
         return false;
     };
     let theirs = [&master.history, &master.history2];
