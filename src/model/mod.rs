@@ -18,6 +18,7 @@ pub mod info;
 #[doc(hidden)]
 pub mod installation;
 pub mod lease;
+pub(crate) mod persistence;
 pub mod policy;
 pub mod problem;
 pub(crate) mod problem_id;

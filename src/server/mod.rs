@@ -83,6 +83,8 @@ pub enum Input {
     DivergentKept { report: Diverged, result: Result<(), String> },
     /// An event of a connection that `Action::Link` opened.
     Link(cluster::link::LinkEvent),
+    /// The map of an `Action::StoreMap` is on disk.
+    MapStored { cluster_id: crate::model::GroupId, layout: u64 },
 }
 
 /// Passwords reloaded from files; `None` means unchanged. They apply to subsequent logins.
@@ -286,6 +288,7 @@ impl Server {
             Input::Log(event) => self.handle_aof_event(now, event),
             Input::Kept { ticket, result } => self.on_state_persisted(now, ticket, result),
             Input::DivergentKept { report, result } => self.divergent_kept(report, result),
+            Input::MapStored { cluster_id, layout } => self.cluster.stored_map = Some((cluster_id, layout)),
             Input::Link(event) => self.on_link_event(now, &event),
         }
         self.end_of_turn(now);

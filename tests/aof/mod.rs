@@ -3,6 +3,8 @@
 mod crash;
 mod disk_full;
 mod exchange;
+mod modified;
+mod modified_fleet;
 mod plain_base;
 mod power_cut;
 mod replica;

@@ -8,6 +8,7 @@ mod interrupted_moves;
 pub mod mock_sentinel;
 mod moves;
 mod operations;
+mod protection;
 mod pubsub;
 mod routing;
 mod storage;

@@ -2,6 +2,8 @@
 //! waits for a map to reach the disk. Of several queued maps, only the newest is written.
 
 use crate::disk::map_file::MapFile;
+use crate::model::cluster::ClusterMap;
+use crate::server::Input;
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use slog::{Logger, error};
@@ -29,12 +31,16 @@ struct Shared {
 pub(super) struct MapWriter(Arc<Shared>);
 
 impl MapWriter {
-    pub(super) fn start(file: MapFile, logger: Logger) -> std::io::Result<MapWriter> {
+    pub(super) fn start(
+        file: MapFile,
+        logger: Logger,
+        notify: impl Fn(Input) + Send + 'static,
+    ) -> std::io::Result<MapWriter> {
         let shared = Arc::<Shared>::default();
         let for_thread = shared.clone();
         std::thread::Builder::new()
             .name("slot-map".into())
-            .spawn(move || run(&for_thread, &file, &logger))?;
+            .spawn(move || run(&for_thread, &file, &logger, notify))?;
         Ok(MapWriter(shared))
     }
 
@@ -53,12 +59,17 @@ impl Drop for MapWriter {
     }
 }
 
-fn run(shared: &Shared, file: &MapFile, logger: &Logger) {
+fn run(shared: &Shared, file: &MapFile, logger: &Logger, notify: impl Fn(Input)) {
     let mut queue = shared.queue.lock();
     loop {
         shared.changed.wait_while(&mut queue, |queue| queue.next.is_none() && !queue.is_closed);
         let Some(map) = queue.next.take() else { break };
-        if let Err(reason) = MutexGuard::unlocked(&mut queue, || file.store(map.as_deref())) {
+        let report = |()| {
+            if let Some(Ok(map)) = map.as_deref().map(ClusterMap::decode) {
+                notify(Input::MapStored { cluster_id: map.id, layout: map.version.layout });
+            }
+        };
+        if let Err(reason) = MutexGuard::unlocked(&mut queue, || file.store(map.as_deref()).map(report)) {
             error!(logger, "cannot store the slot map: {reason}; the server keeps using it");
             if queue.is_closed {
                 break;

@@ -124,7 +124,10 @@ pub(super) fn start_workers(
             .map_err(cannot_start("snapshot"))?
     };
     let position_file = state.position_file();
-    let map = config.cluster.enabled.then(|| MapWriter::start(state.map_file(), engine.logger.clone()));
+    let map = config.cluster.enabled.then(|| {
+        let engine = engine.clone();
+        MapWriter::start(state.map_file(), engine.logger.clone(), move |input| engine.send_input(input))
+    });
     let map = map.transpose().map_err(cannot_start("slot map"))?;
     let state = {
         let engine = engine.clone();

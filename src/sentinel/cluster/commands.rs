@@ -5,6 +5,7 @@ use super::admission;
 use super::adoption::{ServerMaps, assignment_of};
 use super::durability;
 use super::planner::{self, PlanShard};
+use super::protection;
 use super::view::{ClusterView, apply_moves, projected};
 use crate::config::clusters::{ClusterConfig, DEFAULT_MOVE_RATE};
 use crate::model::cluster::status::{Plan, PlannedMove, PlannedShard, RebalanceMode};
@@ -92,6 +93,7 @@ impl Commands<'_> {
     pub(super) fn finish_automatic_rebalance(&self, cluster: &Cluster) -> ClusterDecision {
         let shards = projected(cluster, |_| true);
         let moves = planner::plan(&shards, |_| true, |shard| cluster.pending_rebalance.contains(&shard.name));
+        let moves = protection::share_snapshots(self.view, moves);
         let pending_rebalance = Some(BTreeSet::new());
         let change = Change { moves, origin: MoveOrigin::Automatic, pending_rebalance, ..Change::default() };
         ClusterDecision::Change { cluster: cluster.name().to_owned(), change }
@@ -352,11 +354,13 @@ impl Commands<'_> {
     }
 
     /// `shards` has the change's shards and weights, but not its moves.
-    fn change(&self, cluster: &Cluster, mut shards: Vec<PlanShard>, change: Change) -> Prepared {
+    fn change(&self, cluster: &Cluster, mut shards: Vec<PlanShard>, mut change: Change) -> Prepared {
+        change.moves = protection::share_snapshots(self.view, change.moves);
         apply_moves(&mut shards, change.moves.iter().map(|new| (&new.slots, &new.source, &new.target)));
         let planned = |new: &NewMove| self.planned_move(cluster, &new.slots, &new.source, &new.target);
         let moves: Vec<PlannedMove> = change.moves.iter().map(planned).collect();
-        let warnings = super::warnings::about_memory(self.view, &moves);
+        let mut warnings = super::warnings::about_memory(self.view, &moves);
+        warnings.extend(protection::warning(self.view, &moves));
         let name = cluster.name().to_owned();
         let plan = Plan { cluster: name.clone(), shards: planned_shards(shards), moves, warnings };
         let is_empty = change == Change { origin: change.origin, ..Change::default() };

@@ -21,6 +21,7 @@ mod distribution;
 mod driver;
 mod durability;
 mod planner;
+mod protection;
 mod status;
 mod view;
 mod warnings;

@@ -76,17 +76,26 @@ impl<'a> ClusterView<'a> {
                  run vedette replica forget {name} HOST:PORT"
             ));
         }
+        if open.origin != MoveOrigin::Automatic {
+            return None;
+        }
         // A new shard is often added before its replicas have started.
-        let is_less_safe = open.origin == MoveOrigin::Automatic
-            && in_sync == 0
-            && self.groups(cluster).any(|other| !other.sync_set().members.is_empty());
-        is_less_safe.then(|| {
+        let reason = if in_sync == 0 && self.groups(cluster).any(|other| !other.sync_set().members.is_empty())
+        {
             format!(
-                "waiting for '{name}' to have a replica in sync, as other shards do; to move the slots without one, \
-                 run SENTINEL CLUSTER CANCEL {0} and SENTINEL CLUSTER REBALANCE {0}",
-                cluster.name()
+                "waiting for '{name}' to have a replica in sync, as other shards do; to move the slots without one"
             )
-        })
+        } else {
+            let weakness = super::protection::weakness(*self, source, target)?;
+            format!(
+                "waiting because '{name}' has {weakness}, unlike '{}'; to move the slots anyway",
+                source.name
+            )
+        };
+        Some(format!(
+            "{reason}, run SENTINEL CLUSTER CANCEL {0} and SENTINEL CLUSTER REBALANCE {0}",
+            cluster.name()
+        ))
     }
 
     fn master_obstacle(&self, cluster: &Cluster, group: &Group) -> Option<String> {

@@ -102,6 +102,7 @@ impl Server {
     /// [`Server::restore`], because only a supervised server has a map.
     pub fn restore_map(&mut self, now: Now, map: ClusterMap) {
         if self.config.cluster.enabled && self.is_supervised() && map.validate().is_ok() {
+            self.cluster.stored_map = Some((map.id.clone(), map.version.layout));
             self.cluster.topology = Some(Topology::new(map, &self.replication.supervision.group, false));
             self.on_topology_changed(now);
         }
@@ -110,6 +111,7 @@ impl Server {
     /// Leaves the cluster and keeps all keys.
     pub(crate) fn forget_map(&mut self, now: Now) {
         if self.cluster.topology.take().is_some() {
+            self.cluster.stored_map = None;
             self.store_map();
             self.on_topology_changed(now);
         }

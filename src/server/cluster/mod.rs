@@ -14,8 +14,8 @@ mod slot_stats;
 pub(crate) mod topology;
 pub(crate) mod trim;
 
-use crate::model::Epoch;
 use crate::model::cluster::{Slot, SlotSet};
+use crate::model::{Epoch, GroupId};
 use crate::server::Server;
 use crate::stdx::time::{Instant, Now};
 use holds::Holds;
@@ -30,6 +30,8 @@ use topology::Topology;
 pub(crate) struct Cluster {
     /// `None` until the server has a slot map.
     pub(crate) topology: Option<Topology>,
+    /// The cluster id and layout version in the slot map file.
+    pub(crate) stored_map: Option<(GroupId, u64)>,
     pub(crate) link_ids: LinkIds,
     pub(crate) bus: bus::Bus,
     /// Slots whose commands wait for the end of a move: frozen on the source, sealed on the target.

@@ -18,7 +18,7 @@ pub(super) struct Ownership {
     /// On a master: the last record that all replicas receive.
     announced: Option<SlotSet>,
     is_announcement_due: bool,
-    is_trim_due: bool,
+    pub(super) is_trim_due: bool,
 }
 
 impl Ownership {
@@ -108,7 +108,11 @@ impl Server {
     fn trim_foreign_slots(&mut self, now: Now) {
         let Some(topology) = self.master_topology() else { return };
         let Some(shard) = topology.own_shard() else { return };
-        let mut foreign = self.keyspace.occupied_slots().difference(&shard.slots);
+        let mut foreign = self
+            .keyspace
+            .occupied_slots()
+            .difference(&shard.slots)
+            .difference(&self.cluster.moves.retention.slots);
         if let Some(attempt) = topology.own_move() {
             foreign = foreign.difference(&attempt.slots);
         }

@@ -220,6 +220,7 @@ impl Server {
                     (progress.acknowledge, progress.durability) = (true, mode.unwrap_or_default());
                 }
                 self.apply_slots_record(argv);
+                self.apply_save_record(argv);
             } else if let Some(record) = ClusterRecord::parse(argv) {
                 self.apply_cluster_record(now, record);
             }

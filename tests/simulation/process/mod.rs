@@ -363,7 +363,12 @@ impl Process {
                 return Some(Input::DivergentKept { report, result: disk });
             }
             Action::StoreMap(_) if self.is_disk_full => {}
-            Action::StoreMap(map) => self.directory.map = map.map(Vec::from),
+            Action::StoreMap(map) => {
+                self.directory.map = map.map(Vec::from);
+                let map =
+                    ClusterMap::decode(self.directory.map.as_ref()?).expect("the server stores a valid map");
+                return Some(Input::MapStored { cluster_id: map.id, layout: map.version.layout });
+            }
             Action::ForgetReleasedRole => {}
             Action::SnapshotBegin | Action::BaseBegin => {
                 self.is_writing_base = matches!(action, Action::BaseBegin);

@@ -5,6 +5,7 @@ use super::source::OldMaster;
 use crate::cli::transfer::connection::{Access, Connection, NodeInfo};
 use crate::model::Address;
 use crate::model::cluster::{ServerReport, SlotSet};
+use crate::model::persistence::Persistence;
 use std::time::{Duration, Instant};
 
 /// How long the sentinels get to release a server after its group was removed.
@@ -15,6 +16,8 @@ pub(super) struct NewServer {
     pub(super) run_id: String,
     /// It was told to replicate, so it may hold imported data.
     is_used: bool,
+    /// Its number of snapshots when it was told to save the imported data.
+    saves_before: Option<u64>,
     /// The original values of the directives that were changed to reach the old cluster.
     saved_directives: Vec<(&'static str, String)>,
 }
@@ -33,7 +36,7 @@ pub(super) struct NewShard {
 pub(super) enum Replication {
     /// This server has no link to its master.
     Down(Address),
-    /// A full sync, or the rewrite of the AOF after it, is running.
+    /// A full sync, or the snapshot or AOF rewrite after it, is running.
     Copying { bytes: u64 },
     /// All links are up. `lag` is the most bytes that a server has yet to apply.
     Streaming { lag: u64, keys: Vec<(Address, u64)> },
@@ -64,7 +67,13 @@ impl NewServer {
             "has functions, which the import would replace; send it FUNCTION FLUSH".to_owned()
         } else {
             let run_id = info.text("run_id").to_owned();
-            return Ok(NewServer { connection, run_id, is_used: false, saved_directives: Vec::new() });
+            return Ok(NewServer {
+                connection,
+                run_id,
+                is_used: false,
+                saves_before: None,
+                saved_directives: Vec::new(),
+            });
         };
         Err(format!("the server {} {problem}", connection.address))
     }
@@ -93,6 +102,32 @@ impl NewServer {
             return Ok(info);
         };
         Err(format!("the server {} {problem}", self.address()))
+    }
+
+    /// Makes a server that relies on snapshots save the imported data, because a full sync writes no file. Returns
+    /// whether that is done.
+    fn save_once(&mut self, info: &NodeInfo) -> Result<bool, String> {
+        let saves = info.number("rdb_saves");
+        if info.text("vedette_persistence") != Persistence::Snapshots.name()
+            || self.saves_before.is_some_and(|before| saves > before)
+        {
+            return Ok(true);
+        }
+        if info.text("rdb_last_bgsave_status") == "err" {
+            return Err(format!(
+                "the server {} cannot save a snapshot; check its log and its disk",
+                self.address()
+            ));
+        }
+        // A snapshot that is running at the first call may be from before the full sync.
+        if info.number("rdb_bgsave_in_progress") == 0 {
+            self.saves_before = Some(saves);
+            match self.connection.call(&["BGSAVE", "SCHEDULE"]) {
+                Err(error) if !error.contains("already in progress") => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(false)
     }
 
     fn override_directive(&mut self, name: &'static str, value: &str) -> Result<(), String> {
@@ -205,7 +240,7 @@ impl NewShard {
                 if index == 0 {
                     break;
                 }
-            } else if is_rewriting {
+            } else if is_rewriting || !server.save_once(&info)? {
                 pending.get_or_insert(Replication::Copying { bytes: 0 });
             }
             lag = lag
@@ -278,8 +313,13 @@ mod tests {
             runtime: runtime.handle().clone(),
         };
         let connection = Connection::new(&address, &Arc::new(access));
-        let master =
-            NewServer { connection, run_id: "a".to_owned(), is_used: true, saved_directives: Vec::new() };
+        let master = NewServer {
+            connection,
+            run_id: "a".to_owned(),
+            is_used: true,
+            saves_before: None,
+            saved_directives: Vec::new(),
+        };
         let mut shard = NewShard::new("s".to_owned(), SlotSet::all(), master, Vec::new());
         assert_eq!(shard.check_master_process(), Ok(()));
         assert!(shard.check_master_process().unwrap_err().contains("was restarted"));

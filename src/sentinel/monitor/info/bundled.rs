@@ -4,6 +4,7 @@
 use super::LISTED_MAX;
 use crate::model::cluster::ServerReport;
 use crate::model::info::Info;
+use crate::model::persistence::Persistence;
 use crate::model::{Address, Durability, Epoch, GroupId, Offset, ReplId};
 use crate::stdx::time::Duration;
 
@@ -53,6 +54,8 @@ pub struct Bundled {
     /// Its mode as master, which survives a restart. On a replica, the mode of its master.
     pub(crate) durability: Durability,
     pub(crate) aof_enabled: bool,
+    /// `None` from an earlier release without an AOF, which may or may not save snapshots.
+    pub(crate) persistence: Option<Persistence>,
     /// `None` from a release that does not report the directive.
     pub(crate) requires_supervision: Option<bool>,
     /// It knows `VEDETTE FLEET`.
@@ -113,6 +116,10 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         can_release: capable("release"),
         supports_durability: capable("durability"),
         durability: info.get("vedette_durability").and_then(|mode| mode.parse().ok()).unwrap_or_default(),
+        persistence: info
+            .get("vedette_persistence")
+            .and_then(Persistence::from_name)
+            .or_else(|| (info.get("aof_enabled") == Some("1")).then_some(Persistence::Aof)),
         aof_enabled: info.get("aof_enabled") == Some("1"),
         requires_supervision: info.get("vedette_require_supervision").map(|value| value == "1"),
         holds_modified_data: info.get("vedette_modified_files") == Some("loaded"),

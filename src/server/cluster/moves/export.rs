@@ -2,7 +2,9 @@
 //! the slots when the target is nearly caught up, and reports the target's confirmation.
 
 use super::copy::{self, SlotCopy, SlotState};
-use super::protocol::{self, BARRIER, CHUNK_BYTES, Failure, RESPONSE_BYTES_MAX, Response, SEAL};
+use super::protocol::{
+    self, BARRIER, CHUNK_BYTES, Failure, KEEPALIVE, RESPONSE_BYTES_MAX, Response, SAVING, SEAL,
+};
 use super::send_queue::SendQueue;
 use crate::model::cluster::{ExportPhase, ExportReport, MoveAttempt, Slot};
 use crate::model::{Address, GroupId};
@@ -270,6 +272,11 @@ impl Export {
                     return Err(invalid_response());
                 }
                 self.target_waits_for = waiting_for;
+                let is_saving = self.target_waits_for == SAVING && !self.is_frozen;
+                if is_saving && now.since(self.last_progress_at) >= HEARTBEAT_PERIOD {
+                    self.queue.push_command(&[KEEPALIVE]);
+                    self.last_progress_at = now;
+                }
                 // Later writes keep flowing past a barrier that the target's replicas never confirm.
                 let is_at_barrier = barrier.is_some_and(|barrier| before >= barrier);
                 if is_at_barrier || (consumed == before && consumed < self.queue.sent()) {

@@ -1,7 +1,7 @@
 //! The `REPLCONF` requests that a source sends to its target.
 
 use super::import::Import;
-use super::protocol::{Failure, IMPORT, IMPORT_DATA, Response};
+use super::protocol::{Failure, IMPORT, IMPORT_DATA, Response, STORED_LAYOUT};
 use crate::commands::CommandError;
 use crate::resp::Writer;
 use crate::server::{Level, Server};
@@ -19,6 +19,14 @@ impl Server {
         out: &mut Writer<'_>,
     ) -> Option<Result<(), CommandError>> {
         let (option, args) = argv[1..].split_first()?;
+        if let [_, cluster] = args
+            && option.eq_ignore_ascii_case(STORED_LAYOUT.as_bytes())
+        {
+            let stored =
+                self.cluster.stored_map.as_ref().filter(|(id, _)| id.as_str().as_bytes() == *cluster);
+            out.integer(stored.map_or(-1, |(_, layout)| i64::try_from(*layout).unwrap_or(i64::MAX)));
+            return Some(Ok(()));
+        }
         let is_data = option.eq_ignore_ascii_case(IMPORT_DATA.as_bytes());
         if !self.config.cluster.enabled || !(is_data || option.eq_ignore_ascii_case(IMPORT.as_bytes())) {
             return None;

@@ -1,7 +1,8 @@
 //! The target of a move attempt. It buffers the source's stream, applies it in slices whenever this server may
 //! write, and confirms a barrier once its replicas and its disk have everything before it.
 
-use super::protocol::{BARRIER, CHUNK_BYTES, Failure, Response, SEAL, WINDOW_BYTES};
+use super::protocol::{BARRIER, CHUNK_BYTES, Failure, KEEPALIVE, Response, SAVING, SEAL, WINDOW_BYTES};
+use super::save::Save;
 use crate::model::cluster::MoveAttempt;
 use crate::model::{GroupId, Offset};
 use crate::resp::{Batch, Limits, Parser};
@@ -54,6 +55,7 @@ pub(super) struct Import {
     batch: Batch,
     consumed: u64,
     barrier: Option<Barrier>,
+    save: Save,
     /// What keeps the stream from being applied.
     waiting_for: Option<&'static str>,
     /// Whether there are keys to import. Empty slots may move to a server that is full.
@@ -76,6 +78,7 @@ impl Import {
             batch: Batch::default(),
             consumed: 0,
             barrier: None,
+            save: Save::NotStarted,
             waiting_for: None,
             has_keys,
             libraries: BTreeSet::new(),
@@ -104,7 +107,7 @@ impl Import {
 
     /// Whether any batch may have brought the acknowledgement that the import waits for.
     pub(super) fn has_barrier(&self) -> bool {
-        self.barrier.is_some()
+        self.barrier.is_some() && !self.save.is_running()
     }
 
     /// Tells the source, and returns the line to log. Does nothing after a failure or the confirmation. The
@@ -131,7 +134,12 @@ impl Import {
 
     fn send_progress(&self) {
         let barrier = self.barrier.as_ref().and_then(|barrier| barrier.waiting_for);
-        let waiting_for = self.waiting_for.or(barrier).unwrap_or_default().to_owned();
+        let waiting_for = self
+            .waiting_for
+            .or(self.save.is_running().then_some(SAVING))
+            .or(barrier)
+            .unwrap_or_default()
+            .to_owned();
         self.send(&Response::Progress { consumed: self.consumed, waiting_for });
     }
 
@@ -153,7 +161,8 @@ impl Import {
     /// true if the import has just been confirmed: hold commands for its slots, then call `send_confirmation`.
     pub(super) fn step(&mut self, server: &mut Server, now: Now) -> bool {
         if self.is_transferring()
-            && let Err(failure) = self.apply_if_possible(server, now)
+            && let Err(failure) =
+                self.apply_if_possible(server, now).and_then(|()| self.save.poll(server, now.mono))
             && let Some(line) = self.fail(failure)
         {
             server.log(Level::Warning, line);
@@ -164,7 +173,9 @@ impl Import {
             server.delete_imported_keys(now, &self.attempt.slots);
         }
         let acks = self.attempt.acks;
-        if self.barrier.take_if(|barrier| barrier.check(server, now.mono, acks)).is_none() {
+        if self.save.is_running()
+            || self.barrier.take_if(|barrier| barrier.check(server, now.mono, acks)).is_none()
+        {
             return false;
         }
         if matches!(self.state, State::Sealing) {
@@ -217,7 +228,13 @@ impl Import {
                 [name, ..] if self.barrier.is_some() && [BARRIER, SEAL].map(str::as_bytes).contains(name) => {
                     return Err(invalid(&"a barrier is already pending"));
                 }
-                [name] if *name == BARRIER.as_bytes() => self.begin_barrier(server, now),
+                [name] if *name == KEEPALIVE.as_bytes() => {}
+                [name] if *name == BARRIER.as_bytes() => {
+                    if self.has_keys {
+                        self.save.begin(server, now.mono);
+                    }
+                    self.begin_barrier(server, now);
+                }
                 [name, counts @ ..] if *name == SEAL.as_bytes() => {
                     self.compare_counts(server, counts)?;
                     self.state = State::Sealing;
@@ -236,6 +253,7 @@ impl Import {
             buffer.shrink_to(4 * CHUNK_BYTES);
         }
         (self.batch, self.partial) = (batch, buffer);
+        self.save.poll(server, now.mono)?;
         server.cluster.moves.stats.bytes_received += bytes as u64;
         self.send_progress();
         Ok(())
@@ -267,7 +285,7 @@ impl Import {
         if !self.received.is_empty() && self.waiting_for.is_none() {
             return Some(now);
         }
-        (self.waiting_for.is_some() || self.barrier.is_some()).then(|| now + POLL_PERIOD)
+        (self.waiting_for.is_some() || self.has_barrier()).then(|| now + POLL_PERIOD)
     }
 }
 

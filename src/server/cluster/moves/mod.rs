@@ -2,6 +2,7 @@
 //!
 //! `export` is the source: `copy` reads the slots and `send_queue` holds the stream. `import` is the
 //! target: `handshake` accepts the attempt and `apply` runs its commands. `protocol` defines the messages.
+//! `save` puts the keys on the target's disk, and `retention` delays their deletion on the source.
 //! This file connects them to the rest of the server.
 //!
 //! Commands, link events and maps only record what happened. The work is done in `Server::tick_moves`, which
@@ -13,6 +14,8 @@ mod export;
 mod handshake;
 mod import;
 mod protocol;
+mod retention;
+mod save;
 mod send_queue;
 
 use super::link::LinkEvent;
@@ -45,6 +48,7 @@ pub(crate) struct Moves {
     freeing_until: Instant,
     hold_point: Option<HoldPoint>,
     stats: Stats,
+    pub(super) retention: retention::Retention,
 }
 
 #[derive(Default)]
@@ -82,13 +86,14 @@ impl Moves {
     }
 
     pub(crate) fn next_wakeup(&self, now: Instant) -> Option<Instant> {
-        match (&self.export, &self.import) {
+        let attempt = match (&self.export, &self.import) {
             _ if self.is_step_due => Some(now),
             (Some(export), _) if export.needs_step() => Some(now),
             (Some(export), _) => export.next_wakeup(now, self.hold_point),
             (None, Some(import)) => import.next_wakeup(now),
             (None, None) => None,
-        }
+        };
+        attempt.into_iter().chain(self.retention.due).min()
     }
 
     /// Memory used by buffers. It does not count against `maxmemory`, because evicting keys would add to it.
@@ -98,6 +103,7 @@ impl Moves {
     }
 
     pub(super) fn on_link_event(&mut self, now: Instant, event: &LinkEvent) {
+        self.retention.on_link_event(event);
         if let Some(export) = self.export.as_mut().filter(|export| export.owns_link(event.link())) {
             self.is_step_due |= !matches!(event, LinkEvent::Written { .. });
             export.on_link_event(now, event);
@@ -148,6 +154,8 @@ impl Server {
 
     /// Starts and ends attempts after a change of the map, the role or the epoch.
     pub(super) fn update_moves(&mut self, now: Now) {
+        self.cluster.moves.retention.update(now.mono, self.cluster.topology.as_ref());
+        self.cluster.moves.is_step_due |= self.cluster.moves.retention.due.is_some();
         let topology = self.cluster.topology.as_ref().filter(|topology| topology.is_confirmed());
         let had_map = std::mem::replace(&mut self.cluster.moves.had_confirmed_map, topology.is_some());
         let listed = topology.and_then(|topology| Some((&topology.map().id, topology.own_move()?)));
@@ -272,6 +280,7 @@ impl Server {
 
     pub(crate) fn tick_moves(&mut self, now: Now) {
         self.cluster.moves.is_step_due = false;
+        self.tick_retention(now.mono);
         if let Some(mut export) = self.cluster.moves.export.take() {
             let hold_point = self.cluster.moves.hold_point;
             export.step(self, now.mono, hold_point);

@@ -16,6 +16,13 @@ pub(super) const IMPORT_DATA: &str = "vedette-import-data";
 pub(super) const BARRIER: &str = "BARRIER";
 /// Ends the stream, with the key count of each slot: asks for `Response::Sealed`.
 pub(super) const SEAL: &str = "SEAL";
+/// What a target waits for while it saves the keys. It then times the wait itself.
+pub(super) const SAVING: &str = "its snapshot";
+/// In the stream, only after `SAVING`: has no effect, but the sentinels see the growing byte count as progress.
+pub(super) const KEEPALIVE: &str = "PING";
+/// `REPLCONF vedette-stored-layout CLUSTER <cluster-id>`: asks for the layout version in the slot map file. With
+/// this number of arguments, earlier releases answer with a syntax error and register no replica.
+pub(super) const STORED_LAYOUT: &str = "vedette-stored-layout";
 
 /// Far below the smallest `proto-max-bulk-len`.
 pub(super) const CHUNK_BYTES: usize = 64 * 1024;

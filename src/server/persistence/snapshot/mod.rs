@@ -7,6 +7,7 @@
 
 mod cancel;
 mod flushed;
+mod requested;
 
 use super::super::{Action, Level, Server};
 use super::aof::base::FileWriter;
@@ -47,6 +48,9 @@ pub struct Snapshot {
     /// The position of the file on disk, if this process has loaded or written it.
     pub(crate) position: Option<Position>,
     flushed: flushed::Flushed,
+    request: requested::Request,
+    /// Counts over all snapshots and AOF base files, to show progress.
+    pub(crate) parts_written: u64,
 }
 
 #[derive(Debug)]
@@ -71,6 +75,8 @@ struct Running {
     /// The final snapshot before exit. Writes were paused when it began, so it contains every acknowledged
     /// write.
     is_last: bool,
+    /// Only a slot move needs it. A failure ends the move, and must not stop the writes of clients.
+    is_for_move: bool,
 }
 
 impl Snapshot {
@@ -151,6 +157,7 @@ impl Server {
             return Err("ERR Background save already in progress".into());
         }
         self.admin.snapshot.scheduled = false;
+        self.admin.snapshot.request.snapshot_began();
         self.admin.snapshot.running = Some(Running {
             is_base: false,
             position,
@@ -164,6 +171,7 @@ impl Server {
             is_serialized: false,
             is_cancelled: false,
             is_last: self.admin.snapshot.then_exit,
+            is_for_move: false,
         });
         self.log_policy_changed();
         self.actions.push(Action::SnapshotBegin);
@@ -189,6 +197,7 @@ impl Server {
             is_serialized: false,
             is_cancelled: false,
             is_last: false,
+            is_for_move: false,
         });
         self.log_policy_changed();
         self.actions.push(Action::BaseBegin);
@@ -264,6 +273,7 @@ impl Server {
 
     /// Called when a part has been written.
     pub(crate) fn snapshot_part_written(&mut self) {
+        self.admin.snapshot.parts_written += 1;
         if let Some(running) = &mut self.admin.snapshot.running {
             running.ahead_bytes = 0;
         }
@@ -286,9 +296,10 @@ impl Server {
         }
         let took = now.mono.since(running.began);
         self.admin.snapshot.last_tried = Some(now.mono);
+        self.admin.snapshot.request.snapshot_ended(&result);
         // As in Redis, a failure that is reported to a waiting client has no further effect. Writes are
         // refused only after a failure that would otherwise go unnoticed.
-        let is_reported = !running.waiting.is_empty() || self.admin.snapshot.then_exit;
+        let is_reported = !running.waiting.is_empty() || running.is_for_move || self.admin.snapshot.then_exit;
         self.admin.snapshot.failing = result.is_err() && (self.admin.snapshot.failing || !is_reported);
         // A snapshot that began before writes were paused lacks the latest writes, so the next tick starts
         // another.
@@ -336,6 +347,7 @@ impl Server {
 
     /// Begins a snapshot when a save point is reached.
     pub(crate) fn consider_save_points(&mut self, now: Now) {
+        self.begin_requested_snapshot(now);
         let snapshot = &self.admin.snapshot;
         if snapshot.scheduled && !self.keyspace.is_snapshot_running() {
             let _ = self.begin_save(now, None);

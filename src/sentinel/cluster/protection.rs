@@ -1,0 +1,65 @@
+//! Compares how well the source and the target of a move protect its keys. A weaker durability mode is refused in
+//! `durability`. The differences here stop an automatic move, and are a warning for an operator's command.
+
+use super::view::ClusterView;
+use super::warnings::sentence;
+use crate::model::Address;
+use crate::model::cluster::status::PlannedMove;
+use crate::model::persistence::Persistence;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::ledger::cluster::{MOVE_RANGES_MAX, NewMove};
+use std::collections::BTreeSet;
+
+/// Below this, a snapshot is so short that small moves, which pause fewer keys, are better.
+const SHARED_SNAPSHOT_BYTES_MIN: u64 = 64 << 20;
+
+fn persistence(view: ClusterView<'_>, address: &Address) -> Option<Persistence> {
+    view.registry.get(address)?.facts.as_ref()?.bundled.as_ref()?.persistence
+}
+
+/// What the target has that is weaker than in the source.
+pub(super) fn weakness(view: ClusterView<'_>, source: &Group, target: &Group) -> Option<&'static str> {
+    let best = |group: &Group| group.instances().filter_map(|address| persistence(view, address)).max();
+    let continues = |group: &Group| !group.settings.when_degraded.is_refuse();
+    match best(target).filter(|kind| Some(*kind) < best(source)) {
+        Some(Persistence::None) => Some("no persistence"),
+        Some(_) => Some("no append-only file"),
+        None if target.replicas.is_empty() && !source.replicas.is_empty() => Some("no replica"),
+        None if source.settings.safe() && !target.settings.safe() => Some("mode available"),
+        None if !source.settings.durability.is_async() && continues(target) && !continues(source) => {
+            Some("when-degraded continue")
+        }
+        None => None,
+    }
+}
+
+pub(super) fn warning(view: ClusterView<'_>, moves: &[PlannedMove]) -> Option<String> {
+    let describe = |planned: &PlannedMove| {
+        let weakness =
+            weakness(view, view.ledger.group(&planned.source)?, view.ledger.group(&planned.target)?)?;
+        Some(format!("{} ({weakness})", planned.target))
+    };
+    let targets: BTreeSet<String> = moves.iter().filter_map(describe).collect();
+    sentence("Targets protect keys less than their sources do", targets.iter(), "configure the shards alike")
+}
+
+/// Joins consecutive moves between the same shards if each would cost the target a large snapshot.
+pub(super) fn share_snapshots(view: ClusterView<'_>, mut moves: Vec<NewMove>) -> Vec<NewMove> {
+    let is_costly = |new: &NewMove| {
+        let (source, target) = (view.ledger.group(&new.source)?, view.ledger.group(&new.target)?);
+        let bytes = view.report(&source.master)?.data_bytes.max(view.report(&target.master)?.data_bytes);
+        let saves = target.instances().any(|at| persistence(view, at) == Some(Persistence::Snapshots));
+        Some(saves && bytes >= SHARED_SNAPSHOT_BYTES_MIN)
+    };
+    moves.dedup_by(|next, kept| {
+        let joined = kept.slots.union(&next.slots);
+        let joins = (&next.source, &next.target) == (&kept.source, &kept.target)
+            && joined.ranges().len() <= MOVE_RANGES_MAX
+            && is_costly(kept) == Some(true);
+        if joins {
+            kept.slots = joined;
+        }
+        joins
+    });
+    moves
+}

@@ -1,0 +1,41 @@
+//! Moves between shards that protect their keys differently.
+
+use crate::support::Wire;
+use crate::support::fleet::{CLUSTER, Cluster};
+use vedette::model::cluster::status::Plan;
+
+#[test]
+fn a_weaker_target_gets_slots_only_from_an_operator_and_large_moves_share_a_snapshot() {
+    let fleet = Cluster::start("--shards 1 --replicas 0 --spare-shards 1");
+    fleet.wait_until_healthy();
+    let ask = |port: u16, args: &[&str]| {
+        let reply = Wire::once(port, args).unwrap();
+        assert_eq!(reply.error(), None, "{args:?}");
+        reply
+    };
+    let plan = || -> Plan {
+        let reply = ask(fleet.leader(), &["SENTINEL", "CLUSTER", "ADD-SHARD", CLUSTER, "shard-2", "DRYRUN"]);
+        serde_json::from_slice(reply.as_bytes().unwrap()).unwrap()
+    };
+    let await_warning = |text: &str| fleet.eventually(text, || plan().warnings.concat().contains(text));
+    let (source, target) = (fleet.master("shard-1"), fleet.master("shard-2"));
+    ask(fleet.leader(), &["SENTINEL", "CLUSTER", "SET", CLUSTER, "rebalance", "auto"]);
+    ask(source, &["CONFIG", "SET", "appendonly", "no", "save", "3600 1"]);
+    ask(target, &["CONFIG", "SET", "appendonly", "no"]);
+    await_warning("shard-2 (no persistence)");
+    ask(target, &["CONFIG", "SET", "save", "3600 1"]);
+    ask(fleet.leader(), &["SENTINEL", "SET", "shard-2", "mode", "available"]);
+    await_warning("shard-2 (mode available)");
+
+    assert_eq!(plan().moves.len(), 8);
+    ask(source, &["SETRANGE", "large", "70000000", "x"]);
+    fleet.eventually("the moves are joined", || plan().moves.len() == 1);
+    ask(source, &["DEL", "large"]);
+
+    ask(fleet.leader(), &["SENTINEL", "CLUSTER", "ADD-SHARD", CLUSTER, "shard-2"]);
+    fleet.eventually("the move waits", || format!("{:?}", fleet.cluster()).contains("has mode available"));
+    assert_eq!(fleet.cluster().moves_committed, 0);
+    ask(fleet.leader(), &["SENTINEL", "CLUSTER", "CANCEL", CLUSTER]);
+    ask(fleet.leader(), &["SENTINEL", "CLUSTER", "REBALANCE", CLUSTER]);
+    fleet.eventually("the slots have moved", || fleet.shard("shard-2").slots.len() == 8192);
+}
