@@ -350,3 +350,14 @@ drills: []
 #    slo-gap-ms: 1500
 #    # Switch back to the original master afterwards.
 #    return-master: yes
+
+# ---- Verification -------------------------------------------------------------------------------
+
+# Scheduled runs of `vedette verify` (cron, UTC) for a group or cluster. The leader runs them.
+# Use the same list on every sentinel. See docs/verify.md#on-a-schedule.
+verify: []
+#verify:
+#  - name: mymaster
+#    schedule: "30 4 * * *"
+#    # With stock or older servers, pause writes briefly to compare keys that keep changing.
+#    pause-writes: no

@@ -45,7 +45,7 @@ const INNER_LAYERS: &[(&str, &str)] = &[
         "server",
         "injected_bugs shared memory metrics supervised replication persistence durability cluster pipeline blocking migrate script function admin lifecycle",
     ),
-    ("daemon", "process secrets delivery drill agent proxy server sentinel"),
+    ("daemon", "process secrets delivery data_client verify drill agent proxy server sentinel"),
 ];
 
 const SHELLS: &[&str] = &["net", "disk", "daemon", "lock", "cli"];

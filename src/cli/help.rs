@@ -7,7 +7,7 @@ pub(super) const WIDTH_MAX: usize = 100;
 const GROUPS: [(&str, &[&str]); 8] = [
     ("Set up", &["up", "init", "check"]),
     ("Run a daemon", &["sentinel", "server", "agent", "proxy"]),
-    ("Inspect", &["status", "watch", "explain", "incidents", "incident", "health"]),
+    ("Inspect", &["status", "watch", "explain", "incidents", "incident", "health", "verify"]),
     ("Control failovers", &["failover", "pause", "resume", "acknowledge", "drill"]),
     ("Administer", &["config", "group", "replica", "peer", "cluster", "webhooks", "rotate", "certs"]),
     ("Back up and recover", &["backup", "restore", "recover"]),

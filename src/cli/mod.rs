@@ -26,6 +26,7 @@ mod rotate;
 mod small_heap;
 mod transfer;
 mod up;
+mod verify;
 
 use crate::daemon::process::logging::{LogFormat, LogLevel};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -138,6 +139,11 @@ enum Command {
     /// The backup has every write that was acknowledged before the command began. A group's backup is an RDB file, and
     /// a cluster's is a tar archive with one RDB file for each shard.
     Backup(Box<backup::BackupOptions>),
+    /// Check that the replicas of a serving group or cluster hold their master's data
+    ///
+    /// Compares them while writes continue, and names the keys that differ. The exit status is 0 if all are
+    /// identical, 1 if any differs, and 3 if the comparison is incomplete.
+    Verify(Box<verify::VerifyOptions>),
     /// Replace the data of a serving group or cluster with a backup
     ///
     /// It verifies the backup, checks the servers and asks. It then deletes all keys and writes those of the backup
@@ -314,6 +320,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Watch { to, json } => inspect::watch::run(&to, json),
         Command::Failover(options) => admin::failover::run(&options),
         Command::Migrate(options) => migrate::run(&options),
+        Command::Verify(options) => verify::run(&options),
         Command::Backup(options) => backup::run(&options),
         Command::Restore(options) => backup::restore::run(&options),
         Command::Cluster { to, action } => cluster::run(&to, action),

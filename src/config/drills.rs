@@ -5,8 +5,6 @@
 
 use super::ConfigError;
 use crate::model::drill::{SCENARIOS, Scenario};
-use chrono::{DateTime, Utc};
-use croner::Cron;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -50,10 +48,7 @@ impl DrillConfig {
 
     /// The next scheduled time after `after_ms`. Both are milliseconds since the Unix epoch.
     pub fn next_after(&self, after_ms: u64) -> Option<u64> {
-        let cron: Cron = self.schedule.parse().ok()?;
-        let after = DateTime::<Utc>::from_timestamp_millis(i64::try_from(after_ms).ok()?)?;
-        let next = cron.find_next_occurrence(&after, false).ok()?;
-        u64::try_from(next.timestamp_millis()).ok()
+        super::cron::next_after(&self.schedule, after_ms)
     }
 
     /// Whether a drill may begin at this moment.
@@ -127,23 +122,8 @@ pub(super) fn check(drills: &[DrillConfig], groups: &[&str], errors: &mut Vec<Co
                 ),
             );
         }
-        match drill.schedule.parse::<Cron>() {
-            Err(error) => refuse(
-                "schedule",
-                format!(
-                    "'{}' is not a valid cron schedule ({error}); for example, \"0 3 * * 2\" is Tuesdays \
-                     at 03:00 UTC",
-                    drill.schedule
-                ),
-            ),
-            // A fixed start time keeps the result independent of the day on which the file is read.
-            Ok(_) if drill.next_after(1_767_225_600_000).is_none() => {
-                refuse(
-                    "schedule",
-                    format!("'{}' never matches a date; correct its day or month", drill.schedule),
-                );
-            }
-            Ok(_) => {}
+        if let Err(message) = super::cron::check(&drill.schedule) {
+            refuse("schedule", message);
         }
         if drill.window.as_deref().is_some_and(|text| Window::parse(text).is_none()) {
             refuse("window", "expected HH:MM-HH:MM in UTC, such as \"02:00-05:00\"".to_owned());

@@ -153,6 +153,9 @@ pub struct SentinelConfig {
     /// Failover drills on a schedule.
     #[serde(default)]
     pub drills: Vec<DrillConfig>,
+    /// Comparisons of replicas with their masters on a schedule.
+    #[serde(default)]
+    pub verify: Vec<super::verify::VerifyConfig>,
     #[serde(default)]
     pub raft: RaftConfig,
     /// How long a master's lease lasts.

@@ -44,6 +44,7 @@ pub fn validate(config: &SentinelConfig) -> Vec<ConfigError> {
     let groups: Vec<&str> = config.masters.iter().map(|master| master.name.as_str()).collect();
     super::clusters::check(&config.clusters, &groups, &mut errors);
     super::drills::check(&config.drills, &groups, &mut errors);
+    super::verify::check(&config.verify, &mut errors);
     timing(config, &mut errors);
     super::tls::validate(config, &mut errors);
     super::addresses::validate(config, &mut errors);

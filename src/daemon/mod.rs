@@ -3,6 +3,7 @@
 
 pub mod agent;
 mod compat;
+pub(crate) mod data_client;
 pub mod delivery;
 pub mod drill;
 pub mod process;
@@ -10,6 +11,7 @@ pub(crate) mod proxy;
 pub mod secrets;
 pub mod sentinel;
 pub mod server;
+pub(crate) mod verify;
 
 #[doc(hidden)]
 #[allow(deprecated)]

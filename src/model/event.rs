@@ -152,6 +152,10 @@ catalogue! {
     DurabilityRefusedEnd "-durability-refused"          Notice  "nothing prevents the configured durability any more";
     RetiredMaster      "+retired-master"                Warning "a master runs at the address of an old master that has left the group";
     RetiredMasterEnd   "-retired-master"                Notice  "the master at a retired address has stopped, or the address is no longer watched";
+    DataDiffers        "+data-differs"                  Warning "a verification found that a replica's data differs from its master's";
+    DataDiffersEnd     "-data-differs"                  Notice  "the servers that differed were found identical, or have left the group";
+    VerifyFailed       "+verify-failed"                 Warning "a scheduled verification could not compare every replica";
+    VerifyFailedEnd    "-verify-failed"                 Notice  "a verification compared every replica again";
 }
 
 impl EventKind {

@@ -30,6 +30,7 @@ pub mod server_stats;
 pub mod settings;
 pub mod status;
 pub mod tls_fault;
+pub mod verify;
 pub mod webhook;
 
 pub use address::Address;

@@ -55,6 +55,8 @@ impl OpenProblems {
         EventKind::WebhookDisabled,
         EventKind::ApplyError,
         EventKind::RetiredMaster,
+        EventKind::DataDiffers,
+        EventKind::VerifyFailed,
         EventKind::Degraded,
         EventKind::DurabilityRefused,
     ];

@@ -226,6 +226,7 @@ pub struct Server {
     pub(crate) size_logs: metrics::commandlog::SizeLogs,
     pub(crate) pending_calls: metrics::calls::PendingCalls,
     pub(crate) admin: admin::Admin,
+    verify: Option<admin::verify::VerifyRun>,
     pub(crate) eviction: memory::evict::Eviction,
     pub(crate) run_id: RunId,
     pub(crate) rng: Rng,

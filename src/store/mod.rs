@@ -7,6 +7,7 @@
 
 pub mod access;
 pub mod bytes;
+pub(crate) mod checksum;
 mod compat;
 pub mod cow;
 mod entry;

@@ -27,6 +27,12 @@ pub trait SnapshotSink: Any + Send {
         used: Option<KeyUsage>,
     );
 
+    /// Lets the sink work on the scan's next entry over several slices. Returning false ends the slice. The
+    /// entry does not change before the sink receives it.
+    fn prepare(&mut self, _db: usize, _key: &[u8], _value: &Value) -> bool {
+        true
+    }
+
     /// Whether the sink has deferred output. The scan pauses meanwhile, but write commands continue.
     fn is_behind(&self) -> bool {
         false
@@ -160,6 +166,9 @@ impl Snapshot {
             }
             if let Some(soon) = segment.get(place + AHEAD_ENTRIES) {
                 soon.value().prefetch_string(AHEAD_BYTES);
+            }
+            if segment.get(place).is_some_and(|entry| !self.sink.prepare(db, entry.key(), entry.value())) {
+                return false;
             }
             self.write_entry(db, segment, place);
             slice.count_entry();

@@ -12,6 +12,8 @@ use crate::cli::cluster::session::Session;
 use crate::cli::interrupt::Interrupt;
 use crate::cli::transfer::connection::{Access, in_parallel};
 use crate::model::Address;
+use crate::model::cluster::SlotSet;
+use crate::model::status::GroupStatus;
 use std::fs::File;
 use std::io::{BufWriter, Seek};
 use std::path::Path;
@@ -86,6 +88,27 @@ pub(super) fn run(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     crate::cli::print(text)
+}
+
+/// Writes all the data of one replica to a new RDB file.
+pub(in crate::cli) fn save_replica(
+    group: GroupStatus,
+    replica: &Address,
+    access: &Arc<Access>,
+    path: &Path,
+    interrupt: &Interrupt,
+) -> Result<(), String> {
+    let mut output = Output::create(path, false).map_err(|failure| failure.message)?;
+    let saved =
+        Source::open(&Shard { group, slots: SlotSet::all() }, replica, access).and_then(|mut source| {
+            let progress = Progress::of_keys("saving", source.keys);
+            source.fetch(None, &mut output, || progress.advance(1), &|| interrupt.is_set())
+        });
+    match saved {
+        Ok(_) => output.commit().map_err(|failure| failure.message),
+        Err(Problem::Transient(reason) | Problem::Permanent(reason)) => Err(reason),
+        Err(Problem::Cancelled) => Err("interrupted".to_owned()),
+    }
 }
 
 fn is_member(shard: &Shard, address: &Address) -> bool {

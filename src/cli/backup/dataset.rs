@@ -6,20 +6,20 @@ use crate::model::cluster::SlotSet;
 use crate::model::cluster::status::ClusterStatus;
 use crate::model::status::{GroupStatus, InstanceStatus, Status};
 
-pub(super) struct Dataset {
-    pub(super) name: String,
+pub(in crate::cli) struct Dataset {
+    pub(in crate::cli) name: String,
     pub(super) cluster: Option<ClusterStatus>,
-    pub(super) shards: Vec<Shard>,
+    pub(in crate::cli) shards: Vec<Shard>,
 }
 
-pub(super) struct Shard {
-    pub(super) group: GroupStatus,
+pub(in crate::cli) struct Shard {
+    pub(in crate::cli) group: GroupStatus,
     pub(super) slots: SlotSet,
 }
 
 impl Dataset {
     /// Without a name, finds the only group or cluster.
-    pub(super) fn find(status: &Status, name: Option<&str>) -> Result<Self, Failure> {
+    pub(in crate::cli) fn find(status: &Status, name: Option<&str>) -> Result<Self, Failure> {
         let cluster_of = |group: &str| {
             status.clusters.iter().find(|cluster| cluster.shards.iter().any(|shard| shard.name == group))
         };

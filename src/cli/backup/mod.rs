@@ -1,7 +1,7 @@
 //! `vedette backup` and `vedette restore`. The formats and their verification are in `crate::backup`.
 
 mod create;
-mod dataset;
+pub(super) mod dataset;
 mod files;
 mod progress;
 mod report;
@@ -12,6 +12,7 @@ use super::transfer::access::ServerAccessOptions;
 use super::{Failure, SentinelOptions};
 use crate::backup::{self, BackupError, Contents, Item};
 use crate::model::Address;
+pub(super) use create::save_replica;
 use files::Input;
 use progress::Progress;
 use report::BackupReport;
@@ -70,10 +71,10 @@ fn read(
     backup::read(progress.track(&mut input.file), visit)
 }
 
-fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
+pub(super) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
     Ok(tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?)
 }
 
-fn now_ms() -> u64 {
+pub(super) fn now_ms() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64)
 }

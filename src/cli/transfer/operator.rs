@@ -46,6 +46,12 @@ impl Operator {
         write_stderr(&format!("{}{text}\n", if self.is_terminal { "\r\x1b[K" } else { "" }));
     }
 
+    pub(in crate::cli) fn clear_status(&self) {
+        if self.is_terminal {
+            write_stderr("\r\x1b[K");
+        }
+    }
+
     /// Shows a line that the next one replaces.
     pub(in crate::cli) fn status(&mut self, text: &str) {
         if matches!(self.confirmation, Confirmation::Asked(_)) {

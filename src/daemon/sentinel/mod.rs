@@ -141,6 +141,7 @@ struct Shell {
     config_file: ConfigFile,
     cache: Cache,
     drills: event_loop::drills::DrillRunner,
+    verify: event_loop::verify::VerifySchedule,
     notifier: Notifier,
     sources: Sources,
     batch: event_loop::batch::Batch,

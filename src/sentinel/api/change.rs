@@ -6,6 +6,7 @@ use super::{Outcome, quoted};
 use crate::config::limits::NAME_BYTES_MAX;
 use crate::config::validate::is_group_name;
 use crate::model::Address;
+use crate::model::verify::VerifyReport;
 use crate::sentinel::fleet::command::Command;
 use crate::sentinel::ledger::settings::group::{SettingError, Settings};
 use crate::stdx::glob;
@@ -50,6 +51,14 @@ pub(super) fn forget(call: &mut Call<'_, '_>) -> Outcome {
     match std::str::from_utf8(call.argv[3]).ok().and_then(|text| text.parse().ok()) {
         Some(replica) => submit(Command::Forget { name, replica }),
         None => call.error("ERR Invalid replica address: expected host:port"),
+    }
+}
+
+pub(super) fn verified(call: &mut Call<'_, '_>) -> Outcome {
+    let Some(name) = known_name(call) else { return Outcome::Replied };
+    match VerifyReport::parse(call.argv[3]) {
+        Some(report) => submit(Command::Verified { name, report }),
+        None => call.error("ERR Invalid report: use vedette verify to send one"),
     }
 }
 

@@ -19,6 +19,8 @@ const STOCK_DOWN_AFTER_MIN_MS: u64 = 2000;
 type Check = fn(&Facts<'_>) -> Option<MissingCondition>;
 
 const CHECKS: &[Check] = &[
+    identical_data,
+    scheduled_verify,
     durability_committed,
     durability_in_force,
     durability_supported,
@@ -101,6 +103,26 @@ impl Facts<'_> {
 fn non_empty<'a>(servers: impl Iterator<Item = &'a Address>) -> Option<Vec<Address>> {
     let servers: Vec<Address> = servers.cloned().collect();
     (!servers.is_empty()).then_some(servers)
+}
+
+fn identical_data(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let servers = non_empty(facts.group.verification.different.iter())?;
+    let problem = "the last verification found that master and replica hold different data";
+    let remedy = format!("run `vedette verify {}` to see the keys, then add --repair", facts.group.name);
+    Some(MissingCondition {
+        critical: true,
+        ..facts.lacks("identical-data", "P2", servers, problem, &remedy)
+    })
+}
+
+fn scheduled_verify(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let problem =
+        format!("the scheduled verification failed: {}", facts.group.verification.failure.as_ref()?);
+    let remedy = format!("remove the cause and run `vedette verify {}`", facts.group.name);
+    Some(MissingCondition {
+        critical: false,
+        ..facts.lacks("scheduled-verify", "P2", Vec::new(), &problem, &remedy)
+    })
 }
 
 fn durability_committed(facts: &Facts<'_>) -> Option<MissingCondition> {

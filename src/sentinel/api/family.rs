@@ -394,6 +394,13 @@ const TABLE: &[Row] = &[
             "    Make this sentinel exit at that step of its next failover.",
         ],
     ),
+    row(
+        &["VERIFIED"],
+        Exactly(4),
+        Admin,
+        change::verified,
+        &["VERIFIED <master-name> <report>", "    Record the result of vedette verify."],
+    ),
     row(&["VOUCH"], Exactly(5), Open, vouch::vouch, vouch::HELP),
     row(
         &["STATUS"],

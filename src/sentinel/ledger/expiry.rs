@@ -53,6 +53,7 @@ impl Group {
         writer: &'a mut EventWriter<'_>,
     ) -> &'a mut crate::model::event::Event {
         self.retire_if_former_master(replica, writer);
+        self.forget_difference(replica, writer);
         self.set_record(replica, ServerRecord::default(), writer);
         self.replicas.remove(replica);
         self.down.remove(replica);

@@ -91,6 +91,8 @@ pub struct Group {
     /// Old stock masters, which are watched after they have left the group.
     #[serde(default, skip_serializing_if = "super::RetiredServers::is_empty")]
     pub retired: super::RetiredServers,
+    #[serde(default, skip_serializing_if = "super::Verification::is_clean")]
+    pub verification: super::Verification,
     /// Set by `vedette recover`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovered: Option<super::recovered::GroupRecovery>,
@@ -384,6 +386,7 @@ impl Group {
             id: None,
             servers: BTreeMap::new(),
             retired: super::RetiredServers::default(),
+            verification: super::Verification::default(),
             recovered: None,
             cluster: None,
             announced: BTreeMap::new(),

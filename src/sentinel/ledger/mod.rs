@@ -30,6 +30,7 @@ mod sentinel_down;
 mod servers;
 pub mod settings;
 mod switch;
+mod verification;
 pub mod webhooks;
 
 use crate::model::event::{Event, EventKind};
@@ -61,6 +62,7 @@ pub(crate) use recovered::Survivor;
 pub use retired::{RetiredChange, RetiredProcess, RetiredServers};
 pub(crate) use retired::{RetiredServer, RetiredState};
 pub use servers::{Absence, ServerRecord};
+pub use verification::Verification;
 
 /// Number of recent events kept for late subscribers and lagging webhooks.
 pub const EVENTS_MAX: usize = 512;

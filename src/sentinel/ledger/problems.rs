@@ -56,6 +56,8 @@ impl Group {
             self.emit_degraded(writer);
         }
         self.emit_durability_refusal(writer);
+        self.emit_data_differs(writer);
+        self.emit_verify_failed(writer);
         if let Some(held) = &self.policy.held {
             let event = writer.master(EventKind::FailoverHeld, self, &self.master, held.guard.name());
             detail(event, "reason", &held.reason);

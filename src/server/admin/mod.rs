@@ -11,6 +11,7 @@ mod rewrite;
 pub mod shutdown;
 pub(super) mod time;
 pub(super) mod unsupported;
+pub(super) mod verify;
 
 use super::Server;
 #[doc(hidden)]

@@ -21,6 +21,7 @@ impl Server {
             self.replication.write_hold.next_wakeup(),
             self.replication.failover.next_wakeup(now.mono),
             self.admin.snapshot.next_wakeup(now.mono),
+            self.verify_wakeup(now.mono),
             self.aof.waits.next_deadline(),
             self.eviction_wakeup(now.mono),
             self.cluster.moves.next_wakeup(now.mono),
@@ -56,6 +57,7 @@ impl Server {
         self.tick_commits(now);
         self.tick_write_hold(now.mono);
         self.tick_snapshot(now);
+        self.tick_verify(now);
         self.tick_moves(now);
         self.end_log_waits(now);
         if self.is_evicting() {

@@ -76,6 +76,7 @@ impl Server {
             propagation: propagate::Propagation::default(),
             scripting: script::Scripting::default(),
             functions,
+            verify: None,
             started: now,
             wall_clock: None,
             migrations: migrate::Migrations::default(),

@@ -134,6 +134,7 @@ impl Server {
         let stream = waiting.unwrap_or(0).max(replication.stream.transit_bytes());
         // Snapshot buffers: serialized data, the part being compressed, and data not yet sent to replicas.
         let snapshots = self.keyspace.snapshot_bytes()
+            + self.verify_result_bytes()
             + self.admin.snapshot.ahead_bytes()
             + replication.image_transit.bytes();
         self.aof.waiting_bytes() + (stream + snapshots + self.cluster.moves.buffer_bytes()) as u64

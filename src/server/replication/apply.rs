@@ -221,6 +221,8 @@ impl Server {
                 }
                 self.apply_slots_record(argv);
                 self.apply_save_record(argv);
+            } else if name.eq_ignore_ascii_case(b"ping") {
+                self.apply_verify_marker(now, argv);
             } else if let Some(record) = ClusterRecord::parse(argv) {
                 self.apply_cluster_record(now, record);
             }

@@ -153,6 +153,12 @@ impl Server {
         Ok(())
     }
 
+    /// Reconnects without asking for a partial resync.
+    pub(crate) fn follow_with_full_sync(&mut self, now: Now, master: Address, stock: bool) {
+        self.become_replica(now, master, stock);
+        self.replication.recovery.require_full_sync();
+    }
+
     /// How long the link must wait before its next attempt.
     pub fn link_retry_delay(&self, now: Now) -> Duration {
         self.replication.recovery.delay(now.mono)
@@ -266,6 +272,7 @@ impl Server {
         upstream.select(self.keyspace.database(stream_db as u64)?);
         self.replication.replicas.close_where(|_| true);
         self.abort_full_sync();
+        self.interrupt_verify("a full sync replaced the data set");
         self.keyspace.replace_data(data);
         self.replication.stream.adopt(replid, offset);
         self.replication.synced = true;

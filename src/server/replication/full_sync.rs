@@ -97,6 +97,7 @@ impl Server {
         if !self.replication.replicas.have_gathered(now.mono, sync_delay, sync_replicas_max) {
             return;
         }
+        self.interrupt_verify("a full sync interrupted the scan");
         // Flush first: bytes already produced precede the snapshot's offset.
         self.replication.flush(now);
         let limit = self.replication.settings.limit;

@@ -20,7 +20,7 @@ pub(crate) struct Recovery {
     error: Option<String>,
     /// The last reason that was logged since the backoff was reset.
     logged: Option<String>,
-    /// A partial resync from this master would replay the failing command.
+    /// A partial resync from this master would replay the failing command, or keep data that differs.
     needs_full_sync: bool,
     /// Memory holds part of a transaction or script, which the append-only file does not.
     has_partial_write: bool,
@@ -41,6 +41,10 @@ impl Recovery {
 
     pub(crate) fn needs_full_sync(&self) -> bool {
         self.needs_full_sync
+    }
+
+    pub(crate) fn require_full_sync(&mut self) {
+        self.needs_full_sync = true;
     }
 
     pub(crate) fn has_partial_write(&self) -> bool {

@@ -9,7 +9,8 @@ use crate::server::supervised::record::list;
 use crate::stdx::time::{Instant, Now};
 
 /// Protocol extensions that a sentinel may use with this server.
-const CAPABILITIES: &str = "group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet";
+const CAPABILITIES: &str =
+    "group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet,verify";
 
 impl Replication {
     /// Writes the Replication and Vedette sections of INFO.

@@ -60,6 +60,9 @@ fn vedette(
     if super::fleet::is_fleet_command(argv) {
         return server.fleet_command(session.id, now.mono, argv).map(|()| out.ok());
     }
+    if argv[1].eq_ignore_ascii_case(b"VERIFY") {
+        return server.verify_command(now, &argv[2..], out);
+    }
     if is_map_command(argv) {
         return server.map_command(session, now, argv, out);
     }
@@ -563,6 +566,7 @@ const SUBCOMMANDS: &[Command] = &[
     Command::new("vedette|supply", AtLeast(4), ADMIN,
         "Lets a replica synchronize from a server that is not the master."),
     Command::new("vedette|takeover", AtLeast(4), ADMIN, "Makes the server obey another fleet."),
+    Command::new("vedette|verify", AtLeast(3), ADMIN, "Computes checksums of the data at one offset."),
 ];
 
 #[rustfmt::skip]

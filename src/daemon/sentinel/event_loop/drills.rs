@@ -54,7 +54,7 @@ impl DrillRunner {
         });
     }
 
-    fn target(&self, group: &str, core: &Sentinel) -> DrillTarget {
+    pub(super) fn target(&self, group: &str, core: &Sentinel) -> DrillTarget {
         // This sentinel goes first, because it answers even when the others are slow.
         let mut sentinels = vec![core.address().clone()];
         let others = core.ledger().voters.values().filter_map(|voter| voter.address.clone());

@@ -86,6 +86,7 @@ impl Shell {
             self.status_due = now.mono + STATUS_EVERY;
             self.clients.close_unauthenticated(now);
             self.served.cut_off_the_stuck();
+            self.run_verify_schedule(now);
             self.tls.certificates.check_next_server(now);
             for (peer, silence) in self.peers.silences() {
                 self.core.peer_lives(peer, now.mono.earlier_by(silence));

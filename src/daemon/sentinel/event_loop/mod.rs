@@ -8,3 +8,4 @@ mod housekeeping;
 mod links;
 pub(super) mod log_writer;
 pub(super) mod sources;
+pub(super) mod verify;

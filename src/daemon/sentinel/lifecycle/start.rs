@@ -171,6 +171,7 @@ pub(crate) async fn start(
     let shell = Shell {
         http_commands: HttpCommands::new(asks),
         clients,
+        verify: Default::default(),
         drills: DrillRunner::new(&secrets, tls_context.clone(), logger.clone()),
         logger,
         core,

@@ -8,6 +8,7 @@ use super::Command;
 use super::failover_args::FailoverRequest;
 use super::{ClusterCommand, DrillCommand};
 use crate::model::Address;
+use crate::model::verify::VerifyReport;
 use crate::sentinel::fleet::membership::PeerCommand;
 use crate::sentinel::ledger::decision::WebhookRequest;
 use crate::sentinel::ledger::policy::PolicyCommand;
@@ -32,6 +33,9 @@ impl Command {
             Command::Reset { pattern } => args.extend(["RESET".into(), pattern.clone()]),
             Command::Forget { name, replica } => {
                 args.extend(["FORGET".into(), name.clone(), replica.to_string()])
+            }
+            Command::Verified { name, report } => {
+                args.extend(["VERIFIED".into(), name.clone(), report.to_json()])
             }
             Command::Retire { name, address } => {
                 args.extend(["RETIRE".into(), name.clone(), address.to_string()])
@@ -102,6 +106,10 @@ impl Command {
             ["RETIRE", name, address] => {
                 Command::Retire { name: (*name).to_owned(), address: address.parse().ok()? }
             }
+            ["VERIFIED", name, report] => Command::Verified {
+                name: (*name).to_owned(),
+                report: VerifyReport::parse(report.as_bytes())?,
+            },
             ["RESET", pattern] => Command::Reset { pattern: (*pattern).to_owned() },
             ["WEBHOOKS", args @ ..] => webhook(args)?,
             other => Command::Policy(PolicyCommand::parse(other)?),
@@ -136,6 +144,10 @@ impl Command {
             ("RETIRE", [name, address]) => {
                 Command::Retire { name: (*name).to_owned(), address: address.parse().ok()? }
             }
+            ("VERIFIED", [name, report]) => Command::Verified {
+                name: (*name).to_owned(),
+                report: VerifyReport::parse(report.as_bytes())?,
+            },
             ("RESET", [pattern]) => Command::Reset { pattern: (*pattern).to_owned() },
             ("WEBHOOKS", args) => webhook(args)?,
             ("FAILOVER", [name, ..]) => {

@@ -146,6 +146,16 @@ impl Command {
                 // `Reset` also handles a replica that returns while the entry is being committed.
                 Ok(vec![Decision::Reset { group: name.clone(), forget: vec![replica.clone()] }])
             }
+            Command::Verified { name, report } => {
+                let group = ledger.group(name).ok_or_else(unknown)?;
+                if ledger.feature_level() < LAST_COPY_LEVEL {
+                    return Err("ERR verifications cannot be recorded yet; upgrade every sentinel".to_owned());
+                }
+                if report.epoch != group.epoch {
+                    return Err(format!("ERR the master of '{name}' has changed; verify it again"));
+                }
+                Ok(vec![Decision::Verified { group: name.clone(), report: report.clone() }])
+            }
             Command::Retire { name, address } => {
                 let group = ledger.group(name).ok_or_else(unknown)?.name.clone();
                 if ledger.feature_level() < LAST_COPY_LEVEL {

@@ -68,4 +68,9 @@ pub enum Command {
         name: String,
         address: Address,
     },
+    /// Records the result of `vedette verify`.
+    Verified {
+        name: String,
+        report: crate::model::verify::VerifyReport,
+    },
 }

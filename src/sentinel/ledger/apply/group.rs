@@ -30,6 +30,7 @@ impl Group {
                     }
                 }
             }
+            Decision::Verified { report, .. } => self.apply_verified(report, writer),
             Decision::Forget { replica, since_ms, .. } => self.forget_gone(replica, *since_ms, writer),
             Decision::Identity { epoch, run_id, history, bundled, before, .. } => {
                 // A published master may change its replication ID while replicas are still being

@@ -215,6 +215,7 @@ impl Ledger {
             | Decision::Reset { group, .. }
             | Decision::Gone { group, .. }
             | Decision::Forget { group, .. }
+            | Decision::Verified { group, .. }
             | Decision::Dismiss { group, .. }
             | Decision::Identity { group, .. }
             | Decision::Relocate { group, .. }

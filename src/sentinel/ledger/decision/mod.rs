@@ -355,6 +355,11 @@ pub enum Decision {
         address: Address,
         change: super::RetiredChange,
     },
+    /// Records the result of `vedette verify`.
+    Verified {
+        group: String,
+        report: crate::model::verify::VerifyReport,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,7 +16,7 @@ impl Decision {
                 kind: EventKind::Degraded | EventKind::DurabilityRefused | EventKind::DurabilityRefusedEnd,
                 ..
             } => DURABILITY_LEVEL,
-            Decision::Retired { .. } => crate::sentinel::ledger::LAST_COPY_LEVEL,
+            Decision::Retired { .. } | Decision::Verified { .. } => crate::sentinel::ledger::LAST_COPY_LEVEL,
             Decision::GroupId { .. }
             | Decision::Server { .. }
             | Decision::Branch { .. }
@@ -91,6 +91,7 @@ impl Decision {
             | Decision::Branch { group, .. }
             | Decision::Uncounted { group }
             | Decision::Retired { group, .. }
+            | Decision::Verified { group, .. }
             | Decision::Observe { group, .. }
             | Decision::Reconfirm { group, .. } => Some(group),
         }

@@ -99,7 +99,8 @@ impl Server {
         let automatic =
             aof.state == State::Waiting || aof.has_grown(config.rewrite_percentage, config.rewrite_min_bytes);
         let due = aof.rewrite.scheduled || (automatic && now.mono >= aof.rewrite.retry_at);
-        if due && !self.propagation.in_exec && !self.keyspace.is_snapshot_running() {
+        if due && !self.propagation.in_exec && !self.expedite_verify() && !self.keyspace.is_snapshot_running()
+        {
             self.begin_rewrite(now);
         }
     }

@@ -145,6 +145,7 @@ impl Server {
 
     /// Starts a snapshot. The `waiting` session gets its reply when the file is on disk.
     fn begin_save(&mut self, now: Now, waiting: Option<SessionId>) -> Result<(), CommandError> {
+        self.interrupt_verify("a snapshot interrupted the scan");
         let created_s = now.wall.as_millis() / 1000;
         let position = self.replication.position();
         let dialect = Dialect::oldest_for(self.keyspace.format_needs());
@@ -217,7 +218,10 @@ impl Server {
     /// Call it when idle, after replying to all pending requests, while [`Server::is_walking`] is true.
     pub fn walk_in_lull(&mut self, now: Now) -> bool {
         let may_walk = self.is_walking() && !self.loading && !self.admin.snapshot.is_ending();
-        may_walk && (self.save_when_idle(now) || self.advance_full_sync_when_idle(now))
+        may_walk
+            && (self.save_when_idle(now)
+                || self.advance_full_sync_when_idle(now)
+                || self.verify_when_idle(now))
     }
 
     /// Serializes a slice during an idle period and returns whether it did. Ticks are postponed even while
@@ -347,6 +351,9 @@ impl Server {
 
     /// Begins a snapshot when a save point is reached.
     pub(crate) fn consider_save_points(&mut self, now: Now) {
+        if self.admin.snapshot.scheduled {
+            self.expedite_verify();
+        }
         self.begin_requested_snapshot(now);
         let snapshot = &self.admin.snapshot;
         if snapshot.scheduled && !self.keyspace.is_snapshot_running() {
@@ -364,7 +371,7 @@ impl Server {
         let since_s = now.wall.as_millis().saturating_sub(snapshot.last_saved.as_millis()) / 1000;
         let dirty = self.stats.dirty;
         let reached = self.config.save.iter().any(|point| dirty >= point.changes && since_s >= point.seconds);
-        if (reached || again) && self.begin_save(now, None).is_ok() {
+        if (again || (reached && !self.expedite_verify())) && self.begin_save(now, None).is_ok() {
             let reason = if again { "the last snapshot failed" } else { "a save point is reached" };
             self.log(Level::Info, format!("{dirty} changes in {since_s} seconds, {reason}: saving"));
         }

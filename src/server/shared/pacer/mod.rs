@@ -11,9 +11,11 @@
 //! thread, so that the thread does not need the engine lock to consult it.
 
 mod idle;
+mod scan;
 mod yielding;
 
 pub(crate) use idle::IdleDetector;
+pub(crate) use scan::ScanPacer;
 pub(crate) use yielding::YieldBudget;
 
 use crate::stdx::time::{Duration, Instant};

@@ -3,50 +3,86 @@
 //! DEBUG DIGEST is usually disabled and blocks the server. DUMP blocks it for a large value, and would check
 //! Vedette's RDB reader against itself. Values are therefore read in pages, many keys in one pipeline.
 
-use super::{Item, elements};
-use crate::cli::transfer::connection::Connection;
+use super::connection::Connection;
 use crate::resp::Reply;
 use crate::stdx::number::read_f64;
+use crate::store::checksum::normalize_string;
 use std::collections::HashSet;
+use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 const STRING_PAGE_BYTES: usize = 64 * 1024;
 const PAGE_ELEMENTS: usize = 128;
 
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Item {
+    Key {
+        db: u32,
+        key: Vec<u8>,
+    },
+    /// Finds keys that only the replica has.
+    KeyCounts,
+    Functions,
+}
+
+impl fmt::Display for Item {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Item::Key { db, key } => write!(f, "the key '{}' in database {db}", key.escape_ascii()),
+            Item::KeyCounts => f.write_str("the number of keys"),
+            Item::Functions => f.write_str("the function libraries"),
+        }
+    }
+}
+
 /// The commands that the older of the two servers has.
 #[derive(Clone, Copy)]
-pub(super) struct Features {
+pub(crate) struct Features {
     expiry_times: bool,
     field_expiry: bool,
     functions: bool,
 }
 
 impl Features {
-    pub(super) fn of(server: &mut Connection) -> Result<Self, String> {
+    pub(crate) fn of(server: &mut Connection) -> Result<Self, String> {
         Ok(Features {
             expiry_times: server.has_command("pexpiretime")?,
             field_expiry: server.has_command("hpexpiretime")?,
             functions: server.has_command("function")?,
         })
     }
+
+    pub(crate) fn common(self, other: Self) -> Self {
+        Features {
+            expiry_times: self.expiry_times && other.expiry_times,
+            field_expiry: self.field_expiry && other.field_expiry,
+            functions: self.functions && other.functions,
+        }
+    }
 }
 
-pub(super) struct Reader {
+pub(crate) struct Reader {
     connection: Connection,
     features: Features,
+    has_seen_module_value: bool,
 }
 
 impl Reader {
-    pub(super) fn new(connection: Connection, features: Features) -> Self {
-        Reader { connection, features }
+    pub(crate) fn new(connection: Connection, features: Features) -> Self {
+        Reader { connection, features, has_seen_module_value: false }
     }
 
-    pub(super) fn connection(&mut self) -> &mut Connection {
+    /// Whether a key had a type that cannot be read, so that its digest leaves out the value.
+    pub(crate) fn has_seen_module_value(&self) -> bool {
+        self.has_seen_module_value
+    }
+
+    pub(crate) fn connection(&mut self) -> &mut Connection {
         &mut self.connection
     }
 
     /// One digest for each item. `None` if a key changed its type or lost a group while it was being read.
-    pub(super) fn digests(&mut self, items: &[Item]) -> Result<Vec<Option<u64>>, String> {
+    pub(crate) fn digests(&mut self, items: &[Item]) -> Result<Vec<Option<u64>>, String> {
         let mut digests = Vec::new();
         let same_db = |a: &Item, b: &Item| matches!((a, b), (Item::Key { db: a, .. }, Item::Key { db: b, .. }) if a == b);
         for run in items.chunk_by(same_db) {
@@ -83,6 +119,7 @@ impl Reader {
             let next = readings.iter().enumerate().filter_map(|(at, reading)| Some((at, reading.command()?)));
             let (open, commands): (Vec<usize>, Vec<_>) = next.unzip();
             if open.is_empty() {
+                self.has_seen_module_value |= readings.iter().any(|it| matches!(it.step, Step::ModuleValue));
                 return Ok(readings.iter().map(KeyReading::digest).collect());
             }
             let mut refusal = None;
@@ -130,6 +167,7 @@ enum Step {
     },
     Groups,
     Done,
+    ModuleValue,
     Changed,
 }
 
@@ -156,7 +194,7 @@ impl<'a> KeyReading<'a> {
     fn digest(&self) -> Option<u64> {
         let sum =
             self.unordered.iter().fold(self.ordered.finish(), |sum, element| sum.wrapping_add(*element));
-        matches!(self.step, Step::Done).then_some(sum)
+        matches!(self.step, Step::Done | Step::ModuleValue).then_some(sum)
     }
 
     fn command(&self) -> Option<Vec<Vec<u8>>> {
@@ -175,7 +213,7 @@ impl<'a> KeyReading<'a> {
             }
             Step::Stream { from } => ("XRANGE", paged(vec![from.clone(), text(&"+")])),
             Step::Groups => return Some(vec![text(&"XINFO"), text(&"GROUPS"), self.key.to_vec()]),
-            Step::Done | Step::Changed => return None,
+            Step::Done | Step::ModuleValue | Step::Changed => return None,
         };
         Some([vec![text(&name), self.key.to_vec()], args].concat())
     }
@@ -194,7 +232,8 @@ impl<'a> KeyReading<'a> {
                 first_step(bytes(reply))
             }
             Step::String { from } => {
-                bytes(reply).hash(&mut self.ordered);
+                let page = if from == 0 { normalize_string(bytes(reply)) } else { bytes(reply).into() };
+                page.hash(&mut self.ordered);
                 let is_full = bytes(reply).len() == STRING_PAGE_BYTES;
                 if is_full { Step::String { from: from + STRING_PAGE_BYTES } } else { Step::Done }
             }
@@ -248,7 +287,7 @@ impl<'a> KeyReading<'a> {
                 self.unordered.extend(items.iter().map(state).map(hash_of));
                 Step::Done
             }
-            ended @ (Step::Done | Step::Changed) => ended,
+            ended @ (Step::Done | Step::ModuleValue | Step::Changed) => ended,
         };
     }
 }
@@ -262,7 +301,8 @@ fn first_step(type_name: &[u8]) -> Step {
         b"zset" => Step::SortedSet { cursor },
         b"hash" => Step::Hash { cursor },
         b"stream" => Step::Stream { from: b"-".to_vec() },
-        _ => Step::Done,
+        b"none" => Step::Done,
+        _ => Step::ModuleValue,
     }
 }
 
@@ -305,4 +345,8 @@ fn hash_of(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()
+}
+
+fn elements(reply: &Reply) -> &[Reply] {
+    reply.as_array().unwrap_or_default()
 }

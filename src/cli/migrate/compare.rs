@@ -4,13 +4,10 @@
 //! the master's whole stream and that stream did not grow meanwhile. Such keys are therefore read again, in
 //! the end during short write pauses.
 
-mod reader;
-
 use crate::cli::transfer::connection::Connection;
 use crate::cli::transfer::operator::Operator;
 use crate::cli::transfer::scan::KeyScan;
-use crate::resp::Reply;
-use reader::Reader;
+use crate::daemon::data_client::reader::{self, Item, Reader};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -40,27 +37,6 @@ impl fmt::Display for Outcome {
         match self.unsettled {
             0 => Ok(()),
             count => write!(f, ", but {count} items changed too often to be compared"),
-        }
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Item {
-    Key {
-        db: u32,
-        key: Vec<u8>,
-    },
-    /// Finds keys that only the replica has.
-    KeyCounts,
-    Functions,
-}
-
-impl fmt::Display for Item {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Item::Key { db, key } => write!(f, "the key '{}' in database {db}", key.escape_ascii()),
-            Item::KeyCounts => f.write_str("the number of keys"),
-            Item::Functions => f.write_str("the function libraries"),
         }
     }
 }
@@ -182,8 +158,4 @@ impl Comparison {
         }
         Err(format!("{} no longer keeps up with the master; see its log", replica.address))
     }
-}
-
-fn elements(reply: &Reply) -> &[Reply] {
-    reply.as_array().unwrap_or_default()
 }

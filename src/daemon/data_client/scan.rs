@@ -6,7 +6,7 @@ use crate::resp::Reply;
 /// A database and some of its keys.
 type Batch = (u32, Vec<Vec<u8>>);
 
-pub(in crate::cli) struct KeyScan {
+pub(crate) struct KeyScan {
     /// The databases that are left. The last one is being scanned.
     databases: Vec<u32>,
     cursor: String,
@@ -15,7 +15,7 @@ pub(in crate::cli) struct KeyScan {
 }
 
 impl KeyScan {
-    pub(in crate::cli) fn new(info: &NodeInfo) -> Self {
+    pub(crate) fn new(info: &NodeInfo) -> Self {
         KeyScan {
             databases: info.keys_by_db().into_keys().rev().collect(),
             cursor: "0".to_owned(),
@@ -24,7 +24,7 @@ impl KeyScan {
     }
 
     /// Leaves the batch's database selected.
-    pub(in crate::cli) fn next(&mut self, server: &mut Connection) -> Result<Option<Batch>, String> {
+    pub(crate) fn next(&mut self, server: &mut Connection) -> Result<Option<Batch>, String> {
         let Some(&db) = self.databases.last() else { return Ok(None) };
         if db != 0 || !self.is_cluster_node {
             server.call(&["SELECT", &db.to_string()])?;

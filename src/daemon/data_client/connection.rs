@@ -1,4 +1,4 @@
-//! Blocking connections to the old and the new data servers.
+//! Blocking connections to data servers and sentinels.
 //!
 //! A call is never cancelled halfway, so the caller always knows which commands it has sent.
 
@@ -19,33 +19,33 @@ const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
 const REPLY_DEADLINE: Duration = Duration::from_secs(10);
 
 /// How to reach and log in to one kind of process.
-pub(in crate::cli) struct Access {
-    pub(in crate::cli) user: Option<String>,
-    pub(in crate::cli) password: Option<String>,
-    pub(in crate::cli) tls: Option<Arc<Connector>>,
+pub(crate) struct Access {
+    pub(crate) user: Option<String>,
+    pub(crate) password: Option<String>,
+    pub(crate) tls: Option<Arc<Connector>>,
     /// The start of the flags that set these values, such as `--source-`.
-    pub(in crate::cli) flag_prefix: &'static str,
-    pub(in crate::cli) runtime: Handle,
+    pub(crate) flag_prefix: &'static str,
+    pub(crate) runtime: Handle,
 }
 
 /// Connects on first use, and again after a failure.
-pub(in crate::cli) struct Connection {
-    pub(in crate::cli) address: Address,
+pub(crate) struct Connection {
+    pub(crate) address: Address,
     access: Arc<Access>,
     client: Option<Client>,
 }
 
 /// The fields of one reply to INFO.
 #[derive(Clone, Debug, Default)]
-pub(in crate::cli) struct NodeInfo(BTreeMap<String, String>);
+pub(crate) struct NodeInfo(BTreeMap<String, String>);
 
 impl Connection {
-    pub(in crate::cli) fn new(address: &Address, access: &Arc<Access>) -> Self {
+    pub(crate) fn new(address: &Address, access: &Arc<Access>) -> Self {
         Connection { address: address.clone(), access: access.clone(), client: None }
     }
 
     /// Sends a command. An error reply is an error.
-    pub(in crate::cli) fn call(&mut self, args: &[&str]) -> Result<Reply, String> {
+    pub(crate) fn call(&mut self, args: &[&str]) -> Result<Reply, String> {
         match self.exchange(args)? {
             Reply::Error(text) => Err(self.describe_refusal(args, &text)),
             reply => Ok(reply),
@@ -53,7 +53,7 @@ impl Connection {
     }
 
     /// Sends a command. An error reply is returned as a reply.
-    pub(in crate::cli) fn exchange(&mut self, args: &[&str]) -> Result<Reply, String> {
+    pub(crate) fn exchange(&mut self, args: &[&str]) -> Result<Reply, String> {
         let mut client = self.take_client()?;
         // A password may hold bytes that are not UTF-8.
         let args: Vec<_> = args.iter().map(|word| crate::stdx::byte_text::decode(word)).collect();
@@ -64,7 +64,7 @@ impl Connection {
     }
 
     /// Sends all commands at once, and passes each reply to `take` with the index of its command.
-    pub(in crate::cli) fn pipeline(
+    pub(crate) fn pipeline(
         &mut self,
         commands: &[Vec<Vec<u8>>],
         mut take: impl FnMut(usize, Reply),
@@ -83,40 +83,40 @@ impl Connection {
     }
 
     /// The value of a directive. `None` if the server does not tell, as where CONFIG is disabled.
-    pub(in crate::cli) fn directive(&mut self, name: &str) -> Result<Option<String>, String> {
+    pub(crate) fn directive(&mut self, name: &str) -> Result<Option<String>, String> {
         let reply = self.exchange(&["CONFIG", "GET", name])?;
         let value = reply.as_array().and_then(|pair| pair.get(1)?.as_bytes());
         Ok(value.map(|value| String::from_utf8_lossy(value).into_owned()))
     }
 
     /// Whether the server has a command. A subcommand is written as `client|list`.
-    pub(in crate::cli) fn has_command(&mut self, name: &str) -> Result<bool, String> {
+    pub(crate) fn has_command(&mut self, name: &str) -> Result<bool, String> {
         let reply = self.call(&["COMMAND", "INFO", name])?;
         Ok(reply.as_array().and_then(<[Reply]>::first).is_some_and(|entry| *entry != Reply::Null))
     }
 
-    pub(in crate::cli) fn info(&mut self) -> Result<NodeInfo, String> {
+    pub(crate) fn info(&mut self) -> Result<NodeInfo, String> {
         Ok(NodeInfo::parse(self.call(&["INFO"])?.as_str().unwrap_or_default()))
     }
 
-    pub(in crate::cli) fn info_section(&mut self, section: &str) -> Result<NodeInfo, String> {
+    pub(crate) fn info_section(&mut self, section: &str) -> Result<NodeInfo, String> {
         Ok(NodeInfo::parse(self.call(&["INFO", section])?.as_str().unwrap_or_default()))
     }
 
     /// Whether the port accepts connections. A process that is saving or loading data still does.
-    pub(in crate::cli) fn is_listening(&self) -> bool {
+    pub(crate) fn is_listening(&self) -> bool {
         let route = Route { ways: Dialer::plain(), tls: None };
         self.access.runtime.block_on(Client::connect(&self.address, None, &route, CONNECT_DEADLINE)).is_ok()
     }
 
     /// Sends a command whose reply is not RESP, and returns the socket to read that reply from.
-    pub(in crate::cli) fn detach(&mut self, args: &[&str]) -> Result<Stream, String> {
+    pub(crate) fn detach(&mut self, args: &[&str]) -> Result<Stream, String> {
         let mut client = self.take_client()?;
         self.access.runtime.block_on(client.send(args)).map_err(|error| self.describe_outage(&error))?;
         Ok(client.into_stream())
     }
 
-    pub(in crate::cli) fn take_client(&mut self) -> Result<Client, String> {
+    pub(crate) fn take_client(&mut self) -> Result<Client, String> {
         self.client.take().map_or_else(|| self.connect(), Ok)
     }
 
@@ -144,7 +144,7 @@ impl Connection {
     }
 
     /// Names only the command and its subcommand, because later arguments may be passwords.
-    pub(in crate::cli) fn describe_refusal(&self, args: &[&str], error: &str) -> String {
+    pub(crate) fn describe_refusal(&self, args: &[&str], error: &str) -> String {
         let is_keyword = |word: &&str| word.bytes().all(|byte| byte.is_ascii_uppercase());
         let command: Vec<&str> = args.iter().copied().take(3).take_while(is_keyword).collect();
         if error.starts_with("DENIED") {
@@ -165,56 +165,53 @@ impl Connection {
 }
 
 impl NodeInfo {
-    pub(in crate::cli) fn parse(text: &str) -> Self {
+    pub(crate) fn parse(text: &str) -> Self {
         NodeInfo(
             Info::parse(text).fields().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
         )
     }
 
     /// Empty if the field is missing.
-    pub(in crate::cli) fn text(&self, field: &str) -> &str {
+    pub(crate) fn text(&self, field: &str) -> &str {
         self.0.get(field).map_or("", String::as_str)
     }
 
     /// 0 if the field is missing.
-    pub(in crate::cli) fn number(&self, field: &str) -> u64 {
+    pub(crate) fn number(&self, field: &str) -> u64 {
         self.text(field).parse().unwrap_or(0)
     }
 
     /// The fields whose names start with `prefix`, without that prefix.
-    pub(in crate::cli) fn prefixed<'a>(
-        &'a self,
-        prefix: &'a str,
-    ) -> impl Iterator<Item = (&'a str, &'a str)> {
+    pub(crate) fn prefixed<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.0.iter().filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value.as_str())))
     }
 
     /// The values of numbered fields, such as `db0` or `slave1`, with their numbers.
-    pub(in crate::cli) fn numbered<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (u32, &'a str)> {
+    pub(crate) fn numbered<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (u32, &'a str)> {
         self.prefixed(prefix).filter_map(|(number, value)| Some((number.parse().ok()?, value)))
     }
 
     /// A replica does not count the wait for its snapshot as a sync in progress, but its master does.
-    pub(in crate::cli) fn has_syncing_replica(&self) -> bool {
+    pub(crate) fn has_syncing_replica(&self) -> bool {
         let is_syncing =
             |replica: &str| replica.contains("state=wait_bgsave") || replica.contains("state=send_bulk");
         self.numbered("slave").any(|(_, replica)| is_syncing(replica))
     }
 
     /// The number of keys in each database that has any.
-    pub(in crate::cli) fn keys_by_db(&self) -> BTreeMap<u32, u64> {
+    pub(crate) fn keys_by_db(&self) -> BTreeMap<u32, u64> {
         let count = |value: &str| value.strip_prefix("keys=")?.split(',').next()?.parse::<u64>().ok();
         self.numbered("db").filter_map(|(db, value)| Some((db, count(value)?))).collect()
     }
 
     /// The number of keys in all databases.
-    pub(in crate::cli) fn keys(&self) -> u64 {
+    pub(crate) fn keys(&self) -> u64 {
         self.keys_by_db().into_values().fold(0, u64::saturating_add)
     }
 }
 
 /// Runs `work` on all items at once, so that the write pause does not grow with the size of the cluster.
-pub(in crate::cli) fn in_parallel<T: Send, R: Send>(
+pub(crate) fn in_parallel<T: Send, R: Send>(
     items: impl IntoIterator<Item = T>,
     work: impl Fn(T) -> R + Sync,
 ) -> Vec<R> {

@@ -1,0 +1,5 @@
+//! A blocking client that reads data sets, for the command line and for scheduled verifications.
+
+pub(crate) mod connection;
+pub(crate) mod reader;
+pub(crate) mod scan;

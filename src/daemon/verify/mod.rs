@@ -1,0 +1,188 @@
+//! Compares the replicas of a group with its master, for `vedette verify` and for the sentinels' schedule.
+//!
+//! A result counts only if the group kept its master and epoch throughout. A comparison that was disturbed is
+//! repeated, and finally reported as unverified. All calls block.
+
+mod checksums;
+mod reads;
+pub(crate) mod result;
+
+use super::data_client::connection::{Access, Connection, NodeInfo};
+use crate::model::status::GroupStatus;
+use crate::model::verify::CAPABILITY;
+use crate::model::{Address, Offset};
+use result::{GroupResult, ReplicaResult};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Covers a failover.
+pub(crate) const RETRY_SECONDS: u64 = 30;
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(4);
+/// How long a replica may take to reach an offset of its master.
+const CATCH_UP_MAX: Duration = Duration::from_secs(60);
+
+/// The caller of a verification.
+pub(crate) trait Context {
+    /// The current state of a group, from a sentinel with quorum contact.
+    fn group(&mut self, name: &str) -> Result<GroupStatus, String>;
+    /// Shows progress. An error cancels the verification.
+    fn progress(&mut self, text: &str) -> Result<(), String>;
+}
+
+pub(crate) struct Plan {
+    pub access: Arc<Access>,
+    /// The replicas to compare, or empty for all.
+    pub replicas: Vec<Address>,
+    pub pause_writes: bool,
+    /// Attempts are repeated for this long after the first one has failed.
+    pub retry_period: Duration,
+}
+
+/// For each replica, its result or why the attempt failed.
+type Outcomes = BTreeMap<Address, Result<ReplicaResult, String>>;
+
+/// Fails only if `context` does.
+pub(crate) fn run(name: &str, plan: &Plan, context: &mut dyn Context) -> Result<GroupResult, String> {
+    let (mut outcomes, mut replid) = (Outcomes::new(), String::new());
+    let (mut first_failure, mut delay) = (None, RETRY_DELAY_MIN);
+    let mut group = context.group(name)?;
+    loop {
+        let (mut open, _) = select(&group, plan);
+        open.retain(|address| !matches!(outcomes.get(address), Some(Ok(_))));
+        match attempt(&group, &open, plan, context) {
+            Ok((current, results)) => {
+                if std::mem::replace(&mut replid, current) != replid {
+                    outcomes.clear();
+                }
+                outcomes.extend(results);
+            }
+            Err(reason) => outcomes.extend(open.into_iter().map(|address| (address, Err(reason.clone())))),
+        }
+        let before = std::mem::replace(&mut group, context.group(name)?);
+        if (before.epoch, &before.master.address) != (group.epoch, &group.master.address) {
+            outcomes.clear();
+        }
+        let (selected, skipped) = select(&group, plan);
+        let outcome = |address: &Address| {
+            outcomes
+                .get(address)
+                .cloned()
+                .unwrap_or_else(|| Err(format!("{name} changed during the comparison")))
+        };
+        if let Some(reason) = selected.iter().filter_map(|at| outcome(at).err()).find(|it| !is_permanent(it))
+            && first_failure.get_or_insert_with(Instant::now).elapsed() < plan.retry_period
+        {
+            context.progress(&format!("{name}: retrying: {reason}"))?;
+            std::thread::sleep(delay);
+            delay = RETRY_DELAY_MAX.min(delay * 2);
+            continue;
+        }
+        let result =
+            |at: &Address| outcome(at).unwrap_or_else(|why| ReplicaResult::unverified(at, Some(why)));
+        let replicas = selected.iter().map(result).collect();
+        let (epoch, master) = (group.epoch, group.master.address);
+        return Ok(GroupResult { name: group.name, epoch, master, replicas, replid, skipped });
+    }
+}
+
+/// The replicas to compare, and the others.
+fn select(group: &GroupStatus, plan: &Plan) -> (Vec<Address>, Vec<Address>) {
+    let all = group.replicas.iter().map(|replica| replica.address.clone());
+    all.partition(|address| plan.replicas.is_empty() || plan.replicas.contains(address))
+}
+
+/// Whether a server refused the credentials or a command, which a retry cannot change.
+fn is_permanent(reason: &str) -> bool {
+    ["refused the login", "NOAUTH", "NOPERM", "ERR unknown"].iter().any(|text| reason.contains(text))
+}
+
+/// Returns the master's replication ID with the outcomes.
+fn attempt(
+    group: &GroupStatus,
+    replicas: &[Address],
+    plan: &Plan,
+    context: &mut dyn Context,
+) -> Result<(String, Outcomes), String> {
+    if group.failover.is_some() {
+        return Err(format!("a failover of {} is running", group.name));
+    }
+    let connect = |address: &Address| Connection::new(address, &plan.access);
+    let mut master = connect(&group.master.address);
+    let info = master.info()?;
+    let replid = info.text("master_replid");
+    master_offset(&mut master, replid)?;
+    let mut progress = |activity: &str, keys: u64| {
+        context.progress(&format!(
+            "{}: {activity}: {} of {} keys",
+            group.name,
+            keys.min(info.keys()),
+            info.keys()
+        ))
+    };
+    let (mut outcomes, mut capable) = (Outcomes::new(), Vec::new());
+    for address in replicas {
+        let mut replica = connect(address);
+        let outcome = match replica_offset(&mut replica, replid).and_then(|_| replica.info()) {
+            Ok(other) if has_checksums(&info) && has_checksums(&other) => {
+                capable.push(address.clone());
+                continue;
+            }
+            Ok(_) => {
+                let pause = plan.pause_writes.then(|| reads::pause_length(group.down_after_ms));
+                reads::compare(connect(&group.master.address), replica, replid, pause, &mut progress)
+            }
+            Err(reason) => Err(reason),
+        };
+        outcomes.insert(address.clone(), outcome);
+    }
+    // New connections, because a server may have closed the idle ones meanwhile.
+    let (master, capable) = (connect(&group.master.address), capable.iter().map(connect).collect());
+    outcomes.extend(checksums::compare(master, capable, replid, &mut progress));
+    master_offset(&mut connect(&group.master.address), replid)?;
+    Ok((replid.to_owned(), outcomes))
+}
+
+/// Reports an activity and the number of keys done.
+type Progress<'a> = &'a mut dyn FnMut(&str, u64) -> Result<(), String>;
+
+pub(crate) fn has_checksums(info: &NodeInfo) -> bool {
+    info.text("vedette_capabilities").split(',').any(|name| name == CAPABILITY)
+}
+
+/// Fails unless the server is a master with this replication ID.
+pub(crate) fn master_offset(master: &mut Connection, replid: &str) -> Result<Offset, String> {
+    let info = master.info_section("replication")?;
+    if info.text("role") != "master" || info.text("master_replid") != replid {
+        return Err(format!("{} is no longer the master, or has restarted", master.address));
+    }
+    Ok(info.number("master_repl_offset"))
+}
+
+/// Fails unless the server is a connected replica with this replication ID.
+pub(crate) fn replica_offset(replica: &mut Connection, replid: &str) -> Result<Offset, String> {
+    let info = replica.info_section("replication")?;
+    if info.text("master_link_status") != "up" || info.text("master_replid") != replid {
+        return Err(format!("{} is not replicating from the master; see vedette status", replica.address));
+    }
+    Ok(info.number("slave_repl_offset"))
+}
+
+/// Whether the replica has applied the stream up to `offset`, which the master reported at `since`.
+fn has_reached(
+    replica: &mut Connection,
+    replid: &str,
+    offset: Offset,
+    since: Instant,
+) -> Result<bool, String> {
+    let has_reached = replica_offset(replica, replid)? >= offset;
+    if !has_reached && since.elapsed() > CATCH_UP_MAX {
+        return Err(format!(
+            "{} is more than {} s behind the master",
+            replica.address,
+            CATCH_UP_MAX.as_secs()
+        ));
+    }
+    Ok(has_reached)
+}

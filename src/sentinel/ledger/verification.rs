@@ -1,0 +1,80 @@
+//! The open findings of `vedette verify`. A difference is a problem of the group, because either copy may be the
+//! wrong one, and a failover does not end it.
+
+use super::Group;
+use super::events::{EventWriter, detail};
+use crate::model::Address;
+use crate::model::event::EventKind;
+use crate::model::verify::VerifyReport;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Verification {
+    /// The servers that differed from their master when they were last compared.
+    pub(crate) different: BTreeSet<Address>,
+    /// Why the last scheduled run could not compare every replica.
+    pub(crate) failure: Option<String>,
+}
+
+impl Verification {
+    pub(super) fn is_clean(&self) -> bool {
+        self.different.is_empty() && self.failure.is_none()
+    }
+}
+
+impl Group {
+    pub(super) fn apply_verified(&mut self, report: &VerifyReport, writer: &mut EventWriter<'_>) {
+        if report.epoch != self.epoch {
+            return;
+        }
+        let mut next = self.verification.clone();
+        let is_complete = report.unverified.is_empty();
+        // A server that was promoted or has moved since is cleared only by a run that compared all replicas.
+        next.different
+            .retain(|at| report.unverified.contains(at) || !(is_complete || self.replicas.contains(at)));
+        next.different.extend(report.different.iter().filter(|at| self.replicas.contains(*at)).cloned());
+        if is_complete || report.failure.is_some() {
+            next.failure.clone_from(&report.failure);
+        }
+        self.set_verification(next, writer);
+    }
+
+    pub(super) fn forget_difference(&mut self, replica: &Address, writer: &mut EventWriter<'_>) {
+        let mut next = self.verification.clone();
+        next.different.remove(replica);
+        self.set_verification(next, writer);
+    }
+
+    fn set_verification(&mut self, next: Verification, writer: &mut EventWriter<'_>) {
+        let old = std::mem::replace(&mut self.verification, next);
+        if old.different.is_empty() {
+            self.emit_data_differs(writer);
+        } else if self.verification.different.is_empty() {
+            writer.master(EventKind::DataDiffersEnd, self, &self.master, "");
+        }
+        if old.failure.is_none() {
+            self.emit_verify_failed(writer);
+        } else if self.verification.failure.is_none() {
+            writer.master(EventKind::VerifyFailedEnd, self, &self.master, "");
+        }
+    }
+
+    pub(super) fn emit_data_differs(&self, writer: &mut EventWriter<'_>) {
+        let servers = Vec::from_iter(self.verification.different.iter().map(Address::to_string)).join(",");
+        if !servers.is_empty() {
+            let event =
+                writer.master(EventKind::DataDiffers, self, &self.master, &format!("#replicas {servers}"));
+            let reason =
+                format!("the data on {servers} differs; `vedette verify {}` names the keys", self.name);
+            detail(event, "reason", reason);
+        }
+    }
+
+    pub(super) fn emit_verify_failed(&self, writer: &mut EventWriter<'_>) {
+        if let Some(reason) = &self.verification.failure {
+            detail(writer.master(EventKind::VerifyFailed, self, &self.master, ""), "reason", reason);
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! `VEDETTE VERIFY`, as specified in `docs/internals/verify.md`.
+
+use super::sink::ChecksumSink;
+use super::{State, VerifyRun};
+use crate::commands::CommandError;
+use crate::model::verify::{BUCKETS, LISTED_BUCKETS_MAX, Marker, parse_buckets};
+use crate::resp::Writer;
+use crate::server::{Level, Server};
+use crate::stdx::time::Now;
+
+type Done = Result<(), CommandError>;
+
+const PAGE_KEYS: usize = 256;
+
+impl VerifyRun {
+    fn result(&self) -> Result<&ChecksumSink, CommandError> {
+        match &self.state {
+            State::Done(sink) => Ok(sink),
+            State::Scanning => Err("TRYAGAIN the scan is still running".into()),
+            State::Failed(reason) => Err(CommandError::Text(format!("TRYAGAIN {reason}"))),
+        }
+    }
+}
+
+impl Server {
+    /// `args` follow `VEDETTE VERIFY`.
+    pub(crate) fn verify_command(&mut self, now: Now, args: &[&[u8]], out: &mut Writer<'_>) -> Done {
+        let args: Result<Vec<&str>, _> = args.iter().map(|word| std::str::from_utf8(word)).collect();
+        let args = args.map_err(|_| CommandError::Syntax)?;
+        let (verb, args) = args.split_first().ok_or(CommandError::Syntax)?;
+        match (verb.to_ascii_uppercase().as_str(), args) {
+            ("START", buckets) => self.start_verify(now, buckets, out)?,
+            ("STATUS", [id]) => {
+                let scanned = self.keyspace.snapshot_written() as u64;
+                let run = self.polled_run(now, id)?;
+                let keys = if run.is_scanning() { scanned } else { run.result()?.keys };
+                out.array(2);
+                out.integer(i64::from(!run.is_scanning()));
+                out.integer(keys as i64);
+            }
+            ("RESULT", [id]) => {
+                let run = self.polled_run(now, id)?;
+                let sink = run.result()?;
+                out.array(4);
+                out.integer(sink.keys as i64);
+                out.integer(run.functions as i64);
+                out.integer(i64::from(sink.is_list_truncated));
+                out.bulk(&Vec::from_iter(sink.buckets.iter().flat_map(|sum| sum.to_le_bytes())));
+            }
+            ("KEYS", [id, from]) => {
+                let from = from.parse().map_err(|_| CommandError::NotInteger)?;
+                let page = self.polled_run(now, id)?.result()?.listed.iter().skip(from).take(PAGE_KEYS);
+                out.array(page.len());
+                for key in page {
+                    out.array(4);
+                    out.integer(key.db as i64);
+                    out.bulk(&key.name);
+                    out.integer(key.id as i64);
+                    out.integer(key.checksum as i64);
+                }
+            }
+            ("STOP", [id]) => {
+                self.polled_run(now, id)?;
+                self.end_verify();
+                out.ok();
+            }
+            ("RESYNC", [replid]) => {
+                self.force_full_sync(now, replid)?;
+                out.ok();
+            }
+            _ => return Err(CommandError::Syntax),
+        }
+        Ok(())
+    }
+
+    fn polled_run(&mut self, now: Now, id: &str) -> Result<&VerifyRun, CommandError> {
+        let id: u64 = id.parse().map_err(|_| CommandError::NotInteger)?;
+        let run = self.verify.as_mut().filter(|run| run.id == id);
+        let run = run.ok_or("TRYAGAIN this server has no scan with that id")?;
+        run.polled_at = now.mono;
+        Ok(run)
+    }
+
+    fn start_verify(&mut self, now: Now, buckets: &[&str], out: &mut Writer<'_>) -> Done {
+        let listed = parse_buckets(buckets.iter().copied()).ok_or_else(|| {
+            CommandError::Text(format!(
+                "ERR expected at most {LISTED_BUCKETS_MAX} bucket numbers below {BUCKETS}"
+            ))
+        })?;
+        if !self.replication.is_master() || !self.replication.stream.is_active() {
+            return Err("TRYAGAIN this server is not a master with replicas".into());
+        }
+        // A switchover needs a fixed offset, and a suspended script has writes that the stream still lacks.
+        if self.stream_is_held() || self.hub.is_paused(now.mono, true) || self.scripting.is_busy() {
+            return Err("TRYAGAIN writes are paused".into());
+        }
+        if self.verify.is_some() {
+            return Err("TRYAGAIN another verification is running".into());
+        }
+        if self.keyspace.is_snapshot_running() {
+            return Err("TRYAGAIN a snapshot is being written".into());
+        }
+        let marker = Marker { id: self.rng.u64(..) >> 1, now_ms: now.wall.as_millis(), listed };
+        // Every Redis, Valkey and Vedette replica ignores a PING with one argument, and keeps it out of its AOF.
+        self.replication.stream.control(&[b"PING", marker.to_string().as_bytes()]);
+        out.array(2);
+        out.integer(marker.id as i64);
+        out.integer(self.replication.stream.offset() as i64);
+        self.begin_verify(now, marker);
+        Ok(())
+    }
+
+    /// The data and the offset stay until the master's snapshot has loaded, so a failover can still use them.
+    fn force_full_sync(&mut self, now: Now, replid: &str) -> Done {
+        let is_current = self.replication.stream.replid().as_str() == replid && !self.scripting.is_busy();
+        let upstream = self.replication.upstream().filter(|_| is_current);
+        let upstream =
+            upstream.ok_or("TRYAGAIN this server does not follow a master with that replication ID")?;
+        let (master, stock) = (upstream.master.clone(), upstream.stock);
+        self.log(Level::Warning, format!("an operator requested a full sync from {master}"));
+        self.follow_with_full_sync(now, master, stock);
+        Ok(())
+    }
+}
