@@ -16,6 +16,7 @@ mod rdb_pipe;
 pub(crate) mod ready;
 pub mod replica_link;
 mod ring;
+pub(crate) mod send_queue;
 pub(crate) mod sentinel_query;
 pub mod served;
 pub mod service;

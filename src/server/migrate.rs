@@ -1,6 +1,6 @@
 //! MIGRATE: copies keys to another server with DUMP and RESTORE, then deletes them locally. The I/O layer
 //! performs the transfer. Writes are paused meanwhile, so that the deleted value is the one that was sent;
-//! reads continue.
+//! reads continue. A synchronous master starts the transfer only once the values are committed.
 //!
 //! Invariant: a key is deleted only after the target has confirmed it. Otherwise the key stays and the reply
 //! reports the error. MULTI and scripts must be atomic, so there the whole server waits for the target, as in
@@ -15,7 +15,8 @@ use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer, encode};
 #[doc(hidden)]
 pub use crate::server::compat::in_migrate::*;
-use crate::session::{Session, SessionId};
+use crate::session::outbox::Hold;
+use crate::session::{Close, GateDecision, Session, SessionId};
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Duration, Now};
 use bytes::Bytes;
@@ -64,6 +65,8 @@ pub type MigrateTransport = Arc<dyn Fn(&MigrateRequest) -> Outcome + Send + Sync
 pub struct Migrations {
     /// Migrations in progress.
     by_session: BTreeMap<SessionId, Migration>,
+    /// Transfers that wait for a commit.
+    uncommitted: Vec<(Hold, SessionId, MigrateRequest)>,
     /// Used inside MULTI and scripts, where the transfer must be synchronous.
     transport: Option<MigrateTransport>,
     /// The number of connections that the transport keeps open for reuse.
@@ -211,7 +214,11 @@ fn migrate(
     migration.paused = server.hub.pause.is_none();
     server.hub.pause(now.mono + timeout * PHASES, true);
     server.migrations.by_session.insert(session.id, migration);
-    server.actions.push(Action::Migrate { session: session.id, errand });
+    let hold = server.reply_hold(session, false, server.batch_of_request());
+    match hold.filter(|hold| !server.commits.is_committed(hold.batch)) {
+        Some(hold) => server.migrations.uncommitted.push((hold, session.id, errand)),
+        None => server.actions.push(Action::Migrate { session: session.id, errand }),
+    }
     server.block(session);
     Ok(())
 }
@@ -225,6 +232,29 @@ fn bulk(reply: &[u8]) -> Option<&[u8]> {
 }
 
 impl Server {
+    /// Starts the transfers whose values are committed. If they never will be, the client is disconnected, as
+    /// after any uncommitted write.
+    #[inline]
+    pub(crate) fn start_committed_migrations(&mut self, now: Now) {
+        if self.migrations.uncommitted.is_empty() || self.scripting.is_busy() {
+            return;
+        }
+        for (hold, session, errand) in std::mem::take(&mut self.migrations.uncommitted) {
+            match self.gate.commit_decision(hold) {
+                GateDecision::Open => self.actions.push(Action::Migrate { session, errand }),
+                GateDecision::Wait | GateDecision::Unwritten => {
+                    self.migrations.uncommitted.push((hold, session, errand))
+                }
+                GateDecision::Never => {
+                    if let Some(session) = self.hub.session(session) {
+                        session.outbox.close(Close::Now);
+                    }
+                    self.migrated(now, session, Outcome::default());
+                }
+            }
+        }
+    }
+
     /// Runs a data command synchronously and returns its reply.
     fn run_data_command(&mut self, now: Now, db: usize, argv: &[&[u8]]) -> Vec<u8> {
         let mut reply = Vec::new();
@@ -295,7 +325,7 @@ impl Server {
             None => out.ok(),
             Some(reason) => out.error(&reason),
         }
-        if paused && !self.stream_is_held() {
+        if paused && !self.stream_is_held() && !self.hub.is_paused_for_switchover() {
             self.hub.end_pause(None);
         }
         self.serve_ready(now);

@@ -320,6 +320,7 @@ impl Server {
     /// Ends one engine turn: flushes the propagated commands to the AOF writer and the replicas' outboxes
     /// together.
     pub(crate) fn end_of_turn(&mut self, now: Now) {
+        self.start_committed_migrations(now);
         if self.hub.takes_leave() {
             self.disconnect_clients(now);
         }

@@ -7,6 +7,7 @@
 use super::memory::Growth;
 use super::open_batch::{BatchNumber, OpenBatch};
 use crate::stdx::queue::Queue;
+use crate::stdx::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -18,9 +19,14 @@ use std::task::Waker;
 const DRAIN_BYTES: usize = 64 * 1024;
 /// Capacity, in chunks, that an empty queue retains.
 const QUEUE_KEPT: usize = 16;
+/// How long a client may take to receive its last replies after a planned switchover.
+pub(crate) const GRACEFUL_CLOSE_MAX: Duration = Duration::from_secs(10);
 
 /// The generation of the reply gate under which a reply was produced.
 pub type Generation = u64;
+
+/// No gate reaches this generation, so the output is never sent.
+const MIXED_GENERATIONS: Generation = Generation::MAX;
 
 /// The conditions that a reply to a write must wait for. On a synchronous master, reads and messages wait too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,13 +39,15 @@ pub struct Hold {
 }
 
 impl Hold {
-    /// Combines the holds of replies that are sent together. It keeps the generation of `one`, which must be
-    /// the earlier reply, and the higher AOF position and batch.
+    /// Combines the holds of replies that are sent together. It keeps the higher AOF position and batch. Replies of
+    /// different generations are discarded, because neither generation's condition is safe for both.
     pub fn join(one: Option<Hold>, other: Option<Hold>) -> Option<Hold> {
         match (one, other) {
             (Some(one), Some(other)) => {
                 let (logged, batch) = (one.logged.max(other.logged), one.batch.max(other.batch));
-                Some(Hold { generation: one.generation, logged, batch })
+                let generation =
+                    if one.generation == other.generation { one.generation } else { MIXED_GENERATIONS };
+                Some(Hold { generation, logged, batch })
             }
             (one, other) => one.or(other),
         }
@@ -55,6 +63,8 @@ impl Hold {
 pub struct Outbox {
     /// Set while there is anything to drain, so that the hot path can check without locking.
     pending: AtomicBool,
+    /// See [`Outbox::begin_graceful_close`].
+    closes_gracefully: AtomicBool,
     /// Woken on every change.
     waker: OnceLock<Waker>,
     /// Reply bytes buffered in the connection that the peer has not read.
@@ -155,6 +165,21 @@ impl Outbox {
             Close::Now => inner.close_now(),
             Close::AfterFlush => inner.closed = inner.closed.or(Some(how)),
         });
+    }
+
+    /// Tells the connection that the session is about to end, and that the client must first receive all replies,
+    /// even if it reads slowly or keeps sending.
+    pub(crate) fn begin_graceful_close(&self) {
+        self.change(|_| self.closes_gracefully.store(true, Ordering::Release));
+    }
+
+    pub(crate) fn close_gracefully(&self) {
+        self.begin_graceful_close();
+        self.close(Close::AfterFlush);
+    }
+
+    pub(crate) fn closes_gracefully(&self) -> bool {
+        self.closes_gracefully.load(Ordering::Acquire)
     }
 
     /// Registers the waker of the connection that drains this outbox. Call it once.
@@ -260,13 +285,13 @@ impl Outbox {
             // Resume and close-after-flush apply at the end of the queue. The hold must be reported with the
             // first bytes.
             let close = inner.closed.filter(|how| *how == Close::Now);
-            return Drained { gated: join_by_age(inner.gated, messages), resumed: false, close };
+            return Drained { gated: Hold::join(inner.gated, messages), resumed: false, close };
         }
         self.pending.store(false, Ordering::Release);
         inner.queue.shrink_to(QUEUE_KEPT);
         inner.message_holds.shrink_to(QUEUE_KEPT);
         Drained {
-            gated: join_by_age(inner.gated.take(), messages),
+            gated: Hold::join(inner.gated.take(), messages),
             resumed: std::mem::take(&mut inner.resumed),
             close: inner.closed,
         }
@@ -305,14 +330,6 @@ impl Outbox {
         if let Some(waker) = self.waker.get() {
             waker.wake_by_ref();
         }
-    }
-}
-
-/// Joins two holds whose order in the queue is unknown.
-fn join_by_age(one: Option<Hold>, other: Option<Hold>) -> Option<Hold> {
-    match one.zip(other) {
-        Some((first, second)) if second.generation < first.generation => Hold::join(other, one),
-        _ => Hold::join(one, other),
     }
 }
 

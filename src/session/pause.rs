@@ -59,6 +59,24 @@ impl Hub {
         self.close_where(|session| which(session) && !session.leaves);
     }
 
+    /// Like [`Hub::send_away`], but each client first receives the replies to its executed requests.
+    pub(crate) fn disconnect_gracefully(&mut self, until: Instant, which: impl Fn(&Session) -> bool) {
+        if self.pause.is_some() {
+            return self.send_away(until, which);
+        }
+        for session in self.others().filter(|session| which(session)) {
+            match session.leaves {
+                true => session.outbox.begin_graceful_close(),
+                false => session.outbox.close_gracefully(),
+            }
+        }
+    }
+
+    /// Whether a sentinel has paused writes for a planned switchover.
+    pub(crate) fn is_paused_for_switchover(&self) -> bool {
+        self.announcing
+    }
+
     /// Whether clients will be disconnected when the pause ends. Until then, all their data commands wait.
     pub fn is_leaving(&self) -> bool {
         self.pause.as_ref().is_some_and(|pause| pause.disconnects)

@@ -15,6 +15,8 @@ use tokio::runtime::Handle;
 const POLL: Duration = Duration::from_millis(20);
 /// How long a replica that is behind may apply nothing.
 const REPLICA_STALL_MAX: Duration = Duration::from_secs(10);
+/// How long a synchronous master may take to commit the writes in a snapshot.
+const COMMIT_WAIT_MAX: Duration = Duration::from_secs(10);
 /// The default `repl-timeout`. A server sends newlines while it prepares a snapshot.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 const CANCEL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -42,6 +44,7 @@ pub(super) struct Source {
     master: Connection,
     replid: String,
     offset: Offset,
+    is_synchronous: bool,
     access: Arc<Access>,
 }
 
@@ -75,6 +78,7 @@ impl Source {
             master,
             replid: info.text("master_replid").to_owned(),
             offset: info.number("master_repl_offset"),
+            is_synchronous: !info.text("vedette_commit_state").is_empty(),
             access: access.clone(),
         })
     }
@@ -103,7 +107,9 @@ impl Source {
             let is_permanent = refusal.starts_with("NOPERM") || refusal.starts_with("ERR unknown");
             if is_permanent { Problem::Permanent(message) } else { Problem::Transient(message) }
         })?;
-        self.check_position(&transfer.replid, transfer.offset)?;
+        let master = info(&mut self.master)?;
+        self.check_position(&master, &transfer.replid, transfer.offset)?;
+        self.wait_for_commit(master, &transfer.replid, transfer.offset, is_cancelled)?;
         let mut to = BufWriter::with_capacity(WRITE_BUFFER_BYTES, to);
         backup::copy_snapshot(transfer, slots, &mut to, on_key).map_err(|error| match error {
             BackupError::Write(error) => Problem::Permanent(format!("cannot write the backup: {error}")),
@@ -143,9 +149,44 @@ impl Source {
         Err(Problem::Cancelled)
     }
 
+    /// Waits until a synchronous master has committed the writes in the snapshot. If it cannot, the backup goes on
+    /// with a warning, because that master may have the only copy.
+    fn wait_for_commit(
+        &mut self,
+        mut master: NodeInfo,
+        replid: &str,
+        offset: Offset,
+        is_cancelled: IsCancelled<'_>,
+    ) -> Result<(), Problem> {
+        if !self.is_synchronous {
+            return Ok(());
+        }
+        let began = Instant::now();
+        while !is_cancelled() {
+            let address = &self.master.address;
+            if master.text("vedette_role") != "master" || master.text("master_replid") != replid {
+                return Err(Problem::Transient(format!("{address} is no longer the master")));
+            }
+            if master.text("vedette_commit_pending") != "1"
+                || master.number("vedette_commit_offset") >= offset
+            {
+                return Ok(());
+            }
+            if master.text("vedette_commit_state") == "refusing" || began.elapsed() > COMMIT_WAIT_MAX {
+                let _ = writeln!(
+                    io::stderr(),
+                    "warning: {address} cannot commit, so the backup may hold writes that were never acknowledged"
+                );
+                return Ok(());
+            }
+            std::thread::sleep(POLL);
+            master = info(&mut self.master)?;
+        }
+        Err(Problem::Cancelled)
+    }
+
     /// Runs when the snapshot has begun, so later failovers and slot moves cannot affect it.
-    fn check_position(&mut self, replid: &str, offset: Offset) -> Result<(), Problem> {
-        let master = info(&mut self.master)?;
+    fn check_position(&self, master: &NodeInfo, replid: &str, offset: Offset) -> Result<(), Problem> {
         let is_current = match replid == self.replid {
             true => offset >= self.offset,
             // A master takes a new replication ID when it creates its backlog.
@@ -159,7 +200,7 @@ impl Source {
         }
         // A master deletes the keys of a moved slot only after it has received the new layout.
         let layout = |version: Option<MapVersion>| version.map(|version| version.layout);
-        if layout(map_version(&master)) != layout(self.map_version) {
+        if layout(map_version(master)) != layout(self.map_version) {
             return Err(Problem::Transient("slots are moving".to_owned()));
         }
         Ok(())

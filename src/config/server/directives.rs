@@ -558,6 +558,7 @@ const GENERAL: &[Directive] = &[
         |c| yes_no_text(c.require_supervision),
         |c, w| yes_no(w).map(|v| c.require_supervision = v),
     ),
+    super::read_consistency::DIRECTIVE,
     super::installation::INSTALLATION,
     super::installation::RESTORE_FROM,
     start(

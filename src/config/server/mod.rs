@@ -16,6 +16,7 @@ mod notes;
 pub mod notify;
 pub mod oom;
 mod password_files;
+pub mod read_consistency;
 pub mod rewrite;
 mod role;
 mod scripts;
@@ -141,6 +142,7 @@ pub struct ServerConfig {
     pub enable_drill_command: String,
     /// Serve no data while unsupervised. A master that has lost its directory cannot know that it was replaced.
     pub require_supervision: bool,
+    pub read_consistency: read_consistency::ReadConsistency,
     /// Stored state is used only under the name with which it was written.
     pub installation: Option<InstallationName>,
     /// State of this other installation is given new identities instead of being refused.
@@ -228,6 +230,7 @@ impl Default for ServerConfig {
             enable_debug_command: "local".into(),
             enable_drill_command: "local".into(),
             require_supervision: false,
+            read_consistency: read_consistency::ReadConsistency::default(),
             installation: None,
             restore_from_installation: None,
             ending: shutdown::ShutdownConfig::default(),

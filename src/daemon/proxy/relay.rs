@@ -3,6 +3,8 @@
 //! The traffic may be encrypted, so replies cannot be counted. A request counts as unanswered while the client
 //! was the last to send.
 
+use crate::net::send_queue;
+use crate::session::outbox::GRACEFUL_CLOSE_MAX;
 use std::io;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -21,6 +23,7 @@ const REPLACED_SILENCE: Duration = Duration::from_secs(1);
 const REPLACED_LIMIT: Duration = Duration::from_secs(5);
 /// How long a server may stay silent after the client has finished sending.
 const CLOSED_SILENCE: Duration = Duration::from_secs(10);
+/// How long a client that has all its replies may take to close.
 const CLOSE_LIMIT: Duration = Duration::from_secs(1);
 
 pub(super) enum Ending {
@@ -38,6 +41,25 @@ struct Activity {
 }
 
 impl Activity {
+    /// Returns when a replaced master has no more replies to deliver.
+    async fn delivered(&self) {
+        let finished = async {
+            let mut steps = self.reply_steps.load(Relaxed);
+            self.settled(REPLACED_SILENCE).await;
+            // One retransmission interrupts a long reply for more than `QUIET`.
+            while steps % 2 == 1 || steps != self.reply_steps.load(Relaxed) {
+                steps = self.reply_steps.load(Relaxed);
+                sleep(REPLACED_SILENCE).await;
+            }
+        };
+        let mut finished = pin!(finished);
+        let is_late = timeout(REPLACED_LIMIT, &mut finished).await.is_err();
+        let waits_for_client = self.reply_steps.load(Relaxed) % 2 == 1;
+        if is_late && waits_for_client {
+            let _ = timeout(GRACEFUL_CLOSE_MAX.saturating_sub(REPLACED_LIMIT), finished).await;
+        }
+    }
+
     /// Returns when the server has finished replying, or has left a request unanswered for `silence_max`.
     async fn settled(&self, silence_max: Duration) {
         let mut silence = Duration::ZERO;
@@ -68,7 +90,7 @@ pub(super) async fn run(
         let forward = async {
             let _ = copy_requests(&from_client, &mut to_server, &activity).await;
             let _ = to_server.shutdown().await;
-            activity.settled(CLOSED_SILENCE).await;
+            discard_requests_during(&from_client, activity.settled(CLOSED_SILENCE)).await;
         };
         {
             let mut forward = pin!(forward);
@@ -85,11 +107,26 @@ pub(super) async fn run(
                 }
             }
         }
-        let _ = timeout(REPLACED_LIMIT, activity.settled(REPLACED_SILENCE)).await;
+        discard_requests_during(&from_client, activity.delivered()).await;
     };
     tokio::select! {
         _ = copy_replies(&from_server, &mut to_client, &activity) => {}
         () = requests => {}
+    }
+}
+
+/// A client may read its replies only after it has sent its whole pipeline.
+async fn discard_requests_during(from: &ReadHalf<'_>, wait: impl Future<Output = ()>) {
+    let mut wait = pin!(wait);
+    tokio::select! {
+        () = &mut wait => {}
+        () = discard_requests(from) => wait.await,
+    }
+}
+
+async fn discard_requests(from: &ReadHalf<'_>) {
+    while let Ok(Some(_)) = read(from).await {
+        tokio::task::yield_now().await;
     }
 }
 
@@ -133,10 +170,12 @@ async fn read(from: &ReadHalf<'_>) -> io::Result<Option<Vec<u8>>> {
 pub(super) async fn close(mut client: TcpStream) {
     let _ = client.shutdown().await;
     let (from_client, _) = client.split();
-    let discard = async {
-        while let Ok(Some(_)) = read(&from_client).await {
-            tokio::task::yield_now().await;
+    let linger = async {
+        while timeout(CLOSE_LIMIT, discard_requests(&from_client)).await.is_err() {
+            if send_queue::is_empty(from_client.as_ref()) {
+                break;
+            }
         }
     };
-    let _ = timeout(CLOSE_LIMIT, discard).await;
+    let _ = timeout(GRACEFUL_CLOSE_MAX, linger).await;
 }

@@ -9,6 +9,7 @@
 //! is ready. Does not depend on any command.
 
 pub(super) mod batch_io;
+mod graceful_close;
 mod replies;
 
 use super::ring::Ring;
@@ -17,7 +18,8 @@ use super::socket::Socket;
 use crate::resp::batch::BATCH_REQUESTS_MAX;
 use crate::resp::{Batch, Limits, Parser, Protocol, ProtocolError, Writer};
 use crate::session::outbox::Hold;
-use crate::session::{Close, Outbox, SessionId, Stop};
+use crate::session::{Close, GateDecision, Outbox, SessionId, Stop};
+use graceful_close::GracefulClose;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
@@ -66,6 +68,7 @@ pub(super) struct Connection {
     authenticated: bool,
     blocked: bool,
     closing: bool,
+    graceful_close: Option<GracefulClose>,
     /// All output was sent and the socket was shut down. Further input is read and discarded.
     is_closed: bool,
     /// `input` holds requests that can run once the output is written.
@@ -133,6 +136,7 @@ impl Connection {
             authenticated,
             blocked: false,
             closing: false,
+            graceful_close: None,
             is_closed: false,
             has_runnable_input: false,
             deadline: (!authenticated).then(|| Instant::now() + AUTH_DEADLINE),
@@ -147,6 +151,10 @@ impl Connection {
     /// Drains the outbox, then reads and runs the client's requests. While earlier replies wait for the write
     /// gate, it continues only if they wait for a commit.
     pub(super) fn run(&mut self, service: &impl Service, buffers: &mut ThreadBuffers) -> Result<(), Ended> {
+        if self.graceful_close.is_some() {
+            self.discard_requests();
+            return if self.is_closed && self.has_discarded_all_requests() { Err(Ended) } else { Ok(()) };
+        }
         if self.is_closed {
             return self.discard_input();
         }
@@ -170,7 +178,7 @@ impl Connection {
             self.out = buffers.outs.pop().unwrap_or_default();
         }
         if self.outbox.has_pending() {
-            self.drain_outbox()?;
+            self.drain_outbox(service)?;
         }
         let had_runnable_input = std::mem::take(&mut self.has_runnable_input);
         if !had_runnable_input && !self.read(buffers)? {
@@ -254,11 +262,24 @@ impl Connection {
         // blocked on.
         let is_read_ahead_full =
             self.blocked && self.input.len() >= AHEAD_BYTES_MAX && !self.socket.is_peer_closed();
-        self.socket.is_readable() && !self.closing && !is_read_ahead_full
+        self.socket.is_readable() && !self.closing && self.graceful_close.is_none() && !is_read_ahead_full
     }
 
-    fn drain_outbox(&mut self) -> Result<(), Ended> {
+    /// Drops the hold of replies that a planned switchover has released, so that newer replies can follow them.
+    #[inline]
+    fn drop_released_hold(&mut self, service: &impl Service, next: Option<Hold>) {
+        if let Some((hold, next)) = self.gated.zip(next)
+            && hold.generation < next.generation
+            && service.passage(hold) == GateDecision::Open
+        {
+            self.gated = None;
+            self.prefixes.clear();
+        }
+    }
+
+    fn drain_outbox(&mut self, service: &impl Service) -> Result<(), Ended> {
         let drained = self.outbox.drain(&mut self.out);
+        self.drop_released_hold(service, drained.gated);
         self.gated = Hold::join(self.gated, drained.gated);
         match drained.close {
             Some(Close::Now) => return Err(Ended),
@@ -293,6 +314,7 @@ impl Connection {
     fn run_batch(&mut self, service: &impl Service, batch: &Batch) -> Result<bool, Ended> {
         let earlier = self.out.len();
         let turn = service.run(self.id, batch, &self.input, &mut self.out);
+        self.drop_released_hold(service, turn.gated);
         if let Some((hold, next)) = self.gated.zip(turn.gated)
             && hold.batch < next.batch
             && earlier > self.written
@@ -353,6 +375,10 @@ impl Connection {
     pub(super) fn wants_turn(&self, service: &impl Service) -> bool {
         if self.is_closed {
             return self.socket.is_readable();
+        }
+        if self.graceful_close.is_some() {
+            return (self.socket.is_readable() && !self.has_discarded_all_requests())
+                || (self.out.is_empty() && self.outbox.has_pending());
         }
         (self.out.is_empty() || self.can_run_with_unsent_replies(service))
             && (self.has_runnable_input || self.outbox.has_pending() || self.wants_read())

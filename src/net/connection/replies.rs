@@ -30,10 +30,14 @@ impl Connection {
         let mut left = (self.outbox.due_bytes() + CATCH_UP_BYTES).min(TURN_BYTES_MAX);
         loop {
             self.write_out(service, buffers)?;
+            // A client that keeps up first gets the error for its paused request.
+            if self.closing || !self.out.is_empty() {
+                self.begin_graceful_close_if_asked();
+            }
             if !self.out.is_empty() || self.is_closed || left == 0 || !self.outbox.has_pending() {
                 return Ok(());
             }
-            self.drain_outbox()?;
+            self.drain_outbox(service)?;
             left = left.saturating_sub(self.out.len());
         }
     }
@@ -87,7 +91,9 @@ impl Connection {
         if self.closing && !self.is_closed {
             self.socket.shutdown();
             self.is_closed = true;
-            self.deadline = Some(Instant::now() + CLOSE_TIMEOUT);
+            if self.graceful_close.is_none() {
+                self.deadline = Some(Instant::now() + CLOSE_TIMEOUT);
+            }
         }
         Ok(())
     }

@@ -247,6 +247,7 @@ impl<S: Service> Thread<S> {
         if now < deadline {
             return;
         }
+        self.connections.iter_mut().for_each(|(_, connection)| connection.extend_deadline(now));
         let deadlines = self.connections.iter().filter_map(|(number, of)| Some((number, of.deadline?)));
         let (late, others): (Vec<_>, Vec<_>) = deadlines.partition(|&(_, deadline)| deadline <= now);
         self.deadline = others.into_iter().map(|(_, deadline)| deadline).min();

@@ -129,6 +129,12 @@ pub enum Request {
         fleet: String,
         ttl_ms: u64,
     },
+    /// Stock: shows which clients have not received all their replies.
+    ListClientOutput,
+    /// Stock: close one client's connection.
+    KillClient {
+        id: u64,
+    },
 }
 
 impl Request {
@@ -143,7 +149,7 @@ impl Request {
         Some(match self {
             Request::Freeze | Request::ReplicaOf { .. } | Request::ReplicaOfNoOne => "slaveof",
             Request::RewriteConfig => "config|rewrite",
-            Request::Disconnect { .. } => "client|kill",
+            Request::Disconnect { .. } | Request::KillClient { .. } => "client|kill",
             Request::PauseWrites { .. } => "client|pause",
             Request::ResumeWrites => "client|unpause",
             Request::KillScript => "script|kill",
@@ -248,7 +254,10 @@ impl Request {
             Request::Fence { group, epoch } => {
                 vec!["VEDETTE".into(), "FENCE".into(), group.clone(), epoch.to_string()]
             }
-            Request::ListClients => vec!["CLIENT".into(), "LIST".into(), "TYPE".into(), "normal".into()],
+            Request::KillClient { id } => vec!["CLIENT".into(), "KILL".into(), "ID".into(), id.to_string()],
+            Request::ListClients | Request::ListClientOutput => {
+                vec!["CLIENT".into(), "LIST".into(), "TYPE".into(), "normal".into()]
+            }
             Request::Supply { group, epoch } => {
                 vec!["VEDETTE".into(), "SUPPLY".into(), group.clone(), epoch.to_string()]
             }

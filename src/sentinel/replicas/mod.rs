@@ -14,6 +14,7 @@
 //! | `script_kill` | kills a script that blocks a server |
 //! | `release` | ends the supervision of a removed group's servers |
 
+mod client_drain;
 pub(crate) mod discovery;
 pub(crate) mod durability;
 pub(crate) mod durability_replies;

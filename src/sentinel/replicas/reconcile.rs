@@ -4,11 +4,13 @@
 //! Invariant: no replica is pointed at a master whose state differs from the ledger, because that could wipe
 //! its data.
 
+use super::client_drain::ClientDrain;
 use super::foreign_data::is_foreign_replica;
 use super::persist_role::{may_be_master_again, persist_role};
 use super::rogue_master::protect_rogue_masters;
 use crate::model::Address;
 use crate::model::event::EventKind;
+use crate::resp::Reply;
 use crate::sentinel::ledger::decision::{Decision, Stage};
 use crate::sentinel::ledger::{Failover, Phase};
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
@@ -32,14 +34,23 @@ fn new_stages(committed: Option<Stage>, follows_master: bool, done: bool) -> imp
 pub(crate) struct Reconciler {
     /// Demoted stock masters whose clients are still connected, with the time of demotion.
     demoted: BTreeMap<Address, Instant>,
+    /// Old stock masters of planned switchovers, whose clients may still be reading replies.
+    drains: BTreeMap<Address, ClientDrain>,
     /// Instances that were repointed at the master but do not follow it yet.
     corrected: BTreeSet<Address>,
 }
 
 impl Reconciler {
     /// Records that a switchover demoted this stock master, so that its clients are disconnected.
-    pub(crate) fn note_demoted(&mut self, address: &Address, now: Instant) {
-        self.demoted.insert(address.clone(), now);
+    pub(crate) fn note_demoted(&mut self, view: &GroupView, out: &mut Output, address: &Address) {
+        self.demoted.insert(address.clone(), view.now);
+        self.drains.extend(ClientDrain::begin(view, out, address).map(|drain| (address.clone(), drain)));
+    }
+
+    pub(crate) fn on_client_list(&mut self, address: &Address, reply: &Reply) {
+        if let Some(drain) = self.drains.get_mut(address) {
+            drain.on_client_list(reply);
+        }
     }
 
     /// `phase_since`: when this leader began the current phase of the open failover, if there is one.
@@ -134,7 +145,9 @@ impl Reconciler {
             }
             // Clients were sent to a frozen master until the switch.
             let was_named = switched.is_some_and(|f| !f.cause.planned() && f.old_master == *address);
-            if !bundled && (rogue || was_named) {
+            if !bundled && rogue && hands_over {
+                self.note_demoted(view, out, address);
+            } else if !bundled && (rogue || was_named) {
                 self.demoted.insert(address.clone(), view.now);
             } else if !bundled {
                 persist_role(view, out, address);
@@ -167,12 +180,21 @@ impl Reconciler {
     /// the server reports the replica role, so that it has answered the clients blocked by the pause. The
     /// file rewrite can wait too, because a server that restarts as an unelected master is demoted again.
     fn finish_demotion(&mut self, view: &GroupView, out: &mut Output, address: &Address) {
-        let Some(demoted_at) = self.demoted.get(address).copied() else { return };
-        let shown =
-            view.registry.get(address).and_then(|i| i.since(demoted_at)).is_some_and(|f| !f.is_master());
-        let kinds = [false, true].map(|subscribers| Request::Disconnect { subscribers });
-        if shown
-            && kinds.into_iter().all(|kind| out.send(view, address, kind))
+        let demoted_at = self.demoted.get(address).copied();
+        let shows_role =
+            |since| view.registry.get(address).and_then(|i| i.since(since)).is_some_and(|f| !f.is_master());
+        if !demoted_at.map_or_else(|| self.drains.contains_key(address), shows_role) {
+            return;
+        }
+        if self.drains.get_mut(address).is_none_or(|drain| drain.advance(view, out, address)) {
+            if !out.send(view, address, Request::Disconnect { subscribers: false }) {
+                return;
+            }
+            self.drains.remove(address);
+        }
+        if demoted_at.is_some()
+            && self.drains.get(address).is_none_or(ClientDrain::has_list)
+            && out.send(view, address, Request::Disconnect { subscribers: true })
             && persist_role(view, out, address)
         {
             self.demoted.remove(address);

@@ -246,6 +246,9 @@ fn stats(server: &Server, now: Now, out: &mut InfoWriter) {
 
 fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
     server.replication.info(now, out);
+    if server.has_pending_replies(now.mono) {
+        out.field("vedette_replies_pending", 1);
+    }
     server.durability_info(out);
     if server.config.cluster.enabled {
         out.field("vedette_cluster", server.cluster_report().encode());

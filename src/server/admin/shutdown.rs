@@ -180,6 +180,9 @@ impl Server {
             );
             return self.log(Level::Info, message);
         }
+        if may_wait && !self.is_ending() && self.may_have_unsent_replies(now.mono) {
+            self.admin.ending.switchover = Some((SwitchoverWait::new(now.mono, timeout), save));
+        }
         // A running script stops the tick that would end the wait.
         if may_wait
             && !self.scripting.is_busy()

@@ -187,17 +187,23 @@ impl Server {
     /// first, because some job queues give up on the first error.
     pub(crate) fn unblock_all(&mut self, cut_off: bool) {
         let mut ids: Vec<_> = self.blocking.waits.keys().copied().collect();
-        for id in &ids {
-            self.end_wait(*id, Some(DEMOTED));
-        }
-        for id in self.replication.waits.take_all().into_iter().chain(self.aof.waits.take_all()) {
-            self.unblock(id, Bytes::from(format!("-{DEMOTED}\r\n")), None);
-            ids.push(id);
-        }
+        ids.extend(self.replication.waits.take_all().into_iter().chain(self.aof.waits.take_all()));
+        let is_planned = self.replication.switched_over_at.is_some();
         for id in ids {
-            if let Some(session) = self.hub.session_mut(id) {
-                session.outbox.close(if cut_off { Close::Now } else { Close::AfterFlush });
+            let Some(session) = self.hub.session_mut(id) else { continue };
+            let outbox = session.outbox.clone();
+            if is_planned {
+                outbox.begin_graceful_close();
             }
+            if cut_off {
+                // Closed before it resumes, or the next request's reply would be taken for this one's.
+                session.answers_nobody = true;
+                outbox.close(if is_planned { Close::AfterFlush } else { Close::Now });
+            }
+            if !self.end_wait(id, Some(DEMOTED)) {
+                self.unblock(id, Bytes::from(format!("-{DEMOTED}\r\n")), None);
+            }
+            outbox.close(Close::AfterFlush);
         }
     }
 

@@ -56,7 +56,7 @@ impl Server {
         let has_lost_lease = replication.write_hold.has_timed_out() && self.lacks_lease(now);
         match access {
             Access::Write => is_master && !has_lost_lease,
-            _ if has_lost_lease && self.commits.is_active() => false,
+            _ if has_lost_lease && self.reads_need_lease() => false,
             Access::MasterRead => is_master,
             Access::ReplicaRead if is_master => true,
             Access::ReplicaRead => {

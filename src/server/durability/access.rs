@@ -1,6 +1,8 @@
-//! Decides what a request waits for in a synchronous group: before it runs, and before its reply is sent.
+//! Decides what a request waits for in a synchronous group or under `read-consistency`: before it runs, and before its
+//! reply is sent.
 
 use crate::commands::CommandError;
+use crate::config::server::read_consistency::ReadConsistency;
 use crate::resp::spec::{KEY_PATTERNS, READONLY, RUNS_SCRIPT, WRITE};
 use crate::server::Server;
 use crate::server::shared::SENTINEL_HELLO_CHANNEL;
@@ -9,9 +11,12 @@ use crate::session::Session;
 use crate::session::open_batch::BatchNumber;
 use crate::session::outbox::Hold;
 use crate::stdx::time::{Instant, Now};
+use crate::store::Value;
 
 const NOT_MASTER: &str = "READONLY This server is not the master and its data may be out of date; ask the sentinels who is master.";
 const NO_ROLE: &str = "CLUSTERDOWN This server waits for a role, and its data may be out of date";
+const STALE_WITHOUT_ROLE: &str =
+    "MASTERDOWN This server waits for a role and replica-serve-stale-data is set to 'no'.";
 const UNSUPERVISED: &str = "READONLY This server serves no data until sentinels supervise it. If it has none, use \
                             CONFIG SET require-supervision no.";
 const WRITE_REFUSED: &str = "NOREPLICAS Not enough good replicas to write.";
@@ -58,6 +63,53 @@ fn shows(entry: &Entry, session: &Session, argv: &[&[u8]]) -> Shows {
 }
 
 impl Server {
+    /// Whether this is a master whose reads need the lease.
+    #[inline]
+    pub(crate) fn reads_need_lease(&self) -> bool {
+        self.commits.is_active()
+            || (self.has_strict_reads() && self.replication.is_master() && self.is_supervised())
+    }
+
+    #[inline]
+    fn has_strict_reads(&self) -> bool {
+        self.config.read_consistency != ReadConsistency::Auto
+    }
+
+    /// Whether the reply waits until the sync quorum has confirmed that this server is still its master.
+    #[inline]
+    fn needs_confirmation(&self, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
+        self.config.read_consistency == ReadConsistency::Quorum
+            && self.commits.is_active()
+            && self.needs_lease(session, id, argv)
+    }
+
+    /// Whether the request names a key or hash with an expiry that no deletion has recorded yet. A successor with a
+    /// slower clock would show that data again.
+    fn names_expired_data(&self, now: Now, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
+        let now_ms = now.wall.as_millis();
+        let keys = self.table.entry(id).command.key_positions(argv).filter_map(|at| argv.get(at));
+        keys.filter_map(|key| self.keyspace.entry(session.db, key)).any(|entry| {
+            entry.is_expired(now_ms)
+                || matches!(entry.value(), Value::Hash(hash) if hash.earliest_expiry().is_some_and(|at| at < now_ms))
+        })
+    }
+
+    /// Whether a write pause also holds this read, because it needs a commit of its own.
+    #[cold]
+    pub(crate) fn is_read_paused(&self, now: Now, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
+        if !self.commits.is_active() || !self.needs_lease(session, id, argv) {
+            return false;
+        }
+        let is_switchover = self.hub.is_paused_for_switchover();
+        let has_unknown_keys = shows(self.table.entry(id), session, argv) == Shows::Nested;
+        if is_switchover && (has_unknown_keys || self.needs_confirmation(session, id, argv)) {
+            return true;
+        }
+        // A tool that pauses writes in order to read the data would wait for its own pause.
+        let is_internal_pause = is_switchover || self.stream_is_held() || self.migrations.is_running();
+        (is_internal_pause || self.has_strict_reads()) && self.names_expired_data(now, session, id, argv)
+    }
+
     /// The batch that the reply depends on, not counting nested commands. `None` if it shows no data.
     #[inline]
     fn batch_shown(&self, session: &Session, id: CommandId, argv: &[&[u8]]) -> Option<BatchNumber> {
@@ -80,7 +132,8 @@ impl Server {
             Shows::Nested => Some(self.commits.batches.last_write()),
             _ => self.batch_shown(session, id, argv),
         };
-        !session.skips_commit && batch.is_some_and(|batch| !self.commits.is_committed(batch))
+        self.needs_confirmation(session, id, argv)
+            || (!session.skips_commit && batch.is_some_and(|batch| !self.commits.is_committed(batch)))
     }
 
     /// Call before a client's request runs.
@@ -89,10 +142,18 @@ impl Server {
         self.commits.needed = None;
     }
 
-    /// Call before each command of a request runs on a synchronous master, including nested ones.
+    /// Call before each command of a request runs, including nested ones, if reads need the lease.
     #[inline]
     pub(crate) fn note_access(&mut self, session: &Session, id: CommandId, argv: &[&[u8]]) {
         self.commits.needed = self.commits.needed.max(self.batch_shown(session, id, argv));
+        if self.needs_confirmation(session, id, argv) {
+            // A replica that acknowledges a byte produced after the read was still following at that time.
+            self.commits.batches.require_offset(self.replication.stream.offset() + 1);
+            self.commits.needed = Some(self.commits.batches.open_number());
+            if !self.stream_is_held() {
+                self.replication.want_acknowledgements();
+            }
+        }
     }
 
     /// The newest batch that the reply of the running request depends on. `None` if it shows no data.
@@ -123,7 +184,7 @@ impl Server {
         Some(Hold { generation: self.gate.generation(), logged: 0, batch })
     }
 
-    /// Whether the request must wait unexecuted on a synchronous master: for the lease, for members of the sync
+    /// Whether the request must wait unexecuted where reads need the lease: for the lease, for members of the sync
     /// set, or for room for its reply.
     #[inline]
     pub(crate) fn must_wait_for_commits(
@@ -167,7 +228,7 @@ impl Server {
     #[inline]
     pub(crate) fn refuse_unsafe_read(
         &self,
-        now: Instant,
+        now: Now,
         session: &mut Session,
         id: CommandId,
         argv: &[&[u8]],
@@ -176,19 +237,30 @@ impl Server {
         if self.awaits_supervision() && self.needs_lease(session, id, argv) {
             return Some(UNSUPERVISED.into());
         }
-        if replication.supervision.durability.is_async() {
+        if !replication.settings.serve_stale_data
+            && replication.is_awaiting_role()
+            && self.needs_lease(session, id, argv)
+            && shows(self.table.entry(id), session, argv) != Shows::Message
+        {
+            return self
+                .refuse_read_on_former_master(session, id, argv)
+                .or_else(|| Some(STALE_WITHOUT_ROLE.into()));
+        }
+        if replication.supervision.durability.is_async() && !self.has_strict_reads() {
             return None;
         }
         if !replication.is_master() {
             return self.refuse_read_on_former_master(session, id, argv);
         }
         if replication.write_hold.has_timed_out()
-            && self.lacks_lease(now)
+            && self.lacks_lease(now.mono)
             && self.needs_lease(session, id, argv)
         {
             return Some(replication.lease_error());
         }
-        (self.commits.is_refusing() && self.may_show_uncommitted(session, id, argv))
+        let needs_deletion =
+            || self.needs_lease(session, id, argv) && self.names_expired_data(now, session, id, argv);
+        (self.commits.is_refusing() && (self.may_show_uncommitted(session, id, argv) || needs_deletion()))
             .then(|| READ_REFUSED.into())
     }
 

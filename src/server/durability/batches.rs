@@ -17,7 +17,7 @@ pub(super) struct Position {
     pub(super) logged: u64,
 }
 
-/// A batch with writes, and the batches without writes that followed it.
+/// A batch with writes or confirmed reads, and the batches without them that followed it.
 #[derive(Debug)]
 struct Pending {
     last_number: BatchNumber,
@@ -36,6 +36,8 @@ pub(super) struct Batches {
     /// The newest batch with a write that names no keys, such as FLUSHALL.
     last_keyless_write: BatchNumber,
     keys: WrittenKeys,
+    /// The offset that must be acknowledged for the reads of the open batch.
+    required_offset: Option<Offset>,
     /// Held bytes of the open batch, and of all pending ones.
     open_bytes: usize,
     pending_bytes: usize,
@@ -53,6 +55,7 @@ impl Batches {
             last_write: 0,
             last_keyless_write: 0,
             keys: WrittenKeys::new(seed),
+            required_offset: None,
             open_bytes: 0,
             pending_bytes: 0,
             committed_offset: 0,
@@ -83,7 +86,12 @@ impl Batches {
 
     /// Whether the open batch has a write or held output.
     pub(super) fn is_used(&self) -> bool {
-        self.last_write == self.open_number || self.open_bytes > 0
+        self.last_write == self.open_number || self.open_bytes > 0 || self.required_offset.is_some()
+    }
+
+    /// Makes the open batch wait for `offset`, even if it has no write.
+    pub(super) fn require_offset(&mut self, offset: Offset) {
+        self.required_offset = Some(offset);
     }
 
     pub(super) fn held_bytes(&self) -> usize {
@@ -125,7 +133,9 @@ impl Batches {
     pub(super) fn close(&mut self, now: Instant, end: Position) {
         let (last_number, held_bytes) = (self.open_number, std::mem::take(&mut self.open_bytes));
         self.open_number += 1;
-        if self.last_write == last_number {
+        let required_offset = self.required_offset.take();
+        if self.last_write == last_number || required_offset.is_some() {
+            let end = Position { offset: end.offset.max(required_offset.unwrap_or(0)), ..end };
             self.pending.push_back(Pending { last_number, end, closed_at: now, held_bytes });
         } else if let Some(previous) = self.pending.back_mut() {
             previous.last_number = last_number;
@@ -159,6 +169,7 @@ impl Batches {
         self.committed = self.open_number;
         self.open_number += 1;
         self.pending.clear();
+        self.required_offset = None;
         (self.open_bytes, self.pending_bytes) = (0, 0);
         self.release_memory();
     }

@@ -103,6 +103,15 @@ impl Commits {
         batch <= self.batches.committed()
     }
 
+    /// Whether replies wait for a commit that has not timed out.
+    pub(crate) fn is_commit_pending(&self) -> bool {
+        !self.batches.is_empty() && !self.is_refusing()
+    }
+
+    pub(crate) fn last_committed(&self) -> BatchNumber {
+        self.batches.committed()
+    }
+
     /// Counts output that waits for the open batch or an earlier one.
     pub(crate) fn count_held_bytes(&mut self, bytes: usize) {
         self.batches.count_held_bytes(bytes);

@@ -26,6 +26,7 @@ impl Server {
         out.field("vedette_commit_state", state);
         out.field("vedette_commit_acks", replication.supervision.acks.unwrap_or(0));
         out.field("vedette_commit_offset", commits.batches.committed_offset());
+        out.field("vedette_commit_pending", u8::from(!commits.batches.is_empty()));
         out.field("vedette_commit_pending_bytes", commits.batches.held_bytes());
         out.field("vedette_commit_timeouts", commits.timeouts);
         out.field("vedette_degraded_ms", commits.degraded_for.as_millis());

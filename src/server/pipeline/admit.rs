@@ -157,7 +157,7 @@ impl Server {
             self.check_writable(now, candidate)?;
             if is_client {
                 self.check_not_stale(candidate)?;
-                refuse_with(self.refuse_unsafe_read(now.mono, session, id, argv))?;
+                refuse_with(self.refuse_unsafe_read(now, session, id, argv))?;
             }
             self.check_memory(session, candidate)?;
         }

@@ -45,7 +45,9 @@ impl Server {
         session.close |= drained.close.is_some();
         let mut gated = drained.gated;
         // A forcibly closed session may have received a partial message, so nothing may follow it.
-        let mut stop = if drained.close == Some(Close::Now) { Stop::Close } else { Stop::No };
+        let is_closed =
+            drained.close.is_some_and(|how| how == Close::Now || session.outbox.closes_gracefully());
+        let mut stop = if is_closed { Stop::Close } else { Stop::No };
         let (mut executed, mut argv) = (0, SmallVec::<[_; INLINE_ARGS]>::new());
         while executed < batch.len() && stop == Stop::No {
             self.prefetch_batch(session.db, batch, executed, buffer);
@@ -114,7 +116,8 @@ impl Server {
                     break;
                 }
             }
-            session.close |= session.leaves;
+            // After a rolled-back switchover a pop can block here, and a closed session would lose its element.
+            session.close |= session.leaves && !session.blocked;
             apply_reply_mode(&mut session, out, mark);
             if is_replica {
                 // A reply to a replica would corrupt the RDB transfer or count as replication stream bytes.
@@ -191,14 +194,15 @@ impl Server {
                 || spec.name == "client"
                 || self.is_bus_request(session, spec.name, argv)
                 || self.is_exempt_from_pause(session, spec.name, argv);
-            if !exempt && self.hub.is_paused(now.mono, flags & (WRITE | MAY_REPLICATE) != 0) {
+            let writes = flags & (WRITE | MAY_REPLICATE) != 0 || self.is_read_paused(now, session, id, argv);
+            if !exempt && self.hub.is_paused(now.mono, writes) {
                 return RequestOutcome::Paused;
             }
         }
         if self.lacks_lease(now.mono) && self.hold_write(session, &spec, argv) {
             return RequestOutcome::Held;
         }
-        if self.commits.is_active() && self.must_wait_for_commits(now.mono, session, id, argv) {
+        if self.reads_need_lease() && self.must_wait_for_commits(now.mono, session, id, argv) {
             self.hold_request_until_retry(now.mono, session, &spec);
             return RequestOutcome::Held;
         }
@@ -236,7 +240,7 @@ impl Server {
     ) {
         self.propagation.obeys = session.id == 0;
         self.propagation.no_touch = session.no_touch;
-        if self.commits.is_active() {
+        if self.reads_need_lease() {
             self.note_access(session, id, argv);
         }
         let mark = out.len();

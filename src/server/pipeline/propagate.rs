@@ -1,7 +1,7 @@
 //! Applies the effects of a command: updates counters, feeds the replication stream and the AOF, and signals
 //! watchers and blocked sessions. Runs once per command, after its handler.
 
-use super::capture::{Capture, Captured, TO_REPLICAS};
+use super::capture::{Capture, Captured, TO_AOF, TO_REPLICAS};
 use crate::commands::{Effects, Propagate};
 use crate::config::server::notify;
 use crate::resp::Argv;
@@ -124,7 +124,9 @@ impl Server {
             self.note_write(argv);
         }
         if let Some(capture) = &mut self.propagation.capture {
-            return capture.effects.push(Captured::new(db, argv, capture.targets));
+            // A synchronous master overrides `redis.set_repl`, because every acknowledged write must survive.
+            let targets = if self.commits.is_active() { TO_AOF | TO_REPLICAS } else { capture.targets };
+            return capture.effects.push(Captured::new(db, argv, targets));
         }
         self.feed_replicas(db, argv);
         self.feed_log(db, argv);

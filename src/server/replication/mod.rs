@@ -30,6 +30,7 @@ pub mod report;
 pub mod roles;
 pub mod snapshot_receiver;
 pub mod stream;
+mod switchover;
 pub mod upstream;
 pub mod waits;
 mod write_hold;
@@ -155,6 +156,8 @@ pub struct Replication {
     pub(crate) master_durability: Durability,
     /// This server is shutting down, so sentinels must not choose it in a planned switchover.
     pub(crate) is_stopping: bool,
+    /// When this server last gave up the master role, if that was a planned switchover.
+    pub(crate) switched_over_at: Option<Instant>,
     recovery: recovery::Recovery,
     gate: Arc<Gate>,
     vouched_until: Instant,
@@ -200,6 +203,7 @@ impl Replication {
             is_retry_due: false,
             master_durability: Durability::Async,
             is_stopping: false,
+            switched_over_at: None,
             recovery: recovery::Recovery::default(),
             gate,
             vouched_until: Instant::ZERO,

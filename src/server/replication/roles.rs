@@ -8,7 +8,7 @@ use crate::resp::spec::{MAY_REPLICATE, READONLY, WRITE};
 use crate::server::{Action, Level, Server};
 use crate::session::{Class, Session};
 use crate::stdx::Rng;
-use crate::stdx::time::{Duration, Now};
+use crate::stdx::time::{Duration, Instant, Now};
 
 /// Maximum time for which clients of a fenced master stay connected while waiting for the new master.
 const DISCONNECT_DELAY_MAX: Duration = Duration::from_secs(1);
@@ -112,11 +112,13 @@ impl Server {
     }
 
     /// Stops all master-only activity. Clients of a supervised master are disconnected so that they ask a
-    /// sentinel again, and replies held at the gate are discarded.
+    /// sentinel again, and unsent replies are discarded unless the switchover is planned.
     fn leave_master_role(&mut self, now: Now, should_disconnect: bool) {
         if !matches!(self.replication.role, Role::Master) {
             return;
         }
+        let is_planned = self.is_planned_demotion(now.mono);
+        self.replication.switched_over_at = is_planned.then_some(now.mono);
         self.end_exec_for_replicas();
         // Executed writes must reach the stream before it ends.
         self.replication.flush(now);
@@ -135,6 +137,9 @@ impl Server {
         // A planned switchover waits until the standby has reached the offset that this master reported.
         self.replication.replicas.finish();
         if should_disconnect {
+            if is_planned {
+                self.gate.release_generation(self.commits.last_committed());
+            }
             self.replication.silence();
             self.disconnect_clients(now);
             // Clients reconnect here until a new master is announced.
@@ -164,20 +169,27 @@ impl Server {
     /// Disconnects ordinary clients. In a planned switchover, where writes are paused, they stay until the
     /// new master is known. Cluster clients stay connected, because MOVED tells them more than a disconnect.
     pub(crate) fn disconnect_clients(&mut self, now: Now) {
-        if self.config.cluster.enabled {
-            return;
+        if !self.config.cluster.enabled {
+            self.close_client_connections(now.mono);
         }
+    }
+
+    pub(crate) fn close_client_connections(&mut self, now: Instant) {
         let supervisors = &self.replication.supervision.supervisors;
-        let until = now.mono + DISCONNECT_DELAY_MAX;
+        let until = now + DISCONNECT_DELAY_MAX;
         // A client that sent SHUTDOWN stays connected, because it would interpret a disconnect as the process
         // having exited.
         let ending = &self.admin.ending;
-        self.hub.send_away(until, |session| {
+        let is_client = |session: &Session| {
             session.class != Class::Replica
                 && !supervisors.contains(&session.id)
                 && !ending.was_requested_by(session.id)
                 && !self.cluster.bus.is_link(session.id)
-        });
+        };
+        match self.replication.switched_over_at {
+            Some(_) => self.hub.disconnect_gracefully(until, is_client),
+            None => self.hub.send_away(until, is_client),
+        }
     }
 
     /// Whether the command accesses data and so must wait while the new master is being chosen.

@@ -157,7 +157,7 @@ impl Server {
             self.log(Level::Warning, message);
             self.resume_held_writes(false);
         }
-        if self.replication.write_hold.timed_out && self.commits.is_active() {
+        if self.replication.write_hold.timed_out && self.reads_need_lease() {
             // Reads, timeouts of blocking commands and messages wait for the lease too. Closing their connections
             // makes the clients look for the master.
             self.replication.silence();

@@ -11,6 +11,7 @@ use crate::session::open_batch::BatchNumber;
 use crate::session::outbox::{Generation, Hold};
 use crate::stdx::time::Instant;
 use parking_lot::Mutex;
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::task::Waker;
 
@@ -18,6 +19,8 @@ use std::task::Waker;
 const UNSUPERVISED: u64 = u64::MAX;
 /// Larger than the number of connections that can wait at once. Stale wakers of the same task are harmless.
 const WAKERS_MAX: usize = 65_536;
+/// A cluster client stays connected, so its replies can stay unread through several switchovers.
+const RELEASED_GENERATIONS_MAX: usize = 16;
 
 /// How durable a write must be in the AOF before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +48,8 @@ pub struct Gate {
     committed: AtomicU64,
     /// Replies that wait for an uncommitted batch up to this one are never sent.
     abandoned: AtomicU64,
+    /// The generations that ended in a planned switchover, each with the last batch whose replies may be sent.
+    released: Mutex<VecDeque<(Generation, BatchNumber)>>,
     /// Each with the uncommitted batch that it waits for, or 0.
     wakers: Mutex<Vec<(BatchNumber, Waker)>>,
     fsync_waker: Mutex<Option<Waker>>,
@@ -60,6 +65,7 @@ impl Default for Gate {
             durable: AtomicU64::new(0),
             committed: AtomicU64::new(0),
             abandoned: AtomicU64::new(0),
+            released: Mutex::default(),
             wakers: Mutex::default(),
             fsync_waker: Mutex::default(),
         }
@@ -82,6 +88,22 @@ impl Gate {
         self.deadline_us.store(0, Ordering::Release);
         self.generation.fetch_add(1, Ordering::AcqRel);
         self.wake();
+    }
+
+    /// Exempts this generation's replies up to `batch` from the next [`Gate::silence`]. Call it only under a valid
+    /// lease: the replies could then be sent now, and sending them later equals a delay in the network.
+    pub(crate) fn release_generation(&self, batch: BatchNumber) {
+        let mut released = self.released.lock();
+        released.push_front((self.generation(), batch));
+        released.truncate(RELEASED_GENERATIONS_MAX);
+    }
+
+    #[cold]
+    fn is_released(&self, hold: Hold) -> bool {
+        self.released
+            .lock()
+            .iter()
+            .any(|&(generation, batch)| generation == hold.generation && hold.batch <= batch)
     }
 
     /// The server is no longer supervised: replies need no lease.
@@ -153,7 +175,7 @@ impl Gate {
         // is read last.
         let committed = self.committed.load(Ordering::Acquire);
         if self.generation.load(Ordering::Acquire) != hold.generation {
-            GateDecision::Never
+            if self.is_released(hold) { GateDecision::Open } else { GateDecision::Never }
         } else if hold.batch <= committed {
             GateDecision::Open
         } else if hold.batch <= self.abandoned.load(Ordering::Acquire) {
@@ -198,7 +220,7 @@ impl Gate {
             passage
         } else if by_commit == GateDecision::Wait {
             by_commit
-        } else if deadline == UNSUPERVISED || now().as_micros() < deadline {
+        } else if deadline == UNSUPERVISED || now().as_micros() < deadline || self.is_released(hold) {
             GateDecision::Open
         } else {
             GateDecision::Wait
@@ -282,6 +304,19 @@ mod tests {
         gate.silence();
         gate.commit(3);
         assert_eq!(passage(3), Never, "committed only by the demotion");
+    }
+
+    #[test]
+    fn released_replies_outlive_their_generation() {
+        use GateDecision::{Never, Open};
+        let gate = Gate::default();
+        let passage = |hold| gate.passage(hold, || Instant::ZERO);
+        gate.release_generation(1);
+        gate.silence();
+        gate.commit(2);
+        assert_eq!([0, 1, 2].map(|batch| passage(Hold { batch, ..produced(0) })), [Open, Open, Never]);
+        let joined = Hold::join(Some(produced(0)), Some(produced(1)));
+        assert_eq!(joined.map(passage), Some(Never), "the newer reply has no lease");
     }
 
     #[test]

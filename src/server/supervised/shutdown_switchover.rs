@@ -1,7 +1,9 @@
 //! Before a supervised master shuts down, it asks its sentinels for a planned switchover and keeps serving
-//! until they demote it. If a switchover becomes impossible, the shutdown continues at once.
+//! until they demote it. It exits once its clients have their replies. If a switchover becomes impossible, the
+//! shutdown continues at once.
 
 use crate::server::{Level, Server};
+use crate::session::outbox::GRACEFUL_CLOSE_MAX;
 use crate::stdx::time::{Duration, Instant};
 
 const REQUEST: &[u8] = b">1\r\n$25\r\nvedette-switchover-wanted\r\n";
@@ -15,6 +17,16 @@ const REQUEST_PERIOD: Duration = Duration::from_millis(100);
 const LEADER_SILENCE_MAX: Duration = Duration::from_secs(2);
 /// Prefix of a sentinel's client name. It identifies sentinels that have not sent an order yet.
 const SENTINEL_NAME_PREFIX: &str = "sentinel-";
+/// Time for resumed cluster clients to get MOVED before their connections close.
+const REDIRECT_TIME: Duration = Duration::from_millis(50);
+
+/// Progress of disconnecting the clients after the demotion.
+#[derive(Debug)]
+enum Disconnect {
+    NotScheduled,
+    At(Instant),
+    Started,
+}
 
 #[derive(Debug)]
 pub(crate) struct SwitchoverWait {
@@ -22,6 +34,7 @@ pub(crate) struct SwitchoverWait {
     deadline: Instant,
     next_request: Instant,
     declined: bool,
+    disconnect: Disconnect,
 }
 
 impl SwitchoverWait {
@@ -31,6 +44,7 @@ impl SwitchoverWait {
             deadline: now + timeout,
             next_request: now + REQUEST_DELAY,
             declined: false,
+            disconnect: Disconnect::NotScheduled,
         }
     }
 
@@ -69,6 +83,9 @@ impl Server {
             if self.cluster.holds.has_waiting_clients() && is_leader_active && now < wait.deadline {
                 return true;
             }
+            if now < wait.deadline && self.may_have_unsent_replies(now) && self.await_disconnect(now, wait) {
+                return true;
+            }
             self.log(Level::Info, "another server is master now; shutting down");
             return false;
         }
@@ -81,6 +98,29 @@ impl Server {
             self.push_to_supervisors(REQUEST);
         }
         true
+    }
+
+    /// Whether clients may still be receiving replies from before a planned switchover.
+    pub(crate) fn may_have_unsent_replies(&self, now: Instant) -> bool {
+        self.replication.upstream().is_some()
+            && self.replication.switched_over_at.is_some_and(|at| now.since(at) < GRACEFUL_CLOSE_MAX)
+    }
+
+    /// Closes the client connections, because an exit would reset them. Returns whether any is still closing.
+    fn await_disconnect(&mut self, now: Instant, wait: &mut SwitchoverWait) -> bool {
+        match wait.disconnect {
+            Disconnect::NotScheduled if self.config.cluster.enabled => {
+                wait.disconnect = Disconnect::At(now + REDIRECT_TIME);
+                return true;
+            }
+            Disconnect::At(at) if now < at => return true,
+            Disconnect::NotScheduled | Disconnect::At(_) => {
+                wait.disconnect = Disconnect::Started;
+                self.close_client_connections(now);
+            }
+            Disconnect::Started => {}
+        }
+        self.hub.others().any(|session| session.outbox.closes_gracefully())
     }
 
     fn switchover_abort_reason(&self, now: Instant, wait: &SwitchoverWait) -> Option<&'static str> {

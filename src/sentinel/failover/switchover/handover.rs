@@ -3,9 +3,10 @@
 
 use super::paused_master::unblock_master_link;
 use super::promotion_limit;
+use crate::model::safeguard::Safeguard;
 use crate::model::{Address, Offset, ReplId, RunId};
 use crate::sentinel::failover::attempt::FailoverAttempt;
-use crate::sentinel::ledger::decision::{AbortKind, Decision};
+use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
 use crate::sentinel::ledger::{Failover, StandBy};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
@@ -86,6 +87,19 @@ impl FailoverAttempt {
             }
         }
         holds
+    }
+
+    /// Whether the fence must wait, because it would discard replies to executed requests (guarantee P18).
+    pub(super) fn awaits_replies(&self, view: &GroupView, failover: &Failover) -> bool {
+        let Some((_, since)) = self.switchover.goal else { return false };
+        let Some(master) = view.master_info().and_then(|info| info.bundled.as_ref()) else { return false };
+        // These cannot be rolled back, and an unplanned failover would lose the same replies and take longer.
+        let must_proceed = (master.stopping || failover.cause == Cause::Forced)
+            && view.now.since(since) > failover.pause_limit(self) / 2;
+        master.has_pending_replies
+            && !must_proceed
+            && !self.switchover.fenced
+            && Safeguard::SwitchoverReplies.is_enabled()
     }
 
     /// Fences a paused bundled master, so that it can acknowledge nothing more in its old epoch. Returns true

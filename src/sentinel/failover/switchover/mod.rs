@@ -181,7 +181,15 @@ impl FailoverAttempt {
             return true;
         }
         self.stop_writes(view, out, failover);
-        if self.standby_caught_up(view, out, standby) && self.fence_old_master(view, out, failover) {
+        // The master and the standby are polled together, so that waiting for both adds no round trip.
+        let awaits_replies = self.awaits_replies(view, failover);
+        if awaits_replies {
+            out.ensure_info_requested(view, master);
+        }
+        if self.standby_caught_up(view, out, standby)
+            && !awaits_replies
+            && self.fence_old_master(view, out, failover)
+        {
             self.promote_standby(view, out, deps.lease, failover, standby);
         }
         true
@@ -203,6 +211,12 @@ impl FailoverAttempt {
         match (self.switchover.goal, self.switchover.paused_at) {
             (Some((goal, _)), _) => {
                 let had = view.info(&standby.address).map(|f| f.offset);
+                if had >= Some(goal) && self.awaits_replies(view, failover) {
+                    return format!(
+                        "{master} could not acknowledge its last writes within {limit} ms; check its replicas \
+                         and its disk, or use FORCE to discard their replies"
+                    );
+                }
                 format!(
                     "{} did not catch up with offset {goal} within {limit} ms (it has {})",
                     standby.address,
@@ -231,7 +245,7 @@ impl FailoverAttempt {
             self.switchover.released =
                 self.switchover.refusal.is_some() || out.send(view, old, Request::ResumeWrites);
             if self.switchover.released && !view.group.bundled {
-                reconciler.note_demoted(old, view.now);
+                reconciler.note_demoted(view, out, old);
                 out.request_info(view, old);
             }
         }

@@ -68,6 +68,8 @@ pub struct Bundled {
     pub(crate) replaced_modified_data: bool,
     /// It is shutting down.
     pub(crate) stopping: bool,
+    /// On a paused master: a fence would discard replies, for example those that wait for a commit.
+    pub(crate) has_pending_replies: bool,
     /// Set in cluster mode.
     pub(crate) cluster: Option<Box<ServerReport>>,
 }
@@ -125,6 +127,7 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         holds_modified_data: info.get("vedette_modified_files") == Some("loaded"),
         replaced_modified_data: info.get("vedette_modified_files") == Some("replaced"),
         stopping: info.get("vedette_stopping") == Some("1"),
+        has_pending_replies: info.get("vedette_replies_pending") == Some("1"),
         apply_error: info
             .get("vedette_apply_error")
             .map(|text| text.chars().filter(|c| !c.is_control()).take(ERROR_CHARS_MAX).collect()),

@@ -89,6 +89,11 @@ impl Snapshot {
         self.running.is_some()
     }
 
+    /// Whether the reply to an executed FLUSHALL waits for a snapshot.
+    pub(crate) fn has_deferred_flush_reply(&self) -> bool {
+        !self.flushed.waiting.is_empty() || self.saving().is_some_and(|running| !running.flushers.is_empty())
+    }
+
     fn saving(&self) -> Option<&Running> {
         self.running.as_ref().filter(|running| !running.is_base)
     }
@@ -326,8 +331,15 @@ impl Server {
                 Bytes::from(reply)
             }
         };
+        // OK means that the file holds only committed writes, except on a master that cannot commit, where SAVE
+        // must still work to rescue the data.
+        let awaits_commit = result.is_ok()
+            && !then_exit
+            && self.commits.can_commit()
+            && self.commits.is_commit_pending()
+            && !self.lacks_lease(now.mono);
         for id in running.waiting {
-            self.unblock(id, reply.clone(), None);
+            self.unblock(id, reply.clone(), self.hub.open_batch.hold().filter(|_| awaits_commit));
         }
         self.reply_to_flushers(running.flushers);
         match (then_exit, result) {

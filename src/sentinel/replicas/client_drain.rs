@@ -1,0 +1,83 @@
+//! Disconnects the clients of a stock master after a planned switchover. `CLIENT KILL` discards unsent replies, so a
+//! client that is still reading is spared for a while. The others are disconnected at once, by ID.
+
+use crate::model::Address;
+use crate::model::safeguard::Safeguard;
+use crate::resp::Reply;
+use crate::sentinel::monitor::request::Request;
+use crate::sentinel::monitor::servers::CLIENTS_LISTED_MAX;
+use crate::sentinel::rule::{GroupView, Output};
+use crate::session::outbox::GRACEFUL_CLOSE_MAX;
+use crate::stdx::time::{Duration, Instant};
+
+const LIST_INTERVAL: Duration = Duration::from_millis(100);
+/// Leaves room for probes among the outstanding requests of the link.
+const KILLS_AT_ONCE: usize = 32;
+
+#[derive(Debug)]
+pub(super) struct ClientDrain {
+    deadline: Instant,
+    next_list: Instant,
+    /// `None` until the first list has arrived.
+    has_slow_readers: Option<bool>,
+    /// Listed clients that have all their replies.
+    finished: Vec<u64>,
+}
+
+impl ClientDrain {
+    /// `None` if the server has too many clients to list.
+    pub(super) fn begin(view: &GroupView, out: &mut Output, address: &Address) -> Option<Self> {
+        let can_list = view.info(address)?.connected_clients.is_none_or(|count| count <= CLIENTS_LISTED_MAX);
+        let is_listing = can_list
+            && Safeguard::SwitchoverReplies.is_enabled()
+            && out.send(view, address, Request::ListClientOutput);
+        is_listing.then(|| ClientDrain {
+            deadline: view.now + GRACEFUL_CLOSE_MAX,
+            next_list: view.now + LIST_INTERVAL,
+            has_slow_readers: None,
+            finished: Vec::new(),
+        })
+    }
+
+    /// An error, such as a missing permission, counts as an empty list.
+    pub(super) fn on_client_list(&mut self, reply: &Reply) {
+        let mut has_slow_readers = false;
+        self.finished.clear();
+        for line in reply.as_str().unwrap_or_default().lines() {
+            let field =
+                |name: &str| line.split(' ').find_map(|pair| pair.strip_prefix(name)).unwrap_or_default();
+            // The server waits for a socket to become writable only when its output did not fit.
+            if field("events=").contains('w') {
+                has_slow_readers = true;
+            } else if !field("name=").starts_with("sentinel-") {
+                self.finished.extend(field("id=").parse::<u64>());
+            }
+        }
+        self.has_slow_readers = Some(has_slow_readers);
+    }
+
+    pub(super) fn has_list(&self) -> bool {
+        self.has_slow_readers.is_some()
+    }
+
+    /// Returns whether all remaining clients may be disconnected.
+    pub(super) fn advance(&mut self, view: &GroupView, out: &mut Output, address: &Address) -> bool {
+        if self.has_slow_readers == Some(false) || view.now >= self.deadline {
+            return true;
+        }
+        out.check_again_at(view.now + LIST_INTERVAL);
+        let is_own =
+            |request: &Request| matches!(request, Request::ListClientOutput | Request::KillClient { .. });
+        if view.registry.get(address).is_none_or(|server| server.awaits(is_own)) {
+            return false;
+        }
+        for id in self.finished.drain(self.finished.len().saturating_sub(KILLS_AT_ONCE)..) {
+            out.send(view, address, Request::KillClient { id });
+        }
+        if self.finished.is_empty() && view.now >= self.next_list {
+            self.next_list = view.now + LIST_INTERVAL;
+            out.send(view, address, Request::ListClientOutput);
+        }
+        false
+    }
+}
