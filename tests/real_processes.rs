@@ -25,3 +25,4 @@ mod security;
 mod sentinel_fleet;
 mod server;
 mod support;
+mod verify;

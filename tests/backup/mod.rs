@@ -1,7 +1,7 @@
 //! `vedette backup` and `vedette restore` on real processes.
 
 mod cluster;
-mod data;
+pub(crate) mod data;
 mod files;
 mod group;
 

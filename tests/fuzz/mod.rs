@@ -16,6 +16,7 @@ mod supervision;
 mod targets;
 mod unit_files;
 mod variables;
+mod verify;
 
 use crate::support::peak;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -4,6 +4,7 @@ use super::certificates::certificate;
 use super::cluster_commands::cluster_command;
 use super::server_stats::server_stats;
 use super::unit_files::unit_file;
+use super::verify::verify_message;
 use super::{Target, Verdict, corpus};
 use crate::support::bench::{Bench, now};
 use crc_fast::CrcAlgorithm;
@@ -455,6 +456,7 @@ targets! {
     join_messages: join_message, 500, 4;
     certificates: certificate, 1500, 4;
     server_infos: server_stats, 1000, 4;
+    verify_messages: verify_message, 100, 16;
     manifests: manifest, 1500, 4;
     hostile_masters: master, 60, 32;
     hostile_replicas: replica, 60, 32;

@@ -86,3 +86,19 @@ fn durability_records_keep_their_bytes_and_their_effect() {
     assert_eq!((group.degraded_since_ms, group.degraded_total_ms), (Some(1_800_000_013_000), 1000));
     assert_eq!([group.durability_in_force().name(), group.settings.durability.name()], ["sync", "sync-disk"]);
 }
+
+/// The reports are: a difference, a run that missed that replica, a clean run of an earlier epoch, a clean run of
+/// that replica alone, and a complete one.
+#[test]
+fn verification_records_keep_their_bytes_and_their_effect() {
+    let (mut ledger, mut events) = (Ledger::default(), Vec::new());
+    for (index, line) in (1..).zip(include_str!("level-8/verification.bin").lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        events.push(String::from_iter(ledger.apply(index, &entry).iter().map(|event| event.kind.name())));
+        let stored = r#""verification":{"different":["10.0.0.2:6379"],"failure":"no answer"}"#;
+        assert_eq!(String::from_utf8_lossy(&ledger.encode()).contains(stored), matches!(index, 6 | 7));
+    }
+    assert_eq!(events[4..], ["+data-differs", "+verify-failed", "", "-data-differs", "-verify-failed"]);
+    assert!(!String::from_utf8_lossy(&ledger.encode()).contains("verification"));
+}

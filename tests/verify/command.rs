@@ -1,0 +1,170 @@
+//! `vedette verify` against serving groups and clusters.
+
+use crate::backup::data::{fill, run};
+use crate::support::fleet::{Cluster, Data, Fleet, info_field};
+use crate::support::{DEADLINE, Ended, Wire, eventually, spawn_vedette};
+use serde_json::Value;
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::mpsc;
+use std::time::Duration;
+use vedette::model::cluster::status::MoveState;
+
+#[track_caller]
+fn vedette(sentinel: u16, line: &str, code: i32) -> Ended {
+    let ended = Ended::of(spawn_vedette(format!("{line} --sentinel 127.0.0.1:{sentinel}").split(' ')));
+    assert_eq!(ended.code, Some(code), "{line}: {ended:?}");
+    ended
+}
+
+fn result_of(report: &Value, port: u16) -> &Value {
+    let replicas = report["groups"][0]["replicas"].as_array().unwrap();
+    replicas.iter().find(|replica| replica["address"] == format!("127.0.0.1:{port}")).unwrap()
+}
+
+fn differences(result: &Value) -> Vec<String> {
+    let text = |it: &Value| {
+        format!("{} {} {}", it["state"].as_str().unwrap(), it["db"], it["key"].as_str().unwrap())
+    };
+    result["differences"].as_array().unwrap().iter().map(text).collect()
+}
+
+fn await_link(replica: u16) {
+    eventually("the link is up", || info_field(replica, "master_link_status").as_deref() == Some("up"));
+}
+
+/// Runs commands while the replica's link changes every `~` to `^`. The offsets stay equal.
+fn write_over_faulty_link(master: u16, replica: u16, commands: &[&str]) {
+    await_link(replica);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let follow = |port: u16| {
+        run(&mut Wire::connect(replica), &[&format!("REPLICAOF 127.0.0.1 {port}")]);
+        await_link(replica);
+    };
+    let relay = listener.local_addr().unwrap().port();
+    std::thread::spawn(move || {
+        let (down, up) = (listener.accept().unwrap().0, TcpStream::connect(("127.0.0.1", master)).unwrap());
+        let copy = |mut from: &TcpStream, mut to: &TcpStream| {
+            let mut buffer = [0; 4096];
+            while let Ok(count @ 1..) = from.read(&mut buffer) {
+                let _ = to.write_all(&buffer.map(|byte| if byte == b'~' { b'^' } else { byte })[..count]);
+            }
+            let _ = to.shutdown(Shutdown::Both);
+        };
+        std::thread::scope(|scope| {
+            scope.spawn(|| copy(&down, &up));
+            copy(&up, &down);
+        });
+    });
+    follow(relay);
+    run(&mut Wire::connect(master), commands);
+    run(&mut Wire::connect(master), &["SET relayed 1"]);
+    eventually("the writes arrive", || Wire::connect(replica).line("GET relayed").as_str() == Some("1"));
+    follow(master);
+}
+
+/// A fleet whose second server has received `commands` over a faulty link.
+fn diverged(data: Data, commands: &[&str], config: &str) -> Fleet {
+    let builder = Fleet::builder().data(data).sentinels(1).down_after_ms(5000).extra(config);
+    let mut fleet = builder.data_only();
+    for server in &fleet.data {
+        eventually("the server starts", || Wire::once(server.port, &["PING"]).is_some());
+        fleet.write(server.port, &["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
+    }
+    await_link(fleet.data[2].port);
+    write_over_faulty_link(fleet.data[0].port, fleet.data[1].port, commands);
+    builder.add_sentinels(&mut fleet);
+    fleet.await_ready(2);
+    fleet
+}
+
+/// Keeps changing one key until the returned value is dropped.
+fn write_hot_key(master: u16) -> mpsc::Sender<()> {
+    let (guard, stop) = mpsc::channel();
+    std::thread::spawn(move || {
+        let mut wire = Wire::connect(master);
+        while stop.recv_timeout(Duration::from_micros(200)) == Err(mpsc::RecvTimeoutError::Timeout) {
+            wire.try_ask(&["INCR", "hot"]);
+        }
+    });
+    guard
+}
+
+fn find_and_repair(data: Data, method: &str) -> Fleet {
+    let fleet = diverged(data, &["SET value only~copy", "SELECT 3", "SET \u{1b}~ 1"], "");
+    let (sentinel, [master, bad, good]) = (fleet.sentinels[0].port, [0, 1, 2].map(|at| fleet.data[at].port));
+    fill(master, data == Data::Bundled);
+    run(&mut Wire::connect(good), &["PFCOUNT visitors"]);
+    let _writer = write_hot_key(master);
+
+    let report = vedette(sentinel, "verify mymaster --json --pause-writes", 1).json();
+    assert_eq!(
+        differences(result_of(&report, bad)),
+        ["different 0 value", r"extra 3 \x1b^", r"missing 3 \x1b~"]
+    );
+    assert_eq!(result_of(&report, bad)["method"], method);
+    assert_eq!(result_of(&report, good)["result"], "identical");
+    // A clean result for another replica does not clear the difference.
+    vedette(sentinel, &format!("verify --pause-writes --replica 127.0.0.1:{good}"), 0);
+    assert!(vedette(sentinel, "status", 1).stdout.contains("vedette verify mymaster"));
+
+    let repair = format!("verify --json --pause-writes --repair --save-dir {}", fleet.dir.path().display());
+    let report = vedette(sentinel, &repair, 0).json();
+    let saved = std::fs::read(report["repairs"][0]["saved_to"].as_str().unwrap()).unwrap();
+    assert!(String::from_utf8_lossy(&saved).contains("only^copy"));
+    assert_eq!(Wire::connect(bad).line("GET value").as_str(), Some("only~copy"));
+    fleet.sentinels[0].await_log("-data-differs");
+    assert!(fleet.group_status().missing_conditions.iter().all(|condition| !condition.critical));
+    fleet
+}
+
+#[test]
+fn differences_are_named_under_writes_and_repaired() {
+    let mut fleet = find_and_repair(Data::Bundled, "checksums");
+    let sentinel = fleet.sentinels[0].port;
+    vedette(sentinel, "verify other", 2);
+    fleet.data[2].kill();
+    assert!(vedette(sentinel, "verify --retry 0", 3).stdout.contains("does not answer"));
+    fleet.sentinels[0].kill();
+    vedette(sentinel, "verify", 3);
+}
+
+#[test]
+fn stock_servers_are_compared_by_reads_and_repaired() {
+    find_and_repair(Data::Stock, "reads");
+}
+
+#[test]
+fn a_scheduled_alert_outlasts_a_switchover_and_ends_after_a_clean_run() {
+    let script = "EVAL for\tn=1,300\tdo\tredis.call('SET',n,'~')end 0";
+    let fleet = diverged(Data::Bundled, &[script], "verify: [{name: mymaster, schedule: '* * * * * *'}]\n");
+    let (sentinel, promoted) = (fleet.sentinels[0].port, fleet.data[1].port);
+    fleet.sentinels[0].await_log("+data-differs");
+    vedette(sentinel, &format!("failover mymaster --to 127.0.0.1:{promoted}"), 0);
+
+    let repair = format!("verify --json --repair --save-dir {}", fleet.dir.path().display());
+    let ended = vedette(sentinel, &repair, 1);
+    assert!(ended.stderr.contains("the master may be wrong"), "{ended:?}");
+    let result = result_of(&ended.json(), fleet.data[0].port).clone();
+    assert_eq!((differences(&result).len(), &result["more_differences"]), (100, &Value::Bool(true)));
+    assert!(!fleet.has_logged("-data-differs"));
+
+    fleet.write(promoted, &["FLUSHALL"]);
+    fleet.wait("the alert ends", DEADLINE, || fleet.has_logged("-data-differs"));
+}
+
+#[test]
+fn a_cluster_is_identical_while_slots_move() {
+    let fleet = Cluster::start("--shards 2 --replicas 1");
+    fleet.wait_until_healthy();
+    // The tag is in slot 3300.
+    let mut wire = Wire::connect(fleet.master("shard-1"));
+    (0..1000).for_each(|n| run(&mut wire, &[&format!("SET {{b}}{n} {}", "x".repeat(400))]));
+    fleet.ok("set mycluster move-rate 4kb");
+    fleet.ok("move mycluster --slots 3300 --to shard-2 --no-wait");
+    fleet.eventually("keys are copied", || fleet.cluster().moves.iter().any(|it| it.keys_sent > 1));
+    let report = vedette(fleet.sentinels[0], "verify mycluster --json", 0).json();
+    assert_eq!(report["groups"][0]["replicas"][0]["keys"], 1000);
+    assert_eq!(report["groups"][1]["replicas"][0]["result"], "identical");
+    assert_eq!(fleet.cluster().moves[0].state, MoveState::Copying);
+}

@@ -1,0 +1,4 @@
+//! `vedette verify`: the servers' checksums, and the command on real processes.
+
+mod checksums;
+mod command;
