@@ -6,4 +6,6 @@ mod in_force;
 mod server;
 mod server_cluster;
 mod server_failures;
+mod server_reads;
 mod server_support;
+mod switchover;
