@@ -5,6 +5,7 @@ use crate::replication::info;
 use crate::support::{Process, eventually};
 use std::fs;
 use std::path::{Path, PathBuf};
+use vedette::server::persistence::integrity::ShutdownPosition;
 
 const INCR: &str = "*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n";
 const MANIFEST: &str = "appendonlydir/appendonly.aof.manifest";
@@ -143,4 +144,16 @@ fn a_snapshot_that_is_replaced_after_a_clean_shutdown_is_a_change() {
     server.terminate();
     fs::write(server.path("dump.rdb"), backup).unwrap();
     assert!(!keeps_position(&mut server, &replid));
+}
+
+#[test]
+fn stored_formats_stay_readable() {
+    let position = include_str!("../released/level-8/vedette.position");
+    assert_eq!(ShutdownPosition::decode(position).unwrap().encode(), position);
+    assert!((0..position.len()).all(|end| ShutdownPosition::decode(&position[..end]).is_none()));
+    let (mut server, _) = start(&[]);
+    server.kill();
+    fs::remove_dir_all(server.path("appendonlydir")).unwrap();
+    fs::write(server.path("appendonly.aof"), include_str!("../released/level-8/checksums.aof")).unwrap();
+    assert!(keeps_position(&mut server, &"a".repeat(40)));
 }

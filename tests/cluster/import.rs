@@ -192,6 +192,9 @@ fn import_under_writes_and_across_a_failover_loses_nothing() {
     std::fs::write(&password, "secret\n").unwrap();
     let counters: Vec<Counter> = (0..3).map(|shard| Counter::start(&setup.old, shard)).collect();
 
+    for server in &setup.new {
+        assert!(server.connect().ask(&["CONFIG", "SET", "save", "3600 1"]).is_ok());
+    }
     ok(&setup.old[2], "ACL SETUSER mover -psync -sync");
     let flags = format!("--json --source-user mover --source-password-file {}", password.display());
     let import = setup.spawn(&ports(&setup.new), &flags);
@@ -204,6 +207,7 @@ fn import_under_writes_and_across_a_failover_loses_nothing() {
     let ended = Ended::of(import);
     assert_eq!(ended.code, Some(0), "{ended:?}\n{}", setup.sentinel.log());
     assert!(!ended.stdout.contains("secret") && !ended.stderr.contains("secret"));
+    assert!(setup.new.iter().all(|server| server.path("dump.rdb").exists()));
 
     let report = ended.json();
     assert!(report["pause_ms"].is_u64() && report["old_cluster"]["stopped"] == false, "{report}");

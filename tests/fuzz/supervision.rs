@@ -5,6 +5,7 @@ use super::{Target, Verdict};
 use crate::support::bench::Bench;
 use vedette::model::Address;
 use vedette::model::installation::InstallationName;
+use vedette::server::persistence::integrity::ShutdownPosition;
 use vedette::server::replication::handshake::{Handshake, Outcome};
 use vedette::server::supervised::{AssignedRole, Record, ReleasedRole};
 use vedette::server::{Action, Input};
@@ -33,6 +34,14 @@ fn installation_file(input: &[u8], _: &mut Rng) -> Verdict {
     match InstallationName::decode(&name.encode()) {
         Ok(again) if again == name => Ok(()),
         _ => Err("the name changed when it was written again".into()),
+    }
+}
+
+fn position_file(input: &[u8], _: &mut Rng) -> Verdict {
+    let Some(position) = ShutdownPosition::decode(&String::from_utf8_lossy(input)) else { return Ok(()) };
+    match ShutdownPosition::decode(&position.encode()) {
+        Some(again) if again == position => Ok(()),
+        _ => Err("the position changed when it was written again".into()),
     }
 }
 
@@ -110,4 +119,9 @@ fn installation_files() {
 #[test]
 fn group_replies() {
     Target { name: "group_replies", mutations: 60, memory_max: 32 << 20, judge: group_reply }.run();
+}
+
+#[test]
+fn position_files() {
+    Target { name: "position_files", mutations: 500, memory_max: 4 << 20, judge: position_file }.run();
 }
