@@ -79,6 +79,19 @@ fn a_server_that_requires_supervision_serves_no_data_before_its_first_order() {
 }
 
 #[test]
+fn a_master_that_awaits_supervision_replaces_no_replicas_data() {
+    let server = Process::vedette(&["--require-supervision", "yes"]);
+    let with_data = format!("PSYNC {} 500", "a".repeat(40));
+    let is_served = |request: &str| {
+        server.connect().line(request).as_str().is_some_and(|text| text.starts_with("FULLRESYNC"))
+    };
+    assert_error(&server.connect().line(&with_data), "NOMASTERLINK");
+    assert!(is_served("PSYNC ? -1"));
+    grant(&mut server.connect(), "g", 1, "1 1 127.0.0.1:1");
+    assert!(is_served(&with_data));
+}
+
+#[test]
 fn reads_are_refused_after_down_after_without_a_lease() {
     let master = Process::vedette(&[]);
     let (mut sentinel, mut reader) = (master.connect(), master.connect());

@@ -209,7 +209,7 @@ impl Server {
     }
 
     #[inline]
-    fn awaits_supervision(&self) -> bool {
+    pub(crate) fn awaits_supervision(&self) -> bool {
         self.config.require_supervision && !self.is_supervised()
     }
 

@@ -353,6 +353,14 @@ impl Server {
         let without_keys = replica.without_keys;
         let address = replica.address.clone();
         if resume == Resume::Full && without_keys.is_none() {
+            // This master may have lost its directory, and an unsupervised replica has no epoch that protects its
+            // data. New replicas are served, so that a new group starts at once.
+            let has_data = wanted.is_some_and(|(_, first_missing)| first_missing > 1);
+            if has_data && self.awaits_supervision() && self.replication.is_master() {
+                return Err(
+                    "NOMASTERLINK This server replaces no replica's data until sentinels supervise it".into(),
+                );
+            }
             self.check_full_sync(session.id, &address, now)?;
         }
         let Some(replica) = self.replication.replicas.get_mut(session.id) else { return Ok(()) };
