@@ -95,7 +95,9 @@ fn the_fence_of_a_paused_master_keeps_only_committed_replies() {
     master.commit();
     committed.0.send_raw(b"BLPOP empty 0\r\nPING\r\n");
     master.execute(&mut uncommitted, &["SET", "k", "1"]);
-    eventually("the pop blocks", || info(&mut master.sentinel, "blocked_clients").as_deref() == Some("1"));
+    eventually("the pop blocks", || {
+        info_field(master.process.port, "blocked_clients").as_deref() == Some("1")
+    });
     assert!(master.sentinel.line("CLIENT PAUSE 60000 WRITE").is_ok());
     assert_eq!(master.sentinel.line("VEDETTE FENCE g 2").error(), None);
     assert_eq!(uncommitted.rest(), b"");
@@ -141,8 +143,10 @@ fn a_cluster_client_keeps_its_replies_through_a_switchover_and_back() {
     fleet.wait_until_healthy();
     let master = fleet.master("shard-1");
     let mut reader = SlowReader::start(master, "job");
+    let sentinel = format!("127.0.0.1:{}", fleet.leader());
     for _ in 0..2 {
-        fleet.ok("failover shard-1");
+        let ended = Ended::of(spawn_vedette(["failover", "shard-1", "-s", &sentinel]));
+        assert_eq!(ended.code, Some(0), "{}", ended.stderr);
         fleet.wait_until_healthy();
     }
     reader.0.send(&["INCR", "count"]);
