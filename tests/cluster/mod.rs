@@ -7,6 +7,7 @@ mod import;
 mod interrupted_moves;
 pub mod mock_sentinel;
 mod moves;
+mod moves_on_disk;
 mod operations;
 mod protection;
 mod pubsub;

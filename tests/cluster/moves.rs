@@ -14,22 +14,22 @@ const MOVING_SLOTS: u16 = 20;
 /// An expiry time that no test reaches.
 const LATER_MS: u64 = 4_000_000_000_000;
 
-fn moving() -> SlotSet {
+pub(super) fn moving() -> SlotSet {
     SlotSet::range(0, MOVING_SLOTS - 1)
 }
 
 /// One hash tag for each moving slot.
-fn tags() -> &'static [String] {
+pub(super) fn tags() -> &'static [String] {
     static TAGS: std::sync::OnceLock<Vec<String>> = std::sync::OnceLock::new();
     TAGS.get_or_init(|| moving().iter().map(key_in_slot).collect())
 }
 
-fn start(replicas: usize, directives: &[&str]) -> MockCluster {
+pub(super) fn start(replicas: usize, directives: &[&str]) -> MockCluster {
     MockCluster::start_with(2, replicas, &[&["--enable-debug-command", "yes"], directives].concat())
 }
 
 #[track_caller]
-fn run(server: &Process, line: &str) -> Reply {
+pub(super) fn run(server: &Process, line: &str) -> Reply {
     let reply = server.connect().line(line);
     assert_eq!(reply.error(), None, "{line}");
     reply
@@ -47,28 +47,28 @@ fn run_all(server: &Process, lines: &[String]) {
 }
 
 /// Writes strings that are spread evenly over the moving slots.
-fn fill(cluster: &MockCluster, keys: usize, value_bytes: usize) {
+pub(super) fn fill(cluster: &MockCluster, keys: usize, value_bytes: usize) {
     let line = |n: usize| format!("SET {}key{n} {}", tags()[n % tags().len()], "v".repeat(value_bytes));
     run_all(cluster.master(0), &(0..keys).map(line).collect::<Vec<_>>());
 }
 
-fn hold(cluster: &MockCluster, point: &str) {
+pub(super) fn hold(cluster: &MockCluster, point: &str) {
     run(cluster.master(0), &format!("DEBUG CLUSTER-HOLD-MOVE {point}"));
 }
 
 /// The source gets the map first, so its handshake may have to wait for the target's map.
-fn begin(cluster: &mut MockCluster) {
+pub(super) fn begin(cluster: &mut MockCluster) {
     cluster.add_attempt(moving(), 0, 1, cluster.shards[1].len() - 1);
     cluster.publish();
 }
 
-fn abort(cluster: &mut MockCluster) {
+pub(super) fn abort(cluster: &mut MockCluster) {
     cluster.map.moves.clear();
     cluster.publish();
 }
 
 #[track_caller]
-fn await_phase(cluster: &MockCluster, phase: ExportPhase) -> ExportReport {
+pub(super) fn await_phase(cluster: &MockCluster, phase: ExportPhase) -> ExportReport {
     let export = || report(cluster.master(0)).export.expect("the source reports its export");
     let outcomes = [ExportPhase::Sealed, ExportPhase::Failed, ExportPhase::Refused];
     eventually(&format!("the export is {phase:?}"), || {
@@ -80,20 +80,20 @@ fn await_phase(cluster: &MockCluster, phase: ExportPhase) -> ExportReport {
 }
 
 #[track_caller]
-fn await_error(cluster: &MockCluster, phase: ExportPhase, text: &str) {
+pub(super) fn await_error(cluster: &MockCluster, phase: ExportPhase, text: &str) {
     let error = await_phase(cluster, phase).error.unwrap();
     assert!(error.contains(text), "{error}");
 }
 
 #[track_caller]
-fn commit(cluster: &mut MockCluster) {
+pub(super) fn commit(cluster: &mut MockCluster) {
     await_phase(cluster, ExportPhase::Sealed);
     cluster.assign_slots(&moving(), 1);
     cluster.publish();
 }
 
 /// Includes hidden keys.
-fn stored_keys(server: &Process) -> i64 {
+pub(super) fn stored_keys(server: &Process) -> i64 {
     let stats = run(server, "MEMORY STATS");
     let mut fields =
         stats.as_array().unwrap().iter().skip_while(|field| field.as_str() != Some("keys.count"));
@@ -101,13 +101,13 @@ fn stored_keys(server: &Process) -> i64 {
 }
 
 #[track_caller]
-fn await_stored_keys(servers: &[Process], keys: i64) {
+pub(super) fn await_stored_keys(servers: &[Process], keys: i64) {
     for server in servers {
         eventually(&format!("the server stores {keys} keys"), || stored_keys(server) == keys);
     }
 }
 
-fn info_field(server: &Process, name: &str) -> u64 {
+pub(super) fn info_field(server: &Process, name: &str) -> u64 {
     let info = run(server, "INFO");
     let value = info.as_str().unwrap().lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     value.unwrap_or_else(|| panic!("no {name}")).parse().unwrap()
@@ -581,56 +581,4 @@ fn target_accepts_only_a_listed_attempt_and_only_once() {
     let reply = wire.ask(&["REPLCONF", "vedette-import-data", &format!("SET {own_key} 1\r\n")]);
     assert!(reply.error().is_some_and(|error| error.contains("not in the moving slots")), "{reply:?}");
     assert_eq!(stored_keys(cluster.master(1)), 0);
-}
-
-#[test]
-fn a_target_with_snapshots_saves_the_keys_once_before_the_freeze() {
-    let mut cluster = start(1, &["--save", "3600 1"]);
-    fill(&cluster, 200, 10);
-    hold(&cluster, "frozen");
-    begin(&mut cluster);
-    await_phase(&cluster, ExportPhase::Frozen);
-    assert_eq!(info_field(cluster.master(1), "rdb_saves"), 1);
-    hold(&cluster, "off");
-    commit(&mut cluster);
-    for server in &mut cluster.shards[1] {
-        eventually("the server has saved", || info_field(server, "rdb_saves") == 1);
-        server.kill();
-        server.restart();
-    }
-    await_stored_keys(&cluster.shards[1], 200);
-}
-
-#[test]
-fn a_target_that_cannot_save_refuses_the_move_and_keeps_serving() {
-    let mut cluster = start(0, &["--save", "3600 1"]);
-    fill(&cluster, 200, 10);
-    std::fs::create_dir(cluster.master(1).path("dump.rdb")).unwrap();
-    begin(&mut cluster);
-    await_error(&cluster, ExportPhase::Refused, "cannot save a snapshot");
-    abort(&mut cluster);
-    assert_eq!(stored_keys(cluster.master(0)), 200);
-    run(cluster.master(1), &format!("SET {} 1", cluster.key(1, 0)));
-}
-
-#[test]
-fn the_source_keeps_the_keys_until_the_target_has_stored_the_commit() {
-    let mut cluster = start(1, &[]);
-    fill(&cluster, 200, 10);
-    begin(&mut cluster);
-    await_phase(&cluster, ExportPhase::Sealed);
-    cluster.assign_slots(&moving(), 1);
-    cluster.map.version.revision += 1;
-    assert!(cluster.send_map(0, cluster.master(0)).is_ok());
-    let key = format!("{}key0", tags()[0]);
-    assert_eq!(cluster.master(0).connect().ask(&["GET", &key]), moved(&key, cluster.master(1)));
-    // A replica of the target gets few other requests, so its count shows that the source keeps asking.
-    let mut probes = info_field(cluster.replica(1, 0), "total_commands_processed");
-    eventually("the source has asked repeatedly", || {
-        probes += 1;
-        info_field(cluster.replica(1, 0), "total_commands_processed") > probes + 20
-    });
-    cluster.shards[0].iter().for_each(|server| assert_eq!(stored_keys(server), 200));
-    cluster.publish();
-    await_stored_keys(&cluster.shards[0], 0);
 }

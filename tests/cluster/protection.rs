@@ -6,7 +6,7 @@ use vedette::model::cluster::status::Plan;
 
 #[test]
 fn a_weaker_target_gets_slots_only_from_an_operator_and_large_moves_share_a_snapshot() {
-    let fleet = Cluster::start("--shards 1 --replicas 0 --spare-shards 1");
+    let fleet = Cluster::start("--shards 1 --replicas 1 --spare-shards 1");
     fleet.wait_until_healthy();
     let ask = |port: u16, args: &[&str]| {
         let reply = Wire::once(port, args).unwrap();
@@ -20,8 +20,10 @@ fn a_weaker_target_gets_slots_only_from_an_operator_and_large_moves_share_a_snap
     let await_warning = |text: &str| fleet.eventually(text, || plan().warnings.concat().contains(text));
     let (source, target) = (fleet.master("shard-1"), fleet.master("shard-2"));
     ask(fleet.leader(), &["SENTINEL", "CLUSTER", "SET", CLUSTER, "rebalance", "auto"]);
-    ask(source, &["CONFIG", "SET", "appendonly", "no", "save", "3600 1"]);
-    ask(target, &["CONFIG", "SET", "appendonly", "no"]);
+    for &server in &fleet.servers {
+        ask(server, &["CONFIG", "SET", "appendonly", "no"]);
+    }
+    ask(source, &["CONFIG", "SET", "save", "3600 1"]);
     await_warning("shard-2 (no persistence)");
     ask(target, &["CONFIG", "SET", "save", "3600 1"]);
     ask(fleet.leader(), &["SENTINEL", "SET", "shard-2", "mode", "available"]);

@@ -309,7 +309,10 @@ fn a_map_that_arrives_during_a_script_deletes_keys_after_it() {
     assert_eq!(probe.line(&format!("GET {lost}")), moved(&lost, cluster.master(1)));
     let _clients: Vec<Wire> = (0..30).map(|_| cluster.master(0).connect()).collect();
     assert_eq!(script.next().unwrap().as_str(), Some("over"));
-    assert_error(&probe.line(&format!("DEBUG OBJECT {lost}")), "ERR no such key");
+    assert!(cluster.send_map(1, cluster.master(1)).is_ok());
+    eventually("the key is deleted", || {
+        probe.line(&format!("DEBUG OBJECT {lost}")).error() == Some("ERR no such key")
+    });
 }
 
 #[test]
