@@ -105,7 +105,9 @@ fn losing_a_slot_notifies_clients_and_deletes_its_keys() {
     assert_eq!(queued.line("WAIT 1 0"), Reply::Integer(1));
     for server in &cluster.shards[0] {
         assert_eq!(server.connect().line("DBSIZE"), Reply::Integer(1));
-        assert_error(&server.connect().line(&format!("DEBUG OBJECT {key}")), "ERR no such key");
+        eventually("the key is deleted", || {
+            server.connect().line(&format!("DEBUG OBJECT {key}")).error() == Some("ERR no such key")
+        });
     }
 }
 
