@@ -136,6 +136,9 @@ impl Server {
                 aof.checksum = Checksum::seeded(seed);
             }
             aof.checksum.update(&aof.pending);
+            if let Some(seed) = seed {
+                aof.prepend_line(format_args!("#S:{seed:x}"));
+            }
             if has_position {
                 if aof.replid.as_ref() != Some(stream.replid()) {
                     aof.replid = Some(stream.replid().clone());
@@ -149,9 +152,6 @@ impl Server {
                     let bytes = aof.pending.len();
                     aof.prepend_line(format_args!("#B:{bytes}"));
                 }
-            }
-            if let Some(seed) = seed {
-                aof.prepend_line(format_args!("#S:{seed:x}"));
             }
             let now_s = now.wall.as_millis() / 1000;
             if self.config.aof.timestamps && now_s > aof.stamped_s {
