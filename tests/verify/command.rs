@@ -65,11 +65,11 @@ fn write_over_faulty_link(master: u16, replica: u16, commands: &[&str]) {
 
 /// A fleet whose second server has received `commands` over a faulty link.
 fn diverged(data: Data, commands: &[&str], config: &str) -> Fleet {
-    let builder = Fleet::builder().data(data).sentinels(1).down_after_ms(5000).extra(config);
+    let servers = Fleet::builder().data(data).directive("repl-diskless-sync-delay", "0");
+    let builder = servers.sentinels(1).down_after_ms(5000).extra(config);
     let mut fleet = builder.data_only();
     for server in &fleet.data {
         eventually("the server starts", || Wire::once(server.port, &["PING"]).is_some());
-        fleet.write(server.port, &["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
     }
     await_link(fleet.data[2].port);
     write_over_faulty_link(fleet.data[0].port, fleet.data[1].port, commands);
@@ -136,8 +136,8 @@ fn stock_servers_are_compared_by_reads_and_repaired() {
 
 #[test]
 fn a_scheduled_alert_outlasts_a_switchover_and_ends_after_a_clean_run() {
-    let script = "EVAL for\tn=1,300\tdo\tredis.call('SET',n,'~')end 0";
-    let fleet = diverged(Data::Bundled, &[script], "verify: [{name: mymaster, schedule: '* * * * * *'}]\n");
+    let write = format!("MSET {}", Vec::from_iter((0..300).map(|n| format!("{n} ~"))).join(" "));
+    let fleet = diverged(Data::Bundled, &[&write], "verify: [{name: mymaster, schedule: '* * * * * *'}]\n");
     let (sentinel, promoted) = (fleet.sentinels[0].port, fleet.data[1].port);
     fleet.sentinels[0].await_log("+data-differs");
     vedette(sentinel, &format!("failover mymaster --to 127.0.0.1:{promoted}"), 0);

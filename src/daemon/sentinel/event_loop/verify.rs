@@ -21,6 +21,8 @@ use std::time::{Duration, Instant};
 
 const RETRY_PERIOD: Duration = Duration::from_secs(RETRY_SECONDS);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Lets the replicas of a new group be discovered before their absence raises an alert.
+const DISCOVERY_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub(crate) struct VerifySchedule {
@@ -96,6 +98,9 @@ fn run(target: &DrillTarget, pause_writes: bool) -> Result<Verdict, String> {
         Sentinels(target.sentinels.iter().map(|at| Connection::new(at, &to_sentinels)).collect());
     let access = access(target.data_auth.as_ref(), &target.data_route);
     let plan = Plan { access, replicas: Vec::new(), pause_writes, retry_period: RETRY_PERIOD };
+    if sentinels.group(&target.group)?.replicas.is_empty() {
+        std::thread::sleep(DISCOVERY_WAIT);
+    }
     let result = verify::run(&target.group, &plan, &mut sentinels)?;
     let command = result.report_command(true);
     sentinels.ask(|sentinel| sentinel.call(&command.each_ref().map(String::as_str)))?;
