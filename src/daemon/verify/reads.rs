@@ -1,7 +1,7 @@
 //! Compares stock and older servers by reading every key from both.
 //!
-//! They cannot be read at a chosen offset, so each key is compared at its own time. Equal readings are accepted.
-//! Unequal ones count only if the key did not change on the master while the replica caught up and was read.
+//! They cannot be read at a chosen offset, so each key is compared at its own time. A reading counts only
+//! if the key did not change on the master while the replica caught up and was read.
 
 use super::result::{KeyDifference, KeyState, Method, NAMED_KEYS_MAX, ReplicaResult, Verdict};
 use super::{Progress, has_reached, master_offset, replica_offset};
@@ -123,8 +123,11 @@ impl Comparison<'_> {
     fn compare_batch(&mut self, items: &[Item]) -> Result<(), String> {
         let ours = self.master.digests(items)?;
         self.wait_for_replica()?;
-        for ((item, ours), theirs) in items.iter().zip(ours).zip(self.replica.digests(items)?) {
-            if ours.is_some() && ours == theirs {
+        let theirs = self.replica.digests(items)?;
+        // A wrong value that keeps changing, such as a counter, can match an earlier one of the master.
+        let after = self.master.digests(items)?;
+        for (at, item) in items.iter().enumerate() {
+            if ours[at].is_some() && ours[at] == theirs[at] && ours[at] == after[at] {
                 self.unequal.remove(item);
             } else {
                 self.unequal.entry(item.clone()).or_default();
@@ -187,7 +190,7 @@ impl Comparison<'_> {
         let after = self.master.digests(items)?;
         self.master.connection().call(&["MULTI"])?;
         let is_unchanged = self.master.connection().call(&["EXEC"])? != Reply::Null && before == after;
-        if theirs != [None] && (theirs == before || theirs == after) {
+        if is_unchanged && theirs != [None] && theirs == before {
             self.unequal.remove(item);
         } else if let Some(proofs) = self.unequal.get_mut(item).filter(|_| is_unchanged) {
             *proofs += 1;
