@@ -81,6 +81,8 @@ pub struct Checkers {
     /// Failovers after a disk lost synced data. Only liveness is guaranteed then, so they are counted
     /// separately.
     pub unchecked: u64,
+    /// `vedette recover` has skipped some event IDs.
+    pub allows_event_gap: bool,
 }
 
 impl Checkers {
@@ -116,6 +118,7 @@ impl Checkers {
             failovers: 0,
             switchovers: 0,
             unchecked: 0,
+            allows_event_gap: false,
         }
     }
 
@@ -462,7 +465,7 @@ impl Checkers {
         }
         let (first, last) = (self.events.keys().next(), self.events.keys().next_back());
         let span = last.zip(first).map_or(0, |(last, first)| last - first + 1);
-        if self.events.len() as u64 != span {
+        if self.events.len() as u64 != span && !self.allows_event_gap {
             let text = format!("I8: event ids have a gap: {} ids over {span}", self.events.len());
             self.fail(text);
         }

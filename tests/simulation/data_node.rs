@@ -218,6 +218,8 @@ pub struct DataNode {
     /// their saved schedules replay unchanged.
     pub detailed: bool,
     pub priority: u32,
+    /// Stock only: it was started without a configuration file, so CONFIG REWRITE fails.
+    pub has_fixed_config: bool,
     /// The longest round trip to another server: a sync request waits that much longer for its answer.
     pub round_trip_us: u64,
     /// Entries that a partial sync can reach back; `None`: all of them.
@@ -284,6 +286,7 @@ impl DataNode {
             seed,
             detailed: false,
             priority: 100,
+            has_fixed_config: false,
             round_trip_us: 0,
             backlog_size: None,
             apply_fault: None,

@@ -10,6 +10,7 @@ mod checkers;
 mod client;
 mod clock;
 mod cluster;
+mod combined;
 mod data_node;
 mod dense;
 mod durability;
@@ -30,6 +31,7 @@ mod values;
 mod world;
 
 use schedule::{Fault, Plan, When};
+use vedette::model::safeguard::Safeguard;
 use world::{MS, World};
 
 const SECOND: u64 = 1_000_000;
@@ -54,15 +56,20 @@ pub struct Outcome {
     pub digest: u64,
     pub cluster: cluster::Counts,
     pub durability: durability::Counts,
+    pub combined: combined::Counts,
 }
 
 pub fn run(plan: Plan, faults: Vec<Fault>) -> Outcome {
+    Safeguard::disable_on_this_thread(plan.combined.as_ref().and_then(|combined| combined.disabled));
     let mut world = World::new(plan, faults);
     play(&mut world);
     outcome(world)
 }
 
 fn play(world: &mut World) {
+    if world.is_combined() {
+        return world.play_combined();
+    }
     if world.cluster.is_some() {
         world.start_cluster();
         world.run_until(world.now_us + world.plan.chaos_ms * MS);
@@ -100,6 +107,7 @@ fn outcome(world: World) -> Outcome {
         digest: world.digest,
         cluster: world.cluster.as_ref().map(|cluster| cluster.checker.counts).unwrap_or_default(),
         durability: world.durability_counts(),
+        combined: world.combined_counts(),
         trace: world.trace,
     }
 }
@@ -296,9 +304,13 @@ fn replay() {
     };
     let scheduled = std::env::var_os("VEDETTE_SCHEDULE").is_some();
     planted::from_environment(&mut plan, scheduled);
+    plan = combined::safeguards::apply_environment(plan);
     if !scheduled {
         // An injected bug may have changed the plan.
         faults = schedule::draw(&plan);
+    }
+    if sweep::number("VEDETTE_MINIMIZE") == Some(1) {
+        (plan, faults) = shrink::shrink(&plan, &faults).unwrap_or((plan, faults));
     }
     let outcome = run(plan.clone(), faults.clone());
     println!("{}\n{}", schedule::write(&plan, &faults), report(&plan, &outcome));

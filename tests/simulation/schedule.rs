@@ -2,6 +2,7 @@
 //! Each line is one fault: time, duration, kind, target, second target and size.
 
 use super::cluster::{ClusterPlan, STEPS, Step};
+use super::combined::CombinedPlan;
 use super::durability::DurabilityPlan;
 use super::operations::Deployment;
 use std::fmt;
@@ -133,6 +134,36 @@ pub enum Kind {
     PowerCut,
     /// Changes `durability` or `when-degraded`. The size selects the setting.
     SetDurability,
+    /// Cuts a server off from the sentinels only. 1: messages are dropped.
+    CutSentinels,
+    /// Cuts a set of servers off from all hosts but the clients. The size is a bit mask as for `Split`, of servers only.
+    Partition,
+    /// Maximum delay of replication to this server, in ms.
+    Lag,
+    /// The server restarts without the end of its append-only file, or with its previous snapshot.
+    CutFile,
+    /// The server restarts after one command was cut from its append-only file.
+    EditFile,
+    /// The server restarts with an earlier copy of its directory.
+    OldDirectory,
+    /// Another host starts with a copy of this server's directory.
+    CloneServer,
+    /// This server and the next one restart, each at the address of the other.
+    SwapAddresses,
+    /// The host and its disk are gone for good.
+    Destroy,
+    /// SIGTERM, and a restart after the exit.
+    Terminate,
+    /// BGSAVE or BGREWRITEAOF.
+    Save,
+    /// Replaces the keys of a master with those of a backup.
+    Restore,
+    /// Retires a stock replica as `vedette migrate --confirm` does. It restarts afterwards.
+    Retire,
+    /// `vedette recover` on this sentinel. The others lose their directories.
+    Recover,
+    /// All sentinels lose their directories.
+    Reinstall,
 }
 
 pub const KINDS: [(Kind, &str); 26] = [
@@ -197,6 +228,25 @@ const DURABILITY_KINDS: [(Kind, &str); 5] = [
     (Kind::SetDurability, "set-durability"),
 ];
 
+/// Drawn only in combined worlds.
+const COMBINED_KINDS: [(Kind, &str); 15] = [
+    (Kind::CutSentinels, "cut-sentinels"),
+    (Kind::Partition, "partition"),
+    (Kind::Lag, "lag"),
+    (Kind::CutFile, "cut-file"),
+    (Kind::EditFile, "edit-file"),
+    (Kind::OldDirectory, "old-directory"),
+    (Kind::CloneServer, "clone-server"),
+    (Kind::SwapAddresses, "swap-addresses"),
+    (Kind::Destroy, "destroy"),
+    (Kind::Terminate, "terminate"),
+    (Kind::Save, "save"),
+    (Kind::Restore, "restore"),
+    (Kind::Retire, "retire"),
+    (Kind::Recover, "recover"),
+    (Kind::Reinstall, "reinstall"),
+];
+
 fn kind_names() -> impl Iterator<Item = &'static (Kind, &'static str)> {
     KINDS
         .iter()
@@ -204,6 +254,7 @@ fn kind_names() -> impl Iterator<Item = &'static (Kind, &'static str)> {
         .chain(&MEMBERSHIP_KINDS)
         .chain(&CLUSTER_KINDS)
         .chain(&DURABILITY_KINDS)
+        .chain(&COMBINED_KINDS)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -240,6 +291,8 @@ pub struct Plan {
     pub cluster: Option<ClusterPlan>,
     /// Set only in durability worlds, which also have `cluster`.
     pub durability: Option<DurabilityPlan>,
+    /// Set only in combined worlds, which also have `cluster`.
+    pub combined: Option<CombinedPlan>,
     pub bugs: InjectedBugs,
     pub node_bugs: super::data_node::Bugs,
     pub shell_bugs: super::adapter::Bugs,
@@ -280,6 +333,7 @@ impl Plan {
             deployment: None,
             cluster: None,
             durability: None,
+            combined: None,
             bugs: InjectedBugs::default(),
             node_bugs: Default::default(),
             shell_bugs: Default::default(),
@@ -294,6 +348,9 @@ impl Plan {
 
 /// Draws the faults of one world. Each seed enables a random subset of the kinds, each with its own rate.
 pub fn draw(plan: &Plan) -> Vec<Fault> {
+    if let (Some(cluster), Some(combined)) = (&plan.cluster, &plan.combined) {
+        return super::combined::draw::draw(plan, cluster, combined);
+    }
     if let (Some(cluster), Some(durability)) = (&plan.cluster, &plan.durability) {
         return super::durability::draw::draw(plan, cluster, durability);
     }
@@ -393,25 +450,7 @@ fn draw_one(plan: &Plan, rng: &mut Rng, at_ms: u64, kind: Kind, persistent: bool
         Kind::Set => (Who::Nobody, Who::Nobody, rng.i64(0..4)),
         Kind::Maintenance => (if rng.bool() { Who::Nobody } else { node }, Who::Nobody, 0),
         Kind::Rogue => (node, Who::Nobody, 0),
-        Kind::Wipe | Kind::Join | Kind::Relocate => unreachable!("{kind:?} is drawn in membership.rs"),
-        Kind::Move | Kind::Rollout | Kind::MoveAll | Kind::Reuse | Kind::FailoverTo | Kind::ApplyError => {
-            unreachable!("{kind:?} is drawn in operations.rs")
-        }
-        Kind::MoveSlots
-        | Kind::Rebalance
-        | Kind::AddShard
-        | Kind::DrainShard
-        | Kind::CancelMoves
-        | Kind::RefuseMaps => {
-            unreachable!("{kind:?} is drawn in cluster/draw.rs")
-        }
-        Kind::IsolateWithClients
-        | Kind::CutReplication
-        | Kind::SlowFsync
-        | Kind::PowerCut
-        | Kind::SetDurability => {
-            unreachable!("{kind:?} is drawn in durability/draw.rs")
-        }
+        _ => unreachable!("{kind:?} is not in `KINDS`"),
     };
     let for_ms = if kind == Kind::Bounce { for_ms % 400 + 1 } else { for_ms };
     // Size 1 is SENTINEL FORGET for each server. It is derived, not drawn, so that seeds keep their other faults.
@@ -518,6 +557,9 @@ pub fn write(plan: &Plan, faults: &[Fault]) -> String {
     if let Some(durability) = &plan.durability {
         text.push_str(&format!(" {durability}"));
     }
+    if let Some(combined) = &plan.combined {
+        text.push_str(&format!(" {combined}"));
+    }
     text.push('\n');
     for fault in faults {
         text.push_str(&format!("{fault}\n"));
@@ -554,6 +596,9 @@ pub fn read(text: &str) -> Result<(Plan, Vec<Fault>), String> {
                 }
                 _ if DurabilityPlan::OPTIONS.contains(&name) => {
                     plan.durability.get_or_insert_default().set(name, value)?
+                }
+                _ if CombinedPlan::OPTIONS.contains(&name) => {
+                    plan.combined.get_or_insert_default().set(name, value)?
                 }
                 _ => plan.deployment.get_or_insert_default().set(name, value)?,
             }

@@ -51,12 +51,16 @@ impl Shrink {
             sooner = (sooner / 2).min(self.plan.chaos_ms / 2);
         }
         let (chaos_ms, mut after) = (self.plan.chaos_ms, 0);
-        self.faults.retain(|fault| fault.when != When::At || fault.at_ms < chaos_ms);
+        let mut fewer = self.faults.clone();
+        fewer.retain(|fault| fault.when != When::At || fault.at_ms < chaos_ms);
         // A failover takes over 100 ms, so later chained faults would never be injected.
-        self.faults.retain(|fault| {
+        fewer.retain(|fault| {
             after += u64::from(fault.when != When::At);
             after <= chaos_ms / 100 + 1
         });
+        if self.fails(&self.plan.clone(), &fewer) {
+            self.faults = fewer;
+        }
     }
 
     /// Tries to remove half of the faults at a time, then a quarter, down to single faults.

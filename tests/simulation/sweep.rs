@@ -3,6 +3,7 @@
 
 use super::schedule::{Fault, Plan, draw, write};
 use super::{Outcome, report, run, shrink::shrink, workers};
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,6 +21,7 @@ pub struct Totals {
     pub left_to_operator: u64,
     pub cluster: super::cluster::Counts,
     pub durability: super::durability::Counts,
+    pub combined: super::combined::Counts,
 }
 
 /// Runs a schedule and reports a panic as an ordinary failure.
@@ -38,8 +40,26 @@ pub fn sweep(
     shape: impl Fn(u64) -> Plan + Sync,
     enough: impl Fn(&Totals) -> bool + Sync,
 ) -> (Option<(Plan, Outcome)>, Totals) {
+    let (failures, totals) = run_seeds(first, shape, |totals, has_failed| enough(totals) || has_failed);
+    (failures.into_iter().next(), totals)
+}
+
+/// Like `sweep`, but continues after a failure, and returns all failing seeds in order.
+pub fn sweep_all(
+    first: u64,
+    shape: impl Fn(u64) -> Plan + Sync,
+    enough: impl Fn(&Totals) -> bool + Sync,
+) -> (Vec<(Plan, Outcome)>, Totals) {
+    run_seeds(first, shape, |totals, _| enough(totals))
+}
+
+fn run_seeds(
+    first: u64,
+    shape: impl Fn(u64) -> Plan + Sync,
+    should_stop: impl Fn(&Totals, bool) -> bool + Sync,
+) -> (Vec<(Plan, Outcome)>, Totals) {
     let (next, stop) = (AtomicU64::new(first), AtomicBool::new(false));
-    let found = Mutex::new(None::<(Plan, Outcome)>);
+    let found = Mutex::new(BTreeMap::new());
     let totals = Mutex::new(Totals::default());
     std::thread::scope(|scope| {
         for _ in 0..workers() {
@@ -58,22 +78,19 @@ pub fn sweep(
                     totals.durability.add(&outcome.durability);
                     totals.stock += outcome.stock;
                     totals.virtual_us += outcome.virtual_us;
-                    if enough(&totals) {
+                    totals.combined.add(&outcome.combined);
+                    if should_stop(&totals, outcome.failure.is_some()) {
                         stop.store(true, Ordering::Relaxed);
                     }
                     drop(totals);
                     if outcome.failure.is_some() {
-                        stop.store(true, Ordering::Relaxed);
-                        let mut found = found.lock().unwrap();
-                        if found.as_ref().is_none_or(|(other, _)| seed < other.seed) {
-                            *found = Some((plan, outcome));
-                        }
+                        found.lock().unwrap().insert(seed, (plan, outcome));
                     }
                 }
             });
         }
     });
-    (found.into_inner().unwrap(), totals.into_inner().unwrap())
+    (found.into_inner().unwrap().into_values().collect(), totals.into_inner().unwrap())
 }
 
 /// Fails the test with the seed's trace and its shrunk schedule.
@@ -84,6 +101,7 @@ pub fn fail_with_schedule(plan: &Plan, outcome: &Outcome) -> ! {
     let (smaller, fewer) = shrink(plan, &faults).unwrap_or((plan.clone(), faults));
     let is_on_disk = plan.durability.as_ref().map(|durability| durability.mode == Durability::SyncDisk);
     let shape = match (&plan.cluster, &plan.deployment) {
+        _ if plan.combined.is_some() => "VEDETTE_SHAPE=combined ",
         (Some(cluster), _) if is_on_disk.is_some() && cluster.shards > 0 => "VEDETTE_SHAPE=sync-cluster ",
         _ if is_on_disk == Some(true) => "VEDETTE_SHAPE=sync-disk ",
         _ if is_on_disk == Some(false) => "VEDETTE_SHAPE=sync ",
@@ -110,9 +128,10 @@ pub fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|text| text.parse().ok())
 }
 
-/// `VEDETTE_SHAPE`: ordinary, dense, mixed, operations, cluster, real-cluster, sync, sync-disk or sync-cluster.
+/// `VEDETTE_SHAPE`: ordinary, dense, mixed, operations, cluster, real-cluster, sync, sync-disk, sync-cluster or combined.
 pub fn shape_from_env(usual: fn(u64) -> Plan) -> fn(u64) -> Plan {
     match std::env::var("VEDETTE_SHAPE").as_deref() {
+        Ok("combined") => Plan::combined,
         Ok("cluster") => Plan::cluster,
         Ok("real-cluster") => Plan::real_cluster,
         Ok("sync") => Plan::sync,

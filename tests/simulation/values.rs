@@ -26,6 +26,22 @@ impl Values {
         }
     }
 
+    /// Unites with `other`.
+    pub fn add(&mut self, other: &Values) {
+        self.words.resize(self.words.len().max(other.words.len()), 0);
+        self.words.iter_mut().zip(&other.words).for_each(|(word, added)| *word |= added);
+    }
+
+    /// The values that `other` lacks, in ascending order.
+    pub fn without<'a>(&'a self, other: &'a Values) -> impl Iterator<Item = u64> + 'a {
+        self.words.iter().enumerate().flat_map(|(at, word)| {
+            let only = word & !other.words.get(at).copied().unwrap_or(0);
+            (u64::from(only.trailing_zeros())..64)
+                .filter(move |bit| only >> bit & 1 == 1)
+                .map(move |bit| at as u64 * 64 + bit)
+        })
+    }
+
     /// The least value that is here and in `held`, and not in `present`.
     pub fn first_lost(&self, held: &Values, present: &Values) -> Option<u64> {
         self.words.iter().zip(&held.words).enumerate().find_map(|(at, (word, held))| {
@@ -65,6 +81,7 @@ fn set_operations() {
     assert_eq!(promised.first_lost(&held, &present), Some(64));
     assert_eq!(promised.first_lost(&held, &held), None);
     assert_eq!(promised.newest().collect::<Vec<_>>(), [200, 64, 3]);
+    assert_eq!(promised.without(&present).collect::<Vec<_>>(), [3, 64]);
     let mut kept = promised.clone();
     kept.keep(&present);
     assert_eq!(kept.newest().collect::<Vec<_>>(), [200]);

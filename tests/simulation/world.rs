@@ -468,7 +468,7 @@ impl World {
             Event::PeerClosed { at, peer, life } => self.peer_closed(at, peer, life),
             Event::Join(event) => self.on_join(event),
             Event::Redial => self.redial(),
-            Event::Operator { via, command } => self.operator(via, &command),
+            Event::Operator { via, command } => self.propose(via, 1, &command),
             Event::PeerLink { at, peer, up, life } => self.on_peer_link(at, peer, up, life),
             Event::Command { sentinel, channel, node, run, request, argv } => {
                 if self.nodes[node].node.alive && self.nodes[node].node.run == run {
@@ -478,6 +478,7 @@ impl World {
             Event::Replied { sentinel, channel, instance, request, reply } => {
                 let open = self.sentinels[sentinel].links.get(&instance);
                 if open.is_some_and(|(open, _)| *open == channel) {
+                    self.observe_stock_reply(sentinel, &instance, &reply);
                     self.input(sentinel, Input::Replied { instance, request, reply });
                 }
             }
@@ -522,6 +523,9 @@ impl World {
                 }
             }
             Event::ClientRead { node, read } => self.on_read(node, read),
+            Event::ClientAnswer { value, result } if self.is_combined() => {
+                self.on_stock_reply(value, result.ok())
+            }
             Event::ClientAnswer { value, result } => self.on_client_answer(value, result),
             Event::ClientTurn => self.client_turn(),
             Event::Resume { host } => self.resume(host),

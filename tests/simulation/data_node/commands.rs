@@ -27,6 +27,9 @@ impl DataNode {
                 self.unpause(now_us, out);
                 Reply::Simple("OK".into())
             }
+            [name, rewrite] if name == "CONFIG" && rewrite == "REWRITE" && self.has_fixed_config => {
+                Reply::Error("ERR The server is running without a config file".into())
+            }
             [name, rewrite] if name == "CONFIG" && rewrite == "REWRITE" && !self.bundled => {
                 self.file = match &self.role {
                     Role::Replica { master } => Some(master.clone()),
@@ -301,8 +304,11 @@ impl DataNode {
             info.field(
                 &format!("slave{index}"),
                 format!(
-                    "ip={},port={},state=online,offset={},lag=0",
-                    replica.address.host, replica.address.port, replica.acked
+                    "ip={},port={},state=online,offset={},lag={}",
+                    replica.address.host,
+                    replica.address.port,
+                    replica.acked,
+                    now_us.saturating_sub(replica.heard_us) / 1_000_000
                 ),
             );
         }

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::task::Waker;
 use vedette::config::server::aof::Fsync;
 use vedette::rdb::{self, Position};
+use vedette::resp::reply;
 use vedette::server::Server;
 use vedette::server::persistence::aof::AofWriterEvent;
 use vedette::server::persistence::aof::queue::Item;
@@ -16,14 +17,14 @@ const SYNC_PERIOD: Duration = Duration::from_secs(1);
 const FSYNC_MIN_US: u64 = 100;
 pub const FSYNC_USUAL_MAX_US: u64 = 4_000;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Increment {
     bytes: Vec<u8>,
     synced: usize,
 }
 
 /// The files that the manifest lists.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct AofFiles {
     base: Option<Vec<u8>>,
     increments: Vec<Increment>,
@@ -39,14 +40,29 @@ impl AofFiles {
 
     /// Loses up to the second half of the last file, although it was fsynced.
     pub(super) fn lose_tail(&mut self, rng: &mut Rng) {
-        if let Some(Increment { bytes, .. }) = self.increments.last_mut() {
+        if let Some(Increment { bytes, synced }) = self.increments.last_mut() {
             bytes.truncate(rng.usize(bytes.len() / 2..=bytes.len()));
+            *synced = bytes.len().min(*synced);
         }
     }
 
+    /// Removes one SET from the last file, and returns the ID of its write.
+    pub(super) fn cut_command(&mut self, rng: &mut Rng) -> Option<u64> {
+        let Increment { bytes, synced } = self.increments.last_mut()?;
+        let starts: Vec<usize> = memchr::memmem::find_iter(bytes, b"*3\r\n$3\r\nSET\r\n").collect();
+        let start = rng.choice(starts)?;
+        let (command, length) = reply::parse(&bytes[start..], usize::MAX).ok()??;
+        bytes.drain(start..start + length);
+        *synced = bytes.len();
+        super::contents::write_id(command.as_array()?[1].as_str()?.as_bytes())
+    }
+
+    pub(super) fn files(&self) -> impl Iterator<Item = &[u8]> {
+        self.base.as_deref().into_iter().chain(self.increments.iter().map(|increment| &increment.bytes[..]))
+    }
+
     fn total_bytes(&self) -> u64 {
-        let increments = self.increments.iter().map(|increment| increment.bytes.len());
-        increments.chain(self.base.as_ref().map(Vec::len)).sum::<usize>() as u64
+        self.files().map(|file| file.len() as u64).sum()
     }
 
     /// Loads the files with the production loader, truncates a torn end, and opens the last file for appending.
@@ -62,6 +78,7 @@ impl AofFiles {
         for (index, increment) in self.increments.iter_mut().enumerate() {
             replay.begin_file(0);
             server.replay(&mut replay, now, &increment.bytes).expect("the append-only file is valid");
+            server.replay_edited_batches(&mut replay, now).expect("the append-only file is valid");
             let end = replay.end_file();
             assert!(!end.is_torn || index + 1 == count, "a file before the last one is torn");
             increment.bytes.truncate(end.valid_bytes as usize);
@@ -179,6 +196,11 @@ impl AofWriter {
         }
         queue.set_files_bytes(files.total_bytes());
         events
+    }
+
+    pub(super) fn sync_now(&mut self, server: &Server, files: &mut AofFiles) {
+        let (length, position) = (self.current(files).bytes.len(), self.written);
+        self.finish(DiskOperation::Fsync { length, position }, server, files, &mut Vec::new());
     }
 
     fn is_fsync_due(&self, now: Instant, server: &Server) -> bool {

@@ -1,26 +1,31 @@
 //! Runs the production server core in virtual time. This is the simulator's counterpart of `daemon/server`: it
 //! executes the core's actions on a directory in memory, and turns connections into [`Effect`]s.
 //!
-//! Without an append-only file, a process that keeps its data writes a snapshot at the moment it is killed.
+//! In cluster and durability worlds, a process without an append-only file writes a snapshot when it is killed.
 
 mod aof;
 mod connection;
+mod contents;
+mod options;
 mod replica_link;
 
+use super::values::Values;
 pub use aof::FSYNC_USUAL_MAX_US;
 use aof::{AofFiles, AofWriter};
 use connection::Connection;
+pub use contents::ID_SEPARATOR;
+pub use options::{Options, Persistence};
 use replica_link::ReplicaLink;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use vedette::config::server::ServerConfig;
 use vedette::model::cluster::ClusterMap;
 use vedette::model::{Address, GroupId};
-use vedette::rdb::{self, PartEncoder};
+use vedette::rdb::{self, PartEncoder, Position};
 use vedette::resp::{Reply, encode, reply};
 use vedette::server::cluster::link::{LinkAction, LinkEvent, LinkId};
+use vedette::server::persistence::integrity::ShutdownPosition;
 use vedette::server::supervised::Record;
-use vedette::server::{Action, InjectedBugs, Input, Level, Server};
+use vedette::server::{Action, Input, Level, Server};
 use vedette::stdx::Rng;
 use vedette::stdx::time::{Duration, Instant, Now};
 
@@ -56,26 +61,32 @@ pub enum Effect {
     Unexpected(String),
 }
 
-#[derive(Clone, Copy)]
-pub struct Options {
-    pub is_clustered: bool,
-    /// Keyspace notifications for string commands.
-    pub sends_notifications: bool,
-    pub append_only: bool,
-    pub bugs: InjectedBugs,
-}
-
 /// The files that survive a restart.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Directory {
     state: Option<(Record, Option<GroupId>)>,
     map: Option<Vec<u8>>,
+    shutdown_position: Option<ShutdownPosition>,
     snapshot: Option<Vec<u8>>,
     previous_snapshot: Option<Vec<u8>>,
     aof: AofFiles,
+    /// The length and the end of each file from which `loaded_writes` was read.
+    loaded_version: Vec<(usize, Vec<u8>)>,
+    loaded_writes: Values,
 }
 
 impl Directory {
+    fn load(&mut self, now: Now, server: &mut Server, options: Options) -> Option<Position> {
+        if options.persistence == Persistence::AppendOnly {
+            return self.aof.load(now, server);
+        }
+        let loaded =
+            rdb::load(self.snapshot.as_deref()?, server.hash_seed(), None).expect("the snapshot is valid");
+        let position = loaded.position.clone();
+        server.load(now, loaded);
+        position
+    }
+
     pub fn discard_data(&mut self) {
         (self.snapshot, self.previous_snapshot, self.aof) = Default::default();
     }
@@ -115,6 +126,10 @@ pub struct Process {
     local: SocketAddr,
     pub directory: Directory,
     pub is_disk_full: bool,
+    pub has_exited: bool,
+    is_cache: bool,
+    /// A `StoreMap` that failed. The daemon retries it too.
+    unstored_map: Option<Action>,
     pub fsync_max_us: u64,
     aof_writer: Option<AofWriter>,
     inbound: BTreeMap<ConnectionId, Connection>,
@@ -142,24 +157,7 @@ impl Process {
         mut directory: Directory,
         first_connection: ConnectionId,
     ) -> Self {
-        let mut text = format!(
-            "port {}\nprotected-mode no\nsave \"\"\nenable-debug-command yes\n\
-             repl-diskless-sync-delay 0\nrepl-backlog-size 64kb\n",
-            address.port
-        );
-        let optional_lines = [
-            (options.is_clustered, "cluster-enabled yes\n"),
-            (options.sends_notifications, "notify-keyspace-events K$\n"),
-            // The small size makes rewrites frequent.
-            (options.append_only, "appendonly yes\nauto-aof-rewrite-min-size 48kb\n"),
-        ];
-        text.extend(optional_lines.iter().filter(|(is_wanted, _)| *is_wanted).map(|(_, line)| *line));
-        if let Some(Address { host, port }) = master {
-            text.push_str(&format!("replicaof {host} {port}\n"));
-        }
-        let mut config = ServerConfig::default();
-        config.apply_text(&text, "simulator").expect("the configuration is valid");
-        let mut server = Server::new(config, seed, now);
+        let mut server = Server::new(options.config(address.port, master), seed, now);
         server.inject_bugs(options.bugs);
         let (record, group_id) = directory.state.clone().unzip();
         server.restore(now, record);
@@ -169,14 +167,10 @@ impl Process {
         if let Some(map) = &directory.map {
             server.restore_map(now, ClusterMap::decode(map).expect("the server stored a valid map"));
         }
-        let mut position = None;
-        if options.append_only {
-            position = directory.aof.load(now, &mut server);
-        } else if let Some(snapshot) = &directory.snapshot {
-            let loaded = rdb::load(&snapshot[..], server.hash_seed(), None).expect("the snapshot is valid");
-            position.clone_from(&loaded.position);
-            server.load(now, loaded);
-        }
+        let position = directory.load(now, &mut server, options);
+        directory
+            .shutdown_position
+            .take_if(|recorded| !server.check_shutdown_position(recorded, position.as_ref()));
         server.take_up_role(now, position);
         server.loading_ends(now);
         Process {
@@ -184,8 +178,11 @@ impl Process {
             local: socket_address(address),
             directory,
             is_disk_full: false,
+            has_exited: false,
+            unstored_map: None,
+            is_cache: options.is_cache,
             fsync_max_us: FSYNC_USUAL_MAX_US,
-            aof_writer: options.append_only.then(|| AofWriter::new(now, seed)),
+            aof_writer: (options.persistence == Persistence::AppendOnly).then(|| AofWriter::new(now, seed)),
             is_writing_base: false,
             inbound: BTreeMap::new(),
             replica_links: Vec::new(),
@@ -214,9 +211,32 @@ impl Process {
     }
 
     pub fn tick(&mut self, now: Now) {
+        if let Some(stored) = self.unstored_map.take().and_then(|action| self.execute(now, action)) {
+            self.input(now, stored);
+        }
         self.replica_links.retain_mut(|link| link.tick(now, &mut self.server, &mut self.out));
         self.input(now, Input::Tick);
         self.run_until_idle(now);
+    }
+
+    pub fn terminate(&mut self, now: Now) {
+        self.input(now, Input::Terminate { by_interrupt: false });
+        self.run_until_idle(now);
+    }
+
+    /// What the daemon writes after the core has asked to exit.
+    pub fn finish_files(&mut self, mut now: Now) {
+        self.run_aof_writer(now);
+        while let Some(done_at) = self.aof_writer.as_ref().and_then(AofWriter::deadline) {
+            now.mono = done_at;
+            self.run_aof_writer(now);
+        }
+        if let Some(writer) = &mut self.aof_writer {
+            writer.sync_now(&self.server, &mut self.directory.aof);
+        }
+        if let Some(position) = self.server.shutdown_position().filter(|_| !self.is_disk_full) {
+            self.directory.shutdown_position = Some(position);
+        }
     }
 
     /// With `is_observed`, every executed request is reported as an [`Effect::Executed`].
@@ -272,7 +292,7 @@ impl Process {
     /// Returns whether the directory has all data of the process, which must not run afterwards.
     pub fn persist_and_stop(&mut self, now: Now) -> bool {
         match &self.aof_writer {
-            Some(writer) => writer.is_complete() && self.server.is_log_on(),
+            Some(_) => self.is_aof_current(),
             None => self.save_and_stop(now).is_some(),
         }
     }
@@ -303,6 +323,10 @@ impl Process {
     fn run_until_idle(&mut self, now: Now) {
         let mut has_run = true;
         while has_run {
+            if self.is_cache {
+                let resident_bytes = self.server.keyspace().expires_len(0) as u64 * options::CACHED_KEY_BYTES;
+                self.input(now, Input::Memory { resident_bytes });
+            }
             self.run_connections(now);
             if self.server.is_stirred() {
                 self.input(now, Input::Tick);
@@ -352,7 +376,7 @@ impl Process {
     fn execute(&mut self, now: Now, action: Action) -> Option<Input> {
         let disk = if self.is_disk_full { Err(DISK_FULL.to_owned()) } else { Ok(()) };
         match action {
-            Action::Log { level: Level::Debug, .. } | Action::Free(_) => {}
+            Action::Log { level: Level::Debug, .. } | Action::Free(_) | Action::PurgeMemory => {}
             Action::Log { message, .. } => self.out.effects.push(Effect::Log(message)),
             Action::Respond { session, reply } => self.server.respond(session, reply),
             Action::Keep { ticket, record } => return Some(self.store_state(ticket, (record, None), disk)),
@@ -362,8 +386,9 @@ impl Process {
             Action::KeepDivergent { report, .. } => {
                 return Some(Input::DivergentKept { report, result: disk });
             }
-            Action::StoreMap(_) if self.is_disk_full => {}
+            Action::StoreMap(_) if self.is_disk_full => self.unstored_map = Some(action),
             Action::StoreMap(map) => {
+                self.unstored_map = None;
                 self.directory.map = map.map(Vec::from);
                 let map =
                     ClusterMap::decode(self.directory.map.as_ref()?).expect("the server stores a valid map");
@@ -373,6 +398,11 @@ impl Process {
             Action::SnapshotBegin | Action::BaseBegin => {
                 self.is_writing_base = matches!(action, Action::BaseBegin);
                 self.snapshot_in_progress = Some(Default::default());
+            }
+            Action::Exit { .. } => self.has_exited = true,
+            Action::SnapshotCancel => {
+                self.snapshot_in_progress = None;
+                return Some(Input::SnapshotEnded { result: Err("cancelled".to_owned()) });
             }
             Action::SnapshotAbandon => self.snapshot_in_progress = None,
             Action::SnapshotPart { part, .. } => {
@@ -385,7 +415,7 @@ impl Process {
                 match &mut self.aof_writer {
                     _ if disk.is_err() => {}
                     Some(writer) if self.is_writing_base => writer.new_base = Some(bytes),
-                    _ => self.directory.snapshot = Some(bytes),
+                    _ => self.directory.previous_snapshot = self.directory.snapshot.replace(bytes),
                 }
                 return Some(Input::SnapshotEnded { result: disk });
             }

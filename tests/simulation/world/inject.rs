@@ -38,6 +38,9 @@ impl World {
     }
 
     pub fn inject_fault(&mut self, fault: &Fault) {
+        if self.is_combined() && self.inject_combined_fault(fault) {
+            return;
+        }
         if self.has_workload() && self.inject_durability_fault(fault) {
             return;
         }

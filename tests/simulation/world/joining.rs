@@ -21,6 +21,8 @@ pub struct Joining {
     recovering: BTreeSet<usize>,
     /// Run ids of vanished machines, whose connections the servers still list.
     pub lingering: Vec<String>,
+    /// The sentinel on which `vedette recover` ran. The others join it, and never form a fleet of their own.
+    pub survivor: Option<usize>,
 }
 
 #[derive(Clone, Debug)]
@@ -31,8 +33,9 @@ pub enum JoinEvent {
 
 impl Joining {
     pub fn new(faults: &[Fault]) -> Self {
-        let enabled =
-            faults.iter().any(|fault| matches!(fault.kind, Kind::Wipe | Kind::Join | Kind::Relocate));
+        let enabled = faults.iter().any(|fault| {
+            matches!(fault.kind, Kind::Wipe | Kind::Join | Kind::Relocate | Kind::Recover | Kind::Reinstall)
+        });
         Joining { enabled, ..Joining::default() }
     }
 
@@ -99,7 +102,7 @@ impl World {
 
     /// Kills the sentinel and closes its peer links at once, so that they close even if the restart is
     /// immediate.
-    fn replace_process(&mut self, index: usize, down_us: u64) {
+    pub(super) fn replace_process(&mut self, index: usize, down_us: u64) {
         self.kill_sentinel(index);
         for at in (0..self.sentinels.len()).filter(|at| *at != index) {
             let life = self.sentinels[at].life;

@@ -9,6 +9,7 @@ use crate::simulation::schedule::{Fault, Kind};
 use vedette::sentinel::fleet::membership::PeerCommand;
 use vedette::sentinel::ledger::policy::PolicyCommand;
 use vedette::sentinel::{Command, FailoverRequest, Input, Sentinel, Switchover};
+use vedette::session::SessionId;
 
 /// Interval at which all missing links are redialled.
 const REDIAL_US: u64 = 500 * MS;
@@ -103,7 +104,7 @@ impl World {
         }
     }
 
-    pub(super) fn operator(&mut self, via: usize, command: &Command) {
+    pub(super) fn propose(&mut self, via: usize, session: SessionId, command: &Command) {
         let now = self.sentinel_now(via);
         let stalled = self.is_stalled(via);
         let Some(core) = self.sentinels[via].core.as_mut().filter(|core| !stalled && !core.is_joining())
@@ -111,7 +112,7 @@ impl World {
             return;
         };
         let mut actions = Vec::new();
-        core.propose_command(now, 1, command, &mut actions);
+        core.propose_command(now, session, command, &mut actions);
         self.execute_all(via, actions);
         self.rearm(via);
     }

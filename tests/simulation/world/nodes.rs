@@ -172,7 +172,7 @@ impl World {
             }
             return;
         };
-        if !self.nodes[index].node.alive {
+        if !self.nodes[index].node.alive && self.may_restart(index) {
             self.nodes[index].node.restart(keep_data, keep_dir);
             self.note(format!(
                 "{} restarts (data {keep_data}, dir {keep_dir})",

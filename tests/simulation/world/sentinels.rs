@@ -11,7 +11,7 @@ use vedette::sentinel::ledger::decision::LOG_VERSION;
 use vedette::sentinel::{Action, Identity, Input, LinkError, Sentinel};
 
 impl World {
-    fn config(&self, index: usize) -> SentinelConfig {
+    pub(super) fn config(&self, index: usize) -> SentinelConfig {
         // Parse a minimal file so that other settings get their real defaults.
         let groups = match self.cluster {
             Some(_) => self.cluster_config(),
@@ -29,6 +29,8 @@ impl World {
             mode: if self.plan.safe { Mode::Safe } else { Mode::Available },
             ..master.clone()
         };
+        let is_founder =
+            index < self.plan.sentinels && self.joining.survivor.is_none_or(|survivor| survivor == index);
         SentinelConfig {
             id: index as u64 + 1,
             bind: "10.0.0.1".into(),
@@ -37,11 +39,11 @@ impl World {
             lease_milliseconds: self.plan.lease_ms,
             port: sentinel_address(index).port,
             peers: (0..self.plan.sentinels)
-                .filter(|_| index < self.plan.sentinels)
+                .filter(|_| is_founder)
                 .map(|peer| PeerConfig { id: peer as u64 + 1, address: self.joining.address(peer) })
                 .collect(),
             join: (0..self.plan.sentinels)
-                .filter(|_| index >= self.plan.sentinels)
+                .filter(|peer| !is_founder && *peer != index)
                 .map(|peer| self.joining.address(peer))
                 .collect(),
             masters: defaults.masters.iter().map(master).collect(),
@@ -217,7 +219,8 @@ impl World {
                 }
                 // The simulation runs no drills.
                 Action::Rehearse { .. } | Action::Drill(_) | Action::DrillAbort { .. } => {}
-                Action::Respond { bytes, .. } if self.cluster.is_some() => {
+                Action::Respond { session, bytes } if self.cluster.is_some() => {
+                    self.on_operator_reply(session, &bytes);
                     self.note(format!(
                         "s{} answers {}",
                         index + 1,
@@ -248,6 +251,8 @@ impl World {
         };
         let (from, to) = (self.sentinel_host(index), self.node_host(node));
         let event = if !self.network.reachable(from, to) {
+            // TCP repeats its SYN after 1 s. A longer wait would take up most of a combined world.
+            let timeout_ms = if self.is_combined() { timeout_ms.min(1_000) } else { timeout_ms };
             let why = LinkError::Timeout;
             let event = Event::LinkDown { sentinel: index, life, channel: None, instance, why };
             self.schedule(self.now_us + timeout_ms * MS, event);
@@ -282,12 +287,13 @@ impl World {
         let Some(node) = self.server_at(instance) else { return };
         self.check_command_target(index, instance, &argv);
         let begins = |words: &[&str]| argv.iter().zip(words).all(|(had, word)| had == word.as_bytes());
-        let usual: [&[&str]; 6] = [
+        let usual: [&[&str]; 7] = [
             &["PING"],
             &["INFO"],
             &["PUBLISH"],
             &["VEDETTE", "LEASE"],
             &["VEDETTE", "MAP"],
+            &["VEDETTE", "FLEET"],
             &["CLIENT", "LIST"],
         ];
         if !usual.iter().any(|words| begins(words)) {

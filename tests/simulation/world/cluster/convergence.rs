@@ -55,7 +55,8 @@ impl World {
             let address = self.nodes[node].node.address.clone();
             let text = self.server_info(node).ok_or(format!("{address} is not running"))?;
             let info = Info::parse(&text);
-            let is_master = info.get("role") == Some("master") && info.get("vedette_vouched") == Some("yes");
+            let is_master = info.get("role") == Some("master")
+                && (!self.plan.bundled || info.get("vedette_vouched") == Some("yes"));
             if address == master && !is_master {
                 return Err(format!("{address} is not a master with a lease"));
             }
@@ -82,7 +83,7 @@ impl World {
     }
 
     /// I24: no move is left open.
-    fn move_blocker(&self) -> Option<String> {
+    pub(super) fn move_blocker(&self) -> Option<String> {
         let has_moves = self.cluster().plan.shards > 0 && !self.checkers.may_give_up();
         let leader = self.resolve_target(Who::Leader).filter(|_| has_moves)?;
         let clusters = self.sentinels[leader].core.as_ref()?.cluster_statuses(self.sentinel_now(leader).mono);
@@ -143,7 +144,7 @@ impl World {
     }
 }
 
-fn follows(info: &Info<'_>, master: &Address) -> bool {
+pub(super) fn follows(info: &Info<'_>, master: &Address) -> bool {
     info.get("master_link_status") == Some("up")
         && info.get("master_host") == Some(master.host.as_str())
         && info.number("master_port") == Some(i64::from(master.port))

@@ -8,6 +8,7 @@ use crate::simulation::network::Host;
 use crate::simulation::schedule::{Fault, Kind, Who};
 use crate::simulation::world::{Event, MS, World};
 use vedette::resp::{Protocol, Writer};
+use vedette::sentinel::Command;
 use vedette::sentinel::api::{self, Outcome, ProcessFacts};
 
 /// Time between the servers of a rollout. Long enough for a server to return and resync.
@@ -122,20 +123,25 @@ impl World {
 
     /// Sends the command to a running sentinel, which parses it as it would a client's.
     pub(super) fn send_cluster_command(&mut self, arguments: &str) {
-        let text = format!("SENTINEL CLUSTER {arguments}");
+        if let Some((via, command)) = self.parse_at_sentinel(&format!("SENTINEL CLUSTER {arguments}")) {
+            self.schedule(self.now_us, Event::Operator { via, command: Box::new(command) });
+        }
+    }
+
+    /// Returns a running sentinel and the command for it to propose, unless it answers by itself.
+    pub(super) fn parse_at_sentinel(&mut self, text: &str) -> Option<(usize, Command)> {
         self.note(format!("operator: {text}"));
         let running: Vec<usize> = (0..self.sentinels.len()).filter(|at| self.answer(*at).is_some()).collect();
-        let Some(via) = self.rng.choice(running) else { return };
-        let Some(core) = &self.sentinels[via].core else { return };
+        let via = self.rng.choice(running)?;
+        let core = self.sentinels[via].core.as_ref()?;
         let facts = core.facts(self.sentinel_now(via).mono, ProcessFacts::default());
         let argv: Vec<&[u8]> = text.split(' ').map(str::as_bytes).collect();
         let mut reply = Vec::new();
         let outcome = api::execute(&facts, &argv, &mut Writer::new(&mut reply, Protocol::Resp2));
-        match outcome {
-            Outcome::Submit { command, .. } => {
-                self.schedule(self.now_us, Event::Operator { via, command: Box::new(command) });
-            }
-            _ => self.note(format!("s{} answers {}", via + 1, String::from_utf8_lossy(&reply).trim_end())),
+        if let Outcome::Submit { command, .. } = outcome {
+            return Some((via, command));
         }
+        self.note(format!("s{} answers {}", via + 1, String::from_utf8_lossy(&reply).trim_end()));
+        None
     }
 }

@@ -2,10 +2,12 @@
 //! of a move.
 
 mod clients;
+mod combined;
 mod convergence;
 mod durability;
 mod faults;
 mod processes;
+mod transport;
 
 use super::{Event, MS, NODE_TICK_US, PROBE_US, World, node_address};
 use crate::simulation::cluster::checker::ClusterChecker;
@@ -14,6 +16,7 @@ use crate::simulation::cluster::{
 };
 use crate::simulation::data_node::Output;
 use crate::simulation::data_node::cluster::{ClusterState, MapCache, split_entry};
+use crate::simulation::process::ConnectionId;
 use crate::simulation::schedule::When;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -63,7 +66,7 @@ pub enum ClusterEvent {
     WorkloadTurn {
         client: usize,
     },
-    ClientSegment(durability::ClientSegment),
+    ClientSegment(transport::ClientSegment),
 }
 
 impl ClusterEvent {
@@ -84,6 +87,10 @@ pub struct Cluster {
     clients: clients::Clients,
     /// Replaces `clients` in durability worlds.
     workload: Option<durability::Workload>,
+    /// Replaces `clients` in combined worlds.
+    combined: Option<combined::Combined>,
+    /// The client connections of `workload` or `combined`.
+    connections: BTreeMap<ConnectionId, transport::Connection>,
     /// By server. Unused if the servers are modelled.
     processes: Vec<processes::ProcessHost>,
     /// Faults that wait for a step of a move: the earliest time, the step and the index in the schedule.
@@ -128,8 +135,10 @@ impl World {
     /// The `masters` and `clusters` entries of the sentinels' configuration.
     pub(super) fn cluster_config(&self) -> String {
         let plan = &self.cluster().plan;
-        let durability = self.plan.durability.as_ref().map_or_else(String::new, |durability| {
-            format!(", durability: {}, when-degraded: {}", durability.mode, durability.when_degraded)
+        let terms = self.plan.durability.as_ref().map(|plan| (plan.mode, plan.when_degraded));
+        let terms = terms.or(self.plan.combined.as_ref().map(|plan| (plan.mode, plan.when_degraded)));
+        let durability = terms.map_or_else(String::new, |(mode, when_degraded)| {
+            format!(", durability: {mode}, when-degraded: {when_degraded}")
         });
         let master = |group: usize| {
             let address = node_address(plan.nodes_of(group).start);
@@ -155,6 +164,12 @@ impl World {
             clients: clients::Clients::new(self.rng.u64(..), plan.keys),
             workload: self.plan.durability.clone().map(|plan| durability::Workload::new(plan, groups)),
             processes: self.nodes.iter().map(|_| Default::default()).collect(),
+            combined: self
+                .plan
+                .combined
+                .clone()
+                .map(|combined| combined::Combined::new(combined, groups, plan.keys)),
+            connections: BTreeMap::new(),
             step_faults: Vec::new(),
             source: None,
             targets: BTreeMap::new(),
@@ -170,9 +185,15 @@ impl World {
             let first = plan.nodes_of(plan.group_of(index)).start;
             let node = &mut self.nodes[index].node;
             node.detailed = true;
-            node.cluster = Some(Box::new(ClusterState::new(plan.clone(), cache.clone())));
+            match &self.plan.combined {
+                Some(combined) => node.has_fixed_config = combined.has_fixed_config,
+                None => node.cluster = Some(Box::new(ClusterState::new(plan.clone(), cache.clone()))),
+            }
             node.configure_master(0, (index != first).then(|| node_address(first)), &mut Vec::new());
             self.schedule(NODE_TICK_US + index as u64, Event::NodeTick { node: index });
+        }
+        if self.is_combined() {
+            self.add_clone_host();
         }
         for index in 0..self.plan.sentinels {
             self.start_sentinel(index);
@@ -181,20 +202,29 @@ impl World {
         self.schedule(100 * MS, Event::Probe);
     }
 
-    /// Runs until the cluster serves with full sync sets and every key has data, then arms the schedule.
-    pub fn start_cluster(&mut self) {
+    /// Runs until the cluster serves with full sync sets.
+    fn await_start(&mut self) {
         while let Some(reason) = self.start_blocker().filter(|_| !self.checkers.failed()) {
             if self.now_us > START_MAX_US {
                 self.checkers.fail(format!("P6: the cluster does not start: {reason}"));
             }
             self.run_until(self.now_us + 200 * MS);
         }
+    }
+
+    /// Runs until every key has data, then arms the schedule.
+    pub fn start_cluster(&mut self) {
+        self.await_start();
         if self.has_workload() {
             self.start_workload();
         } else {
             self.start_clients();
         }
         self.run_until(self.now_us + WARM_UP_US);
+        self.arm_schedule();
+    }
+
+    fn arm_schedule(&mut self) {
         self.note("--- faults begin ---".into());
         for index in 0..self.faults.len() {
             let at_us = self.now_us + self.faults[index].at_ms * MS;
@@ -215,6 +245,7 @@ impl World {
             ClusterEvent::Timeout { node, id, key } => self.on_timeout(node, id, key),
             ClusterEvent::Segment(segment) => self.on_segment(segment),
             ClusterEvent::Wake { node, at_us } => self.wake_process(node, at_us),
+            ClusterEvent::WorkloadTurn { client } if self.is_combined() => self.writer_turn(client),
             ClusterEvent::WorkloadTurn { client } => self.workload_turn(client),
             ClusterEvent::ClientSegment(segment) => self.on_client_segment(segment),
             ClusterEvent::MoveServer { .. } if self.chained_faults.over => {}
@@ -236,6 +267,7 @@ impl World {
 
     /// Handles the outputs that a cluster world treats differently, and returns the others.
     pub(super) fn cluster_output(&mut self, node: usize, output: Output) -> Option<Output> {
+        let output = if self.is_combined() { self.stock_output(node, output)? } else { output };
         match output {
             // A fault at a step of a move has killed the server in the middle of its outputs.
             _ if !self.nodes[node].node.alive => {}
@@ -292,6 +324,9 @@ impl World {
         if self.has_workload() {
             self.follow_committed_groups(sentinel);
         }
+        if self.is_combined() {
+            self.follow_slot_owners();
+        }
         if let Some((source, target)) = queued {
             // The source may also have a running attempt, whose target later steps must still find.
             let running = self.cluster_mut().targets.insert(source, target);
@@ -303,7 +338,12 @@ impl World {
     /// Called when any sentinel first emits this event.
     pub(super) fn on_new_cluster_event(&mut self, event: &ModelEvent) {
         let verdict = self.cluster_mut().checker.event(event);
-        self.check(verdict);
+        if self.is_combined() {
+            // A move may rightly fail here, because some faults never end.
+            self.on_combined_event(event);
+        } else {
+            self.check(verdict);
+        }
         if self.has_workload() {
             self.on_durability_event(event);
         }
@@ -318,7 +358,7 @@ impl World {
             }
             _ => false,
         };
-        if may_lose_writes {
+        if may_lose_writes && !self.is_combined() {
             self.extend_risk(group);
         }
         if event.kind == EventKind::MoveCommitted {
@@ -332,6 +372,9 @@ impl World {
     }
 
     pub(super) fn probe_cluster(&mut self) {
+        if self.is_combined() {
+            self.probe_combined();
+        }
         if self.has_workload() {
             self.end_finished_exemptions();
             self.force_refused_failovers();
@@ -343,7 +386,7 @@ impl World {
             }
         }
         if self.now_us % RESOLVE_US < PROBE_US {
-            for node in 0..self.nodes.len() {
+            for node in 0..self.plan.nodes {
                 let address = &self.nodes[node].node.address;
                 let has_moved = *address != node_address(node);
                 let group = || self.newest_ledger()?.group(&group_name(self.group_of(node)));

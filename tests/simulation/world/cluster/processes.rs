@@ -7,7 +7,7 @@ use super::ClusterEvent;
 use crate::simulation::adapter;
 use crate::simulation::cluster::{Answer, Keys, Observation, Request, Step, key_name};
 use crate::simulation::process::{
-    ConnectionId, Directory, Effect, FSYNC_USUAL_MAX_US, Options, Process, socket_address,
+    ConnectionId, Directory, Effect, FSYNC_USUAL_MAX_US, Options, Persistence, Process, socket_address,
 };
 use crate::simulation::world::{Event, MS, World, sentinel_address};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -64,10 +64,10 @@ enum Peer {
 
 #[derive(Default)]
 pub(super) struct ProcessHost {
-    process: Option<Process>,
+    pub(super) process: Option<Process>,
     /// The directory while no process runs, and the node uuid of the model, which changes when it is lost.
-    directory: Directory,
-    directory_uuid: String,
+    pub(super) directory: Directory,
+    pub(super) directory_uuid: String,
     /// The run ID of the running process.
     run_id: Option<RunId>,
     /// The longest duration of an fsync during a fault, and when that fault ends.
@@ -85,11 +85,11 @@ impl World {
         self.plan.cluster.as_ref().is_some_and(|cluster| cluster.real_servers)
     }
 
-    fn process_host(&mut self, node: usize) -> &mut ProcessHost {
+    pub(super) fn process_host(&mut self, node: usize) -> &mut ProcessHost {
         &mut self.cluster_mut().processes[node]
     }
 
-    fn process_now(&self, node: usize) -> Now {
+    pub(super) fn process_now(&self, node: usize) -> Now {
         Now {
             mono: Instant::from_micros(self.node_clock(node)),
             wall: Wall(1_700_000_000_000 + self.now_us / MS),
@@ -104,18 +104,27 @@ impl World {
         self.nodes[node].node.alive && self.nodes[node].node.run == run
     }
 
+    fn process_options(&self, node: usize) -> Options {
+        if self.is_combined() {
+            return self.combined_options(node);
+        }
+        let durability = self.plan.durability.as_ref();
+        let is_append_only = durability.is_some_and(|plan| plan.append_only);
+        Options {
+            is_clustered: self.cluster().plan.shards > 0,
+            sends_notifications: durability.is_some(),
+            persistence: if is_append_only { Persistence::AppendOnly } else { Persistence::None },
+            bugs: durability.map(|plan| plan.bugs).unwrap_or_default(),
+            ..Options::default()
+        }
+    }
+
     pub(in crate::simulation::world) fn start_process(&mut self, node: usize, keep_data: bool) {
         let (now, seed, (_, run)) = (self.process_now(node), self.rng.u64(..), self.endpoint(node));
         let (address, uuid) = (self.nodes[node].node.address.clone(), self.nodes[node].node.uuid());
         let master = Some(self.committed_master_for(node)).filter(|master| *master != node);
         let master = master.map(|master| self.nodes[master].node.address.clone());
-        let durability = self.plan.durability.as_ref();
-        let options = Options {
-            is_clustered: self.cluster().plan.shards > 0,
-            sends_notifications: durability.is_some(),
-            append_only: durability.is_some_and(|plan| plan.append_only),
-            bugs: durability.map(|plan| plan.bugs).unwrap_or_default(),
-        };
+        let options = self.process_options(node);
         if !keep_data || self.process_host(node).directory_uuid != uuid {
             self.record_data_loss(node);
         }
@@ -136,7 +145,7 @@ impl World {
             slow_fsync_us,
             ..ProcessHost::default()
         };
-        if self.has_workload() {
+        if self.has_workload() || self.is_combined() {
             let info = self.query_process(node, &["INFO", "server"]).expect("INFO does not block");
             let run_id = info.as_str().and_then(|text| RunId::parse(Info::parse(text).get("run_id")?));
             self.process_host(node).run_id = Some(run_id.expect("INFO has the run ID"));
@@ -146,10 +155,12 @@ impl World {
 
     pub(in crate::simulation::world) fn kill_process(&mut self, node: usize, keep_data: bool) {
         let (now, acknowledges_after_fsync) = (self.process_now(node), self.acknowledges_after_fsync(node));
+        // In a combined world, a server keeps only what it has saved by itself.
+        let saves = keep_data && !self.is_combined();
         let host = self.process_host(node);
         let Some(mut process) = host.process.take() else { return };
         // With `sync-disk`, a server must not acknowledge what its files lack, so an incomplete file is no excuse.
-        let is_data_kept = keep_data && (process.persist_and_stop(now) || acknowledges_after_fsync);
+        let is_data_kept = saves && (process.persist_and_stop(now) || acknowledges_after_fsync);
         if !keep_data {
             process.directory.discard_data();
         }
@@ -234,11 +245,17 @@ impl World {
         let Some(process) = &mut self.process_host(node).process else { return };
         (process.is_disk_full, process.fsync_max_us) = (is_disk_full, fsync_max_us);
         act(process, now);
-        let effects = process.take_effects();
+        if process.has_exited {
+            process.finish_files(now);
+        }
+        let (effects, has_exited) = (process.take_effects(), process.has_exited);
         // A fault at a step of a move precedes the messages that announce the step.
         self.observe_export(node, &effects);
         for effect in effects {
             self.execute_effect(node, effect);
+        }
+        if has_exited {
+            self.on_process_exit(node);
         }
         self.schedule_wakeup(node);
     }
@@ -321,8 +338,11 @@ impl World {
         }
         match effect {
             Effect::Dial { connection, address } => {
+                self.check_dial(node, &address);
                 let own = self.endpoint(node);
-                match self.node_at(&address).map(|other| self.endpoint(other)) {
+                // Both ends of a connection have one ID, so a server cannot connect to itself.
+                match self.node_at(&address).filter(|other| *other != node).map(|other| self.endpoint(other))
+                {
                     Some(to) => {
                         self.process_host(node).peers.insert(connection, Peer::Server(to));
                         self.send_segment(Segment { connection, from: own, to, content: Content::Open });

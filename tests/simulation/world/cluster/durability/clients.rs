@@ -207,7 +207,11 @@ impl World {
 
     /// A reader that keeps its master reconnects to it, because only such a client can see a stale read. An
     /// isolated master closes waiting connections before its successor takes writes.
-    pub(super) fn on_closed_by_server(&mut self, client: usize, connection: ConnectionId) {
+    pub(in crate::simulation::world::cluster) fn on_closed_by_server(
+        &mut self,
+        client: usize,
+        connection: ConnectionId,
+    ) {
         let state = self.workload_client(client);
         let Some(group) = state.group_of_connection(connection) else { return };
         let Behavior { role, keeps_old_master, .. } = state.behavior;
@@ -263,7 +267,12 @@ impl World {
         }
     }
 
-    pub(super) fn client_receives(&mut self, client: usize, connection: ConnectionId, bytes: &[u8]) {
+    pub(in crate::simulation::world::cluster) fn client_receives(
+        &mut self,
+        client: usize,
+        connection: ConnectionId,
+        bytes: &[u8],
+    ) {
         let Some(group) = self.workload_client(client).group_of_connection(connection) else { return };
         let session = self.workload_client(client).sessions.get_mut(&group).expect("the session is open");
         session.unparsed.extend_from_slice(bytes);

@@ -34,7 +34,12 @@ impl World {
         true
     }
 
-    fn cut_off(&mut self, host: Host, others: std::ops::Range<Host>, fault: &Fault) {
+    pub(in crate::simulation::world::cluster) fn cut_off(
+        &mut self,
+        host: Host,
+        others: std::ops::Range<Host>,
+        fault: &Fault,
+    ) {
         let pairs =
             others.filter(|other| *other != host).flat_map(|other| [(host, other), (other, host)]).collect();
         self.cut(NetworkFault::Blocks { pairs, lose: fault.size == 1 }, fault.for_ms * MS);

@@ -3,18 +3,14 @@
 
 mod clients;
 mod faults;
-mod transport;
-
-pub(super) use transport::ClientSegment;
 
 use crate::simulation::cluster::{Key, group_name, group_named};
 use crate::simulation::durability::coverage::{Coverage, Reason, is_protected};
 use crate::simulation::durability::history::{self, Exemption, Operation, Outcome};
 use crate::simulation::durability::model::{Command, KeyType};
 use crate::simulation::durability::{Counts, DurabilityPlan};
-use crate::simulation::process::ConnectionId;
 use crate::simulation::world::{MS, World};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use vedette::model::event::{Event, EventKind};
 use vedette::model::{Address, RunId};
@@ -60,7 +56,6 @@ impl GroupState {
 pub(super) struct Workload {
     plan: DurabilityPlan,
     clients: Vec<clients::Client>,
-    connections: BTreeMap<ConnectionId, transport::Connection>,
     /// In the order in which they were sent. The index is an operation's ID.
     operations: Vec<(Key, Operation)>,
     groups: Vec<GroupState>,
@@ -81,7 +76,6 @@ impl Workload {
         Workload {
             plan,
             clients: Vec::new(),
-            connections: BTreeMap::new(),
             operations: Vec::new(),
             groups: (0..groups).map(group).collect(),
             exemptions: Vec::new(),
@@ -270,7 +264,8 @@ impl World {
     pub(in crate::simulation) fn check_history(&mut self) {
         (0..self.group_count()).for_each(|group| self.close_exemption(group));
         let plan = self.cluster().plan.clone();
-        let Workload { operations, connections, groups, exemptions, counts, .. } = self.workload_mut();
+        let connections = std::mem::take(&mut self.cluster_mut().connections);
+        let Workload { operations, groups, exemptions, counts, .. } = self.workload_mut();
         let mut by_key = vec![Vec::new(); plan.keys];
         for (key, mut operation) in operations.iter().cloned() {
             match operation.outcome {

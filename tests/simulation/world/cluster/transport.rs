@@ -1,4 +1,4 @@
-//! Carries the byte streams between the clients of a durability world and the servers.
+//! Carries the byte streams between the clients of a durability or combined world and the servers.
 
 use crate::simulation::process::ConnectionId;
 use crate::simulation::world::cluster::ClusterEvent;
@@ -9,7 +9,7 @@ use crate::simulation::world::{Event, World};
 pub struct ClientSegment {
     connection: ConnectionId,
     /// The receiving server, or `None` on the way to the client.
-    pub(in crate::simulation::world::cluster) to_server: Option<usize>,
+    pub(super) to_server: Option<usize>,
     content: Content,
 }
 
@@ -29,12 +29,12 @@ fn id_at_process(connection: ConnectionId) -> ConnectionId {
 
 impl World {
     fn client_connection(&mut self, connection: ConnectionId) -> &mut Connection {
-        self.workload_mut().connections.get_mut(&connection).expect("connections are kept until the end")
+        self.cluster_mut().connections.get_mut(&connection).expect("connections are kept until the end")
     }
 
     pub(super) fn connect_client(&mut self, client: usize, node: usize) -> ConnectionId {
         let server = self.endpoint(node);
-        let connections = &mut self.workload_mut().connections;
+        let connections = &mut self.cluster_mut().connections;
         let id = connections.len() as ConnectionId;
         connections.insert(id, Connection { client, server, is_broken: false, server_closed_us: None });
         self.send_to_server(id, Content::Open);
@@ -50,11 +50,7 @@ impl World {
         self.send(id_at_process(connection), self.client_host(), self.node_host(node), Event::Cluster(event));
     }
 
-    pub(in crate::simulation::world::cluster) fn send_to_client(
-        &mut self,
-        connection: ConnectionId,
-        content: Content,
-    ) {
+    pub(super) fn send_to_client(&mut self, connection: ConnectionId, content: Content) {
         let now_us = self.now_us;
         let state = self.client_connection(connection);
         if matches!(content, Content::Close) {
@@ -81,17 +77,18 @@ impl World {
         }
     }
 
-    pub(in crate::simulation::world::cluster) fn on_client_segment(&mut self, segment: ClientSegment) {
+    pub(super) fn on_client_segment(&mut self, segment: ClientSegment) {
         let ClientSegment { connection, to_server, content } = segment;
         let Connection { client, server, server_closed_us, .. } = *self.client_connection(connection);
         let (node, id) = (server.0, id_at_process(connection));
         match (to_server, content) {
+            (None, content) if self.is_combined() => self.writer_receives(client, connection, content),
             (None, Content::Data(bytes)) => self.client_receives(client, connection, &bytes),
             (None, _) => self.on_closed_by_server(client, connection),
             _ if server_closed_us.is_some() => {}
             _ if !self.is_running(server) => self.send_to_client(connection, Content::Close),
             // P3 excepts a server that has lost its directory until the sentinels have found it.
-            (_, Content::Open) if !self.is_process_supervised(node) => {
+            (_, Content::Open) if self.has_workload() && !self.is_process_supervised(node) => {
                 self.send_to_client(connection, Content::Close)
             }
             (_, Content::Open) => self.accept_workload_client(node, id, connection),

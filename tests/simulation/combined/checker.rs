@@ -1,0 +1,218 @@
+//! Checks P15 and P18 from the clients' history and from what the servers hold. It reads no state of the sentinels.
+//!
+//! Every write creates a key of its own, so a data set is a set of write IDs. The world reports the copies before and
+//! after each destructive fault. A write that vanishes at any other time was discarded by an automatic step.
+
+use super::{Count, Counts, Exemption};
+use crate::simulation::cluster::{Key, group_name};
+use crate::simulation::values::Values;
+use std::collections::BTreeMap;
+
+type Verdict = Result<(), String>;
+
+/// The writes that the servers of one group hold.
+#[derive(Clone, Default)]
+pub struct Copies {
+    pub anywhere: Values,
+    pub on_disk: Values,
+    /// Held by servers that an operator removed, which the other two sets leave out.
+    pub on_removed: Values,
+}
+
+#[derive(Default)]
+struct Write {
+    /// Selects the slot.
+    key: Key,
+    sent_us: u64,
+    is_confirmed: bool,
+    was_saved: bool,
+    /// A fault took it off the last disk of a group.
+    was_on_damaged_disk: bool,
+    exemption: Option<Exemption>,
+}
+
+#[derive(Default)]
+struct GroupState {
+    /// Lost from this group while another one owned them. That matters if a slot move is about to commit.
+    lost_imports: Values,
+    /// An operator has accepted the loss of whatever the next master lacks.
+    accepted_loss: Option<Exemption>,
+}
+
+pub struct Checker {
+    writes: BTreeMap<u64, Write>,
+    /// By key, the group that owns its slot.
+    pub owners: Vec<usize>,
+    groups: Vec<GroupState>,
+    /// By replication ID and offset, the first server seen there and its data.
+    positions: BTreeMap<(String, i64), (usize, Values)>,
+    /// Requests that got an error or a closed connection before any fault.
+    unanswered: Values,
+    pub counts: Counts,
+}
+
+impl Checker {
+    pub fn new(groups: usize, keys: usize) -> Self {
+        Checker {
+            writes: BTreeMap::new(),
+            owners: vec![0; keys],
+            groups: (0..groups).map(|_| GroupState::default()).collect(),
+            positions: BTreeMap::new(),
+            unanswered: Values::default(),
+            counts: Counts::default(),
+        }
+    }
+
+    /// Returns the ID of a new write. IDs start at 1, because 0 is the keep-alive of modelled servers.
+    pub fn begin_write(&mut self, key: Key, sent_us: u64) -> u64 {
+        let id = self.writes.len() as u64 + 1;
+        self.writes.insert(id, Write { key, sent_us, ..Write::default() });
+        id
+    }
+
+    pub fn key_of(&self, id: u64) -> Key {
+        self.writes[&id].key
+    }
+
+    fn write(&mut self, id: u64) -> &mut Write {
+        self.writes.get_mut(&id).expect("only clients create keys")
+    }
+
+    pub fn confirm(&mut self, id: u64) {
+        self.write(id).is_confirmed = true;
+    }
+
+    pub fn record_unanswered(&mut self, id: u64) {
+        self.unanswered.insert(id);
+    }
+
+    pub fn exempt(&mut self, id: u64, reason: Exemption) {
+        self.write(id).exemption.get_or_insert(reason);
+    }
+
+    pub fn end_exemption(&mut self, id: u64, reason: Exemption) {
+        self.write(id).exemption.take_if(|current| *current == reason);
+    }
+
+    /// Exempts the writes whose last copy in this group vanished between `before` and `after`.
+    pub fn record_loss(&mut self, group: usize, before: &Copies, after: &Copies, reason: Exemption) {
+        for id in before.anywhere.without(&after.anywhere) {
+            if self.owners[self.key_of(id)] != group {
+                self.groups[group].lost_imports.insert(id);
+            } else {
+                self.exempt(
+                    id,
+                    if after.on_removed.contains(id) { Exemption::RemovedServer } else { reason },
+                );
+            }
+        }
+        for id in before.on_disk.without(&after.on_disk) {
+            self.write(id).was_on_damaged_disk = true;
+        }
+    }
+
+    pub fn begin_accepted_loss(&mut self, group: usize, reason: Exemption) {
+        self.groups[group].accepted_loss = Some(reason);
+    }
+
+    pub fn accepts_loss(&self, group: usize) -> bool {
+        self.groups[group].accepted_loss.is_some()
+    }
+
+    /// The group has one master again. What that master has stays protected.
+    pub fn end_accepted_loss(&mut self, group: usize, on_master: &Values) {
+        let reason = self.groups[group].accepted_loss.take();
+        for (id, write) in &mut self.writes {
+            if self.owners[write.key] == group && !on_master.contains(*id) {
+                write.exemption = write.exemption.or(reason);
+            }
+        }
+    }
+
+    /// I32, I33 and I35. `copies` has one entry for each group.
+    pub fn check_copies(&mut self, copies: &[Copies]) -> Verdict {
+        for (&id, write) in self.writes.iter_mut().filter(|(_, write)| write.exemption.is_none()) {
+            let owner = self.owners[write.key];
+            let (held, group) = (&copies[owner], &self.groups[owner]);
+            if self.unanswered.contains(id) && held.anywhere.contains(id) {
+                return Err(format!(
+                    "I35: a planned change executed {} without answering it",
+                    write.describe(id)
+                ));
+            }
+            if !write.is_confirmed {
+                continue;
+            }
+            write.was_saved |= held.on_disk.contains(id);
+            let has_left_disks =
+                write.must_be_on_disk() && !copies.iter().any(|any| any.on_disk.contains(id));
+            if held.anywhere.contains(id) && !has_left_disks {
+                continue;
+            }
+            write.exemption = group
+                .accepted_loss
+                .or(group.lost_imports.contains(id).then_some(Exemption::Environment))
+                .or(held.on_removed.contains(id).then_some(Exemption::RemovedServer));
+            if write.exemption.is_none() {
+                let (write, owner) = (write.describe(id), group_name(owner));
+                return Err(match held.anywhere.contains(id) {
+                    true => format!("I33: {write} of {owner} was saved, and is now on no disk"),
+                    false => format!("I32: {owner} has discarded the last copy of the confirmed {write}"),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// I32 at the end: a group must not serve without a write that only waits to be overwritten elsewhere.
+    pub fn check_master(&self, group: usize, on_master: &Values) -> Verdict {
+        let is_lost = |(id, write): &(&u64, &Write)| {
+            write.is_protected() && self.owners[write.key] == group && !on_master.contains(**id)
+        };
+        match self.writes.iter().find(is_lost).filter(|_| !self.accepts_loss(group)) {
+            Some((id, write)) => Err(format!(
+                "I32: {} serves without the confirmed {}",
+                group_name(group),
+                write.describe(*id)
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// I34, also between states at different times.
+    pub fn check_position(&mut self, node: usize, position: (String, i64), data: &Values) -> Verdict {
+        let (first, known) = self.positions.entry(position.clone()).or_insert_with(|| (node, data.clone()));
+        self.counts.increase(Count::ComparedPositions, u64::from(*first != node));
+        match known.without(data).chain(data.without(known)).next() {
+            Some(id) => {
+                Err(format!("I34: n{} and n{} differ in write {id} at {position:?}", *first + 1, node + 1))
+            }
+            None => Ok(()),
+        }
+    }
+
+    pub fn totals(&self) -> Counts {
+        let mut counts = self.counts.clone();
+        for write in self.writes.values().filter(|write| write.is_confirmed) {
+            counts.increase(Count::Confirmed, 1);
+            counts.increase(write.exemption.map_or(Count::Verified, Count::Exempt), 1);
+            counts
+                .increase(Count::VerifiedOnDisk, u64::from(write.is_protected() && write.must_be_on_disk()));
+        }
+        counts
+    }
+}
+
+impl Write {
+    fn is_protected(&self) -> bool {
+        self.is_confirmed && self.exemption.is_none()
+    }
+
+    fn must_be_on_disk(&self) -> bool {
+        self.was_saved && !self.was_on_damaged_disk
+    }
+
+    fn describe(&self, id: u64) -> String {
+        format!("write {id} (key {}, sent at {:.3})", self.key, self.sent_us as f64 / 1e6)
+    }
+}

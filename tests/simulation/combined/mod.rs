@@ -1,0 +1,117 @@
+//! Combined worlds draw their shape, durability, persistence, faults and operator commands independently. This folder
+//! has the plan, the schedule and the checks of P15 and P18. `world/cluster/combined` runs such a world.
+
+pub mod checker;
+pub mod draw;
+pub mod safeguards;
+mod sweep;
+
+use super::process::Persistence;
+use std::collections::BTreeMap;
+use std::fmt;
+use vedette::model::safeguard::Safeguard;
+use vedette::model::{Durability, WhenDegraded};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CombinedPlan {
+    /// The mode in the sentinels' files.
+    pub mode: Durability,
+    pub when_degraded: WhenDegraded,
+    pub persistence: Persistence,
+    /// Some keys have a TTL, and are evicted at `maxmemory`.
+    pub is_cache: bool,
+    /// The configuration has an installation name.
+    pub is_named: bool,
+    /// Stock servers are configured by arguments, so they restart in their original roles.
+    pub has_fixed_config: bool,
+    /// The schedule begins with the first start, before any group has formed.
+    pub has_early_faults: bool,
+    pub disabled: Option<Safeguard>,
+}
+
+impl CombinedPlan {
+    pub const OPTIONS: &[&str] =
+        &["file-mode", "file-degraded", "persistence", "cache", "named", "fixed-config", "early-faults"];
+
+    /// Reads one `NAME=VALUE` of a schedule's plan line.
+    pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        let invalid = |expected: &str| format!("`{name}={value}`: {expected}");
+        let truth = || value.parse::<bool>().map_err(|_| invalid("true or false"));
+        match name {
+            "file-mode" => self.mode = value.parse().map_err(invalid)?,
+            "file-degraded" => self.when_degraded = value.parse().map_err(invalid)?,
+            "persistence" => self.persistence = value.parse().map_err(invalid)?,
+            "cache" => self.is_cache = truth()?,
+            "named" => self.is_named = truth()?,
+            "fixed-config" => self.has_fixed_config = truth()?,
+            "early-faults" => self.has_early_faults = truth()?,
+            _ => return Err(format!("a plan has no `{name}`")),
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for CombinedPlan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { mode, when_degraded, persistence, .. } = self;
+        write!(f, "file-mode={mode} file-degraded={when_degraded} persistence={persistence} ")?;
+        let Self { is_cache, is_named, has_fixed_config, has_early_faults, .. } = self;
+        write!(
+            f,
+            "cache={is_cache} named={is_named} fixed-config={has_fixed_config} early-faults={has_early_faults}"
+        )
+    }
+}
+
+/// Why a confirmed write may vanish.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Exemption {
+    /// A fault destroyed the last copy in the group that owns the key.
+    Environment,
+    /// An operator flushed the write, or cut it from a file.
+    Deleted,
+    ForcedFailover,
+    /// Only servers that an operator removed from the group had a copy.
+    RemovedServer,
+    Recovery,
+    /// A stock replica copied a restarted master before the sentinels froze either of them.
+    StockResync,
+    /// A stock master counted a replica that it had not yet reported to the leader.
+    StockUnreportedReplica,
+}
+
+/// Totals that show whether a run tested what it was meant to test.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Count {
+    Confirmed,
+    /// Confirmed writes that no exemption covered, and that still had a copy at the end.
+    Verified,
+    Exempt(Exemption),
+    VerifiedOnDisk,
+    ComparedPositions,
+    /// Requests that were answered during or after a planned change, before any fault.
+    PlannedRequests,
+    Clones,
+    RetiredServers,
+    /// Retired servers that returned without a replication ID of the group, so that nothing tells them from a stranger.
+    RetiredServersExempt,
+    /// Worlds in which every group had a master at the end.
+    Serving,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Counts(BTreeMap<Count, u64>);
+
+impl Counts {
+    pub fn get(&self, count: Count) -> u64 {
+        self.0.get(&count).copied().unwrap_or(0)
+    }
+
+    pub fn increase(&mut self, count: Count, by: u64) {
+        *self.0.entry(count).or_default() += by;
+    }
+
+    pub fn add(&mut self, other: &Counts) {
+        other.0.iter().for_each(|(count, by)| self.increase(*count, *by));
+    }
+}

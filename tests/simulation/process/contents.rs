@@ -1,0 +1,62 @@
+//! Reads which writes of a combined world a process or a directory holds, and edits them as an operator would.
+
+use super::{Directory, Options, Persistence, Process};
+use crate::simulation::values::Values;
+use vedette::server::Server;
+use vedette::stdx::time::Now;
+
+/// Precedes the ID of the write in the name of its key.
+pub const ID_SEPARATOR: char = '@';
+
+pub(super) fn write_id(key: &[u8]) -> Option<u64> {
+    let start = key.iter().rposition(|byte| char::from(*byte) == ID_SEPARATOR)? + 1;
+    Some(key[start..].iter().fold(0, |id, digit| id * 10 + u64::from(digit - b'0')))
+}
+
+fn writes_of(server: &Server) -> Values {
+    server.keyspace().iter(0).filter_map(|entry| write_id(entry.key())).collect()
+}
+
+impl Process {
+    pub fn writes_in_memory(&self) -> Values {
+        writes_of(&self.server)
+    }
+
+    /// Whether the append-only file has everything that the core has executed.
+    pub fn is_aof_current(&self) -> bool {
+        self.aof_writer.as_ref().is_some_and(|writer| writer.is_complete() && self.server.is_log_on())
+    }
+}
+
+impl Directory {
+    /// What a start from this directory would load. Loading is slow, so the result is kept until a file changes.
+    pub fn writes(&mut self, now: Now, options: Options) -> Values {
+        let files: Vec<&[u8]> = match options.persistence {
+            Persistence::AppendOnly => self.aof.files().collect(),
+            _ => self.snapshot.as_deref().into_iter().collect(),
+        };
+        if files.is_empty() {
+            return Values::default();
+        }
+        // A snapshot ends with its checksum, and an append-only file with its offset.
+        let summarize = |file: &&[u8]| (file.len(), file[file.len().saturating_sub(32)..].to_vec());
+        let version: Vec<_> = files.iter().map(summarize).collect();
+        if self.loaded_version != version {
+            let mut server = Server::new(options.config(1, None), 0, now);
+            server.loading_begins(now);
+            self.clone().load(now, &mut server, options);
+            (self.loaded_version, self.loaded_writes) = (version, writes_of(&server));
+        }
+        self.loaded_writes.clone()
+    }
+
+    /// Drops what was not fsynced. A snapshot is fsynced before it replaces the previous one.
+    pub fn drop_unsynced(&mut self, rng: &mut vedette::stdx::Rng) {
+        self.aof.cut_power(rng);
+    }
+
+    /// Cuts one command from the append-only file, and returns the ID of its write.
+    pub fn cut_command(&mut self, rng: &mut vedette::stdx::Rng) -> Option<u64> {
+        self.aof.cut_command(rng)
+    }
+}
