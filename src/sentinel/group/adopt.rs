@@ -56,7 +56,7 @@ impl MasterFinder {
         };
         let decision = match best.filter(better) {
             Some(to) => Decision::Relocate { group, to: to.clone() },
-            None => match self.assigned_upstream(view) {
+            None => match self.assigned_upstream(view).or_else(|| absent_member(view)) {
                 Some(address) => Decision::AddReplica { group, address },
                 None => return self.recover_last_master(view, out, corrections),
             },
@@ -78,6 +78,18 @@ impl MasterFinder {
         let wanted = assigned && !self.data_loss_accepted;
         other.cloned().filter(|master| wanted && view.registry.get(master).is_none())
     }
+}
+
+/// A member of the sync set that earlier sentinels gave to the master, if discovery would miss it. It holds confirmed
+/// writes, and the first lease of this fleet erases the only record of it.
+fn absent_member(view: &GroupView) -> Option<Address> {
+    let master = view.master_info()?;
+    let bundled = master.bundled.as_ref().filter(|bundled| bundled.group == view.group.name)?;
+    bundled
+        .sync_set
+        .iter()
+        .find(|member| !master.lists(member) && view.registry.get(member).is_none())
+        .cloned()
 }
 
 /// If this server answers as master: its epoch, and how many servers of the group replicate from it.

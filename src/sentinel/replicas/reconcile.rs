@@ -116,7 +116,13 @@ impl Reconciler {
                 switched.is_none() && view.in_maintenance(address) && !info.awaiting() && !info.is_frozen();
             // Its data is unknown until it has loaded, and a stock server would be wiped.
             let unread = info.loading && info.bundled.is_none();
-            if in_maintenance || unread || foreign || protected.contains(address) {
+            // Until the group has an id, a server that stores one cannot be told from that of another group.
+            let is_unclassified = view.group.id.is_none()
+                && info.bundled.as_ref().is_some_and(|b| b.group_id.is_some())
+                && view.master_info().is_some_and(|master| {
+                    info.fork(view.group, master).is_some_and(|(_, shared)| shared == 0)
+                });
+            if in_maintenance || unread || is_unclassified || foreign || protected.contains(address) {
                 continue;
             }
             if paused && !info.is_frozen() {

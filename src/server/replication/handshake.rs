@@ -106,11 +106,19 @@ pub struct Handshake {
     membership: Option<Membership>,
     cluster_node_id: Option<String>,
     step: Step,
+    /// This server has a group id, and the master is supervised without one.
+    master_lacks_group_id: bool,
 }
 
 impl Handshake {
     pub fn new(terms: HandshakeParams) -> Self {
-        Handshake { terms, membership: None, cluster_node_id: None, step: Step::Start }
+        Handshake {
+            terms,
+            membership: None,
+            cluster_node_id: None,
+            step: Step::Start,
+            master_lacks_group_id: false,
+        }
     }
 
     /// Makes the handshake compare groups with the other side.
@@ -162,7 +170,12 @@ impl Handshake {
             Step::Version => self.group(),
             Step::Group => match self.group_conflict(&text) {
                 Some(why) => Outcome::Failed(Fault::OtherGroup(why)),
-                None => self.epoch(),
+                None => {
+                    let has_id = self.membership.as_ref().is_some_and(|own| own.group.id.is_some());
+                    self.master_lacks_group_id =
+                        has_id && GroupIdentity::from_reply(&text).is_some_and(|theirs| theirs.id.is_none());
+                    self.epoch()
+                }
             },
             Step::Epoch if self.terms.presence_in.is_some() => {
                 self.step = Step::Presence;
@@ -180,7 +193,13 @@ impl Handshake {
                 let shown = text.strip_prefix(':').and_then(|epoch| epoch.parse().ok());
                 self.psync(shown)
             }
-            Step::Psync => psync_answer(&text),
+            Step::Psync => match psync_answer(&text) {
+                // Reinstalled sentinels start their epochs again, so an empty master can pass the epoch check.
+                Outcome::Full { .. } if self.master_lacks_group_id => {
+                    Outcome::Failed(Fault::OtherGroup("it has not received this group's id".to_owned()))
+                }
+                outcome => outcome,
+            },
         }
     }
 

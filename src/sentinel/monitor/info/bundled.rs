@@ -28,6 +28,8 @@ pub struct Bundled {
     pub last_role: Option<BundledRole>,
     /// While awaiting a role: its last master, or its last sync set members.
     pub last_peers: Vec<Address>,
+    /// On a master: the members that it counts.
+    pub(crate) sync_set: Vec<Address>,
     /// After a restore from another installation: how many servers it knew, including itself. Otherwise 0.
     pub(crate) restored_servers: usize,
     /// While awaiting a role: its replication ID when it was last master, regardless of the data it has now
@@ -107,7 +109,9 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
     let peers = info.get("vedette_last_peers").into_iter().flat_map(|peers| peers.split(','));
     let (placeholders, last_peers): (Vec<Address>, Vec<Address>) =
         peers.filter_map(|peer| peer.parse().ok()).take(LISTED_MAX).partition(Address::is_placeholder);
+    let members = info.get("vedette_sync_set").into_iter().flat_map(|set| set.split(','));
     Some(Bundled {
+        sync_set: members.filter_map(|member| member.parse().ok()).take(LISTED_MAX).collect(),
         group_id: info.get("vedette_group_id").and_then(GroupId::parse),
         takes_group_id: capable("group-id"),
         can_supply: capable("supply"),

@@ -46,6 +46,9 @@ impl UnreadReplicas {
                 _ => unread.awaited.push(address.clone()),
             }
         }
+        if !accepts_loss {
+            unread.awaited.extend(swapped_master(group, master, replicas).cloned());
+        }
         unread
     }
 
@@ -61,6 +64,19 @@ impl UnreadReplicas {
 pub(crate) fn master_moved(group: &Group, replicas: &BTreeMap<Address, FrozenReplica>) -> bool {
     let node = node_of(group, &group.master);
     node.is_some() && replicas.values().any(|copy| copy.node.as_deref() == node)
+}
+
+/// If a replica has taken the master's address and the master was not read elsewhere, the address that the replica left.
+fn swapped_master<'a>(
+    group: &'a Group,
+    master: Option<&FrozenReplica>,
+    replicas: &BTreeMap<Address, FrozenReplica>,
+) -> Option<&'a Address> {
+    let node = master?.node.as_deref()?;
+    let left = group.replicas.iter().find(|address| node_of(group, address) == Some(node))?;
+    // With every address read, the master has returned without its directory.
+    let is_all_read = group.replicas.iter().all(|address| replicas.contains_key(address));
+    (!is_all_read && !master_moved(group, replicas)).then_some(left)
 }
 
 fn was_read(
