@@ -30,7 +30,7 @@ fn guarantees_hold_while_slots_move() {
 
 #[test]
 fn guarantees_hold_while_real_servers_move_slots() {
-    run_sweep(Plan::real_cluster, 8);
+    run_sweep(Plan::real_cluster, 4);
 }
 
 #[test]

@@ -28,6 +28,7 @@ struct Write {
     was_saved: bool,
     /// A fault took it off the last disk of a group.
     was_on_damaged_disk: bool,
+    is_during_move: bool,
     exemption: Option<Exemption>,
 }
 
@@ -80,6 +81,10 @@ impl Checker {
 
     pub fn confirm(&mut self, id: u64) {
         self.write(id).is_confirmed = true;
+    }
+
+    pub fn record_write_during_move(&mut self, id: u64) {
+        self.write(id).is_during_move = true;
     }
 
     pub fn record_unanswered(&mut self, id: u64) {
@@ -165,11 +170,15 @@ impl Checker {
     }
 
     /// I32 at the end: a group must not serve without a write that only waits to be overwritten elsewhere.
-    pub fn check_master(&self, group: usize, on_master: &Values) -> Verdict {
+    /// `left_alone` has the writes on servers that the sentinels will not overwrite.
+    pub fn check_master(&mut self, group: usize, on_master: &Values, left_alone: &Values) -> Verdict {
         let is_lost = |(id, write): &(&u64, &Write)| {
             write.is_protected() && self.owners[write.key] == group && !on_master.contains(**id)
         };
-        match self.writes.iter().find(is_lost).filter(|_| !self.accepts_loss(group)) {
+        let (kept, lost): (Vec<_>, Vec<_>) =
+            self.writes.iter().filter(is_lost).partition(|(id, _)| left_alone.contains(**id));
+        self.counts.increase(Count::LeftToOperator, kept.len() as u64);
+        match lost.into_iter().next().filter(|_| !self.accepts_loss(group)) {
             Some((id, write)) => Err(format!(
                 "I32: {} serves without the confirmed {}",
                 group_name(group),
@@ -195,6 +204,7 @@ impl Checker {
         let mut counts = self.counts.clone();
         for write in self.writes.values().filter(|write| write.is_confirmed) {
             counts.increase(Count::Confirmed, 1);
+            counts.increase(Count::WrittenDuringMove, u64::from(write.is_during_move));
             counts.increase(write.exemption.map_or(Count::Verified, Count::Exempt), 1);
             counts
                 .increase(Count::VerifiedOnDisk, u64::from(write.is_protected() && write.must_be_on_disk()));
@@ -209,7 +219,7 @@ impl Write {
     }
 
     fn must_be_on_disk(&self) -> bool {
-        self.was_saved && !self.was_on_damaged_disk
+        self.was_saved && !self.was_on_damaged_disk && !self.is_during_move
     }
 
     fn describe(&self, id: u64) -> String {

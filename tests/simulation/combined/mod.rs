@@ -71,7 +71,7 @@ pub enum Exemption {
     /// An operator flushed the write, or cut it from a file.
     Deleted,
     ForcedFailover,
-    /// Only servers that an operator removed from the group had a copy.
+    /// Only servers that an operator removed from the group, or whose file an operator edited, had a copy.
     RemovedServer,
     Recovery,
     /// A stock replica copied a restarted master before the sentinels froze either of them.
@@ -88,6 +88,10 @@ pub enum Count {
     Verified,
     Exempt(Exemption),
     VerifiedOnDisk,
+    /// Sent while their slot was moving, so possibly after the target's snapshot. I33 does not cover them.
+    WrittenDuringMove,
+    /// Missing on the final master, and intact on a server that the sentinels do not know or report as foreign.
+    LeftToOperator,
     ComparedPositions,
     /// Requests that were answered during or after a planned change, before any fault.
     PlannedRequests,

@@ -3,7 +3,7 @@
 use crate::simulation::adapter;
 use crate::simulation::cluster::{Key, group_name, key_name};
 use crate::simulation::combined::Count;
-use crate::simulation::process::{ConnectionId, ID_SEPARATOR};
+use crate::simulation::process::{ConnectionId, ID_SEPARATOR, Persistence};
 use crate::simulation::world::cluster::ClusterEvent;
 use crate::simulation::world::cluster::processes::{Content, parse_replies};
 use crate::simulation::world::{CLIENT, Event, MS, World};
@@ -118,6 +118,7 @@ impl World {
         }
         let sent_us = self.now_us;
         let id = self.checker().begin_write(key, sent_us);
+        self.note_write_during_move(id);
         let has_ttl = self.combined().plan.is_cache && id.is_multiple_of(3);
         self.writer(client).pending = Some(Request { id, node, sent_us, has_ttl });
         let wait = self.writer(client).sends_wait.then(|| self.confirming_replicas());
@@ -134,6 +135,13 @@ impl World {
         let connection = open.map_or_else(|| self.connect_client(client, node), |(connection, _)| connection);
         self.writer(client).connection = Some((connection, node));
         self.send_to_server(connection, Content::Data(bytes));
+    }
+
+    fn note_write_during_move(&mut self, id: u64) {
+        let has_snapshots = matches!(self.combined().plan.persistence, Persistence::Snapshots { .. });
+        if has_snapshots && self.cluster().checker.is_moving(self.combined().checker.key_of(id)) {
+            self.checker().record_write_during_move(id);
+        }
     }
 
     fn disconnect_writer(&mut self, client: usize) {
@@ -180,6 +188,7 @@ impl World {
     /// `acks` is `None` after an error or a closed connection.
     fn complete_write(&mut self, client: usize, acks: Option<usize>) {
         let Some(Request { id, node, sent_us, has_ttl }) = self.writer(client).pending.take() else { return };
+        self.note_write_during_move(id);
         let (quorum, group) = (self.confirming_replicas(), self.group_of(node));
         // The model has one reply for a write and its WAIT, so its errors do not say whether the write ran.
         let is_fault_free = !self.combined().has_fault && self.has_real_servers();

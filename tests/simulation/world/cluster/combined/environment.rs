@@ -96,6 +96,7 @@ impl World {
             Damage::CommandRemoved => {
                 if let Some(id) = directory.cut_command(rng) {
                     self.checker().exempt(id, Exemption::Deleted);
+                    self.combined_mut().edited.insert(node);
                 }
             }
             Damage::OldDirectory => {

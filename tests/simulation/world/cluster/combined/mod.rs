@@ -33,6 +33,8 @@ pub(super) struct Combined {
     backups: BTreeMap<usize, Directory>,
     /// Servers that never return.
     destroyed: BTreeSet<usize>,
+    /// Servers whose file an operator has edited, until they replicate or are master again.
+    edited: BTreeSet<usize>,
     /// By group, the server that acknowledged a write last, and when that write was sent.
     last_acknowledged: BTreeMap<usize, (usize, u64)>,
     /// The replication IDs that stock masters have reported to a leader.
@@ -51,6 +53,7 @@ impl Combined {
             stock_snapshots: BTreeMap::new(),
             backups: BTreeMap::new(),
             destroyed: BTreeSet::new(),
+            edited: BTreeSet::new(),
             last_acknowledged: BTreeMap::new(),
             master_replids: BTreeSet::new(),
             has_planned_change: false,

@@ -36,7 +36,7 @@ impl World {
             let mut held = self.writes_in_memory(node);
             let on_disk = self.writes_on_disk(node, &held);
             held.add(&on_disk);
-            if self.combined().operator.removed.contains(&node) {
+            if self.combined().operator.removed.contains(&node) || self.combined().edited.contains(&node) {
                 copies.on_removed.add(&held);
             } else {
                 copies.anywhere.add(&held);
@@ -65,6 +65,9 @@ impl World {
         for node in 0..self.plan.nodes {
             let Some(reply) = self.query_process(node, &["INFO", "replication"]) else { continue };
             let info = Info::parse(reply.as_str().unwrap_or_default());
+            if info.get("master_link_status") == Some("up") || self.is_committed_master(node) {
+                self.combined_mut().edited.remove(&node);
+            }
             // The offset stays 0 until the first replica connects.
             let offset = info.number("master_repl_offset").filter(|offset| *offset > 0);
             if let Some(position) = info.get("master_replid").map(str::to_owned).zip(offset) {
@@ -110,6 +113,18 @@ impl World {
         }
     }
 
+    fn writes_left_alone(&self, group: usize) -> Values {
+        let committed = self.newest_ledger().and_then(|ledger| ledger.group(&group_name(group)));
+        let mut writes = Values::default();
+        for node in self.cluster().plan.nodes_of(group) {
+            let address = &self.nodes[node].node.address;
+            if committed.is_some_and(|group| !group.knows(address) || group.foreign.contains(address)) {
+                writes.add(&self.writes_in_memory(node));
+            }
+        }
+        writes
+    }
+
     pub(super) fn check_final_state(&mut self, settled_us: u64) {
         if self.checkers.failed() {
             return;
@@ -118,7 +133,8 @@ impl World {
         self.check_positions();
         for (group, (node, sent_us)) in self.combined().last_acknowledged.clone() {
             if sent_us >= settled_us && self.is_committed_master(node) {
-                let verdict = self.combined().checker.check_master(group, &self.writes_in_memory(node));
+                let (on_master, left_alone) = (self.writes_in_memory(node), self.writes_left_alone(group));
+                let verdict = self.checker().check_master(group, &on_master, &left_alone);
                 self.check(verdict);
                 self.check_retired_server();
             }
