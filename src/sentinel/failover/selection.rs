@@ -250,9 +250,11 @@ impl FailoverAttempt {
         };
         let has_keys = |(address, copy): (&Address, &FrozenReplica)| {
             let is_ours = !is_foreign_replica(view, address) && !took_foreign_data(view, copy);
-            is_ours && copy.keys > 0 && copy.history != master.history
+            // Clients may have written to an empty master before it was frozen.
+            let has_more = copy.keys > master.keys && (master.keys == 0 || master.began_empty);
+            is_ours && has_more && copy.history != master.history
         };
-        master.keys == 0 && master.holds(view.group).is_none() && self.frozen.iter().any(has_keys)
+        master.holds(view.group).is_none() && self.frozen.iter().any(has_keys)
     }
 
     /// Whether the best server that was read has every write that a synchronous master acknowledged.

@@ -48,11 +48,14 @@ impl MasterFinder {
         let (group, named) = (view.group.name.clone(), &view.group.master);
         let related = view.group.replicas.iter().filter(|address| shares_data_with_master(view, address));
         let best = related.max_by_key(|address| master_rank(view, address));
-        // A master without replicas may belong to another installation, unless the group had a master before.
-        let min_followers = usize::from(view.group.history.is_none());
+        // A master without replicas may belong to another installation, unless the group had a master before
+        // or both servers store the same group id.
+        let id_at = |address: &Address| view.info(address)?.bundled.as_ref()?.group_id.as_ref();
+        let is_ours =
+            |to: &Address| view.group.history.is_some() || (id_at(to).is_some() && id_at(to) == id_at(named));
         let named_rank = master_rank(view, named);
         let better = |to: &&Address| {
-            master_rank(view, to).is_some_and(|rank| rank.1 >= min_followers && Some(rank) > named_rank)
+            master_rank(view, to).is_some_and(|rank| (rank.1 > 0 || is_ours(to)) && Some(rank) > named_rank)
         };
         let decision = match best.filter(better) {
             Some(to) => Decision::Relocate { group, to: to.clone() },

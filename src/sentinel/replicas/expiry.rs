@@ -12,6 +12,7 @@ use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::servers::records::displaced_node;
 use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::Duration;
 use std::collections::BTreeMap;
@@ -68,7 +69,7 @@ fn obsolete_reason(view: &GroupView, configured: &[Address], replica: &Address) 
         return (replica.is_ip() && (recorded || is_unlisted(view, replica)))
             .then_some("it is known by another name");
     }
-    if has_moved(view, replica) {
+    if has_moved(view, replica) && displaced_node(view.group, view.registry, replica).is_none() {
         return Some("it has another address now");
     }
     let covered = view.group.absence(replica).is_some_and(|absence| absence.covered);

@@ -35,6 +35,10 @@ pub(crate) fn changed(
             }
             (Some(master), None) => {
                 record.absence = absence(group, address, instance, master, now);
+                if let Some(node) = displaced_node(group, registry, address) {
+                    // Both servers must stay known, so this record now stands for the one that lost its address.
+                    (record.node, record.run_id, record.absence) = (Some(node.to_owned()), None, None);
+                }
                 if !group.bundled && record.absence.is_some_and(|absence| absence.up_to == Offset::MAX) {
                     // It confirms writes, so a failover must read this very process.
                     let last_seen = instance.facts.as_ref().and_then(|facts| facts.run_id.clone());
@@ -57,6 +61,20 @@ pub(crate) fn changed(
         }
     }
     changed
+}
+
+/// If the node of this silent address answers at an address that is recorded for another node, that other node.
+pub(crate) fn displaced_node<'a>(
+    group: &'a Group,
+    registry: &Registry,
+    address: &Address,
+) -> Option<&'a str> {
+    let recorded = |at: &Address| group.servers.get(at)?.node.as_deref();
+    let node = recorded(address)?;
+    let answers_there = |at: &&Address| {
+        registry.get(at).and_then(Instance::current).and_then(InstanceInfo::node) == Some(node)
+    };
+    group.instances().filter(answers_there).filter_map(recorded).find(|other| *other != node)
 }
 
 /// For each address that joins the group, marks one unresponsive replica as replaced, starting with the one
