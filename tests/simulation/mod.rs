@@ -14,6 +14,7 @@ mod combined;
 mod data_node;
 mod dense;
 mod durability;
+mod fault_kind;
 mod grid;
 mod latency;
 mod membership;

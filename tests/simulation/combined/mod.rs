@@ -74,7 +74,7 @@ pub enum Exemption {
     /// Only servers that an operator removed from the group, or whose file an operator edited, had a copy.
     RemovedServer,
     Recovery,
-    /// A stock replica copied a restarted master before the sentinels froze either of them.
+    /// A stock replica copied a restarted master before the sentinels froze either of them, or knew the replica.
     StockResync,
     /// A stock master counted a replica that it had not yet reported to the leader.
     StockUnreportedReplica,

@@ -142,8 +142,10 @@ impl World {
         }
     }
 
+    /// Whether the sentinels know this replica and have committed the server that it follows.
     fn follows_chosen_master(&self, node: usize) -> bool {
         let Role::Replica { master } = &self.nodes[node].node.role else { return false };
-        self.node_at(master).is_some_and(|master| self.is_committed_master(master))
+        let is_known = self.newest_group().is_some_and(|group| group.knows(&self.nodes[node].node.address));
+        is_known && self.node_at(master).is_some_and(|master| self.is_committed_master(master))
     }
 }
