@@ -94,6 +94,10 @@ pub(crate) fn replaced(
     };
     let known = group.replicas.iter().filter(may_be_replaced).filter_map(|at| Some((at, registry.get(at)?)));
     let mut gone: Vec<(&Address, &Instance)> = known.filter(|(_, instance)| is_gone(instance)).collect();
+    // A member that accepts connections without answering is suspended. It has not moved, and it keeps its data.
+    gone.retain(|(at, instance)| {
+        !(group.in_open_set(at) && instance.up() && instance.latest_info().is_none())
+    });
     gone.sort_by_key(|(_, instance)| instance.silence(now));
     let mark = |address: &Address| {
         let record = group.servers.get(address).cloned().unwrap_or_default();
