@@ -182,3 +182,16 @@ fn a_stock_group_gets_warnings_that_their_remedies_clear() {
     world.run(6000);
     assert_eq!(missing(&world, false), ["min-replicas", "config-rewrite"]);
 }
+
+#[test]
+fn hidden_stock_replica_is_reported_while_it_confirms_writes() {
+    let mut world = World::new(3, 2, false, "safe", 1, 0);
+    world.run(4000);
+    let replica = Address::new("127.0.0.1", 6380);
+    world.nodes.get_mut(&replica).unwrap().hidden = true;
+    world.run(5000);
+    assert_eq!(missing(&world, false), ["reachable-replicas", "stock-down-after"]);
+    world.nodes.get_mut(&replica).unwrap().paused = true;
+    world.run(6000);
+    assert_eq!(missing(&world, false), ["stock-down-after"]);
+}

@@ -10,6 +10,7 @@ use crate::sentinel::monitor::durability::DurabilityLimit;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::servers::acknowledgers;
 use crate::sentinel::replicas::refusals::servers_refusing;
 use crate::stdx::time::Instant;
 
@@ -35,6 +36,7 @@ const CHECKS: &[Check] = &[
     safe_mode,
     sync_quorum,
     current_sync_set,
+    reachable_replicas,
     min_replicas,
     stock_down_after,
     config_rewrite,
@@ -284,6 +286,13 @@ fn current_sync_set(facts: &Facts<'_>) -> Option<MissingCondition> {
         let remedy = "make sure that the sentinels reach the master";
         facts.lacks("current-sync-set", "P2", vec![facts.group.master.clone()], problem, remedy)
     })
+}
+
+fn reachable_replicas(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let servers = non_empty(acknowledgers::unreachable_quorum(facts.group).into_iter())
+        .filter(|_| facts.group.settings.safe())?;
+    let problem = "a replica that the sentinels cannot reach confirms writes, so a failover would be refused";
+    Some(facts.lacks("reachable-replicas", "P6", servers, problem, "let the sentinels reach it, or stop it"))
 }
 
 fn min_replicas(facts: &Facts<'_>) -> Option<MissingCondition> {

@@ -39,6 +39,19 @@ pub(crate) fn promotion_rule(
     Rule::Short { frozen, needed, missing, restarted }
 }
 
+/// The replicas that confirm writes although the sentinels cannot reach them, if they alone make a sync quorum.
+/// A failover would be refused.
+pub(crate) fn unreachable_quorum(group: &Group) -> Vec<&Address> {
+    let is_connected =
+        |address: &&Address| group.absence(address).is_some_and(|absence| absence.up_to == Offset::MAX);
+    let connected: Vec<&Address> = group.replicas.iter().filter(is_connected).collect();
+    if counts_non_members(group) && connected.len() >= group.sync_set().quorum {
+        connected
+    } else {
+        Vec::new()
+    }
+}
+
 /// A group without an ID has no server records yet, so its dead replicas cannot be told from connected ones.
 fn counts_non_members(group: &Group) -> bool {
     !group.bundled && group.id.is_some() && Safeguard::StockAcknowledgers.is_enabled()
