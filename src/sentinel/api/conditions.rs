@@ -68,7 +68,7 @@ impl Facts<'_> {
     fn servers_with(&self, matches: impl Fn(&InstanceInfo) -> bool) -> Option<Vec<Address>> {
         let all = std::iter::once(&self.group.master).chain(distinct_replicas(self.group, self.registry));
         let info = |address: &Address| self.server(address)?.facts.as_ref();
-        non_empty(all.filter(|address| info(address).is_some_and(|info| matches(info))))
+        non_empty(all.filter(|address| info(address).is_some_and(&matches)))
     }
 
     /// The master, if it is a stock server that could be failed over.
