@@ -78,6 +78,8 @@ pub enum Exemption {
     StockResync,
     /// A stock master counted a replica that it had not yet reported to the leader.
     StockUnreportedReplica,
+    /// Only a stock replica had it that was unreachable while a new one joined, as if it had moved to that address.
+    StockReplaced,
 }
 
 /// Totals that show whether a run tested what it was meant to test.

@@ -148,13 +148,14 @@ impl World {
         }
     }
 
-    /// Events only tell when an operator's command takes effect.
+    /// Events only tell when a command takes effect or a failover begins.
     pub(in crate::simulation::world::cluster) fn on_combined_event(&mut self, event: &Event) {
         let Some(group) = group_named(&event.group) else { return };
         match (event.kind, event.instance.as_ref().and_then(|address| self.last_node_at(address))) {
             (EventKind::TryFailover, _) if event.detail("cause") == Some("forced") => {
                 self.accept_loss(group, Exemption::ForcedFailover);
             }
+            (EventKind::TryFailover, _) => self.exempt_replaced_stock_replicas(),
             (EventKind::ReplicaGone, Some(node)) if self.combined().operator.has_requested_removal => {
                 self.destroy_copies(node, Exemption::RemovedServer, |world| {
                     world.operator_state().removed.insert(node);

@@ -5,6 +5,7 @@ use crate::simulation::adapter;
 use crate::simulation::combined::Exemption;
 use crate::simulation::data_node::{Entry, Output, Role};
 use crate::simulation::process::Persistence;
+use crate::simulation::values::Values;
 use crate::simulation::world::{CLIENT, Event, MS, PROBE_US, World, node_address};
 use std::rc::Rc;
 use vedette::model::Address;
@@ -140,6 +141,21 @@ impl World {
             }
             _ => Some(output),
         }
+    }
+
+    /// Called when a failover begins. A stock server has no identity by which it could be found at a new address.
+    pub(super) fn exempt_replaced_stock_replicas(&mut self) {
+        let Some(group) = self.newest_group().filter(|_| !self.plan.bundled) else { return };
+        let (mut on_replaced, mut on_others) = (Values::default(), Values::default());
+        for (node, host) in self.own_nodes().iter().enumerate() {
+            let is_replaced = group
+                .servers
+                .get(&host.node.address)
+                .is_some_and(|record| serde_json::json!(record)["replaced"] == true)
+                && !host.paused;
+            if is_replaced { &mut on_replaced } else { &mut on_others }.add(&self.writes_in_memory(node));
+        }
+        on_replaced.without(&on_others).for_each(|id| self.checker().exempt(id, Exemption::StockReplaced));
     }
 
     /// Whether the sentinels know this replica and have committed the server that it follows.

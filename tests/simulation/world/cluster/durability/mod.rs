@@ -9,6 +9,7 @@ use crate::simulation::durability::coverage::{Coverage, Reason, is_protected};
 use crate::simulation::durability::history::{self, Exemption, Operation, Outcome};
 use crate::simulation::durability::model::{Command, KeyType};
 use crate::simulation::durability::{Counts, DurabilityPlan};
+use crate::simulation::schedule::Kind;
 use crate::simulation::world::{MS, World};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -248,6 +249,19 @@ impl World {
 
     /// Requires that every key takes a write and then a read. That read shows what has survived.
     pub(super) fn await_final_operations(&mut self) {
+        // An operator has removed every replica while none followed the master, so the group must refuse writes.
+        let is_alone = |state: &GroupState| {
+            state
+                .committed
+                .as_ref()
+                .is_some_and(|group| group.replicas.is_empty() && !group.sync_set().degraded)
+        };
+        if self.faults.iter().any(|fault| fault.kind == Kind::Reset)
+            && self.workload().groups.iter().any(is_alone)
+        {
+            self.left_to_operator = true;
+            return;
+        }
         let is_write: fn(Command) -> bool = |command| command != Command::Read;
         for (name, is_wanted) in [("write", is_write), ("read", |command| command == Command::Read)] {
             let (since_us, keys) = (self.now_us, self.cluster().plan.keys);
