@@ -102,3 +102,17 @@ fn verification_records_keep_their_bytes_and_their_effect() {
     assert_eq!(events[4..], ["+data-differs", "+verify-failed", "", "-data-differs", "-verify-failed"]);
     assert!(!String::from_utf8_lossy(&ledger.encode()).contains("verification"));
 }
+
+/// The changes are: an address is watched, a master starts there, it stops, and the watch ends.
+#[test]
+fn retired_addresses_keep_their_bytes_and_their_effect() {
+    let (mut ledger, mut events) = (Ledger::default(), Vec::new());
+    for (index, line) in (1..).zip(include_str!("level-8/retired.bin").lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        events.push(String::from_iter(ledger.apply(index, &entry).iter().map(|event| event.kind.name())));
+        let stored = r#""retired":{"watched":{"10.0.0.9:6379":{"since_ms":"#;
+        assert_eq!(String::from_utf8_lossy(&ledger.encode()).contains(stored), matches!(index, 3..=5));
+    }
+    assert_eq!(events[2..], ["", "+retired-master", "-retired-master", ""]);
+}
