@@ -46,7 +46,7 @@ fn follower_answers_a_command_after_applying_it() {
     assert_eq!(down_after_ms(&world, world.leader()), 1234);
     assert_ne!(down_after_ms(&world, 1), 1234);
     assert!(answers(&mut world).is_empty());
-    world.handle(1, Input::Persisted { count: 1 });
+    world.handle(1, Input::Persisted { count: u64::MAX });
     world.run(100);
     assert_eq!(answers(&mut world), ["+OK"]);
     assert_eq!(down_after_ms(&world, 1), 1234);
