@@ -28,8 +28,10 @@ impl UnreadReplicas {
         let copies = || master.into_iter().chain(replicas.values());
         let best = copies().filter_map(|copy| copy.holds(group)).max().unwrap_or(0);
         let has_loaded_data = |copy: &FrozenReplica| copy.keys > 0 && !copy.began_empty;
-        // A stock server that loaded an append-only file has its data and no offset to compare.
-        let incomparable = !group.bundled && best == 0 && copies().any(has_loaded_data);
+        // A stock server that loaded an append-only file has its data and no offset to compare. A previous
+        // replication ID shows that it loaded a snapshot instead, which may be old.
+        let has_loaded_log = |copy: &FrozenReplica| has_loaded_data(copy) && copy.history2.is_none();
+        let incomparable = !group.bundled && best == 0 && copies().any(has_loaded_log);
         let may_hold_more = |up_to: Offset| best < up_to && !incomparable;
         let loaded_data = master.is_some_and(has_loaded_data);
         let accepts_loss = !group.settings.safe() || !Safeguard::AwaitBetterCopy.is_enabled();
