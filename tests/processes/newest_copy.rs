@@ -119,7 +119,9 @@ fn an_emptied_master_is_not_named_during_maintenance() {
     fleet.wait("no sentinel names it", DEADLINE, || {
         fleet.group_status().master_withheld && fleet.sentinels.iter().all(|s| fleet.named_by(s).is_none())
     });
-    assert!(fleet.group_field(fleet.sentinels[0].port, "flags").contains("s_down"));
+    fleet.wait("it is flagged as down", DEADLINE, || {
+        fleet.group_field(fleet.sentinels[0].port, "flags").contains("s_down")
+    });
     fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "RESUME", GROUP]);
     let (successor, _) = fleet.await_switch(old, DEADLINE);
     assert_eq!(get(successor, "k").as_deref(), Some("v"));

@@ -9,7 +9,8 @@ fn redis_benchmark_runs_its_whole_set() {
     let tests = |server: &Process| {
         ["1", "16"].map(|pipeline| {
             let port = server.port.to_string();
-            let args = ["-p", &port, "-n", "500", "-c", "10", "-P", pipeline, "--csv"];
+            // With a count that is no multiple of the pipeline, redis-benchmark can abort at the end of a test.
+            let args = ["-p", &port, "-n", "512", "-c", "10", "-P", pipeline, "--csv"];
             let output_text = run(Command::new("redis-benchmark").args(args));
             assert!(!output_text.to_lowercase().contains("error"), "{output_text}");
             // One line per test: its name, then the results.
