@@ -169,9 +169,16 @@ fn a_replica_checks_the_group_itself_and_accepts_a_master_that_names_none() {
 fn a_master_that_learns_its_id_disconnects_replicas_with_another() {
     let (master, replica) = (Process::vedette(&[]), Process::vedette(&[]));
     assert_accepted(&lease(&master, "g", 1, None));
-    let order = format!("VEDETTE FOLLOW g 1 127.0.0.1 {} GROUPID {THEIRS}", master.port);
+    // A replica with an id takes no full sync from a master without one, so it gets its id after the first sync.
+    let order = format!("VEDETTE FOLLOW g 1 127.0.0.1 {}", master.port);
     assert!(replica.connect().line(&order).is_ok());
     eventually("the link is up", || follows(&replica));
+    assert!(replica.connect().line(&format!("{order} GROUPID {THEIRS}")).is_ok());
+    replica.connect().line("CLIENT KILL TYPE master");
+    eventually("it has reconnected with its id", || {
+        let stats = master.connect().line("INFO stats");
+        !stats.as_str().unwrap().contains("sync_partial_ok:0") && follows(&replica)
+    });
     assert_accepted(&lease(&master, "g", 1, Some(OURS)));
     assert_eq!(info(&mut master.connect(), "connected_slaves").as_deref(), Some("0"));
     eventually("the link is down", || !follows(&replica));
