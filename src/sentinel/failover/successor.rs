@@ -46,6 +46,7 @@ pub fn choose(
                 (
                     wanted != Some(*a),
                     std::cmp::Reverse((*offset, f.beyond(group))),
+                    group.verification.different.contains(*a),
                     f.cannot_persist,
                     preference(group, a, f.priority),
                     (*a).clone(),

@@ -184,6 +184,16 @@ fn the_last_resort_is_the_largest_completed_copy_that_may_be_master() {
 }
 
 #[test]
+fn replica_with_different_data_loses_a_tie() {
+    let mut group = group();
+    let all = BTreeMap::from([frozen(4, "now", 20), frozen(5, "now", 20)]);
+    assert_eq!(choose(&group, &all, None, false), Choice::Promote(address(4), 20));
+    group.verification.different.extend([address(4)]);
+    assert_eq!(choose(&group, &all, None, false), Choice::Promote(address(5), 20));
+    assert_eq!(choose(&group, &all, Some(&address(4)), false), Choice::Promote(address(4), 20));
+}
+
+#[test]
 fn zone_breaks_priority_ties() {
     let mut group = group();
     group.settings.set("zones", "h:4=east,h:5=west").unwrap();
