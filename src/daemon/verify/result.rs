@@ -120,7 +120,7 @@ impl GroupResult {
     }
 
     /// The `SENTINEL` command that records this result. Only a scheduled run raises an alert if it is incomplete,
-    /// because nobody reads its output.
+    /// because its output is not read.
     pub(crate) fn report_command(&self, is_scheduled: bool) -> [String; 4] {
         let unverified = self.replicas.iter().find(|replica| replica.result == Verdict::Unverified);
         let failure = match unverified {

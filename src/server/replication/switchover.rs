@@ -20,7 +20,7 @@ impl Server {
     }
 
     /// Whether giving up the master role now is a planned switchover. A master without a lease may already have
-    /// been replaced, whoever paused it.
+    /// been replaced, regardless of which client paused it.
     pub(super) fn is_planned_demotion(&self, now: Instant) -> bool {
         Safeguard::SwitchoverReplies.is_enabled()
             && self.hub.is_paused(now, true)

@@ -99,7 +99,7 @@ pub enum Count {
     PlannedRequests,
     Clones,
     RetiredServers,
-    /// Retired servers that returned without a replication ID of the group, so that nothing tells them from a stranger.
+    /// Retired servers that returned without a replication ID of the group, and so look like foreign servers.
     RetiredServersExempt,
     /// Worlds in which every group had a master at the end.
     Serving,

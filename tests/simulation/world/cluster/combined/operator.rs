@@ -85,7 +85,7 @@ impl World {
 
     pub(super) fn next_session(&mut self) -> SessionId {
         self.operator_state().commands_sent += 1;
-        // Commands whose reply nobody reads use session 1.
+        // Commands whose reply is ignored use session 1.
         self.operator_state().commands_sent + 1
     }
 
