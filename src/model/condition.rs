@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 
 /// The state of an otherwise healthy group that lacks a critical condition.
 pub(crate) const PROTECTION_REDUCED: &str = "protection-reduced";
+/// The condition that names the servers that a verification found different.
+pub(crate) const IDENTICAL_DATA: &str = "identical-data";
 /// The condition that a master lacks while an operator may choose its modified data.
 pub(crate) const UNMODIFIED_MASTER: &str = "unmodified-master";
 const SERVERS_NAMED_MAX: usize = 5;

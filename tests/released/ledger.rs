@@ -103,6 +103,21 @@ fn verification_records_keep_their_bytes_and_their_effect() {
     assert!(!String::from_utf8_lossy(&ledger.encode()).contains("verification"));
 }
 
+/// The reports are: modified, unmodified in an earlier epoch, and unmodified.
+#[test]
+fn modified_master_records_keep_their_bytes_and_their_effect() {
+    let mut ledger = Ledger::default();
+    for (index, line) in (1..).zip(include_str!("level-8/master-modified.bin").lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        ledger.apply(index, &entry);
+        assert_eq!(
+            String::from_utf8_lossy(&ledger.encode()).contains("master_modified"),
+            matches!(index, 3 | 4)
+        );
+    }
+}
+
 /// The changes are: an address is watched, a master starts there, it stops, and the watch ends.
 #[test]
 fn retired_addresses_keep_their_bytes_and_their_effect() {

@@ -154,6 +154,75 @@ fn a_scheduled_alert_outlasts_a_switchover_and_ends_after_a_clean_run() {
 }
 
 #[test]
+fn a_switchover_does_not_choose_a_differing_replica() {
+    let fleet = diverged(Data::Bundled, &["SET value ~"], "");
+    let (sentinel, [master, bad, good]) = (fleet.sentinels[0].port, [0, 1, 2].map(|at| fleet.data[at].port));
+    run(&mut Wire::connect(bad), &["CONFIG SET replica-priority 1"]);
+    vedette(sentinel, "verify", 1);
+    vedette(sentinel, "failover mymaster", 0);
+    assert_eq!(fleet.await_switch(master, DEADLINE).0, good);
+    assert!(vedette(sentinel, "explain mymaster", 0).stdout.contains("had different data"));
+}
+
+/// Kills the master after a write of `bytes` that only the differing replica confirms. Returns the new master too.
+fn fail_with_differing_replica_ahead(data: Data, bytes: usize) -> (Fleet, u16) {
+    let mut fleet = diverged(data, &["SET value ~"], "");
+    let [master, bad, good] = [0, 1, 2].map(|at| fleet.data[at].port);
+    vedette(fleet.sentinels[0].port, "verify", 1);
+    run(&mut Wire::connect(bad), &["CONFIG SET repl-backlog-size 64kb"]);
+    // An unknown user keeps the other replica from reconnecting.
+    run(
+        &mut Wire::connect(good),
+        &["CONFIG SET masteruser nobody masterauth wrong", "CLIENT KILL TYPE master"],
+    );
+    let mut wire = Wire::connect(master);
+    run(&mut wire, &[&format!("SET confirmed {}", "x".repeat(bytes))]);
+    assert_eq!(wire.line("WAIT 1 0").as_integer(), Some(1));
+    fleet.data[0].kill();
+    assert_eq!(
+        Wire::once(good, &["CONFIG", "SET", "masteruser", "", "masterauth", ""]).unwrap().error(),
+        None
+    );
+    let promoted = fleet.await_switch(master, DEADLINE).0;
+    assert_eq!(Wire::connect(promoted).line("EXISTS confirmed").as_integer(), Some(1));
+    (fleet, promoted)
+}
+
+#[test]
+fn a_failover_copies_the_last_writes_from_a_differing_replica() {
+    for data in [Data::Bundled, Data::Stock] {
+        let (fleet, promoted) = fail_with_differing_replica_ahead(data, 1);
+        assert_eq!(Wire::connect(promoted).line("GET value").as_str(), Some("~"), "{}", fleet.logs());
+        assert!(!fleet.has_logged("+data-loss-risk"), "{}", fleet.logs());
+    }
+}
+
+#[test]
+fn a_differing_replica_is_promoted_and_reported_if_its_backlog_is_too_short() {
+    let (fleet, promoted) = fail_with_differing_replica_ahead(Data::Bundled, 1 << 20);
+    assert_eq!(promoted, fleet.data[1].port);
+    fleet.sentinels[0].await_log("had different data");
+}
+
+#[test]
+fn a_promoted_differing_replica_is_not_the_source_of_a_repair() {
+    let fleet = diverged(Data::Bundled, &["SET value ~"], "");
+    let (sentinel, [master, bad]) = (fleet.sentinels[0].port, [0, 1].map(|at| fleet.data[at].port));
+    vedette(sentinel, "verify", 1);
+    vedette(sentinel, &format!("failover mymaster --to 127.0.0.1:{bad}"), 0);
+    let repair = format!("verify --repair --save-dir {}", fleet.dir.path().display());
+    for (line, text) in [("verify", "before its promotion"), (&repair, "not repaired")] {
+        let ended = vedette(sentinel, line, 1);
+        assert!(ended.stderr.contains(text) && !ended.stdout.contains("--repair"), "{ended:?}");
+    }
+    let status = vedette(sentinel, "status", 1).stdout;
+    assert!(status.contains("the master was promoted") && !status.contains("--repair"), "{status}");
+    vedette(sentinel, &format!("failover mymaster --to 127.0.0.1:{master}"), 0);
+    vedette(sentinel, &repair, 0);
+    assert_eq!(Wire::connect(bad).line("GET value").as_str(), Some("~"));
+}
+
+#[test]
 fn a_cluster_is_identical_while_slots_move() {
     let fleet = Cluster::start("--shards 2 --replicas 1");
     fleet.wait_until_healthy();

@@ -230,7 +230,17 @@ fn check_successor(options: &Request, group: &GroupStatus) -> Result<(), Failure
         if options.force && is_modified {
             return Ok(());
         }
-        return Err(Failure::usage(format!("{old_master} is already the master of {name}")));
+        let hint = if !options.force {
+            ""
+        } else if !group.master.reachable {
+            ", but does not answer; start it, wait until it has loaded its data, and repeat the command"
+        } else if group.master.bundled {
+            ", and reports no edited data files"
+        } else {
+            ", and a stock server cannot report edited data files; load them in a separate server, run SAVE there, \
+             and pass its dump.rdb to `vedette restore`"
+        };
+        return Err(Failure::usage(format!("{old_master} is already the master of {name}{hint}")));
     }
     if group.replicas.iter().any(|replica| replica.address == *wanted) {
         return Ok(());

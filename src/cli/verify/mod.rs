@@ -86,9 +86,15 @@ fn verify_all(options: &VerifyOptions) -> Result<Verdict, Failure> {
     let (name, names) = select_groups(&status, options)?;
     let mut verifier = Verifier { session, operator, warnings: Vec::new() };
     let (mut groups, mut repairs) = (Vec::new(), Vec::new());
+    let mut suggests_repair = !options.repair;
     for name in &names {
         let mut group = verifier.verify(name, &plan)?;
-        if options.repair {
+        let is_confirmed = options.repair && !options.replica.is_empty();
+        if !is_confirmed && let Some(warning) = verifier.master_warning(&group) {
+            let outcome = if options.repair { " was not repaired" } else { "" };
+            verifier.warnings.push(format!("{name}{outcome}: {warning}"));
+            suggests_repair = false;
+        } else if options.repair {
             let done = verifier.repair(&group, &plan, &options.save_dir.clone().unwrap_or_default());
             if !done.is_empty() {
                 group = verifier.verify(name, &plan)?;
@@ -100,7 +106,7 @@ fn verify_all(options: &VerifyOptions) -> Result<Verdict, Failure> {
     verifier.operator.clear_status();
     verifier.warnings.iter().for_each(|warning| verifier.operator.note(&format!("warning: {warning}")));
     let result = groups.iter().map(GroupResult::verdict).max().unwrap_or(Verdict::Unverified);
-    let report = Report { name, result, groups, repairs, warnings: verifier.warnings };
+    let report = Report { name, result, groups, repairs, warnings: verifier.warnings, suggests_repair };
     print_result(options.json, &report, report.to_string())?;
     Ok(result)
 }

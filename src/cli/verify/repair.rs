@@ -7,6 +7,7 @@ use crate::daemon::data_client::connection::Connection;
 use crate::daemon::verify::result::{GroupResult, ReplicaResult, Verdict};
 use crate::daemon::verify::{Context, Plan, has_checksums, master_offset, replica_offset};
 use crate::model::Address;
+use crate::model::condition::IDENTICAL_DATA;
 use crate::model::status::GroupStatus;
 use crate::resp::Reply;
 use std::path::Path;
@@ -24,23 +25,35 @@ pub(super) struct Repair {
 }
 
 impl Verifier {
+    /// If the master may be the wrong side of a difference, returns why, with the commands to keep either side.
+    pub(super) fn master_warning(&mut self, group: &GroupResult) -> Option<String> {
+        let different = Vec::from_iter(group.replicas_with(Verdict::Different).map(Address::to_string));
+        let (name, first) = (&group.name, different.first()?);
+        let was_different = self.group(name).map(|status| {
+            status
+                .missing_conditions
+                .iter()
+                .any(|it| it.name == IDENTICAL_DATA && it.servers.contains(&group.master))
+        });
+        let reason = match was_different {
+            Ok(true) => "its data already differed before its promotion".to_owned(),
+            Ok(false) if different.len() == 1 || group.replicas_with(Verdict::Identical).count() > 0 => {
+                return None;
+            }
+            Ok(false) => "no replica agrees with it".to_owned(),
+            Err(error) => format!("earlier results could not be read ({error})"),
+        };
+        Some(format!(
+            "the master may be wrong: {reason}. Keep a replica's data with `vedette failover {name} --to {first}`, \
+             or the master's with `vedette verify {name} --repair --replica {}`",
+            different.join(",")
+        ))
+    }
+
     /// Repairs one replica at a time, so that the others stay available. Stops at the first failure.
     pub(super) fn repair(&mut self, group: &GroupResult, plan: &Plan, directory: &Path) -> Vec<Repair> {
-        let different: Vec<_> = group.replicas.iter().filter(|it| it.result == Verdict::Different).collect();
         let mut repairs = Vec::new();
-        if different.len() > 1
-            && plan.replicas.is_empty()
-            && group.replicas_with(Verdict::Identical).count() == 0
-        {
-            self.warnings.push(format!(
-                "{0} was not repaired: no replica agrees with the master, so the master may be wrong. To keep the \
-                 master's data, name the replicas with --replica; to keep a replica's, first run: vedette \
-                 failover {0} --to HOST:PORT",
-                group.name
-            ));
-            return repairs;
-        }
-        for replica in different {
+        for replica in group.replicas.iter().filter(|it| it.result == Verdict::Different) {
             match self.repair_replica(group, &replica.address, plan, directory) {
                 Ok(saved_to) => repairs.push(Repair { before: replica.clone(), saved_to }),
                 Err(reason) => {

@@ -3,7 +3,7 @@
 //! To add one, write a function, list it in [`CHECKS`], and add its row to `docs/monitoring.md`.
 
 use super::state_view::distinct_replicas;
-use crate::model::condition::{MissingCondition, UNMODIFIED_MASTER};
+use crate::model::condition::{IDENTICAL_DATA, MissingCondition, UNMODIFIED_MASTER};
 use crate::model::{Address, Durability};
 use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, quorum_for};
 use crate::sentinel::monitor::durability::DurabilityLimit;
@@ -109,12 +109,20 @@ fn non_empty<'a>(servers: impl Iterator<Item = &'a Address>) -> Option<Vec<Addre
 
 fn identical_data(facts: &Facts<'_>) -> Option<MissingCondition> {
     let servers = non_empty(facts.group.verification.different.iter())?;
-    let problem = "the last verification found that master and replica hold different data";
-    let remedy = format!("run `vedette verify {}` to see the keys, then add --repair", facts.group.name);
-    Some(MissingCondition {
-        critical: true,
-        ..facts.lacks("identical-data", "P2", servers, problem, &remedy)
-    })
+    let name = &facts.group.name;
+    let (problem, next_step) = if facts.group.differs(&facts.group.master) {
+        (
+            "the master was promoted after a verification found its data different",
+            format!("and `vedette failover {name} --to HOST:PORT` if a replica has the right data"),
+        )
+    } else {
+        (
+            "the last verification found that master and replica hold different data",
+            "then add --repair if the master has the right data".to_owned(),
+        )
+    };
+    let remedy = format!("run `vedette verify {name}` to see the keys, {next_step}");
+    Some(MissingCondition { critical: true, ..facts.lacks(IDENTICAL_DATA, "P2", servers, problem, &remedy) })
 }
 
 fn scheduled_verify(facts: &Facts<'_>) -> Option<MissingCondition> {

@@ -10,6 +10,7 @@ use crate::model::{Address, Durability, NodeId, lease};
 use crate::sentinel::failover::loss::Loss;
 use crate::sentinel::failover::preview::{FailoverPreview, preview_failover};
 use crate::sentinel::failover::successor::{self, Choice};
+use crate::sentinel::failover::{differing_replica, modified_master};
 use crate::sentinel::ledger::policy::Guard;
 use crate::sentinel::ledger::settings::group::mode_name;
 use crate::sentinel::ledger::{Group, Rule};
@@ -113,7 +114,9 @@ fn blockers(state: &StateView<'_>, now: Now, group: &Group, preview: &FailoverPr
     if preview.rule != Rule::Met && group.settings.safe() {
         block("promotion-rule", preview.rule.explain());
     }
-    if let Choice::Nobody(reason) = &preview.choice {
+    if let Some(reason) = modified_master::refusal(group, state.registry) {
+        block("successor", reason);
+    } else if let Choice::Nobody(reason) = &preview.choice {
         block("successor", reason.clone());
     }
     if let Some(reason) = &preview.loss_refusal {
@@ -147,6 +150,7 @@ fn candidates(
             Some(frozen) => reasons.extend(successor::holds_nothing(group, frozen)),
         }
         reasons.extend(ineligible.clone());
+        reasons.extend(group.differs(address).then(|| differing_replica::REASON.to_owned()));
         if let Some(bytes) = behind.filter(|bytes| *bytes > 0) {
             reasons.push(format!("behind by {bytes} bytes"));
         }

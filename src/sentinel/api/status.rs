@@ -8,6 +8,7 @@ use crate::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
 use crate::model::status::{FailoverStatus, GroupStatus, InstanceStatus, PeerStatus, ProbeStatus, Status};
 use crate::model::{Address, RunId};
 use crate::sentinel::drill;
+use crate::sentinel::failover::modified_master;
 use crate::sentinel::hooks::webhooks;
 use crate::sentinel::ledger::policy::Guard;
 use crate::sentinel::ledger::settings::group::mode_name;
@@ -166,6 +167,8 @@ fn instance_status(
     let reachable = instance.is_some_and(|i| i.up() && !sdown::suspect(i, group, now));
     // A master that loads its data counts as unreachable, but it answers INFO.
     let answering = ours.filter(|i| i.latest_info().is_some() && (reachable || i.loads()));
+    // Offsets and the sync set describe the data from before the files changed.
+    let is_comparable = !modified_master::has_modified_keys(group, state.registry);
     InstanceStatus {
         address: address.clone(),
         run_id: facts.and_then(|facts| facts.run_id.as_ref()).map(RunId::to_string),
@@ -182,14 +185,16 @@ fn instance_status(
         last_reply_ms: instance.and_then(|i| i.answered_at).map(|at| ms(now.since(at))),
         offset: facts.map(|facts| facts.offset),
         lag_bytes: master_offset
+            .filter(|_| is_comparable)
             .zip(facts)
             .map(|(master_offset, facts)| master_offset.saturating_sub(facts.offset)),
         link_up: facts.filter(|facts| !facts.is_master()).map(|facts| facts.link_up),
         follows: facts.and_then(|facts| facts.master.clone()),
         // A restarted replica counts again once it has caught up.
-        in_sync_set: group.sync_set().members.get(address).is_some_and(|member| {
-            facts.and_then(|facts| facts.run_id.as_ref()).is_none_or(|run_id| run_id == member)
-        }),
+        in_sync_set: is_comparable
+            && group.sync_set().members.get(address).is_some_and(|member| {
+                facts.and_then(|facts| facts.run_id.as_ref()).is_none_or(|run_id| run_id == member)
+            }),
         priority: facts.map(|facts| facts.priority),
         lease_ms: runtime
             .filter(|_| is_master && group.bundled && state.node.is_active_leader())

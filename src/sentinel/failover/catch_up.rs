@@ -28,10 +28,19 @@ impl FailoverAttempt {
         corrections: &mut Corrections,
         failover: &Failover,
     ) -> bool {
-        let Some((source, target)) = successor::tail_transfer(view.group, &self.frozen, failover.wanted())
-        else {
-            return false;
-        };
+        successor::tail_transfer(view.group, &self.frozen, failover.wanted())
+            .is_some_and(|transfer| self.catch_up(view, out, corrections, failover, transfer))
+    }
+
+    /// Makes `target` replicate from `source`. Returns false if that is impossible or has timed out.
+    pub(super) fn catch_up(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        corrections: &mut Corrections,
+        failover: &Failover,
+        (source, target): (Address, Address),
+    ) -> bool {
         let (Some(goal), Some(known)) = (self.frozen.get(&source), self.frozen.get(&target)) else {
             return false;
         };

@@ -15,10 +15,12 @@
 //! | | `freeze` | stops the old master and the replicas |
 //! | | `selection`, `successor` | when to choose, and which replica |
 //! | | `catch_up` | copies writes that only an ineligible replica holds |
+//! | | `differing_replica` | avoids promoting a replica that failed its verification |
 //! | planned | `switchover/` | moves the role of a working master |
 
 pub(crate) mod attempt;
 mod catch_up;
+pub(crate) mod differing_replica;
 mod external;
 mod freeze;
 pub(crate) mod hold_replicas;
@@ -26,7 +28,7 @@ pub(crate) mod limits;
 pub(crate) mod loss;
 mod lossless;
 pub(crate) mod maintenance;
-mod modified_master;
+pub(crate) mod modified_master;
 pub(crate) mod pre_hook;
 pub(crate) mod preview;
 mod restarted_master;

@@ -3,9 +3,10 @@
 //! until an operator forces a failover.
 
 use super::attempt::FailoverAttempt;
-use crate::sentinel::ledger::Failover;
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
+use crate::sentinel::ledger::{Failover, Group, LAST_COPY_LEVEL};
 use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::servers::copies::UnreadReplicas;
 use crate::sentinel::rule::{GroupView, Output};
 
@@ -13,16 +14,41 @@ fn is_modified(view: &GroupView) -> bool {
     !view.master_is_foreign() && view.master_info().is_some_and(InstanceInfo::holds_modified_data)
 }
 
-fn has_unmodified_replica(view: &GroupView) -> bool {
-    let mut replicas = view.group.replicas.iter().filter_map(|address| view.info(address));
+fn has_unmodified_replica(group: &Group, registry: &Registry) -> bool {
+    let mut replicas = group.replicas.iter().filter_map(|address| registry.get(address)?.current());
     replicas.any(|info| info.loading || (info.holds_data() && !info.holds_modified_data()))
 }
 
+/// Whether the master has keys from modified files. While it is down or loading, its last committed report applies.
+pub(crate) fn has_modified_keys(group: &Group, registry: &Registry) -> bool {
+    let master = registry.get(&group.master).filter(|master| master.ownership.foreign().is_none());
+    match master.and_then(Instance::current).filter(|info| !info.loading) {
+        Some(info) => info.holds_modified_data() && info.keys > 0,
+        None => group.master_modified,
+    }
+}
+
+/// Commits the master's report, so that the refusal outlasts restarts of the master and of the sentinels.
+pub(super) fn record(view: &GroupView, out: &mut Output) {
+    let modified = has_modified_keys(view.group, view.registry);
+    // An accepted master reports modified files until it has received its role.
+    let is_accepted = view.master_info().is_some_and(|info| info.run_id == view.group.run_id);
+    if modified != view.group.master_modified
+        && !(modified && is_accepted)
+        && view.feature_level >= LAST_COPY_LEVEL
+    {
+        out.propose(Decision::MasterModified {
+            group: view.group.name.clone(),
+            epoch: view.group.epoch,
+            modified,
+        });
+    }
+}
+
 /// Why no automatic failover may choose between the copies.
-pub(super) fn refusal(view: &GroupView) -> Option<String> {
-    let (name, master) = (&view.group.name, &view.group.master);
-    let has_keys = view.master_info().is_some_and(|info| info.keys > 0);
-    (view.group.settings.safe() && is_modified(view) && has_keys && has_unmodified_replica(view)).then(|| {
+pub(crate) fn refusal(group: &Group, registry: &Registry) -> Option<String> {
+    let (name, master) = (&group.name, &group.master);
+    (group.settings.safe() && has_modified_keys(group, registry) && has_unmodified_replica(group, registry)).then(|| {
         format!(
             "the data files of {master} changed while it was stopped, so its replicas have other data; keep its data \
              with `vedette failover {name} --force --to {master}`, or theirs with `vedette failover {name} --force`"
@@ -52,7 +78,7 @@ impl FailoverAttempt {
                 Some(format!("{address} no longer reports modified data files"))
             }
             Cause::Forced => None,
-            _ => refusal(view),
+            _ => refusal(view.group, view.registry),
         };
         if let Some(reason) = reason {
             self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
@@ -66,7 +92,7 @@ impl FailoverAttempt {
         };
         let has_no_alternative = failover.cause == Cause::Restarted
             && master.keys > 0
-            && !has_unmodified_replica(view)
+            && !has_unmodified_replica(view.group, view.registry)
             && UnreadReplicas::of(view.group, Some(master), &self.frozen).awaited.is_empty();
         if !is_chosen && !has_no_alternative {
             return false;

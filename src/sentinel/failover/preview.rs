@@ -1,6 +1,7 @@
 //! Previews a failover: which replicas could be frozen, whether they meet the promotion rule, and which would
 //! be chosen. The leader uses it before freezing replicas, and EXPLAIN shows the same result to operators.
 
+use super::differing_replica;
 use super::loss::{self, Loss, OffsetHistory};
 use super::successor::{self, Choice};
 use crate::model::{Address, RunId};
@@ -53,7 +54,10 @@ pub(crate) fn preview_failover(
         Choice::Nobody(reason) => successor::tail_transfer(group, &candidates, None)
             .and_then(|(source, target)| Some((target, candidates.get(&source)?.holds(group)?)))
             .map_or(Choice::Nobody(reason), |(target, offset)| Choice::Promote(target, offset)),
-        choice => choice,
+        Choice::Promote(best, offset) => {
+            let replacement = differing_replica::replacement(group, registry, &candidates, &best);
+            Choice::Promote(replacement.unwrap_or(best), offset)
+        }
     };
     let (loss, loss_error) = match &choice {
         Choice::Promote(address, offset) => {

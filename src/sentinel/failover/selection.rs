@@ -5,6 +5,7 @@
 //! the old master may still hold a write lease.
 
 use super::attempt::{Dependencies, FailoverAttempt};
+use super::differing_replica;
 use super::limits::can_only_keep_master;
 use super::loss::{self, OffsetHistory};
 use super::lossless;
@@ -180,6 +181,9 @@ impl FailoverAttempt {
                     }
                 },
             };
+        if self.catch_up_from_differing(view, out, deps.corrections, failover, &address) {
+            return;
+        }
         let risk = risk.or_else(|| successor::loss_to_ineligible_replica(view.group, &self.frozen, offset));
         let least = self.frozen.iter().filter_map(|(a, f)| Some((f.holds(view.group)?, a.clone()))).min();
         let (address, offset) = match least.filter(|_| view.bugs.least_is_chosen) {
@@ -212,6 +216,8 @@ impl FailoverAttempt {
         let has_every_write = is_lossless && rule == Rule::Met;
         let risk = risk.or_else(|| self.newer_copy(view, failover, chosen).filter(|_| !has_every_write));
         let risk = risk.or_else(|| risk_of_stale_sync_set(view));
+        let risks = risk.into_iter().chain(differing_replica::risk(view.group, failover, &address));
+        let risk = risks.reduce(|first, second| format!("{first}; {second}"));
         let holds = |frozen: &FrozenReplica| frozen.holds(view.group);
         let equals = self
             .frozen

@@ -46,7 +46,7 @@ pub fn choose(
                 (
                     wanted != Some(*a),
                     std::cmp::Reverse((*offset, f.beyond(group))),
-                    group.verification.different.contains(*a),
+                    group.differs(a),
                     f.cannot_persist,
                     preference(group, a, f.priority),
                     (*a).clone(),
@@ -96,7 +96,9 @@ pub fn tail_transfer(
                 && (!eligible || wanted.is_none_or(|w| w == a))
         };
         let holders = frozen.iter().filter(|(a, f)| fit(a, f)).filter_map(|(a, f)| Some((held(f)?, a)));
-        holders.max_by_key(|(offset, a)| (*offset, std::cmp::Reverse((*a).clone())))
+        holders.max_by_key(|(offset, a)| {
+            (eligible && !group.differs(a), *offset, std::cmp::Reverse((*a).clone()))
+        })
     };
     let (most, source) = best(false)?;
     let (less, target) = best(true)?;
@@ -216,7 +218,7 @@ pub fn preferred_over(
         .filter(|(a, f)| {
             f.holds(group).is_some_and(|offset| offset < had) && ineligible_reason(group, a, f).is_none()
         })
-        .filter(|(a, f)| preference(group, a, f.priority) < least)
+        .filter(|(a, f)| !group.differs(a) && preference(group, a, f.priority) < least)
         .min_by_key(|(a, f)| {
             (preference(group, a, f.priority), std::cmp::Reverse(f.holds(group)), (*a).clone())
         })

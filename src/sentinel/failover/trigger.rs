@@ -50,6 +50,7 @@ impl FailoverTrigger {
         offsets: &OffsetHistory,
         verdict: Verdict,
     ) {
+        modified_master::record(view, out);
         let wrong_role = view.master_info().is_some_and(|info| {
             info.role == Role::Replica && !info.awaiting() && info.run_id == view.group.run_id
         });
@@ -91,7 +92,8 @@ impl FailoverTrigger {
         }
         let (reachable, rule, loss_error) = (preview.reachable, preview.rule, preview.loss_refusal);
         let feasible = rule == Rule::Met || (!view.group.settings.safe() && !reachable.is_empty());
-        let unknown = unknown_master_reason(view).or_else(|| modified_master::refusal(view));
+        let unknown =
+            unknown_master_reason(view).or_else(|| modified_master::refusal(view.group, view.registry));
         let feasible = feasible && loss_error.is_none();
         let master = view.master_info().and_then(FrozenReplica::from_facts);
         let all_read =

@@ -93,6 +93,9 @@ pub struct Group {
     pub retired: super::RetiredServers,
     #[serde(default, skip_serializing_if = "super::Verification::is_clean")]
     pub verification: super::Verification,
+    /// The master has loaded modified data files, and no operator has chosen between them and the replicas' data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub master_modified: bool,
     /// Set by `vedette recover`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovered: Option<super::recovered::GroupRecovery>,
@@ -387,6 +390,7 @@ impl Group {
             servers: BTreeMap::new(),
             retired: super::RetiredServers::default(),
             verification: super::Verification::default(),
+            master_modified: false,
             recovered: None,
             cluster: None,
             announced: BTreeMap::new(),

@@ -17,6 +17,7 @@ impl Group {
         self.replicas.insert(old.clone());
         (self.epoch, self.last_epoch) = (epoch, epoch);
         self.refused = None;
+        self.master_modified = false;
         self.down.remove(to);
         self.gone_since.remove(to);
         self.odd_roles.clear();

@@ -55,6 +55,7 @@ impl Group {
         self.epoch = epoch;
         self.confirm = false;
         self.refused = None;
+        self.master_modified = false;
         self.down.remove(&successor);
         self.gone_since.remove(&successor);
         self.odd_roles.clear();

@@ -25,16 +25,27 @@ impl Verification {
 }
 
 impl Group {
+    /// Whether a verification found this server's data different, and none has cleared it since.
+    pub(crate) fn differs(&self, server: &Address) -> bool {
+        self.verification.different.contains(server)
+    }
+
     pub(super) fn apply_verified(&mut self, report: &VerifyReport, writer: &mut EventWriter<'_>) {
         if report.epoch != self.epoch {
             return;
         }
         let mut next = self.verification.clone();
         let is_complete = report.unverified.is_empty();
-        // A server that was promoted or has moved since is cleared only by a run that compared all replicas.
-        next.different
-            .retain(|at| report.unverified.contains(at) || !(is_complete || self.replicas.contains(at)));
-        next.different.extend(report.different.iter().filter(|at| self.replicas.contains(*at)).cloned());
+        if self.differs(&self.master) && !report.different.is_empty() {
+            // The master was promoted with a known difference, so the finding applies to the replicas that match it.
+            let matches = |at: &&Address| !report.different.contains(*at) && !report.unverified.contains(*at);
+            next.different.extend(self.replicas.iter().filter(matches).cloned());
+        } else {
+            // A server that was promoted or has moved since is cleared only by a run that compared all replicas.
+            next.different
+                .retain(|at| report.unverified.contains(at) || !(is_complete || self.replicas.contains(at)));
+            next.different.extend(report.different.iter().filter(|at| self.replicas.contains(*at)).cloned());
+        }
         if is_complete || report.failure.is_some() {
             next.failure.clone_from(&report.failure);
         }

@@ -68,7 +68,7 @@ impl PreferredHandover {
         let held = active_hold(view.group, view.fleet, view.wall_ms).is_some();
         let earlier = view.now.earlier_by(INFO_AGE_MAX);
         let in_sync = view.group.sync_set().members.contains_key(&target);
-        if !healthy || held || !in_sync || check_eligibility(view, &target, earlier).is_err() {
+        if !healthy || held || !in_sync || check_eligibility(view, &target, earlier, false).is_err() {
             return;
         }
         let begins = PolicyDecision::HandoverBegins { group: group.clone(), target: target.clone() };

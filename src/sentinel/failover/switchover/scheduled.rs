@@ -82,7 +82,7 @@ pub(super) fn switchover_obstacle(
     let earlier = view.now.earlier_by(INFO_AGE_MAX);
     let mut obstacles = Vec::new();
     for address in view.group.replicas.iter().filter(|a| target.is_none_or(|target| target == *a)) {
-        match check_eligibility(view, address, earlier) {
+        match check_eligibility(view, address, earlier, target.is_some()) {
             Ok(_) => return None,
             Err(obstacle) => obstacles.push(format!("{address} {obstacle}")),
         }

@@ -3,7 +3,7 @@
 
 use crate::model::{Address, Offset, RunId};
 use crate::sentinel::failover::attempt::FailoverAttempt;
-use crate::sentinel::failover::successor;
+use crate::sentinel::failover::{differing_replica, successor};
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
 use crate::sentinel::ledger::{Failover, StandBy};
 use crate::sentinel::monitor::sdown;
@@ -33,19 +33,20 @@ impl FailoverAttempt {
         let mut obstacles = Vec::new();
         let mut silent = false;
         for address in candidates {
-            let fitness = check_eligibility(view, &address, self.since).and_then(|fit| {
-                let replica = view.info(&address);
-                let caught_up =
-                    replica.is_some_and(|info| master_sample.is_caught_up(view, info.asked_at, info.offset));
-                let saves = replica.is_some_and(|info| !info.cannot_persist);
-                match () {
-                    () if !caught_up => Err(format!("is behind (offset {})", fit.2)),
-                    () if !saves && failover.cause != Cause::Forced => {
-                        Err("cannot save to its disk, and would refuse writes as master".to_owned())
+            let fitness =
+                check_eligibility(view, &address, self.since, failover.target.is_some()).and_then(|fit| {
+                    let replica = view.info(&address);
+                    let caught_up = replica
+                        .is_some_and(|info| master_sample.is_caught_up(view, info.asked_at, info.offset));
+                    let saves = replica.is_some_and(|info| !info.cannot_persist);
+                    match () {
+                        () if !caught_up => Err(format!("is behind (offset {})", fit.2)),
+                        () if !saves && failover.cause != Cause::Forced => {
+                            Err("cannot save to its disk, and would refuse writes as master".to_owned())
+                        }
+                        () => Ok((fit, saves)),
                     }
-                    () => Ok((fit, saves)),
-                }
-            });
+                });
             match fitness {
                 Ok(((run_id, priority, offset), saves)) => {
                     let rank = successor::preference(view.group, &address, priority);
@@ -87,11 +88,13 @@ impl FailoverAttempt {
     }
 }
 
-/// The replica's run id, priority and offset if it can take over, or the reason why it cannot.
+/// The replica's run id, priority and offset if it can take over, or the reason why it cannot. `is_named`: an operator
+/// asked for this replica, and may know that its differing data is right.
 pub(super) fn check_eligibility(
     view: &GroupView,
     address: &Address,
     since: Instant,
+    is_named: bool,
 ) -> Result<(RunId, i64, Offset), String> {
     let replica = view.registry.get(address).ok_or("is not known yet")?;
     let live = replica.up() && !sdown::suspect(replica, view.group, view.now);
@@ -112,6 +115,8 @@ pub(super) fn check_eligibility(
         Err("is shutting down".into())
     } else if let Some(pause) = view.group.policy.instances.get(address) {
         Err(format!("is in maintenance{}", pause.describe()))
+    } else if view.group.differs(address) && !is_named {
+        Err(format!("{} (repair it, or name it with --to)", differing_replica::REASON))
     } else if !info.follows(&view.group.master) || !info.link_up || info.syncing || info.loading {
         Err("is not replicating from the master".into())
     } else if info.history != view.group.history || !is_synced {

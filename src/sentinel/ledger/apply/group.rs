@@ -30,6 +30,11 @@ impl Group {
                     }
                 }
             }
+            Decision::MasterModified { epoch, modified, .. } => {
+                if *epoch == self.epoch {
+                    self.master_modified = *modified;
+                }
+            }
             Decision::Verified { report, .. } => self.apply_verified(report, writer),
             Decision::Forget { replica, since_ms, .. } => self.forget_gone(replica, *since_ms, writer),
             Decision::Identity { epoch, run_id, history, bundled, before, .. } => {
@@ -258,6 +263,7 @@ impl Group {
                 self.failover = None;
                 self.advance_master_epoch(epoch);
                 self.run_id = Some(run_id.clone());
+                self.master_modified = false;
                 // Replicas may have restarted too: each is admitted again once it caught up.
                 self.restart_sets(BTreeMap::new(), writer.level);
                 let event = writer.master(EventKind::Reconfirmed, self, &self.master, "");

@@ -216,6 +216,7 @@ impl Ledger {
             | Decision::Gone { group, .. }
             | Decision::Forget { group, .. }
             | Decision::Verified { group, .. }
+            | Decision::MasterModified { group, .. }
             | Decision::Dismiss { group, .. }
             | Decision::Identity { group, .. }
             | Decision::Relocate { group, .. }

@@ -360,6 +360,12 @@ pub enum Decision {
         group: String,
         report: crate::model::verify::VerifyReport,
     },
+    /// Records whether the master of this epoch has loaded data files that changed while it was stopped.
+    MasterModified {
+        group: String,
+        epoch: Epoch,
+        modified: bool,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,7 +16,9 @@ impl Decision {
                 kind: EventKind::Degraded | EventKind::DurabilityRefused | EventKind::DurabilityRefusedEnd,
                 ..
             } => DURABILITY_LEVEL,
-            Decision::Retired { .. } | Decision::Verified { .. } => crate::sentinel::ledger::LAST_COPY_LEVEL,
+            Decision::Retired { .. } | Decision::Verified { .. } | Decision::MasterModified { .. } => {
+                crate::sentinel::ledger::LAST_COPY_LEVEL
+            }
             Decision::GroupId { .. }
             | Decision::Server { .. }
             | Decision::Branch { .. }
@@ -92,6 +94,7 @@ impl Decision {
             | Decision::Uncounted { group }
             | Decision::Retired { group, .. }
             | Decision::Verified { group, .. }
+            | Decision::MasterModified { group, .. }
             | Decision::Observe { group, .. }
             | Decision::Reconfirm { group, .. } => Some(group),
         }

@@ -38,6 +38,8 @@ pub struct InstanceInfo {
     pub history2: Option<ReplId>,
     /// The last offset that belongs to `history2`, the previous replication ID.
     pub offset2: Offset,
+    /// The lowest offset from which it can serve a partial sync.
+    pub(crate) backlog_start: Option<Offset>,
     pub master: Option<Address>,
     pub link_up: bool,
     pub syncing: bool,

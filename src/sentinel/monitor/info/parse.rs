@@ -66,6 +66,9 @@ impl InstanceInfo {
             history2,
             // INFO gives the first byte that is no longer shared, -1 for none.
             offset2: info.offset("second_repl_offset").unwrap_or(0).saturating_sub(1),
+            backlog_start: info
+                .offset("repl_backlog_first_byte_offset")
+                .and_then(|first| first.checked_sub(1)),
             master: master.filter(|_| role == Role::Replica),
             link_up,
             syncing: info.get("master_sync_in_progress") == Some("1"),

@@ -1,0 +1,65 @@
+//! A replica that `vedette verify` found different has the newest writes. They may be confirmed, so another replica
+//! can be promoted only after copying them. That must be a partial sync: a full sync would copy the difference too.
+
+use super::attempt::FailoverAttempt;
+use super::successor;
+use crate::model::Address;
+use crate::sentinel::ledger::{Failover, Group};
+use crate::sentinel::monitor::frozen::FrozenReplica;
+use crate::sentinel::monitor::instances::Registry;
+use crate::sentinel::rule::{Corrections, GroupView, Output};
+use crate::stdx::time::Duration;
+use std::collections::BTreeMap;
+
+/// Shorter than the failover timeout, because the differing replica can still be promoted.
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
+
+pub(crate) const REASON: &str = "had different data in the last verification";
+
+/// If `chosen` differs, the best other replica that can catch up from its backlog.
+pub(super) fn replacement(
+    group: &Group,
+    registry: &Registry,
+    frozen: &BTreeMap<Address, FrozenReplica>,
+    chosen: &Address,
+) -> Option<Address> {
+    let source = frozen.get(chosen).filter(|_| group.differs(chosen))?;
+    let backlog_start = registry.get(chosen)?.facts.as_ref()?.backlog_start?;
+    let mut candidates = frozen.clone();
+    candidates.retain(|address, copy| {
+        !group.differs(address)
+            && !copy.apply_failed
+            && copy.history == source.history
+            && copy.offset >= backlog_start
+            && copy.holds(group) < source.holds(group)
+    });
+    match successor::choose(group, &candidates, None, true) {
+        successor::Choice::Promote(address, _) => Some(address),
+        successor::Choice::Nobody(_) => None,
+    }
+}
+
+/// The risk of promoting `chosen`, unless an operator named it.
+pub(super) fn risk(group: &Group, failover: &Failover, chosen: &Address) -> Option<String> {
+    (group.differs(chosen) && failover.target.as_ref() != Some(chosen))
+        .then(|| format!("{chosen} {REASON}, and no other replica could take over"))
+}
+
+impl FailoverAttempt {
+    /// Returns true while another replica is catching up in order to be promoted instead of `chosen`.
+    pub(super) fn catch_up_from_differing(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        corrections: &mut Corrections,
+        failover: &Failover,
+        chosen: &Address,
+    ) -> bool {
+        // A catch-up ends the attempt, and an operator's request is not retried.
+        if failover.cause.planned() || view.now.since(self.since) > self.timeout(CATCH_UP_LIMIT, 20) {
+            return false;
+        }
+        replacement(view.group, view.registry, &self.frozen, chosen)
+            .is_some_and(|target| self.catch_up(view, out, corrections, failover, (chosen.clone(), target)))
+    }
+}
