@@ -4,7 +4,7 @@ use super::server_support::Master;
 use crate::replication::info;
 use crate::support::fleet::{Cluster, Daemon, Data, Fleet, GROUP, PATIENT_RAFT, info_field};
 use crate::support::{DEADLINE, Ended, Process, Wire, eventually, free_port, spawn_vedette, vedette};
-use rustix::process::Signal;
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use vedette::resp::Reply;
 
 /// More than the socket buffers on the way hold.
@@ -133,6 +133,27 @@ fn a_stock_master_disconnects_a_slow_reader_only_after_its_replies() {
     let mut idle = Wire::connect(fleet.data[0].port);
     switch_over(&fleet);
     assert_eq!(idle.rest(), b"");
+    reader.assert_answered();
+    assert_eq!(reader.0.rest(), b"");
+}
+
+#[test]
+fn a_stock_master_with_many_clients_spares_a_slow_reader() {
+    let files = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).unwrap();
+    let fleet = start_fleet(Data::Stock, "async");
+    // The names make the list larger than a link's reply limit.
+    let name = "n".repeat(2000);
+    let idle = Vec::from_iter((0..1200).map(|_| {
+        let mut client = Wire::connect(fleet.data[0].port);
+        assert!(client.ask(&["CLIENT", "SETNAME", &name]).is_ok());
+        client
+    }));
+    let mut reader = SlowReader::start(fleet.data[0].port, "job");
+    switch_over(&fleet);
+    for mut client in idle {
+        assert_eq!(client.rest(), b"");
+    }
     reader.assert_answered();
     assert_eq!(reader.0.rest(), b"");
 }

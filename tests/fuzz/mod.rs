@@ -6,6 +6,7 @@
 
 mod backups;
 mod certificates;
+mod client_list;
 mod cluster_commands;
 mod cluster_nodes;
 mod mutate;

@@ -1,6 +1,7 @@
 //! The fuzz targets and the properties they check.
 
 use super::certificates::certificate;
+use super::client_list::client_list;
 use super::cluster_commands::cluster_command;
 use super::server_stats::server_stats;
 use super::unit_files::unit_file;
@@ -455,6 +456,7 @@ targets! {
     versioned_records: versioned, 300, 8;
     join_messages: join_message, 500, 4;
     certificates: certificate, 1500, 4;
+    client_lists: client_list, 1000, 4;
     server_infos: server_stats, 1000, 4;
     verify_messages: verify_message, 100, 16;
     manifests: manifest, 1500, 4;

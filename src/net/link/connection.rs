@@ -1,6 +1,7 @@
 //! An established connection: parses incoming replies and writes queued requests as far as the socket allows.
 //! Never blocks.
 
+use super::client_list::ClientListReader;
 use super::login::Wire;
 use super::{REPLY_BYTES_MAX, to_link_error};
 use crate::net::stream::Stream;
@@ -18,11 +19,18 @@ pub(super) enum Incoming {
     Push(Vec<Reply>),
 }
 
+pub(super) struct PendingRequest {
+    pub(super) id: RequestId,
+    pub(super) is_client_list: bool,
+}
+
 /// An established connection.
 pub(super) struct LinkConnection {
     pub(super) stream: Stream,
     waker: Waker,
-    pub(super) pending: VecDeque<RequestId>,
+    pub(super) pending: VecDeque<PendingRequest>,
+    /// Set while an oversized reply to CLIENT LIST arrives.
+    client_list: Option<Box<ClientListReader>>,
     /// A partially received reply.
     incoming: Vec<u8>,
     pub(super) outgoing: Vec<u8>,
@@ -37,6 +45,7 @@ impl LinkConnection {
             stream: wire.stream,
             waker,
             pending: VecDeque::new(),
+            client_list: None,
             incoming: Vec::new(),
             outgoing: Vec::new(),
             reply_bytes_max: REPLY_BYTES_MAX,
@@ -61,12 +70,13 @@ impl LinkConnection {
                 Poll::Ready(Ok(())) => {}
             }
             if self.incoming.is_empty() {
-                let used =
-                    parse_replies(buffer.filled(), self.reply_bytes_max, &mut self.pending, &mut emit)?;
+                let used = self.parse_replies(buffer.filled(), &mut emit)?;
                 self.incoming.extend_from_slice(&buffer.filled()[used..]);
             } else {
                 self.incoming.extend_from_slice(buffer.filled());
-                let used = parse_replies(&self.incoming, self.reply_bytes_max, &mut self.pending, &mut emit)?;
+                let incoming = std::mem::take(&mut self.incoming);
+                let used = self.parse_replies(&incoming, &mut emit)?;
+                self.incoming = incoming;
                 self.incoming.drain(..used);
             }
             if self.incoming.is_empty() {
@@ -103,27 +113,40 @@ impl LinkConnection {
             }
         }
     }
-}
 
-/// Emits the complete replies at the start of `bytes`. Returns the number of bytes consumed.
-fn parse_replies(
-    bytes: &[u8],
-    reply_bytes_max: usize,
-    pending: &mut VecDeque<RequestId>,
-    emit: &mut impl FnMut(Incoming),
-) -> Result<usize, LinkError> {
-    let mut used = 0;
-    while let Some((reply, count)) =
-        reply::parse(&bytes[used..], reply_bytes_max).map_err(|_| LinkError::Malformed)?
-    {
-        used += count;
-        if let Reply::Push(message) = reply {
-            emit(Incoming::Push(message));
-            continue;
+    /// Emits the complete replies at the start of `bytes`. Returns the number of bytes consumed.
+    fn parse_replies(&mut self, bytes: &[u8], emit: &mut impl FnMut(Incoming)) -> Result<usize, LinkError> {
+        let mut rest = bytes;
+        while let Some(reply) = self.next_reply(&mut rest)? {
+            if let Reply::Push(message) = reply {
+                emit(Incoming::Push(message));
+                continue;
+            }
+            // A reply without a request: this is not a Redis server.
+            let request = self.pending.pop_front().ok_or(LinkError::Malformed)?;
+            emit(Incoming::Response(request.id, reply));
         }
-        // A reply without a request: this is not a Redis server.
-        let request = pending.pop_front().ok_or(LinkError::Malformed)?;
-        emit(Incoming::Response(request, reply));
+        Ok(bytes.len() - rest.len())
     }
-    Ok(used)
+
+    /// Advances `rest` past the bytes that are no longer needed.
+    fn next_reply(&mut self, rest: &mut &[u8]) -> Result<Option<Reply>, LinkError> {
+        if self.client_list.is_none()
+            && self.pending.front().is_some_and(|request| request.is_client_list)
+            && let Some((reader, header)) = ClientListReader::begin(rest, self.reply_bytes_max)
+        {
+            let Some(body) = rest.get(header..) else { return Ok(None) };
+            (self.client_list, *rest) = (Some(Box::new(reader)), body);
+        }
+        if let Some(reader) = &mut self.client_list {
+            *rest = &rest[reader.read(rest)..];
+            let Some(list) = reader.result() else { return Ok(None) };
+            self.client_list = None;
+            return Ok(Some(Reply::Text(list)));
+        }
+        let parsed = reply::parse(rest, self.reply_bytes_max).map_err(|_| LinkError::Malformed)?;
+        let Some((reply, count)) = parsed else { return Ok(None) };
+        *rest = &rest[count..];
+        Ok(Some(reply))
+    }
 }

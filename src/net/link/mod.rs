@@ -5,10 +5,12 @@
 //! [`Links::flush`] writes the queued requests, and all available input is read at once.
 //!
 //! No call blocks. Every connection attempt ends within its deadline. A reply larger than [`REPLY_BYTES_MAX`]
-//! closes the link. No reply to an earlier request arrives after `Down`. An idle link holds no buffer. Does
+//! closes the link, except that a client list is shortened.
+//! No reply to an earlier request arrives after `Down`. An idle link holds no buffer. Does
 //! not depend on masters, failovers or schedules.
 
 mod certificate_check;
+mod client_list;
 mod connection;
 mod credential_check;
 mod login;
@@ -21,7 +23,7 @@ use crate::resp::{Reply, encode};
 use crate::sentinel::monitor::request::RequestId;
 use crate::sentinel::{Auth, LinkError};
 pub(crate) use certificate_check::check_certificate;
-use connection::{Incoming, LinkConnection};
+use connection::{Incoming, LinkConnection, PendingRequest};
 use credential_check::CredentialCheck;
 use login::{Wire, open};
 use std::collections::{BTreeMap, VecDeque};
@@ -34,7 +36,7 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-/// No reply from a healthy server to our requests is larger.
+/// No reply from a healthy server to our requests is larger, except a client list.
 pub const REPLY_BYTES_MAX: usize = 1 << 20;
 /// The limit on a connection that has asked for a slot map, which is as large as its cluster.
 const MAP_REPLY_BYTES_MAX: usize = 8 << 20;
@@ -229,7 +231,8 @@ impl<K: Ord + Clone> Links<K> {
         let Some((number, link)) = self.find(whom) else { return };
         let State::Up(carrier) = &mut link.state else { return };
         if carrier.pending.len() < PENDING_MAX {
-            carrier.pending.push_back(request);
+            let is_client_list = matches!(argv, [_, list, filter, _] if list == b"LIST" && filter == b"TYPE");
+            carrier.pending.push_back(PendingRequest { id: request, is_client_list });
             if argv.get(1).is_some_and(|subcommand| subcommand == b"GETMAP") {
                 carrier.reply_bytes_max = MAP_REPLY_BYTES_MAX;
             }

@@ -5,7 +5,6 @@ use crate::model::Address;
 use crate::model::safeguard::Safeguard;
 use crate::resp::Reply;
 use crate::sentinel::monitor::request::Request;
-use crate::sentinel::monitor::servers::CLIENTS_LISTED_MAX;
 use crate::sentinel::rule::{GroupView, Output};
 use crate::session::outbox::GRACEFUL_CLOSE_MAX;
 use crate::stdx::time::{Duration, Instant};
@@ -25,12 +24,10 @@ pub(super) struct ClientDrain {
 }
 
 impl ClientDrain {
-    /// `None` if the server has too many clients to list.
+    /// `None` if the request for the client list cannot be sent.
     pub(super) fn begin(view: &GroupView, out: &mut Output, address: &Address) -> Option<Self> {
-        let can_list = view.info(address)?.connected_clients.is_none_or(|count| count <= CLIENTS_LISTED_MAX);
-        let is_listing = can_list
-            && Safeguard::SwitchoverReplies.is_enabled()
-            && out.send(view, address, Request::ListClientOutput);
+        let is_listing =
+            Safeguard::SwitchoverReplies.is_enabled() && out.send(view, address, Request::ListClientOutput);
         is_listing.then(|| ClientDrain {
             deadline: view.now + GRACEFUL_CLOSE_MAX,
             next_list: view.now + LIST_INTERVAL,
@@ -39,7 +36,8 @@ impl ClientDrain {
         })
     }
 
-    /// An error, such as a missing permission, counts as an empty list.
+    /// An error, such as a missing permission, counts as an empty list. The link shortens a long list, but keeps
+    /// clients of both kinds.
     pub(super) fn on_client_list(&mut self, reply: &Reply) {
         let mut has_slow_readers = false;
         self.finished.clear();

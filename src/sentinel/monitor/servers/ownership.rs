@@ -9,7 +9,7 @@ use crate::stdx::time::{Duration, Instant};
 const NEW_FOR: Duration = Duration::from_secs(10);
 /// CLIENT LIST is repeated this often for as long as a verdict rests on it.
 const CLIENTS_VALID_FOR: Duration = Duration::from_secs(10);
-/// With more clients the answer to CLIENT LIST could exceed the size limit of a reply, which closes the link.
+/// With more clients a periodic CLIENT LIST would delay the requests of a serving server.
 pub(crate) const CLIENTS_LISTED_MAX: u64 = 1000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
