@@ -92,6 +92,45 @@ fn a_master_that_awaits_supervision_replaces_no_replicas_data() {
 }
 
 #[test]
+fn an_unsupervised_replica_keeps_its_files_unless_a_user_chose_the_master() {
+    let master = Process::vedette(&["--require-supervision", "yes", "--repl-diskless-sync-delay", "0"]);
+    let port = master.port.to_string();
+    for (appendonly, is_configured) in [("yes", true), ("no", true), ("yes", false)] {
+        let mut original = Process::vedette(&["--appendonly", appendonly]);
+        assert!(original.connect().line("SET k 1").is_ok() && original.connect().line("SAVE").is_ok());
+        original.terminate();
+        let dir = original.path("");
+        let start = |more: &[&str]| {
+            Process::vedette(&[&["--dir", dir.to_str().unwrap(), "--appendonly", appendonly], more].concat())
+        };
+        let directives = [
+            "--require-supervision",
+            "yes",
+            "--replicaof",
+            "127.0.0.1",
+            if is_configured { &port } else { "0" },
+        ];
+        let mut replica = start(&directives);
+        if !is_configured {
+            eventually("REPLICAOF is accepted", || {
+                replica.connect().ask(&["REPLICAOF", "127.0.0.1", &port]).is_ok()
+            });
+        }
+        let field = |name| crate::replication::info(&mut replica.connect(), name);
+        eventually("the replica has synced", || field("master_link_status").as_deref() == Some("up"));
+        replica.terminate();
+        let mut names =
+            std::fs::read_dir(&dir).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
+        let kept = names.find(|name| name.starts_with("divergent-"));
+        assert_eq!(kept.is_some(), is_configured);
+        if let Some(kept) = kept {
+            let copy = start(&[if appendonly == "yes" { "--appenddirname" } else { "--dbfilename" }, &kept]);
+            eventually("the copy has the key", || copy.connect().line("GET k").as_str() == Some("1"));
+        }
+    }
+}
+
+#[test]
 fn reads_are_refused_after_down_after_without_a_lease() {
     let master = Process::vedette(&[]);
     let (mut sentinel, mut reader) = (master.connect(), master.connect());

@@ -192,6 +192,7 @@ impl Server {
             }
         }
         if let Some(address) = following {
+            self.replication.follows_configured_master = true;
             self.become_replica(now, address, false);
         } else if self.is_supervised() {
             self.announce_presence();

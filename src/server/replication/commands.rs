@@ -246,6 +246,7 @@ impl Server {
         // Sentinels may have taken over while a script of the transaction was suspended.
         if let Some(master) = self.replication.deferred_master.take().filter(|_| !self.is_supervised()) {
             self.actions.push(Action::ForgetReleasedRole);
+            self.replication.follows_configured_master = false;
             self.become_replica(now, master, false);
         }
     }

@@ -5,7 +5,7 @@
 //! Control commands (PING, GETACK) are not counted as writes. If the writes have left the backlog, the AOF or
 //! an up-to-date snapshot is kept instead; otherwise they are reported as lost. This module does no file I/O.
 
-use crate::model::Offset;
+use crate::model::{Offset, ReplId};
 use crate::resp::{Batch, Limits, Parser, encode};
 pub use crate::server::shared::master::Fork;
 use crate::server::{Action, Level, Server};
@@ -61,6 +61,11 @@ fn writes(stream: &[u8]) -> Option<(Vec<u8>, usize)> {
     Some((kept, count))
 }
 
+fn file_name(fork: &Fork, to: Offset, extension: &str) -> String {
+    let history: String = fork.history.as_str().chars().take(12).collect();
+    format!("divergent-{history}-{}-{to}.{extension}", fork.offset)
+}
+
 impl Server {
     /// Saves the writes after `fork` to a file. Called before a new master is followed.
     pub(crate) fn keep_divergent(&mut self, fork: &Fork) {
@@ -70,10 +75,7 @@ impl Server {
             return;
         }
         let tail = stream.backlog().and_then(|backlog| backlog.since(fork.offset));
-        let name = |ending: &str| {
-            let history: String = fork.history.as_str().chars().take(12).collect();
-            format!("divergent-{history}-{}-{to}.{ending}", fork.offset)
-        };
+        let name = |extension| file_name(fork, to, extension);
         let mut report = Diverged {
             fork: fork.clone(),
             to,
@@ -116,6 +118,35 @@ impl Server {
                 return;
             }
         };
+        self.actions.push(Action::KeepDivergent { report, content });
+    }
+
+    /// Keeps the data files before a full sync from the given position replaces data that no sentinel has compared
+    /// with the master's. That master may have lost its directory, and this server had no epoch to detect it.
+    pub(super) fn keep_unsupervised_data(&mut self, replid: &ReplId, offset: Offset) {
+        let replication = &self.replication;
+        let (history, to) = (replication.stream.replid(), replication.stream.offset());
+        let is_behind = history == replid && to <= offset;
+        let is_compared = replication
+            .diverged
+            .as_ref()
+            .is_some_and(|kept| kept.fork.history == *history && !kept.file.is_empty());
+        let is_at_risk = replication.follows_configured_master && self.config.require_supervision;
+        if !is_at_risk || is_behind || is_compared || self.keyspace.is_empty() {
+            return;
+        }
+        let (content, extension) =
+            if self.aof.is_on() { (Content::Log, "aof") } else { (Content::Snapshot, "rdb") };
+        let fork = Fork { history: history.clone(), offset: 0 };
+        let file = file_name(&fork, to, extension);
+        let keys = self.keyspace.total_len();
+        self.log(
+            Level::Warning,
+            format!(
+                "a full sync replaces {keys} keys that the master may lack; keeping the saved data as {file}"
+            ),
+        );
+        let report = Diverged { fork, to, commands: None, bytes: to, file };
         self.actions.push(Action::KeepDivergent { report, content });
     }
 

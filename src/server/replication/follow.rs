@@ -273,6 +273,7 @@ impl Server {
         self.replication.replicas.close_where(|_| true);
         self.abort_full_sync();
         self.interrupt_verify("a full sync replaced the data set");
+        self.keep_unsupervised_data(&replid, offset);
         self.keyspace.replace_data(data);
         self.replication.stream.adopt(replid, offset);
         self.replication.synced = true;
@@ -291,6 +292,7 @@ impl Server {
         self.replication.master_heard_at = Some(now.mono);
         self.replication.current(generation)?;
         self.replication.recovery.link_up(now.mono);
+        self.replication.follows_configured_master &= !self.is_supervised();
         self.end_failover();
         let upstream = self.replication.current(generation)?;
         upstream.phase = LinkPhase::Up;

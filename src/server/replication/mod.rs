@@ -171,6 +171,8 @@ pub struct Replication {
     stream_paused_until: Instant,
     /// The argument of a REPLICAOF that waits for the remaining writes of its transaction.
     deferred_master: Option<Address>,
+    /// It follows the master in its configuration, and has not synced under supervision yet.
+    pub(crate) follows_configured_master: bool,
 }
 
 impl Replication {
@@ -214,6 +216,7 @@ impl Replication {
             getack_wanted: false,
             stream_paused_until: Instant::ZERO,
             deferred_master: None,
+            follows_configured_master: false,
         }
     }
 

@@ -44,6 +44,7 @@ impl Server {
         }
         self.stop_following();
         self.replication.role = Role::Master;
+        self.replication.follows_configured_master = false;
         self.replication.synced = true;
         self.replication.recovery = Recovery::default();
         self.hub.role = "master";
