@@ -4,6 +4,7 @@
 
 mod installation;
 mod ledger;
+mod ledger_fields;
 mod newer;
 mod peers;
 mod raft_log;
