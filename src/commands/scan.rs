@@ -10,10 +10,20 @@ use crate::store::SmallBytes;
 
 fn keys(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let now_ms = ctx.now_ms();
-    let live = ctx.keyspace.iter_visible(ctx.db).filter(|entry| !entry.is_expired(now_ms));
-    let found: Vec<&[u8]> = live.map(|entry| entry.key()).filter(|key| glob::matches(argv[1], key)).collect();
+    let (mut found, mut expired) = (Vec::new(), Vec::new());
+    for entry in ctx.keyspace.iter_visible(ctx.db).filter(|entry| glob::matches(argv[1], entry.key())) {
+        if entry.is_expired(now_ms) {
+            expired.push(SmallBytes::new(entry.key()));
+        } else {
+            found.push(entry.key());
+        }
+    }
     reply.array(found.len());
     found.iter().for_each(|key| reply.bulk(key));
+    // Without a replicated deletion, a successor with a slower clock would show an omitted key again.
+    for key in expired {
+        ctx.peek(&key);
+    }
     Ok(())
 }
 

@@ -70,6 +70,29 @@ fn a_switchover_pause_holds_the_read_of_an_expired_key() {
 }
 
 #[test]
+fn a_switchover_pause_holds_a_key_listing_only_if_a_key_has_expired() {
+    let mut master = Master::start("sync", &[]);
+    assert!(master.sentinel.line("DEBUG SET-ACTIVE-EXPIRE 0").is_ok());
+    for request in [&["KEYS", "*"][..], &["SCAN", "0"], &["RANDOMKEY"]] {
+        let mut reader = master.connect();
+        let empty = reader.ask(request);
+        master.write("SET lock owner EX 3600");
+        assert!(master.sentinel.line("CLIENT PAUSE 60000 WRITE").is_ok());
+        assert_ne!(reader.ask(request), empty);
+        assert!(master.sentinel.line("CLIENT UNPAUSE").is_ok());
+
+        master.write("SET lock owner PX 1");
+        std::thread::sleep(Duration::from_millis(5));
+        assert!(master.sentinel.line("CLIENT PAUSE 60000 WRITE").is_ok());
+        reader.send(request);
+        assert_silent([&mut reader]);
+        master.execute(&mut master.connect(), &["CLIENT", "UNPAUSE"]);
+        master.commit();
+        assert_eq!(reader.next(), Some(empty));
+    }
+}
+
+#[test]
 fn a_script_cannot_keep_a_write_from_the_replicas() {
     let mut master = Master::start("sync", &[]);
     master.write("SET k 1");

@@ -83,10 +83,13 @@ impl Server {
             && self.needs_lease(session, id, argv)
     }
 
-    /// Whether the request names a key or hash with an expiry that no deletion has recorded yet. A successor with a
+    /// Whether the request reads a key or hash with an expiry that no deletion has recorded yet. A successor with a
     /// slower clock would show that data again.
-    fn names_expired_data(&self, now: Now, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
+    fn reads_expired_data(&self, now: Now, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
         let now_ms = now.wall.as_millis();
+        if matches!(self.table.entry(id).spec.name, "keys" | "scan" | "randomkey") {
+            return self.keyspace.has_expired_key(session.db, now_ms);
+        }
         let keys = self.table.entry(id).command.key_positions(argv).filter_map(|at| argv.get(at));
         keys.filter_map(|key| self.keyspace.entry(session.db, key)).any(|entry| {
             entry.is_expired(now_ms)
@@ -107,7 +110,7 @@ impl Server {
         }
         // A tool that pauses writes in order to read the data would wait for its own pause.
         let is_internal_pause = is_switchover || self.stream_is_held() || self.migrations.is_running();
-        (is_internal_pause || self.has_strict_reads()) && self.names_expired_data(now, session, id, argv)
+        (is_internal_pause || self.has_strict_reads()) && self.reads_expired_data(now, session, id, argv)
     }
 
     /// The batch that the reply depends on, not counting nested commands. `None` if it shows no data.
@@ -259,7 +262,7 @@ impl Server {
             return Some(replication.lease_error());
         }
         let needs_deletion =
-            || self.needs_lease(session, id, argv) && self.names_expired_data(now, session, id, argv);
+            || self.needs_lease(session, id, argv) && self.reads_expired_data(now, session, id, argv);
         (self.commits.is_refusing() && (self.may_show_uncommitted(session, id, argv) || needs_deletion()))
             .then(|| READ_REFUSED.into())
     }

@@ -10,6 +10,20 @@ use crate::store::entry::{Entry, NEVER};
 pub type Expired = (usize, Box<[u8]>);
 
 impl Keyspace {
+    /// Whether a visible key of this database has expired and is not removed yet.
+    pub(crate) fn has_expired_key(&self, db: usize, now_ms: u64) -> bool {
+        if self.visible_expires_len(db) == 0 {
+            return false;
+        }
+        let table = &self.dbs[db].table;
+        (0..table.segment_count())
+            .map(|index| table.segment(index))
+            .filter(|segment| segment.mark.earliest_expire_ms < now_ms)
+            .any(|segment| {
+                segment.iter().any(|entry| entry.is_expired(now_ms) && !self.hidden.has_key(entry.key()))
+            })
+    }
+
     /// Removes expired keys, examining about `budget` entries at most and resuming where the last call
     /// stopped. Also returns whether the budget ran out.
     pub fn expire_some(&mut self, now_ms: u64, budget: usize) -> (Vec<Expired>, bool) {
