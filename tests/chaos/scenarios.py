@@ -46,7 +46,8 @@ def switchover(world):
         time.sleep(2)
 
 
-@scenario("last-replica", "the master dies, then its successor and the last replica, and the first is back with old data, for 8 s alone",
+@scenario("last-replica", "the master dies, then its successor and the last replica, and the first returns with old data; "
+          "the group must wait 8 s for the others",
           (1, 2), master_fault=True)
 def last_replica(world):
     fleet, first = world.fleet, world.fleet.master()
