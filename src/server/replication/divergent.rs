@@ -152,19 +152,15 @@ impl Server {
 
     /// The file is on disk, or could not be written.
     pub(crate) fn divergent_kept(&mut self, mut report: Diverged, result: Result<(), String>) {
+        // Data without a replication offset has no known size.
+        let size = if report.bytes > 0 { format!("{} bytes of ", report.bytes) } else { String::new() };
         match result {
             Ok(()) => self.log(
                 Level::Warning,
-                format!(
-                    "{} bytes of writes that only this server has are kept in {}",
-                    report.bytes, report.file
-                ),
+                format!("{size}writes that only this server has are kept in {}", report.file),
             ),
             Err(why) => {
-                self.log(
-                    Level::Error,
-                    format!("{} bytes of writes that only this server has are lost: {why}", report.bytes),
-                );
+                self.log(Level::Error, format!("{size}writes that only this server has are lost: {why}"));
                 report.file.clear();
             }
         }
