@@ -169,6 +169,7 @@ mod tests {
             may_branch: false,
             apply_failed: false,
             began_empty: false,
+            forgets_history: false,
             cluster_mode: false,
             durability_limit: None,
             run_id: RunId::parse("a").unwrap(),

@@ -14,7 +14,7 @@ use super::trigger::refusal_reason;
 use crate::model::incident::format_byte_count;
 use crate::model::{Address, Offset, RunId, lease};
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
-use crate::sentinel::ledger::{Failover, Rule};
+use crate::sentinel::ledger::{Ancestor, Failover, IDENTITY_LEVEL, Rule};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
@@ -84,7 +84,7 @@ impl FailoverAttempt {
             false => forced || (!view.group.settings.safe() && !view.master().is_some_and(is_foreign)),
         };
         let no_better_copy =
-            no_better_copy || (self.all_copies_read(view, failover) && self.only_replicas_have_keys(view));
+            no_better_copy || (self.all_copies_read(view, failover) && self.uncommitted_copy_has_more(view));
         let last_resort = (no_better_copy && holding.is_empty())
             .then(|| {
                 let mut own = self.frozen.clone();
@@ -247,10 +247,10 @@ impl FailoverAttempt {
         self.remember_preferred(view, out, failover, &address, offset);
     }
 
-    /// Whether a stock master restarted empty while a replica has keys under another replication ID. This
+    /// Whether a stock master restarted with less than a replica has under an uncommitted replication ID. This
     /// happens when the previous master process exited before its replication ID was committed, or when
     /// the replica restarted from an append-only file.
-    fn only_replicas_have_keys(&self, view: &GroupView) -> bool {
+    fn uncommitted_copy_has_more(&self, view: &GroupView) -> bool {
         let Some(master) = self.stopped_master.as_ref().filter(|_| !view.group.bundled) else {
             return false;
         };
@@ -258,7 +258,7 @@ impl FailoverAttempt {
             let is_ours = !is_foreign_replica(view, address) && !took_foreign_data(view, copy);
             // Clients may have written to an empty master before it was frozen.
             let has_more = copy.keys > master.keys && (master.keys == 0 || master.began_empty);
-            is_ours && has_more && copy.history != master.history
+            is_ours && (has_more || copy.is_ahead_of_loaded(master)) && copy.history != master.history
         };
         master.holds(view.group).is_none() && self.frozen.iter().any(has_keys)
     }
@@ -353,7 +353,7 @@ impl FailoverAttempt {
         let overtaken = failover.cause == Cause::WrongRole && self.frozen.values().any(behind);
         let stays = view.bugs.restarted_master_kept
             || (!overtaken
-                && !self.only_replicas_have_keys(view)
+                && !self.uncommitted_copy_has_more(view)
                 && successor::may_stay(view.group, master, &self.frozen));
         if stays {
             // Unreachable replicas may hold more than the master loaded from disk.
@@ -410,6 +410,17 @@ impl FailoverAttempt {
             true => "",
             false => "; all of them restarted too, so writes not saved to disk are lost",
         };
+        // A frozen stock master starts yet another replication ID, but replicas and their snapshots may keep this one.
+        let uncommitted = master.history.clone().filter(|history| !view.group.has_had(history));
+        if let Some(history) = uncommitted
+            && master.holds(view.group).is_some()
+            && !view.group.bundled
+            && view.feature_level >= IDENTITY_LEVEL
+            && view.master_info().is_some_and(InstanceInfo::is_frozen)
+        {
+            let branch = Ancestor::new(history, master.offset);
+            out.propose(Decision::Branch { group: view.group.name.clone(), branch });
+        }
         out.propose(Decision::Reconfirm {
             group: view.group.name.clone(),
             epoch: failover.epoch,

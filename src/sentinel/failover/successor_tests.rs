@@ -36,6 +36,7 @@ fn frozen(port: u16, history: &str, offset: Offset) -> (Address, FrozenReplica) 
         may_branch: false,
         apply_failed: false,
         began_empty: false,
+        forgets_history: false,
         cluster_mode: false,
         durability_limit: None,
         run_id: run(port),

@@ -13,7 +13,7 @@ use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::replicas::discovery::discover_waiting;
+use crate::sentinel::replicas::discovery::{discover_waiting, undiscovered};
 use crate::sentinel::replicas::lease::LeaseTracker;
 use crate::sentinel::rule::{Corrections, GroupView, Output};
 
@@ -59,7 +59,7 @@ impl MasterFinder {
         };
         let decision = match best.filter(better) {
             Some(to) => Decision::Relocate { group, to: to.clone() },
-            None => match self.assigned_upstream(view).or_else(|| absent_member(view)) {
+            None => match self.assigned_upstream(view).or_else(|| unread_replica(view)) {
                 Some(address) => Decision::AddReplica { group, address },
                 None => return self.recover_last_master(view, out, corrections),
             },
@@ -83,16 +83,21 @@ impl MasterFinder {
     }
 }
 
-/// A member of the sync set that earlier sentinels gave to the master, if discovery would miss it. It holds confirmed
-/// writes, and the first lease of this fleet erases the only record of it.
-fn absent_member(view: &GroupView) -> Option<Address> {
+/// A replica that must be read before the master is adopted. Earlier sentinels may have promoted it while the master
+/// was cut off. A member of their sync set also holds confirmed writes, and the first lease of this fleet erases the
+/// only record of it.
+fn unread_replica(view: &GroupView) -> Option<Address> {
     let master = view.master_info()?;
-    let bundled = master.bundled.as_ref().filter(|bundled| bundled.group == view.group.name)?;
-    bundled
-        .sync_set
-        .iter()
-        .find(|member| !master.lists(member) && view.registry.get(member).is_none())
-        .cloned()
+    let supervised = master.bundled.as_ref().filter(|bundled| bundled.group == view.group.name);
+    let may_be_replaced = master.is_master()
+        && match &master.bundled {
+            Some(bundled) => supervised.is_some() && bundled.epoch > 0,
+            None => master.has_silent_replica(),
+        };
+    let listed = undiscovered(view, master.replicas.iter().filter(|_| may_be_replaced));
+    let members = supervised.into_iter().flat_map(|bundled| &bundled.sync_set);
+    let mut absent = members.filter(|member| !master.lists(member) && view.registry.get(member).is_none());
+    absent.next().or(listed.first()).cloned()
 }
 
 /// If this server answers as master: its epoch, and how many servers of the group replicate from it.

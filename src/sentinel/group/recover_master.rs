@@ -50,8 +50,15 @@ impl MasterFinder {
                 return true;
             }
         }
-        let contact_deadline =
-            |address: &Address| view.registry.get(address).map(|i| i.role_since + PEER_CONTACT_WAIT);
+        let contact_deadline = |address: &Address| {
+            let server = view.registry.get(address)?;
+            let since = if server.current().is_some() {
+                server.role_since.max(server.link_since)
+            } else {
+                server.role_since
+            };
+            Some(since + PEER_CONTACT_WAIT)
+        };
         if let Some(until) =
             view.group.instances().filter_map(contact_deadline).max().filter(|at| *at > view.now)
         {

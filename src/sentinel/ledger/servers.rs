@@ -21,6 +21,9 @@ pub struct ServerRecord {
     pub(crate) listed_as: Option<Address>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) absence: Option<Absence>,
+    /// It is absent, and receives the stream through another replica.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) chained: bool,
     /// A new address joined the group while this one did not answer.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) replaced: bool,
@@ -33,6 +36,13 @@ pub struct ServerRecord {
     /// The process here that ran at the same time as another server with its node uuid.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) duplicate: Option<RunId>,
+}
+
+impl ServerRecord {
+    /// Whether it acknowledges writes to the master although the sentinels cannot reach it.
+    pub(crate) fn confirms_while_absent(&self) -> bool {
+        !self.chained && self.absence.is_some_and(|absence| absence.up_to == Offset::MAX)
+    }
 }
 
 /// A replica that does not answer and is in no open sync set.
@@ -89,6 +99,7 @@ impl Group {
             if *address == self.master || (members.contains_key(address) && record.absence.is_some()) {
                 record.absence = None;
                 record.replaced = false;
+                record.chained = false;
             }
         }
         self.servers.retain(|_, record| *record != ServerRecord::default());

@@ -34,6 +34,8 @@ pub struct FrozenReplica {
     pub apply_failed: bool,
     /// It loaded nothing at startup and never synced, so its keys were all written since.
     pub began_empty: bool,
+    /// Its files store no replication ID.
+    pub(crate) forgets_history: bool,
     pub(crate) cluster_mode: bool,
     pub(crate) durability_limit: Option<DurabilityLimit>,
 }
@@ -61,6 +63,7 @@ impl FrozenReplica {
             may_branch: !facts.untouched,
             apply_failed: facts.apply_error().is_some(),
             began_empty: facts.began_empty.is_some(),
+            forgets_history: facts.forgets_history,
             cluster_mode: facts.cluster().is_some(),
             durability_limit: facts.durability_limit(),
             synced: synced.as_integer() == Some(1),
@@ -92,6 +95,7 @@ impl FrozenReplica {
             may_branch: !facts.untouched,
             apply_failed: facts.apply_error().is_some(),
             began_empty: facts.began_empty.is_some(),
+            forgets_history: facts.forgets_history,
         })
     }
 
@@ -124,6 +128,14 @@ impl FrozenReplica {
     /// It has keys that came from the group's master, whatever replication ID it shows now.
     pub(crate) fn has_our_keys(&self, group: &Group) -> bool {
         self.keys > 0 && (self.apply_failed || group.counts_process(&self.run_id))
+    }
+
+    /// Whether it has more of the stream from which `restarted` loaded its data. The ledger need not know that stream.
+    pub(crate) fn is_ahead_of_loaded(&self, restarted: &FrozenReplica) -> bool {
+        self.synced
+            && self.history.is_some()
+            && self.history == restarted.history2
+            && self.offset > restarted.offset2
     }
 
     /// A sort key that orders servers by how recent their data is. A greater key is newer.

@@ -6,7 +6,7 @@ use super::info::InstanceInfo;
 use super::known_data::KnownData;
 use super::latency::Latency;
 use super::request::{Request, RequestId};
-use super::servers::Ownership;
+use super::servers::{Forks, Ownership};
 use crate::model::server_stats::ServerStats;
 use crate::model::status::ProbeStatus;
 use crate::model::{Address, TlsFault};
@@ -87,6 +87,7 @@ pub struct Instance {
     pub whole_info: Option<(u64, Instant)>,
     /// The state of this address when it last held the group's data.
     pub own: Option<KnownData>,
+    pub(crate) forks: Forks,
     /// The text of the last full INFO, for SENTINEL INFO-CACHE.
     pub info: Option<Arc<str>>,
     /// The figures of the last full INFO. Informational only.
@@ -145,6 +146,7 @@ impl Instance {
             ownership: Ownership::default(),
             whole_info: None,
             own: None,
+            forks: Forks::default(),
             info: None,
             stats: None,
             role_since: now,

@@ -135,7 +135,8 @@ impl Checker {
     }
 
     /// I32, I33 and I35. `copies` has one entry for each group.
-    pub fn check_copies(&mut self, copies: &[Copies]) -> Verdict {
+    /// `left_alone` has the writes on servers that the sentinels will not overwrite.
+    pub fn check_copies(&mut self, copies: &[Copies], left_alone: &Values) -> Verdict {
         for (&id, write) in self.writes.iter_mut().filter(|(_, write)| write.exemption.is_none()) {
             let owner = self.owners[write.key];
             let (held, group) = (&copies[owner], &self.groups[owner]);
@@ -158,7 +159,7 @@ impl Checker {
                 .accepted_loss
                 .or(group.lost_imports.contains(id).then_some(Exemption::Environment))
                 .or(held.on_removed.contains(id).then_some(Exemption::RemovedServer));
-            if write.exemption.is_none() {
+            if write.exemption.is_none() && !left_alone.contains(id) {
                 let (write, owner) = (write.describe(id), group_name(owner));
                 return Err(match held.anywhere.contains(id) {
                     true => format!("I33: {write} of {owner} was saved, and is now on no disk"),
@@ -170,7 +171,6 @@ impl Checker {
     }
 
     /// I32 at the end: a group must not serve without a write that only waits to be overwritten elsewhere.
-    /// `left_alone` has the writes on servers that the sentinels will not overwrite.
     pub fn check_master(&mut self, group: usize, on_master: &Values, left_alone: &Values) -> Verdict {
         let is_lost = |(id, write): &(&u64, &Write)| {
             write.is_protected() && self.owners[write.key] == group && !on_master.contains(**id)

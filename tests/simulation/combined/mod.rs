@@ -80,6 +80,8 @@ pub enum Exemption {
     StockUnreportedReplica,
     /// Only a stock replica had it that was unreachable while a new one joined, as if it had moved to that address.
     StockReplaced,
+    /// Only a new replica had it, which connected after the sentinels last read the master and so confirmed nothing.
+    UndiscoveredReplica,
 }
 
 /// Totals that show whether a run tested what it was meant to test.

@@ -169,6 +169,11 @@ impl FailoverAttempt {
                 return false;
             }
         }
+        // Stock replicas would copy the restarted master while the switchover waits.
+        if !view.group.bundled && failover.cause != Cause::Forced && view.master_restarted() {
+            self.abort(view, out, failover, AbortKind::RolledBack, format!("{master} restarted"));
+            return true;
+        }
         let cannot_move = |address| Some((address, deps.refusals.replicaof_refusal(address)?));
         if let Some((address, why)) = cannot_move(&standby.address).filter(|_| !view.group.bundled) {
             let reason = format!("at {address}: {}", why.trim_start_matches("#command "));

@@ -68,6 +68,8 @@ pub struct InstanceInfo {
     /// Only the full INFO reports it.
     pub connected_clients: Option<u64>,
     pub bundled: Option<Bundled>,
+    /// The server itself reported a previous replication ID. A full sync clears it.
+    pub(crate) continues_own_data: bool,
     /// Seconds since the last acknowledgement of each replica that is listed as online.
     replica_lags: Vec<u64>,
     /// Accepts several sections in one INFO command. Servers before Redis 7 accept at most one.
@@ -118,6 +120,11 @@ impl InstanceInfo {
     pub(crate) fn is_acknowledged_by(&self, replica: &Address) -> bool {
         let mut online = self.replicas.iter().filter(|listed| listed.online).zip(&self.replica_lags);
         online.any(|(listed, lag)| listed.address == *replica && *lag <= WORKING_LAG_MAX_S)
+    }
+
+    /// Whether a replica that is listed as online has been silent for a second or more.
+    pub(crate) fn has_silent_replica(&self) -> bool {
+        self.replica_lags.iter().any(|lag| *lag > 0)
     }
 
     /// How many online replicas have acknowledged within this many seconds.

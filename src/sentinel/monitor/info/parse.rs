@@ -63,6 +63,7 @@ impl InstanceInfo {
             role,
             history: replid("master_replid"),
             offset,
+            continues_own_data: history2.is_some(),
             history2,
             // INFO gives the first byte that is no longer shared, -1 for none.
             offset2: info.offset("second_repl_offset").unwrap_or(0).saturating_sub(1),

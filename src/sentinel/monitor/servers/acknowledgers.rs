@@ -1,10 +1,12 @@
 //! Extends the promotion rule to every replica that can confirm a write. A bundled master counts only the sync set
 //! for `WAIT`. A stock master counts every connected replica, also one that the sentinels cannot reach.
 
+use super::copies::UnreadReplicas;
 use crate::model::safeguard::Safeguard;
 use crate::model::{Address, Offset, RunId};
-use crate::sentinel::ledger::{Group, Rule};
+use crate::sentinel::ledger::{Group, Rule, ServerRecord};
 use crate::sentinel::monitor::frozen::FrozenReplica;
+use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +18,7 @@ pub(crate) fn promotion_rule(
     counted: &BTreeMap<Address, RunId>,
     copies: &BTreeMap<Address, FrozenReplica>,
 ) -> Rule {
+    let counted = &intact_processes(group, registry, counted, copies);
     let rule = group.promotion_rule(counted);
     if rule != Rule::Met || !counts_non_members(group) {
         return rule;
@@ -39,11 +42,31 @@ pub(crate) fn promotion_rule(
     Rule::Short { frozen, needed, missing, restarted }
 }
 
+/// Leaves out the stock members that have replaced their data with that of an uncommitted master, as long as an
+/// unread replica may have what they lost.
+fn intact_processes(
+    group: &Group,
+    registry: &Registry,
+    counted: &BTreeMap<Address, RunId>,
+    copies: &BTreeMap<Address, FrozenReplica>,
+) -> BTreeMap<Address, RunId> {
+    let was_overwritten = |info: &InstanceInfo| {
+        !info.continues_own_data && info.history.as_ref().is_some_and(|history| !group.has_had(history))
+    };
+    let mut intact = counted.clone();
+    if counts_non_members(group) && !UnreadReplicas::of(group, None, copies).awaited.is_empty() {
+        intact.retain(|address, _| {
+            !registry.get(address).and_then(|server| server.facts.as_ref()).is_some_and(was_overwritten)
+        });
+    }
+    intact
+}
+
 /// The replicas that confirm writes although the sentinels cannot reach them, if they alone make a sync quorum.
 /// A failover would be refused.
 pub(crate) fn unreachable_quorum(group: &Group) -> Vec<&Address> {
     let is_connected =
-        |address: &&Address| group.absence(address).is_some_and(|absence| absence.up_to == Offset::MAX);
+        |address: &&Address| group.servers.get(*address).is_some_and(ServerRecord::confirms_while_absent);
     let connected: Vec<&Address> = group.replicas.iter().filter(is_connected).collect();
     if counts_non_members(group) && connected.len() >= group.sync_set().quorum {
         connected
@@ -66,8 +89,8 @@ fn may_hold_unread_write(
     best: Offset,
 ) -> bool {
     let record = group.servers.get(address);
-    // An old master confirms nothing until it follows its successor.
-    if record.is_some_and(|record| record.was_master) {
+    // An old master confirms nothing until it follows its successor, nor does the replica of a replica.
+    if record.is_some_and(|record| record.was_master || record.chained) {
         return false;
     }
     match group.absence(address) {

@@ -7,7 +7,6 @@
 
 use crate::model::Address;
 use crate::sentinel::ledger::{Group, IDENTITY_LEVEL};
-use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 
 /// The other addresses of the group at which this process answers.
@@ -59,29 +58,6 @@ pub(super) fn resolve_master_aliases(group: &Group, registry: &mut Registry) {
     for address in found {
         if let Some(facts) = registry.get_mut(address).and_then(|instance| instance.facts.as_mut()) {
             facts.master = Some(committed.clone());
-        }
-    }
-}
-
-/// Fills in each replica's previous replication ID from the server that started the current one, since only
-/// that server knows the fork point. A replica shows no earlier ID after a full sync, and its own old offset
-/// after a partial one.
-pub(super) fn complete_lineage(group: &Group, registry: &mut Registry) {
-    for address in group.instances() {
-        let Some(facts) = registry.get(address).and_then(Instance::latest_info) else { continue };
-        if facts.is_master() || facts.history.as_ref().is_none_or(|history| group.has_had(history)) {
-            continue;
-        }
-        let knows_origin = |other: &&InstanceInfo| {
-            let same_parent = facts.history2.is_none() || other.history2 == facts.history2;
-            other.history == facts.history && other.history2.is_some() && same_parent
-        };
-        let all = group.instances().filter_map(|other| registry.get(other)?.facts.as_ref());
-        let origin = all.filter(knows_origin).max_by_key(|other| other.offset2);
-        let before = origin.map(|origin| (origin.history2.clone(), origin.offset2));
-        let facts = registry.get_mut(address).and_then(|instance| instance.facts.as_mut());
-        if let Some((facts, before)) = facts.zip(before) {
-            (facts.history2, facts.offset2) = before;
         }
     }
 }

@@ -30,7 +30,14 @@ impl UnreadReplicas {
         let has_loaded_data = |copy: &FrozenReplica| copy.keys > 0 && !copy.began_empty;
         // A stock server that loaded an append-only file has its data and no offset to compare. A previous
         // replication ID shows that it loaded a snapshot instead, which may be old.
-        let has_loaded_log = |copy: &FrozenReplica| has_loaded_data(copy) && copy.history2.is_none();
+        let has_loaded_log = |copy: &FrozenReplica| {
+            let has_copied_empty_server =
+                copies().any(|other| other.began_empty && other.history == copy.history);
+            has_loaded_data(copy)
+                && copy.forgets_history
+                && copy.history2.is_none()
+                && !has_copied_empty_server
+        };
         let incomparable = !group.bundled && best == 0 && copies().any(has_loaded_log);
         let may_hold_more = |up_to: Offset| best < up_to && !incomparable;
         let loaded_data = master.is_some_and(has_loaded_data);

@@ -20,11 +20,13 @@ mod classify;
 pub(crate) mod copies;
 mod duplicates;
 pub(crate) mod group_id;
+mod lineage;
 pub(crate) mod naming;
 mod other_fleet;
 mod ownership;
 pub(crate) mod records;
 
+pub(crate) use lineage::Forks;
 pub(crate) use ownership::{CLIENTS_LISTED_MAX, Ownership};
 
 use super::peer_reports::Peer;
@@ -50,7 +52,7 @@ impl Monitor {
         actions: &mut Vec<Action>,
     ) -> bool {
         let Some(group) = ledger.group(name) else { return false };
-        aliases::complete_lineage(group, &mut self.registry);
+        lineage::complete_lineage(group, &mut self.registry);
         let verdicts = classify::classify(group, &self.registry, ledger.feature_level(), now);
         let mut changed = false;
         for (address, classification) in verdicts {

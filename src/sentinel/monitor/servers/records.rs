@@ -3,6 +3,7 @@
 use super::aliases;
 use crate::model::{Address, Offset};
 use crate::sentinel::ledger::{Absence, Group, LAST_COPY_LEVEL, ServerRecord};
+use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
@@ -30,23 +31,36 @@ pub(crate) fn changed(
         }
         match (master, instance.current()) {
             (Some(_), Some(facts)) => {
-                record.absence = None;
+                (record.absence, record.chained) = (None, false);
                 note_identity(group, registry, address, facts, &mut record);
             }
             (Some(master), None) => {
                 record.absence = absence(group, address, instance, master, now);
+                record.chained = false;
+                if let Some(absence) = &mut record.absence
+                    && absence.up_to < Offset::MAX
+                    && level >= LAST_COPY_LEVEL
+                    && is_chained(group, registry, address)
+                {
+                    (absence.up_to, record.chained) = (Offset::MAX, true);
+                }
                 if let Some(node) = displaced_node(group, registry, address) {
                     // Both servers must stay known, so this record now stands for the one that lost its address.
                     (record.node, record.run_id, record.absence) = (Some(node.to_owned()), None, None);
                 }
-                if !group.bundled && record.absence.is_some_and(|absence| absence.up_to == Offset::MAX) {
+                if !group.bundled && record.confirms_while_absent() {
                     // It confirms writes, so a failover must read this very process.
                     let last_seen = instance.facts.as_ref().and_then(|facts| facts.run_id.clone());
                     record.run_id = record.run_id.or(last_seen);
                     record.was_master = false;
                 }
             }
-            (None, _) => {}
+            // It may have returned and synced just before the master was lost.
+            (None, Some(facts)) => {
+                let held = FrozenReplica::from_facts(facts).and_then(|copy| copy.holds(group));
+                record.absence.take_if(|absence| held > Some(absence.up_to));
+            }
+            (None, None) => {}
         }
         let is_duplicate = instance.ownership.is_duplicate();
         if let Some(facts) = instance.latest_info().filter(|_| level >= LAST_COPY_LEVEL) {
@@ -61,6 +75,12 @@ pub(crate) fn changed(
         }
     }
     changed
+}
+
+/// Whether another replica passes the master's stream on to this address, as an old master does after a switchover.
+fn is_chained(group: &Group, registry: &Registry, address: &Address) -> bool {
+    let mut others = group.replicas.iter().filter_map(|other| registry.get(other)?.current());
+    others.any(|other| other.link_up && other.is_acknowledged_by(address))
 }
 
 /// If the node of this silent address answers at an address that is recorded for another node, that other node.

@@ -48,7 +48,8 @@ impl World {
 
     fn check_copies(&mut self) -> Vec<Copies> {
         let copies: Vec<Copies> = (0..self.group_count()).map(|group| self.copies(group)).collect();
-        let verdict = self.checker().check_copies(&copies);
+        let left_alone = self.writes_left_alone();
+        let verdict = self.checker().check_copies(&copies, &left_alone);
         self.check(verdict);
         copies
     }
@@ -59,6 +60,23 @@ impl World {
         step(self);
         let after = self.copies(group);
         self.checker().record_loss(group, &before[group], &after, reason);
+    }
+
+    /// Called when a restarted master is kept.
+    pub(super) fn exempt_undiscovered_replicas(&mut self, master: usize) {
+        let (mut on_new, mut on_others) = (Values::default(), Values::default());
+        for node in self.group_servers(master) {
+            let reply = self.query_process(node, &["INFO"]);
+            let epoch = reply.and_then(|reply| Info::parse(reply.as_str()?).number("vedette_epoch"));
+            let group =
+                self.newest_ledger().and_then(|ledger| ledger.group(&group_name(self.group_of(node))));
+            let is_new =
+                epoch == Some(0) && group.is_some_and(|group| !group.knows(&self.nodes[node].node.address));
+            let mut held = self.writes_in_memory(node);
+            held.add(&self.writes_on_disk(node, &held));
+            if is_new { &mut on_new } else { &mut on_others }.add(&held);
+        }
+        on_new.without(&on_others).for_each(|id| self.checker().exempt(id, Exemption::UndiscoveredReplica));
     }
 
     fn check_positions(&mut self) {
@@ -113,10 +131,11 @@ impl World {
         }
     }
 
-    fn writes_left_alone(&self, group: usize) -> Values {
-        let committed = self.newest_ledger().and_then(|ledger| ledger.group(&group_name(group)));
+    fn writes_left_alone(&self) -> Values {
         let mut writes = Values::default();
-        for node in self.cluster().plan.nodes_of(group) {
+        for node in 0..self.plan.nodes {
+            let committed =
+                self.newest_ledger().and_then(|ledger| ledger.group(&group_name(self.group_of(node))));
             let address = &self.nodes[node].node.address;
             if committed.is_some_and(|group| !group.knows(address) || group.foreign.contains(address)) {
                 writes.add(&self.writes_in_memory(node));
@@ -133,7 +152,7 @@ impl World {
         self.check_positions();
         for (group, (node, sent_us)) in self.combined().last_acknowledged.clone() {
             if sent_us >= settled_us && self.is_committed_master(node) {
-                let (on_master, left_alone) = (self.writes_in_memory(node), self.writes_left_alone(group));
+                let (on_master, left_alone) = (self.writes_in_memory(node), self.writes_left_alone());
                 let verdict = self.checker().check_master(group, &on_master, &left_alone);
                 self.check(verdict);
                 self.check_retired_server();

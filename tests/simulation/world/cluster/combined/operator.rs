@@ -161,7 +161,10 @@ impl World {
                     world.operator_state().removed.insert(node);
                 });
             }
-            (EventKind::Replica | EventKind::SwitchMaster, Some(node)) => {
+            (EventKind::Replica | EventKind::SwitchMaster | EventKind::Reconfirmed, Some(node)) => {
+                if event.kind == EventKind::Reconfirmed {
+                    self.exempt_undiscovered_replicas(node);
+                }
                 self.operator_state().removed.remove(&node);
             }
             _ => {}
