@@ -3,7 +3,7 @@
 use vedette::sentinel::ledger::Ledger;
 use vedette::sentinel::ledger::decision::Entry;
 
-/// The string value of `field` in the snapshot after each entry, or "" where it is omitted.
+/// The value of `field` in the snapshot after each entry, or "" where it is omitted.
 fn stored_values(entries: &str, field: &str) -> Vec<String> {
     let (mut ledger, mut values) = (Ledger::default(), Vec::new());
     for (index, line) in (1..).zip(entries.lines()) {
@@ -12,7 +12,8 @@ fn stored_values(entries: &str, field: &str) -> Vec<String> {
         ledger.apply(index, &entry);
         let snapshot = String::from_utf8(ledger.encode()).unwrap();
         assert_eq!(Ledger::decode(snapshot.as_bytes()).unwrap(), ledger);
-        values.push(snapshot.split('"').skip_while(|word| *word != field).nth(2).unwrap_or("").to_owned());
+        let rest = snapshot.split_once(&format!("\"{field}\":")).map_or("", |(_, rest)| rest);
+        values.push(rest.split([',', '}']).next().unwrap().trim_matches('"').to_owned());
     }
     values
 }
@@ -30,4 +31,12 @@ fn an_overridden_durability_is_stored_only_from_feature_level_8() {
 fn duplicate_node_records_keep_their_bytes_and_their_effect() {
     let values = stored_values(include_str!("level-8/duplicate-node.bin"), "duplicate");
     assert_eq!(values, ["", "", "", &"2".repeat(40), ""]);
+}
+
+#[test]
+fn chained_replica_records_keep_their_bytes_and_their_effect() {
+    assert_eq!(
+        stored_values(include_str!("level-8/chained-replica.bin"), "chained"),
+        ["", "", "", "true", ""]
+    );
 }

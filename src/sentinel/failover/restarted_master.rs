@@ -1,14 +1,16 @@
-//! Decides whether a restarted stock master may serve while its failover is held or refused. Stock replicas copy
+//! Compares a restarted stock master with its replicas, also while its failover is held or refused. Stock replicas copy
 //! whatever answers at their master's address, so a master that may lack confirmed writes must serve no sync.
 
 use super::loss::OffsetHistory;
 use super::preview::preview_failover;
+use crate::model::Address;
 use crate::sentinel::ledger::{Group, Rule};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::servers::copies::UnreadReplicas;
 use crate::sentinel::monitor::servers::naming;
 use crate::sentinel::replicas::foreign_data::is_foreign_replica;
 use crate::sentinel::rule::GroupView;
+use std::collections::BTreeMap;
 
 /// Whether a replica, reachable or not, may have writes that the restarted master lacks.
 pub(super) fn may_lack_writes(view: &GroupView, offsets: &OffsetHistory, master: &FrozenReplica) -> bool {
@@ -39,6 +41,28 @@ pub(super) fn may_lack_writes(view: &GroupView, offsets: &OffsetHistory, master:
     has_lost_data
         && preview.rule != Rule::Met
         && !UnreadReplicas::of(group, Some(master), &preview.candidates).awaited.is_empty()
+}
+
+/// Why no copy can be chosen, if the largest one came from a process that no sentinel saw. That process may have
+/// loaded the latest snapshot or started empty, and a stock replica does not record which.
+pub(super) fn incomparable_copy(
+    view: &GroupView,
+    master: Option<&FrozenReplica>,
+    replicas: &BTreeMap<Address, FrozenReplica>,
+) -> Option<String> {
+    let group = view.group;
+    let known = master.into_iter().chain(replicas.values()).filter(|copy| copy.holds(group).is_some());
+    let best = known.max_by_key(|copy| copy.offset).filter(|_| !group.bundled && group.settings.safe())?;
+    let (address, _) = replicas.iter().find(|(address, copy)| {
+        let is_unknown = copy.history.as_ref().is_some_and(|history| !group.has_had(history))
+            && master.is_none_or(|master| master.history != copy.history);
+        is_unknown && copy.offset > best.offset && copy.keys > best.keys && !is_foreign_replica(view, address)
+    })?;
+    Some(format!(
+        "{address} has the most data, under a replication ID that no sentinel has seen; save its data, then take the \
+         loss with `vedette failover {} --force`",
+        group.name
+    ))
 }
 
 fn may_hold_more(group: &Group, replica: &FrozenReplica, master: &FrozenReplica) -> bool {

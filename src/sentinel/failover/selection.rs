@@ -9,6 +9,7 @@ use super::differing_replica;
 use super::limits::can_only_keep_master;
 use super::loss::{self, OffsetHistory};
 use super::lossless;
+use super::restarted_master::incomparable_copy;
 use super::successor::{self, Choice};
 use super::trigger::refusal_reason;
 use crate::model::incident::format_byte_count;
@@ -137,6 +138,12 @@ impl FailoverAttempt {
                 let silent = silent_master || (may_stay && replicas_pending);
                 if silent && waited < late_wait {
                     return;
+                }
+                if !forced
+                    && let Some(reason) = incomparable_copy(view, self.stopped_master.as_ref(), &self.frozen)
+                {
+                    deps.retry.note_no_eligible_replica(&self.frozen, self.stopped_master.is_some());
+                    return self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
                 }
                 if may_stay && self.reconfirm(view, out, deps.offsets, failover) {
                     return;

@@ -34,6 +34,22 @@ impl<'a> ReportedEpochs<'a> {
         })
     }
 
+    /// The unreachable members that earlier sentinels may have promoted in place of the configured master. A master
+    /// that has a lease, or a sync set member that follows it, has not been replaced.
+    pub(crate) fn possible_successors(&self) -> Vec<&'a Address> {
+        let master = &self.group.master;
+        if self.group.run_id.is_some() || !self.group.settings.safe() || !self.is_latest_master(master) {
+            return Vec::new();
+        }
+        let without_lease =
+            self.current(master).and_then(InstanceInfo::supervised).filter(|bundled| !bundled.vouched);
+        let members = || without_lease.into_iter().flat_map(|bundled| &bundled.sync_set);
+        if members().filter_map(|member| self.current(member)).any(|info| info.follows(master)) {
+            return Vec::new();
+        }
+        members().filter(|member| self.group.knows(member) && self.current(member).is_none()).collect()
+    }
+
     pub(crate) fn latest(&self) -> Epoch {
         self.group.instances().filter_map(|address| self.epoch_of(address)).max().unwrap_or(0)
     }
@@ -115,10 +131,17 @@ pub(super) fn unknown_master_reason(view: &GroupView) -> Option<String> {
         })
 }
 
-/// Describes the problem and the fix when the configured master reports the replica role.
+/// Describes the problem and the fix when the configured master reports the replica role or may have been replaced.
 pub(crate) fn displaced_master_reason(view: &GroupView) -> Option<String> {
     if ReportedEpochs::new(view.group, view.registry).has_no_master() {
         return unknown_last_master_reason(view);
+    }
+    if let Some(member) = ReportedEpochs::new(view.group, view.registry).possible_successors().first() {
+        let (name, master) = (&view.group.name, &view.group.master);
+        return Some(format!(
+            "{member} does not answer, and earlier sentinels may have promoted it in place of {master}; start it, \
+             or take the loss with `vedette failover {name} --force`"
+        ));
     }
     let info =
         view.master().filter(|i| configured_master_is_replica(view.group, i)).and_then(Instance::current)?;

@@ -25,7 +25,8 @@ impl MasterFinder {
     /// Handles a forced failover in a group without a known master: unreachable servers are no longer awaited.
     /// Returns whether it applied.
     pub(crate) fn accept_data_loss(&mut self, group: &Group, registry: &Registry) -> bool {
-        let applies = ReportedEpochs::new(group, registry).has_no_master();
+        let epochs = ReportedEpochs::new(group, registry);
+        let applies = epochs.has_no_master() || !epochs.possible_successors().is_empty();
         self.data_loss_accepted |= applies;
         applies
     }
@@ -39,7 +40,7 @@ impl MasterFinder {
     ) -> bool {
         let epochs = ReportedEpochs::new(view.group, view.registry);
         if !epochs.has_no_master() {
-            return false;
+            return !self.data_loss_accepted && !epochs.possible_successors().is_empty();
         }
         let group = view.group.name.clone();
         let witnesses = epochs.latest_epoch_servers();

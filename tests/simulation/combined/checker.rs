@@ -155,11 +155,13 @@ impl Checker {
             if held.anywhere.contains(id) && !has_left_disks {
                 continue;
             }
+            let is_left_in_old_shard = left_alone.contains(id) && !held.anywhere.contains(id);
             write.exemption = group
                 .accepted_loss
                 .or(group.lost_imports.contains(id).then_some(Exemption::Environment))
-                .or(held.on_removed.contains(id).then_some(Exemption::RemovedServer));
-            if write.exemption.is_none() && !left_alone.contains(id) {
+                .or(held.on_removed.contains(id).then_some(Exemption::RemovedServer))
+                .or(is_left_in_old_shard.then_some(Exemption::UndiscoveredReplica));
+            if write.exemption.is_none() {
                 let (write, owner) = (write.describe(id), group_name(owner));
                 return Err(match held.anywhere.contains(id) {
                     true => format!("I33: {write} of {owner} was saved, and is now on no disk"),

@@ -80,7 +80,7 @@ pub enum Exemption {
     StockUnreportedReplica,
     /// Only a stock replica had it that was unreachable while a new one joined, as if it had moved to that address.
     StockReplaced,
-    /// Only a new replica had it, which connected after the sentinels last read the master and so confirmed nothing.
+    /// Only a replica had it that the sentinels did not know, or that synced after they last read it and its master.
     UndiscoveredReplica,
 }
 

@@ -39,6 +39,8 @@ pub(super) struct Combined {
     last_acknowledged: BTreeMap<usize, (usize, u64)>,
     /// The replication IDs that stock masters have reported to a leader.
     master_replids: BTreeSet<u64>,
+    /// Stock replicas that have synced since a leader last read them or their master.
+    unreported_syncs: BTreeSet<usize>,
     has_planned_change: bool,
     has_fault: bool,
 }
@@ -56,6 +58,7 @@ impl Combined {
             edited: BTreeSet::new(),
             last_acknowledged: BTreeMap::new(),
             master_replids: BTreeSet::new(),
+            unreported_syncs: BTreeSet::new(),
             has_planned_change: false,
             has_fault: false,
             plan,

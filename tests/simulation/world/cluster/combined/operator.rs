@@ -155,7 +155,7 @@ impl World {
             (EventKind::TryFailover, _) if event.detail("cause") == Some("forced") => {
                 self.accept_loss(group, Exemption::ForcedFailover);
             }
-            (EventKind::TryFailover, _) => self.exempt_replaced_stock_replicas(),
+            (EventKind::TryFailover, _) => self.exempt_unawaited_stock_replicas(),
             (EventKind::ReplicaGone, Some(node)) if self.combined().operator.has_requested_removal => {
                 self.destroy_copies(node, Exemption::RemovedServer, |world| {
                     world.operator_state().removed.insert(node);

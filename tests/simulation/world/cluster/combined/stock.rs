@@ -90,6 +90,7 @@ impl World {
             .filter(|line| is_master && line.starts_with("slave"))
             .filter_map(working_replica)
             .collect();
+        self.combined_mut().unreported_syncs.retain(|replica| !is_master && *replica != node);
         let replid = self.nodes[node].node.replid;
         self.combined_mut().master_replids.extend(is_master.then_some(replid));
         let report = self.combined_mut().stock.entry(node).or_default();
@@ -116,6 +117,7 @@ impl World {
         output: Output,
     ) -> Option<Output> {
         if matches!(output, Output::Resynced { .. }) {
+            self.combined_mut().unreported_syncs.insert(node);
             // A replica stores the file that it receives.
             self.save_stock_snapshot(node);
         }
@@ -143,19 +145,26 @@ impl World {
         }
     }
 
-    /// Called when a failover begins. A stock server has no identity by which it could be found at a new address.
-    pub(super) fn exempt_replaced_stock_replicas(&mut self) {
+    /// Called when a failover begins. A stock server has no identity by which it could be found at a new address, and
+    /// it resumes replication without the sentinels.
+    pub(super) fn exempt_unawaited_stock_replicas(&mut self) {
         let Some(group) = self.newest_group().filter(|_| !self.plan.bundled) else { return };
-        let (mut on_replaced, mut on_others) = (Values::default(), Values::default());
+        let [mut on_replaced, mut on_unreported, mut on_others] = <[Values; 3]>::default();
         for (node, host) in self.own_nodes().iter().enumerate() {
-            let is_replaced = group
-                .servers
-                .get(&host.node.address)
-                .is_some_and(|record| serde_json::json!(record)["replaced"] == true)
-                && !host.paused;
-            if is_replaced { &mut on_replaced } else { &mut on_others }.add(&self.writes_in_memory(node));
+            let record = serde_json::json!(group.servers.get(&host.node.address));
+            let writes = if record["replaced"] == true && !host.paused {
+                &mut on_replaced
+            } else if record["absence"].is_object() && self.combined().unreported_syncs.contains(&node) {
+                &mut on_unreported
+            } else {
+                &mut on_others
+            };
+            writes.add(&self.writes_in_memory(node));
         }
         on_replaced.without(&on_others).for_each(|id| self.checker().exempt(id, Exemption::StockReplaced));
+        on_unreported
+            .without(&on_others)
+            .for_each(|id| self.checker().exempt(id, Exemption::UndiscoveredReplica));
     }
 
     /// Whether the sentinels know this replica and have committed the server that it follows.
