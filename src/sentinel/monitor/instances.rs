@@ -87,7 +87,7 @@ pub struct Instance {
     pub whole_info: Option<(u64, Instant)>,
     /// The state of this address when it last held the group's data.
     pub own: Option<KnownData>,
-    pub(crate) forks: Forks,
+    pub forks: Forks,
     /// The text of the last full INFO, for SENTINEL INFO-CACHE.
     pub info: Option<Arc<str>>,
     /// The figures of the last full INFO. Informational only.

@@ -18,7 +18,7 @@ struct Fork {
 /// The uncommitted replication IDs that were seen at one address, newest first. They outlast the process that
 /// started them, because its replicas may then hold the only copy.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Forks(Vec<Fork>);
+pub struct Forks(Vec<Fork>);
 
 /// Fills in each replica's previous replication ID from the server that started the current one, since only
 /// that server knows the fork point. A replica shows no earlier ID after a full sync, and its own old offset
