@@ -87,6 +87,13 @@ fn sentinels_that_lost_their_state_keep_the_master_synchronous() {
         std::fs::remove_dir_all(fleet.dir.path().join(&sentinel.name)).unwrap();
         sentinel.start();
     }
+    let sentinel = fleet.sentinels[0].port;
+    fleet.wait("the absent member is awaited", DEADLINE, || {
+        let reply = Wire::once(sentinel, &["SENTINEL", "FAILOVER", "mymaster"]);
+        reply.is_some_and(|reply| reply.error().is_some_and(|error| error.contains("may have promoted it")))
+    });
+    assert_eq!(info_field(master, "vedette_vouched").as_deref(), Some("no"));
+    assert!(Wire::connect(sentinel).line("SENTINEL FAILOVER mymaster FORCE").is_ok());
     fleet.wait("the lease is renewed", DEADLINE, || {
         info_field(master, "vedette_vouched").as_deref() == Some("yes")
     });

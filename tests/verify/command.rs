@@ -173,7 +173,7 @@ fn fail_with_differing_replica_ahead(data: Data, bytes: usize) -> (Fleet, u16) {
     // An unknown user keeps the other replica from reconnecting.
     run(
         &mut Wire::connect(good),
-        &["CONFIG SET masteruser nobody masterauth wrong", "CLIENT KILL TYPE master"],
+        &["CONFIG SET masteruser nobody masterauth wrong", "CLIENT KILL TYPE master", "SAVE"],
     );
     let mut wire = Wire::connect(master);
     run(&mut wire, &[&format!("SET confirmed {}", "x".repeat(bytes))]);
@@ -202,6 +202,7 @@ fn a_differing_replica_is_promoted_and_reported_if_its_backlog_is_too_short() {
     let (fleet, promoted) = fail_with_differing_replica_ahead(Data::Bundled, 1 << 20);
     assert_eq!(promoted, fleet.data[1].port);
     fleet.sentinels[0].await_log("had different data");
+    fleet.data[2].await_log("are kept in divergent-");
 }
 
 #[test]

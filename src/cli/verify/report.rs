@@ -64,6 +64,9 @@ fn write_replica(f: &mut Formatter<'_>, replica: &ReplicaResult) -> fmt::Result 
     write!(f, "  {}  {verdict}", replica.address)?;
     let keys = counted(replica.keys as usize, "key");
     match (replica.method, replica.offset) {
+        (_, Some(offset)) if replica.result == Verdict::Different => {
+            writeln!(f, " (the master has {keys} at offset {offset})")?
+        }
         (_, Some(offset)) => writeln!(f, " ({keys} at offset {offset})")?,
         (Some(_), None) => writeln!(f, " ({keys} read)")?,
         (None, None) => writeln!(f)?,

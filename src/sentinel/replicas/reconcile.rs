@@ -102,7 +102,7 @@ impl Reconciler {
                 let down_after_ms = info.bundled.as_ref().and_then(|b| b.down_after_ms);
                 let outdated = down_after_ms.is_some_and(|ms| ms != view.group.settings.down_after_ms);
                 if outdated || (lacks_id && view.group.id.is_some()) {
-                    corrections.send(view, out, address, follow_request(view, info));
+                    corrections.send(view, out, address, follow_request(view, address, info));
                 }
                 self.corrected.remove(address);
                 self.finish_demotion(view, out, address);
@@ -145,7 +145,7 @@ impl Reconciler {
             }
             let previous_master = info.master.clone();
             let bundled = info.bundled.is_some();
-            let request = follow_request(view, info);
+            let request = follow_request(view, address, info);
             if !corrections.send(view, out, address, request) {
                 continue;
             }
@@ -260,18 +260,25 @@ pub(crate) fn unfreeze_master(view: &GroupView, out: &mut Output, corrections: &
 }
 
 /// The command that makes this server a replica of the committed master.
-fn follow_request(view: &GroupView, info: &InstanceInfo) -> Request {
+fn follow_request(view: &GroupView, address: &Address, info: &InstanceInfo) -> Request {
     let master = view.group.master.clone();
     if info.bundled.is_none() {
         return Request::ReplicaOf { master };
     }
-    let shown = view.master_info();
+    // A master that is known to differ may lack any key of this server, so all its data counts as divergent. After a
+    // switchover, the operator has chosen that master's data.
+    let is_planned = view.group.failover.as_ref().is_some_and(|failover| failover.cause.planned());
+    let fork = if view.group.differs(&master) && !view.group.differs(address) && !is_planned {
+        info.history.clone().map(|history| (history, 0))
+    } else {
+        view.master_info().and_then(|shown| info.fork(view.group, shown))
+    };
     Request::Follow {
         group: view.group.name.clone(),
         epoch: view.group.epoch,
         master,
         stock_master: !view.group.bundled,
-        fork: shown.and_then(|shown| info.fork(view.group, shown)),
+        fork,
     }
 }
 

@@ -51,7 +51,9 @@ fn intact_processes(
     copies: &BTreeMap<Address, FrozenReplica>,
 ) -> BTreeMap<Address, RunId> {
     let was_overwritten = |info: &InstanceInfo| {
-        !info.continues_own_data && info.history.as_ref().is_some_and(|history| !group.has_had(history))
+        info.run_id.as_ref().is_some_and(|run_id| group.counts_process(run_id))
+            && !info.continues_own_data
+            && info.history.as_ref().is_some_and(|history| !group.has_had(history))
     };
     let mut intact = counted.clone();
     if counts_non_members(group) && !UnreadReplicas::of(group, None, copies).awaited.is_empty() {
