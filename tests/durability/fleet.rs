@@ -1,7 +1,7 @@
 //! Sentinels and bundled servers together: changing the mode, failovers, degradation and refusals.
 
 use crate::support::fleet::{Builder, Data, Fleet, GROUP, PATIENT_RAFT, info_field};
-use crate::support::{DEADLINE, Wire};
+use crate::support::{DEADLINE, Ended, Wire, spawn_vedette};
 use std::time::Duration;
 use vedette::resp::Reply;
 
@@ -93,7 +93,10 @@ fn sentinels_that_lost_their_state_keep_the_master_synchronous() {
         reply.is_some_and(|reply| reply.error().is_some_and(|error| error.contains("may have promoted it")))
     });
     assert_eq!(info_field(master, "vedette_vouched").as_deref(), Some("no"));
-    assert!(Wire::connect(sentinel).line("SENTINEL FAILOVER mymaster FORCE").is_ok());
+    let forced = Ended::of(spawn_vedette(
+        format!("failover mymaster --force --sentinel 127.0.0.1:{sentinel}").split(' '),
+    ));
+    assert_eq!(forced.code, Some(0), "{forced:?}");
     fleet.wait("the lease is renewed", DEADLINE, || {
         info_field(master, "vedette_vouched").as_deref() == Some("yes")
     });

@@ -67,6 +67,9 @@ struct Request {
     verbose: bool,
 }
 
+/// The situation of a group whose master the sentinels have not adopted.
+const UNKNOWN_MASTER: &str = "master-wrong-role";
+
 /// The result as a line of text and as JSON.
 type Output = (String, serde_json::Value);
 
@@ -106,6 +109,8 @@ fn execute(mut target: Target, name: &str, options: &Request) -> Result<Output, 
     }
     let old_master = group.master.address.clone();
     check_successor(options, group)?;
+    // Reinstalled sentinels wait for an absent member. With `--force` they adopt the master, which emits no event.
+    let adopts_master = group.situation == UNKNOWN_MASTER && group.master.role == "master";
     let mut cursor = EventCursor::from_now(&before);
     let mut args = vec!["SENTINEL".to_owned(), "FAILOVER".to_owned(), name.to_owned()];
     if let Some(successor) = &options.successor {
@@ -168,7 +173,9 @@ fn execute(mut target: Target, name: &str, options: &Request) -> Result<Output, 
             let group = find(&status, name)?;
             // The status holds only the newest events, so a large group can displace `+switch-master`.
             switched |= group.master.address != old_master;
-            if switched && group.failover.is_none() {
+            let is_adopted =
+                adopts_master && group.situation != UNKNOWN_MASTER && group.master.role == "master";
+            if (switched || is_adopted) && group.failover.is_none() {
                 return Ok(outcome(&status, group));
             }
             if switched && !notified && started.elapsed() > NOTICE_AFTER {
