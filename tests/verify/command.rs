@@ -175,6 +175,10 @@ fn fail_with_differing_replica_ahead(data: Data, bytes: usize) -> (Fleet, u16) {
         &mut Wire::connect(good),
         &["CONFIG SET masteruser nobody masterauth wrong", "CLIENT KILL TYPE master", "SAVE"],
     );
+    eventually("the link is closed", || {
+        Wire::connect(good).line("CLIENT KILL TYPE master");
+        info_field(master, "connected_slaves").as_deref() == Some("1")
+    });
     let mut wire = Wire::connect(master);
     run(&mut wire, &[&format!("SET confirmed {}", "x".repeat(bytes))]);
     assert_eq!(wire.line("WAIT 1 0").as_integer(), Some(1));
@@ -200,7 +204,7 @@ fn a_failover_copies_the_last_writes_from_a_differing_replica() {
 #[test]
 fn a_differing_replica_is_promoted_and_reported_if_its_backlog_is_too_short() {
     let (fleet, promoted) = fail_with_differing_replica_ahead(Data::Bundled, 1 << 20);
-    assert_eq!(promoted, fleet.data[1].port);
+    assert_eq!(promoted, fleet.data[1].port, "{}", fleet.logs());
     fleet.sentinels[0].await_log("had different data");
     fleet.data[2].await_log("are kept in divergent-");
 }

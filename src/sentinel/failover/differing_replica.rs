@@ -59,6 +59,15 @@ impl FailoverAttempt {
         if failover.cause.planned() || view.now.since(self.since) > self.timeout(CATCH_UP_LIMIT, 20) {
             return false;
         }
+        // The reply to FENCE can be newer than the INFO that shows where the backlog starts.
+        let is_outdated = view
+            .info(chosen)
+            .zip(self.frozen.get(chosen))
+            .is_some_and(|(info, frozen)| info.offset < frozen.offset);
+        if is_outdated && view.group.differs(chosen) {
+            out.ensure_info_requested(view, chosen);
+            return true;
+        }
         replacement(view.group, view.registry, &self.frozen, chosen)
             .is_some_and(|target| self.catch_up(view, out, corrections, failover, (chosen.clone(), target)))
     }
