@@ -132,6 +132,8 @@ impl World {
     }
 
     fn cut_power_everywhere(&mut self, for_us: u64) {
+        // The check needs a running sentinel to tell which servers are unknown.
+        self.check_copies();
         for host in 0..self.node_host(self.plan.nodes) {
             let down_us = self.rng.u64(for_us / 2..=for_us);
             match host.checked_sub(self.sentinels.len()) {

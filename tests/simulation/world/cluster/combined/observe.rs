@@ -46,7 +46,7 @@ impl World {
         copies
     }
 
-    fn check_copies(&mut self) -> Vec<Copies> {
+    pub(super) fn check_copies(&mut self) -> Vec<Copies> {
         let copies: Vec<Copies> = (0..self.group_count()).map(|group| self.copies(group)).collect();
         let left_alone = self.writes_left_alone();
         let verdict = self.checker().check_copies(&copies, &left_alone);
