@@ -22,6 +22,8 @@ pub(crate) mod persistence;
 pub mod policy;
 pub mod problem;
 pub(crate) mod problem_id;
+#[doc(hidden)]
+pub mod problems;
 pub(crate) mod recovery;
 pub(crate) mod rotation;
 #[doc(hidden)]

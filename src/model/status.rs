@@ -9,6 +9,7 @@ use crate::model::durability_status::DurabilityStatus;
 use crate::model::event::{Event, EventKind};
 use crate::model::incident::Incident;
 use crate::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
+use crate::model::problems::Problem;
 use crate::model::server_stats::ServerStats;
 use crate::model::settings::FileReport;
 use crate::model::{Address, Epoch, NodeId, Offset};
@@ -51,6 +52,9 @@ pub struct Status {
     /// The fleet is in observe mode: it changes nothing, so it protects no group.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub observing: bool,
+    /// Most severe first. Read it through `problems::of`, because earlier releases do not report it.
+    #[serde(default)]
+    pub problems: Vec<Problem>,
     pub peers: Vec<PeerStatus>,
     pub groups: Vec<GroupStatus>,
     /// The newest events, oldest first.

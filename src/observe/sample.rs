@@ -147,6 +147,7 @@ pub(crate) fn healthy() -> Status {
         fresh: true,
         removed: false,
         observing: false,
+        problems: Vec::new(),
         peers: vec![peer(2), peer(3)],
         groups: vec![group("mymaster", "10.0.0"), group("sessions", "10.0.1")],
         events: vec![

@@ -50,6 +50,7 @@ pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStat
         fresh: node.is_fresh(mono),
         removed: node.local.is_removed(),
         observing: node.config.observe,
+        problems: Vec::new(),
         peers: node
             .peers
             .iter()

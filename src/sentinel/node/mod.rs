@@ -33,6 +33,7 @@ mod groups;
 mod instances;
 mod membership;
 mod peers;
+mod problems;
 mod propose;
 mod queries;
 pub mod recovery;
@@ -59,6 +60,7 @@ use super::replicas::release::Releases;
 use super::{Action, Input};
 use crate::config::sentinel::SentinelConfig;
 use crate::consensus::{self, Consensus};
+use crate::model::problems::Tracker;
 use crate::stdx::time::{Duration, Instant, Now};
 use apply::ApplyState;
 use durability::DurabilityChanges;
@@ -92,6 +94,7 @@ pub struct Sentinel {
     hooks: Hooks,
     drills: DrillCoordinator,
     clusters: Clusters,
+    problems: Tracker,
     /// The crash points set by SIMULATE-FAILURE.
     simulated_failures: u8,
     /// Injected bugs for the simulator. No configuration or command can set them.
