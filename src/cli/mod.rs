@@ -301,6 +301,11 @@ pub fn main() -> ExitCode {
     }
 }
 
+/// Parses a `vedette ...` line without running it. Tests use this on the commands that remedies print.
+pub fn check_command_line(line: &str) -> Result<(), String> {
+    Cli::try_parse_from(line.split_whitespace()).map(drop).map_err(|error| error.to_string())
+}
+
 fn run(cli: Cli) -> Result<(), Failure> {
     if let Some(parent) = cli.process.parent {
         exit_with_parent(parent)?;
