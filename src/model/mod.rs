@@ -30,6 +30,8 @@ pub(crate) mod rotation;
 pub mod safeguard;
 pub mod server_stats;
 pub mod settings;
+#[doc(hidden)]
+pub mod software;
 pub mod status;
 pub mod tls_fault;
 pub mod verify;

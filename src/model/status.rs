@@ -15,6 +15,7 @@ use crate::model::settings::FileReport;
 use crate::model::{Address, Epoch, NodeId, Offset};
 use crate::stdx::tally;
 use serde::{Deserialize, Serialize, Serializer};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -56,6 +57,9 @@ pub struct Status {
     #[serde(default)]
     pub problems: Vec<Problem>,
     pub peers: Vec<PeerStatus>,
+    /// The version that each other sentinel had when it last connected.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub peer_versions: BTreeMap<NodeId, String>,
     pub groups: Vec<GroupStatus>,
     /// The newest events, oldest first.
     pub events: Vec<Event>,
@@ -100,6 +104,11 @@ pub struct PeerStatus {
 }
 
 impl Status {
+    /// The version of this sentinel or of a peer, if it is known.
+    pub(crate) fn sentinel_version(&self, id: NodeId) -> Option<&str> {
+        if id == self.node { Some(&self.version) } else { self.peer_versions.get(&id).map(String::as_str) }
+    }
+
     /// One sentence on which sentinels are missing and the effect on failovers. `None` if none is missing.
     pub fn lost_sentinels(&self) -> Option<String> {
         let lost: Vec<&PeerStatus> = self.peers.iter().filter(|peer| self.is_missing(peer)).collect();

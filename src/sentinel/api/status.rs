@@ -77,6 +77,11 @@ pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStat
                 learner: true,
             }))
             .collect(),
+        peer_versions: node
+            .peers
+            .iter()
+            .filter_map(|(id, peer)| Some((*id, peer.version.clone()?)))
+            .collect(),
         groups,
         events: node.ledger.events.iter().skip(newest).cloned().collect(),
         clusters: Vec::new(),

@@ -98,6 +98,7 @@ impl Sentinel {
                     self.monitor.wake_group(&group, now.mono);
                 }
             }
+            PeerMessage::Version(version) => self.peers.record_version(from, version),
             PeerMessage::Join(request) => self.admit(now, &request, actions),
             PeerMessage::Forwarded { id, error } => {
                 self.proposals.on_leader_reply(

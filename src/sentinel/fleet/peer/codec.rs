@@ -4,6 +4,7 @@
 
 use super::{PeerMessage, View};
 use crate::model::Address;
+use crate::model::software::VERSION_BYTES_MAX;
 use crate::sentinel::fleet::membership::JoinRequest;
 use crate::sentinel::monitor::peer_reports::MAX_VIEWS;
 use crate::stdx::cursor::{Malformed, Put, Reader};
@@ -92,6 +93,10 @@ pub fn encode(message: &PeerMessage) -> Vec<u8> {
             out.put_flag(*vouched);
             out.put_u64(*version);
         }
+        PeerMessage::Version(version) => {
+            out.put_u8(31);
+            out.put_bytes(version.as_bytes());
+        }
         PeerMessage::Join(request) => {
             out.put_u8(30);
             out.put_bytes(&request.encode());
@@ -152,6 +157,7 @@ pub fn decode(bytes: &[u8]) -> Result<PeerMessage, Malformed> {
         30 => PeerMessage::Join(
             JoinRequest::decode(reader.bytes(MAX_ARG_BYTES)?).ok_or(Malformed::Meaningless)?,
         ),
+        31 => PeerMessage::Version(reader.text(VERSION_BYTES_MAX)?.to_owned()),
         kind => return Err(Malformed::NewerKind(kind)),
     };
     reader.end()?;
@@ -232,6 +238,7 @@ mod tests {
                     version
                 }
             ),
+            "[0-9a-z.]{1,20}".prop_map(PeerMessage::Version),
             any::<[u64; 2]>().prop_map(|[applied, digest]| PeerMessage::State { applied, digest }),
             (any::<u64>(), any::<Option<String>>())
                 .prop_map(|(id, error)| PeerMessage::Forwarded { id, error }),

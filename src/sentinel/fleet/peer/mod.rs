@@ -38,4 +38,6 @@ pub enum PeerMessage {
     Forwarded { id: u64, error: Option<String> },
     /// Follower to leader, from feature level 6 on: a join request that the follower received.
     Join(JoinRequest),
+    /// The version of the sender's program. Sent on each new link to a peer of log version 8 or later.
+    Version(String),
 }
