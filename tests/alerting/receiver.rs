@@ -1,8 +1,9 @@
 //! A mock webhook receiver that records requests, sends a configurable response and can go offline.
 
+use crate::support::ReadSome;
 use crate::support::free_port;
 use serde_json::Value;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -105,7 +106,7 @@ fn answer(
     let mut bytes = Vec::new();
     let mut chunk = [0; 4096];
     let (head, body) = loop {
-        let count = stream.read(&mut chunk)?;
+        let count = stream.read_some(&mut chunk)?;
         if count == 0 {
             return Ok(());
         }

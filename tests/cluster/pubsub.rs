@@ -2,8 +2,9 @@
 
 use super::mock_sentinel::{MockCluster, node};
 use crate::replication::follow;
+use crate::support::ReadSome;
 use crate::support::{Authority, Process, Wire, eventually, free_port};
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::TcpListener;
 use vedette::model::cluster::{Announcement, Node};
 use vedette::model::{Address, GroupId};
@@ -206,7 +207,7 @@ fn stalled_server_uses_bounded_memory_and_does_not_delay_others() {
     let sender = cluster.master(0);
     publish(sender, "other", "open the link");
     let (mut link, _) = stalled.accept().unwrap();
-    assert!(link.read(&mut [0; 256]).unwrap() > 0);
+    assert!(link.read_some(&mut [0; 256]).unwrap() > 0);
     link.write_all(b"+OK\r\n").unwrap();
 
     let mut subscribers = [subscribe(cluster.master(1), "SUBSCRIBE", "news")];

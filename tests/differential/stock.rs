@@ -1,7 +1,8 @@
 //! Runs Debian's redis-server on a free port in a temporary directory, and kills it when dropped.
 
+use crate::support::ReadSome;
 use crate::support::{DEADLINE, free_port};
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -87,11 +88,7 @@ impl Stock {
                 return reply;
             }
             let mut chunk = [0; 65536];
-            let count = match self.stream.read(&mut chunk) {
-                // Interrupted by SIGCHLD from another test's child process.
-                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
-                read => read.expect("the server answers in time"),
-            };
+            let count = self.stream.read_some(&mut chunk).expect("the server answers in time");
             assert!(count > 0, "redis-server closed the connection");
             self.buffer.extend_from_slice(&chunk[..count]);
         }

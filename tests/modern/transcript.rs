@@ -12,8 +12,9 @@
 //!
 //! `VEDETTE_BLESS=1` records the replies again. `VEDETTE_STORY=TEXT` selects files by name.
 
+use crate::support::ReadSome;
 use crate::support::{DEADLINE, Peer, Process};
-use std::io::{ErrorKind, Read, Write};
+use std::io::Write;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use vedette::resp::reply::parse;
@@ -37,8 +38,7 @@ impl Connection {
                 return self.buffer.drain(..used).collect();
             }
             let mut chunk = [0; 16384];
-            match self.stream.read(&mut chunk) {
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            match self.stream.read_some(&mut chunk) {
                 Ok(0) => return b"(closed)".to_vec(),
                 read => self.buffer.extend_from_slice(&chunk[..read.expect("the server answers")]),
             }

@@ -1,10 +1,11 @@
 //! The day-two commands on a running fleet: lists of sentinels, cli.yaml, `config`, `group` and `replica`.
 
+use crate::support::ReadSome;
 use crate::support::fleet::{Daemon, Fleet, GROUP};
 use crate::support::{DEADLINE, Wire, free_port, vedette};
 use serde_json::Value;
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -233,7 +234,7 @@ fn cli_yaml_credentials_go_only_to_its_sentinels() {
     let received = std::thread::spawn(move || {
         let (mut stream, _) = other_service.accept().unwrap();
         let mut request = [0; 256];
-        let length = stream.read(&mut request).unwrap();
+        let length = stream.read_some(&mut request).unwrap();
         stream.write_all(b"-DENIED Protected mode is on and so on.\r\n").unwrap();
         String::from_utf8_lossy(&request[..length]).into_owned()
     });

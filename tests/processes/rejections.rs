@@ -1,8 +1,9 @@
 //! Data servers that close the sentinels' connections.
 
+use crate::support::ReadSome;
 use crate::support::fleet::{Data, Fleet};
 use crate::support::{DEADLINE, Wire};
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
@@ -58,7 +59,7 @@ fn a_server_that_closes_each_connection_after_the_login_is_redialled_with_back_o
         };
         connections += 1;
         stream.set_nonblocking(false).unwrap();
-        if stream.read(&mut [0; 256]).is_ok() {
+        if stream.read_some(&mut [0; 256]).is_ok() {
             let _ = stream.write_all(b"+OK\r\n");
         }
     }

@@ -1,6 +1,7 @@
 //! On a corrupt RDB snapshot, a replica keeps its data, reports the error and retries.
 
 use super::*;
+use crate::support::ReadSome;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
@@ -18,7 +19,7 @@ fn snapshot() -> Vec<u8> {
 fn answer_handshake(link: &mut TcpStream) {
     let (mut request, mut buffer) = (Vec::new(), [0; 1024]);
     loop {
-        let count = link.read(&mut buffer).expect("a handshake request from the replica");
+        let count = link.read_some(&mut buffer).expect("a handshake request from the replica");
         assert_ne!(count, 0, "the replica hung up: {}", request.escape_ascii());
         request.extend_from_slice(&buffer[..count]);
         if !request.ends_with(b"\r\n") {

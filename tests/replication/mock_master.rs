@@ -1,7 +1,8 @@
 //! A scripted master, for streams that no installed server produces.
 
+use crate::support::ReadSome;
 use crate::support::{Process, eventually};
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 use vedette::resp::{encode, reply};
 
@@ -121,7 +122,7 @@ impl MockLink {
                 let args: Vec<&str> = request.as_array()?.iter().filter_map(|word| word.as_str()).collect();
                 return Some(args.join(" "));
             }
-            match self.stream.read(&mut piece) {
+            match self.stream.read_some(&mut piece) {
                 Ok(0) => return None,
                 Ok(count) => self.buffer.extend_from_slice(&piece[..count]),
                 Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => return None,

@@ -3,9 +3,10 @@
 
 use super::tls_fleet::tls_fleet;
 use super::tls_server::server;
+use crate::support::ReadSome;
 use crate::support::fleet::Data;
 use crate::support::{Authority, eventually, free_port, redis_cli};
-use std::io::{ErrorKind, Read, Write};
+use std::io::{ErrorKind, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ fn begin_handshake(port: u16) -> TcpStream {
 fn is_closed(stream: &mut TcpStream) -> bool {
     let mut bytes = [0; 64];
     loop {
-        match stream.read(&mut bytes) {
+        match stream.read_some(&mut bytes) {
             Ok(0) => return true,
             // A TLS alert precedes EOF.
             Ok(_) => {}

@@ -12,12 +12,14 @@ pub(crate) mod fleet;
 pub(crate) mod peak;
 mod peer;
 mod ports;
+mod read_some;
 pub mod wire;
 
 pub(crate) use certificates::{Authority, Pair};
 pub(crate) use commands::{Ended, redis_cli, spawn_vedette, vedette};
 pub use peer::Peer;
 pub(crate) use ports::{fleet_port_base, free_port, free_ports};
+pub(crate) use read_some::ReadSome;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};

@@ -1,6 +1,7 @@
 //! A minimal RESP client that sends commands or raw bytes and parses replies.
 
 use super::DEADLINE;
+use super::ReadSome;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
@@ -81,10 +82,8 @@ impl Wire {
                 self.buffer.drain(..used);
                 return Some(reply);
             }
-            match self.stream.read(&mut piece) {
+            match self.stream.read_some(&mut piece) {
                 Ok(count) if count > 0 => self.buffer.extend_from_slice(&piece[..count]),
-                // The kernel does not restart a read with a timeout after SIGSTOP.
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 ended => {
                     eprintln!(
                         "connection ended: {ended:?}; unread {:?}",
@@ -116,9 +115,8 @@ impl Wire {
         let mut bytes = std::mem::take(&mut self.buffer);
         let mut piece = vec![0; 1 << 20];
         while !bytes.ends_with(end) {
-            match self.stream.read(&mut piece) {
+            match self.stream.read_some(&mut piece) {
                 Ok(count) if count > 0 => bytes.extend_from_slice(&piece[..count]),
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 ended => panic!("received {} bytes without the expected ending: {ended:?}", bytes.len()),
             }
         }
@@ -130,7 +128,7 @@ impl Wire {
         let mut bytes = std::mem::take(&mut self.buffer);
         let _ = self.stream.set_read_timeout(Some(duration));
         let mut piece = vec![0; 1 << 20];
-        while let Ok(count @ 1..) = self.stream.read(&mut piece) {
+        while let Ok(count @ 1..) = self.stream.read_some(&mut piece) {
             bytes.extend_from_slice(&piece[..count]);
         }
         let _ = self.stream.set_read_timeout(Some(DEADLINE));
@@ -147,7 +145,7 @@ impl Wire {
             if left.is_zero() || self.stream.set_read_timeout(Some(left)).is_err() {
                 return (all, false);
             }
-            match self.stream.read(&mut chunk) {
+            match self.stream.read_some(&mut chunk) {
                 Ok(0) => return (all, true),
                 Ok(read) => all.extend_from_slice(&chunk[..read]),
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}

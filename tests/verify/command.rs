@@ -1,10 +1,11 @@
 //! `vedette verify` against serving groups and clusters.
 
 use crate::backup::data::{fill, run};
+use crate::support::ReadSome;
 use crate::support::fleet::{Cluster, Data, Fleet, info_field};
 use crate::support::{DEADLINE, Ended, Wire, eventually, spawn_vedette};
 use serde_json::Value;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::mpsc;
 use std::time::Duration;
@@ -46,7 +47,7 @@ fn write_over_faulty_link(master: u16, replica: u16, commands: &[&str]) {
         let (down, up) = (listener.accept().unwrap().0, TcpStream::connect(("127.0.0.1", master)).unwrap());
         let copy = |mut from: &TcpStream, mut to: &TcpStream| {
             let mut buffer = [0; 4096];
-            while let Ok(count @ 1..) = from.read(&mut buffer) {
+            while let Ok(count @ 1..) = from.read_some(&mut buffer) {
                 let _ = to.write_all(&buffer.map(|byte| if byte == b'~' { b'^' } else { byte })[..count]);
             }
             let _ = to.shutdown(Shutdown::Both);

@@ -3,7 +3,6 @@
 use super::*;
 use crate::replication::mock_master::{MockLink, MockMaster, encoded};
 use crate::replication::{follow, info};
-use crate::support::free_port;
 use vedette::rdb::{self, RdbError};
 
 const MANIFEST: &str =
@@ -36,12 +35,12 @@ fn start_error(file: &[u8], commands: Option<&[u8]>) -> String {
         None => std::fs::write(dir.path().join("dump.rdb"), file).unwrap(),
     }
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_vedette"))
-        .args(["server", "--bind", "127.0.0.1", "--port", &free_port().to_string(), "--appendonly"])
+        .args(["server", "--bind", "127.0.0.1", "--port", "0", "--appendonly"])
         .args([if commands.is_some() { "yes" } else { "no" }, "--dir"])
         .arg(dir.path())
         .output()
         .unwrap();
-    assert_eq!(output.status.code(), Some(1));
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 

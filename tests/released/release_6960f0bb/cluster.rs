@@ -7,10 +7,11 @@ use super::servers::{
 };
 use super::{fixture, fixture_text, fixture_with_ports};
 use crate::released::server::{info, to_json};
+use crate::support::ReadSome;
 use crate::support::{DEADLINE, Process, eventually};
 use serde_json::{Value, json};
 use std::fs;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::TcpStream;
 use vedette::model::cluster::{ClusterMap, ServerReport};
 use vedette::resp::Reply;
@@ -184,7 +185,7 @@ fn a_master_sends_its_slots_in_the_replication_stream() {
     let record = fixture_text("slots-record.resp");
     let (mut received, mut buffer) = (String::new(), [0; 4096]);
     eventually("the stream has the released record", || {
-        let count = link.read(&mut buffer).unwrap();
+        let count = link.read_some(&mut buffer).unwrap();
         received += &String::from_utf8_lossy(&buffer[..count]);
         received.contains(&record)
     });
