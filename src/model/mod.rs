@@ -18,6 +18,8 @@ pub mod info;
 #[doc(hidden)]
 pub mod installation;
 pub mod lease;
+#[doc(hidden)]
+pub mod name_check;
 pub(crate) mod persistence;
 pub mod policy;
 pub mod problem;
@@ -26,7 +28,6 @@ pub(crate) mod problem_id;
 pub mod problems;
 pub(crate) mod recovery;
 pub(crate) mod rotation;
-#[doc(hidden)]
 pub mod safeguard;
 pub mod server_stats;
 pub mod settings;
