@@ -216,6 +216,8 @@ impl Instance {
 
 #[derive(Debug, Default)]
 pub struct Registry {
+    /// The highest link generation of any removed instance.
+    removed_generation: u64,
     instances: BTreeMap<Address, Instance>,
 }
 
@@ -233,11 +235,14 @@ impl Registry {
         self.instances.get_mut(address)
     }
 
-    pub fn insert(&mut self, address: Address, instance: Instance) {
+    pub fn insert(&mut self, address: Address, mut instance: Instance) {
+        // An address may return with another server, whose link must not be taken for an earlier one.
+        instance.generation = instance.generation.max(self.removed_generation);
         self.instances.insert(address, instance);
     }
 
     pub fn remove(&mut self, address: &Address) -> Option<Instance> {
+        self.removed_generation = self.removed_generation.max(self.instances.get(address)?.generation);
         self.instances.remove(address)
     }
 

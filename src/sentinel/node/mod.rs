@@ -20,6 +20,7 @@ macro_rules! view {
     };
 }
 
+mod address_swap;
 mod apply;
 mod clusters;
 mod commands;

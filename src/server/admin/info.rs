@@ -249,6 +249,9 @@ fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
     if server.has_pending_replies(now.mono) {
         out.field("vedette_replies_pending", 1);
     }
+    if let Some(host) = &server.config.replica_announce_ip {
+        out.field("vedette_announced_host", host);
+    }
     server.durability_info(out);
     if server.config.cluster.enabled {
         out.field("vedette_cluster", server.cluster_report().encode());

@@ -290,6 +290,7 @@ impl Group {
             | Decision::Monitor { .. }
             | Decision::Remove { .. }
             | Decision::AddReplica { .. }
+            | Decision::SwapAddresses { .. }
             | Decision::Retired { .. }
             | Decision::EpochFloor { .. }
             | Decision::Configure { .. }

@@ -192,6 +192,9 @@ impl Ledger {
             Decision::Retired { group, address, change } => {
                 self.apply_retired(group, address, change, writer)
             }
+            Decision::SwapAddresses { group, from, other_group, to } => {
+                self.swap_addresses(epoch, (group, from), (other_group, to), writer)
+            }
             Decision::AddReplica { group, address } => {
                 if self.group_of(address).is_some() {
                     return;

@@ -366,6 +366,13 @@ pub enum Decision {
         epoch: Epoch,
         modified: bool,
     },
+    /// The server of `group` that was at `from` answers at `to`. `other_group` gets `from` in place of `to`.
+    SwapAddresses {
+        group: String,
+        from: Address,
+        other_group: String,
+        to: Address,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

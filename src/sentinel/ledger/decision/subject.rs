@@ -16,9 +16,10 @@ impl Decision {
                 kind: EventKind::Degraded | EventKind::DurabilityRefused | EventKind::DurabilityRefusedEnd,
                 ..
             } => DURABILITY_LEVEL,
-            Decision::Retired { .. } | Decision::Verified { .. } | Decision::MasterModified { .. } => {
-                crate::sentinel::ledger::LAST_COPY_LEVEL
-            }
+            Decision::Retired { .. }
+            | Decision::SwapAddresses { .. }
+            | Decision::Verified { .. }
+            | Decision::MasterModified { .. } => crate::sentinel::ledger::LAST_COPY_LEVEL,
             Decision::GroupId { .. }
             | Decision::Server { .. }
             | Decision::Branch { .. }
@@ -41,6 +42,15 @@ impl Decision {
             Decision::Webhooks { replayed, .. } => !replayed.is_empty(),
             _ => false,
         }
+    }
+
+    /// Every group that it changes.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = &str> {
+        let other = match self {
+            Decision::SwapAddresses { other_group, .. } => Some(other_group.as_str()),
+            _ => None,
+        };
+        self.group().into_iter().chain(other)
     }
 
     /// The group it concerns, if it concerns one.
@@ -69,6 +79,7 @@ impl Decision {
             | Decision::Dismiss { group, .. }
             | Decision::Identity { group, .. }
             | Decision::Relocate { group, .. }
+            | Decision::SwapAddresses { group, .. }
             | Decision::EpochFloor { group, .. }
             | Decision::Flag { group, .. }
             | Decision::SyncSet { group, .. }
