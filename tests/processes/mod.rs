@@ -28,6 +28,7 @@ mod situations;
 mod stock;
 mod stock_restarts;
 mod supervision;
+mod swapped_addresses;
 mod switchover;
 mod takeover;
 mod under_redis_sentinel;

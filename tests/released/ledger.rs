@@ -118,6 +118,19 @@ fn modified_master_records_keep_their_bytes_and_their_effect() {
     }
 }
 
+/// The swap is committed twice, as when a leader repeats a proposal.
+#[test]
+fn address_swaps_keep_their_bytes_and_their_effect() {
+    let mut ledger = Ledger::default();
+    for (index, line) in (1..).zip(include_str!("level-8/swap-addresses.bin").lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        ledger.apply(index, &entry);
+    }
+    let master = |name| ledger.group(name).map(|group| (group.master.host.as_str(), group.epoch));
+    assert_eq!([master("orders"), master("users")], [Some(("10.0.0.2", 4)), Some(("10.0.0.1", 4))]);
+}
+
 /// The changes are: an address is watched, a master starts there, it stops, and the watch ends.
 #[test]
 fn retired_addresses_keep_their_bytes_and_their_effect() {

@@ -104,8 +104,12 @@ pub enum Kind {
     OldDirectory,
     /// Another host starts with a copy of this server's directory.
     CloneServer,
-    /// This server and the next one restart, each at the address of the other.
+    /// Servers restart at each other's addresses. 0: this one and the next of its group; 1: this one and one of the
+    /// next group; 2: this one and the next two, of any group.
     SwapAddresses,
+    /// Like `SwapAddresses`, but they keep their host names, and DNS has the old answers for up to the duration.
+    StaleDns,
+    DnsDown,
     /// The host and its disk are gone for good.
     Destroy,
     /// SIGTERM, and a restart after the exit.
@@ -203,6 +207,9 @@ const COMBINED_KINDS: [(Kind, &str); 15] = [
     (Kind::Reinstall, "reinstall"),
 ];
 
+/// The servers have host names in a schedule with one of these.
+const DNS_KINDS: [(Kind, &str); 2] = [(Kind::StaleDns, "stale-dns"), (Kind::DnsDown, "dns-down")];
+
 pub fn kind_names() -> impl Iterator<Item = &'static (Kind, &'static str)> {
     KINDS
         .iter()
@@ -211,4 +218,5 @@ pub fn kind_names() -> impl Iterator<Item = &'static (Kind, &'static str)> {
         .chain(&CLUSTER_KINDS)
         .chain(&DURABILITY_KINDS)
         .chain(&COMBINED_KINDS)
+        .chain(&DNS_KINDS)
 }

@@ -36,7 +36,9 @@ const FOR_BUNDLED: Kinds = &[
     (Kind::Terminate, 2),
     (Kind::DiskFull, 1),
     (Kind::Move, 1),
-    (Kind::SwapAddresses, 1),
+    (Kind::SwapAddresses, 2),
+    (Kind::StaleDns, 2),
+    (Kind::DnsDown, 1),
     (Kind::CloneServer, 1),
     (Kind::OldDirectory, 1),
     (Kind::Restore, 1),
@@ -188,6 +190,7 @@ fn draw_size(plan: &Plan, kind: Kind, rng: &mut Rng) -> i64 {
         Kind::SetDurability => pick(rng, &[0, 1, 1, 1, 2, 3, 4]),
         Kind::Move => pick(rng, &[0, 0, 1, 4, 5]),
         Kind::MoveSlots => (rng.usize(..KEYS) * FIRST_KEY_FACTOR + rng.usize(1..=3)) as i64,
+        Kind::SwapAddresses | Kind::StaleDns => rng.i64(0..3),
         Kind::Rebalance => rng.i64(1..4),
         _ => 0,
     }

@@ -142,8 +142,9 @@ pub struct Process {
     out: Outgoing,
 }
 
+/// A server with a host name announces it, so its IP address does not matter.
 pub fn socket_address(address: &Address) -> SocketAddr {
-    SocketAddr::new(address.host.parse().expect("simulated hosts are IP addresses"), address.port)
+    SocketAddr::new(address.host.parse().unwrap_or([10, 0, 1, 1].into()), address.port)
 }
 
 impl Process {
@@ -157,7 +158,9 @@ impl Process {
         mut directory: Directory,
         first_connection: ConnectionId,
     ) -> Self {
-        let mut server = Server::new(options.config(address.port, master), seed, now);
+        let mut config = options.config(address.port, master);
+        config.replica_announce_ip = (!address.is_ip()).then(|| address.host.clone());
+        let mut server = Server::new(config, seed, now);
         server.inject_bugs(options.bugs);
         let (record, group_id) = directory.state.clone().unzip();
         server.restore(now, record);

@@ -7,6 +7,7 @@ mod observe;
 mod operator;
 mod retirement;
 mod stock;
+mod swaps;
 
 use crate::simulation::combined::checker::Checker;
 use crate::simulation::combined::{CombinedPlan, Counts};
