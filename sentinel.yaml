@@ -212,6 +212,8 @@ masters:
     #prefer-zone: east
     # If the preferred replica was behind during a failover, switch over to it once it has caught up.
     prefer-handover: yes
+    # Replace a master that is slowed by packet loss, a starved CPU or a slow disk. With no, it is only reported.
+    #switchover-when-slow: yes
     # Milliseconds that a restarted master may answer LOADING, if longer than down-after.
     # It does not cover refused connections.
     master-reboot-down-after-period: 0

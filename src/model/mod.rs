@@ -12,6 +12,7 @@ pub mod durability;
 pub mod durability_status;
 pub mod event;
 pub mod explain;
+pub(crate) mod fsync_stats;
 pub mod ids;
 pub mod incident;
 pub mod info;

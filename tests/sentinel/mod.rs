@@ -9,6 +9,8 @@ mod node;
 mod server_faults;
 mod shutdown;
 mod silence;
+mod slow_master;
+mod slowdown;
 mod storm;
 mod world;
 

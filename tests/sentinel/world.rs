@@ -5,6 +5,7 @@ mod recovery;
 
 use super::node::Node;
 use super::server_faults::ServerFault;
+use super::slowdown::Slowdowns;
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::config::sentinel::{SentinelConfig, parse};
 use vedette::consensus::{Persist, Stored};
@@ -44,6 +45,7 @@ pub struct World {
     backup: (BTreeMap<u64, Stored>, u64),
     /// IDs of the sentinels that published on the hello channel.
     pub hellos: BTreeSet<u64>,
+    pub slowdowns: Slowdowns,
 }
 
 enum Message {
@@ -86,6 +88,7 @@ impl World {
             disks: BTreeMap::new(),
             backup: Default::default(),
             hellos: BTreeSet::new(),
+            slowdowns: Slowdowns::default(),
         };
         for &(_, first, replicas) in groups {
             for port in first..=first + replicas {
@@ -330,11 +333,12 @@ impl World {
                 if server.fault == ServerFault::Busy && words[0] == "SCRIPT" {
                     server.fault = ServerFault::None;
                 }
-                let reply = match server.fault.refusal(&words[0]) {
+                let mut reply = match server.fault.refusal(&words[0]) {
                     Some(refusal) => Reply::Error(refusal.to_owned()),
                     None => server.command(self.now, &words),
                 };
-                self.push(1, to, Message::Input(Input::Replied { instance: node, request, reply }));
+                let delay = 1 + self.slowdowns.apply(self.now, to, node.port, &words, &mut reply);
+                self.push(delay, to, Message::Input(Input::Replied { instance: node, request, reply }));
             }
         }
     }
@@ -447,6 +451,7 @@ impl World {
             (1, Input::LinkDown { instance, why: LinkError::Refused })
         } else {
             self.links.insert((id, instance.clone()), node.incarnation);
+            self.slowdowns.reconnect(id, instance.port);
             (1, Input::LinkUp { instance })
         };
         self.push(delay, id, Message::Input(input));

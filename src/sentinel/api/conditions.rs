@@ -20,6 +20,7 @@ const STOCK_DOWN_AFTER_MIN_MS: u64 = 2000;
 type Check = fn(&Facts<'_>) -> Option<MissingCondition>;
 
 const CHECKS: &[Check] = &[
+    |facts| super::slow_master::condition(facts.group),
     identical_data,
     scheduled_verify,
     durability_committed,

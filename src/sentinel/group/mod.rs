@@ -128,6 +128,7 @@ impl GroupRuntime {
             hold_replicas::fence_emptied_master(view, out, corrections);
             scheduled::run_scheduled_switchover(view, out, situation, verdict);
             leader.shutdown_switchover.tick(view, out, corrections, situation, verdict);
+            leader.slow_master.tick(view, out, verdict);
         }
 
         // 5. Renew the master's write lease.

@@ -14,6 +14,7 @@ use crate::sentinel::failover::maintenance::MaintenanceDeadlines;
 use crate::sentinel::failover::retry::RetryState;
 use crate::sentinel::failover::switchover::on_shutdown::ShutdownSwitchover;
 use crate::sentinel::failover::switchover::preferred::PreferredHandover;
+use crate::sentinel::failover::switchover::slow_master::SlowMasterSwitchover;
 use crate::sentinel::failover::trigger::FailoverTrigger;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Group, Ledger};
@@ -67,6 +68,7 @@ pub(super) struct LeaderState {
     pub failover: FailoverRunner,
     pub retry: RetryState,
     pub shutdown_switchover: ShutdownSwitchover,
+    pub slow_master: SlowMasterSwitchover,
     pub lease: LeaseTracker,
     pub sync_set: SyncSetTracker,
     pub min_replicas: MinReplicasManager,
@@ -86,6 +88,7 @@ impl LeaderState {
             failover: FailoverRunner::default(),
             retry: RetryState::new(now),
             shutdown_switchover: ShutdownSwitchover::default(),
+            slow_master: SlowMasterSwitchover::default(),
             lease,
             sync_set: SyncSetTracker::default(),
             min_replicas: MinReplicasManager::default(),

@@ -30,6 +30,7 @@ pub(crate) mod seal;
 mod sentinel_down;
 mod servers;
 pub mod settings;
+mod slow_master;
 mod switch;
 mod verification;
 pub mod webhooks;
@@ -63,6 +64,7 @@ pub(crate) use recovered::Survivor;
 pub use retired::{RetiredChange, RetiredProcess, RetiredServers};
 pub(crate) use retired::{RetiredServer, RetiredState};
 pub use servers::{Absence, ServerRecord};
+pub use slow_master::{SlowMaster, SlowMasterChange};
 pub use verification::Verification;
 
 /// Number of recent events kept for late subscribers and lagging webhooks.

@@ -48,6 +48,7 @@ impl Sentinel {
             group,
             registry: self.monitor.registry(),
             peers: &self.peers,
+            slow_masters: self.monitor.slow_masters(),
             authority,
             observes: self.config.observe,
             feature_level,

@@ -174,6 +174,9 @@ impl Sentinel {
         for _ in 0..TURNS_MAX {
             match self.monitor.pop_due(now.mono) {
                 Some(Timer::Instance(address)) => self.probe_instance(now.mono, &address, actions),
+                Some(Timer::Samples(name)) => {
+                    self.monitor.take_samples(now.mono, &self.ledger, &name, actions)
+                }
                 Some(Timer::Group(name)) => self.check_group(now, &name, actions),
                 None if self.run_clusters(now, actions) => {}
                 None if self.propose_batch(now, actions) => {}

@@ -160,7 +160,7 @@ impl Reconciler {
             }
             if switched.is_some() && stage.is_none() {
                 stages.push((address.clone(), Stage::Sent));
-                syncing += 1;
+                syncing += usize::from(!view.group.was_slow(address));
             }
             let wrong = previous_master.is_some_and(|master| master != view.group.master && master.port != 1);
             let handed_over = switched.is_some_and(|f| f.cause.planned() && f.old_master == *address);
@@ -318,5 +318,6 @@ fn syncing_count(view: &GroupView, corrections: &Corrections, phase_since: Optio
         let live = view.registry.get(address).filter(|i| !sdown::suspect(i, view.group, view.now));
         (was_sent(address) || committed(address)) && live.is_some_and(|i| !done(i))
     };
-    view.group.replicas.iter().filter(open).count()
+    // A slow server must not keep the new master waiting for its other replicas.
+    view.group.replicas.iter().filter(open).filter(|address| !view.group.was_slow(address)).count()
 }

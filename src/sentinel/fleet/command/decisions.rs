@@ -9,7 +9,7 @@ use crate::config::limits::NAME_BYTES_MAX;
 use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::sentinel::ledger::decision::{Cause, Decision};
-use crate::sentinel::ledger::settings::group::{Settings, is_durability_key};
+use crate::sentinel::ledger::settings::group::{SWITCHOVER_WHEN_SLOW, Settings, is_durability_key};
 use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, LAST_COPY_LEVEL, Ledger, RetiredChange};
 use crate::stdx::glob;
 
@@ -76,6 +76,9 @@ impl Command {
                 if ledger.feature_level() < DURABILITY_LEVEL && !trial.uses_durability() {
                     // The defaults already apply, and older sentinels do not know these keys.
                     options.retain(|(name, _)| !is_durability_key(name));
+                }
+                if ledger.feature_level() < LAST_COPY_LEVEL && trial.switchover_when_slow {
+                    options.retain(|(name, _)| !name.eq_ignore_ascii_case(SWITCHOVER_WHEN_SLOW));
                 }
                 Ok(vec![Decision::Set { group: name.clone(), options }])
             }

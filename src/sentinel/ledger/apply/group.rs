@@ -35,6 +35,9 @@ impl Group {
                     self.master_modified = *modified;
                 }
             }
+            Decision::SlowMaster { address, change, .. } => {
+                self.apply_slow_master(epoch, writer.at_ms, address, change)
+            }
             Decision::Verified { report, .. } => self.apply_verified(report, writer),
             Decision::Forget { replica, since_ms, .. } => self.forget_gone(replica, *since_ms, writer),
             Decision::Identity { epoch, run_id, history, bundled, before, .. } => {
@@ -151,7 +154,10 @@ impl Group {
                 });
                 writer.emit(EventKind::NewEpoch, self, None, epoch.to_string());
                 let event = writer.master(EventKind::TryFailover, self, &self.master, "");
-                detail(event, "cause", cause.name());
+                detail(event, "cause", self.cause_name(*cause));
+                if let Some(slow) = self.slow_switchover() {
+                    detail(event, "reason", &slow.evidence);
+                }
                 let vote = format!("{} {epoch}", writer.leader);
                 writer.emit(EventKind::VoteForLeader, self, None, vote);
                 writer.master(EventKind::ElectedLeader, self, &self.master, "");

@@ -219,6 +219,7 @@ impl Ledger {
             | Decision::Gone { group, .. }
             | Decision::Forget { group, .. }
             | Decision::Verified { group, .. }
+            | Decision::SlowMaster { group, .. }
             | Decision::MasterModified { group, .. }
             | Decision::Dismiss { group, .. }
             | Decision::Identity { group, .. }

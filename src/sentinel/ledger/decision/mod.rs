@@ -366,6 +366,12 @@ pub enum Decision {
         epoch: Epoch,
         modified: bool,
     },
+    /// Changes what is known about a master that answers but is slow.
+    SlowMaster {
+        group: String,
+        address: Address,
+        change: super::SlowMasterChange,
+    },
     /// The server of `group` that was at `from` answers at `to`. `other_group` gets `from` in place of `to`.
     SwapAddresses {
         group: String,

@@ -9,6 +9,9 @@ impl Decision {
     /// The minimum feature level at which this decision may be proposed.
     pub(crate) fn feature_level(&self) -> u16 {
         match self {
+            Decision::Monitor { settings, .. } if !settings.switchover_when_slow => {
+                crate::sentinel::ledger::LAST_COPY_LEVEL
+            }
             Decision::Monitor { settings, .. } if settings.uses_durability() => DURABILITY_LEVEL,
             Decision::SyncSet { durability, .. } if !durability.is_async() => DURABILITY_LEVEL,
             Decision::Cluster(decision) if decision.uses_durability() => DURABILITY_LEVEL,
@@ -19,6 +22,7 @@ impl Decision {
             Decision::Retired { .. }
             | Decision::SwapAddresses { .. }
             | Decision::Verified { .. }
+            | Decision::SlowMaster { .. }
             | Decision::MasterModified { .. } => crate::sentinel::ledger::LAST_COPY_LEVEL,
             Decision::GroupId { .. }
             | Decision::Server { .. }
@@ -105,6 +109,7 @@ impl Decision {
             | Decision::Uncounted { group }
             | Decision::Retired { group, .. }
             | Decision::Verified { group, .. }
+            | Decision::SlowMaster { group, .. }
             | Decision::MasterModified { group, .. }
             | Decision::Observe { group, .. }
             | Decision::Reconfirm { group, .. } => Some(group),

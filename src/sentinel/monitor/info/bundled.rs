@@ -3,6 +3,7 @@
 
 use super::LISTED_MAX;
 use crate::model::cluster::ServerReport;
+use crate::model::fsync_stats::FsyncStats;
 use crate::model::info::Info;
 use crate::model::persistence::Persistence;
 use crate::model::{Address, Durability, Epoch, GroupId, Offset, ReplId};
@@ -58,6 +59,7 @@ pub struct Bundled {
     /// Its mode as master, which survives a restart. On a replica, the mode of its master.
     pub(crate) durability: Durability,
     pub(crate) aof_enabled: bool,
+    pub(crate) slow_fsyncs: u64,
     /// `None` from an earlier release without an AOF, which may or may not save snapshots.
     pub(crate) persistence: Option<Persistence>,
     /// `None` from a release that does not report the directive.
@@ -129,6 +131,7 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
             .and_then(Persistence::from_name)
             .or_else(|| (info.get("aof_enabled") == Some("1")).then_some(Persistence::Aof)),
         aof_enabled: info.get("aof_enabled") == Some("1"),
+        slow_fsyncs: FsyncStats::read(info).slow_calls,
         requires_supervision: info.get("vedette_require_supervision").map(|value| value == "1"),
         holds_modified_data: info.get("vedette_modified_files") == Some("loaded"),
         replaced_modified_data: info.get("vedette_modified_files") == Some("replaced"),

@@ -9,7 +9,7 @@ mod views;
 use super::instances::{Instance, Link};
 use super::request::Request;
 use super::timers::{self, Timer};
-use super::{Monitor, fleet_claim};
+use super::{Monitor, fleet_claim, slow_master};
 use crate::model::Address;
 use crate::sentinel::Action;
 use crate::sentinel::ledger::{Group, Ledger};
@@ -175,6 +175,9 @@ impl Monitor {
                 }
                 if instance.next_ping <= now {
                     instance.next_ping = soon(ping_pace);
+                    if group.master == *address && !urgent && !degraded {
+                        instance.next_ping = instance.next_ping + slow_master::ping_offset(now, ping_pace);
+                    }
                     if !instance.awaits(|request| *request == Request::Ping) {
                         if instance.served {
                             // The instance answered every request, so the idle time does not count as
