@@ -9,6 +9,8 @@ pub(crate) const PROTECTION_REDUCED: &str = "protection-reduced";
 pub(crate) const IDENTICAL_DATA: &str = "identical-data";
 /// The condition that a master lacks while an operator may choose its modified data.
 pub(crate) const UNMODIFIED_MASTER: &str = "unmodified-master";
+/// The condition that a group lacks while its servers belong to a cluster that the sentinels do not know.
+pub(crate) const SUPERVISED_CLUSTER: &str = "supervised-cluster";
 const SERVERS_NAMED_MAX: usize = 5;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

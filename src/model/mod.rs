@@ -30,6 +30,8 @@ pub mod problems;
 pub(crate) mod recovery;
 pub(crate) mod rotation;
 pub mod safeguard;
+#[doc(hidden)]
+pub mod server_fault;
 pub mod server_stats;
 pub mod settings;
 #[doc(hidden)]

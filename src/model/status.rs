@@ -10,6 +10,7 @@ use crate::model::event::{Event, EventKind};
 use crate::model::incident::Incident;
 use crate::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
 use crate::model::problems::Problem;
+use crate::model::server_fault::ServerFault;
 use crate::model::server_stats::ServerStats;
 use crate::model::settings::FileReport;
 use crate::model::{Address, Epoch, NodeId, Offset};
@@ -267,6 +268,8 @@ pub struct InstanceStatus {
     /// `None` without TLS, and while the server is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<ServerCertificate>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault: Option<ServerFault>,
 }
 
 /// The source of a bundled master's permission to acknowledge writes, as far as this sentinel knows.

@@ -46,6 +46,7 @@ pub(crate) fn instance(address: &str, role: &str, offset: u64) -> InstanceStatus
         in_sync_set: role == "slave",
         priority: Some(100),
         lease_ms: (role == "master").then_some(412),
+        fault: None,
         by_replicas: false,
         paused: None,
         zone: None,

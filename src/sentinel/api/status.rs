@@ -29,17 +29,26 @@ const EVENTS_SHOWN: usize = 50;
 /// Builds the fleet status from group statuses that the caller has already collected.
 pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStatus>) -> Status {
     let node = &state.node;
-    let mono = now.mono;
     let newest = node.ledger.events.len().saturating_sub(EVENTS_SHOWN);
     Status {
         drills: drill::status(node, now),
+        groups,
+        events: node.ledger.events.iter().skip(newest).cloned().collect(),
+        incidents: node.ledger.incidents.iter().cloned().collect(),
+        ..sentinels_status(state, now)
+    }
+}
+
+/// The part of the status that describes the sentinels themselves.
+pub(crate) fn sentinels_status(state: &StateView<'_>, now: Now) -> Status {
+    let (node, mono) = (&state.node, now.mono);
+    Status {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         cluster_id: node.ledger.cluster_id.clone(),
         node: node.config.id,
         run_id: node.local.identity().run_id.clone(),
         uptime_ms: ms(mono.since(node.local.started_at())),
         time_ms: now.wall.as_millis(),
-        certificates: Vec::new(),
         raft_role: node.consensus.role().name().to_owned(),
         raft_term: node.consensus.term(),
         raft_leader: node.consensus.leader(),
@@ -50,7 +59,6 @@ pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStat
         fresh: node.is_fresh(mono),
         removed: node.local.is_removed(),
         observing: node.config.observe,
-        problems: Vec::new(),
         peers: node
             .peers
             .iter()
@@ -82,11 +90,6 @@ pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStat
             .iter()
             .filter_map(|(id, peer)| Some((*id, peer.version.clone()?)))
             .collect(),
-        groups,
-        events: node.ledger.events.iter().skip(newest).cloned().collect(),
-        clusters: Vec::new(),
-        config_files: Vec::new(),
-        incidents: node.ledger.incidents.iter().cloned().collect(),
         held: node.ledger.held.as_ref().filter(|held| !held.acknowledged).map(|held| HeldStatus {
             guard: Guard::BlastRadius.name().to_owned(),
             reason: held.reason.clone(),
@@ -94,6 +97,7 @@ pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStat
             until_ms: None,
         }),
         webhooks: webhooks::statuses(node.config, node.ledger),
+        ..Status::default()
     }
 }
 
@@ -109,7 +113,7 @@ pub(crate) fn group_statuses(
     groups.map(|(_, group)| group_status(state, group, now)).collect()
 }
 
-fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -> GroupStatus {
+pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -> GroupStatus {
     let set = group.sync_set();
     let runtime = state.groups.get(&group.name);
     let situation = runtime.map(|runtime| runtime.situation().clone()).unwrap_or_default();
@@ -211,6 +215,7 @@ fn instance_status(
         probe: instance.map(|i| ProbeStatus { linked: i.up(), ..i.probe }).unwrap_or_default(),
         stats: answering.and_then(|i| i.stats.clone()),
         certificate: None,
+        fault: ours.and_then(Instance::fault),
     }
 }
 

@@ -43,6 +43,7 @@ pub(crate) struct GroupRuntime {
     /// Index and local apply time of the last master switch, while other sentinels may not have it yet.
     recent_switch: Option<(u64, Instant)>,
     pub(super) health: GroupHealth,
+    pub(crate) problems_checked_at: Option<Instant>,
     pub(super) offsets: OffsetHistory,
     pub(super) master_sample: MasterSample,
     pub(super) maintenance: MaintenanceDeadlines,
@@ -104,6 +105,7 @@ impl GroupRuntime {
         GroupRuntime {
             configured,
             recent_switch: None,
+            problems_checked_at: None,
             health: GroupHealth::default(),
             offsets: OffsetHistory::default(),
             master_sample: MasterSample::default(),

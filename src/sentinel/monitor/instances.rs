@@ -7,6 +7,8 @@ use super::known_data::KnownData;
 use super::latency::Latency;
 use super::request::{Request, RequestId};
 use super::servers::{Forks, Ownership};
+use super::write_errors::WriteErrors;
+use crate::model::server_fault::ServerFault;
 use crate::model::server_stats::ServerStats;
 use crate::model::status::ProbeStatus;
 use crate::model::{Address, TlsFault};
@@ -14,6 +16,9 @@ use crate::sentinel::Rejection;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+
+/// A process that is exiting closes a few connections too.
+const CLOSED_CONNECTIONS_MIN: u8 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Link {
@@ -106,6 +111,9 @@ pub struct Instance {
     pub audience: HelloSubscribers,
     pub next_dial: Instant,
     pub dial_failures: u32,
+    /// Consecutive connections that were accepted, but ended before a valid reply.
+    pub closed_connections: u8,
+    pub write_errors: WriteErrors,
     /// Estimated round-trip time of a request.
     pub latency: Latency,
     /// Probe statistics. Informational only.
@@ -159,8 +167,22 @@ impl Instance {
             audience: HelloSubscribers::default(),
             next_dial: now,
             dial_failures: 0,
+            closed_connections: 0,
+            write_errors: WriteErrors::default(),
             latency: Latency::default(),
             probe: ProbeStatus::default(),
+        }
+    }
+
+    /// Informational only.
+    pub(crate) fn fault(&self) -> Option<ServerFault> {
+        if !self.up() {
+            return (self.closed_connections >= CLOSED_CONNECTIONS_MIN)
+                .then_some(ServerFault::ClosesConnections);
+        }
+        match self.complaint {
+            Some(PingError::CannotPersist) => Some(ServerFault::Disk),
+            _ => self.current().and(self.write_errors.fault()),
         }
     }
 

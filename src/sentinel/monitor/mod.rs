@@ -22,6 +22,7 @@ pub(crate) mod situation;
 pub(crate) mod slow_master;
 pub(crate) mod timers;
 pub(crate) mod wanted_durability;
+mod write_errors;
 
 use super::ledger::{Group, Ledger};
 use super::{Action, Auth};

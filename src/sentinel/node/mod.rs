@@ -65,6 +65,7 @@ use crate::model::problems::Tracker;
 use crate::stdx::time::{Duration, Instant, Now};
 use apply::ApplyState;
 use durability::DurabilityChanges;
+pub(crate) use problems::ProcessReport;
 pub use start::StartError;
 use std::collections::BTreeMap;
 
@@ -96,6 +97,7 @@ pub struct Sentinel {
     drills: DrillCoordinator,
     clusters: Clusters,
     problems: Tracker,
+    problem_inputs: problems::ProblemInputs,
     /// The crash points set by SIMULATE-FAILURE.
     simulated_failures: u8,
     /// Injected bugs for the simulator. No configuration or command can set them.
@@ -177,13 +179,17 @@ impl Sentinel {
                 Some(Timer::Samples(name)) => {
                     self.monitor.take_samples(now.mono, &self.ledger, &name, actions)
                 }
-                Some(Timer::Group(name)) => self.check_group(now, &name, actions),
+                Some(Timer::Group(name)) => {
+                    self.check_group(now, &name, actions);
+                    self.track_group_problems(now, &name);
+                }
                 None if self.run_clusters(now, actions) => {}
                 None if self.propose_batch(now, actions) => {}
                 None => break,
             }
         }
         self.advance_durability_changes(now.mono, actions);
+        self.track_fleet_problems(now);
     }
 
     /// The latest time at which `handle` must be called with [`Input::Tick`].

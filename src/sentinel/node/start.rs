@@ -100,6 +100,7 @@ impl Sentinel {
             drills: DrillCoordinator::new(now.mono),
             clusters: Clusters::default(),
             problems: Default::default(),
+            problem_inputs: Default::default(),
             simulated_failures: 0,
             bugs: InjectedBugs::default(),
         };

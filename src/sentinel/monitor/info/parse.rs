@@ -9,8 +9,9 @@ use crate::model::{Address, ReplId, RunId};
 use crate::stdx::time::{Duration, Instant};
 
 /// The sections that contain every parsed field.
-const SECTIONS: &[&str] = &["server", "persistence", "stats", "replication", "keyspace"];
-const SECTIONS_BUNDLED: &[&str] = &["server", "persistence", "replication", "keyspace", "vedette"];
+const SECTIONS: &[&str] = &["server", "persistence", "stats", "replication", "errorstats", "keyspace"];
+const SECTIONS_BUNDLED: &[&str] =
+    &["server", "persistence", "replication", "errorstats", "keyspace", "vedette"];
 
 /// The smallest AOF that can hold a key: an empty snapshot has 74 to 89 bytes, and SELECT with the shortest
 /// write adds more than 40.

@@ -45,6 +45,9 @@ impl Monitor {
         let answered = instance.answered_at.is_some_and(|at| at >= instance.link_since);
         let established = instance.up() && answered && now.since(instance.link_since) >= ESTABLISHED_AFTER;
         let ours = std::mem::replace(&mut instance.hanging_up, false);
+        let was_closed = !instance.up() && matches!(why, LinkError::Reset | LinkError::Malformed);
+        instance.closed_connections =
+            if was_closed { instance.closed_connections.saturating_add(1) } else { 0 };
         instance.link = Link::Down;
         instance.probe.failures += 1;
         instance.link_since = now;

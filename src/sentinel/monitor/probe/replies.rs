@@ -153,6 +153,7 @@ fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply,
         // An observer issues no epochs or leases, so it treats a bundled server like a stock one.
         facts.bundled = None;
     }
+    instance.write_errors.observe(&info, facts.is_master(), now);
     let before = instance.facts.take();
     if instance.whole_info.is_some_and(|(id, _)| id == asked.id) {
         instance.info = reply.as_str().map(truncate_info);
