@@ -4,11 +4,11 @@
 pub(crate) mod durability;
 pub mod health;
 pub mod json;
+pub(crate) mod overview;
 pub mod prometheus;
 pub mod status_page;
 pub(crate) mod usage;
 pub mod view;
-pub(crate) mod warnings;
 
 use crate::model::status::Status;
 

@@ -147,9 +147,9 @@ fn server_figures_and_certificate_dates_follow_the_servers() {
     let status = || String::from_utf8(run(&program, "vedette", &args, "").stdout).unwrap();
     let text = status();
     for expected in [
-        format!("Warning: The last RDB save of 127.0.0.1:{} failed", servers[1].port),
-        format!("Warning: The certificate of 127.0.0.1:{} expires in 10 days", servers[1].port),
-        format!("Warning: The CA in {ca} of sentinel 1 expires in 20 days"),
+        format!("The last RDB save of 127.0.0.1:{} failed", servers[1].port),
+        format!("The certificate of 127.0.0.1:{} expires in 10 days", servers[1].port),
+        format!("The CA in {ca} of sentinel 1 expires in 20 days"),
         " of 64.0 MiB, clients ".to_owned(),
     ] {
         assert!(text.contains(&expected), "{expected} is missing in:\n{text}");

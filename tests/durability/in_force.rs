@@ -53,7 +53,7 @@ fn a_reload_applies_the_mode_and_a_missing_condition_then_makes_the_group_unheal
     assert_eq!(info_field(fleet.data[0].port, "vedette_durability").as_deref(), Some("async"));
     fleet.sentinels[0].signal(Signal::HUP);
     await_status(&fleet, 1, "Durability: sync,");
-    await_status(&fleet, 1, &format!("Unhealthy: {GROUP} needs attention (protection-reduced)"));
+    await_status(&fleet, 1, &format!("Unhealthy: {GROUP} needs attention (require-supervision)"));
 
     for server in &fleet.data {
         fleet.write(server.port, &["CONFIG", "SET", "require-supervision", "yes"]);
