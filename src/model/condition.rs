@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 pub(crate) const PROTECTION_REDUCED: &str = "protection-reduced";
 /// The condition that names the servers that a verification found different.
 pub(crate) const IDENTICAL_DATA: &str = "identical-data";
+/// The text of that condition once an operator has decided which side is right.
+pub(crate) const CHOSEN_DATA: &str =
+    "an operator promoted the master, and replicas still hold different data";
 /// The condition that a master lacks while an operator may choose its modified data.
 pub(crate) const UNMODIFIED_MASTER: &str = "unmodified-master";
 /// The condition that a group lacks while its servers belong to a cluster that the sentinels do not know.

@@ -10,13 +10,13 @@ use std::time::Instant;
 use vedette::resp::Reply;
 
 /// A private tmpfs that is unmounted when the holder process exits.
-struct Disk {
+pub(crate) struct Disk {
     holder: Child,
     dir: tempfile::TempDir,
 }
 
 impl Disk {
-    fn new(size: &str) -> Disk {
+    pub(crate) fn new(size: &str) -> Disk {
         let dir = tempfile::tempdir().unwrap();
         let script =
             format!("mount -t tmpfs -o size={size} tmpfs \"$0\" && touch \"$0/mounted\" && exec sleep 600");
@@ -44,7 +44,7 @@ impl Disk {
     }
 
     /// The path of a file on the tmpfs, as seen from outside the namespace.
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         let inside = self.dir.path().strip_prefix("/").unwrap();
         Path::new("/proc").join(self.holder.id().to_string()).join("root").join(inside).join(name)
     }

@@ -17,6 +17,7 @@ mod migration;
 mod newest_copy;
 mod notifications_and_slow_scripts;
 mod observe;
+mod problems;
 mod rebuilt;
 mod recover;
 mod refusals;

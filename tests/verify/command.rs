@@ -145,7 +145,10 @@ fn a_scheduled_alert_outlasts_a_switchover_and_ends_after_a_clean_run() {
 
     let repair = format!("verify --json --repair --save-dir {}", fleet.dir.path().display());
     let ended = vedette(sentinel, &repair, 1);
-    assert!(ended.stderr.contains("the master may be wrong"), "{ended:?}");
+    assert!(
+        ended.stderr.contains("--repair --replica") && !ended.stderr.contains("vedette failover"),
+        "{ended:?}"
+    );
     let result = result_of(&ended.json(), fleet.data[0].port).clone();
     assert_eq!((differences(&result).len(), &result["more_differences"]), (100, &Value::Bool(true)));
     assert!(!fleet.has_logged("-data-differs"));

@@ -72,6 +72,8 @@ pub struct Bundled {
     pub(crate) holds_modified_data: bool,
     /// A full sync has replaced such data.
     pub(crate) replaced_modified_data: bool,
+    /// Servers that it has just refused, because they have its group's name and another id.
+    pub(crate) refused_replicas: Vec<Address>,
     /// It is shutting down.
     pub(crate) stopping: bool,
     /// On a paused master: a fence would discard replies, for example those that wait for a commit.
@@ -114,7 +116,9 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
     let (placeholders, last_peers): (Vec<Address>, Vec<Address>) =
         peers.filter_map(|peer| peer.parse().ok()).take(LISTED_MAX).partition(Address::is_placeholder);
     let members = info.get("vedette_sync_set").into_iter().flat_map(|set| set.split(','));
+    let refused = info.get("vedette_refused_replicas").into_iter().flat_map(|list| list.split(','));
     Some(Bundled {
+        refused_replicas: refused.filter_map(|server| server.parse().ok()).take(LISTED_MAX).collect(),
         sync_set: members.filter_map(|member| member.parse().ok()).take(LISTED_MAX).collect(),
         group_id: info.get("vedette_group_id").and_then(GroupId::parse),
         takes_group_id: capable("group-id"),
