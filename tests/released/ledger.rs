@@ -103,6 +103,30 @@ fn verification_records_keep_their_bytes_and_their_effect() {
     assert!(!String::from_utf8_lossy(&ledger.encode()).contains("verification"));
 }
 
+/// A cluster is adopted with two pending shards. One is abandoned, first by an entry that omits a slot.
+#[test]
+fn lost_shard_records_keep_their_bytes_and_their_effect() {
+    let (mut ledger, mut sizes) = (Ledger::default(), Vec::new());
+    for (index, line) in (1..).zip(include_str!("level-8/lost-shards.bin").lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        ledger.apply(index, &entry);
+        for map in ledger.clusters.values().map(|cluster| &cluster.map) {
+            assert_eq!(map.validate(), Ok(()));
+            sizes.push((map.shards.len(), map.moves.len()));
+        }
+    }
+    assert_eq!(sizes, [(3, 0), (3, 1), (3, 1), (2, 0)]);
+    let stored = String::from_utf8(ledger.encode()).unwrap();
+    for field in [
+        r#""comparison":{"pending":["c"],"version":{"layout":2,"revision":9},"abandoned":"100-199"}"#,
+        r#""abandoned_in_layout":10000002"#,
+        r#""discovered_in":"0707"#,
+    ] {
+        assert!(stored.contains(field), "{field} in {stored}");
+    }
+}
+
 /// The reports are: modified, unmodified in an earlier epoch, and unmodified.
 #[test]
 fn modified_master_records_keep_their_bytes_and_their_effect() {

@@ -44,7 +44,7 @@ mod runtime;
 pub(crate) use replies::Sender;
 pub(crate) use runtime::GroupRuntime;
 
-use super::cluster::commit_announcements;
+use super::cluster::{abandon, commit_announcements};
 use super::failover::attempt::Dependencies;
 use super::failover::hold_replicas;
 use super::failover::switchover::scheduled;
@@ -137,7 +137,9 @@ impl GroupRuntime {
             unhealthy: self.health.is_degraded() || self.health.is_urgent(),
             switchover_requested: leader.shutdown_switchover.is_requested(),
         };
-        leader.lease.tick(view, out, activity);
+        if !abandon::may_claim_slots(view) {
+            leader.lease.tick(view, out, activity);
+        }
 
         // 6. Maintain the replicas.
         if !view.group.failing_over() {

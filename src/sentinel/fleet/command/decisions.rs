@@ -131,7 +131,9 @@ impl Command {
             }
             // The safety checks need more than the ledger: see `Sentinel::drill_decisions`.
             Command::Drill(_) => Err("ERR drills are decided by the leader".to_owned()),
-            Command::Cluster(_) => Err("ERR cluster commands are decided by the leader".to_owned()),
+            Command::Cluster(_) | Command::AbandonShard { .. } => {
+                Err("ERR cluster commands are decided by the leader".to_owned())
+            }
             Command::Peer(command) => command.decisions(ledger),
             Command::Forget { name, replica } => {
                 let group = ledger.group(name).ok_or_else(unknown)?;

@@ -306,6 +306,7 @@ impl Group {
             | Decision::Webhooks { .. }
             | Decision::Webhook { .. }
             | Decision::Cluster(_)
+            | Decision::Shard(_)
             | Decision::Drill(_) => {}
         }
     }

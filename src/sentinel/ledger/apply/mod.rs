@@ -189,6 +189,7 @@ impl Ledger {
             },
             Decision::Drill(decision) => self.apply_drill(decision, writer),
             Decision::Cluster(decision) => self.apply_cluster(decision, writer),
+            Decision::Shard(decision) => self.apply_shard(decision, writer),
             Decision::Retired { group, address, change } => {
                 self.apply_retired(group, address, change, writer)
             }

@@ -366,6 +366,8 @@ pub enum Decision {
         epoch: Epoch,
         modified: bool,
     },
+    /// Shards that are lost, or known only from a server's slot map.
+    Shard(super::cluster::ShardDecision),
     /// Changes what is known about a master that answers but is slow.
     SlowMaster {
         group: String,

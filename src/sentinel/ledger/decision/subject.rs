@@ -19,7 +19,8 @@ impl Decision {
                 kind: EventKind::Degraded | EventKind::DurabilityRefused | EventKind::DurabilityRefusedEnd,
                 ..
             } => DURABILITY_LEVEL,
-            Decision::Retired { .. }
+            Decision::Shard(_)
+            | Decision::Retired { .. }
             | Decision::SwapAddresses { .. }
             | Decision::Verified { .. }
             | Decision::SlowMaster { .. }
@@ -72,6 +73,7 @@ impl Decision {
             | Decision::Webhooks { .. }
             | Decision::Webhook { .. }
             | Decision::FeatureLevel { .. }
+            | Decision::Shard(_)
             | Decision::Drill(_) => None,
             Decision::Monitor { group, .. }
             | Decision::Set { group, .. }

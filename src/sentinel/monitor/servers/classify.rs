@@ -107,6 +107,9 @@ impl Rules<'_> {
             Some(foreign(format!("it belongs to the group '{}'", own.name)))
         };
         let supervised = facts.supervised();
+        if self.contradicts_slot_map(facts) {
+            return foreign("it is not the server that the slot map names at this address".to_owned());
+        }
         if let Some((ours, theirs)) = self.id.zip(supervised.and_then(|bundled| bundled.group_id.as_ref())) {
             return match ours == theirs {
                 true => proven,
@@ -134,6 +137,20 @@ impl Rules<'_> {
                 of_other_group().unwrap_or_else(|| self.classify_unsupervised(address, instance, facts))
             }
         }
+    }
+
+    /// An address from a stored slot map may have been reused. Until the master is known, only a server of that
+    /// cluster and shard is accepted, or an empty replacement.
+    fn contradicts_slot_map(&self, facts: &InstanceInfo) -> bool {
+        let Some(id) = self.group.discovered_in.as_ref().filter(|_| self.group.history.is_none()) else {
+            return false;
+        };
+        let fits = match (facts.cluster(), facts.supervised()) {
+            (None, _) => false,
+            (Some(_), Some(own)) if own.group != self.group.name => false,
+            (Some(report), _) => report.cluster_id.as_ref().map_or(facts.keys == 0, |own| own == id),
+        };
+        !fits
     }
 
     fn has_our_history(&self, address: &Address, facts: &InstanceInfo) -> bool {
