@@ -21,6 +21,7 @@ pub mod foreign;
 pub mod freshness;
 pub mod full_sync;
 pub mod handshake;
+mod isolation;
 pub mod presence;
 pub mod rdb_transfer;
 mod recovery;
