@@ -5,6 +5,7 @@ mod commands_without_leader;
 mod durability_in_force;
 mod feature_level;
 mod incidents;
+mod live_master;
 mod node;
 mod server_faults;
 mod shutdown;

@@ -280,10 +280,14 @@ impl World {
 
     fn replicate(&mut self) {
         let before = self.nodes.clone();
-        let mut attached: BTreeMap<&Address, Vec<(Address, u64)>> = BTreeMap::new();
+        let mut attached: BTreeMap<&Address, Vec<_>> = BTreeMap::new();
         for other in before.values().filter(|other| other.alive && other.link_up) {
             if let Some(master) = &other.follows {
-                attached.entry(master).or_default().push((other.address.clone(), other.heard_at));
+                attached.entry(master).or_default().push((
+                    other.address.clone(),
+                    other.heard_at,
+                    other.offset,
+                ));
             }
         }
         for node in self.nodes.values_mut() {
@@ -368,7 +372,7 @@ impl World {
                         self.push(1, to, Message::Input(Input::Peer { from: id, message }));
                     }
                 }
-                Action::Dial { instance, .. } => self.dial(id, instance),
+                Action::Dial { instance, timeout_ms } => self.dial(id, instance, timeout_ms),
                 Action::Hangup { instance } => {
                     self.links.remove(&(id, instance.clone()));
                     self.push(1, id, Message::Input(Input::LinkDown { instance, why: LinkError::Reset }));
@@ -442,11 +446,11 @@ impl World {
         }
     }
 
-    fn dial(&mut self, id: u64, instance: Address) {
+    fn dial(&mut self, id: u64, instance: Address, timeout_ms: u64) {
         let node = &self.nodes[&instance];
         let unseen = self.blind.contains(&(id, instance.clone()));
         let (delay, input) = if node.hidden || unseen || node.fault == ServerFault::NoDescriptors {
-            (200, Input::LinkDown { instance, why: LinkError::Timeout })
+            (timeout_ms.min(200), Input::LinkDown { instance, why: LinkError::Timeout })
         } else if !node.alive {
             (1, Input::LinkDown { instance, why: LinkError::Refused })
         } else {

@@ -20,7 +20,7 @@ pub(crate) fn switchover_error(
     runtime: Option<&GroupRuntime>,
     switchover: &Switchover,
 ) -> Option<String> {
-    if group.failover.is_some() {
+    if group.failing_over() || (group.failover.is_some() && !switchover.force) {
         return None;
     }
     if group.run_id.is_none()

@@ -72,7 +72,7 @@ pub struct Instance {
     pub reigned_at: Option<Instant>,
     /// The last PING on this connection got a valid reply.
     pub served: bool,
-    /// While all requests are answered, the instance is presumed alive until shortly before the next PING.
+    /// The instance is presumed alive until the first request that it did not serve.
     pub presumed_at: Instant,
     /// Time of the last reply of any kind.
     pub answered_at: Option<Instant>,
@@ -199,8 +199,8 @@ impl Instance {
         self.up() && !self.ownership.is_alias() && self.ownership.foreign().is_none()
     }
 
-    /// Time since the last valid reply. For an instance that has answered every request so far, it is at most
-    /// the age of the open request plus a small margin, because time without a request is not silence.
+    /// Time since the first request without a valid reply, because time without a request is not silence. Between
+    /// probes, it is the time since the last reply.
     pub fn silence(&self, now: Instant) -> Duration {
         now.since(self.valid_at.max(self.presumed_at))
     }

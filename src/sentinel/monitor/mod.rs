@@ -2,6 +2,7 @@
 //! Nothing here is replicated. `Monitor` owns the state.
 
 pub(crate) mod credentials;
+pub(crate) mod disks;
 pub(crate) mod durability;
 mod fleet_claim;
 pub(crate) mod frozen;

@@ -103,6 +103,12 @@ fn promotion_limit(attempt: &FailoverAttempt) -> Duration {
 }
 
 impl FailoverAttempt {
+    /// Makes the retry of a forced failover continue as an unplanned one.
+    pub(super) fn skips_standby(&mut self) -> bool {
+        self.switchover.unplanned |= self.continues.is_some();
+        self.continues.is_some()
+    }
+
     /// Runs the next step of a planned switchover. Returns false if no master can take part, or if a forced
     /// switchover continues without it.
     pub(super) fn switch_over(

@@ -216,7 +216,9 @@ fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, Stri
         FailoverRequest::Now(switchover) => (switchover, None),
         FailoverRequest::At { at_ms, how: switchover } => (switchover, Some(*at_ms)),
     };
-    if group.failover.is_some() && at_ms.is_none() {
+    // A replica that cannot follow the new master keeps the previous failover open for its whole timeout.
+    let previous = group.failover.as_ref().filter(|previous| switchover.force && previous.switched());
+    if group.failover.is_some() && previous.is_none() && at_ms.is_none() {
         return Err("INPROG Failover already in progress".to_owned());
     }
     // Replicas cannot be checked against the master's replication ID until a master has been seen.
@@ -236,7 +238,9 @@ fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, Stri
         }
     }
     let (group_name, target, timeout_ms) = (name.clone(), switchover.to.clone(), switchover.timeout_ms);
-    Ok(vec![match at_ms {
+    let end =
+        previous.map(|previous| Decision::End { group: name.clone(), epoch: previous.epoch, timeout: true });
+    let request = match at_ms {
         Some(at_ms) => Decision::Schedule { group: group_name, at_ms, target, timeout_ms },
         None => Decision::Begin {
             group: group_name,
@@ -245,7 +249,8 @@ fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, Stri
             target,
             timeout_ms,
         },
-    }])
+    };
+    Ok(end.into_iter().chain([request]).collect())
 }
 
 #[cfg(test)]

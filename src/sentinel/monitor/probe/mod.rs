@@ -4,6 +4,7 @@
 mod links;
 mod replies;
 mod requests;
+mod silence;
 mod views;
 
 use super::instances::{Instance, Link};
@@ -36,15 +37,10 @@ const DIAL_ROUND_TRIPS: u32 = 6;
 /// Every nth consecutive connection attempt uses the long timeout, because the path may have become slower.
 const LONG_DIAL_EVERY: u32 = 8;
 
-/// How long before the first unanswered request a silence is assumed to have begun.
-fn leeway(down_after: Duration) -> Duration {
-    down_after / 5
-}
-
 /// The PING interval: min(ping-period, down-after / 5), or slightly longer for a healthy group. Silence is
-/// measured from the request (`Instance::silence`), so a hang is detected at 0.8 to 1.05 times down-after.
+/// measured from the request (`Instance::silence`), so a hang is detected at most one interval after down-after.
 fn ping_pace(down_after: Duration, period: Duration, healthy: bool) -> Duration {
-    let pace = if healthy { down_after / 4 } else { leeway(down_after) };
+    let pace = if healthy { down_after / 4 } else { down_after / 5 };
     pace.min(period).max(Duration::from_millis(10))
 }
 
@@ -130,9 +126,14 @@ impl Monitor {
         });
         let next_request = &mut self.next_request;
         let Some(instance) = self.registry.get_mut(address) else { return };
+        let last_probe =
+            instance.last_probe_window(group, address).map(|window| window.start).filter(|at| *at > now);
         let next = match instance.link {
             Link::Down if instance.next_dial <= now => {
                 let limit = dial_timeout(down_after, instance);
+                // A connection request that was lost during a stall would not be repeated in time.
+                let limit =
+                    last_probe.map_or(limit, |at| limit.min(at.since(now) + Duration::from_millis(1)));
                 instance.link = Link::Dialing { until: now + limit };
                 let timeout_ms = limit.as_millis() as u64;
                 actions.push(Action::Dial { instance: address.clone(), timeout_ms });
@@ -174,17 +175,13 @@ impl Monitor {
                     }
                 }
                 if instance.next_ping <= now {
-                    instance.next_ping = soon(ping_pace);
+                    let regular = soon(ping_pace);
+                    instance.next_ping = last_probe.map_or(regular, |at| at.min(regular));
                     if group.master == *address && !urgent && !degraded {
                         instance.next_ping = instance.next_ping + slow_master::ping_offset(now, ping_pace);
                     }
                     if !instance.awaits(|request| *request == Request::Ping) {
-                        if instance.served {
-                            // The instance answered every request, so the idle time does not count as
-                            // silence. A new silence counts from shortly before the oldest open request.
-                            let open = instance.asked.front().map_or(now, |asked| asked.at);
-                            instance.presumed_at = open.earlier_by(leeway(down_after));
-                        }
+                        instance.discount_idle_time(now);
                         send(instance, address, now, Request::Ping, group, next_request, actions);
                     }
                 }
