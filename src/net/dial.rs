@@ -111,6 +111,8 @@ impl Dialer {
         };
         // A failure only adds latency.
         let _ = stream.set_nodelay(true);
+        // Exponential backoff would stall a switchover over a lossy link for many seconds.
+        let _ = socket2::SockRef::from(&stream).set_tcp_thin_linear_timeouts(true);
         let peer = stream.peer_addr().ok().filter(|_| !target.is_ip());
         Ok((stream, peer.map(|peer| self.names.watch(&target.host, peer.ip()))))
     }

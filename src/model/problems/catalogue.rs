@@ -157,6 +157,7 @@ pub const KINDS: &[Kind] = &[
 
 /// Missing conditions are kinds too. Each brings its own severity and remedy.
 pub const CONDITIONS: &[&str] = &[
+    "slow-master",
     "identical-data",
     "scheduled-verify",
     "durability-committed",

@@ -137,7 +137,7 @@ pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -
         failover: group.failover.as_ref().map(|failover| FailoverStatus {
             epoch: failover.epoch,
             phase: failover.phase_name().to_owned(),
-            cause: failover.cause.name().to_owned(),
+            cause: group.cause_name(failover.cause).to_owned(),
             successor: failover.successor.clone(),
             started_ms: failover.started_ms,
         }),

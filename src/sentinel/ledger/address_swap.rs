@@ -99,6 +99,7 @@ impl Group {
         rename_key(&mut self.servers, from, to);
         rename_key(&mut self.managed, from, to);
         rename_key(&mut self.policy.instances, from, to);
+        rename_key(&mut self.policy.slow_replicas, from, to);
         if let Some(failover) = &mut self.failover {
             rename_key(&mut failover.stages, from, to);
         }

@@ -2,11 +2,9 @@
 
 use super::Group;
 use super::decision::Cause;
+use crate::model::incident::SLOW_CAUSE;
 use crate::model::{Address, Epoch};
 use serde::{Deserialize, Serialize};
-
-/// The cause that events and incidents give. The log has `Cause::Manual`, as for every lossless switchover.
-const CAUSE: &str = "slow";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlowMaster {
@@ -51,9 +49,9 @@ impl Group {
             .filter(|slow| slow.last_attempt.is_some_and(|last| last.epoch == epoch))
     }
 
-    /// The name under which the open failover's cause is shown.
+    /// The name under which the open failover's cause is shown. The log has `Manual` for every lossless switchover.
     pub(crate) fn cause_name(&self, cause: Cause) -> &'static str {
-        if self.slow_switchover().is_some() { CAUSE } else { cause.name() }
+        if self.slow_switchover().is_some() { SLOW_CAUSE } else { cause.name() }
     }
 
     /// Whether this server recently lost the master role for being slow.

@@ -158,7 +158,10 @@ impl Monitor {
                     instance.next_hello = now + HELLO_RETRY_STALE;
                 }
                 if instance.next_info <= now + slack {
-                    let pace = match (urgent, degraded) {
+                    // Each reply that is lost holds up the commands of the switchover behind it.
+                    let is_handing_over =
+                        group.master == *address && group.slow_switchover().is_some() && failing_over;
+                    let pace = match (urgent && !is_handing_over, degraded) {
                         (true, _) => INFO_INTERVAL_URGENT,
                         (false, true) => INFO_INTERVAL_DEGRADED,
                         (false, false) => Duration::MAX,
@@ -177,7 +180,7 @@ impl Monitor {
                 if instance.next_ping <= now {
                     let regular = soon(ping_pace);
                     instance.next_ping = last_probe.map_or(regular, |at| at.min(regular));
-                    if group.master == *address && !urgent && !degraded {
+                    if group.master == *address && instance.served {
                         instance.next_ping = instance.next_ping + slow_master::ping_offset(now, ping_pace);
                     }
                     if !instance.awaits(|request| *request == Request::Ping) {

@@ -2,7 +2,7 @@
 //! they share comes from this sentinel, its link or a busy machine.
 
 use super::SlowReport;
-use super::delays::{DelayWindow, Delays, LATE_BY};
+use super::delays::{DelayWindow, Delays};
 use super::usage::{Usage, UsageWindow};
 use crate::model::{Address, RunId};
 use crate::sentinel::ledger::Group;
@@ -18,17 +18,20 @@ const SLOW_FOR_WITHOUT_REPLICA: Duration = Duration::from_secs(30);
 const QUIET_FOR: Duration = Duration::from_secs(4);
 /// A master whose replies have been in time for this long has recovered.
 const RECOVERED_AFTER: Duration = Duration::from_millis(1500);
-/// A bundled server updates its CPU time only periodically.
+/// CPU times advance in steps, which distort a shorter span.
 const USAGE_SPAN_MIN: Duration = Duration::from_secs(2);
 /// 30% packet loss delays half of the replies, and 5% a tenth.
 const LATE_SHARE_MIN: f64 = 0.3;
 /// A replica is clearly better if the master's delay is this many times its own.
-const BETTER_FACTOR: u32 = 8;
+const BETTER_FACTOR: u32 = 5;
 /// Work explains the delays if its share of the time is at least this part of the share of late replies.
 const LOAD_PART: f64 = 0.25;
 /// On a busy machine, even a saturated server gets little CPU time.
 const LOAD_PART_BUSY_MACHINE: f64 = 0.08;
+/// Replicas on the master's host with this delay show that the machine is busy.
 const BUSY_MACHINE_DELAY: Duration = Duration::from_millis(2);
+/// There, scheduling alone can delay one process by this much more than another.
+const BUSY_MACHINE_JITTER: Duration = Duration::from_millis(50);
 /// This much traffic may saturate a link or a disk, and would do so on any server.
 const HEAVY_TRAFFIC_BYTES_PER_S: f64 = 10e6;
 
@@ -105,11 +108,11 @@ impl Measurement {
         let late_share = delays.late as f64 / delays.count as f64;
         let is_slow = delays.late >= SLOW_SAMPLES_MIN
             && late_share >= LATE_SHARE_MIN
-            && delays.mean >= LATE_BY
+            && (delays.mean >= BUSY_MACHINE_JITTER || !self.may_share_busy_machine())
             && last.since(first) >= SLOW_FOR
             && master.has_late_reply_within(now, RECOVERED_AFTER);
         let usage = master.usage.since(first).filter(|usage| is_slow && usage.span >= USAGE_SPAN_MIN)?;
-        let is_prompt = |replica: Duration| replica < LATE_BY && replica * BETTER_FACTOR <= delays.mean;
+        let is_prompt = |replica: Duration| replica * BETTER_FACTOR <= delays.mean;
         let best = self.replicas().map(|(_, _, replica)| replica.mean).min();
         let waits_for_snapshot = usage.was_saving && master.usage.is_loop_blocked();
         if !best.is_none_or(is_prompt) || waits_for_snapshot || self.is_load(&usage, late_share) {
@@ -131,11 +134,13 @@ impl Measurement {
         Some((evidence, better.map(|(address, ..)| address.clone()).collect()))
     }
 
+    fn may_share_busy_machine(&self) -> bool {
+        self.replicas()
+            .all(|(address, _, delays)| address.host == self.master.host && delays.mean >= BUSY_MACHINE_DELAY)
+    }
+
     fn is_load(&self, usage: &Usage, late_share: f64) -> bool {
-        let is_machine_busy = self.replicas().all(|(address, _, delays)| {
-            address.host == self.master.host && delays.mean >= BUSY_MACHINE_DELAY
-        });
-        let cpu_part = if is_machine_busy { LOAD_PART_BUSY_MACHINE } else { LOAD_PART };
+        let cpu_part = if self.may_share_busy_machine() { LOAD_PART_BUSY_MACHINE } else { LOAD_PART };
         usage.cpu_share >= late_share * cpu_part
             || usage.slow_command_share >= late_share * LOAD_PART
             || usage.network_bytes_per_s >= HEAVY_TRAFFIC_BYTES_PER_S
@@ -156,7 +161,7 @@ impl Measurement {
         let best = self.replicas().filter_map(|(_, samples, _)| fsync_time(samples)).min();
         let better = self
             .replicas()
-            .filter(|(_, samples, delays)| delays.mean < LATE_BY && fsync_time(samples).is_some_and(is_fast));
+            .filter(|(_, samples, delays)| is_fast(delays.mean) && fsync_time(samples).is_some_and(is_fast));
         best.map_or(has_lasted, is_fast).then(|| {
             let evidence = format!(
                 "{} of {} fsyncs were slow; mean time {} ms{}",

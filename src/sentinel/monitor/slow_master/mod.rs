@@ -78,7 +78,7 @@ impl SlowMasters {
 /// master may always happen to run.
 pub(super) fn ping_offset(now: Instant, pace: Duration) -> Duration {
     let pace_us = pace.as_micros();
-    let is_in_phase = pace > THROTTLING_PERIOD && pace_us.is_multiple_of(THROTTLING_PERIOD.as_micros());
+    let is_in_phase = pace > THROTTLING_PERIOD * 2 && pace_us.is_multiple_of(THROTTLING_PERIOD.as_micros());
     if is_in_phase && (u128::from(now.as_micros()) / pace_us).is_multiple_of(2) {
         THROTTLING_PERIOD / 2
     } else {
