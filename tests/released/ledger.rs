@@ -142,6 +142,18 @@ fn modified_master_records_keep_their_bytes_and_their_effect() {
     }
 }
 
+#[test]
+fn slow_master_records_keep_their_bytes_and_their_effect() {
+    let finding = r#""slow_master":{"address":"10.0.0.1:6379","evidence":"30 of 40 probes were late","last_attempt":{"number":1,"at_ms":1800000002000,"epoch":3}}"#;
+    let mut ledger = Ledger::default();
+    for (index, line) in (1..).zip(include_str!("level-8/slow-master.bin").lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        ledger.apply(index, &entry);
+        assert_eq!(String::from_utf8_lossy(&ledger.encode()).contains(finding), matches!(index, 3 | 4));
+    }
+}
+
 /// The swap is committed twice, as when a leader repeats a proposal.
 #[test]
 fn address_swaps_keep_their_bytes_and_their_effect() {
