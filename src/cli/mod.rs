@@ -108,14 +108,14 @@ enum Command {
     /// Pass the same file and flags that this sentinel is started with. Groups, settings and incidents are
     /// kept.
     Recover(daemons::recover::RecoverOptions),
-    /// Summarize the fleet, then list its groups, servers and sentinels; exit status 1 if any is unhealthy
+    /// Summarize the fleet, then list its problems, groups and sentinels; exit status 1 if it is unhealthy
     Status {
         #[command(flatten)]
         to: SentinelOptions,
         /// Print the full status as JSON
         #[arg(long)]
         json: bool,
-        /// Also print the most recent raw events
+        /// List every problem and group, and the most recent raw events
         #[arg(long, short)]
         verbose: bool,
     },

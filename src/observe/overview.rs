@@ -134,13 +134,17 @@ pub(crate) fn has_webhook_problem(problems: &[Problem], name: &str) -> bool {
     keys.any(|(kind, subject)| matches!(kind, "webhook-failing" | "webhook-disabled") && subject == name)
 }
 
-/// Counts equal names: `master-down (2), replica-away (40)`.
+/// Counts equal names: `master-down, replica-away (40)`.
 pub(crate) fn tally<T: Ord + std::fmt::Display>(names: impl IntoIterator<Item = T>) -> String {
     let mut counts = BTreeMap::<T, usize>::new();
     for name in names {
         *counts.entry(name).or_default() += 1;
     }
-    counts.iter().map(|(name, count)| format!("{name} ({count})")).collect::<Vec<_>>().join(", ")
+    let label = |(name, count): (T, usize)| match count {
+        1 => name.to_string(),
+        _ => format!("{name} ({count})"),
+    };
+    counts.into_iter().map(label).collect::<Vec<_>>().join(", ")
 }
 
 /// `valkey 9.1.0`. Only the kind of server is known while it does not answer, or from an older sentinel.

@@ -27,7 +27,7 @@ FAINT = """(() => {
   const bad = [];
   for (const element of document.querySelectorAll("#page *:not(svg):not(svg *)")) {
     const own = [...element.childNodes].some((node) => node.nodeType === 3 && node.data.trim());
-    if (!own || !element.getClientRects().length) continue;
+    if (!own || !element.checkVisibility()) continue;
     const style = getComputedStyle(element);
     const ink = color(style.color);
     for (let at = element; at; at = at.parentElement) {

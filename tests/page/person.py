@@ -30,6 +30,7 @@ with Browser() as browser:
     browser.until("document.querySelectorAll('.node.replica.ok').length === 2")
     browser.until("[...document.querySelectorAll('.version')].filter((v) => /^vedette [0-9]/.test(v.innerText)).length === 6")
     fail_if(browser.run("document.querySelector('.story') !== null"), "a failover before there was one")
+    browser.run("document.querySelector('.node details').open = true")
     look_at_it(browser, "before")
 
     tell("kill the master")

@@ -71,7 +71,7 @@ pub(super) fn row(instance: &InstanceStatus, role: &'static str, group: &GroupSt
         }
     }
     let expected = if role == "master" { "master" } else { "slave" };
-    if instance.role != expected && instance.role != "unknown" {
+    if instance.reachable && instance.role != expected && instance.role != "unknown" {
         tag("tag warn", format!("reports role {}", instance.role));
     }
     if let Some(priority) = instance.priority.filter(|&priority| priority != 100) {
