@@ -1,6 +1,8 @@
 //! Data types shared by the sentinel and the data server. No I/O, failover logic or clock access.
 
 pub mod address;
+#[doc(hidden)]
+pub mod alert;
 pub mod certificate;
 pub mod cluster;
 pub mod commit_stats;

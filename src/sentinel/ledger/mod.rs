@@ -6,6 +6,7 @@
 mod abort;
 mod address_swap;
 mod admissions;
+mod alerts;
 mod apply;
 pub mod cluster;
 pub mod decision;
@@ -131,6 +132,9 @@ pub struct Ledger {
     /// Cluster names already imported from a configuration file.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) configured_clusters: BTreeSet<String>,
+    /// By the key of their problem.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) alerts: BTreeMap<String, alerts::OpenAlert>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

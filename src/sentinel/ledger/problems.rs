@@ -36,6 +36,7 @@ impl Ledger {
         }
         let mut events = writer.out;
         events.iter_mut().for_each(|event| event.id = 0);
+        events.extend(self.alert_events());
         OpenProblems { as_of: self.last_event_id, events, fleet_upgraded: level >= IDENTITY_LEVEL }
     }
 }

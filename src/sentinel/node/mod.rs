@@ -21,6 +21,7 @@ macro_rules! view {
 }
 
 mod address_swap;
+mod alerts;
 mod apply;
 mod clusters;
 mod commands;

@@ -23,9 +23,9 @@ impl Shell {
             self.alerts.named(cluster);
             self.cluster.clone_from(cluster);
         }
-        // A removed sentinel has not lost its majority: the fleet goes on without it.
-        let has_majority = self.core.is_fresh(now.mono) || self.core.is_removed();
-        self.alerts.follow_ledger(now, self.core.ledger(), has_majority);
+        if let Some(update) = self.core.take_alert_update(now) {
+            self.alerts.update(update);
+        }
         if self.members_version != self.core.members_version() {
             self.members_version = self.core.members_version();
             self.peers.set_peers(self.core.reach());

@@ -307,6 +307,7 @@ impl Group {
             | Decision::Webhook { .. }
             | Decision::Cluster(_)
             | Decision::Shard(_)
+            | Decision::Alerts { .. }
             | Decision::Drill(_) => {}
         }
     }

@@ -187,6 +187,7 @@ impl Ledger {
                     }
                 }
             },
+            Decision::Alerts { opened, ended } => self.apply_alerts(opened, ended, writer),
             Decision::Drill(decision) => self.apply_drill(decision, writer),
             Decision::Cluster(decision) => self.apply_cluster(decision, writer),
             Decision::Shard(decision) => self.apply_shard(decision, writer),

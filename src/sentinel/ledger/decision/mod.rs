@@ -312,6 +312,11 @@ pub enum Decision {
         name: String,
         wish: WebhookRequest,
     },
+    /// Opens or updates alerts, and ends those with the given keys.
+    Alerts {
+        opened: Vec<crate::model::alert::Alert>,
+        ended: Vec<String>,
+    },
     /// Drill leases and results.
     Drill(DrillDecision),
     /// Every sentinel supports this feature level.

@@ -31,6 +31,7 @@ impl Decision {
             | Decision::Uncounted { .. }
             | Decision::Observe { .. }
             | Decision::Cluster(_) => IDENTITY_LEVEL,
+            Decision::Alerts { .. } => crate::sentinel::ledger::LAST_COPY_LEVEL,
             Decision::Member(MemberDecision::Admit { .. } | MemberDecision::Expire { .. }) => IDENTITY_LEVEL,
             Decision::Set { options, .. } | Decision::Own { options, .. } => {
                 options.iter().map(|(name, value)| required_level(name, value)).fold(BASE_LEVEL, u16::max)
@@ -70,6 +71,7 @@ impl Decision {
             | Decision::Own { .. }
             | Decision::Member(_)
             | Decision::Errands { .. }
+            | Decision::Alerts { .. }
             | Decision::Webhooks { .. }
             | Decision::Webhook { .. }
             | Decision::FeatureLevel { .. }
