@@ -62,6 +62,44 @@ fn bundled_servers_return_to_their_groups_after_a_rotation() {
 }
 
 #[test]
+fn stock_masters_without_identity_are_restored_by_the_advice() {
+    let plan = Fleet::builder().data(Data::Stock).nodes(1).sentinels(1).append_only();
+    let mut other = plan.data_only();
+    let mut fleet = plan.start();
+    fleet.data.append(&mut other.data);
+    let (sentinel, ports) = (fleet.sentinels[0].port, [fleet.data[0].port, fleet.data[1].port]);
+    let monitor = |fleet: &Fleet, group: &str, port: u16| {
+        fleet
+            .sentinel_command(sentinel, &["SENTINEL", "MONITOR", group, "127.0.0.1", &port.to_string(), "1"]);
+    };
+    let await_masters = |fleet: &Fleet| {
+        fleet.wait("both masters are up", DEADLINE, || {
+            fleet.status().groups.iter().filter(|group| group.situation == "no-replicas").count() == 2
+        });
+    };
+    monitor(&fleet, OTHER, ports[1]);
+    await_masters(&fleet);
+    for (index, group) in [GROUP, OTHER].into_iter().enumerate() {
+        fleet.write(ports[index], &["SET", "owner", group]);
+        fleet.data[index].terminate();
+        fleet.data[index].move_to(ports[1 - index]);
+    }
+    fleet.data.iter_mut().for_each(Daemon::start);
+    fleet.sentinels[0].await_log("remove both groups and add them");
+    await_masters(&fleet);
+
+    for group in [GROUP, OTHER] {
+        fleet.sentinel_command(sentinel, &["SENTINEL", "REMOVE", group]);
+    }
+    monitor(&fleet, GROUP, ports[1]);
+    monitor(&fleet, OTHER, ports[0]);
+    await_masters(&fleet);
+    for group in [GROUP, OTHER] {
+        assert_eq!(master_of(&fleet, group).and_then(|port| get(port, "owner")).as_deref(), Some(group));
+    }
+}
+
+#[test]
 fn stock_masters_are_recognised_by_replication_id() {
     check_restart_at(Data::Stock, [2, 1, 0, 3], &[0, 2]);
 }

@@ -16,7 +16,7 @@ use crate::sentinel::ledger::{Group, Pause};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::monitor::servers::naming;
+use crate::sentinel::monitor::servers::{misplaced, naming};
 use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::monitor::wanted_durability;
 use crate::sentinel::replicas::refusals;
@@ -255,7 +255,13 @@ fn group_summary(group: &Group, registry: &Registry, situation: &Situation) -> S
     {
         text.push_str(&format!(" Clients are not sent to {}: {why}.", group.master));
     }
-    if registry.get(&group.master).is_some_and(|master| master.ownership.foreign().is_some()) {
+    for sentence in group.instances().filter_map(|address| misplaced::describe(group, registry, address)) {
+        text.push_str(&format!(" {sentence}"));
+    }
+    if registry.get(&group.master).is_some_and(|master| master.ownership.foreign().is_some())
+        && group.shard_of().is_none()
+        && misplaced::describe(group, registry, &group.master).is_none()
+    {
         let name = &group.name;
         text.push_str(&format!(
             " If it is the right server, run vedette group remove {name}, and add the group again."

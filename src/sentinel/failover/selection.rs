@@ -20,8 +20,8 @@ use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::monitor::servers::acknowledgers;
 use crate::sentinel::monitor::servers::copies::{self, UnreadReplicas};
+use crate::sentinel::monitor::servers::{acknowledgers, misplaced};
 use crate::sentinel::replicas::foreign_data::is_foreign_replica;
 use crate::sentinel::replicas::lease::{LeaseTracker, with_margin};
 use crate::sentinel::rule::{GroupView, Output};
@@ -444,12 +444,13 @@ impl FailoverAttempt {
             let branch = Ancestor::new(history, master.offset);
             out.propose(Decision::Branch { group: view.group.name.clone(), branch });
         }
+        let swap_advice = misplaced::swap_advice(view.group, view.registry).unwrap_or_default();
         out.propose(Decision::Reconfirm {
             group: view.group.name.clone(),
             epoch: failover.epoch,
             run_id: master.run_id.clone(),
             reason: format!(
-                "restarted with offset {}; none of {} replicas has more{restart_note}",
+                "restarted with offset {}; none of {} replicas has more{restart_note}{swap_advice}",
                 master.offset,
                 self.frozen.len()
             ),

@@ -246,7 +246,7 @@ pub(super) fn refusal_reason(
         frozen.holds(view.group).is_some()
             && successor::ineligible_reason(view.group, address, frozen).is_none()
     };
-    let force_helps = view.master_restarted()
+    let force_helps = (view.master_restarted() && !view.master_is_foreign())
         || frozen.iter().any(fit)
         || successor::last_resort(view.group, frozen).is_some();
     let mut missing = if let Rule::Short { missing, .. } = &rule { missing.clone() } else { Vec::new() };

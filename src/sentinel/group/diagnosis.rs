@@ -11,6 +11,7 @@ use crate::sentinel::monitor::info::{InstanceInfo, Role};
 use crate::sentinel::monitor::instances::{Instance, PingError};
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::servers::misplaced;
 use crate::sentinel::monitor::situation::{ReplicaProblem, Situation};
 use crate::sentinel::replicas::refusals::{self, Refusals};
 use crate::sentinel::rule::GroupView;
@@ -101,8 +102,11 @@ pub(crate) fn diagnose(
     if view.group.retired.running().any(|(_, state)| state.accepts_writes()) {
         return Situation::RetiredMaster;
     }
-    if !view.group.foreign.is_empty() {
-        return Situation::ForeignData(view.group.foreign.iter().cloned().collect());
+    // This situation advises discarding the data.
+    let is_unknown = |address: &&Address| misplaced::describe(view.group, view.registry, address).is_none();
+    let foreign: Vec<Address> = view.group.foreign.iter().filter(is_unknown).cloned().collect();
+    if !foreign.is_empty() {
+        return Situation::ForeignData(foreign);
     }
     if view.group.replicas.is_empty() {
         return Situation::NoReplicas;

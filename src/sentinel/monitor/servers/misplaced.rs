@@ -56,6 +56,38 @@ pub(super) fn own_name<'a>(
     are_two_servers.then_some(host)
 }
 
+/// Describes a bundled server that holds the data of another server or group, with a remedy that keeps that data.
+pub(crate) fn describe(group: &Group, registry: &Registry, address: &Address) -> Option<String> {
+    let info = registry.get(address).filter(|instance| is_taken(instance))?.latest_info()?;
+    if let Some(own) = own_name(group, registry, address, info) {
+        return Some(format!(
+            "{} resolves to {own}. Correct its DNS record, or wait until it expires.",
+            address.host
+        ));
+    }
+    let other = &info.supervised().filter(|bundled| bundled.group != group.name)?.group;
+    Some(format!(
+        "A server of the group '{other}' is at {address}. If this lasts, start each server at its former address."
+    ))
+}
+
+/// Advice for a stock master that is kept although nothing shows whose data it loaded, if other groups have stock
+/// masters too.
+pub(crate) fn swap_advice(group: &Group, registry: &Registry) -> Option<String> {
+    let info = registry.get(&group.master)?.current()?;
+    let has_proof =
+        info.bundled.is_some() || info.history.iter().chain(&info.history2).any(|id| group.has_had(id));
+    let is_other_stock_master = |(_, other): (&Address, &Instance)| {
+        other.group != group.name
+            && other.facts.as_ref().is_some_and(|last| last.bundled.is_none() && last.is_master())
+    };
+    (!has_proof && info.keys > 0 && registry.iter().any(is_other_stock_master)).then(|| {
+        "; its data has no replication ID of the group, so if it swapped addresses with another group's master, remove \
+         both groups and add them at their new addresses"
+            .to_owned()
+    })
+}
+
 /// A server of `group` has left `from`, and answers at `to`, an address of another group.
 pub(crate) struct Move<'a> {
     pub group: &'a Group,
