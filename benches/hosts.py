@@ -14,8 +14,9 @@ import tempfile
 import threading
 from pathlib import Path
 
-import resp
 from programs import VEDETTE
+
+import resp
 
 GROUP = "mymaster"
 DATA_PORT, SENTINEL_PORT, PAGER_PORT = 6379, 26379, 8000
