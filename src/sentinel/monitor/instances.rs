@@ -14,7 +14,7 @@ use crate::model::status::ProbeStatus;
 use crate::model::{Address, TlsFault};
 use crate::sentinel::Rejection;
 use crate::stdx::time::{Duration, Instant};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 /// A process that is exiting closes a few connections too.
@@ -74,6 +74,8 @@ pub struct Instance {
     pub served: bool,
     /// The instance is presumed alive until the first request that it did not serve.
     pub presumed_at: Instant,
+    /// The PING interval is so long that the time since the last reply says nothing.
+    pub is_probed_rarely: bool,
     /// Time of the last reply of any kind.
     pub answered_at: Option<Instant>,
     pub complaint: Option<PingError>,
@@ -144,6 +146,7 @@ impl Instance {
             reigned_at: None,
             served: false,
             presumed_at: Instant::ZERO,
+            is_probed_rarely: false,
             answered_at: None,
             complaint: None,
             login_refused: false,
@@ -202,6 +205,9 @@ impl Instance {
     /// Time since the first request without a valid reply, because time without a request is not silence. Between
     /// probes, it is the time since the last reply.
     pub fn silence(&self, now: Instant) -> Duration {
+        if self.is_probed_rarely && self.is_between_pings() {
+            return Duration::ZERO;
+        }
         now.since(self.valid_at.max(self.presumed_at))
     }
 
@@ -240,7 +246,9 @@ impl Instance {
 pub struct Registry {
     /// The highest link generation of any removed instance.
     removed_generation: u64,
-    instances: BTreeMap<Address, Instance>,
+    /// Hashed, because every probe and every rule looks instances up. The iterators sort, to stay deterministic.
+    instances: HashMap<Address, Box<Instance>, foldhash::fast::FixedState>,
+    sorted: BTreeSet<Address>,
 }
 
 impl Registry {
@@ -250,22 +258,24 @@ impl Registry {
     }
 
     pub(crate) fn get_with_retired(&self, address: &Address) -> Option<&Instance> {
-        self.instances.get(address)
+        self.instances.get(address).map(Box::as_ref)
     }
 
     pub fn get_mut(&mut self, address: &Address) -> Option<&mut Instance> {
-        self.instances.get_mut(address)
+        self.instances.get_mut(address).map(Box::as_mut)
     }
 
     pub fn insert(&mut self, address: Address, mut instance: Instance) {
         // An address may return with another server, whose link must not be taken for an earlier one.
         instance.generation = instance.generation.max(self.removed_generation);
-        self.instances.insert(address, instance);
+        self.sorted.insert(address.clone());
+        self.instances.insert(address, Box::new(instance));
     }
 
     pub fn remove(&mut self, address: &Address) -> Option<Instance> {
         self.removed_generation = self.removed_generation.max(self.instances.get(address)?.generation);
-        self.instances.remove(address)
+        self.sorted.remove(address);
+        self.instances.remove(address).map(|instance| *instance)
     }
 
     pub fn len(&self) -> usize {
@@ -277,10 +287,12 @@ impl Registry {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&Address, &Instance)> {
-        self.instances.iter()
+        self.sorted.iter().filter_map(|address| Some((address, self.get_with_retired(address)?)))
     }
 
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (&Address, &mut Instance)> {
-        self.instances.iter_mut()
+        let mut all: Vec<_> = self.instances.iter_mut().map(|(address, it)| (address, it.as_mut())).collect();
+        all.sort_unstable_by_key(|(address, _)| *address);
+        all.into_iter()
     }
 }

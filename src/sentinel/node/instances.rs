@@ -21,9 +21,12 @@ impl Sentinel {
     }
 
     pub(super) fn probe_instance(&mut self, now: Instant, address: &Address, actions: &mut Vec<Action>) {
+        let is_follower = self.consensus.leader().is_some_and(|leader| leader != self.config.id);
         let node = view!(self);
         let urgency_of = |group: &str| match self.groups.get(group) {
-            Some(runtime) => Urgency { urgent: runtime.is_urgent(), degraded: runtime.is_degraded() },
+            Some(runtime) => {
+                Urgency { urgent: runtime.is_urgent(), degraded: runtime.is_degraded(), is_follower }
+            }
             None => Urgency::UNKNOWN,
         };
         let hello_sender = || {

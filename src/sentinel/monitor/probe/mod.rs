@@ -67,11 +67,12 @@ fn dial_timeout(down_after: Duration, instance: &Instance) -> Duration {
 pub(crate) struct Urgency {
     pub urgent: bool,
     pub degraded: bool,
+    pub is_follower: bool,
 }
 
 impl Urgency {
     /// For a group without runtime state.
-    pub(crate) const UNKNOWN: Urgency = Urgency { urgent: false, degraded: true };
+    pub(crate) const UNKNOWN: Urgency = Urgency { urgent: false, degraded: true, is_follower: false };
 }
 
 /// The identity of this sentinel in a hello message.
@@ -96,13 +97,17 @@ impl Monitor {
         let Some(group) = ledger.group(&instance.group) else { return };
         let down_after = group.settings.down_after();
         let fleet = &ledger.fleet;
-        let Urgency { urgent, degraded } = urgency_of(&instance.group);
+        let Urgency { urgent, degraded, is_follower } = urgency_of(&instance.group);
         // A failover may pause writes on the master or on a replica, and PUBLISH would hold up the link until then.
         let failing_over = group.failing_over();
-        // Probes due soon are sent with those due now: one write here, one wakeup on the server.
-        let ping_pace = ping_pace(down_after, fleet.ping_period(), !urgent && !degraded);
+        let healthy = !urgent && !degraded;
+        // Only the leader acts on the state of a replica, so the others save most of those probes.
+        let rarely = healthy && is_follower && group.master != *address;
+        let period = fleet.ping_period();
+        let ping_pace = if rarely { down_after.min(period) } else { ping_pace(down_after, period, healthy) };
         let instances = self.registry.len();
         let soon = |pace| timers::aligned_deadline(now, pace, address, instances);
+        // Probes due soon are sent with those due now: one write here, one wakeup on the server.
         let slack = if instance.next_ping <= now { ping_pace / 2 } else { Duration::ZERO };
         // No hello is published on a server until INFO has shown which group it belongs to.
         let hello_due = instance.latest_info().is_some()
@@ -126,6 +131,9 @@ impl Monitor {
         });
         let next_request = &mut self.next_request;
         let Some(instance) = self.registry.get_mut(address) else { return };
+        if std::mem::replace(&mut instance.is_probed_rarely, rarely) && !rarely {
+            instance.next_ping = now;
+        }
         let last_probe =
             instance.last_probe_window(group, address).map(|window| window.start).filter(|at| *at > now);
         let next = match instance.link {

@@ -13,10 +13,15 @@ use std::ops::Range;
 const LAST_PROBE_LEAD_MIN: Duration = Duration::from_millis(10);
 
 impl Instance {
+    /// Whether the last PING on this link got a valid reply, and the next one has not been sent.
+    pub(crate) fn is_between_pings(&self) -> bool {
+        self.up() && self.served && !self.awaits(|request| *request == Request::Ping)
+    }
+
     /// Call before a PING is sent or the link is closed. If the server has answered every PING, a silence can
     /// have started only with the oldest open request.
     pub(super) fn discount_idle_time(&mut self, now: Instant) {
-        if self.up() && self.served && !self.awaits(|request| *request == Request::Ping) {
+        if self.is_between_pings() {
             self.presumed_at = self.asked.front().map_or(now, |asked| asked.at);
         }
     }
