@@ -127,6 +127,22 @@ fn lost_shard_records_keep_their_bytes_and_their_effect() {
     }
 }
 
+/// The entries open an alert, repeat it, raise its severity, and end it along with a lost majority.
+#[test]
+fn alerts_keep_their_bytes_and_their_effect() {
+    let (mut ledger, mut events) = (Ledger::default(), Vec::new());
+    for (index, line) in (1..).zip(include_str!("level-8/alerts.bin").lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        events.push(String::from_iter(ledger.apply(index, &entry).iter().map(|event| event.kind.name())));
+        let stored = String::from_utf8(ledger.encode()).unwrap();
+        assert_eq!(stored.contains(r#""alerts":{"none-in-sync/orders":{"alert":{"#), matches!(index, 2..=4));
+        assert_eq!(stored.contains(r#""event_id":1,"at_ms":1800000001000"#), matches!(index, 2 | 3));
+        assert_eq!(Ledger::decode(stored.as_bytes()).unwrap(), ledger);
+    }
+    assert_eq!(events[1..], ["+problem", "", "-problem+problem", "-problem-problem"]);
+}
+
 /// The reports are: modified, unmodified in an earlier epoch, and unmodified.
 #[test]
 fn modified_master_records_keep_their_bytes_and_their_effect() {

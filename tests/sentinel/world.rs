@@ -2,6 +2,7 @@
 //! fixed seeds. Relevant output goes to the transcript.
 
 mod recovery;
+mod webhooks;
 
 use super::node::Node;
 use super::server_faults::ServerFault;
@@ -45,6 +46,7 @@ pub struct World {
     backup: (BTreeMap<u64, Stored>, u64),
     /// IDs of the sentinels that published on the hello channel.
     pub hellos: BTreeSet<u64>,
+    pub webhooks: webhooks::Webhooks,
     pub slowdowns: Slowdowns,
 }
 
@@ -88,6 +90,7 @@ impl World {
             disks: BTreeMap::new(),
             backup: Default::default(),
             hellos: BTreeSet::new(),
+            webhooks: Default::default(),
             slowdowns: Slowdowns::default(),
         };
         for &(_, first, replicas) in groups {
@@ -139,6 +142,7 @@ impl World {
         let (sentinel, actions) =
             Sentinel::new(&self.configs[&id], identity, stored, id, now, BTreeMap::new()).unwrap();
         self.sentinels.insert(id, sentinel);
+        self.start_delivery(id);
         self.execute_all(id, actions);
     }
 
@@ -365,6 +369,7 @@ impl World {
     }
 
     fn execute_all(&mut self, id: u64, actions: Vec<Action>) {
+        self.run_delivery(id, &actions);
         for action in actions {
             match action {
                 Action::SendPeer { to, message } => {

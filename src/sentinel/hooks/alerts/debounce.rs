@@ -15,7 +15,7 @@ const END_AFTER: Duration = Duration::from_secs(3);
 const FLAPPING_END_AFTER: Duration = Duration::from_secs(30);
 const FLAP_WINDOW: Duration = Duration::from_secs(120);
 /// Keeps an entry well below its size limit.
-const CHANGES_PER_ENTRY: usize = 64;
+pub(super) const CHANGES_PER_ENTRY: usize = 64;
 /// Bounds the snapshot. Warnings leave room for critical alerts, and one alert counts the rest.
 const ALERTS_MAX: usize = 1024;
 const WARNINGS_MAX: usize = 768;

@@ -17,6 +17,8 @@ use majority::MajorityAlert;
 
 /// Probes and Raft timers wake the sentinel often enough, so this needs no timer of its own.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Used while changes exceed one entry, so that an outage of many groups alerts in time.
+const BACKLOG_INTERVAL: Duration = Duration::from_millis(50);
 /// A longer gap between checks is a pause of this process, during which nothing was observed.
 const STEP_MAX: Duration = Duration::from_secs(1);
 /// The processes of a fleet start at different times, and replicas need their first sync.
@@ -43,6 +45,7 @@ impl Check<'_> {
 #[derive(Debug, Default)]
 pub(crate) struct Alerts {
     checked_at: Option<Instant>,
+    has_backlog: bool,
     debounce: Debounce,
     majority: MajorityAlert,
     /// The term and index of the last proposal. Until it is applied, a check would propose the same again.
@@ -64,7 +67,8 @@ impl Alerts {
         problems: impl Iterator<Item = &'a Problem>,
     ) -> Option<Decision> {
         let step = self.checked_at.map_or(CHECK_INTERVAL, |at| now.mono.since(at));
-        if step < CHECK_INTERVAL || (node.config.webhooks.is_empty() && node.ledger.alerts.is_empty()) {
+        let interval = if self.has_backlog { BACKLOG_INTERVAL } else { CHECK_INTERVAL };
+        if step < interval || (node.config.webhooks.is_empty() && node.ledger.alerts.is_empty()) {
             return None;
         }
         self.checked_at = Some(now.mono);
@@ -80,11 +84,13 @@ impl Alerts {
             problems.clear();
         }
         self.debounce.observe(&check, &problems);
+        self.has_backlog &= can_commit;
         let (term, index) = self.proposed;
         if !can_commit || (term == node.consensus.term() && index > node.consensus.applied()) {
             return None;
         }
         let (opened, mut ended) = self.debounce.changes(&check, problems);
+        self.has_backlog = opened.len().max(ended.len()) >= debounce::CHANGES_PER_ENTRY;
         if self.majority.take_end(node.ledger, &ended) {
             ended.push(NO_MAJORITY.to_owned());
         }
