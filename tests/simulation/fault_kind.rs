@@ -110,7 +110,7 @@ pub enum Kind {
     /// Like `SwapAddresses`, but they keep their host names, and DNS has the old answers for up to the duration.
     StaleDns,
     DnsDown,
-    /// The host and its disk are gone for good.
+    /// The host and its disk are gone for good. 1, as a lasting fault: connections time out instead of being refused.
     Destroy,
     /// SIGTERM, and a restart after the exit.
     Terminate,
@@ -124,6 +124,10 @@ pub enum Kind {
     Recover,
     /// All sentinels lose their directories.
     Reinstall,
+    /// The server is at `maxmemory` and may not evict. Only as a lasting fault.
+    Maxmemory,
+    /// Percent of the messages to and from this host. Only as a lasting fault.
+    LossyHost,
 }
 
 pub const KINDS: [(Kind, &str); 26] = [
@@ -188,6 +192,9 @@ const DURABILITY_KINDS: [(Kind, &str); 5] = [
     (Kind::SetDurability, "set-durability"),
 ];
 
+/// Drawn only as lasting faults.
+const LASTING_KINDS: [(Kind, &str); 2] = [(Kind::Maxmemory, "maxmemory"), (Kind::LossyHost, "lossy-host")];
+
 /// Drawn only in combined worlds.
 const COMBINED_KINDS: [(Kind, &str); 15] = [
     (Kind::CutSentinels, "cut-sentinels"),
@@ -219,4 +226,5 @@ pub fn kind_names() -> impl Iterator<Item = &'static (Kind, &'static str)> {
         .chain(&DURABILITY_KINDS)
         .chain(&COMBINED_KINDS)
         .chain(&DNS_KINDS)
+        .chain(&LASTING_KINDS)
 }

@@ -49,7 +49,7 @@ const FOR_AOF: Kinds = &[(Kind::EditFile, 3), (Kind::SlowFsync, 1)];
 const SCALING: [Kind; 6] =
     [Kind::MoveSlots, Kind::MoveSlots, Kind::Rebalance, Kind::AddShard, Kind::DrainShard, Kind::CancelMoves];
 
-fn pick<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
+pub(super) fn pick<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
     values[rng.usize(..values.len())]
 }
 
@@ -80,7 +80,7 @@ impl Plan {
             is_named: rng.bool(),
             has_fixed_config: !bundled && rng.bool(),
             has_early_faults: rng.u32(0..10) == 0,
-            disabled: None,
+            ..CombinedPlan::default()
         };
         let cluster = ClusterPlan {
             group_size,
@@ -136,6 +136,9 @@ pub fn draw(plan: &Plan, cluster: &ClusterPlan, combined: &CombinedPlan) -> Vec<
         faults.extend(ordinary.filter(|fault| !matches!(fault.kind, Kind::DiskLies | Kind::Rogue)));
     }
     faults.sort_by_key(|fault| fault.at_ms);
+    if combined.operator.is_some() && !is_fault_free {
+        faults.extend(super::lasting::draw(plan, cluster, rng));
+    }
     faults
 }
 

@@ -14,7 +14,7 @@ impl World {
     pub(super) fn config(&self, index: usize) -> SentinelConfig {
         // Parse a minimal file so that other settings get their real defaults.
         let groups = match self.cluster {
-            Some(_) => self.cluster_config(),
+            Some(_) => self.cluster_config() + self.webhook_config(),
             None => format!("masters: [{{ name: {GROUP}, address: \"{}\", quorum: 1 }}]", node_address(0)),
         };
         let text =
@@ -171,6 +171,7 @@ impl World {
             if self.sentinels[index].life != life {
                 return;
             }
+            self.forward_to_delivery(index, &action);
             match action {
                 Action::Persist(persist) => self.persist(index, persist),
                 Action::SendPeer { to, message } => {

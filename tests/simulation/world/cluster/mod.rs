@@ -235,7 +235,7 @@ impl World {
             match self.faults[index].when {
                 When::Step(step) => self.cluster_mut().step_faults.push((at_us, step, index)),
                 When::At => self.schedule(at_us, Event::InjectFault { index }),
-                When::Whole | When::Then => {}
+                When::Whole | When::Then | When::Lasting => {}
             }
         }
         self.begin_chained_faults();
