@@ -148,8 +148,13 @@ impl Command {
                 if !group.replicas.contains(replica) {
                     return Err(format!("ERR {replica} is not a known replica of '{name}'"));
                 }
+                let lost = group
+                    .unheard
+                    .contains(replica)
+                    .then(|| Decision::ReplicaLost { group: name.clone(), replica: replica.clone() });
                 // `Reset` also handles a replica that returns while the entry is being committed.
-                Ok(vec![Decision::Reset { group: name.clone(), forget: vec![replica.clone()] }])
+                let reset = Decision::Reset { group: name.clone(), forget: vec![replica.clone()] };
+                Ok(lost.into_iter().chain([reset]).collect())
             }
             Command::Verified { name, report } => {
                 let group = ledger.group(name).ok_or_else(unknown)?;

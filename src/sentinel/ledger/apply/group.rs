@@ -21,6 +21,9 @@ impl Group {
                     }
                 }
             }
+            Decision::ReplicaLost { replica, .. } => {
+                self.unheard.remove(replica);
+            }
             Decision::Gone { replica, gone, .. } => self.mark_gone(replica, *gone, writer.at_ms),
             Decision::Dismiss { replicas, reason, .. } => {
                 for replica in replicas {

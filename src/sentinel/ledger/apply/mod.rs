@@ -245,6 +245,7 @@ impl Ledger {
             | Decision::Server { group, .. }
             | Decision::Branch { group, .. }
             | Decision::Uncounted { group }
+            | Decision::ReplicaLost { group, .. }
             | Decision::Observe { group, .. }
             | Decision::Reconfirm { group, .. } => {
                 self.apply_to_group(group, epoch, decision, writer);

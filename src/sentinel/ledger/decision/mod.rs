@@ -346,6 +346,11 @@ pub enum Decision {
     Uncounted {
         group: String,
     },
+    /// An operator states that this replica is gone for good, so it cannot be following an old master.
+    ReplicaLost {
+        group: String,
+        replica: Address,
+    },
     /// Slot maps and slot moves.
     Cluster(ClusterDecision),
     /// A record of observe mode. Ignored if the group has another epoch by now.

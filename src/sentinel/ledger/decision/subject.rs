@@ -21,6 +21,7 @@ impl Decision {
             } => DURABILITY_LEVEL,
             Decision::Shard(_)
             | Decision::Retired { .. }
+            | Decision::ReplicaLost { .. }
             | Decision::SwapAddresses { .. }
             | Decision::Verified { .. }
             | Decision::SlowMaster { .. }
@@ -111,6 +112,7 @@ impl Decision {
             | Decision::Server { group, .. }
             | Decision::Branch { group, .. }
             | Decision::Uncounted { group }
+            | Decision::ReplicaLost { group, .. }
             | Decision::Retired { group, .. }
             | Decision::Verified { group, .. }
             | Decision::SlowMaster { group, .. }
