@@ -141,7 +141,7 @@ fn server_figures_and_certificate_dates_follow_the_servers() {
     assert_eq!(succeeded(&run("promtool", "prometheus", &["check", "metrics"], &scrape())).trim(), "");
 
     let address = format!("127.0.0.1:{port}");
-    let mut args = vec!["status", "--sentinel", &address];
+    let mut args = vec!["status", "--verbose", "--sentinel", &address];
     args.extend(flags.iter().map(String::as_str));
     // The exit status is 1, because these groups have no replicas.
     let status = || String::from_utf8(run(&program, "vedette", &args, "").stdout).unwrap();
