@@ -2,6 +2,7 @@
 
 use super::CombinedPlan;
 use crate::simulation::schedule::{Plan, read};
+use crate::simulation::world::node_address;
 use crate::simulation::{report, run};
 use vedette::model::problems::{Problem, Severity};
 
@@ -17,6 +18,7 @@ pub enum Defect {
     NoCommands,
     MisspelledCommands,
     NoServersNamed,
+    /// The only remedy for a problem of the third server is to promote it.
     HarmfulCommand,
 }
 
@@ -36,7 +38,13 @@ impl Defect {
                 }
                 Defect::NoServersNamed => problem.servers.clear(),
                 Defect::HarmfulCommand => {
-                    problem.commands = vec!["vedette config set mymaster sync-quorum 2".into()]
+                    let promote = |server| format!("vedette failover mymaster --force --to {server}");
+                    problem.commands = problem
+                        .servers
+                        .drain(..)
+                        .filter(|server| *server == node_address(2))
+                        .map(promote)
+                        .collect();
                 }
                 _ => {}
             }
@@ -85,5 +93,5 @@ fn vague_and_harmful_remedies_are_caught() {
         "lasting 100 for 0 cut-sentinels n3 - 0",
         &[(Defect::NoProblems, "I38"), (Defect::NoServersNamed, "I42")],
     );
-    assert_are_caught("lasting 100 for 0 destroy n3 - 0", &[(Defect::HarmfulCommand, "I43")]);
+    assert_are_caught("lasting 100 for 0 cut-replication n3 - 0", &[(Defect::HarmfulCommand, "I43")]);
 }

@@ -222,6 +222,12 @@ impl Process {
         self.run_until_idle(now);
     }
 
+    /// From now on, the process uses this much memory, whatever keys it has.
+    pub fn set_used_memory(&mut self, now: Now, resident_bytes: u64) {
+        self.is_cache = false;
+        self.input(now, Input::Memory { resident_bytes });
+    }
+
     pub fn terminate(&mut self, now: Now) {
         self.input(now, Input::Terminate { by_interrupt: false });
         self.run_until_idle(now);

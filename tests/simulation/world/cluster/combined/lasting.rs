@@ -9,6 +9,7 @@ use vedette::model::info::Info;
 
 /// Longer than any run.
 const FOREVER_MS: u64 = 3_600_000;
+const MAXMEMORY: u64 = 1 << 30;
 /// The option of `move_server` that discards the directory.
 const WITHOUT_DIRECTORY: i64 = 1;
 
@@ -48,7 +49,10 @@ impl World {
                 }
                 self.destroy_host(host, node);
             }
-            (Kind::Maxmemory, Some(node)) => self.set_maxmemory(node, "1"),
+            (Kind::Maxmemory, Some(node)) => {
+                self.set_maxmemory(node, MAXMEMORY);
+                self.at_process(node, |process, now| process.set_used_memory(now, 2 * MAXMEMORY));
+            }
             (Kind::LossyHost, _) => {
                 self.cut(NetworkFault::HostLoss { host, percent: fault.size as u32 }, fault.for_ms * MS)
             }
@@ -76,13 +80,16 @@ impl World {
         }
     }
 
-    fn set_maxmemory(&mut self, node: usize, bytes: &str) {
-        self.query_process(node, &["CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory", bytes]);
+    fn set_maxmemory(&mut self, node: usize, bytes: u64) {
+        self.query_process(
+            node,
+            &["CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory", &bytes.to_string()],
+        );
     }
 
     pub(super) fn is_at_maxmemory(&mut self, node: usize) -> bool {
         let reply = self.query_process(node, &["INFO", "memory"]);
-        reply.and_then(|reply| Info::parse(reply.as_str()?).number("maxmemory")) == Some(1)
+        reply.and_then(|reply| Info::parse(reply.as_str()?).number("maxmemory")) == Some(MAXMEMORY as i64)
     }
 
     pub(super) fn needs_repair(&mut self, host: Host, repair: Repair) -> bool {
@@ -110,7 +117,7 @@ impl World {
                 self.restart(host, true, true);
             }
             (Repair::Disk, Some(node)) => self.nodes[node].node.disk_full = false,
-            (Repair::Memory, Some(node)) => self.set_maxmemory(node, "0"),
+            (Repair::Memory, Some(node)) => self.set_maxmemory(node, 4 * MAXMEMORY),
             (Repair::Replace, Some(node)) => {
                 self.combined_mut().destroyed.remove(&node);
                 self.repair(host, Repair::Network);
