@@ -50,6 +50,13 @@ fn masters_of_two_shards_swap_addresses() {
 }
 
 #[test]
+fn an_empty_server_does_not_replace_a_master_that_moved() {
+    // The second server is back first. The first one loses its directory while it is down.
+    assert_recovers((2, 1), "at 100 for 2000 swap-addresses n1 - 1\nat 200 for 1900 kill n1 - 2");
+    assert_recovers((2, 1), "at 100 for 200 swap-addresses n1 - 1\nat 150 for 200 kill n1 - 2");
+}
+
+#[test]
 fn three_servers_rotate_their_addresses() {
     assert_recovers((3, 1), "at 100 for 1500 swap-addresses n1 - 2");
     assert_recovers((2, 2), "at 100 for 200 swap-addresses n2 - 2");

@@ -235,7 +235,7 @@ pub(super) fn refusal_reason(
             true => String::new(),
             false => format!(": start {}", servers.join(" or ")),
         };
-        let force = match may_force && view.master_restarted() {
+        let force = match may_force && view.master_restarted() && !view.master_is_foreign() {
             true => format!(", or take the loss with `vedette failover {} --force`", view.group.name),
             false => String::new(),
         };

@@ -102,6 +102,9 @@ impl Rules<'_> {
         if let Some(own) = misplaced::own_name(self.group, self.registry, address, facts) {
             return foreign(format!("it is {own}, so the DNS record of {} is out of date", address.host));
         }
+        if let Some(at) = misplaced::moved_predecessor(self.group, self.registry, address, facts) {
+            return foreign(format!("the server that had this address answers at {at}"));
+        }
         let of_other_group = || {
             let own = misplaced::other_group(self.ledger, self.group, facts)?;
             Some(foreign(format!("it belongs to the group '{}'", own.name)))

@@ -56,6 +56,24 @@ pub(super) fn own_name<'a>(
     are_two_servers.then_some(host)
 }
 
+/// If a server without a state file has this address, the address of another group at which the recorded server
+/// answers. The group has then not lost that server's directory, and must not continue with the empty one.
+pub(super) fn moved_predecessor<'a>(
+    group: &Group,
+    registry: &'a Registry,
+    address: &Address,
+    info: &InstanceInfo,
+) -> Option<&'a Address> {
+    let node = recorded_node(group, address)
+        .filter(|node| info.supervised().is_none() && info.node() != Some(*node))?;
+    let is_predecessor = |other: &Instance| {
+        other.group != group.name
+            && is_taken(other)
+            && other.latest_info().and_then(InstanceInfo::node) == Some(node)
+    };
+    registry.iter().find(|(_, other)| is_predecessor(other)).map(|(at, _)| at)
+}
+
 /// Describes a bundled server that holds the data of another server or group, with a remedy that keeps that data.
 pub(crate) fn describe(group: &Group, registry: &Registry, address: &Address) -> Option<String> {
     let info = registry.get(address).filter(|instance| is_taken(instance))?.latest_info()?;
