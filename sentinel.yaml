@@ -303,6 +303,12 @@ webhooks: []
 #    url: https://events.pagerduty.com/v2/enqueue
 #    format: pagerduty
 #    key-file: /etc/vedette/pagerduty.key
+#  - name: heartbeat
+#    # The ping URL of a monitor that alerts when requests stop, such as healthchecks.io or Cronitor.
+#    url-file: /etc/vedette/heartbeat.url
+#    # The leader posts +heartbeat at this interval, and no events. With format alertmanager, the alert
+#    # VedetteHeartbeat fires until three are missed. Not for chats or PagerDuty.
+#    heartbeat-seconds: 60
 #  - name: messenger
 #    url-file: /etc/vedette/telegram.url
 #    format: telegram
