@@ -194,6 +194,9 @@ pub struct GroupStatus {
     pub durability: DurabilityStatus,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_conditions: Vec<MissingCondition>,
+    /// A shard that was given up. It is monitored only to fence servers that return.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub abandoned: bool,
 }
 
 impl GroupStatus {

@@ -81,6 +81,7 @@ pub(crate) fn group(name: &str, subnet: &str) -> GroupStatus {
         lease_lost: false,
         durability: Default::default(),
         missing_conditions: Vec::new(),
+        abandoned: false,
     }
 }
 

@@ -259,13 +259,22 @@ fn reinstalled_sentinels_find_the_shards_in_the_stored_map() {
     fleet.ok("cluster remove-shard c s2");
     fleet.await_shards(&[0, 1]);
 
-    // The files list the removed shard, and lack a serving shard and the dead one.
+    // The files name a dead master and the removed shard, and lack a serving shard and the dead one.
+    fleet.kill_master(0);
+    fleet.client().ask(&["SET", &keys(0, 4095)[0], &keys(0, 4095)[0]]);
     fleet.install(&[0, 2], true);
     fleet.await_shards(&[0, 1]);
     fleet.kill_master(1);
     fleet.client().assert_filled(&keys(0, 12287));
     fleet.ok("cluster add-shard c s2");
+    fleet.wait("the status names the command", |_| {
+        fleet.run("status --json").stdout.contains("abandon-shard c s3")
+    });
     fleet.ok("cluster abandon-shard c s3");
+    fleet.wait("only a notice remains", |status| {
+        let problems = status.problems.iter().filter(|problem| problem.group.as_deref() == Some("s3"));
+        problems.map(|problem| problem.kind.as_str()).eq(["shard-abandoned"])
+    });
     fleet.client().ask(&["SET", &keys(12288, 16383)[0], "new"]);
 }
 

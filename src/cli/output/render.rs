@@ -339,6 +339,7 @@ pub(in crate::cli) mod tests {
                 lease_lost: false,
                 durability: Default::default(),
                 missing_conditions: Vec::new(),
+                abandoned: false,
             }],
             ..Status::default()
         }

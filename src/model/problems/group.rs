@@ -30,6 +30,11 @@ pub(crate) struct GroupContext<'a> {
 }
 
 pub(crate) fn of_group(group: &GroupStatus, context: GroupContext<'_>) -> Vec<Problem> {
+    if group.abandoned {
+        let problem =
+            Problem::new("shard-abandoned", &group.name, "The shard was abandoned and has no slots.");
+        return vec![Problem { group: Some(group.name.clone()), ..problem }];
+    }
     let mut found = Vec::from_iter(situation(group, context));
     if !found.iter().any(Problem::is_outage) {
         found.extend(master_fault(group));

@@ -8,7 +8,7 @@ use crate::model::condition::{
     CHOSEN_DATA, IDENTICAL_DATA, MissingCondition, SUPERVISED_CLUSTER, UNMODIFIED_MASTER,
 };
 use crate::model::{Address, Durability};
-use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, quorum_for};
+use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, Ledger, quorum_for};
 use crate::sentinel::monitor::durability::DurabilityLimit;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
@@ -50,6 +50,7 @@ const CHECKS: &[Check] = &[
 
 pub(super) struct Facts<'a> {
     pub group: &'a Group,
+    pub ledger: &'a Ledger,
     pub registry: &'a Registry,
     pub now: Instant,
     pub feature_level: u16,
@@ -366,7 +367,9 @@ fn supervised_servers(facts: &Facts<'_>) -> Option<MissingCondition> {
 fn supervised_cluster(facts: &Facts<'_>) -> Option<MissingCondition> {
     let Group { master, cluster, .. } = facts.group;
     let report = facts.server(master)?.current()?.cluster()?;
-    (cluster.is_none() && report.cluster_id.is_some()).then(|| {
+    // A shard that was removed before a reinstall has the map without being a member.
+    let id = report.cluster_id.as_ref()?;
+    (cluster.is_none() && facts.ledger.clusters.values().all(|known| known.map.id != *id)).then(|| {
         let problem = "the master has the slot map of a cluster that these sentinels do not manage, so its slots \
                        would not be served after a restart or failover";
         let remedy = "adopt the cluster with `vedette cluster create NAME GROUP`, giving its name and all its groups";

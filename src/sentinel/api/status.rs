@@ -148,6 +148,9 @@ pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -
         master_withheld: naming::withheld(group, state.registry).is_some(),
         durability: super::durability::status(group, state.registry, now),
         missing_conditions: missing_conditions(state, group, now),
+        // Restarted without cluster mode, its servers form an ordinary group again.
+        abandoned: group.abandoned_in_layout.is_some()
+            && (group.history.is_none() || !group.announced.is_empty()),
     }
 }
 
@@ -159,7 +162,14 @@ fn missing_conditions(state: &StateView<'_>, group: &Group, now: Instant) -> Vec
     let (registry, feature_level) = (state.registry, state.node.ledger.feature_level());
     let wanted = wanted_durability::uncommitted(group, registry, state.file_durability, feature_level);
     let uncommitted = wanted.map(|wanted| wanted.mode);
-    conditions::missing(&conditions::Facts { group, registry, now, feature_level, uncommitted })
+    conditions::missing(&conditions::Facts {
+        group,
+        ledger: state.node.ledger,
+        registry,
+        now,
+        feature_level,
+        uncommitted,
+    })
 }
 
 fn instance_status(

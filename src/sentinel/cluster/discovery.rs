@@ -50,14 +50,12 @@ fn monitor_shard(view: ClusterView<'_>, map: &ClusterMap, shard: &Shard) -> Opti
             if group.history.is_none()
                 && group.discovered_in.is_none()
                 && view.has_probed(group)
-                && group.instances().all(|address| view.info(address).is_none()) => {}
+                && view.info(&group.master).is_none()
+                && !shard.master.address.is_placeholder() => {}
         _ => return None,
     }
     decisions
         .extend(addresses.take(REPLICAS_MAX).map(|address| Decision::AddReplica { group: name(), address }));
-    if decisions.is_empty() {
-        return None;
-    }
     decisions.push(Decision::Shard(ShardDecision::Discovered { group: name(), cluster_id: map.id.clone() }));
     Some(decisions)
 }
