@@ -186,11 +186,11 @@ impl Monitor {
                     }
                 }
                 if instance.next_ping <= now {
-                    let regular = soon(ping_pace);
+                    let shifts = group.master == *address && instance.served;
+                    let offset =
+                        if shifts { slow_master::ping_offset(now, ping_pace) } else { Duration::ZERO };
+                    let regular = soon(ping_pace) + offset;
                     instance.next_ping = last_probe.map_or(regular, |at| at.min(regular));
-                    if group.master == *address && instance.served {
-                        instance.next_ping = instance.next_ping + slow_master::ping_offset(now, ping_pace);
-                    }
                     if !instance.awaits(|request| *request == Request::Ping) {
                         instance.discount_idle_time(now);
                         send(instance, address, now, Request::Ping, group, next_request, actions);
