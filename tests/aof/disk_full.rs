@@ -1,6 +1,7 @@
 //! Tests a full disk, using a small tmpfs in a private mount namespace.
 
 use super::info;
+use crate::support::fleet::Daemon;
 use crate::support::{DEADLINE, Wire, eventually, free_port};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -47,6 +48,25 @@ impl Disk {
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         let inside = self.dir.path().strip_prefix("/").unwrap();
         Path::new("/proc").join(self.holder.id().to_string()).join("root").join(inside).join(name)
+    }
+
+    /// Starts a server with an AOF on the tmpfs. `command` is the program and its subcommand.
+    pub(crate) fn daemon(&self, command: &[&str], log: PathBuf) -> Daemon {
+        let port = free_port();
+        let (holder, port_text, dir) =
+            (self.holder.id().to_string(), port.to_string(), self.dir.path().to_str().unwrap());
+        let directives = ["--port", &port_text, "--bind", "127.0.0.1", "--appendonly", "yes", "--dir", dir];
+        let args =
+            [&["--mount", "--target", &holder], command, &directives, &["--repl-diskless-sync-delay", "0"]]
+                .concat();
+        Daemon::new(
+            "on-tmpfs".into(),
+            port,
+            "nsenter".into(),
+            args.into_iter().map(String::from).collect(),
+            log,
+        )
+        .started()
     }
 
     fn server(&self, fsync: &str) -> (Child, u16) {

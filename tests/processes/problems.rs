@@ -71,11 +71,15 @@ fn maxmemory_with_nothing_to_evict() {
 #[test]
 fn full_disk_of_a_master() {
     with_bundled_and_stock(|data| {
-        let (disk, builder) = (Disk::new("1m"), pair(data).append_only());
+        let (disk, builder) = (Disk::new("1m"), pair(data).nodes(0));
         let mut fleet = builder.data_only();
-        fleet.data[0].kill();
-        fleet.data[0].add_arguments(&["--dir", disk.path("").to_str().unwrap()]);
-        fleet.data[0].start();
+        let command: &[&str] = if data == Data::Bundled {
+            &[env!("CARGO_BIN_EXE_vedette"), "server"]
+        } else {
+            &["redis-server"]
+        };
+        fleet.data.push(disk.daemon(command, fleet.dir.path().join("master.log")));
+        fleet.add_server(&builder, crate::support::free_port(), Some(fleet.data[0].port));
         builder.add_sentinels(&mut fleet);
         fleet.await_ready(1);
         fs::write(disk.path("filler"), vec![1; 2 << 20]).unwrap_err();

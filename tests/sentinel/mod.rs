@@ -8,6 +8,7 @@ mod feature_level;
 mod incidents;
 mod live_master;
 mod node;
+mod problems;
 mod server_faults;
 mod shutdown;
 mod silence;
@@ -242,6 +243,7 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
     }
     let transcript = std::mem::take(&mut world.transcript);
     world.check(&transcript);
+    world.sentinels.values().flat_map(Sentinel::open_problems).for_each(problems::assert_well_formed);
     transcript
 }
 

@@ -158,6 +158,14 @@ fn a_scheduled_alert_outlasts_a_switchover_and_ends_after_a_clean_run() {
 }
 
 #[test]
+fn nothing_is_repaired_from_a_master_that_no_replica_agrees_with() {
+    let fleet = diverged(Data::Stock, &["SET value ~"], "");
+    run(&mut Wire::connect(fleet.data[2].port), &["CONFIG SET replica-read-only no", "SET value ^"]);
+    let repair = format!("verify --repair --save-dir {}", fleet.dir.path().display());
+    assert!(vedette(fleet.sentinels[0].port, &repair, 1).stderr.contains("the master may be wrong"));
+}
+
+#[test]
 fn a_switchover_does_not_choose_a_differing_replica() {
     let fleet = diverged(Data::Bundled, &["SET value ~"], "");
     let (sentinel, [master, bad, good]) = (fleet.sentinels[0].port, [0, 1, 2].map(|at| fleet.data[at].port));

@@ -21,15 +21,16 @@ pub(super) fn problems(group: &GroupStatus) -> Vec<Problem> {
         // A group has one situation, and a lasting one must not hide a dead replica.
         _ => replica.sdown && replica.paused.is_none() && !is_named_in(&group.summary, &replica.address),
     };
-    let mut found =
-        Vec::from_iter(group.replicas.iter().filter(is_away).map(|replica| unavailable(group, replica)));
+    let mut found = Vec::from_iter(
+        group.replicas.iter().filter(is_away).map(|replica| unavailable(group, replica, true)),
+    );
     if found.is_empty() && group.situation == REPLICA_AWAY {
         found.push(Problem::new(REPLICA_AWAY, &group.name, &group.summary));
     }
     found
 }
 
-fn unavailable(group: &GroupStatus, replica: &InstanceStatus) -> Problem {
+fn unavailable(group: &GroupStatus, replica: &InstanceStatus, may_forget: bool) -> Problem {
     if let Some(problem) = persistence(group, replica) {
         return problem;
     }
@@ -47,6 +48,8 @@ fn unavailable(group: &GroupStatus, replica: &InstanceStatus) -> Problem {
         problem.with_remedy(&format!(
             "Start {address}, and check that both it and the sentinels use TLS, or neither."
         ))
+    } else if !replica.reachable && !may_forget {
+        problem.with_remedy(&format!("Start {address}, or repair the network to it."))
     } else if !replica.reachable {
         problem.with_remedy(&format!(
             "Start {address}, or repair the network to it. If it is gone for good, run \
@@ -107,7 +110,10 @@ fn with_causes(mut problem: Problem, group: &GroupStatus) -> Problem {
     let faulty = || group.replicas.iter().filter(is_faulty);
     problem.servers = faulty().map(|replica| replica.address.clone()).collect();
     let mut remedies = Vec::new();
-    for cause in faulty().take(REPLICAS_DESCRIBED_MAX).map(|replica| unavailable(group, replica)) {
+    // The last members cannot leave the sync set, and `replica forget` waits for that.
+    for cause in
+        faulty().take(REPLICAS_DESCRIBED_MAX).map(|replica| unavailable(group, replica, !replica.in_sync_set))
+    {
         problem.evidence = format!("{} {}", problem.evidence, cause.evidence);
         if !remedies.contains(&cause.remedy) {
             remedies.push(cause.remedy);
