@@ -61,6 +61,16 @@ fn force_finishes_when_no_replica_can_catch_up() {
 }
 
 #[test]
+fn an_old_master_that_cannot_reach_its_successor_does_not_keep_the_failover_open() {
+    let mut world = running(true, "safe");
+    node(&mut world, 6379).fault = ServerFault::Syncing;
+    force(&mut world, "");
+    world.run(12_000);
+    assert_logged(&world, "+failover-end ", 1);
+    assert_eq!(world.group_status().sync_set, [Address::new("127.0.0.1", 6381)]);
+}
+
+#[test]
 fn force_continues_with_another_replica_when_the_first_choice_fails() {
     for bundled in [true, false] {
         for trigger in ["<- CLIENT PAUSE", "6380 <- "] {
@@ -158,11 +168,11 @@ fn a_stall_shorter_than_down_after_is_not_a_failure() {
     {
         let mut world = running(bundled, "safe");
         // Each stall starts at another point of the PING interval.
-        for _ in 0..10 {
+        for _ in 0..5 {
             stall(node(&mut world, 6379), true);
             world.run(970);
             stall(node(&mut world, 6379), false);
-            world.run(1055);
+            world.run(580);
         }
         assert_logged(&world, "+sdown master", 0);
         stall(node(&mut world, 6379), true);

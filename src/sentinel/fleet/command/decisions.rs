@@ -221,7 +221,7 @@ fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, Stri
         FailoverRequest::Now(switchover) => (switchover, None),
         FailoverRequest::At { at_ms, how: switchover } => (switchover, Some(*at_ms)),
     };
-    // A replica that cannot follow the new master keeps the previous failover open for its whole timeout.
+    // A slow sync from the new master can keep the previous failover open for its whole timeout.
     let previous = group.failover.as_ref().filter(|previous| switchover.force && previous.switched());
     if group.failover.is_some() && previous.is_none() && at_ms.is_none() {
         return Err("INPROG Failover already in progress".to_owned());
