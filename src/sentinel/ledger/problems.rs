@@ -63,7 +63,8 @@ impl Group {
             let event = writer.master(EventKind::FailoverHeld, self, &self.master, held.guard.name());
             detail(event, "reason", &held.reason);
         }
-        for server in &self.down {
+        // Status does not list an address that a new server has replaced, so its alert ends too.
+        for server in self.down.iter().filter(|at| **at == self.master || !self.is_replaced(at)) {
             writer.instance(EventKind::SDown, self, server, "");
         }
         for (server, state) in self.retired.running() {
