@@ -259,7 +259,12 @@ fn policy_status(group: &Group) -> PolicyStatus {
 /// A group's summary: the situation, plus apply errors, refused commands, a sync quorum above 1 and
 /// maintenance.
 fn group_summary(group: &Group, registry: &Registry, situation: &Situation) -> String {
-    let mut text = situation.sentence();
+    let mut text = match situation {
+        Situation::FailingOver(_) if group.slow_switchover().is_some() => {
+            "A switchover is replacing the slow master.".to_owned()
+        }
+        _ => situation.sentence(),
+    };
     if let Some(why) =
         naming::withheld(group, registry).filter(|_| !matches!(situation, Situation::MasterForeign(_)))
     {

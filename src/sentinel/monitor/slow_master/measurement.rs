@@ -106,14 +106,15 @@ impl Measurement {
         let delays = master.summary();
         let (first, last) = delays.late_between?;
         let late_share = delays.late as f64 / delays.count as f64;
+        let best = self.replicas().map(|(_, _, replica)| replica.mean).min();
+        let is_jitter = best.is_some() && self.may_share_busy_machine() && delays.mean < BUSY_MACHINE_JITTER;
         let is_slow = delays.late >= SLOW_SAMPLES_MIN
             && late_share >= LATE_SHARE_MIN
-            && (delays.mean >= BUSY_MACHINE_JITTER || !self.may_share_busy_machine())
+            && !is_jitter
             && last.since(first) >= SLOW_FOR
             && master.has_late_reply_within(now, RECOVERED_AFTER);
         let usage = master.usage.since(first).filter(|usage| is_slow && usage.span >= USAGE_SPAN_MIN)?;
         let is_prompt = |replica: Duration| replica * BETTER_FACTOR <= delays.mean;
-        let best = self.replicas().map(|(_, _, replica)| replica.mean).min();
         let waits_for_snapshot = usage.was_saving && master.usage.is_loop_blocked();
         if !best.is_none_or(is_prompt) || waits_for_snapshot || self.is_load(&usage, late_share) {
             return None;
