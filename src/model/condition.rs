@@ -3,8 +3,6 @@
 use super::Address;
 use serde::{Deserialize, Serialize};
 
-/// The state of an otherwise healthy group that lacks a critical condition.
-pub(crate) const PROTECTION_REDUCED: &str = "protection-reduced";
 /// The condition that names the servers that a verification found different.
 pub(crate) const IDENTICAL_DATA: &str = "identical-data";
 /// The text of that condition once an operator has decided which side is right.

@@ -3,7 +3,7 @@
 
 use crate::model::certificate::{CertificateFile, ServerCertificate};
 use crate::model::cluster::status::ClusterStatus;
-use crate::model::condition::{MissingCondition, PROTECTION_REDUCED};
+use crate::model::condition::MissingCondition;
 use crate::model::drill::DrillsStatus;
 use crate::model::durability_status::DurabilityStatus;
 use crate::model::event::{Event, EventKind};
@@ -200,20 +200,6 @@ pub struct GroupStatus {
 }
 
 impl GroupStatus {
-    /// `ok`, or the name of the group's problem: its situation, or a problem with its durability.
-    pub(crate) fn state(&self) -> &str {
-        match self.situation.as_str() {
-            "ok" if self.missing_conditions.iter().any(|condition| condition.critical) => {
-                self.durability.problem().unwrap_or(PROTECTION_REDUCED)
-            }
-            // With the master up, the effect on writes matters more than the state of the replicas.
-            situation @ ("ok" | REPLICA_AWAY | "no-replicas" | "none-in-sync" | "sync-quorum-short") => {
-                self.durability.problem().unwrap_or(situation)
-            }
-            situation => situation,
-        }
-    }
-
     /// Why the committed master is not serving clients, as far as this sentinel knows. `None` if it is
     /// serving.
     pub fn why_not_served(&self) -> Option<&'static str> {

@@ -94,6 +94,9 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
         ("held", Some("blast-radius")) => {
             problem = problem.with_remedy("Check the network, then run `vedette acknowledge --fleet`.");
         }
+        ("foreign-data", _) => problem = problem.with_remedy(&format!(
+            "To keep its data, stop it and run `vedette replica forget {name} HOST:PORT`. To discard the data, start \
+             it with an empty directory, or send a stock server REPLICAOF {} {}.", master.address.host, master.address.port)),
         ("master-suspect", _) if master.sdown => problem.severity = Severity::Critical,
         _ => {}
     }

@@ -227,13 +227,10 @@ fn full_quorum(facts: &Facts<'_>) -> Option<MissingCondition> {
     (set.quorum < full).then(|| {
         let problem =
             format!("replicas are down, so the sync quorum has fallen from {full} to {}", set.quorum);
-        facts.lacks(
-            "full-quorum",
-            "P12",
-            away,
-            &problem,
-            &format!("start them, or remove each with `vedette replica forget {} HOST:PORT`", group.name),
-        )
+        let forget = away.iter().map(|address| format!("`vedette replica forget {} {address}`", group.name));
+        let forget = Vec::from_iter(forget).join(" and ");
+        let remedy = format!("start them, or repair the network; if they are gone for good, run {forget}");
+        facts.lacks("full-quorum", "P12", away, &problem, &remedy)
     })
 }
 
