@@ -65,7 +65,8 @@ pub(crate) fn switchover_error(
                      and vedette group add {name} with its address"
             ),
         };
-        return refuse(&format!("no replica answers; start {}{gone}", all.join(" or ")));
+        let servers = if all.is_empty() { "one".to_owned() } else { all.join(" or ") };
+        return refuse(&format!("no replica answers; start {servers}{gone}"));
     }
     let is_promotable = |address: &&&Address| {
         let info = live(address).and_then(Instance::current);
