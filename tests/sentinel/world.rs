@@ -1,6 +1,7 @@
 //! Three sentinel cores and a few data servers connected in memory, with scripted faults, 1 ms messages and
 //! fixed seeds. Relevant output goes to the transcript.
 
+mod probe_rate;
 mod recovery;
 mod webhooks;
 
