@@ -38,7 +38,7 @@ pub(crate) fn of_group(group: &GroupStatus, context: GroupContext<'_>) -> Vec<Pr
     let mut found = Vec::from_iter(situation(group, context));
     if !found.iter().any(Problem::is_outage) {
         found.extend(master_fault(group));
-        found.extend(replicas::problems(group));
+        found.extend(replicas::problems(group, context.cluster));
     }
     for server in servers(group) {
         if !found.iter().any(|problem| problem.servers.contains(&server.address)) {
@@ -94,9 +94,7 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
         ("held", Some("blast-radius")) => {
             problem = problem.with_remedy("Check the network, then run `vedette acknowledge --fleet`.");
         }
-        ("foreign-data", _) => problem = problem.with_remedy(&format!(
-            "To keep its data, stop it and run `vedette replica forget {name} HOST:PORT`. To discard the data, start \
-             it with an empty directory, or send a stock server REPLICAOF {} {}.", master.address.host, master.address.port)),
+        ("foreign-data", _) => problem = problem.with_remedy(&foreign_data_remedy(group)),
         ("master-suspect", _) if master.sdown => problem.severity = Severity::Critical,
         _ => {}
     }
@@ -112,6 +110,9 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
                 format!("If the missing servers run, repair the network to them. {}", problem.remedy);
             problem = problem.with_remedy(&remedy);
         }
+        if is_gone(master) && problem.commands.iter().all(|line| line.starts_with("vedette explain")) {
+            problem = problem.append_remedy(&last_resort(name, context.cluster));
+        }
     }
     let is_outage = problem.is_outage() && kind != "retired-master";
     let is_concerned = |server: &&InstanceStatus| {
@@ -123,6 +124,30 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
         problem.servers.push(master.address.clone());
     }
     Some(problem)
+}
+
+fn foreign_data_remedy(group: &GroupStatus) -> String {
+    let GroupStatus { name, master, .. } = group;
+    let foreign = group.replicas.iter().find(|replica| is_named_in(&group.summary, &replica.address));
+    let address = foreign.map_or_else(|| "HOST:PORT".to_owned(), |replica| replica.address.to_string());
+    format!(
+        "To keep its data, stop it and run `vedette replica forget {name} {address}`. To discard the data, start \
+         it with an empty directory, or send a stock server REPLICAOF {} {}.",
+        master.address.host, master.address.port
+    )
+}
+
+/// For a lost master that even `--force` cannot replace, as when no replica has completed a sync.
+fn last_resort(name: &str, cluster: Option<&str>) -> String {
+    let steps = match cluster {
+        Some(cluster) => {
+            format!("stop the shard's servers and run `vedette cluster abandon-shard {cluster} {name}`")
+        }
+        None => format!(
+            "run `vedette group remove {name}`, then `vedette group add {name} HOST:PORT` with a new server"
+        ),
+    };
+    format!("If every server that had the data is gone for good, {steps}.")
 }
 
 fn all_servers_lost(group: &GroupStatus, problem: Problem, cluster: Option<&str>) -> Problem {

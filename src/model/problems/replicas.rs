@@ -11,8 +11,8 @@ use crate::model::status::{GroupStatus, InstanceStatus, REPLICA_AWAY};
 pub(super) const SITUATIONS: &[&str] = &[REPLICA_AWAY, "no-replicas", "none-in-sync", "sync-quorum-short"];
 const REPLICAS_DESCRIBED_MAX: usize = 4;
 
-pub(super) fn problems(group: &GroupStatus) -> Vec<Problem> {
-    if let Some(shortage) = shortage(group) {
+pub(super) fn problems(group: &GroupStatus, cluster: Option<&str>) -> Vec<Problem> {
+    if let Some(shortage) = shortage(group, cluster) {
         return vec![shortage];
     }
     let is_away = |replica: &&InstanceStatus| match group.situation.as_str() {
@@ -62,7 +62,7 @@ fn unavailable(group: &GroupStatus, replica: &InstanceStatus, may_forget: bool) 
     }
 }
 
-fn shortage(group: &GroupStatus) -> Option<Problem> {
+fn shortage(group: &GroupStatus, cluster: Option<&str>) -> Option<Problem> {
     let GroupStatus { name, durability, .. } = group;
     let lacks_min_replicas = group.master.fault == Some(ServerFault::MinReplicas);
     let (kind, evidence) = match group.situation.as_str() {
@@ -83,6 +83,12 @@ fn shortage(group: &GroupStatus) -> Option<Problem> {
         _ => return None,
     };
     let mut problem = with_causes(Problem::new(kind, name, evidence), group);
+    if kind == "degraded" && group.replicas.is_empty() {
+        let target = cluster.unwrap_or(name);
+        problem = problem.append_remedy(&format!(
+            "To give up synchronous durability, run `vedette config set {target} durability async`."
+        ));
+    }
     if kind != "writes-refused" {
         // A single server and replicas in maintenance are the operator's choice.
         let is_chosen = matches!(kind, "no-replicas" | "none-in-sync")

@@ -49,7 +49,9 @@ pub(crate) fn switchover_error(
     // A restarted master may get its role back even if all replicas are unreachable.
     let current = registry.get(&group.master).and_then(Instance::current);
     let restarted = |info: &InstanceInfo| {
-        info.awaiting() || ((info.is_master() || info.is_frozen()) && info.run_id != group.run_id)
+        // A stock master can restart as a replica, if its arguments or its file say so.
+        let was_master = group.run_id.is_some() || info.is_master() || info.is_frozen();
+        info.awaiting() || (was_master && info.run_id != group.run_id)
     };
     if switchover.force && reachable.is_empty() && current.is_some_and(restarted) {
         return None;

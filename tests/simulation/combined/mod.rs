@@ -52,6 +52,8 @@ pub enum Repair {
     Memory,
     /// A new, empty host takes the place of one that is gone.
     Replace,
+    /// A server restarts with an empty directory.
+    Wipe,
 }
 
 impl CombinedPlan {
@@ -159,6 +161,8 @@ pub enum Count {
     RestoredWithoutOperator,
     RestoredByRemedies,
     Repaired(Repair),
+    /// Servers that had to return to their old address.
+    MovedBack,
     /// Printed commands, by name.
     Ran(&'static str),
     /// Keys that were served when a remedy was applied, and so had to stay served.

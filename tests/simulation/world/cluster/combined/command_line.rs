@@ -4,6 +4,7 @@
 use crate::simulation::SECOND;
 use crate::simulation::cluster::{CLUSTER, group_name, group_named};
 use crate::simulation::combined::{Count, Exemption, Repair};
+use crate::simulation::values::Values;
 use crate::simulation::world::World;
 
 fn arguments(line: &str) -> Vec<&str> {
@@ -24,7 +25,7 @@ impl World {
     }
 
     /// False for a command that changes nothing, and for one that is meant for lost hosts while they can return.
-    pub(super) fn is_applicable(&self, line: &str) -> bool {
+    pub(super) fn is_applicable(&mut self, line: &str) -> bool {
         match arguments(line)[..] {
             ["explain" | "incidents" | "incident" | "status", ..] | ["cluster", "status", ..] => false,
             ["recover", _] => {
@@ -41,7 +42,9 @@ impl World {
                 })
             }
             ["group", "remove", name] | ["cluster", "abandon-shard", _, name] => {
-                self.is_group_destroyed(printed_group(name))
+                let group = printed_group(name);
+                self.cluster().plan.nodes_of(group).any(|node| self.is_destroyed(self.node_host(node)))
+                    && self.copies(group).anywhere.without(&Values::default()).next().is_none()
             }
             _ => true,
         }
@@ -69,6 +72,7 @@ impl World {
                 ("config set", format!("{scope}SET {name} {option} {value}"))
             }
             ["cluster", "abandon-shard", cluster, shard] => {
+                self.discard_servers(printed_group(shard));
                 self.add_second_shard(via);
                 self.operator_state().abandoned.insert(printed_group(shard));
                 self.cluster_mut().checker.abandoned.insert(shard.to_owned());
@@ -84,6 +88,12 @@ impl World {
         };
         self.checker().counts.increase(Count::Ran(command), 1);
         self.send_request(via, request.trim_end());
+    }
+
+    fn discard_servers(&mut self, group: usize) {
+        for node in self.cluster().plan.nodes_of(group) {
+            self.destroy_host(self.node_host(node), Some(node));
+        }
     }
 
     fn send_request(&mut self, via: usize, arguments: &str) {
@@ -115,6 +125,7 @@ impl World {
         // The new group has the default durability, and its epochs start again.
         self.operator_state().synchronous_since_us = None;
         self.checkers.forget_epochs();
+        self.discard_servers(printed_group(name));
         let nodes = self.cluster().plan.nodes_of(printed_group(name));
         for node in nodes.clone() {
             self.repair(self.node_host(node), Repair::Replace);

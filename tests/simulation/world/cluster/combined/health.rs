@@ -97,7 +97,12 @@ impl World {
                     members.len() > 1
                         && !self.cluster().plan.nodes_of(group).any(|node| self.is_replicating(node)),
                 ),
-                (Impairment::DiskFails, members.iter().any(|node| self.has_failed_to_persist(*node))),
+                (
+                    Impairment::DiskFails,
+                    members
+                        .iter()
+                        .any(|node| self.nodes[*node].node.disk_full && self.has_failed_to_persist(*node)),
+                ),
             ];
             findings.extend(
                 found
@@ -115,7 +120,8 @@ impl World {
         let committed = self.newest_ledger().and_then(|ledger| ledger.group(&group_name(group)));
         let is_known =
             |node: &usize| committed.is_some_and(|group| group.knows(&self.nodes[*node].node.address));
-        let known: Vec<usize> = nodes.clone().filter(is_known).collect();
+        let known: Vec<usize> =
+            nodes.clone().filter(|node| self.nodes[*node].node.alive).filter(is_known).collect();
         let Combined { discovered, operator, .. } = self.combined_mut();
         discovered.extend(known);
         nodes.filter(|node| discovered.contains(node) && !operator.removed.contains(node)).collect()
@@ -145,13 +151,12 @@ impl World {
     }
 
     fn has_failed_to_persist(&mut self, node: usize) -> bool {
-        self.nodes[node].node.disk_full
-            && self.query_process(node, &["INFO", "persistence"]).is_some_and(|reply| {
-                let info = Info::parse(reply.as_str().unwrap_or_default());
-                ["rdb_last_bgsave_status", "aof_last_write_status"]
-                    .iter()
-                    .any(|field| info.get(field) == Some("err"))
-            })
+        self.query_process(node, &["INFO", "persistence"]).is_some_and(|reply| {
+            let info = Info::parse(reply.as_str().unwrap_or_default());
+            ["rdb_last_bgsave_status", "aof_last_write_status", "aof_last_bgrewrite_status"]
+                .iter()
+                .any(|field| info.get(field) == Some("err"))
+        })
     }
 
     fn is_intact(&mut self) -> bool {
@@ -159,7 +164,8 @@ impl World {
             && self.running_sentinels().len() == self.sentinels.len()
             && self.own_nodes().iter().all(|host| host.node.alive && !host.paused && !host.node.disk_full)
             && !self.nodes[self.plan.nodes].node.alive
-            && !(0..self.plan.nodes).any(|node| self.is_at_maxmemory(node))
+            && !(0..self.plan.nodes)
+                .any(|node| self.is_at_maxmemory(node) || self.has_failed_to_persist(node))
             && self.is_settled()
     }
 }

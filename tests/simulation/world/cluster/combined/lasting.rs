@@ -63,7 +63,7 @@ impl World {
         }
     }
 
-    fn destroy_host(&mut self, host: Host, node: Option<usize>) {
+    pub(super) fn destroy_host(&mut self, host: Host, node: Option<usize>) {
         if let Some(node) = node {
             self.crash(node, Damage::DirectoryLost, FOREVER_MS * MS);
             self.combined_mut().destroyed.insert(node);
@@ -100,6 +100,7 @@ impl World {
             (Repair::Start, None) => !self.running_sentinels().contains(&host),
             (Repair::Disk, Some(node)) => self.nodes[node].node.disk_full,
             (Repair::Memory, Some(node)) => self.is_at_maxmemory(node),
+            (Repair::Wipe, Some(_)) => true,
             _ => false,
         }
     }
@@ -129,7 +130,11 @@ impl World {
                 self.wipe(host, super::operator::AT_ONCE, MS);
                 self.repair(host, Repair::Network);
             }
-            (Repair::Disk | Repair::Memory, None) => {}
+            (Repair::Wipe, Some(node)) => {
+                self.crash(node, Damage::DirectoryLost, MS);
+                self.resolve_master_for(node);
+            }
+            (Repair::Disk | Repair::Memory | Repair::Wipe, None) => {}
         }
     }
 }

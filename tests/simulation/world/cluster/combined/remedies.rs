@@ -3,6 +3,7 @@
 //! The operator knows which hosts are gone for good, and takes everything else from `status`.
 
 use super::Combined;
+use super::environment::Damage;
 use crate::simulation::SECOND;
 use crate::simulation::cluster::group_named;
 use crate::simulation::combined::health::{NO_MAJORITY, RECURRENCE_US, track};
@@ -10,21 +11,23 @@ use crate::simulation::combined::{Count, Preference, Repair};
 use crate::simulation::network::Host;
 use crate::simulation::world::World;
 use std::collections::BTreeMap;
-use vedette::model::problems::Problem;
+use vedette::model::Address;
+use vedette::model::problems::{Problem, Severity};
 
 /// The operator gives a new problem this long to end by itself, and a step this long to work.
 const WAIT_US: u64 = 4 * SECOND;
-/// The operator gives up after this long without a step to take.
-const IDLE_MAX_US: u64 = 25 * SECOND;
+/// The operator gives up after this long without a step to take. A server can wait 60 s before it writes a file again.
+const IDLE_MAX_US: u64 = 70 * SECOND;
 /// A command can be refused during an election or a failover.
 const ATTEMPTS_MAX: u32 = 3;
 /// `vedette replica forget` repeats its request for this long.
 const FORGET_TIMEOUT_US: u64 = 90 * SECOND;
 
 /// Each repair, and the words of which a remedy must contain one to ask for it.
-const REPAIRS: [(Repair, &[&str]); 5] = [
+const REPAIRS: [(Repair, &[&str]); 6] = [
     (Repair::Network, &["network"]),
     (Repair::Start, &["start "]),
+    (Repair::Wipe, &["to discard the data"]),
     (Repair::Disk, &["disk"]),
     (Repair::Memory, &["maxmemory"]),
     (Repair::Replace, &["add a replica", "add a new replica", "empty directory"]),
@@ -34,6 +37,8 @@ const REPAIRS: [(Repair, &[&str]); 5] = [
 enum Step {
     Repairs(Vec<(Host, Repair)>),
     Command(String),
+    /// A server that the sentinels have not found at its new address starts at the one that the remedy names.
+    MoveBack(usize, Address),
 }
 
 impl Step {
@@ -150,6 +155,21 @@ impl World {
             let prefers_repairs = self.combined().plan.operator == Some(Preference::Repairs);
             steps.insert(if prefers_repairs { 0 } else { steps.len() }, Step::Repairs(repairs));
         }
+        if problem.severity == Severity::Critical && problem.remedy.contains("Start ") {
+            for address in problem.servers.iter().filter(|address| self.node_at(address).is_none()) {
+                let is_unknown = |node: &usize| {
+                    !self.is_destroyed(self.node_host(*node))
+                        && self
+                            .newest_ledger()
+                            .is_some_and(|ledger| ledger.group_of(&self.nodes[*node].node.address).is_none())
+                };
+                steps.extend(
+                    self.last_node_at(address)
+                        .filter(is_unknown)
+                        .map(|node| Step::MoveBack(node, address.clone())),
+                );
+            }
+        }
         steps
     }
 
@@ -186,6 +206,7 @@ impl World {
     fn take_step(&mut self, via: usize, step: &Step) {
         let description = match step {
             Step::Command(line) => line.clone(),
+            Step::MoveBack(node, address) => format!("start n{} at {address}", node + 1),
             Step::Repairs(repairs) => Vec::from_iter(
                 repairs.iter().map(|(host, repair)| format!("{repair:?} {}", self.host_name(*host))),
             )
@@ -197,6 +218,11 @@ impl World {
         health.record_remedy(&description, now_us, &mut checker.counts);
         match step {
             Step::Command(line) => self.run_command_line(via, line),
+            Step::MoveBack(node, address) => {
+                self.checker().counts.increase(Count::MovedBack, 1);
+                self.crash(*node, Damage::None, SECOND / 10);
+                self.nodes[*node].node.address = address.clone();
+            }
             Step::Repairs(repairs) => {
                 for &(host, repair) in repairs {
                     self.checker().counts.increase(Count::Repaired(repair), 1);
