@@ -123,7 +123,25 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
     if problem.servers.is_empty() && kind.starts_with("master-") {
         problem.servers.push(master.address.clone());
     }
-    Some(problem)
+    Some(if is_outage { with_state_file_faults(problem, group) } else { problem })
+}
+
+/// Such servers answer, so nothing else shows why they take no role. Even `--force` does not help.
+fn with_state_file_faults(mut problem: Problem, group: &GroupStatus) -> Problem {
+    let mut names = Vec::new();
+    for server in servers(group).filter(|server| server.fault == Some(ServerFault::StateFile)) {
+        names.push(server.address.to_string());
+        if !problem.servers.contains(&server.address) {
+            problem.servers.push(server.address.clone());
+        }
+    }
+    if names.is_empty() {
+        return problem;
+    }
+    let names = names.join(" and ");
+    problem.evidence = format!("{} {names} cannot write the state file.", problem.evidence);
+    let remedy = format!("Free or repair the disk of {names}. {}", problem.remedy);
+    problem.with_remedy(&remedy)
 }
 
 fn foreign_data_remedy(group: &GroupStatus) -> String {

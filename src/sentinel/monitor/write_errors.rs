@@ -27,8 +27,9 @@ impl WriteErrors {
     }
 
     pub(super) fn observe(&mut self, info: &Info<'_>, is_master: bool, now: Instant) {
+        let state_file = info.get("vedette_state").map(|_| ServerFault::StateFile);
         if !is_master {
-            *self = WriteErrors::default();
+            *self = WriteErrors { fault: state_file, ..WriteErrors::default() };
             return;
         }
         let (changes, evicted) = (info.offset("rdb_changes_since_last_save"), info.offset("evicted_keys"));
@@ -48,7 +49,7 @@ impl WriteErrors {
             _ if replies_no_replicas || info.get("min_slaves_good_slaves") == Some("0") => {
                 Some(ServerFault::MinReplicas)
             }
-            _ => None,
+            _ => state_file,
         };
     }
 }

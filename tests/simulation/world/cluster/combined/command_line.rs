@@ -4,8 +4,8 @@
 use crate::simulation::SECOND;
 use crate::simulation::cluster::{CLUSTER, group_name, group_named};
 use crate::simulation::combined::{Count, Exemption, Repair};
-use crate::simulation::values::Values;
 use crate::simulation::world::World;
+use vedette::model::Address;
 
 fn arguments(line: &str) -> Vec<&str> {
     line.split(' ').skip(1).collect()
@@ -42,9 +42,12 @@ impl World {
                 })
             }
             ["group", "remove", name] | ["cluster", "abandon-shard", _, name] => {
+                // What the other servers hold is lost too, so it must include no write that P15 protects.
                 let group = printed_group(name);
-                self.cluster().plan.nodes_of(group).any(|node| self.is_destroyed(self.node_host(node)))
-                    && self.copies(group).anywhere.without(&Values::default()).next().is_none()
+                let held = self.copies(group).anywhere;
+                self.is_destroyed(
+                    self.node_host(self.committed_master_for(self.cluster().plan.nodes_of(group).start)),
+                ) && !self.combined().checker.protects_any(&held)
             }
             _ => true,
         }
@@ -53,7 +56,7 @@ impl World {
     pub(super) fn run_command_line(&mut self, via: usize, line: &str) {
         let (command, request) = match arguments(line)[..] {
             ["recover", _] => return self.recover_fleet(via),
-            ["group", "remove", name] => return self.replace_group(via, name),
+            ["group", "remove", name] => return self.replace_group(via, name, None),
             ["failover", name, ref options @ ..] => {
                 if options.contains(&"--force") {
                     self.accept_loss(printed_group(name), Exemption::ForcedFailover);
@@ -114,8 +117,8 @@ impl World {
         }
     }
 
-    /// The remedy continues with `vedette group add NAME HOST:PORT` and a new server.
-    fn replace_group(&mut self, via: usize, name: &str) {
+    /// The remedy continues with `vedette group add NAME HOST:PORT`. Without a `master`, the servers are new.
+    pub(super) fn replace_group(&mut self, via: usize, name: &str, master: Option<Address>) {
         self.checker().counts.increase(Count::Ran("group remove"), 1);
         self.send_request(via, &format!("REMOVE {name}"));
         self.run_until(self.now_us + SECOND / 5);
@@ -125,12 +128,15 @@ impl World {
         // The new group has the default durability, and its epochs start again.
         self.operator_state().synchronous_since_us = None;
         self.checkers.forget_epochs();
-        self.discard_servers(printed_group(name));
-        let nodes = self.cluster().plan.nodes_of(printed_group(name));
-        for node in nodes.clone() {
-            self.repair(self.node_host(node), Repair::Replace);
-        }
-        let master = self.nodes[nodes.start].node.address.clone();
+        self.combined_mut().discovered.clear();
+        let master = master.unwrap_or_else(|| {
+            self.discard_servers(printed_group(name));
+            let nodes = self.cluster().plan.nodes_of(printed_group(name));
+            for node in nodes.clone() {
+                self.repair(self.node_host(node), Repair::Replace);
+            }
+            self.nodes[nodes.start].node.address.clone()
+        });
         self.send_request(via, &format!("MONITOR {name} {} {} 2", master.host, master.port));
         self.run_until(self.now_us + SECOND / 5);
         self.send_request(via, &format!("SET {name} down-after-milliseconds {}", self.plan.down_after_ms));

@@ -37,6 +37,8 @@ const REPAIRS: [(Repair, &[&str]); 6] = [
 enum Step {
     Repairs(Vec<(Host, Repair)>),
     Command(String),
+    /// Removes the group, and adds it with this running master.
+    AddAgain(String, Address),
     /// A server that the sentinels have not found at its new address starts at the one that the remedy names.
     MoveBack(usize, Address),
 }
@@ -58,6 +60,14 @@ struct Progress {
     waiting_since_us: BTreeMap<Option<String>, u64>,
     attempts: BTreeMap<Step, u32>,
     last_step_us: u64,
+}
+
+/// These two remedies depend on the operator's judgement of the server, so they are only in the text.
+fn master_to_add(problem: &Problem) -> Option<Address> {
+    if problem.remedy.contains("add the group again") {
+        return problem.servers.first().cloned();
+    }
+    problem.remedy.split_once("then vedette group add ")?.1.split(' ').nth(1)?.parse().ok()
 }
 
 impl World {
@@ -170,6 +180,9 @@ impl World {
                 );
             }
         }
+        let master = master_to_add(problem)
+            .filter(|master| self.node_at(master).is_some_and(|node| self.nodes[node].node.alive));
+        steps.extend(problem.group.clone().zip(master).map(|(name, master)| Step::AddAgain(name, master)));
         steps
     }
 
@@ -206,6 +219,7 @@ impl World {
     fn take_step(&mut self, via: usize, step: &Step) {
         let description = match step {
             Step::Command(line) => line.clone(),
+            Step::AddAgain(name, master) => format!("add {name} again at {master}"),
             Step::MoveBack(node, address) => format!("start n{} at {address}", node + 1),
             Step::Repairs(repairs) => Vec::from_iter(
                 repairs.iter().map(|(host, repair)| format!("{repair:?} {}", self.host_name(*host))),
@@ -218,6 +232,7 @@ impl World {
         health.record_remedy(&description, now_us, &mut checker.counts);
         match step {
             Step::Command(line) => self.run_command_line(via, line),
+            Step::AddAgain(name, master) => self.replace_group(via, name, Some(master.clone())),
             Step::MoveBack(node, address) => {
                 self.checker().counts.increase(Count::MovedBack, 1);
                 self.crash(*node, Damage::None, SECOND / 10);
