@@ -83,6 +83,9 @@ fn shortage(group: &GroupStatus, cluster: Option<&str>) -> Option<Problem> {
         _ => return None,
     };
     let mut problem = with_causes(Problem::new(kind, name, evidence), group);
+    if matches!(kind, "degraded" | "writes-refused") && group.replicas.is_empty() {
+        problem = problem.append_remedy("If one runs, repair the network between it and the master.");
+    }
     if kind == "degraded" && group.replicas.is_empty() {
         let target = cluster.unwrap_or(name);
         problem = problem.append_remedy(&format!(

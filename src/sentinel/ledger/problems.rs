@@ -13,7 +13,10 @@ impl Ledger {
         let mut writer =
             EventWriter { at_ms: now_ms, level, leader: String::new(), last_id: &mut 0, out: Vec::new() };
         for group in self.groups.values() {
-            group.list_problems(&mut writer);
+            // The operator has accepted that the servers of an abandoned shard stay down.
+            if group.abandoned_in_layout.is_none() {
+                group.list_problems(&mut writer);
+            }
             for node in &group.silent {
                 let Some(voter) = self.voters.get(node) else { continue };
                 let (Some(address), run_id) = (&voter.address, &voter.run_id) else { continue };

@@ -40,9 +40,12 @@ impl World {
 
     pub(super) fn probe_health(&mut self) {
         self.deliver_alerts();
-        if self.now_us % CHECK_PERIOD_US >= PROBE_US {
-            return;
+        if self.now_us % CHECK_PERIOD_US < PROBE_US {
+            self.check_health();
         }
+    }
+
+    pub(super) fn check_health(&mut self) {
         let status = |index: usize| ((index, self.sentinels[index].life), self.problems_at(index));
         let seen = Observation {
             statuses: self.running_sentinels().into_iter().map(status).collect(),

@@ -22,6 +22,8 @@ impl World {
         let healed_us = self.now_us;
         for fault in self.faults.clone().into_iter().filter(|fault| fault.when == When::Lasting) {
             self.run_until(healed_us + fault.at_ms * MS);
+            // A recovery since the last check must not count as part of the next impairment.
+            self.check_health();
             if let Some(host) = self.resolve_target(fault.who).filter(|_| !self.checkers.failed()) {
                 self.note(format!("--- {fault} ---"));
                 let for_ms = if fault.for_ms == 0 { FOREVER_MS } else { fault.for_ms };

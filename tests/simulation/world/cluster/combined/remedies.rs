@@ -209,7 +209,10 @@ impl World {
             // A new server has no name yet.
             Repair::Replace => true,
             // The link of a named replica has two ends.
-            Repair::Network => !problem.servers.is_empty() && self.is_committed_master(node),
+            Repair::Network => {
+                (!problem.servers.is_empty() || problem.remedy.contains("and the master"))
+                    && self.is_committed_master(node)
+            }
             _ => problem.remedy.contains("every server"),
         };
         (is_in_group && is_implied)
