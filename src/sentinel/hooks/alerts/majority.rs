@@ -16,6 +16,9 @@ use crate::stdx::time::{Duration, Instant, Now};
 /// Longer than an election. Shorter than `ALERT_AFTER`, so that the next leader knows of every alerted loss.
 const LOST_AFTER: Duration = Duration::from_secs(4);
 const ALERT_AFTER: Duration = Duration::from_secs(6);
+/// A problem that a leader would have alerted by now shortens the wait, because its own deadline does not restart.
+const OVERDUE_AFTER: Duration = Duration::from_secs(7);
+const OVERDUE_ALERT_AFTER: Duration = Duration::from_millis(1500);
 const END_AFTER: Duration = Duration::from_secs(2);
 /// Alertmanager lets the alert expire, and another sentinel may have resolved it.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
@@ -27,6 +30,8 @@ pub(super) struct MajorityAlert {
     /// The time without a majority since one last lasted for `END_AFTER`.
     without: Duration,
     with: Duration,
+    /// How long some other problem has been without an alert.
+    unalerted: Duration,
     /// This process or an earlier one was without a majority.
     may_be_open: bool,
     /// When the alert was last sent, and the most masters that it has reported as down.
@@ -40,8 +45,10 @@ impl MajorityAlert {
         self.without >= LOST_AFTER && self.with.is_zero()
     }
 
-    pub(super) fn check(&mut self, check: &Check<'_>, problem: Option<&Problem>) {
+    pub(super) fn check(&mut self, check: &Check<'_>, problem: Option<&Problem>, others: &[&Problem]) {
         let node = check.node;
+        let is_waiting = others.iter().any(|other| !node.ledger.alerts.contains_key(&other.key));
+        self.unalerted = if is_waiting { self.unalerted + check.step } else { Duration::ZERO };
         let is_first = !std::mem::replace(&mut self.has_started, true);
         // Until its first election, a fleet has no id for the dedup key and protects nothing.
         if node.ledger.cluster_id.is_empty() {
@@ -64,9 +71,9 @@ impl MajorityAlert {
         (self.with, self.commit_end) = (Duration::ZERO, false);
         self.without += check.step;
         self.may_be_open |= self.is_lost();
-        if let Some(problem) =
-            problem.filter(|_| self.without >= ALERT_AFTER && check.uptime() >= STARTUP_GRACE)
-        {
+        let wait = if self.unalerted >= OVERDUE_AFTER { OVERDUE_ALERT_AFTER } else { ALERT_AFTER };
+        if let Some(problem) = problem.filter(|_| self.without >= wait && check.uptime() >= STARTUP_GRACE) {
+            self.may_be_open = true;
             self.trigger(check, problem);
         }
     }

@@ -78,7 +78,7 @@ impl Alerts {
         let check = Check { node, registry, now, step: step.min(STEP_MAX), can_commit };
         let (no_majority, mut problems): (Vec<_>, Vec<_>) =
             problems.filter(|problem| problem.is_unhealthy()).partition(|problem| problem.key == NO_MAJORITY);
-        self.majority.check(&check, no_majority.first().copied());
+        self.majority.check(&check, no_majority.first().copied(), &problems);
         if self.majority.is_lost() {
             // These are mostly consequences, which end when the majority returns.
             problems.clear();
