@@ -14,8 +14,6 @@ mod cluster;
 mod durability;
 #[path = "prometheus_more.rs"]
 mod more;
-#[path = "prometheus_problems.rs"]
-mod problems;
 #[path = "prometheus_servers.rs"]
 mod servers;
 
@@ -50,7 +48,6 @@ pub fn text(
 ) -> Result<String, prometheus::Error> {
     let metrics = Metrics { registry: Registry::new() };
     sentinel(&metrics, status)?;
-    problems::open(&metrics, status)?;
     groups(&metrics, status)?;
     policy(&metrics, status)?;
     durability::groups(&metrics, status)?;

@@ -27,7 +27,6 @@ mod recorded;
 mod regressions;
 mod schedule;
 mod shrink;
-mod swapped_addresses;
 mod sweep;
 mod values;
 mod world;
@@ -136,7 +135,6 @@ fn heal(world: &mut World) {
         let at = world.now_us + 10 * MS;
         world.schedule(at, world::Event::Restart { host, keep_data: true, keep_dir: true });
     }
-    world.heal_dns();
 }
 
 fn abandon(world: &mut World) {

@@ -2,7 +2,6 @@
 //! Nothing here is replicated. `Monitor` owns the state.
 
 pub(crate) mod credentials;
-pub(crate) mod disks;
 pub(crate) mod durability;
 mod fleet_claim;
 pub(crate) mod frozen;
@@ -20,10 +19,8 @@ pub mod request;
 pub(crate) mod sdown;
 pub(crate) mod servers;
 pub(crate) mod situation;
-pub(crate) mod slow_master;
 pub(crate) mod timers;
 pub(crate) mod wanted_durability;
-mod write_errors;
 
 use super::ledger::{Group, Ledger};
 use super::{Action, Auth};
@@ -33,7 +30,6 @@ use crate::stdx::time::{Duration, Instant};
 use credentials::Credentials;
 use instances::{Instance, Registry};
 use request::{Request, RequestId};
-use slow_master::SlowMasters;
 use std::collections::BTreeMap;
 use timers::{Schedule, Timer};
 
@@ -43,7 +39,6 @@ pub(crate) struct Monitor {
     schedule: Schedule<Timer>,
     next_request: RequestId,
     credentials: Credentials,
-    slow_masters: SlowMasters,
     read_only: bool,
 }
 
@@ -55,7 +50,6 @@ impl Monitor {
             schedule: Schedule::default(),
             next_request: 1,
             credentials: Credentials::new(auth),
-            slow_masters: SlowMasters::default(),
             read_only,
         }
     }
@@ -204,7 +198,6 @@ impl Monitor {
     /// Discards outdated observations after this process was paused, so that the pause does not count as
     /// silence of an instance.
     pub(crate) fn on_process_pause(&mut self, now: Instant, pause: Duration, ledger: &Ledger) {
-        self.slow_masters.on_process_pause(now, pause);
         for (address, instance) in self.registry.iter_mut() {
             let half = ledger.group(&instance.group).map(|group| group.settings.down_after() / 2);
             if half.is_some_and(|half| pause > half) {

@@ -147,9 +147,7 @@ impl Sentinel {
     }
 
     pub fn status(&self, now: Now) -> Status {
-        let mut status = self.status_with(now, self.group_statuses(now.mono, None, usize::MAX));
-        self.list_problems(&mut status);
-        status
+        self.status_with(now, self.group_statuses(now.mono, None, usize::MAX))
     }
 
     /// Up to `count` groups whose names sort after `after`, so that a large fleet can be read in parts.
@@ -157,8 +155,7 @@ impl Sentinel {
         status::group_statuses(&self.state_view(), now, after, count)
     }
 
-    /// The status of the fleet, using group statuses that the caller has already collected. It has no problems
-    /// until [`Self::list_problems`] adds them.
+    /// The status of the fleet, using group statuses that the caller has already collected.
     pub(crate) fn status_with(&self, now: Now, groups: Vec<GroupStatus>) -> Status {
         Status {
             clusters: self.cluster_statuses(now.mono),
@@ -187,7 +184,7 @@ impl Sentinel {
         explain::explain(&self.state_view(), now, name)
     }
 
-    pub(super) fn state_view(&self) -> StateView<'_> {
+    fn state_view(&self) -> StateView<'_> {
         StateView {
             node: view!(self),
             file_durability: self.file.durability(),

@@ -5,8 +5,6 @@
 //! [`Queue::waiting_bytes`]. It does not depend on files or threads.
 
 use crate::config::server::aof::Fsync;
-use crate::model::fsync_stats::FsyncStats;
-use crate::stdx::time::Duration;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -64,7 +62,6 @@ pub struct Queue {
     watched: AtomicBool,
     /// The position up to which an fsync is wanted now, whatever the policy.
     sync_requested: AtomicU64,
-    fsyncs: Mutex<FsyncStats>,
 }
 
 impl Default for Queue {
@@ -82,7 +79,6 @@ impl Default for Queue {
             files: AtomicU64::new(0),
             watched: AtomicBool::new(false),
             sync_requested: AtomicU64::new(0),
-            fsyncs: Mutex::default(),
         }
     }
 }
@@ -107,14 +103,6 @@ impl Queue {
                 }
             }
         });
-    }
-
-    pub(crate) fn record_fsync(&self, took: Duration, delays_replies: bool) {
-        self.fsyncs.lock().record(took, delays_replies);
-    }
-
-    pub(crate) fn fsyncs(&self) -> FsyncStats {
-        *self.fsyncs.lock()
     }
 
     pub fn rotate(&self, fresh: bool) {
