@@ -212,6 +212,8 @@ masters:
     #prefer-zone: east
     # If the preferred replica was behind during a failover, switch over to it once it has caught up.
     prefer-handover: yes
+    # Replace a master that is slowed by packet loss, a starved CPU or a slow disk. With no, it is only reported.
+    #switchover-when-slow: yes
     # Milliseconds that a restarted master may answer LOADING, if longer than down-after.
     # It does not cover refused connections.
     master-reboot-down-after-period: 0
@@ -301,6 +303,12 @@ webhooks: []
 #    url: https://events.pagerduty.com/v2/enqueue
 #    format: pagerduty
 #    key-file: /etc/vedette/pagerduty.key
+#  - name: heartbeat
+#    # The ping URL of a monitor that alerts when requests stop, such as healthchecks.io or Cronitor.
+#    url-file: /etc/vedette/heartbeat.url
+#    # The leader posts +heartbeat at this interval, and no events. With format alertmanager, the alert
+#    # VedetteHeartbeat fires until three are missed. Not for chats or PagerDuty.
+#    heartbeat-seconds: 60
 #  - name: messenger
 #    url-file: /etc/vedette/telegram.url
 #    format: telegram

@@ -3,6 +3,42 @@ rule_files: [vedette.rules.yml]
 evaluation_interval: 10s
 
 tests:
+  # A notice never alerts. A sentinel without a majority counts only once there is no leader.
+  - interval: 10s
+    input_series:
+      - series: 'vedette_raft_role{role="leader",instance="s1",job="vedette"}'
+        values: "1x9 0x9"
+      - series: 'vedette_problem{kind="out-of-memory",severity="critical",group="orders",instance="s1",job="vedette"}'
+        values: "1x3 stale"
+      - series: 'vedette_problem{kind="replica-away",severity="warning",group="orders",instance="s1",job="vedette"}'
+        values: "1x9 stale"
+      - series: 'vedette_problem{kind="no-replicas",severity="notice",group="cache",instance="s1",job="vedette"}'
+        values: "1x19"
+      - series: 'vedette_problem{kind="no-majority",severity="critical",instance="s2",job="vedette"}'
+        values: "1x19"
+    alert_rule_test:
+      - alertname: VedetteProblem
+        eval_time: 30s
+        exp_alerts:
+          - exp_labels: { kind: out-of-memory, group: orders, severity: critical }
+            exp_annotations:
+              summary: "orders: out-of-memory"
+              description: "`vedette status` shows the evidence and the remedy."
+      - alertname: VedetteProblem
+        eval_time: 80s
+        exp_alerts:
+          - exp_labels: { kind: replica-away, group: orders, severity: warning }
+            exp_annotations:
+              summary: "orders: replica-away"
+              description: "`vedette status` shows the evidence and the remedy."
+      - alertname: VedetteProblem
+        eval_time: 150s
+        exp_alerts:
+          - exp_labels: { kind: no-majority, severity: critical }
+            exp_annotations:
+              summary: "sentinels: no-majority"
+              description: "`vedette status` shows the evidence and the remedy."
+
   # A master dies and no replica can be promoted: the alert fires after 10 s and resolves when the master returns.
   - interval: 10s
     input_series:

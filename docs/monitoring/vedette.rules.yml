@@ -7,6 +7,12 @@
 groups:
   - name: vedette.recording
     rules:
+      # The leader's list, because only the leader has every sentinel's observations. Without one, every list counts.
+      - record: vedette:problem:max
+        expr: >-
+          max by (kind, severity, group, cluster) (
+            (vedette_problem and on (instance, job) vedette_raft_role{role="leader"} == 1)
+            or (vedette_problem unless on (job) vedette_raft_role{role="leader"} == 1))
       - record: vedette:group_ok:min
         expr: min by (group) (vedette_group_ok and on (instance, job) vedette_fresh == 1)
       - record: vedette:master_up:max
@@ -24,6 +30,20 @@ groups:
 
   - name: vedette.alerts
     rules:
+      - alert: VedetteProblem
+        expr: vedette:problem:max{severity="critical"} > 0
+        for: 10s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ or $labels.group $labels.cluster \"sentinels\" }}: {{ $labels.kind }}"
+          description: "`vedette status` shows the evidence and the remedy."
+      - alert: VedetteProblem
+        expr: vedette:problem:max{severity="warning"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ or $labels.group $labels.cluster \"sentinels\" }}: {{ $labels.kind }}"
+          description: "`vedette status` shows the evidence and the remedy."
       - alert: VedetteMasterDown
         expr: max by (group) (vedette_group_master_odown) == 1
         for: 10s

@@ -19,6 +19,8 @@ const ONE_OFF_LIFETIME_MS: u64 = 15 * 60 * 1000;
 /// Alertmanager ignores an end time that is still in the future on its own clock, so end times are backdated.
 /// Repeating the resolved alert covers a larger clock skew.
 const BACKDATE_MS: u64 = 5000;
+/// The heartbeat alert expires after this many intervals.
+const HEARTBEATS_MISSED: u32 = 3;
 const LABEL: usize = 256;
 const ANNOTATION: usize = 4096;
 
@@ -36,11 +38,16 @@ enum State {
 }
 
 pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
-    Ok(body_at(context, &BTreeSet::new(), Wall(context.event.at_ms)))
+    Ok(body_at(context, &BTreeSet::new(), |_| false, Wall(context.event.at_ms)))
 }
 
-/// `further_ends` are resolved in the same request.
-pub(super) fn body_at(context: &AlertContext<'_>, further_ends: &BTreeSet<ProblemId>, now: Wall) -> Vec<u8> {
+/// `further_ends` are resolved in the same request. An alert that `stays_open` is not resolved.
+pub(super) fn body_at(
+    context: &AlertContext<'_>,
+    further_ends: &BTreeSet<ProblemId>,
+    stays_open: impl Fn(&ProblemId) -> bool,
+    now: Wall,
+) -> Vec<u8> {
     let event = context.event;
     let ended = State::Ended { since_ms: None, at_ms: event.at_ms };
     let (kind, state) = match event.kind.turn() {
@@ -49,14 +56,21 @@ pub(super) fn body_at(context: &AlertContext<'_>, further_ends: &BTreeSet<Proble
         }
         ProblemTransition::Ends(begun) => (begun, ended),
         ProblemTransition::Moment => {
-            (event.kind, State::Firing { since_ms: event.at_ms, for_ms: ONE_OFF_LIFETIME_MS })
+            let heartbeat = context.target.filter.heartbeat().map(|every| every * HEARTBEATS_MISSED);
+            let for_ms = heartbeat.map_or(ONE_OFF_LIFETIME_MS, |lifetime| lifetime.as_millis() as u64);
+            (event.kind, State::Firing { since_ms: event.at_ms, for_ms })
         }
     };
     let mut alerts = vec![alert(&ProblemId::new(kind, event), state, event, context.cluster, now)];
     let always: Vec<_> = event.kind.also_ends().iter().map(|kind| ProblemId::new(*kind, event)).collect();
     let ends = always.iter().chain(further_ends.iter().filter(|id| !always.contains(id)));
-    alerts.extend(ends.map(|id| alert(id, ended, event, context.cluster, now)));
+    alerts.extend(ends.filter(|id| !stays_open(id)).map(|id| alert(id, ended, event, context.cluster, now)));
     Value::Array(alerts).to_string().into_bytes()
+}
+
+pub(super) fn resolve_body(context: &AlertContext<'_>, id: &ProblemId, now: Wall) -> Vec<u8> {
+    let ended = State::Ended { since_ms: None, at_ms: now.as_millis() };
+    json!([alert(id, ended, context.event, context.cluster, now)]).to_string().into_bytes()
 }
 
 pub(super) fn renewal(problems: &[(&ProblemId, &Problem)], cluster: &str, now: Wall) -> Vec<u8> {
@@ -120,6 +134,11 @@ fn labels(id: &ProblemId, event: &Event, cluster: &str) -> Map<String, Value> {
         Scope::Sentinel(sentinel) => label("sentinel", sentinel),
         Scope::Command(_, command) => label("command", command),
         Scope::Webhook(name) => label("webhook", name),
+        Scope::Listed { key, severity } => {
+            label("problem", key);
+            label("kind", key.split('/').next().unwrap_or_default());
+            label("severity", severity);
+        }
         Scope::Whole | Scope::Server(_) => {}
     }
     labels

@@ -83,6 +83,11 @@ pub struct AlertContext<'a> {
 impl AlertContext<'_> {
     /// Stable per event and cluster. The dot separates the signed parts and so must not occur in it.
     fn id(&self) -> String {
+        // Events that are not committed all have the id 0, and receivers must not take them for duplicates.
+        if self.event.id == 0 {
+            let sender = self.event.detail("sender").unwrap_or("leader");
+            return format!("evt_{}_{sender}-{}_0", self.plain_cluster(), self.event.at_ms);
+        }
         format!("evt_{}_{}", self.plain_cluster(), self.event.id)
     }
 
@@ -112,7 +117,7 @@ impl fmt::Debug for HttpRequest {
 pub fn request(event: &Event, target: &Target, cluster: &str, at: Wall) -> Result<HttpRequest, String> {
     let context = AlertContext { event, cluster, target };
     let body = match target.vendor() {
-        Vendor::Alertmanager => alertmanager::body_at(&context, &BTreeSet::new(), at),
+        Vendor::Alertmanager => alertmanager::body_at(&context, &BTreeSet::new(), |_| false, at),
         _ => (target.format.body)(&context)?,
     };
     let HttpRequest { mut headers, body } = unsigned_request(target, body);

@@ -4,7 +4,7 @@
 
 use super::AlertContext;
 use super::render::{self, facts, fit, plain};
-use crate::model::event::EventKind;
+use crate::model::event::{Event, EventKind};
 use crate::model::problem::ProblemTransition;
 use crate::model::problem_id::{ProblemId, Scope};
 use crate::stdx::calendar::rfc3339;
@@ -26,7 +26,7 @@ pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
 pub(super) fn event_body(context: &AlertContext<'_>, legacy_keys: bool) -> Result<Vec<u8>, String> {
     let event = context.event;
     let (action, key) =
-        match opened(context).map(|id| (TRIGGER, id)).or_else(|| Some((RESOLVE, resolved(context)?))) {
+        match opened(event).map(|id| (TRIGGER, id)).or_else(|| Some((RESOLVE, resolved(event)?))) {
             Some((action, id)) => {
                 let legacy = id.legacy().filter(|_| legacy_keys && action == TRIGGER);
                 (action, dedup_key(context, &legacy.unwrap_or(id)))
@@ -48,7 +48,7 @@ pub(super) fn event_body(context: &AlertContext<'_>, legacy_keys: bool) -> Resul
             "timestamp": rfc3339(Wall(event.at_ms)),
             "component": "redis",
             "group": event.group,
-            "class": event.kind.name(),
+            "class": event.detail("kind").filter(|_| event.kind.is_listed()).unwrap_or(event.kind.name()),
             "custom_details": details,
         });
     }
@@ -61,22 +61,23 @@ pub(super) fn resolve_body(context: &AlertContext<'_>, id: &ProblemId) -> Result
 }
 
 /// The problem that the event's own request resolves.
-pub(super) fn resolved(context: &AlertContext<'_>) -> Option<ProblemId> {
-    let kind = match context.event.kind.turn() {
+pub(super) fn resolved(event: &Event) -> Option<ProblemId> {
+    let kind = match event.kind.turn() {
         ProblemTransition::Ends(begun) => begun,
-        ProblemTransition::Begins | ProblemTransition::Moment => *context.event.kind.also_ends().first()?,
+        ProblemTransition::Begins | ProblemTransition::Moment => *event.kind.also_ends().first()?,
     };
-    Some(ProblemId::new(kind, context.event))
+    Some(ProblemId::new(kind, event))
 }
 
-fn opened(context: &AlertContext<'_>) -> Option<ProblemId> {
-    let kind = match context.event.kind {
+/// The problem that the event's request triggers.
+pub(super) fn opened(event: &Event) -> Option<ProblemId> {
+    let kind = match event.kind {
         // A failover that cannot be done keeps the dead master's alert open.
         EventKind::AbortNoGoodReplica | EventKind::AbortReplicaTimeout => EventKind::ODown,
         kind if kind.turn() == ProblemTransition::Begins => kind,
         _ => return None,
     };
-    Some(ProblemId::new(kind, context.event))
+    Some(ProblemId::new(kind, event))
 }
 
 fn envelope(context: &AlertContext<'_>, action: &str, dedup_key: &str) -> Result<Value, String> {
@@ -91,13 +92,14 @@ fn dedup_key(context: &AlertContext<'_>, id: &ProblemId) -> String {
         Scope::Sentinel(sentinel) => format!("sentinel/{sentinel}"),
         Scope::Server(server) => format!("{group}/{server}"),
         Scope::Command(server, command) => format!("{group}/{server}/{}", command.replace(' ', "-")),
+        Scope::Listed { key, .. } => key.clone(),
         Scope::Webhook(name) => format!("webhook/{name}"),
     };
     let name = id.kind.name().trim_start_matches(['+', '-']);
     let key = format!("vedette/{}/{subject}/{name}", context.plain_cluster());
     // Keys of the first release are truncated as before, so that they still match. Newer keys get a hash
     // suffix, because truncation could make two of them equal.
-    if key.len() <= KEY || id.legacy().is_none() {
+    if key.len() <= KEY || (id.legacy().is_none() && id.kind != EventKind::Problem) {
         return fit(&key, KEY, plain);
     }
     let hash = Sha256::digest(&key).iter().take(8).fold(0_u64, |hash, byte| hash << 8 | u64::from(*byte));

@@ -8,7 +8,7 @@ use crate::config::webhook::Filter;
 use crate::model::event::{Event, EventKind};
 use crate::model::problem::ProblemTransition;
 use crate::model::problem_id::{OpenProblems, ProblemId, Scope};
-use crate::stdx::time::Wall;
+use crate::stdx::time::{Duration, Instant, Now, Wall};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
@@ -16,10 +16,16 @@ use std::ops::Bound;
 const REPEAT_ENDS_MS: u64 = 5 * 60 * 1000;
 /// Expired problems are pruned once per this many events, which bounds memory when no ledger list arrives.
 const PRUNE_EVERY: u64 = 1024;
+/// Ended problems are kept up to this number, to resolve them at a pager whose events were dropped.
+const ENDED_KEPT: usize = 4096;
+/// How long the problem of an event such as `+sdown` must last to page. The listed problem of the same outage
+/// comes sooner, so the page has the evidence and the remedy.
+pub(super) const HOLD: Duration = Duration::from_secs(8);
 
 pub(super) struct Problem {
     pub opened_by: Event,
     pub ended_ms: Option<u64>,
+    seen_at: Instant,
 }
 
 #[derive(Default)]
@@ -29,11 +35,13 @@ pub(super) struct Problems {
     /// A ledger list that is newer than the last applied event. It is reconciled once the events catch up.
     pending: Option<OpenProblems>,
     legacy_keys: bool,
+    /// See `AlertUpdate::follows_state`.
+    pub follows_state: bool,
 }
 
 impl Problems {
     /// Applies `event`. Returns the problems that it makes obsolete, which get no end event of their own.
-    pub(super) fn apply(&mut self, event: &Event, now: Wall) -> Vec<ProblemId> {
+    pub(super) fn apply(&mut self, event: &Event, now: Now) -> Vec<ProblemId> {
         if event.id <= self.last_event {
             return Vec::new();
         }
@@ -41,7 +49,7 @@ impl Problems {
         let mut ended = Vec::new();
         match event.kind.turn() {
             ProblemTransition::Begins => {
-                let problem = Problem { opened_by: event.clone(), ended_ms: None };
+                let problem = Problem { opened_by: event.clone(), ended_ms: None, seen_at: now.mono };
                 self.known.insert(ProblemId::new(event.kind, event), problem);
             }
             ProblemTransition::Ends(kind) => {
@@ -60,7 +68,7 @@ impl Problems {
             }
         }
         if event.id.is_multiple_of(PRUNE_EVERY) {
-            self.prune(now);
+            self.prune(now.wall);
         }
         if let Some(open) = self.pending.take() {
             self.reconcile(open, now);
@@ -68,7 +76,7 @@ impl Problems {
         ended
     }
 
-    pub(super) fn reconcile(&mut self, open: OpenProblems, now: Wall) {
+    pub(super) fn reconcile(&mut self, open: OpenProblems, now: Now) {
         self.legacy_keys = !open.fleet_upgraded;
         if open.as_of != self.last_event {
             self.pending = (open.as_of > self.last_event).then_some(open);
@@ -82,12 +90,15 @@ impl Problems {
                 && listed.remove(id).is_none()
                 && OpenProblems::KINDS.contains(&id.kind)
             {
-                problem.ended_ms = Some(now.as_millis());
+                problem.ended_ms = Some(now.wall.as_millis());
             }
         }
-        self.known
-            .extend(listed.into_iter().map(|(id, opened_by)| (id, Problem { opened_by, ended_ms: None })));
-        self.prune(now);
+        self.known.extend(
+            listed
+                .into_iter()
+                .map(|(id, opened_by)| (id, Problem { opened_by, ended_ms: None, seen_at: now.mono })),
+        );
+        self.prune(now.wall);
     }
 
     /// True until the whole fleet is upgraded: a sentinel of the first release may become leader, and it
@@ -98,6 +109,36 @@ impl Problems {
 
     pub(super) fn is_open(&self, id: &ProblemId) -> bool {
         self.known.get(id).is_some_and(|problem| problem.ended_ms.is_none())
+    }
+
+    pub(super) fn get(&self, id: &ProblemId) -> Option<&Problem> {
+        self.known.get(id)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&ProblemId, &Problem)> {
+        self.known.iter()
+    }
+
+    /// Only the owner of a webhook is told that it is disabled, so other sentinels look here.
+    pub(super) fn is_disabled(&self, webhook: &str) -> bool {
+        let scope = Scope::Webhook(webhook.to_owned());
+        self.is_open(&ProblemId {
+            kind: EventKind::WebhookDisabled,
+            scope,
+            group: String::new(),
+            listed: None,
+        })
+    }
+
+    /// When an open problem has lasted long enough to page. `None` if it need not wait.
+    pub(super) fn held_until(&self, problem: &Problem, filter: &Filter) -> Option<Instant> {
+        let waits = self.follows_state && filter.is_default() && !problem.opened_by.kind.is_listed();
+        (waits && problem.ended_ms.is_none()).then(|| problem.seen_at + HOLD)
+    }
+
+    /// Whether the alert of the ended problem `id` is shared with one that is still open.
+    pub(super) fn keeps_open(&self, id: &ProblemId, filter: &Filter) -> bool {
+        self.open_as(id, filter).is_some_and(|open| open.listed.is_some() || id.listed.is_some())
     }
 
     /// The alerts to resolve along with `event`. `ended` is what [`Problems::apply`] returned for it.
@@ -126,27 +167,32 @@ impl Problems {
         &'a self,
         after: Option<&ProblemId>,
         filter: &'a Filter,
-        now: Wall,
+        now: Now,
     ) -> impl Iterator<Item = (&'a ProblemId, &'a Problem)> + use<'a> {
         let mut previous = after.cloned();
         let start = after.cloned().map_or(Bound::Unbounded, Bound::Excluded);
         self.known.range((start, Bound::Unbounded)).filter_map(move |(id, problem)| {
             let repeated = previous.as_ref().is_some_and(|previous| previous.is_same_alert(id));
-            if repeated || !filter.covers(id) || is_expired(problem, now) {
+            if repeated || !filter.covers(id) || is_expired(problem, now.wall) {
                 return None;
             }
             previous = Some(id.clone());
-            self.known.get_key_value(self.open_as(id, filter).unwrap_or(id))
+            let shown = self.known.get_key_value(self.open_as(id, filter).unwrap_or(id));
+            shown
+                .filter(|(_, problem)| self.held_until(problem, filter).is_none_or(|until| until <= now.mono))
         })
     }
 
-    /// An open problem that the receiver sees as the same alert as `id`.
-    fn open_as(&self, id: &ProblemId, filter: &Filter) -> Option<&ProblemId> {
-        if !matches!(id.scope, Scope::Sentinel(_)) {
-            return self.known.get_key_value(id).map(|(id, _)| id).filter(|id| self.is_open(id));
-        }
-        let same = self.open_from(id.kind, &id.scope);
-        same.take_while(|open| open.scope == id.scope).find(|open| filter.covers(open))
+    /// An open problem that the receiver sees as the same alert as `id`. A listed one is preferred for its remedy.
+    pub(super) fn open_as(&self, id: &ProblemId, filter: &Filter) -> Option<&ProblemId> {
+        let same = self.known.range(id.alert()..).take_while(|(other, _)| other.is_same_alert(id));
+        let mut open = same.filter(|(other, problem)| problem.ended_ms.is_none() && filter.covers(other));
+        let best = match id.scope {
+            // There is one for each group, and the listed one sorts first.
+            Scope::Sentinel(_) => open.next(),
+            _ => open.max_by_key(|(other, problem)| (other.listed.is_some(), problem.opened_by.id)),
+        };
+        best.map(|(id, _)| id)
     }
 
     /// The open problems of this kind, from `scope` on.
@@ -155,13 +201,16 @@ impl Problems {
         kind: EventKind,
         scope: &Scope,
     ) -> impl Iterator<Item = &'a ProblemId> + use<'a> {
-        let first = ProblemId { kind, scope: scope.clone(), group: String::new() };
+        let first = ProblemId { kind, scope: scope.clone(), group: String::new(), listed: None };
         let of_kind = self.known.range(first..).take_while(move |(id, _)| id.kind == kind);
         of_kind.filter(|(_, problem)| problem.ended_ms.is_none()).map(|(id, _)| id)
     }
 
     fn prune(&mut self, now: Wall) {
-        self.known.retain(|_, problem| !is_expired(problem, now));
+        let mut ends: Vec<u64> = self.known.values().filter_map(|problem| problem.ended_ms).collect();
+        let Some(excess) = ends.len().checked_sub(ENDED_KEPT) else { return };
+        let oldest_kept = *ends.select_nth_unstable(excess).1;
+        self.known.retain(|_, problem| !is_expired(problem, now) || problem.ended_ms >= Some(oldest_kept));
     }
 }
 
@@ -172,7 +221,8 @@ fn is_expired(problem: &Problem, now: Wall) -> bool {
 /// Whether `event` makes the ledger drop the problem `id` without an end event.
 fn makes_obsolete(event: &Event, id: &ProblemId) -> bool {
     let same_server = id.server().is_some() && id.server() == event.instance.as_ref();
-    id.group == event.group
+    id.listed.is_none()
+        && id.group == event.group
         && match event.kind {
             EventKind::MonitorEnd => true,
             EventKind::ReplicaGone => same_server,

@@ -41,6 +41,15 @@ pub(super) fn is_bad(kind: EventKind) -> bool {
 
 /// One line with the group, the event summary and the instance.
 pub(super) fn headline(event: &Event) -> String {
+    if let Some(key) = event.detail("problem").filter(|_| event.kind.is_listed()) {
+        let subject =
+            Some(event.group.as_str()).filter(|group| !group.is_empty()).or(event.detail("cluster_name"));
+        return match (event.detail("evidence"), subject) {
+            (Some(evidence), Some(subject)) => format!("{subject}: {evidence}"),
+            (Some(evidence), None) => evidence.to_owned(),
+            (None, _) => format!("resolved: {key}"),
+        };
+    }
     if let Some(id) = event.sentinel_in_trouble() {
         let place = event.instance.as_ref().map_or_else(String::new, |at| format!(" ({at})"));
         let what = if event.kind == EventKind::SDown { "is down" } else { "answers again" };
@@ -137,6 +146,7 @@ pub(super) fn vendor_severity(event: &Event) -> &'static str {
     match (tone(event), event.kind.row().severity) {
         (Tone::Bad, Severity::Warning) => match event.kind {
             EventKind::SDown | EventKind::WebhookDropped | EventKind::WebhookDisabled => "warning",
+            EventKind::Problem if event.detail("severity") == Some("warning") => "warning",
             // The source keeps serving the slots.
             EventKind::MoveFailed => "warning",
             // Clients are still served.

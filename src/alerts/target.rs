@@ -134,6 +134,11 @@ impl Target {
         self.filter.wants(event)
     }
 
+    /// Whether the receiver keeps an alert open until it is resolved.
+    pub(crate) fn is_pager(&self) -> bool {
+        matches!(self.vendor(), Vendor::Alertmanager | Vendor::PagerDuty)
+    }
+
     pub(crate) fn vendor(&self) -> Vendor {
         match self.format.name {
             "alertmanager" => Vendor::Alertmanager,

@@ -8,6 +8,8 @@ use serde_json::json;
 const HEADLINE: usize = 400;
 const VALUE: usize = 150;
 const PAYLOAD: usize = 600;
+/// A problem has few other fields, and its payload ends with the remedy.
+const PROBLEM_PAYLOAD: usize = 1600;
 
 pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     let event = context.event;
@@ -24,7 +26,8 @@ pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
         let (name, value) = (fit(&name, 40, escape_markup), fit(&value, VALUE, escape_markup));
         text.push_str(&format!("{name}: <code>{value}</code>\n"));
     }
-    text.push_str(&format!("<code>{}</code>", fit(&event.payload, PAYLOAD, escape_markup)));
+    let limit = if event.kind.is_listed() { PROBLEM_PAYLOAD } else { PAYLOAD };
+    text.push_str(&format!("<code>{}</code>", fit(&event.payload, limit, escape_markup)));
     let body = json!({
         "chat_id": chat,
         "parse_mode": "HTML",

@@ -108,14 +108,14 @@ enum Command {
     /// Pass the same file and flags that this sentinel is started with. Groups, settings and incidents are
     /// kept.
     Recover(daemons::recover::RecoverOptions),
-    /// Summarize the fleet, then list its groups, servers and sentinels; exit status 1 if any is unhealthy
+    /// Summarize the fleet, then list its problems, groups and sentinels; exit status 1 if it is unhealthy
     Status {
         #[command(flatten)]
         to: SentinelOptions,
         /// Print the full status as JSON
         #[arg(long)]
         json: bool,
-        /// Also print the most recent raw events
+        /// List every problem and group, and the most recent raw events
         #[arg(long, short)]
         verbose: bool,
     },
@@ -299,6 +299,11 @@ pub fn main() -> ExitCode {
             ExitCode::from(failure.status)
         }
     }
+}
+
+/// Parses a `vedette ...` line without running it. Tests use this on the commands that remedies print.
+pub fn check_command_line(line: &str) -> Result<(), String> {
+    Cli::try_parse_from(line.split_whitespace()).map(drop).map_err(|error| error.to_string())
 }
 
 fn run(cli: Cli) -> Result<(), Failure> {

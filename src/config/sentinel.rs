@@ -277,6 +277,8 @@ pub struct MasterConfig {
     /// Milliseconds; 0: never.
     #[serde(default = "defaults::forget_replicas_after_ms")]
     pub forget_replicas_after: u64,
+    #[serde(default = "defaults::yes", with = "yes_no", skip_serializing_if = "defaults::is_yes")]
+    pub switchover_when_slow: bool,
     /// This and the next key include what the group inherits from its cluster.
     #[serde(default, skip_serializing_if = "Durability::is_async")]
     pub durability: Durability,
@@ -399,6 +401,9 @@ pub mod defaults {
     }
     pub fn yes() -> bool {
         true
+    }
+    pub(crate) fn is_yes(value: &bool) -> bool {
+        *value
     }
     pub fn quorum() -> usize {
         2

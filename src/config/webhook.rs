@@ -5,10 +5,12 @@ use super::ConfigError;
 use super::sentinel::defaults;
 use super::validate::{is_group_name, is_http_url};
 use super::yes_no;
+use crate::model::alert::NO_MAJORITY;
 use crate::model::event::{CATALOGUE, Event, EventKind, Severity};
 use crate::model::problem::ProblemTransition;
 use crate::model::problem_id::ProblemId;
 use crate::stdx::glob;
+use crate::stdx::time::Duration;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -32,6 +34,7 @@ pub const PAIRING_FORMATS: &[&str] = &["pagerduty", "alertmanager"];
 pub const CHAT_FORMATS: &[&str] = &["slack", "teams", "discord", "telegram"];
 /// Headers that the HTTP client sets itself.
 const RESERVED_HEADERS: &[&str] = &["host", "content-length", "transfer-encoding", "connection"];
+const HEARTBEAT_SECONDS: std::ops::RangeInclusive<u64> = 1..=86_400;
 const HEADERS_MAX: usize = 32;
 const HEADER_BYTES_MAX: usize = 4096;
 pub const TEMPLATE_BYTES_MAX: usize = 64 * 1024;
@@ -92,6 +95,9 @@ pub struct WebhookConfig {
     /// File with the proxy URL, for a URL with credentials: `http://user:password@host:port`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy_file: Option<PathBuf>,
+    /// Send `+heartbeat` at this interval instead of events, to a monitor that alerts when it stops.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub heartbeat_seconds: Option<u64>,
 }
 
 impl WebhookConfig {
@@ -116,6 +122,7 @@ impl WebhookConfig {
             allow_private: false,
             proxy: None,
             proxy_file: None,
+            heartbeat_seconds: None,
         }
     }
 
@@ -126,6 +133,7 @@ impl WebhookConfig {
             severity: self.severity,
             groups: self.groups.clone(),
             needs_resolve: PAIRING_FORMATS.contains(&self.format.as_str()),
+            heartbeat: self.heartbeat_seconds.map(Duration::from_secs),
             is_chat: CHAT_FORMATS.contains(&self.format.as_str()),
         }
     }
@@ -142,6 +150,7 @@ pub struct Filter {
     needs_resolve: bool,
     /// The receiver is a chat service.
     is_chat: bool,
+    heartbeat: Option<Duration>,
 }
 
 impl Filter {
@@ -149,17 +158,34 @@ impl Filter {
         if event.kind == EventKind::WebhookTest {
             return event.payload == self.webhook;
         }
-        let its_group = self.includes_group(&event.group);
+        if self.heartbeat.is_some() {
+            return false;
+        }
+        // A lost majority affects every group.
+        let its_group = self.includes_group(&event.group) || event.detail("problem") == Some(NO_MAJORITY);
         // A webhook for all groups has just received the same event for another group.
         let duplicate = self.groups.is_empty() && event.detail("same_as").is_some();
-        let unfiltered = self.events.is_empty() && self.severity.is_none();
-        let asked_for = if self.is_chat && unfiltered { event.is_news() } else { self.selects(event.kind) };
+        let asked_for = if self.is_chat && self.is_default() {
+            event.is_news() || event.kind.is_listed()
+        } else {
+            self.selects(event.kind)
+        };
         its_group && !duplicate && (asked_for || (self.needs_resolve && self.resolves_selected(event.kind)))
     }
 
     /// Whether the receiver gets an alert for this problem.
     pub(crate) fn covers(&self, problem: &ProblemId) -> bool {
-        self.includes_group(&problem.group) && self.selects(problem.kind)
+        let kind = if problem.listed.is_some() { EventKind::Problem } else { problem.kind };
+        self.heartbeat.is_none() && self.includes_group(&problem.group) && self.selects(kind)
+    }
+
+    /// Whether the format selects the events, not the operator.
+    pub(crate) fn is_default(&self) -> bool {
+        self.events.is_empty() && self.severity.is_none()
+    }
+
+    pub(crate) fn heartbeat(&self) -> Option<Duration> {
+        self.heartbeat
     }
 
     fn includes_group(&self, group: &str) -> bool {
@@ -239,6 +265,9 @@ pub(super) fn check(key: &str, webhook: &WebhookConfig, errors: &mut Vec<ConfigE
             );
         }
     }
+    if let Some(why) = heartbeat_error(webhook) {
+        refuse("heartbeat-seconds", why.to_owned());
+    }
     let wanted = [
         ("key-file", webhook.key_file.is_some(), format == "pagerduty", "the integration key, for PagerDuty"),
         ("chat", webhook.chat.is_some(), format == "telegram", "the chat's id or @channel, for Telegram"),
@@ -267,6 +296,26 @@ pub(super) fn check(key: &str, webhook: &WebhookConfig, errors: &mut Vec<ConfigE
         if let Err(why) = check_header(name, webhook.headers.get(name).map_or("x", String::as_str)) {
             refuse("headers", format!("'{name}': {why}"));
         }
+    }
+}
+
+fn heartbeat_error(webhook: &WebhookConfig) -> Option<&'static str> {
+    let Some(seconds) = webhook.heartbeat_seconds else {
+        let is_named = webhook.events.iter().any(|name| name == EventKind::Heartbeat.name());
+        return is_named.then_some("is needed for +heartbeat; set it instead of events");
+    };
+    if !HEARTBEAT_SECONDS.contains(&seconds) {
+        Some("expected 1 to 86400")
+    } else if webhook.format == "pagerduty" || CHAT_FORMATS.contains(&webhook.format.as_str()) {
+        Some(
+            "this receiver cannot notice a missing heartbeat; use format generic, cloudevents, alertmanager or template",
+        )
+    } else if !webhook.filter().is_default() || !webhook.groups.is_empty() {
+        Some(
+            "a heartbeat webhook gets no events; remove events, severity and groups, or add a second webhook",
+        )
+    } else {
+        None
     }
 }
 

@@ -3,13 +3,15 @@
 use super::Address;
 use serde::{Deserialize, Serialize};
 
-/// The state of an otherwise healthy group that lacks a critical condition.
-pub(crate) const PROTECTION_REDUCED: &str = "protection-reduced";
 /// The condition that names the servers that a verification found different.
 pub(crate) const IDENTICAL_DATA: &str = "identical-data";
+/// The text of that condition once an operator has decided which side is right.
+pub(crate) const CHOSEN_DATA: &str =
+    "an operator promoted the master, and replicas still hold different data";
 /// The condition that a master lacks while an operator may choose its modified data.
 pub(crate) const UNMODIFIED_MASTER: &str = "unmodified-master";
-const SERVERS_NAMED_MAX: usize = 5;
+/// The condition that a group lacks while its servers belong to a cluster that the sentinels do not know.
+pub(crate) const SUPERVISED_CLUSTER: &str = "supervised-cluster";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -25,17 +27,4 @@ pub struct MissingCondition {
     pub remedy: String,
     /// The group is unhealthy because of it. Otherwise it is a warning.
     pub critical: bool,
-}
-
-impl MissingCondition {
-    /// The text for the command line and the status page.
-    pub(crate) fn sentence(&self, group: &str) -> String {
-        let mut servers: Vec<String> =
-            self.servers.iter().take(SERVERS_NAMED_MAX).map(Address::to_string).collect();
-        if self.servers.len() > servers.len() {
-            servers.push(format!("and {} more", self.servers.len() - servers.len()));
-        }
-        let place = if servers.is_empty() { String::new() } else { format!(" at {}", servers.join(", ")) };
-        format!("{group}{place}: {} (guarantee {}); {}.", self.problem, self.guarantee, self.remedy)
-    }
 }

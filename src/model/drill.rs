@@ -21,6 +21,7 @@ pub enum Scenario {
     Flap,
     KillShard,
     InterruptMove,
+    Slow,
 }
 
 /// An entry in the scenario table.
@@ -85,6 +86,13 @@ pub const SCENARIOS: &[ScenarioRow] = &[
         false,
         true,
         "a master is killed (kill -9) during a slot move: the move must finish by itself",
+    ),
+    row(
+        Scenario::Slow,
+        "slow",
+        false,
+        true,
+        "the master runs only 4% of the time, but is never silent for long",
     ),
 ];
 

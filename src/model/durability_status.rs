@@ -38,17 +38,6 @@ impl DurabilityStatus {
         self.commit_state == Some(CommitState::Refusing) || (self.degraded && self.when_degraded.is_refuse())
     }
 
-    /// The name of the most serious problem.
-    pub(crate) fn problem(&self) -> Option<&'static str> {
-        if self.refuses_writes() {
-            Some("writes-refused")
-        } else if self.degraded {
-            Some("degraded")
-        } else {
-            self.refusal.as_ref().map(|_| "durability-refused")
-        }
-    }
-
     /// Total time degraded, including the current period.
     pub(crate) fn time_degraded_ms(&self, now_ms: u64) -> u64 {
         let current = self.degraded_since_ms.map_or(0, |since| now_ms.saturating_sub(since));

@@ -156,6 +156,9 @@ catalogue! {
     DataDiffersEnd     "-data-differs"                  Notice  "the servers that differed were found identical, or have left the group";
     VerifyFailed       "+verify-failed"                 Warning "a scheduled verification could not compare every replica";
     VerifyFailedEnd    "-verify-failed"                 Notice  "a verification compared every replica again";
+    Problem            "+problem"                       Warning "a problem has lasted long enough for an alert";
+    ProblemEnd         "-problem"                       Warning "the problem has ended";
+    Heartbeat          "+heartbeat"                     Verbose "the sentinels have a leader";
 }
 
 impl EventKind {
@@ -218,6 +221,12 @@ pub struct Event {
 }
 
 impl Event {
+    /// An event that goes only to a webhook. It is not committed, so it has no id.
+    pub(crate) fn local(kind: EventKind, at_ms: u64) -> Event {
+        let (group, payload, details) = Default::default();
+        Event { id: 0, at_ms, kind, group, epoch: 0, instance: None, payload, details }
+    }
+
     pub fn detail(&self, name: &str) -> Option<&str> {
         self.details.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }

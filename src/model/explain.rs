@@ -43,6 +43,9 @@ pub struct Explanation {
     pub candidates: Vec<CandidateExplanation>,
     #[serde(skip_serializing_if = "DurabilityStatus::is_async")]
     pub durability: DurabilityStatus,
+    /// The evidence, while a quorum finds the master slow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slow_master: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,6 +7,9 @@ pub use crate::model::compat::in_incident::*;
 use crate::model::{Address, Epoch, NodeId, Offset};
 use serde::{Deserialize, Serialize};
 
+/// The cause of a switchover that replaces a slow master.
+pub(crate) const SLOW_CAUSE: &str = "slow";
+
 /// The record of one failover, from the old master's last valid reply until the last replica is in sync.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incident {

@@ -1,6 +1,8 @@
 //! Data types shared by the sentinel and the data server. No I/O, failover logic or clock access.
 
 pub mod address;
+#[doc(hidden)]
+pub mod alert;
 pub mod certificate;
 pub mod cluster;
 pub mod commit_stats;
@@ -12,22 +14,30 @@ pub mod durability;
 pub mod durability_status;
 pub mod event;
 pub mod explain;
+pub(crate) mod fsync_stats;
 pub mod ids;
 pub mod incident;
 pub mod info;
 #[doc(hidden)]
 pub mod installation;
 pub mod lease;
+#[doc(hidden)]
+pub mod name_check;
 pub(crate) mod persistence;
 pub mod policy;
 pub mod problem;
 pub(crate) mod problem_id;
+#[doc(hidden)]
+pub mod problems;
 pub(crate) mod recovery;
 pub(crate) mod rotation;
-#[doc(hidden)]
 pub mod safeguard;
+#[doc(hidden)]
+pub mod server_fault;
 pub mod server_stats;
 pub mod settings;
+#[doc(hidden)]
+pub mod software;
 pub mod status;
 pub mod tls_fault;
 pub mod verify;

@@ -66,6 +66,11 @@ pub enum ProblemTransition {
 }
 
 impl EventKind {
+    /// Whether it reports an entry of the list of problems.
+    pub(crate) fn is_listed(self) -> bool {
+        matches!(self, EventKind::Problem | EventKind::ProblemEnd)
+    }
+
     pub fn turn(self) -> ProblemTransition {
         let (sign, rest) = self.name().split_at(1);
         let other = |sign: &str| {
@@ -96,7 +101,7 @@ impl EventKind {
     pub(crate) fn can_end(self, problem: EventKind) -> bool {
         match self {
             EventKind::MonitorEnd if problem.turn() == ProblemTransition::Begins => {
-                !matches!(problem, EventKind::FailoversHeld | EventKind::WebhookDisabled)
+                !matches!(problem, EventKind::FailoversHeld | EventKind::WebhookDisabled | EventKind::Problem)
             }
             EventKind::ReplicaGone => problem.per_instance() && problem.turn() == ProblemTransition::Begins,
             kind => kind.turn() == ProblemTransition::Ends(problem) || kind.also_ends().contains(&problem),
@@ -141,6 +146,8 @@ impl Event {
             EventKind::SDown => !self.payload.starts_with("master "),
             // Either the master answers again (-sdown) or there is another one (+switch-master).
             EventKind::ODownEnd => false,
+            // These describe a state, not a change. The filter adds them for chats.
+            kind if kind.is_listed() => false,
             EventKind::LeaseBack => !self.payload.ends_with("#switched"),
             kind => kind.alarms() || CHAT_EVENTS.contains(&kind),
         }

@@ -15,6 +15,8 @@ pub(crate) struct ProblemId {
     pub scope: Scope,
     /// Empty for a problem of the fleet.
     pub group: String,
+    /// The key in the list of problems. Ids that differ only in this field are one alert.
+    pub listed: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,6 +29,11 @@ pub(crate) enum Scope {
     /// A server and a command that it refuses, such as `CONFIG GET`.
     Command(Address, String),
     Webhook(String),
+    /// A listed problem with an alert of its own. The severity is one of the labels that identify it.
+    Listed {
+        key: String,
+        severity: String,
+    },
 }
 
 /// The problems that the ledger holds as open.
@@ -34,7 +41,7 @@ pub(crate) enum Scope {
 pub(crate) struct OpenProblems {
     /// The id of the newest event in that state.
     pub as_of: u64,
-    /// One opening event for each problem, rebuilt from the state and therefore with id 0.
+    /// One opening event for each problem, rebuilt from the state. Only `+problem` keeps its id.
     pub events: Vec<Event>,
     /// All sentinels are newer than the first release, so every possible leader knows the current alert keys.
     pub fleet_upgraded: bool,
@@ -59,12 +66,16 @@ impl OpenProblems {
         EventKind::VerifyFailed,
         EventKind::Degraded,
         EventKind::DurabilityRefused,
+        EventKind::Problem,
     ];
 }
 
 impl ProblemId {
     /// The problem of `kind` that `event` opens or ends.
     pub(crate) fn new(kind: EventKind, event: &Event) -> ProblemId {
+        if kind == EventKind::Problem {
+            return ProblemId::of_listed(event);
+        }
         let scope = match (event.sentinel_in_trouble(), &event.instance) {
             (Some(id), _) => Scope::Sentinel(id.to_owned()),
             (None, Some(server)) if kind.per_instance() => match refused_command(&event.payload) {
@@ -74,7 +85,27 @@ impl ProblemId {
             _ if kind == EventKind::WebhookDisabled => Scope::Webhook(event.payload.clone()),
             _ => Scope::Whole,
         };
-        ProblemId { kind, scope, group: event.group.clone() }
+        ProblemId { kind, scope, group: event.group.clone(), listed: None }
+    }
+
+    fn of_listed(event: &Event) -> ProblemId {
+        let text = |name| event.detail(name).unwrap_or_default().to_owned();
+        let kind = event.detail("alert").and_then(EventKind::parse).unwrap_or(EventKind::Problem);
+        let scope = match (kind, event.detail("alert_subject").map(str::to_owned), event.instance.clone()) {
+            (EventKind::Problem, ..) => Scope::Listed { key: text("problem"), severity: text("severity") },
+            (EventKind::SDown, Some(id), _) => Scope::Sentinel(id),
+            (EventKind::WebhookDisabled, Some(name), _) => Scope::Webhook(name),
+            (EventKind::CommandRefused, Some(command), Some(server)) => Scope::Command(server, command),
+            (_, _, Some(server)) if kind.per_instance() => Scope::Server(server),
+            _ => Scope::Whole,
+        };
+        ProblemId { kind, scope, group: event.group.clone(), listed: Some(text("problem")) }
+    }
+
+    /// The smallest id of all that a receiver sees as the same alert.
+    pub(crate) fn alert(&self) -> ProblemId {
+        let group = if matches!(self.scope, Scope::Sentinel(_)) { String::new() } else { self.group.clone() };
+        ProblemId { kind: self.kind, scope: self.scope.clone(), group, listed: None }
     }
 
     /// The id that the first release used for this problem, if it differs: one for all servers or webhooks.
@@ -87,6 +118,7 @@ impl ProblemId {
             kind: self.kind,
             scope: Scope::Whole,
             group: self.group.clone(),
+            listed: None,
         })
     }
 
@@ -99,7 +131,7 @@ impl ProblemId {
     pub(crate) fn server(&self) -> Option<&Address> {
         match &self.scope {
             Scope::Server(server) | Scope::Command(server, _) => Some(server),
-            Scope::Whole | Scope::Sentinel(_) | Scope::Webhook(_) => None,
+            Scope::Whole | Scope::Sentinel(_) | Scope::Webhook(_) | Scope::Listed { .. } => None,
         }
     }
 
@@ -111,7 +143,7 @@ impl ProblemId {
 }
 
 /// `CONFIG GET` from `... #command CONFIG GET not permitted: ...`.
-fn refused_command(payload: &str) -> Option<String> {
+pub(crate) fn refused_command(payload: &str) -> Option<String> {
     let (_, text) = payload.split_once("#command ")?;
     let is_name = |word: &&str| !word.is_empty() && word.bytes().all(|b| b.is_ascii_uppercase() || b == b'-');
     let words: Vec<&str> = text.split(' ').take(2).take_while(is_name).collect();

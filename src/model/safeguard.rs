@@ -33,6 +33,10 @@ pub enum Safeguard {
     VerifiedPosition,
     /// A retired server that returns as a master is demoted.
     WatchRetired,
+    /// A server at an address of another group returns to its own.
+    FleetWideIds,
+    /// A server is not taken for the one whose host name leads to it through stale DNS.
+    AnnouncedName,
 }
 
 impl Safeguard {

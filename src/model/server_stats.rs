@@ -1,9 +1,11 @@
 //! Resource figures of one data server, read from its INFO. They are only reported; no decision uses them.
 //!
-//! A figure that the server omits, or that is not a plain number, is `None`. No text from the server is kept.
+//! A figure that the server omits, or that is not a plain number, is `None`. Of the server's text, only
+//! its version is kept.
 
 use super::commit_stats::CommitStats;
 use super::info::Info;
+use super::software::Software;
 use serde::{Deserialize, Serialize};
 
 /// The values of `maxmemory-policy`. Any other is reported as `other`, so that a server cannot create metric
@@ -25,6 +27,8 @@ const POLICIES: [&str; 10] = [
 #[serde(default)]
 #[non_exhaustive]
 pub struct ServerStats {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub software: Option<Software>,
     pub memory: MemoryStats,
     pub clients: ClientStats,
     pub commands: CommandStats,
@@ -101,6 +105,7 @@ impl ServerStats {
     /// Reads a full INFO.
     pub fn read(info: &Info<'_>) -> Self {
         let mut stats = ServerStats {
+            software: Software::read(info),
             persistence: PersistenceStats::read(info),
             commits: CommitStats::read(info),
             ..ServerStats::default()

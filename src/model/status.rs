@@ -3,17 +3,20 @@
 
 use crate::model::certificate::{CertificateFile, ServerCertificate};
 use crate::model::cluster::status::ClusterStatus;
-use crate::model::condition::{MissingCondition, PROTECTION_REDUCED};
+use crate::model::condition::MissingCondition;
 use crate::model::drill::DrillsStatus;
 use crate::model::durability_status::DurabilityStatus;
 use crate::model::event::{Event, EventKind};
 use crate::model::incident::Incident;
 use crate::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
+use crate::model::problems::Problem;
+use crate::model::server_fault::ServerFault;
 use crate::model::server_stats::ServerStats;
 use crate::model::settings::FileReport;
 use crate::model::{Address, Epoch, NodeId, Offset};
 use crate::stdx::tally;
 use serde::{Deserialize, Serialize, Serializer};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -51,7 +54,13 @@ pub struct Status {
     /// The fleet is in observe mode: it changes nothing, so it protects no group.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub observing: bool,
+    /// Most severe first. Read it through `problems::of`, because earlier releases do not report it.
+    #[serde(default)]
+    pub problems: Vec<Problem>,
     pub peers: Vec<PeerStatus>,
+    /// The version that each other sentinel had when it last connected.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub peer_versions: BTreeMap<NodeId, String>,
     pub groups: Vec<GroupStatus>,
     /// The newest events, oldest first.
     pub events: Vec<Event>,
@@ -96,6 +105,11 @@ pub struct PeerStatus {
 }
 
 impl Status {
+    /// The version of this sentinel or of a peer, if it is known.
+    pub(crate) fn sentinel_version(&self, id: NodeId) -> Option<&str> {
+        if id == self.node { Some(&self.version) } else { self.peer_versions.get(&id).map(String::as_str) }
+    }
+
     /// One sentence on which sentinels are missing and the effect on failovers. `None` if none is missing.
     pub fn lost_sentinels(&self) -> Option<String> {
         let lost: Vec<&PeerStatus> = self.peers.iter().filter(|peer| self.is_missing(peer)).collect();
@@ -180,23 +194,12 @@ pub struct GroupStatus {
     pub durability: DurabilityStatus,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_conditions: Vec<MissingCondition>,
+    /// A shard that was given up. It is monitored only to fence servers that return.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub abandoned: bool,
 }
 
 impl GroupStatus {
-    /// `ok`, or the name of the group's problem: its situation, or a problem with its durability.
-    pub(crate) fn state(&self) -> &str {
-        match self.situation.as_str() {
-            "ok" if self.missing_conditions.iter().any(|condition| condition.critical) => {
-                self.durability.problem().unwrap_or(PROTECTION_REDUCED)
-            }
-            // With the master up, the effect on writes matters more than the state of the replicas.
-            situation @ ("ok" | REPLICA_AWAY | "no-replicas" | "none-in-sync" | "sync-quorum-short") => {
-                self.durability.problem().unwrap_or(situation)
-            }
-            situation => situation,
-        }
-    }
-
     /// Why the committed master is not serving clients, as far as this sentinel knows. `None` if it is
     /// serving.
     pub fn why_not_served(&self) -> Option<&'static str> {
@@ -254,6 +257,8 @@ pub struct InstanceStatus {
     /// `None` without TLS, and while the server is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<ServerCertificate>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault: Option<ServerFault>,
 }
 
 /// The source of a bundled master's permission to acknowledge writes, as far as this sentinel knows.

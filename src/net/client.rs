@@ -75,7 +75,8 @@ impl Client {
     ) -> Result<Self, ClientError> {
         let dial = route.ways.dial(address, route.tls.as_deref());
         let stream = timeout(deadline, dial).await.map_err(|_| ClientError::Late)??;
-        Self::over(stream, auth, deadline).await
+        // A backup or a lock request cannot resume on another connection.
+        Self::over(stream.until_name_moves(None), auth, deadline).await
     }
 
     /// Wraps an established connection, plaintext or TLS, and authenticates if `auth` is set.

@@ -12,6 +12,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::sync::oneshot;
 
 /// Settings shared by all outgoing connections.
 #[derive(Clone, Debug)]
@@ -61,7 +62,7 @@ impl Dialer {
         Dialer { names: Names::of_system(Box::new(|_, _, _| {})), nat: Arc::default(), source: None }
     }
 
-    /// Connects to `address`.
+    /// Connects to `address`. Reads fail once its host name has moved to another IP address.
     pub async fn dial(&self, address: &Address, tls: Option<&Connector>) -> Result<Stream, DialError> {
         self.dial_if(address, tls, |_| true).await
     }
@@ -73,6 +74,26 @@ impl Dialer {
         tls: Option<&Connector>,
         allow: impl Fn(IpAddr) -> bool,
     ) -> Result<Stream, DialError> {
+        let (socket, moved) = self.connect(address, allow).await?;
+        let stream = match tls {
+            None => Stream::from(socket),
+            // Verify the certificate against the announced host, not the NAT-mapped one.
+            Some(connector) => {
+                connector.connect(socket, &address.host).await.map_err(|error| match error {
+                    TlsError::Fault(fault) => DialError::Tls(fault),
+                    TlsError::Io(error) => DialError::Io(error),
+                })?
+            }
+        };
+        Ok(stream.until_name_moves(moved))
+    }
+
+    /// Opens the TCP connection. For a host name, the receiver gets a message once the name has moved elsewhere.
+    pub(crate) async fn connect(
+        &self,
+        address: &Address,
+        allow: impl Fn(IpAddr) -> bool,
+    ) -> Result<(TcpStream, Option<oneshot::Receiver<()>>), DialError> {
         let target = self.nat.map(address);
         let found = self.names.find(&target.host).await;
         let mut found = found.map_err(|error| DialError::Name { host: target.host.clone(), error })?;
@@ -90,14 +111,10 @@ impl Dialer {
         };
         // A failure only adds latency.
         let _ = stream.set_nodelay(true);
-        match tls {
-            None => Ok(stream.into()),
-            // Verify the certificate against the announced host, not the NAT-mapped one.
-            Some(connector) => connector.connect(stream, &address.host).await.map_err(|error| match error {
-                TlsError::Fault(fault) => DialError::Tls(fault),
-                TlsError::Io(error) => DialError::Io(error),
-            }),
-        }
+        // Exponential backoff would stall a switchover over a lossy link for many seconds.
+        let _ = socket2::SockRef::from(&stream).set_tcp_thin_linear_timeouts(true);
+        let peer = stream.peer_addr().ok().filter(|_| !target.is_ip());
+        Ok((stream, peer.map(|peer| self.names.watch(&target.host, peer.ip()))))
     }
 }
 

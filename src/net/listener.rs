@@ -108,6 +108,8 @@ fn listen(address: SocketAddr, backlog: u32) -> io::Result<std::net::TcpListener
         socket.set_only_v6(true)?;
     }
     socket.bind(&address.into())?;
+    // Accepted sockets inherit this. Without exponential backoff, a master on a lossy link hands over sooner.
+    let _ = socket.set_tcp_thin_linear_timeouts(true);
     socket.listen(i32::try_from(backlog).unwrap_or(i32::MAX))?;
     socket.set_nonblocking(true)?;
     Ok(socket.into())

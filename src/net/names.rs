@@ -3,7 +3,11 @@
 //! At most one lookup per name is in flight, so a hung resolver costs one thread per name. A caller waits
 //! briefly for the lookup and then gets the last good addresses. It waits for the whole lookup only if the
 //! name has never resolved.
+//!
+//! The names of open connections are resolved again periodically, because a connection that was opened on a stale
+//! answer would otherwise stay with the wrong server.
 
+use crate::model::name_check::NameCheck;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -12,11 +16,12 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 const FRESH: Duration = Duration::from_secs(1);
-/// How long a caller with a cached result waits for a new one.
+/// How long after the start of a lookup a caller with a cached result still waits for it.
 const GRACE: Duration = Duration::from_millis(100);
 /// Interval of the lookups in `wait_for_move`. The cache limits how many reach the resolver.
 const MOVE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -44,7 +49,22 @@ pub struct Names {
 struct Entry {
     good: Option<(Vec<IpAddr>, Instant)>,
     /// The lookup in flight. It completes once `good` is updated, or with the error.
-    running: Option<watch::Receiver<Option<Result<(), io::ErrorKind>>>>,
+    running: Option<RunningLookup>,
+    connections: Vec<OpenConnection>,
+    /// The task that checks `connections`.
+    checker: Option<JoinHandle<()>>,
+}
+
+#[derive(Clone)]
+struct RunningLookup {
+    result: watch::Receiver<Option<Result<(), Arc<io::Error>>>>,
+    started_at: Instant,
+}
+
+struct OpenConnection {
+    ip: IpAddr,
+    check: NameCheck,
+    moved: oneshot::Sender<()>,
 }
 
 impl Names {
@@ -71,7 +91,7 @@ impl Names {
         let (mut running, good) = {
             let mut known = self.known.lock();
             if known.len() >= NAMES_MAX && !known.contains_key(host) {
-                known.retain(|_, entry| entry.running.is_some());
+                known.retain(|_, entry| entry.running.is_some() || entry.checker.is_some());
             }
             let entry = known.entry(host.to_owned()).or_default();
             if let Some((good, at)) = &entry.good
@@ -82,22 +102,67 @@ impl Names {
             let running = entry.running.clone().unwrap_or_else(|| self.start_lookup(host, entry));
             (running, entry.good.as_ref().map(|(good, _)| good.clone()))
         };
+        let deadline = running.started_at + GRACE;
         let answered = async {
-            match running.wait_for(Option::is_some).await {
-                Ok(answer) => answer.unwrap_or(Err(io::ErrorKind::Other)),
+            match running.result.wait_for(Option::is_some).await {
+                Ok(answer) => answer.clone().and_then(Result::err),
                 // The runtime is shutting down.
-                Err(_) => Err(io::ErrorKind::Interrupted),
+                Err(_) => Some(Arc::new(io::ErrorKind::Interrupted.into())),
             }
         };
-        let answer = match &good {
+        let error = match &good {
             None => answered.await,
-            Some(_) => tokio::time::timeout(GRACE, answered).await.unwrap_or(Err(io::ErrorKind::TimedOut)),
+            Some(_) => tokio::time::timeout_at(deadline, answered).await.unwrap_or_default(),
         };
         let now = self.known.lock().get(host).and_then(|entry| entry.good.clone());
-        match (answer, now.map(|(good, _)| good).or(good)) {
+        match (error, now.map(|(good, _)| good).or(good)) {
             (_, Some(good)) => Ok(good),
-            (answer, None) => Err(answer.err().unwrap_or(io::ErrorKind::NotFound).into()),
+            (Some(error), None) => Err(io::Error::new(error.kind(), error)),
+            (None, None) => Err(io::ErrorKind::NotFound.into()),
         }
+    }
+
+    /// Registers a connection to `host` at `ip`. The receiver gets a message once the name has moved elsewhere.
+    pub(super) fn watch(self: &Arc<Self>, host: &str, ip: IpAddr) -> oneshot::Receiver<()> {
+        let (moved, receiver) = oneshot::channel();
+        let mut known = self.known.lock();
+        let entry = known.entry(host.to_owned()).or_default();
+        entry.connections.push(OpenConnection { ip, check: NameCheck::default(), moved });
+        if entry.checker.as_ref().is_none_or(JoinHandle::is_finished) {
+            entry.checker = Some(tokio::spawn(self.clone().check_connections(host.to_owned())));
+        }
+        receiver
+    }
+
+    /// Runs until the last connection to `host` has ended.
+    async fn check_connections(self: Arc<Self>, host: String) {
+        let mut last_answer_at = Instant::now();
+        while let Some(interval) = self.next_check(&host) {
+            tokio::time::sleep(interval).await;
+            // The cache is read instead of the result, because only its time tells a new answer from an old one.
+            let _ = self.find(&host).await;
+            let mut known = self.known.lock();
+            let Some(Entry { good: Some((found, at)), connections, .. }) = known.get_mut(&host) else {
+                continue;
+            };
+            let is_new = *at > last_answer_at;
+            last_answer_at = *at;
+            let has_moved =
+                |open: &mut OpenConnection| open.check.record(is_new.then(|| found.contains(&open.ip)));
+            // The connection may have ended meanwhile.
+            connections.extract_if(.., has_moved).for_each(|open| _ = open.moved.send(()));
+        }
+    }
+
+    fn next_check(&self, host: &str) -> Option<Duration> {
+        let mut known = self.known.lock();
+        let names = known.len();
+        let entry = known.get_mut(host)?;
+        entry.connections.retain(|open| !open.moved.is_closed());
+        if entry.connections.is_empty() {
+            (entry.connections, entry.checker) = (Vec::new(), None);
+        }
+        entry.connections.iter().map(|open| open.check.interval(names)).min()
     }
 
     /// Returns the new addresses of `host` once it resolves to none of `old`.
@@ -127,12 +192,9 @@ impl Names {
             .unwrap_or_default()
     }
 
-    fn start_lookup(
-        self: &Arc<Self>,
-        host: &str,
-        entry: &mut Entry,
-    ) -> watch::Receiver<Option<Result<(), io::ErrorKind>>> {
-        let (sender, running) = watch::channel(None);
+    fn start_lookup(self: &Arc<Self>, host: &str, entry: &mut Entry) -> RunningLookup {
+        let (sender, result) = watch::channel(None);
+        let running = RunningLookup { result, started_at: Instant::now() };
         entry.running = Some(running.clone());
         let (this, host) = (self.clone(), host.to_owned());
         let pending_lookup = (self.lookup)(host.clone());
@@ -151,8 +213,8 @@ impl Names {
                         entry.good = Some((found, Instant::now()));
                         Ok(())
                     }
-                    Ok(_) => Err(io::ErrorKind::NotFound),
-                    Err(error) => Err(error.kind()),
+                    Ok(_) => Err(Arc::new(io::ErrorKind::NotFound.into())),
+                    Err(error) => Err(Arc::new(error)),
                 }
             };
             if let Some((old, new)) = moved {

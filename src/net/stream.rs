@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::sync::oneshot;
 use tokio_rustls::TlsStream;
 
 #[derive(Debug)]
@@ -17,6 +18,7 @@ pub struct Stream {
     head: Vec<u8>,
     /// Accepted on a TLS port because of `tls-allow-plaintext`.
     is_allowed_plaintext: bool,
+    name_moved: Option<oneshot::Receiver<()>>,
 }
 
 #[derive(Debug)]
@@ -27,19 +29,29 @@ enum Wire {
 
 impl From<TcpStream> for Stream {
     fn from(stream: TcpStream) -> Self {
-        Stream { wire: Wire::Plain(stream), head: Vec::new(), is_allowed_plaintext: false }
+        Stream { wire: Wire::Plain(stream), head: Vec::new(), is_allowed_plaintext: false, name_moved: None }
     }
 }
 
 impl From<TlsStream<TcpStream>> for Stream {
     fn from(stream: TlsStream<TcpStream>) -> Self {
-        Stream { wire: Wire::Tls(Box::new(stream)), head: Vec::new(), is_allowed_plaintext: false }
+        Stream {
+            wire: Wire::Tls(Box::new(stream)),
+            head: Vec::new(),
+            is_allowed_plaintext: false,
+            name_moved: None,
+        }
     }
 }
 
 impl Stream {
     pub(crate) fn allowed_plaintext(stream: TcpStream) -> Self {
         Stream { is_allowed_plaintext: true, ..Stream::from(stream) }
+    }
+
+    /// Makes a read fail when `name_moved` gets its message.
+    pub(super) fn until_name_moves(self, name_moved: Option<oneshot::Receiver<()>>) -> Self {
+        Stream { name_moved, ..self }
     }
 
     /// Whether the connection was accepted on a TLS port, with or without TLS.
@@ -119,6 +131,16 @@ impl AsyncRead for Stream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if let Some(Poll::Ready(message)) =
+            self.name_moved.as_mut().map(|moved| Pin::new(moved).poll(context))
+        {
+            self.name_moved = None;
+            if message.is_ok() {
+                self.forget_unsent();
+                // A reset would count as evidence that the peer has crashed.
+                return Poll::Ready(Err(io::Error::other("the host name has moved to another address")));
+            }
+        }
         if !self.head.is_empty() {
             let count = self.head.len().min(buffer.remaining());
             buffer.put_slice(&self.head[..count]);

@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn problems_state_the_effect_on_writes() {
         let mut status = sample::synchronous().groups.remove(0).durability;
-        assert_eq!((problems(&status), status.problem()), (vec![], None));
+        assert!(problems(&status).is_empty());
         status.commit_state = Some(CommitState::Refusing);
         assert!(problems(&status)[0].starts_with("The master refuses writes"));
 
@@ -98,10 +98,8 @@ mod tests {
         status.commit_state = None;
         assert!(problems(&status)[0].starts_with("Degraded since 2026-11-21 22:26:40 UTC: "));
         assert!(problems(&status)[0].ends_with("no write is acknowledged."));
-        assert_eq!(status.problem(), Some("writes-refused"));
         status.when_degraded = WhenDegraded::Continue;
         assert!(problems(&status)[0].ends_with("acknowledged without the sync quorum."));
-        assert_eq!(status.problem(), Some("degraded"));
         assert_eq!(
             summary(&status, 1_795_300_008_000),
             "sync, when-degraded continue, degraded for 12 s in total"
@@ -117,6 +115,5 @@ mod tests {
         };
         assert_eq!(mode(&status), "async (wanted: sync-disk)");
         assert_eq!(problems(&status), ["Durability sync-disk is not in force: h:1 has no append-only file."]);
-        assert_eq!(status.problem(), Some("durability-refused"));
     }
 }

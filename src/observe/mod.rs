@@ -4,11 +4,11 @@
 pub(crate) mod durability;
 pub mod health;
 pub mod json;
+pub(crate) mod overview;
 pub mod prometheus;
 pub mod status_page;
 pub(crate) mod usage;
 pub mod view;
-pub(crate) mod warnings;
 
 use crate::model::status::Status;
 
@@ -18,7 +18,11 @@ pub const STALE_AFTER_MS: u64 = 3_000;
 
 /// Returns a copy marked as not fresh if the snapshot is too old, otherwise `None`.
 pub fn aged(status: &Status, age_ms: u64) -> Option<Status> {
-    (status.fresh && age_ms > STALE_AFTER_MS).then(|| Status { fresh: false, ..status.clone() })
+    (status.fresh && age_ms > STALE_AFTER_MS).then(|| {
+        let mut stale = Status { fresh: false, ..status.clone() };
+        crate::model::problems::refresh(&mut stale);
+        stale
+    })
 }
 
 #[cfg(test)]

@@ -14,6 +14,8 @@ mod cluster;
 mod durability;
 #[path = "prometheus_more.rs"]
 mod more;
+#[path = "prometheus_problems.rs"]
+mod problems;
 #[path = "prometheus_servers.rs"]
 mod servers;
 
@@ -48,6 +50,7 @@ pub fn text(
 ) -> Result<String, prometheus::Error> {
     let metrics = Metrics { registry: Registry::new() };
     sentinel(&metrics, status)?;
+    problems::open(&metrics, status)?;
     groups(&metrics, status)?;
     policy(&metrics, status)?;
     durability::groups(&metrics, status)?;

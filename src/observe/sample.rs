@@ -16,7 +16,7 @@ use crate::model::status::*;
 const VALIDITY: Validity = Validity { not_before_ms: 1_790_000_000_000, not_after_ms: 1_850_000_000_000 };
 
 pub(crate) fn stats() -> ServerStats {
-    let fields = "used_memory:1610612736 used_memory_rss:1700000000 maxmemory:4294967296 \
+    let fields = "vedette_version:0.2.0 used_memory:1610612736 used_memory_rss:1700000000 maxmemory:4294967296 \
         maxmemory_policy:allkeys-lru connected_clients:212 blocked_clients:3 maxclients:10000 \
         rejected_connections:0 total_commands_processed:91000000 instantaneous_ops_per_sec:8400 \
         total_error_replies:17 keyspace_hits:900 keyspace_misses:100 evicted_keys:5 expired_keys:6 \
@@ -46,6 +46,7 @@ pub(crate) fn instance(address: &str, role: &str, offset: u64) -> InstanceStatus
         in_sync_set: role == "slave",
         priority: Some(100),
         lease_ms: (role == "master").then_some(412),
+        fault: None,
         by_replicas: false,
         paused: None,
         zone: None,
@@ -80,6 +81,7 @@ pub(crate) fn group(name: &str, subnet: &str) -> GroupStatus {
         lease_lost: false,
         durability: Default::default(),
         missing_conditions: Vec::new(),
+        abandoned: false,
     }
 }
 
@@ -147,7 +149,9 @@ pub(crate) fn healthy() -> Status {
         fresh: true,
         removed: false,
         observing: false,
+        problems: Vec::new(),
         peers: vec![peer(2), peer(3)],
+        peer_versions: [(2, "0.2.0".into())].into(),
         groups: vec![group("mymaster", "10.0.0"), group("sessions", "10.0.1")],
         events: vec![
             event(

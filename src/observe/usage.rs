@@ -3,7 +3,7 @@
 use crate::model::server_stats::{MemoryStats, ServerStats};
 
 /// `1.5 MiB`. The units are binary, as `mb` and `gb` are in `maxmemory`.
-pub(super) fn size(bytes: u64) -> String {
+pub(crate) fn size(bytes: u64) -> String {
     let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
     match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {
         Some((unit, shift)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),

@@ -53,6 +53,7 @@ pub use fleet::proposals::REMOVED;
 pub use injected_bugs::InjectedBugs;
 pub use monitor::rejection::Rejection;
 pub use monitor::request::{Request, RequestId};
+pub(crate) use node::ProcessReport;
 pub use node::{Sentinel, StartError, recovery};
 use std::collections::BTreeMap;
 

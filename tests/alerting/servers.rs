@@ -141,15 +141,15 @@ fn server_figures_and_certificate_dates_follow_the_servers() {
     assert_eq!(succeeded(&run("promtool", "prometheus", &["check", "metrics"], &scrape())).trim(), "");
 
     let address = format!("127.0.0.1:{port}");
-    let mut args = vec!["status", "--sentinel", &address];
+    let mut args = vec!["status", "--verbose", "--sentinel", &address];
     args.extend(flags.iter().map(String::as_str));
     // The exit status is 1, because these groups have no replicas.
     let status = || String::from_utf8(run(&program, "vedette", &args, "").stdout).unwrap();
     let text = status();
     for expected in [
-        format!("Warning: The last RDB save of 127.0.0.1:{} failed", servers[1].port),
-        format!("Warning: The certificate of 127.0.0.1:{} expires in 10 days", servers[1].port),
-        format!("Warning: The CA in {ca} of sentinel 1 expires in 20 days"),
+        format!("The last RDB save of 127.0.0.1:{} failed", servers[1].port),
+        format!("The certificate of 127.0.0.1:{} expires in 10 days", servers[1].port),
+        format!("The CA in {ca} of sentinel 1 expires in 20 days"),
         " of 64.0 MiB, clients ".to_owned(),
     ] {
         assert!(text.contains(&expected), "{expected} is missing in:\n{text}");

@@ -186,6 +186,35 @@ fn missing_ca_certificates_and_a_bare_secret_are_warnings() {
 }
 
 #[test]
+fn heartbeats_follow_their_url_file_and_keep_it_secret() {
+    let (dir, old, new) = (tempfile::tempdir().unwrap(), Receiver::start(), Receiver::start());
+    let write_url =
+        |to: &Receiver| write(dir.path(), "url", &format!("http://127.0.0.1:{}/secret-token", to.port));
+    let webhook = format!("  - {{ name: alive, url-file: {}, heartbeat-seconds: 1 }}\n", write_url(&old));
+    old.answer_with(404, "", "no check /secret-token");
+    let sentinel = Sentinel::start(dir.path(), &webhook);
+    assert!(sentinel.status_text("alive", "last_error").contains("404"));
+    write_url(&new);
+    sentinel.wait("heartbeats with different ids arrive", || {
+        BTreeSet::from_iter(new.requests().into_iter().map(|got| got.id)).len() > 1
+    });
+    assert!(new.requests().iter().all(|got| got.event["type"] == "+heartbeat"));
+    assert!(!sentinel.process.log().contains("secret-token"));
+
+    let valid = std::fs::read_to_string(dir.path().join("sentinel.yaml")).unwrap();
+    for (keys, message) in [
+        ("heartbeat-seconds: 0", "expected 1 to 86400"),
+        ("heartbeat-seconds: 1, format: slack", "cannot notice a missing heartbeat"),
+        ("heartbeat-seconds: 1, groups: [m]", "gets no events"),
+        ("events: [+heartbeat]", "is needed for +heartbeat"),
+    ] {
+        let errors =
+            vedette::config::sentinel::parse(&valid.replace("heartbeat-seconds: 1", keys)).unwrap_err();
+        assert!(format!("{errors:?}").contains(message), "{errors:?}");
+    }
+}
+
+#[test]
 fn removing_a_group_resolves_its_pagerduty_alerts() {
     let (dir, pager) = (tempfile::tempdir().unwrap(), Receiver::start());
     let key = write(dir.path(), "key", &"k".repeat(32));

@@ -1,6 +1,7 @@
 //! Tests a full disk, using a small tmpfs in a private mount namespace.
 
 use super::info;
+use crate::support::fleet::Daemon;
 use crate::support::{DEADLINE, Wire, eventually, free_port};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -10,13 +11,13 @@ use std::time::Instant;
 use vedette::resp::Reply;
 
 /// A private tmpfs that is unmounted when the holder process exits.
-struct Disk {
+pub(crate) struct Disk {
     holder: Child,
     dir: tempfile::TempDir,
 }
 
 impl Disk {
-    fn new(size: &str) -> Disk {
+    pub(crate) fn new(size: &str) -> Disk {
         let dir = tempfile::tempdir().unwrap();
         let script =
             format!("mount -t tmpfs -o size={size} tmpfs \"$0\" && touch \"$0/mounted\" && exec sleep 600");
@@ -44,9 +45,28 @@ impl Disk {
     }
 
     /// The path of a file on the tmpfs, as seen from outside the namespace.
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         let inside = self.dir.path().strip_prefix("/").unwrap();
         Path::new("/proc").join(self.holder.id().to_string()).join("root").join(inside).join(name)
+    }
+
+    /// Starts a server with an AOF on the tmpfs. `command` is the program and its subcommand.
+    pub(crate) fn daemon(&self, command: &[&str], log: PathBuf) -> Daemon {
+        let port = free_port();
+        let (holder, port_text, dir) =
+            (self.holder.id().to_string(), port.to_string(), self.dir.path().to_str().unwrap());
+        let directives = ["--port", &port_text, "--bind", "127.0.0.1", "--appendonly", "yes", "--dir", dir];
+        let args =
+            [&["--mount", "--target", &holder], command, &directives, &["--repl-diskless-sync-delay", "0"]]
+                .concat();
+        Daemon::new(
+            "on-tmpfs".into(),
+            port,
+            "nsenter".into(),
+            args.into_iter().map(String::from).collect(),
+            log,
+        )
+        .started()
     }
 
     fn server(&self, fsync: &str) -> (Child, u16) {

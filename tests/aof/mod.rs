@@ -1,7 +1,7 @@
 //! AOF tests with real processes: crash recovery, Redis compatibility and disk failures.
 
 mod crash;
-mod disk_full;
+pub(crate) mod disk_full;
 mod exchange;
 mod modified;
 mod modified_fleet;

@@ -5,6 +5,7 @@ mod commands;
 mod drill;
 mod import;
 mod interrupted_moves;
+mod lost_shards;
 pub mod mock_sentinel;
 mod moves;
 mod moves_on_disk;

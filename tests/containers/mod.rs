@@ -1,6 +1,7 @@
 //! What containers need: settings from variables, health probes and the proxy.
 
 mod daemons;
+mod dns;
 mod health;
 mod proxy;
 mod scale_up;

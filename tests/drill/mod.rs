@@ -57,7 +57,7 @@ fn every_scenario_passes_and_leaves_nothing_behind() {
     let cards = scorecards(&output);
     let names: Vec<&str> = cards.iter().map(|card| card["scenario"].as_str().unwrap()).collect();
     let on_a_group = ["kill", "hang", "isolate", "planned", "leader-and-master", "restart-empty", "flap"];
-    assert_eq!(names, [on_a_group.as_slice(), &["kill-shard", "interrupt-move"]].concat());
+    assert_eq!(names, [on_a_group.as_slice(), &["kill-shard", "interrupt-move", "slow"]].concat());
     for card in &cards {
         assert_eq!(card["verdict"], "passed", "{}: {}", card["scenario"], card["summary"]);
         assert_eq!(card["writes"]["lost"], 0);
@@ -74,9 +74,9 @@ fn every_scenario_passes_and_leaves_nothing_behind() {
     }
     assert_eq!(output.status.code(), Some(0));
     let page = std::fs::read_to_string(&html).unwrap();
-    assert!(page.contains("All 9 drills passed") && page.matches("<svg").count() == 9);
+    assert!(page.contains("All 10 drills passed") && page.matches("<svg").count() == 10);
     let xml = std::fs::read_to_string(&junit).unwrap();
-    assert_eq!((xml.matches("<testsuite ").count(), xml.matches("<failure").count()), (9, 0));
+    assert_eq!((xml.matches("<testsuite ").count(), xml.matches("<failure").count()), (10, 0));
     let left: Vec<_> = std::fs::read_dir(&scratch).unwrap().flatten().map(|entry| entry.path()).collect();
     assert!(left.is_empty(), "{left:?}");
     eventually("no process of a fleet is left", || !any_process_mentions(&scratch));

@@ -44,7 +44,8 @@ fn a_reload_applies_the_mode_and_a_missing_condition_then_makes_the_group_unheal
         .sentinels(1)
         .extra(format!("    durability: async\n{PATIENT_RAFT}"))
         .start();
-    await_status(&fleet, 0, "(guarantee P3); add `require-supervision yes`");
+    await_status(&fleet, 0, "(guarantee P3)");
+    await_status(&fleet, 0, "Add `require-supervision yes`");
 
     let file = fleet.dir.path().join("sentinel-1.yaml");
     let edited = std::fs::read_to_string(&file).unwrap().replace("durability: async", "durability: sync");
@@ -53,7 +54,7 @@ fn a_reload_applies_the_mode_and_a_missing_condition_then_makes_the_group_unheal
     assert_eq!(info_field(fleet.data[0].port, "vedette_durability").as_deref(), Some("async"));
     fleet.sentinels[0].signal(Signal::HUP);
     await_status(&fleet, 1, "Durability: sync,");
-    await_status(&fleet, 1, &format!("Unhealthy: {GROUP} needs attention (protection-reduced)"));
+    await_status(&fleet, 1, &format!("Unhealthy: {GROUP} needs attention (require-supervision)"));
 
     for server in &fleet.data {
         fleet.write(server.port, &["CONFIG", "SET", "require-supervision", "yes"]);

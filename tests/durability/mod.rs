@@ -3,6 +3,7 @@
 mod fleet;
 mod fleet_cluster;
 mod in_force;
+mod isolated_master;
 mod server;
 mod server_cluster;
 mod server_failures;

@@ -1,6 +1,9 @@
 //! Tests the status page of a real fleet in headless Chromium. A script drives the page while this module
 //! injects faults.
 
+mod clusters;
+mod versions;
+
 use crate::support::DEADLINE;
 use crate::support::fleet::{Fleet, PATIENT_RAFT};
 use std::io::{BufRead, BufReader};
@@ -15,6 +18,23 @@ impl Drop for Script {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
+}
+
+/// Runs a script of this folder and passes each line of its output to `on_line`. Returns the lines.
+fn run_script(name: &str, args: &[&str], mut on_line: impl FnMut(&str)) -> Result<Vec<String>, String> {
+    let child = Command::new("python3")
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/page").join(name))
+        .args(args)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::inherit())
+        .spawn()
+        .expect("python3 (the Debian package is 'python3')");
+    let mut script = Script(child);
+    let lines = BufReader::new(script.0.stdout.take().unwrap()).lines();
+    let output: Vec<String> = lines.map(Result::unwrap).inspect(|line| on_line(line)).collect();
+    let is_done = script.0.wait().unwrap().success() && output.last().is_some_and(|line| line == "done");
+    if is_done { Ok(output) } else { Err(output.join("\n")) }
 }
 
 /// The `http` address in a sentinel's configuration.
@@ -39,29 +59,14 @@ fn page_shows_and_triggers_a_failover() {
     let first = fleet.master().unwrap();
     // Use a follower: its page shows the same state and forwards actions to the leader.
     let follower = (fleet.leader() + 1) % 3;
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/page/person.py");
-    let child = Command::new("python3")
-        .arg(script)
-        .args([page_of(&fleet, follower), first.to_string(), "ops".into(), "a long enough secret".into()])
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::inherit())
-        .spawn()
-        .expect("python3 (the Debian package is 'python3')");
-    let mut script = Script(child);
-    let lines = BufReader::new(script.0.stdout.take().unwrap()).lines();
-    let mut output = Vec::new();
-    for line in lines {
-        let line = line.unwrap();
+    let args = [&page_of(&fleet, follower), &first.to_string(), "ops", "a long enough secret"];
+    let output = run_script("person.py", &args, |line| {
         if line == "kill the master" {
             let index = fleet.index_of(first);
             fleet.data[index].kill();
         }
-        output.push(line);
-    }
-    let status = script.0.wait().unwrap();
-    assert!(status.success(), "{}\n{}", output.join("\n"), fleet.logs());
-    assert_eq!(output.last().map(String::as_str), Some("done"), "{output:?}");
+    });
+    let output = output.unwrap_or_else(|output| panic!("{output}\n{}", fleet.logs()));
     let moved: u16 = output.iter().find_map(|line| line.strip_prefix("moved to ")).unwrap().parse().unwrap();
     fleet.wait("every sentinel reports the master that the page shows", DEADLINE, || {
         fleet.sentinels.iter().all(|sentinel| fleet.named_by(sentinel) == Some(moved))

@@ -103,6 +103,46 @@ fn verification_records_keep_their_bytes_and_their_effect() {
     assert!(!String::from_utf8_lossy(&ledger.encode()).contains("verification"));
 }
 
+/// A cluster is adopted with two pending shards. One is abandoned, first by an entry that omits a slot.
+#[test]
+fn lost_shard_records_keep_their_bytes_and_their_effect() {
+    let (mut ledger, mut sizes) = (Ledger::default(), Vec::new());
+    for (index, line) in (1..).zip(include_str!("level-8/lost-shards.bin").lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        ledger.apply(index, &entry);
+        for map in ledger.clusters.values().map(|cluster| &cluster.map) {
+            assert_eq!(map.validate(), Ok(()));
+            sizes.push((map.shards.len(), map.moves.len()));
+        }
+    }
+    assert_eq!(sizes, [(3, 0), (3, 1), (3, 1), (2, 0)]);
+    let stored = String::from_utf8(ledger.encode()).unwrap();
+    for field in [
+        r#""comparison":{"pending":["c"],"version":{"layout":2,"revision":9},"abandoned":"100-199"}"#,
+        r#""abandoned_in_layout":10000002"#,
+        r#""discovered_in":"0707"#,
+    ] {
+        assert!(stored.contains(field), "{field} in {stored}");
+    }
+}
+
+/// The entries open an alert, repeat it, raise its severity, and end it along with a lost majority.
+#[test]
+fn alerts_keep_their_bytes_and_their_effect() {
+    let (mut ledger, mut events) = (Ledger::default(), Vec::new());
+    for (index, line) in (1..).zip(include_str!("level-8/alerts.bin").lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        events.push(String::from_iter(ledger.apply(index, &entry).iter().map(|event| event.kind.name())));
+        let stored = String::from_utf8(ledger.encode()).unwrap();
+        assert_eq!(stored.contains(r#""alerts":{"none-in-sync/orders":{"alert":{"#), matches!(index, 2..=4));
+        assert_eq!(stored.contains(r#""event_id":1,"at_ms":1800000001000"#), matches!(index, 2 | 3));
+        assert_eq!(Ledger::decode(stored.as_bytes()).unwrap(), ledger);
+    }
+    assert_eq!(events[1..], ["+problem", "", "-problem+problem", "-problem-problem"]);
+}
+
 /// The reports are: modified, unmodified in an earlier epoch, and unmodified.
 #[test]
 fn modified_master_records_keep_their_bytes_and_their_effect() {
@@ -116,6 +156,31 @@ fn modified_master_records_keep_their_bytes_and_their_effect() {
             matches!(index, 3 | 4)
         );
     }
+}
+
+#[test]
+fn slow_master_records_keep_their_bytes_and_their_effect() {
+    let finding = r#""slow_master":{"address":"10.0.0.1:6379","evidence":"30 of 40 probes were late","last_attempt":{"number":1,"at_ms":1800000002000,"epoch":3}}"#;
+    let mut ledger = Ledger::default();
+    for (index, line) in (1..).zip(include_str!("level-8/slow-master.bin").lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        ledger.apply(index, &entry);
+        assert_eq!(String::from_utf8_lossy(&ledger.encode()).contains(finding), matches!(index, 3 | 4));
+    }
+}
+
+/// The swap is committed twice, as when a leader repeats a proposal.
+#[test]
+fn address_swaps_keep_their_bytes_and_their_effect() {
+    let mut ledger = Ledger::default();
+    for (index, line) in (1..).zip(include_str!("level-8/swap-addresses.bin").lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        ledger.apply(index, &entry);
+    }
+    let master = |name| ledger.group(name).map(|group| (group.master.host.as_str(), group.epoch));
+    assert_eq!([master("orders"), master("users")], [Some(("10.0.0.2", 4)), Some(("10.0.0.1", 4))]);
 }
 
 /// The changes are: an address is watched, a master starts there, it stops, and the watch ends.

@@ -1,14 +1,19 @@
 //! Golden tests of fleet scenarios. A line that starts with `>` is a step, and the lines after it are the
 //! resulting events and actions. `VEDETTE_BLESS=1` rewrites the expected output; review it before committing.
 
+mod alerts;
 mod commands_without_leader;
 mod durability_in_force;
 mod feature_level;
 mod incidents;
+mod live_master;
 mod node;
+mod problems;
 mod server_faults;
 mod shutdown;
 mod silence;
+mod slow_master;
+mod slowdown;
 mod storm;
 mod world;
 
@@ -238,6 +243,7 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
     }
     let transcript = std::mem::take(&mut world.transcript);
     world.check(&transcript);
+    world.sentinels.values().flat_map(Sentinel::open_problems).for_each(problems::assert_well_formed);
     transcript
 }
 

@@ -46,8 +46,10 @@ pub struct Node {
     /// The epoch of each promotion.
     pub promoted: Vec<u64>,
     pub wiped: u64,
-    /// Its replicas, each with the time of its last acknowledgement.
-    pub attached: Vec<(Address, u64)>,
+    /// Its replicas, each with the time and offset of its last acknowledgement.
+    pub attached: Vec<(Address, u64, u64)>,
+    /// Reported as `repl_backlog_first_byte_offset`, if set.
+    pub backlog_start: Option<u64>,
     /// Fenced as master, but still streaming to its replicas.
     pub draining: bool,
     /// The divergent data it reported saving when it was last made a replica.
@@ -110,6 +112,7 @@ impl Node {
             promoted: Vec::new(),
             wiped: 0,
             attached: Vec::new(),
+            backlog_start: None,
             draining: false,
             diverged: None,
             writes_wait_until: 0,
@@ -301,7 +304,7 @@ impl Node {
                 self.set_version = number(7);
                 self.peers = split_list(args.get(8));
                 let attached =
-                    self.attached.iter().filter(|(at, _)| self.peers.contains(&at.to_string())).count();
+                    self.attached.iter().filter(|(at, ..)| self.peers.contains(&at.to_string())).count();
                 self.renewed_by_replicas = durability.is_some() && (1..=attached as u64).contains(&number(6));
                 self.durability = durability;
                 Reply::Array(vec![
@@ -400,6 +403,9 @@ impl Node {
             .field("aof_enabled", u8::from(self.append_only))
             .field("run_id", format!("{:040x}", self.incarnation * 100_000 + u64::from(self.address.port)));
         info.field("loading", u8::from(self.fault == ServerFault::Loading));
+        if self.append_only && self.fault == ServerFault::CannotPersist {
+            info.field("aof_last_write_status", "err");
+        }
         info.section("Replication").field("role", if self.master { "master" } else { "slave" });
         if let Some(master) = &self.follows {
             info.field("master_host", &master.host).field("master_port", master.port);
@@ -407,16 +413,19 @@ impl Node {
         info.field("master_link_status", if self.link_up { "up" } else { "down" });
         info.field("slave_repl_offset", self.offset).field("slave_priority", self.priority);
         let state = if self.slow_to_count { "wait_bgsave" } else { "online" };
-        for (at, (replica, acknowledged_at)) in self.attached.iter().enumerate() {
+        for (at, (replica, acknowledged_at, offset)) in self.attached.iter().enumerate() {
             let lag = now.saturating_sub(*acknowledged_at) / 1000;
             info.field(
                 &format!("slave{at}"),
-                format!("ip={},port={},state={state},lag={lag}", replica.host, replica.port),
+                format!("ip={},port={},state={state},offset={offset},lag={lag}", replica.host, replica.port),
             );
         }
         info.field("master_replid", format!("{:040x}", self.replid));
         info.field("master_replid2", format!("{:040x}", self.replid2));
         info.field("master_repl_offset", self.offset).field("second_repl_offset", self.offset2 + 1);
+        if let Some(start) = self.backlog_start {
+            info.field("repl_backlog_first_byte_offset", start);
+        }
         if let Some(began) = self.began_empty {
             info.field("uptime_in_seconds", (now as i64 - began) / 1000)
                 .field("rdb_last_load_keys_loaded", 0)

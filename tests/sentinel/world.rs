@@ -1,10 +1,13 @@
 //! Three sentinel cores and a few data servers connected in memory, with scripted faults, 1 ms messages and
 //! fixed seeds. Relevant output goes to the transcript.
 
+mod probe_rate;
 mod recovery;
+mod webhooks;
 
 use super::node::Node;
 use super::server_faults::ServerFault;
+use super::slowdown::Slowdowns;
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::config::sentinel::{SentinelConfig, parse};
 use vedette::consensus::{Persist, Stored};
@@ -44,6 +47,8 @@ pub struct World {
     backup: (BTreeMap<u64, Stored>, u64),
     /// IDs of the sentinels that published on the hello channel.
     pub hellos: BTreeSet<u64>,
+    pub webhooks: webhooks::Webhooks,
+    pub slowdowns: Slowdowns,
 }
 
 enum Message {
@@ -86,6 +91,8 @@ impl World {
             disks: BTreeMap::new(),
             backup: Default::default(),
             hellos: BTreeSet::new(),
+            webhooks: Default::default(),
+            slowdowns: Slowdowns::default(),
         };
         for &(_, first, replicas) in groups {
             for port in first..=first + replicas {
@@ -136,6 +143,7 @@ impl World {
         let (sentinel, actions) =
             Sentinel::new(&self.configs[&id], identity, stored, id, now, BTreeMap::new()).unwrap();
         self.sentinels.insert(id, sentinel);
+        self.start_delivery(id);
         self.execute_all(id, actions);
     }
 
@@ -277,10 +285,14 @@ impl World {
 
     fn replicate(&mut self) {
         let before = self.nodes.clone();
-        let mut attached: BTreeMap<&Address, Vec<(Address, u64)>> = BTreeMap::new();
+        let mut attached: BTreeMap<&Address, Vec<_>> = BTreeMap::new();
         for other in before.values().filter(|other| other.alive && other.link_up) {
             if let Some(master) = &other.follows {
-                attached.entry(master).or_default().push((other.address.clone(), other.heard_at));
+                attached.entry(master).or_default().push((
+                    other.address.clone(),
+                    other.heard_at,
+                    other.offset,
+                ));
             }
         }
         for node in self.nodes.values_mut() {
@@ -330,11 +342,12 @@ impl World {
                 if server.fault == ServerFault::Busy && words[0] == "SCRIPT" {
                     server.fault = ServerFault::None;
                 }
-                let reply = match server.fault.refusal(&words[0]) {
+                let mut reply = match server.fault.refusal(&words[0]) {
                     Some(refusal) => Reply::Error(refusal.to_owned()),
                     None => server.command(self.now, &words),
                 };
-                self.push(1, to, Message::Input(Input::Replied { instance: node, request, reply }));
+                let delay = 1 + self.slowdowns.apply(self.now, to, node.port, &words, &mut reply);
+                self.push(delay, to, Message::Input(Input::Replied { instance: node, request, reply }));
             }
         }
     }
@@ -357,6 +370,7 @@ impl World {
     }
 
     fn execute_all(&mut self, id: u64, actions: Vec<Action>) {
+        self.run_delivery(id, &actions);
         for action in actions {
             match action {
                 Action::SendPeer { to, message } => {
@@ -364,7 +378,7 @@ impl World {
                         self.push(1, to, Message::Input(Input::Peer { from: id, message }));
                     }
                 }
-                Action::Dial { instance, .. } => self.dial(id, instance),
+                Action::Dial { instance, timeout_ms } => self.dial(id, instance, timeout_ms),
                 Action::Hangup { instance } => {
                     self.links.remove(&(id, instance.clone()));
                     self.push(1, id, Message::Input(Input::LinkDown { instance, why: LinkError::Reset }));
@@ -438,15 +452,16 @@ impl World {
         }
     }
 
-    fn dial(&mut self, id: u64, instance: Address) {
+    fn dial(&mut self, id: u64, instance: Address, timeout_ms: u64) {
         let node = &self.nodes[&instance];
         let unseen = self.blind.contains(&(id, instance.clone()));
         let (delay, input) = if node.hidden || unseen || node.fault == ServerFault::NoDescriptors {
-            (200, Input::LinkDown { instance, why: LinkError::Timeout })
+            (timeout_ms.min(200), Input::LinkDown { instance, why: LinkError::Timeout })
         } else if !node.alive {
             (1, Input::LinkDown { instance, why: LinkError::Refused })
         } else {
             self.links.insert((id, instance.clone()), node.incarnation);
+            self.slowdowns.reconnect(id, instance.port);
             (1, Input::LinkUp { instance })
         };
         self.push(delay, id, Message::Input(input));

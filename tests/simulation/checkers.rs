@@ -333,6 +333,11 @@ impl Checkers {
         }
     }
 
+    /// The group was removed, and another takes its name.
+    pub fn forget_epochs(&mut self) {
+        self.committed.clear();
+    }
+
     /// I2: all clients get the same address per epoch.
     pub fn client_got_address(&mut self, address: &Address, epoch: u64) {
         let known = self.client_addresses.entry(epoch).or_insert_with(|| address.clone());

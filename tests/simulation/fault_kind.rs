@@ -104,9 +104,13 @@ pub enum Kind {
     OldDirectory,
     /// Another host starts with a copy of this server's directory.
     CloneServer,
-    /// This server and the next one restart, each at the address of the other.
+    /// Servers restart at each other's addresses. 0: this one and the next of its group; 1: this one and one of the
+    /// next group; 2: this one and the next two, of any group.
     SwapAddresses,
-    /// The host and its disk are gone for good.
+    /// Like `SwapAddresses`, but they keep their host names, and DNS has the old answers for up to the duration.
+    StaleDns,
+    DnsDown,
+    /// The host and its disk are gone for good. 1, as a lasting fault: connections time out instead of being refused.
     Destroy,
     /// SIGTERM, and a restart after the exit.
     Terminate,
@@ -120,6 +124,10 @@ pub enum Kind {
     Recover,
     /// All sentinels lose their directories.
     Reinstall,
+    /// The server is at `maxmemory` and may not evict. Only as a lasting fault.
+    Maxmemory,
+    /// Percent of the messages to and from this host. Only as a lasting fault.
+    LossyHost,
 }
 
 pub const KINDS: [(Kind, &str); 26] = [
@@ -184,6 +192,9 @@ const DURABILITY_KINDS: [(Kind, &str); 5] = [
     (Kind::SetDurability, "set-durability"),
 ];
 
+/// Drawn only as lasting faults.
+const LASTING_KINDS: [(Kind, &str); 2] = [(Kind::Maxmemory, "maxmemory"), (Kind::LossyHost, "lossy-host")];
+
 /// Drawn only in combined worlds.
 const COMBINED_KINDS: [(Kind, &str); 15] = [
     (Kind::CutSentinels, "cut-sentinels"),
@@ -203,6 +214,9 @@ const COMBINED_KINDS: [(Kind, &str); 15] = [
     (Kind::Reinstall, "reinstall"),
 ];
 
+/// The servers have host names in a schedule with one of these.
+const DNS_KINDS: [(Kind, &str); 2] = [(Kind::StaleDns, "stale-dns"), (Kind::DnsDown, "dns-down")];
+
 pub fn kind_names() -> impl Iterator<Item = &'static (Kind, &'static str)> {
     KINDS
         .iter()
@@ -211,4 +225,6 @@ pub fn kind_names() -> impl Iterator<Item = &'static (Kind, &'static str)> {
         .chain(&CLUSTER_KINDS)
         .chain(&DURABILITY_KINDS)
         .chain(&COMBINED_KINDS)
+        .chain(&DNS_KINDS)
+        .chain(&LASTING_KINDS)
 }

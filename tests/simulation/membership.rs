@@ -88,6 +88,14 @@ fn two_wiped_sentinels_never_bootstrap_a_new_fleet() {
 }
 
 #[test]
+fn a_sentinel_that_joins_an_old_leader_is_admitted_once() {
+    let faults = vec![fault(33_000, 0, Kind::Join, Who::Nobody, 0)];
+    let world = run_faults(Plan { spares: 1, ..Plan::calm(1) }, faults, 38);
+    assert_eq!(members(&world).last(), Some(&(4, true)));
+    assert_eq!(world.trace.iter().find(|(_, line)| line.contains(" -sentinel ")), None);
+}
+
+#[test]
 fn an_unreachable_non_voter_expires_and_returns_with_its_directory() {
     let faults =
         vec![fault(0, 0, Kind::Join, Who::Nobody, 0), fault(3_000, 35_000, Kind::Kill, Who::Sentinel(3), 0)];

@@ -27,6 +27,7 @@ mod recorded;
 mod regressions;
 mod schedule;
 mod shrink;
+mod swapped_addresses;
 mod sweep;
 mod values;
 mod world;
@@ -135,6 +136,7 @@ fn heal(world: &mut World) {
         let at = world.now_us + 10 * MS;
         world.schedule(at, world::Event::Restart { host, keep_data: true, keep_dir: true });
     }
+    world.heal_dns();
 }
 
 fn abandon(world: &mut World) {

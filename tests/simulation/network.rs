@@ -22,6 +22,7 @@ pub enum NetworkFault {
     Slow { pairs: Vec<(Host, Host)>, most_us: u64 },
     Delay { most_us: u64 },
     Loss { percent: u32 },
+    HostLoss { host: Host, percent: u32 },
     Duplicate { percent: u32 },
     Reorder { percent: u32 },
 }
@@ -37,6 +38,7 @@ pub struct Network {
     distance_us: Vec<u64>,
     extra_us: u64,
     loss: u32,
+    host_loss: Vec<u32>,
     duplicate: u32,
     reorder: u32,
     /// Latest delivery time per channel and direction: order is kept.
@@ -70,6 +72,7 @@ impl Network {
             distance_us: vec![0; hosts * hosts],
             extra_us: 0,
             loss: 0,
+            host_loss: vec![0; hosts],
             duplicate: 0,
             reorder: 0,
             last: BTreeMap::new(),
@@ -102,7 +105,11 @@ impl Network {
     pub fn is_fault_free(&self, a: Host, b: Host) -> bool {
         self.reachable(a, b)
             && self.slow_us[self.link_index(a, b)] + self.slow_us[self.link_index(b, a)] + self.extra_us == 0
-            && self.loss + self.duplicate + self.reorder == 0
+            && self.loss_between(a, b) + self.duplicate + self.reorder == 0
+    }
+
+    fn loss_between(&self, a: Host, b: Host) -> u32 {
+        self.loss + self.host_loss[a].max(self.host_loss[b])
     }
 
     pub fn begin(&mut self, fault: &NetworkFault) {
@@ -132,6 +139,7 @@ impl Network {
             }
             NetworkFault::Delay { most_us } => self.extra_us = if begins { *most_us } else { 0 },
             NetworkFault::Loss { percent } => step(&mut self.loss, *percent),
+            NetworkFault::HostLoss { host, percent } => step(&mut self.host_loss[*host], *percent),
             NetworkFault::Duplicate { percent } => step(&mut self.duplicate, *percent),
             NetworkFault::Reorder { percent } => step(&mut self.reorder, *percent),
         }
@@ -157,9 +165,10 @@ impl Network {
             return Delivery::Held;
         }
         let mut at = now_us + self.delay(from, to);
-        if self.loss > 0 {
+        let loss = self.loss_between(from, to);
+        if loss > 0 {
             let (mut again_us, latest) = (RETRANSMIT_US, at + RETRANSMIT_MAX_US);
-            while at < latest && self.rng.u32(0..100) < self.loss {
+            while at < latest && self.rng.u32(0..100) < loss {
                 if !stream {
                     return Delivery::Lost;
                 }

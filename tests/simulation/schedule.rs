@@ -38,9 +38,12 @@ pub enum When {
     Then,
     /// In cluster worlds: the first time after `at_ms` that a slot move reaches this step.
     Step(Step),
+    /// In combined worlds: relative to the end of all other faults. With a duration of 0, only a repair ends it.
+    Lasting,
 }
 
-const WHENS: [(When, &str); 3] = [(When::At, "at"), (When::Whole, "whole"), (When::Then, "then")];
+const WHENS: [(When, &str); 4] =
+    [(When::At, "at"), (When::Lasting, "lasting"), (When::Whole, "whole"), (When::Then, "then")];
 
 fn when_names() -> impl Iterator<Item = (When, &'static str)> {
     WHENS.into_iter().chain(STEPS.map(|(step, name)| (When::Step(step), name)))
@@ -309,8 +312,9 @@ impl FromStr for Fault {
             |text: &str| text.parse::<i64>().map_err(|_| format!("`{text}` is not a number in `{line}`"));
         let kind = kind_names().find(|(_, known)| known == name).map(|(kind, _)| *kind);
         Ok(Fault {
-            when: when
-                .ok_or_else(|| format!("`{line}` begins with none of at, whole, then or a move step"))?,
+            when: when.ok_or_else(|| {
+                format!("`{line}` begins with none of at, whole, then, lasting or a move step")
+            })?,
             at_ms: number(at)? as u64,
             for_ms: number(long)? as u64,
             kind: kind.ok_or_else(|| format!("no fault is called `{name}`"))?,

@@ -55,7 +55,7 @@ impl Shrink {
         fewer.retain(|fault| fault.when != When::At || fault.at_ms < chaos_ms);
         // A failover takes over 100 ms, so later chained faults would never be injected.
         fewer.retain(|fault| {
-            after += u64::from(fault.when != When::At);
+            after += u64::from(!matches!(fault.when, When::At | When::Lasting));
             after <= chaos_ms / 100 + 1
         });
         if self.fails(&self.plan.clone(), &fewer) {

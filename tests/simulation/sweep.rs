@@ -101,6 +101,9 @@ pub fn fail_with_schedule(plan: &Plan, outcome: &Outcome) -> ! {
     let (smaller, fewer) = shrink(plan, &faults).unwrap_or((plan.clone(), faults));
     let is_on_disk = plan.durability.as_ref().map(|durability| durability.mode == Durability::SyncDisk);
     let shape = match (&plan.cluster, &plan.deployment) {
+        _ if plan.combined.as_ref().is_some_and(|combined| combined.operator.is_some()) => {
+            "VEDETTE_SHAPE=lasting "
+        }
         _ if plan.combined.is_some() => "VEDETTE_SHAPE=combined ",
         (Some(cluster), _) if is_on_disk.is_some() && cluster.shards > 0 => "VEDETTE_SHAPE=sync-cluster ",
         _ if is_on_disk == Some(true) => "VEDETTE_SHAPE=sync-disk ",
@@ -128,10 +131,12 @@ pub fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|text| text.parse().ok())
 }
 
-/// `VEDETTE_SHAPE`: ordinary, dense, mixed, operations, cluster, real-cluster, sync, sync-disk, sync-cluster or combined.
+/// `VEDETTE_SHAPE`: ordinary, dense, mixed, operations, cluster, real-cluster, sync, sync-disk, sync-cluster, combined
+/// or lasting.
 pub fn shape_from_env(usual: fn(u64) -> Plan) -> fn(u64) -> Plan {
     match std::env::var("VEDETTE_SHAPE").as_deref() {
         Ok("combined") => Plan::combined,
+        Ok("lasting") => Plan::lasting,
         Ok("cluster") => Plan::cluster,
         Ok("real-cluster") => Plan::real_cluster,
         Ok("sync") => Plan::sync,

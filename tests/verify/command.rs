@@ -145,13 +145,24 @@ fn a_scheduled_alert_outlasts_a_switchover_and_ends_after_a_clean_run() {
 
     let repair = format!("verify --json --repair --save-dir {}", fleet.dir.path().display());
     let ended = vedette(sentinel, &repair, 1);
-    assert!(ended.stderr.contains("the master may be wrong"), "{ended:?}");
+    assert!(
+        ended.stderr.contains("--repair --replica") && !ended.stderr.contains("vedette failover"),
+        "{ended:?}"
+    );
     let result = result_of(&ended.json(), fleet.data[0].port).clone();
     assert_eq!((differences(&result).len(), &result["more_differences"]), (100, &Value::Bool(true)));
     assert!(!fleet.has_logged("-data-differs"));
 
     fleet.write(promoted, &["FLUSHALL"]);
     fleet.wait("the alert ends", DEADLINE, || fleet.has_logged("-data-differs"));
+}
+
+#[test]
+fn nothing_is_repaired_from_a_master_that_no_replica_agrees_with() {
+    let fleet = diverged(Data::Stock, &["SET value ~"], "");
+    run(&mut Wire::connect(fleet.data[2].port), &["CONFIG SET replica-read-only no", "SET value ^"]);
+    let repair = format!("verify --repair --save-dir {}", fleet.dir.path().display());
+    assert!(vedette(fleet.sentinels[0].port, &repair, 1).stderr.contains("the master may be wrong"));
 }
 
 #[test]

@@ -26,6 +26,9 @@ impl Webhook {
         jitter: f64,
         actions: &mut Vec<Action>,
     ) {
+        if let Some(direct) = self.direct.take() {
+            return self.on_direct_response(now, direct, answer, jitter, actions);
+        }
         if self.renewal.in_flight {
             return self.on_renewal_response(now, answer, actions);
         }
@@ -102,7 +105,7 @@ impl Webhook {
         actions.push(Action::Progress(progress));
     }
 
-    fn record_failure(&mut self, why: &str, actions: &mut Vec<Action>) {
+    pub(super) fn record_failure(&mut self, why: &str, actions: &mut Vec<Action>) {
         self.failures += 1;
         self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
         // Log a persistent failure once at the start and then about once per hour.
@@ -116,7 +119,7 @@ impl Webhook {
 
     /// Exponential backoff from 1 s to 300 s. Half is random, so that senders do not all hit a recovering
     /// receiver at once.
-    fn backoff(&self, jitter: f64) -> Duration {
+    pub(super) fn backoff(&self, jitter: f64) -> Duration {
         let doublings = self.failures_in_a_row.clamp(1, 16);
         let most = RETRY_DELAY_BASE.saturating_mul(1 << doublings).min(RETRY_DELAY_CAP);
         most.mul_f64(0.5 + 0.5 * jitter.clamp(0.0, 1.0))

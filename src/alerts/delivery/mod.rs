@@ -8,12 +8,15 @@
 //! that are not in the ring count as dropped.
 
 mod answer;
+mod catch_up;
 mod dead_letters;
+mod direct;
 mod renewal;
 mod webhook;
 
 use crate::alerts::problems::Problems;
-use crate::alerts::{HttpRequest, Target, Vendor};
+use crate::alerts::{HttpRequest, Target};
+use crate::model::alert::AlertUpdate;
 use crate::model::event::Event;
 use crate::model::problem_id::{OpenProblems, ProblemId};
 use crate::model::status::WebhookStatus;
@@ -81,7 +84,6 @@ pub struct Delivery {
     webhooks: Vec<Webhook>,
     ring: BTreeMap<u64, BufferedEvent>,
     rng: Rng,
-    /// Stays empty unless a receiver keeps alerts open.
     problems: Problems,
     /// Time at which this sentinel lost contact with a majority.
     majority_lost: Option<Instant>,
@@ -108,18 +110,25 @@ impl Delivery {
         }
     }
 
-    /// Whether a receiver keeps alerts open, so that open problems must be tracked.
-    pub(crate) fn tracks_problems(&self) -> bool {
-        let keeps_alerts =
-            |webhook: &Webhook| matches!(webhook.target.vendor(), Vendor::Alertmanager | Vendor::PagerDuty);
-        self.webhooks.iter().any(keeps_alerts)
+    /// Takes the result of `Sentinel::take_alert_update`.
+    #[doc(hidden)]
+    pub fn update(&mut self, now: Now, update: AlertUpdate, actions: &mut Vec<Action>) {
+        self.problems.follows_state = update.follows_state;
+        self.set_majority_lost(update.majority_lost);
+        if let Some(open) = update.open {
+            self.set_open_problems(now, open);
+        }
+        if let Some(alert) = &update.local {
+            self.webhooks.iter_mut().for_each(|webhook| webhook.queue_local(now.mono, alert));
+        }
+        self.handle(now, Input::Named { cluster: update.cluster }, actions);
     }
 
-    pub(crate) fn set_open_problems(&mut self, now: Now, open: OpenProblems) {
-        self.problems.reconcile(open, now.wall);
+    fn set_open_problems(&mut self, now: Now, open: OpenProblems) {
+        self.problems.reconcile(open, now);
     }
 
-    pub(crate) fn set_majority_lost(&mut self, since: Option<Instant>) {
+    fn set_majority_lost(&mut self, since: Option<Instant>) {
         self.majority_lost = since;
     }
 
@@ -134,13 +143,15 @@ impl Delivery {
     }
 
     pub fn handle(&mut self, now: Now, input: Input, actions: &mut Vec<Action>) {
+        let may_differ = self.problems.follows_state && !matches!(input, Input::Tick);
         match input {
             Input::Tick => {}
             Input::Named { cluster } => self.cluster = cluster,
             Input::Event(event) => self.buffer_event(now, event, actions),
             Input::Own { webhook, office } => {
+                let buffered = self.ring.keys().next().copied().zip(self.ring.keys().next_back().copied());
                 if let Some(webhook) = self.find(&webhook) {
-                    webhook.own(now, office);
+                    webhook.own(now, office, buffered);
                 }
             }
             Input::Renew { webhook, secret } => {
@@ -164,8 +175,14 @@ impl Delivery {
             return;
         }
         for webhook in &mut self.webhooks {
+            if may_differ {
+                webhook.catch_up.compare_soon(now.mono);
+            }
+            webhook.queue_heartbeat(now, self.majority_lost.is_none());
+            webhook.send_local(now, &self.problems, &self.cluster, actions);
             webhook.advance(now, &self.ring, &self.problems, &self.cluster, actions);
             webhook.renew_alerts(now, self.majority_lost, &self.problems, &self.cluster, actions);
+            webhook.send_catch_up(now, &self.problems, &self.cluster, actions);
         }
     }
 
@@ -173,7 +190,9 @@ impl Delivery {
         let owned = self.webhooks.iter().filter(|webhook| webhook.owned_since.is_some());
         // Nothing is sent without the cluster's name, so a renewal would stay due.
         let renewing = self.webhooks.iter().filter(|_| !self.cluster.is_empty());
-        let renewals = renewing.filter_map(|webhook| webhook.next_renewal(self.majority_lost));
+        let renewals = renewing
+            .flat_map(|webhook| [webhook.next_renewal(self.majority_lost), webhook.next_direct()])
+            .flatten();
         owned.filter_map(Webhook::next_wakeup).chain(renewals).min()
     }
 
@@ -192,7 +211,7 @@ impl Delivery {
         if self.webhooks.is_empty() {
             return;
         }
-        let ended = if self.tracks_problems() { self.problems.apply(&event, now.wall) } else { Vec::new() };
+        let ended = self.problems.apply(&event, now);
         self.ring.entry(event.id).or_insert(BufferedEvent { event, arrived: now.mono, ended });
         if self.ring.len() <= RING {
             return;

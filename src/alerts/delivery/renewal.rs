@@ -8,8 +8,7 @@ use super::{Action, Answer};
 use crate::alerts::problems::Problems;
 use crate::alerts::retry::Verdict;
 use crate::alerts::{Vendor, alertmanager, unsigned_request};
-use crate::model::event::EventKind;
-use crate::model::problem_id::{ProblemId, Scope};
+use crate::model::problem_id::ProblemId;
 use crate::stdx::time::{Duration, Instant, Now};
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(30);
@@ -64,15 +63,10 @@ impl Webhook {
         }
         self.renewal.due = now.mono + INTERVAL;
         let after = self.renewal.resume_after.take();
-        let standby = self.owned_since.is_none();
-        // Only the owner has the `disabled` flag, so a standby checks the open problems instead.
-        let scope = Scope::Webhook(self.target.name.clone());
-        if standby
-            && problems.is_open(&ProblemId { kind: EventKind::WebhookDisabled, scope, group: String::new() })
-        {
+        if self.owned_since.is_none() && problems.is_disabled(&self.target.name) {
             return;
         }
-        let alerts = problems.to_repeat(after.as_ref(), &self.target.filter, now.wall);
+        let alerts = problems.to_repeat(after.as_ref(), &self.target.filter, now);
         let alerts: Vec<_> = alerts.take(ALERTS_PER_REQUEST).collect();
         let Some((last, _)) = alerts.last() else { return self.renewal_succeeded() };
         self.renewal.resume_after = (alerts.len() == ALERTS_PER_REQUEST).then(|| (*last).clone());

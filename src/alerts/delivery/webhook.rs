@@ -2,12 +2,16 @@
 //!
 //! At most one request is in flight, and the cursor never moves back while this node owns the webhook.
 
+use super::catch_up::CatchUp;
+use super::direct::Direct;
 use super::renewal::{FIRST_AFTER, Renewal};
 use super::{Action, BufferedEvent};
 use crate::alerts::problems::Problems;
 use crate::alerts::{
     AlertContext, HttpRequest, Target, Vendor, alertmanager, pagerduty, request, unsigned_request,
 };
+use crate::model::event::Event;
+use crate::model::problem::ProblemTransition;
 use crate::model::problem_id::ProblemId;
 use crate::model::status::WebhookStatus;
 use crate::model::webhook::{DeadLetter, Progress, WebhookAssignment};
@@ -57,6 +61,11 @@ pub(super) struct Webhook {
     replayed: BTreeSet<u64>,
     pub(super) resolves: Resolves,
     pub(super) renewal: Renewal,
+    pub(super) catch_up: CatchUp,
+    /// An uncommitted event, and when to send it.
+    pub(super) local: Option<(Event, Instant)>,
+    pub(super) heartbeat_at: Option<Instant>,
+    pub(super) direct: Option<Direct>,
 }
 
 impl Webhook {
@@ -79,10 +88,15 @@ impl Webhook {
             replayed: BTreeSet::new(),
             resolves: Resolves::default(),
             renewal: Renewal::new(),
+            catch_up: CatchUp::default(),
+            local: None,
+            heartbeat_at: None,
+            direct: None,
         }
     }
 
-    pub(super) fn own(&mut self, now: Now, assignment: WebhookAssignment) {
+    /// `buffered` are the first and the last id in the ring.
+    pub(super) fn own(&mut self, now: Now, assignment: WebhookAssignment, buffered: Option<(u64, u64)>) {
         let committed = assignment.from.saturating_sub(1);
         // A replay that the ledger no longer lists has been committed as done.
         self.replayed.retain(|id| assignment.replay.iter().any(|event| event.id == *id));
@@ -110,6 +124,8 @@ impl Webhook {
         self.owned_since = Some(now.mono);
         self.renewal.due = now.mono + FIRST_AFTER;
         self.replayed.clear();
+        self.catch_up = CatchUp::default();
+        self.catch_up.history = buffered.filter(|_| committed == 0);
         self.cursor = committed;
         self.reported = committed;
         self.report_at = None;
@@ -130,11 +146,14 @@ impl Webhook {
         if self.owned_since.is_none() {
             return;
         }
+        if self.skip_history(problems) {
+            self.report(Vec::new(), 0, Vec::new(), actions);
+        }
         self.skip_lost(ring, actions);
         self.retry_at = self.retry_at.filter(|&at| at > now.mono);
         while !self.is_busy() && self.disabled.is_none() {
             let next = ring.range(self.cursor + 1..).find(|(id, held)| {
-                let wanted = self.target.wants(&held.event);
+                let wanted = self.admit(now.mono, held, problems);
                 if !wanted {
                     self.cursor = **id;
                 }
@@ -153,7 +172,9 @@ impl Webhook {
             let ended = ring.get(&event.id).map_or(&[][..], |held| held.ended.as_slice());
             let context = AlertContext { event: &event, cluster, target: &self.target };
             match next_request(&context, ended, problems, &mut self.resolves, now.wall) {
-                Ok(request) => {
+                Ok(None) => self.finish_event(flight, None, actions),
+                Ok(Some(request)) => {
+                    self.note_sent(&event, ended, problems);
                     self.in_flight = Some(flight);
                     actions.push(Action::Send { webhook: self.target.name.clone(), request });
                 }
@@ -173,7 +194,7 @@ impl Webhook {
     }
 
     pub(super) fn is_busy(&self) -> bool {
-        self.in_flight.is_some() || self.renewal.in_flight
+        self.in_flight.is_some() || self.renewal.in_flight || self.direct.is_some()
     }
 
     /// Finishes an event that was delivered or abandoned.
@@ -235,31 +256,37 @@ impl Webhook {
 }
 
 /// The next request for an event. `ended` are the problems that the event ended implicitly, without being
-/// their regular end event.
+/// their regular end event. `None` if it would resolve an alert that another problem keeps open.
 fn next_request(
     context: &AlertContext<'_>,
     ended: &[ProblemId],
     problems: &Problems,
     resolves: &mut Resolves,
     at: Wall,
-) -> Result<HttpRequest, String> {
+) -> Result<Option<HttpRequest>, String> {
     let AlertContext { event, cluster, target } = *context;
     let further_ends = || problems.further_ends(event, ended, &target.filter);
+    let stays_open = |id: &ProblemId| problems.keeps_open(id, &target.filter);
+    let own = pagerduty::resolved(event);
+    let own_stays_open = own.as_ref().is_some_and(stays_open);
     let body = match target.vendor() {
-        Vendor::Alertmanager => alertmanager::body_at(context, &further_ends(), at),
+        Vendor::Alertmanager if own_stays_open && event.kind.turn() != ProblemTransition::Moment => {
+            return Ok(None);
+        }
+        Vendor::Alertmanager => alertmanager::body_at(context, &further_ends(), stays_open, at),
         Vendor::PagerDuty => {
             if resolves.event != event.id {
                 *resolves = Resolves { event: event.id, ..Resolves::default() };
             }
-            let own = pagerduty::resolved(context);
             let is_left = |id: &ProblemId| !resolves.done.contains(id) && own.as_ref() != Some(id);
             resolves.in_flight = further_ends().into_iter().find(is_left);
             match &resolves.in_flight {
                 Some(id) => pagerduty::resolve_body(context, id)?,
+                None if own_stays_open => return Ok(None),
                 None => pagerduty::event_body(context, problems.uses_legacy_keys())?,
             }
         }
-        Vendor::Discord | Vendor::Other => return request(event, target, cluster, at),
+        Vendor::Discord | Vendor::Other => return request(event, target, cluster, at).map(Some),
     };
-    Ok(unsigned_request(target, body))
+    Ok(Some(unsigned_request(target, body)))
 }

@@ -83,6 +83,8 @@ fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
     if !status.fresh {
         return Err(Failure::new(summary::fleet(&status)));
     }
+    let problems = crate::model::problems::of(&status);
+    let overview = crate::observe::overview::GroupProblems::new(&status, &problems);
     let mut table = render::table(&["name", "master", "replicas", "quorum", "state", "cluster"]);
     for group in &status.groups {
         table.add_row([
@@ -90,7 +92,7 @@ fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
             group.master.address.to_string(),
             format!("{} of {} in sync", group.sync_set.len(), group.replicas.len()),
             group.quorum.to_string(),
-            group.state().to_owned(),
+            overview.state(&group.name).to_owned(),
             cluster_of(&status, &group.name).unwrap_or("-").to_owned(),
         ]);
     }

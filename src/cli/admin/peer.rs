@@ -2,7 +2,7 @@
 //! completes.
 
 use crate::cli::connection::client::Client;
-use crate::cli::{Failure, SentinelOptions, print, print_json, print_result};
+use crate::cli::{Failure, SentinelOptions, print, print_result};
 use crate::model::{Address, NodeId};
 use crate::resp::Reply;
 use clap::Subcommand;
@@ -84,6 +84,7 @@ struct Peer {
     connected: bool,
     /// Newest log version that the peer can read, or 0 if unknown.
     log_version: u16,
+    version: Option<String>,
 }
 
 pub(in crate::cli) fn run(action: &PeerAction) -> Result<(), Failure> {
@@ -107,7 +108,7 @@ pub(in crate::cli) fn run(action: &PeerAction) -> Result<(), Failure> {
     request_change(&mut client, options, &request)?;
     if options.no_wait {
         if options.json {
-            return print_json(&peers(&mut client)?);
+            return print_peers(peers(&mut client)?, &mut client, true);
         }
         return print("accepted; follow it with: vedette peer list\n");
     }
@@ -154,7 +155,7 @@ fn follow(mut client: Client, options: &ChangeOptions, wanted: &[(NodeId, bool)]
                 false => state(*id).is_none(),
             };
             if wanted.iter().all(done) {
-                return print_result(options.json, &peers, table(&peers));
+                return print_peers(peers, &mut client, options.json);
             }
             let describe =
                 |(id, _): &(NodeId, bool)| format!("{id}: {}", state(*id).unwrap_or("not a member"));
@@ -192,21 +193,32 @@ fn follow(mut client: Client, options: &ChangeOptions, wanted: &[(NodeId, bool)]
 }
 
 fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
-    let peers = peers(&mut Client::connect(to)?)?;
+    let mut client = Client::connect(to)?;
+    print_peers(peers(&mut client)?, &mut client, json)
+}
+
+fn print_peers(mut peers: Vec<Peer>, client: &mut Client, json: bool) -> Result<(), Failure> {
+    // A user may be allowed to list the peers but not to read the status.
+    if let Ok(status) = client.status() {
+        for peer in &mut peers {
+            peer.version = status.sentinel_version(peer.id).map(str::to_owned);
+        }
+    }
     print_result(json, &peers, table(&peers))
 }
 
 fn table(peers: &[Peer]) -> String {
-    let mut text = format!("{:<6} {:<24} {:<9} {}\n", "id", "address", "state", "link");
+    let mut text = format!("{:<6} {:<24} {:<9} {:<5} {}\n", "id", "address", "state", "link", "version");
     let newest = peers.iter().map(|peer| peer.log_version).max().unwrap_or(0);
     for peer in peers {
         let is_older = peer.connected && peer.log_version < newest;
         let state = if peer.leader { "leader" } else { peer.state.as_str() };
         let link = if peer.connected { "up" } else { "down" };
         text.push_str(&format!(
-            "{:<6} {:<24} {state:<9} {link}{}\n",
+            "{:<6} {:<24} {state:<9} {link:<5} {}{}\n",
             peer.id,
             peer.address,
+            peer.version.as_deref().unwrap_or("unknown"),
             if is_older { ", older version" } else { "" }
         ));
     }
@@ -232,5 +244,6 @@ fn peer(map: &Reply) -> Option<Peer> {
         leader: field("leader") == Some("yes"),
         connected: field("connected") == Some("yes"),
         log_version: field("log-version").and_then(|version| version.parse().ok()).unwrap_or(0),
+        version: None,
     })
 }

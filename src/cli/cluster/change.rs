@@ -26,6 +26,9 @@ pub(in crate::cli) enum Change {
         shard: String,
         force: bool,
     },
+    AbandonShard {
+        shard: String,
+    },
     Move {
         slots: SlotSet,
         target: String,
@@ -57,6 +60,7 @@ impl Change {
                 let weight = option("WEIGHT", weight.map(|weight| weight.to_string()));
                 ("ADD-SHARD", [shard.clone()].into_iter().chain(weight.into_iter().flatten()).collect())
             }
+            Change::AbandonShard { shard } => ("ABANDON-SHARD", vec![shard.clone()]),
             Change::DrainShard { shard } => ("DRAIN-SHARD", vec![shard.clone()]),
             Change::RemoveShard { shard, force } => {
                 ("REMOVE-SHARD", [shard.clone()].into_iter().chain(force.then(|| "FORCE".into())).collect())
@@ -73,7 +77,7 @@ impl Change {
     }
 
     pub(super) fn has_dry_run(&self) -> bool {
-        !matches!(self, Change::SetRebalance(_) | Change::SetMoveRate(_))
+        !matches!(self, Change::AbandonShard { .. } | Change::SetRebalance(_) | Change::SetMoveRate(_))
     }
 
     /// Reports unknown names as usage errors. The sentinels check everything else.
@@ -99,6 +103,7 @@ impl Change {
             Change::Create { shards, .. } => shards.iter().try_for_each(|(name, _)| group(name)),
             Change::AddShard { shard: name, .. } => group(name),
             Change::DrainShard { shard: name }
+            | Change::AbandonShard { shard: name }
             | Change::RemoveShard { shard: name, .. }
             | Change::Move { target: name, .. } => shard(name),
             Change::Rebalance { weights } => weights.iter().try_for_each(|(name, _)| shard(name)),
@@ -123,7 +128,9 @@ impl Change {
             Change::Create { shards, .. } => shards.iter().all(|(name, _)| find_shard(now, name).is_some()),
             Change::AddShard { shard, .. } => find_shard(now, shard).is_some(),
             Change::DrainShard { shard } => has_weight(shard, 0) && is_queued,
-            Change::RemoveShard { shard, .. } => find_shard(now, shard).is_none(),
+            Change::AbandonShard { shard } | Change::RemoveShard { shard, .. } => {
+                find_shard(now, shard).is_none()
+            }
             Change::Move { slots, target } => {
                 let new = now.moves.iter().filter(|new| new.id >= first_move_id && new.target == *target);
                 let owned = find_shard(now, target).map(|shard| shard.slots.clone()).unwrap_or_default();

@@ -85,6 +85,23 @@ pub(super) enum ClusterAction {
         #[command(flatten)]
         options: WaitOptions,
     },
+    /// Give up a shard whose servers are gone for good; the cluster loses its keys
+    ///
+    /// The working shards get its slots, empty. Refused while one of its servers answers. Make sure that they are
+    /// stopped: a master and replica that are only cut off from the sentinels keep accepting writes. The group stays
+    /// monitored, so a server that returns redirects its clients and keeps its data.
+    AbandonShard {
+        /// Cluster name, for example `mycluster`
+        cluster: String,
+        /// The lost shard
+        shard: String,
+        /// Print the outcome as JSON
+        #[arg(long)]
+        json: bool,
+        /// Stop waiting after this long
+        #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
+        timeout: Option<u64>,
+    },
     /// Move slots to a shard; exit status 0 once the shard owns all of them
     Move {
         /// Cluster name, for example `mycluster`
@@ -174,6 +191,11 @@ pub(super) fn run(to: &SentinelOptions, action: ClusterAction) -> Result<(), Fai
         ClusterAction::RemoveShard { cluster, shard, force, options } => {
             (cluster, Change::RemoveShard { shard, force }, options)
         }
+        ClusterAction::AbandonShard { cluster, shard, json, timeout } => (
+            cluster,
+            Change::AbandonShard { shard },
+            WaitOptions { dry_run: false, json, no_wait: false, timeout },
+        ),
         ClusterAction::Move { cluster, slots, target, options } => {
             (cluster, Change::Move { slots, target }, options)
         }

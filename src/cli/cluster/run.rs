@@ -111,10 +111,12 @@ fn wait(
     if !moves.is_empty() && !matches!(change, Change::Cancel { .. }) {
         cluster = Some(session.wait_for_moves(name, moves)?);
     }
-    if matches!(change, Change::Create { .. } | Change::AddShard { .. }) {
-        cluster = Some(session.wait_until_serving(name)?);
-    }
-    Ok(cluster)
+    let joined: Vec<&str> = match change {
+        Change::Create { shards, .. } => shards.iter().map(|(shard, _)| shard.as_str()).collect(),
+        Change::AddShard { shard, .. } => vec![shard],
+        _ => return Ok(cluster),
+    };
+    session.wait_until_serving(name, |shard| joined.contains(&shard)).map(Some)
 }
 
 /// Fails unless the slots are where the change was meant to put them.
@@ -171,6 +173,9 @@ fn describe(name: &str, change: &Change, outcome: &Outcome) -> String {
             format!("{shard} has no slots; remove it with: vedette cluster remove-shard {name} {shard}")
         }
         Change::RemoveShard { shard, .. } => format!("removed {shard}; its group is still monitored"),
+        Change::AbandonShard { shard } => format!(
+            "abandoned {shard} and its keys; once its servers cannot return, run: vedette group remove {shard}"
+        ),
         Change::Move { target, .. } if is_running => format!("{moved} to {target}"),
         Change::Move { slots, target } => format!("{target} owns slots {}", render::ranges(slots)),
         Change::Rebalance { .. } if moves.is_empty() => "already balanced".to_owned(),
@@ -182,7 +187,7 @@ fn describe(name: &str, change: &Change, outcome: &Outcome) -> String {
     let mut text = format!("{name}: {line}\n");
     if is_running || matches!(change, Change::Cancel { .. }) {
         text.extend(moves.iter().map(|entry| format!("  {}: {}\n", move_title(entry), move_state(entry))));
-    } else if matches!(change, Change::Create { .. }) || !moves.is_empty() {
+    } else if matches!(change, Change::Create { .. } | Change::AbandonShard { .. }) || !moves.is_empty() {
         text.push_str(&render::slot_table(cluster));
     }
     text

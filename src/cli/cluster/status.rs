@@ -2,8 +2,31 @@
 
 use super::session::find_cluster;
 use crate::cli::connection::client::Client;
+use crate::cli::output::render::instances;
 use crate::cli::output::{cluster as render, summary, wrap};
 use crate::cli::{Failure, SentinelOptions, print, print_json};
+use crate::model::cluster::status::ClusterStatus;
+use crate::model::problems::{Problem, is_cluster_healthy};
+use crate::model::software::Software;
+use crate::model::status::Status;
+use std::collections::BTreeMap;
+
+/// The JSON of one cluster.
+#[derive(serde::Serialize)]
+struct Report<'a> {
+    #[serde(flatten)]
+    cluster: &'a ClusterStatus,
+    problems: Vec<Problem>,
+    /// By address, for the servers that answer.
+    software: BTreeMap<String, &'a Software>,
+}
+
+fn report<'a>(cluster: &'a ClusterStatus, fleet: &'a Status) -> Report<'a> {
+    let servers = render::groups(cluster, fleet).flat_map(instances);
+    let software = servers
+        .filter_map(|server| Some((server.address.to_string(), server.stats.as_ref()?.software.as_ref()?)));
+    Report { cluster, problems: render::problems_of(cluster, fleet), software: software.collect() }
+}
 
 pub(super) fn run(to: &SentinelOptions, name: Option<&str>, json: bool) -> Result<(), Failure> {
     let status = Client::connect(to)?.status()?;
@@ -15,8 +38,8 @@ pub(super) fn run(to: &SentinelOptions, name: Option<&str>, json: bool) -> Resul
         Some(Err(_)) => return Err(Failure::new(summary::fleet(&status))),
     };
     match clusters.as_slice() {
-        [cluster] if json && name.is_some() => print_json(cluster)?,
-        _ if json => print_json(&clusters)?,
+        [cluster] if json && name.is_some() => print_json(&report(cluster, &status))?,
+        _ if json => print_json(&Vec::from_iter(clusters.iter().map(|cluster| report(cluster, &status))))?,
         [] if status.fresh => print("There is no cluster yet; create one with: vedette cluster create\n")?,
         [] => print(summary::fleet(&status) + "\n")?,
         _ => {
@@ -25,6 +48,7 @@ pub(super) fn run(to: &SentinelOptions, name: Option<&str>, json: bool) -> Resul
             print(wrap::to_terminal(texts.join("\n")))?;
         }
     }
-    let is_healthy = status.fresh && clusters.iter().all(|cluster| render::is_healthy(cluster, &status));
+    let is_healthy =
+        status.fresh && clusters.iter().all(|cluster| is_cluster_healthy(&status, &cluster.name));
     if is_healthy { Ok(()) } else { Err(Failure::silent(1)) }
 }

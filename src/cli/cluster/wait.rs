@@ -13,12 +13,16 @@ const SERVING_WITHIN: Duration = Duration::from_secs(60);
 const CONVERGED_WITHIN: Duration = Duration::from_secs(3);
 
 impl Session {
-    /// Waits until every shard serves, then briefly until every server has the map.
-    pub(in crate::cli) fn wait_until_serving(&mut self, name: &str) -> Result<ClusterStatus, Failure> {
+    /// Waits until the selected shards serve, then briefly until every server has the map.
+    pub(in crate::cli) fn wait_until_serving(
+        &mut self,
+        name: &str,
+        is_selected: impl Fn(&str) -> bool,
+    ) -> Result<ClusterStatus, Failure> {
         let is_serving = |status: &Status| {
-            find_cluster(status, name)
-                .ok()
-                .is_none_or(|cluster| cluster.shards.iter().all(|shard| shard.serving))
+            find_cluster(status, name).ok().is_none_or(|cluster| {
+                cluster.shards.iter().all(|shard| shard.serving || !is_selected(&shard.name))
+            })
         };
         let advice = format!("the change is committed: see vedette cluster status {name}");
         let limit = self.limit_or(SERVING_WITHIN);
@@ -26,7 +30,7 @@ impl Session {
             self.poll(limit, is_serving).map_err(|failure| with_note(failure, &advice))?;
         let cluster = find_cluster(&status, name)?;
         if !serving {
-            let waiting = cluster.shards.iter().filter(|shard| !shard.serving);
+            let waiting = cluster.shards.iter().filter(|shard| !shard.serving && is_selected(&shard.name));
             let waiting = list(waiting.map(|shard| shard.name.as_str()));
             return Err(Failure::new(format!(
                 "not serving after {} s: {waiting}; {advice}",

@@ -9,10 +9,15 @@ use crate::model::drill::Scenario;
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::PathBuf;
 use std::time::Duration;
+use tokio::task::JoinSet;
 
 /// Length of each pause of a flapping master, as a fraction of down-after. `FLAPS` is the number of pauses.
 const FLAP_SHARE: f64 = 0.4;
 const FLAPS: usize = 4;
+/// Each pause of a slow master: a fraction of down-after that raises no suspicion, up to a limit within its lease.
+const SLOW_SHARE: f64 = 0.2;
+const SLOW_PAUSE_LIMIT: Duration = Duration::from_millis(240);
+const SLOW_PAUSE_PER_RUN: u32 = 24;
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -25,6 +30,8 @@ pub(super) struct LocalFaultInjector {
     pub(super) sentinels: Vec<Address>,
     /// The process paused with SIGSTOP that has not been resumed yet.
     stopped: Option<Pid>,
+    /// Pauses and resumes a slow master.
+    throttle: JoinSet<()>,
     group: String,
 }
 
@@ -38,7 +45,16 @@ impl LocalFaultInjector {
         group: &str,
     ) -> Self {
         let group = group.to_owned();
-        LocalFaultInjector { scenario, processes, down_after, proxies, sentinels, stopped: None, group }
+        LocalFaultInjector {
+            scenario,
+            processes,
+            down_after,
+            proxies,
+            sentinels,
+            stopped: None,
+            throttle: JoinSet::new(),
+            group,
+        }
     }
 
     /// Name and pid of the process that listens on or announces this port.
@@ -97,6 +113,23 @@ impl LocalFaultInjector {
         Ok(format!("{name} was killed and restarted immediately with an empty directory"))
     }
 
+    /// Imitates a CPU quota with signals, which needs no privileges.
+    fn slow_down(&mut self, port: u16) -> Result<String, String> {
+        let (name, pid) = self.pid(port)?;
+        let pause = self.down_after.mul_f64(SLOW_SHARE).min(SLOW_PAUSE_LIMIT);
+        let run = pause / SLOW_PAUSE_PER_RUN;
+        self.stopped = Some(pid);
+        self.throttle.spawn(async move {
+            for (signal, length) in [(Signal::STOP, pause), (Signal::CONT, run)].into_iter().cycle() {
+                if Self::signal(pid, signal).is_err() {
+                    return;
+                }
+                tokio::time::sleep(length).await;
+            }
+        });
+        Ok(format!("{name} runs for {} ms after each pause of {} ms", run.as_millis(), pause.as_millis()))
+    }
+
     async fn flap(&mut self, port: u16) -> Result<String, String> {
         let (name, pid) = self.pid(port)?;
         let silence = self.down_after.mul_f64(FLAP_SHARE);
@@ -144,11 +177,13 @@ impl FaultInjector for LocalFaultInjector {
             }
             Scenario::RestartEmpty => self.restart_empty(port).await,
             Scenario::Flap => self.flap(port).await,
+            Scenario::Slow => self.slow_down(port),
         }
     }
 
     async fn heal(&mut self) -> Result<(), String> {
         self.proxies.iter().for_each(|(.., proxy)| proxy.set_cut(false));
+        self.throttle.shutdown().await;
         self.resume()
     }
 

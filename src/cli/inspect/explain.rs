@@ -29,6 +29,7 @@ fn text(explanation: &Explanation, now_ms: u64) -> String {
         "{}: master {}, situation {} (seen by sentinel {}, {})\n",
         explanation.group, explanation.master, explanation.situation, explanation.node, explanation.view
     );
+    text.extend(explanation.slow_master.iter().map(|evidence| format!("Warning: {evidence}.\n")));
     let durability = &explanation.durability;
     text.extend(render::durability_lines(durability, now_ms).iter().map(|line| format!("{line}\n")));
     let is_protected = !durability.mode.is_async() && !durability.degraded && explanation.blockers.is_empty();

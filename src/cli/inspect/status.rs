@@ -9,6 +9,7 @@ pub(in crate::cli) fn run(options: &SentinelOptions, json: bool, verbose: bool) 
     let target = options.resolve()?;
     let mut status = Client::connect_any(&target)?.status()?;
     refresh_file_reports(&target, &mut status);
+    crate::model::problems::refresh(&mut status);
     if json {
         print_json(&status)?;
     } else {

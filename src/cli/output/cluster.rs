@@ -1,11 +1,13 @@
 //! Renders clusters as text: the headline, the slot map, shards, moves and the plan of a dry run.
 
-use super::render::{indent, table};
+use super::render::{indent, sentinel_versions, server_versions, table};
 use super::summary::{self, counted};
 use crate::model::cluster::status::{ClusterStatus, MoveState, MoveStatus, Plan, RebalanceMode, ShardStatus};
 use crate::model::cluster::{SLOT_COUNT, Slot, SlotSet};
+use crate::model::problems::{self, Problem};
 use crate::model::status::{GroupStatus, Status};
 use crate::observe::durability;
+use crate::observe::overview::{self, GroupProblems};
 use indicatif::BinaryBytes;
 
 /// Characters in a slot bar. Divides the number of slots.
@@ -13,23 +15,31 @@ pub(in crate::cli) const BAR_WIDTH: usize = 32;
 const RANGES_SHOWN: usize = 3;
 const ENDED_MOVES_SHOWN: usize = 3;
 
-/// Whether the cluster serves all slots and the group of every shard is `ok`.
-pub(in crate::cli) fn is_healthy(cluster: &ClusterStatus, fleet: &Status) -> bool {
-    cluster.serving && cluster.shards.iter().all(|shard| shard_state(shard, fleet) == "ok")
+/// The problems of the cluster and its shards, and those of the sentinels, on which it depends.
+pub(in crate::cli) fn problems_of(cluster: &ClusterStatus, fleet: &Status) -> Vec<Problem> {
+    let applies = |problem: &&Problem| match &problem.cluster {
+        Some(name) => *name == cluster.name,
+        None => problem.group.is_none(),
+    };
+    problems::of(fleet).iter().filter(applies).cloned().collect()
 }
 
 /// The output of `vedette cluster status` for one cluster.
 pub(in crate::cli) fn status(cluster: &ClusterStatus, fleet: &Status) -> String {
+    let listed = problems_of(cluster, fleet);
+    let problems = GroupProblems::new(fleet, &listed);
+    let mut text = format!("{}\n\n", verdict(cluster, fleet, &problems));
+    text.push_str(&super::problems::text(&listed, fleet.time_ms, false));
     if cluster.shards.is_empty() {
-        return format!("{}\n{}", verdict(cluster, fleet), warnings(&cluster.warnings));
+        return text;
     }
-    let mut text = format!("{}\n\n{}\n", verdict(cluster, fleet), slot_table(cluster));
+    text.push_str(&format!("{}\n", slot_table(cluster)));
     let mut shards = table(&["shard", "state", "master", "replicas", "weight", "keys", "data"]);
     for shard in &cluster.shards {
-        let in_sync = group(shard, fleet).map_or(0, |group| group.sync_set.len());
+        let in_sync = group(shard, fleet).map_or(0, overview::replicas_in_sync);
         shards.add_row([
             shard.name.clone(),
-            shard_state(shard, fleet).to_owned(),
+            problems.state(&shard.name).to_owned(),
             shard.master.to_string(),
             format!("{in_sync}/{} in sync", shard.replicas.len()),
             shard.weight.to_string(),
@@ -50,18 +60,16 @@ pub(in crate::cli) fn status(cluster: &ClusterStatus, fleet: &Status) -> String 
     for entry in ended.iter().skip(ended.len().saturating_sub(ENDED_MOVES_SHOWN)).chain(&open) {
         text.push_str(&format!("{}: {}\n", move_title(entry), move_state(entry)));
     }
-    text + &warnings(&cluster.warnings)
+    text + &server_versions(groups(cluster, fleet)) + &sentinel_versions(fleet)
 }
 
-/// One row per shard, then the shards' problems. Empty if all shards are asynchronous.
+/// One row per shard. Empty if all shards are asynchronous.
 fn durability_table(cluster: &ClusterStatus, fleet: &Status) -> String {
-    let groups = || cluster.shards.iter().filter_map(|shard| group(shard, fleet));
-    if groups().all(|group| group.durability.is_async()) {
+    if groups(cluster, fleet).all(|group| group.durability.is_async()) {
         return String::new();
     }
     let mut rows = table(&["shard", "durability", "when-degraded", "time degraded", "commit latency"]);
-    let mut problems = String::new();
-    for GroupStatus { name, durability: status, missing_conditions, .. } in groups() {
+    for GroupStatus { name, durability: status, .. } in groups(cluster, fleet) {
         rows.add_row([
             name.clone(),
             durability::mode(status),
@@ -69,28 +77,28 @@ fn durability_table(cluster: &ClusterStatus, fleet: &Status) -> String {
             durability::duration(status.time_degraded_ms(fleet.time_ms)),
             status.commit_latency.map(durability::latency).unwrap_or_default(),
         ]);
-        problems.extend(durability::problems(status).iter().map(|problem| format!("{name}: {problem}\n")));
-        problems.extend(missing_conditions.iter().map(|missing| format!("{}\n", missing.sentence(name))));
     }
-    format!("\n{}{problems}", indent(&rows))
+    format!("\n{}", indent(&rows))
 }
 
 /// The first line of `vedette cluster status`. It starts with the same words as that of `vedette status`.
-fn verdict(cluster: &ClusterStatus, fleet: &Status) -> String {
+fn verdict(cluster: &ClusterStatus, fleet: &Status, problems: &GroupProblems<'_>) -> String {
     if !fleet.fresh {
         return format!("{} The state of {} below may be stale.", summary::fleet(fleet), cluster.name);
     }
     let name = &cluster.name;
     let shards = counted(cluster.shards.len(), "shard");
-    let failing = cluster.shards.iter().filter(|shard| shard_state(shard, fleet) != "ok").count();
+    let failing = cluster.shards.iter().filter(|shard| problems.severity(&shard.name).is_some()).count();
     let unserved: usize = cluster.shards.iter().filter(|shard| !shard.serving).map(|s| s.slots.len()).sum();
-    if is_healthy(cluster, fleet) {
+    if problems::is_cluster_healthy(fleet, name) {
         format!("Healthy: {name} serves all {SLOT_COUNT} slots on {shards}.")
     } else if cluster.shards.is_empty() {
         format!("Unhealthy: {name} is not created yet.")
+    } else if cluster.serving && failing == 0 {
+        format!("Unhealthy: {name} needs attention, although its shards are ok.")
     } else if cluster.serving {
         let verb = if failing == 1 { "needs" } else { "need" };
-        format!("Unhealthy: {name} serves all slots, but {failing} of {shards} {verb} attention.")
+        format!("Unhealthy: {failing} of {shards} of {name} {verb} attention.")
     } else {
         format!("Unhealthy: {name} does not serve {unserved} of {SLOT_COUNT} slots.")
     }
@@ -101,10 +109,8 @@ pub(in crate::cli) fn headline(cluster: &ClusterStatus) -> String {
     let state = if cluster.serving { "serving" } else { "not serving" };
     let mut line = format!("cluster {}  {state}  {}", cluster.name, counted(cluster.shards.len(), "shard"));
     let open = cluster.moves.iter().filter(|entry| entry.state.is_open()).count();
-    for (count, noun) in [(open, "open move"), (cluster.warnings.len(), "warning")] {
-        if count > 0 {
-            line.push_str(&format!("  {}", counted(count, noun)));
-        }
+    if open > 0 {
+        line.push_str(&format!("  {}", counted(open, "open move")));
     }
     line
 }
@@ -113,14 +119,11 @@ fn group<'a>(shard: &ShardStatus, fleet: &'a Status) -> Option<&'a GroupStatus> 
     fleet.groups.iter().find(|group| group.name == shard.name)
 }
 
-/// `ok`, or the shard's problem.
-pub(in crate::cli) fn shard_state<'a>(shard: &ShardStatus, fleet: &'a Status) -> &'a str {
-    match group(shard, fleet) {
-        Some(group) if group.state() != "ok" => group.state(),
-        Some(group) if group.failover.is_some() => "failover",
-        _ if !shard.serving => "not serving",
-        _ => "ok",
-    }
+pub(in crate::cli) fn groups<'a>(
+    cluster: &'a ClusterStatus,
+    fleet: &'a Status,
+) -> impl Iterator<Item = &'a GroupStatus> {
+    cluster.shards.iter().filter_map(|shard| group(shard, fleet))
 }
 
 /// One row per shard, with a bar that shows where its slots lie.

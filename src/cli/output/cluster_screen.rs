@@ -1,17 +1,22 @@
 //! The live view of a local cluster. It uses two lines per shard, because the tables of groups and processes
 //! would not fit on a terminal.
 
-use super::cluster::{headline, move_state, move_title, ranges, shard_state, slot_bar};
-use super::render::instances;
-use super::screen::{ProcessLine, durability_line};
-use crate::model::status::{GroupStatus, REPLICA_AWAY, Status};
+use super::cluster::{headline, move_state, move_title, ranges, slot_bar};
+use super::render::{instances, worst_first};
+use super::screen::ProcessLine;
+use crate::model::status::{GroupStatus, Status};
 use crate::observe::durability;
+use crate::observe::overview::GroupProblems;
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 
 const MOVES_SHOWN: usize = 3;
 
-pub(super) fn lines(status: &Status, processes: &[ProcessLine]) -> Vec<Line<'static>> {
+pub(super) fn lines(
+    status: &Status,
+    problems: &GroupProblems<'_>,
+    processes: &[ProcessLine],
+) -> Vec<Line<'static>> {
     let mut lines = Vec::new();
     let shards = || status.clusters.iter().flat_map(|cluster| &cluster.shards);
     for cluster in &status.clusters {
@@ -22,17 +27,13 @@ pub(super) fn lines(status: &Status, processes: &[ProcessLine]) -> Vec<Line<'sta
             Line::styled(format!("{}: {}", move_title(entry), move_state(entry)), Color::Yellow)
         }));
     }
-    for group in &status.groups {
+    for group in worst_first(status, problems) {
         let name = Span::styled(format!("{:<9}", group.name), Modifier::BOLD);
         lines.push(match shards().find(|shard| shard.name == group.name) {
             None => Line::from(vec![name, Span::styled("spare: not in a cluster", Modifier::DIM)]),
             Some(shard) => {
-                let state = shard_state(shard, status);
-                let colour = match state {
-                    "ok" => Color::Green,
-                    REPLICA_AWAY | "failover" => Color::Yellow,
-                    _ => Color::Red,
-                };
+                let state = problems.state(&group.name);
+                let colour = super::problems::colour(problems.severity(&group.name));
                 let keys = shard.keys.map_or(String::new(), |keys| format!("{keys} keys  "));
                 let bar = Span::styled(format!("{} {state}  ", slot_bar(&shard.slots)), colour);
                 let is_async = group.durability.is_async();
@@ -41,7 +42,6 @@ pub(super) fn lines(status: &Status, processes: &[ProcessLine]) -> Vec<Line<'sta
             }
         });
         lines.push(servers(group, processes));
-        lines.extend(group.durability.problem().map(|_| durability_line(&group.durability)));
     }
     lines.push(Line::default());
     lines

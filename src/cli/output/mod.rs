@@ -3,6 +3,7 @@
 pub(super) mod cluster;
 mod cluster_screen;
 pub(super) mod events;
+mod problems;
 pub(super) mod render;
 pub(super) mod screen;
 pub(super) mod summary;

@@ -5,63 +5,42 @@ use super::{cluster, events};
 use crate::model::durability_status::DurabilityStatus;
 use crate::model::event::EventKind;
 use crate::model::incident::Outcome;
-use crate::model::recovery::REMEDY;
 use crate::model::status::{GroupStatus, InstanceStatus, Status, Vouched};
-use crate::observe::{durability, usage, warnings};
+use crate::model::{NodeId, problems};
+use crate::observe::overview::{self, GroupProblems};
+use crate::observe::{durability, usage};
 use comfy_table::{Table, presets};
+use std::collections::BTreeMap;
 
 const EVENTS_SHOWN: usize = 8;
+/// In a larger fleet, healthy groups are only counted.
+const GROUPS_SHOWN: usize = 20;
 pub(in crate::cli) const NO_GROUPS: &str =
     "No group is monitored yet; add one with: vedette group add NAME HOST:PORT";
 
 pub(in crate::cli) const INSTANCE_COLUMNS: [&str; 7] =
-    ["role", "address", "kind", "state", "offset", "lag", "lease from"];
+    ["role", "address", "version", "state", "offset", "lag", "lease from"];
 
-/// The output of `vedette status`: a one-line summary, then the details. `verbose` adds the newest raw events.
+/// The output of `vedette status`: a one-line summary, the problems, then the details. `verbose` lists all
+/// problems and groups, and adds the newest raw events.
 pub(in crate::cli) fn status(status: &Status, verbose: bool) -> String {
+    let open = problems::of(status);
+    let problems = GroupProblems::new(status, &open);
     let mut text = format!("{}\n\n", summary::fleet(status));
-    if status.removed {
-        text.push_str("This sentinel receives no updates. Stop it and query another one.\n\n");
-    } else if !status.fresh {
-        text.push_str(&format!("The details below may be stale. Start the missing sentinels; {REMEDY}.\n\n"));
-    }
+    text.push_str(&super::problems::text(&open, status.time_ms, verbose));
     if status.observing {
         text.push_str(&observations(status));
     }
-    if let Some(lost) = status.lost_sentinels() {
-        text.push_str(&format!("{lost}\n\n"));
+    let mut groups = worst_first(status, &problems);
+    if !verbose && groups.len() > GROUPS_SHOWN {
+        groups.truncate(GROUPS_SHOWN);
+        groups.retain(|group| problems.is_notable(group));
     }
-    let warnings = warnings::of(status);
-    if !warnings.is_empty() {
-        text.extend(warnings.iter().map(|warning| format!("Warning: {warning}\n")));
-        text.push('\n');
-    }
-    if let Some(held) = &status.held {
-        text.push_str(&format!(
-            "All automatic failovers have been on hold since {}: {}. Release them with: vedette acknowledge --fleet\n\n",
-            events::clock(held.since_ms),
-            held.reason
-        ));
-    }
-    for group in &status.groups {
-        text.push_str(&format!("{}\n", headline(group)));
-        if !group.summary.is_empty() {
-            text.push_str(&format!("  {}\n", group.summary));
-        }
-        let durability = durability_lines(&group.durability, status.time_ms).into_iter();
-        for line in durability.chain(policy_lines(group)).chain(last_failover(group, status)) {
-            text.push_str(&format!("  {line}\n"));
-        }
-        let mut table = table(&INSTANCE_COLUMNS);
-        for instance in instances(group) {
-            table.add_row(instance_row(group, instance));
-        }
-        text.push_str(&indent(&table));
-        // A line of its own, because more columns would not fit in a terminal of 80.
-        if let Some(usage) = group.master.stats.as_deref().and_then(usage::summary) {
-            text.push_str(&format!("  Master: {usage}\n"));
-        }
-        text.push('\n');
+    text.extend(groups.iter().map(|group| group_details(group, status, &problems)));
+    if groups.len() < status.groups.len() {
+        let rest = summary::counted(status.groups.len() - groups.len(), "group");
+        text.push_str(&format!("Not shown: {rest}. List all with: vedette status --verbose\n\n"));
+        text.push_str(&server_versions(&status.groups));
     }
     // A sentinel without quorum contact, or one that has not joined yet, does not know the fleet's groups.
     if status.groups.is_empty() && status.fresh {
@@ -70,15 +49,14 @@ pub(in crate::cli) fn status(status: &Status, verbose: bool) -> String {
     for entry in &status.clusters {
         text.push_str(&format!("{}  (details: vedette cluster status)\n", cluster::headline(entry)));
     }
-    text.push_str(&format!("sentinels  {}\n", sentinels(status)));
+    text.push_str(&sentinel_versions(status));
     for webhook in
         status.webhooks.iter().filter(|webhook| webhook.pending > 0 || webhook.last_error.is_some())
     {
         let why = webhook.last_error.as_deref().unwrap_or("waiting");
-        text.push_str(&format!("webhook    {}: {} pending, {why}\n", webhook.name, webhook.pending));
-    }
-    for warning in file_warnings(status) {
-        text.push_str(&format!("warning    {warning}\n"));
+        if !overview::has_webhook_problem(&open, &webhook.name) {
+            text.push_str(&format!("webhook    {}: {} pending, {why}\n", webhook.name, webhook.pending));
+        }
     }
     if verbose {
         let skip = status.events.len().saturating_sub(EVENTS_SHOWN);
@@ -102,17 +80,60 @@ fn observations(status: &Status) -> String {
     text + "\n"
 }
 
-/// One warning for each run of files that differ from the replicated settings in the same way.
-fn file_warnings(status: &Status) -> impl Iterator<Item = String> {
-    let runs =
-        status.config_files.chunk_by(|a, b| (a.invalid, &a.differences) == (b.invalid, &b.differences));
-    runs.filter_map(|run| match run {
-        [only] => only.warning(),
-        _ => {
-            let ids: Vec<String> = run.iter().map(|report| report.sentinel.to_string()).collect();
-            run.first()?.warning_about(&format!("the files of sentinels {}", ids.join(", ")))
-        }
-    })
+pub(super) fn worst_first<'a>(status: &'a Status, problems: &GroupProblems<'_>) -> Vec<&'a GroupStatus> {
+    let mut groups: Vec<_> = status.groups.iter().collect();
+    groups.sort_by_key(|group| problems.rank(group));
+    groups
+}
+
+fn group_details(group: &GroupStatus, status: &Status, problems: &GroupProblems<'_>) -> String {
+    let mut text = format!("{}\n", headline(group, problems));
+    let lines = problems
+        .remaining_summary(group)
+        .into_iter()
+        .chain(durability_facts(&group.durability, status.time_ms));
+    for line in lines.chain(policy_lines(group)).chain(last_failover(group, status)) {
+        text.push_str(&format!("  {line}\n"));
+    }
+    let mut table = table(&INSTANCE_COLUMNS);
+    for instance in instances(group) {
+        table.add_row(instance_row(group, instance));
+    }
+    text.push_str(&indent(&table));
+    // A line of its own, because more columns would not fit in a terminal of 80.
+    if let Some(usage) = group.master.stats.as_deref().and_then(usage::summary) {
+        text.push_str(&format!("  Master: {usage}\n"));
+    }
+    text + "\n"
+}
+
+/// One line per version. If there are several, as during an upgrade, each names its first servers.
+pub(super) fn server_versions<'a>(groups: impl IntoIterator<Item = &'a GroupStatus>) -> String {
+    let mut by_version = BTreeMap::<String, Vec<String>>::new();
+    for server in groups.into_iter().flat_map(instances) {
+        let software = server.stats.as_ref().and_then(|stats| stats.software.as_ref());
+        let version = software.map_or("version unknown".to_owned(), ToString::to_string);
+        by_version.entry(version).or_default().push(server.address.to_string());
+    }
+    let lines = by_version.iter().map(|(version, servers)| match by_version.len() {
+        1 => format!("{version}: all {}", servers.len()),
+        _ => format!("{version}: {}", overview::first_servers(servers)),
+    });
+    labelled("servers", lines)
+}
+
+/// One line per sentinel.
+pub(super) fn sentinel_versions(status: &Status) -> String {
+    let lines = sentinels(status).into_iter().map(|(id, text)| match status.sentinel_version(id) {
+        Some(version) => format!("{text}, vedette {version}"),
+        None => text,
+    });
+    labelled("sentinels", lines)
+}
+
+fn labelled(label: &str, lines: impl Iterator<Item = String>) -> String {
+    let labels = std::iter::once(label).chain(std::iter::repeat(""));
+    labels.zip(lines).map(|(label, line)| format!("{label:<11}{line}\n")).collect()
 }
 
 /// Aborted attempts are skipped, because the remedy in their reason may no longer apply.
@@ -124,33 +145,30 @@ fn last_failover(group: &GroupStatus, status: &Status) -> Option<String> {
     Some(format!("Last failover, at {time}: {}.", summary::outcome(incident, status, Naming::HostAndPort)?))
 }
 
-/// Empty for an asynchronous group.
+/// The problems and facts of a group's durability, for output without the list of problems.
 pub(in crate::cli) fn durability_lines(status: &DurabilityStatus, now_ms: u64) -> Vec<String> {
+    [durability::problems(status), durability_facts(status, now_ms)].concat()
+}
+
+/// Empty for an asynchronous group.
+fn durability_facts(status: &DurabilityStatus, now_ms: u64) -> Vec<String> {
     if status.is_async() {
         return Vec::new();
     }
-    let mut lines = durability::problems(status);
-    lines.push(format!("Durability: {}", durability::summary(status, now_ms)));
+    let mut lines = vec![format!("Durability: {}", durability::summary(status, now_ms))];
     lines.extend(
         status.commit_latency.map(|latency| format!("Commit latency: {}", durability::latency(latency))),
     );
     lines
 }
 
-/// Status lines about a group's maintenance and holds.
+/// Status lines about a group's maintenance and planned switchover.
 fn policy_lines(group: &GroupStatus) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(pause) = &group.policy.paused {
         let end =
             pause.until_ms.map_or("until resumed".to_owned(), |at| format!("until {}", events::clock(at)));
         lines.push(format!("In maintenance since {}, {end}.", events::clock(pause.since_ms)));
-    }
-    if group.policy.flapping {
-        lines.push(format!(
-            "Flapping: limited to one automatic failover per {} s. To clear: vedette acknowledge {}",
-            group.policy.failovers_window_ms / 1000,
-            group.name
-        ));
     }
     if let Some(to) = &group.policy.handover_to {
         lines.push(format!("The preferred replica {to} becomes master once it has caught up."));
@@ -159,11 +177,11 @@ fn policy_lines(group: &GroupStatus) -> Vec<String> {
 }
 
 /// `mymaster  ok  epoch 2  mode safe  sync quorum 1`
-pub(in crate::cli) fn headline(group: &GroupStatus) -> String {
+pub(super) fn headline(group: &GroupStatus, problems: &GroupProblems<'_>) -> String {
     let mut line = format!(
         "{}  {}  epoch {}  mode {}  sync quorum {}",
         group.name,
-        group.state(),
+        problems.state(&group.name),
         group.epoch,
         group.mode,
         group.sync_quorum
@@ -181,21 +199,13 @@ pub(in crate::cli) fn instances(group: &GroupStatus) -> impl Iterator<Item = &In
 /// One cell per column of [`INSTANCE_COLUMNS`].
 pub(in crate::cli) fn instance_row(group: &GroupStatus, instance: &InstanceStatus) -> [String; 7] {
     let is_master = instance.address == group.master.address;
-    let number =
-        |value: Option<u64>, unit: &str| value.map_or(String::new(), |value| format!("{value}{unit}"));
     [
         if is_master { "master" } else { "replica" }.to_owned(),
         instance.address.to_string(),
-        match (instance.bundled, instance.offset) {
-            (true, _) => "vedette",
-            (false, Some(_)) => "redis",
-            // It has not answered INFO, for example because it rejects the password.
-            (false, None) => "unknown",
-        }
-        .to_owned(),
+        overview::version(instance),
         state(instance, is_master),
-        number(instance.offset, ""),
-        if is_master { String::new() } else { number(instance.lag_bytes, " B") },
+        instance.offset.map(|offset| offset.to_string()).unwrap_or_default(),
+        instance.lag_bytes.filter(|_| !is_master).map(usage::size).unwrap_or_default(),
         match instance.vouched() {
             Vouched::ByReplicas => "replicas".to_owned(),
             Vouched::ByLease { .. } => "sentinels".to_owned(),
@@ -221,7 +231,7 @@ fn state(instance: &InstanceStatus, is_master: bool) -> String {
         state.push_str(", in maintenance");
     }
     if !is_master && instance.in_sync_set {
-        state.push_str(", in sync");
+        state.push_str(if overview::is_in_sync(instance) { ", in sync" } else { ", in sync set" });
     }
     if instance.reachable && is_master != (instance.role == "master") && instance.role != "unknown" {
         state.push_str(&format!(", reports role {}", instance.role));
@@ -229,9 +239,9 @@ fn state(instance: &InstanceStatus, is_master: bool) -> String {
     state
 }
 
-/// `1 follower (this one), 2 127.0.0.1:26479 leader, ...`
-pub(in crate::cli) fn sentinels(status: &Status) -> String {
-    let mut peers: Vec<String> = Vec::new();
+/// Each sentinel with a description such as `2 127.0.0.1:26479 leader`.
+pub(super) fn sentinels(status: &Status) -> BTreeMap<NodeId, String> {
+    let mut peers = BTreeMap::new();
     for peer in &status.peers {
         let own = peer.id == status.node;
         let leader = if status.raft_leader == Some(peer.id) { " leader" } else { "" };
@@ -242,12 +252,10 @@ pub(in crate::cli) fn sentinels(status: &Status) -> String {
             _ => "",
         };
         let mark = if own { " (this one)" } else { "" };
-        peers.push(format!("{} {}{role}{lost}{mark}", peer.id, peer.address));
+        peers.insert(peer.id, format!("{} {}{role}{lost}{mark}", peer.id, peer.address));
     }
-    if !status.peers.iter().any(|peer| peer.id == status.node) {
-        peers.insert(0, format!("{} {} (this one)", status.node, status.raft_role));
-    }
-    peers.join(", ")
+    peers.entry(status.node).or_insert_with(|| format!("{} {} (this one)", status.node, status.raft_role));
+    peers
 }
 
 pub(in crate::cli) fn table(columns: &[&str]) -> Table {
@@ -291,6 +299,7 @@ pub(in crate::cli) mod tests {
             probe: Default::default(),
             stats: None,
             certificate: None,
+            fault: None,
         }
     }
 
@@ -330,6 +339,7 @@ pub(in crate::cli) mod tests {
                 lease_lost: false,
                 durability: Default::default(),
                 missing_conditions: Vec::new(),
+                abandoned: false,
             }],
             ..Status::default()
         }
@@ -403,16 +413,26 @@ pub(in crate::cli) mod tests {
     }
 
     #[test]
-    fn failed_persistence_is_a_warning_in_a_healthy_fleet() {
+    fn failed_persistence_is_listed_once() {
         let mut stats = crate::observe::sample::stats();
         stats.persistence.last_save_ok = Some(false);
         let mut fleet = healthy();
         fleet.groups[0].master.stats = Some(stats.into());
         let text = status(&fleet);
-        assert!(
-            is_healthy(&fleet) && text.contains("Warning: The last RDB save of 127.0.0.1:6380"),
-            "{text}"
-        );
+        assert_eq!(text.matches("The last RDB save of 127.0.0.1:6380").count(), 1, "{text}");
+    }
+
+    #[test]
+    fn problem_has_its_start_and_is_not_repeated_below() {
+        let mut fleet = healthy();
+        fleet.groups[0].situation = "replica-away".into();
+        fleet.groups[0].summary =
+            "The master is up, but 127.0.0.1:6379 is down. The sync quorum is 2.".into();
+        fleet.problems = problems::derive(&fleet);
+        (fleet.problems[0].since_ms, fleet.time_ms) = (61_000, 361_000);
+        let text = status(&fleet);
+        assert_eq!(text.lines().nth(2), Some("WARNING  replica-away  mymaster  since 00:01:01 UTC (5 min)"));
+        assert_eq!((text.matches("is down").count(), text.matches("quorum is 2").count()), (1, 1), "{text}");
     }
 
     #[test]
@@ -444,8 +464,9 @@ pub(in crate::cli) mod tests {
             until_ms: Some(61_000),
             ..Default::default()
         });
-        group.policy.flapping = true;
-        let text = policy_lines(&group).join("\n");
+        let mut fleet = healthy();
+        fleet.groups[0].policy.flapping = true;
+        let text = policy_lines(&group).join("\n") + &status(&fleet);
         assert!(text.contains("00:01:01.000Z.") && text.contains("vedette acknowledge mymaster"), "{text}");
     }
 }

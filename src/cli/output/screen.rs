@@ -1,12 +1,13 @@
-//! The live terminal view: groups, sentinels, processes and events on one screen.
+//! The live terminal view: problems, groups, sentinels, processes and events on one screen.
 //!
 //! [`draw`] depends only on a [`View`], so tests need no terminal. [`Screen`] owns the terminal and restores
 //! it, even after a panic.
 
-use super::{cluster, cluster_screen, events, render, wrap};
+use super::{cluster, cluster_screen, events, problems, render, wrap};
 use crate::model::durability_status::DurabilityStatus;
-use crate::model::status::{GroupStatus, REPLICA_AWAY, Status};
+use crate::model::status::{GroupStatus, Status};
 use crate::observe::durability;
+use crate::observe::overview::GroupProblems;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyModifiers};
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
@@ -14,6 +15,7 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Row, Table};
 use ratatui::{DefaultTerminal, Frame};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
@@ -96,30 +98,45 @@ pub(in crate::cli) fn quit_requested(wait: Duration) -> io::Result<bool> {
 }
 
 pub(in crate::cli) fn draw(frame: &mut Frame, view: &View) {
+    let Rect { width, height, .. } = frame.area();
+    let open = view.status.as_ref().map(crate::model::problems::of).unwrap_or_default();
+    let by_group = view.status.as_ref().map(|status| GroupProblems::new(status, &open)).unwrap_or_default();
+    let now_ms = view.status.as_ref().map_or(0, |status| status.time_ms);
+    // A local fleet needs room for its processes too.
+    let problem_rows = height / if view.processes.is_empty() { 2 } else { 4 };
+    let problem_lines = problems::screen_lines(&open, now_ms, width.into(), problem_rows.into());
     let cluster_lines = match &view.status {
         None => Vec::new(),
-        Some(status) if view.as_cluster => cluster_screen::lines(status, &view.processes),
+        Some(status) if view.as_cluster => cluster_screen::lines(status, &by_group, &view.processes),
         Some(status) => status.clusters.iter().map(|entry| Line::raw(cluster::headline(entry))).collect(),
     };
-    let groups = view.status.as_ref().filter(|_| !view.as_cluster).map_or(&[][..], |status| &status.groups);
+    let groups = view
+        .status
+        .as_ref()
+        .filter(|_| !view.as_cluster)
+        .map_or_else(Vec::new, |status| render::worst_first(status, &by_group));
     let group_rows: usize = groups.iter().map(|group| usize::from(rows_of(group))).sum();
     let process_rows =
         if view.processes.is_empty() || view.as_cluster { 0 } else { view.processes.len() + 2 };
     let hint = if view.hint.is_empty() { "q quits" } else { &view.hint };
-    let [title, clusters, body, processes, history, footer] = Layout::vertical([
-        Constraint::Length(2),
-        Constraint::Length(u16::try_from(cluster_lines.len()).unwrap_or(u16::MAX)),
-        Constraint::Length(u16::try_from(group_rows).unwrap_or(u16::MAX)),
-        Constraint::Length(u16::try_from(process_rows).unwrap_or(u16::MAX)),
-        Constraint::Fill(1),
-        Constraint::Length(hint.lines().count() as u16),
-    ])
-    .areas(frame.area());
+    // Each part takes its rows before the next, so that a large fleet cannot displace the problems.
+    let mut rows_left = height;
+    let wanted =
+        [2, hint.lines().count(), problem_lines.len(), cluster_lines.len(), group_rows, process_rows];
+    let [title, footer, listed, clusters, body, processes] = wanted.map(|rows| {
+        let rows = u16::try_from(rows).unwrap_or(u16::MAX).min(rows_left);
+        rows_left -= rows;
+        Constraint::Length(rows)
+    });
+    let [title, listed, clusters, body, processes, history, footer] =
+        Layout::vertical([title, listed, clusters, body, processes, Constraint::Fill(1), footer])
+            .areas(frame.area());
 
     draw_title(frame, title, view);
+    frame.render_widget(Paragraph::new(problem_lines), listed);
     frame.render_widget(Paragraph::new(cluster_lines), clusters);
     if !view.as_cluster {
-        draw_groups(frame, body, view);
+        draw_groups(frame, body, &groups, &by_group);
         draw_processes(frame, processes, &view.processes);
     }
     draw_events(frame, history, view);
@@ -133,18 +150,16 @@ fn draw_title(frame: &mut Frame, area: Rect, view: &View) {
     ];
     if let Some(error) = &view.error {
         spans.push(Span::styled(format!("  {error}"), Style::new().fg(Color::Red)));
-    } else if let Some(status) = view.status.as_ref().filter(|status| !status.fresh) {
-        let lost = status.lost_sentinels().map_or(String::new(), |lost| format!(": {lost}"));
-        spans.push(Span::styled(
-            format!("  lost contact with the majority{lost} (if it is lost permanently: vedette recover)"),
-            Style::new().fg(Color::Red),
-        ));
-    } else if let Some(lost) = view.status.as_ref().and_then(Status::lost_sentinels) {
-        spans.push(Span::styled(format!("  {lost}"), Style::new().fg(Color::Yellow)));
     }
     let mut lines = vec![Line::from(spans)];
     if let Some(status) = &view.status {
-        lines.push(Line::styled(format!("sentinels  {}", render::sentinels(status)), dim()));
+        let sentinels = render::sentinels(status);
+        let versions: BTreeSet<_> = sentinels.keys().filter_map(|id| status.sentinel_version(*id)).collect();
+        let (versions, sentinels) = (Vec::from_iter(versions), Vec::from_iter(sentinels.into_values()));
+        lines.push(Line::styled(
+            format!("sentinels {}  {}", versions.join(", "), sentinels.join(", ")),
+            dim(),
+        ));
     }
     frame.render_widget(Paragraph::new(lines), area);
 }
@@ -154,35 +169,22 @@ fn rows_of(group: &GroupStatus) -> u16 {
     3 + 1 + group.replicas.len() as u16 + u16::from(!group.durability.is_async())
 }
 
-/// The most serious durability problem, or else the mode and the commit latency.
-pub(super) fn durability_line(status: &DurabilityStatus) -> Line<'static> {
-    match durability::problems(status).into_iter().next() {
-        Some(problem) => {
-            Line::styled(problem, if status.refuses_writes() { Color::Red } else { Color::Yellow })
-        }
-        None => {
-            let latency =
-                status.commit_latency.map(|latency| format!("  commit {}", durability::latency(latency)));
-            let (mode, policy) = (durability::mode(status), status.when_degraded);
-            Line::styled(
-                format!("durability {mode}  when-degraded {policy}{}", latency.unwrap_or_default()),
-                dim(),
-            )
-        }
-    }
+fn durability_line(status: &DurabilityStatus) -> Line<'static> {
+    let latency = status.commit_latency.map(|latency| format!("  commit {}", durability::latency(latency)));
+    let (mode, policy) = (durability::mode(status), status.when_degraded);
+    Line::styled(format!("durability {mode}  when-degraded {policy}{}", latency.unwrap_or_default()), dim())
 }
 
-fn draw_groups(frame: &mut Frame, area: Rect, view: &View) {
-    let Some(status) = &view.status else { return };
-    let areas =
-        Layout::vertical(status.groups.iter().map(|group| Constraint::Length(rows_of(group)))).split(area);
-    for (group, area) in status.groups.iter().zip(areas.iter()) {
-        let colour = match (&group.failover, group.state()) {
-            (Some(_), _) => Color::Yellow,
-            (None, "ok") => Color::Green,
-            (None, REPLICA_AWAY | "degraded") => Color::Yellow,
-            _ => Color::Red,
-        };
+/// Draws as many groups as fit.
+fn draw_groups(frame: &mut Frame, mut free: Rect, groups: &[&GroupStatus], by_group: &GroupProblems<'_>) {
+    for group in groups {
+        if free.is_empty() {
+            break;
+        }
+        let [area, below] =
+            Layout::vertical([Constraint::Length(rows_of(group)), Constraint::Fill(1)]).areas(free);
+        free = below;
+        let colour = problems::colour(by_group.severity(&group.name));
         let header = Row::new(render::INSTANCE_COLUMNS).style(dim());
         let cells: Vec<[String; 7]> =
             render::instances(group).map(|instance| render::instance_row(group, instance)).collect();
@@ -196,11 +198,11 @@ fn draw_groups(frame: &mut Frame, area: Rect, view: &View) {
                 };
             Row::new(cells).style(style)
         });
-        let title = Line::styled(render::headline(group), Style::new().fg(colour));
+        let title = Line::styled(render::headline(group, by_group), Style::new().fg(colour));
         let mut lines = vec![title];
         lines.extend((!group.durability.is_async()).then(|| durability_line(&group.durability)));
         let [top, table] =
-            Layout::vertical([Constraint::Length(lines.len() as u16), Constraint::Fill(1)]).areas(*area);
+            Layout::vertical([Constraint::Length(lines.len() as u16), Constraint::Fill(1)]).areas(area);
         frame.render_widget(Paragraph::new(lines), top);
         frame.render_widget(Table::new(rows, widths).header(header), table);
     }
@@ -302,6 +304,18 @@ mod tests {
         }
         let master = text.lines().find(|line| line.contains("master  127")).unwrap_or_default();
         assert!(master.contains(":6380"), "the master is not on its row:\n{text}");
+    }
+
+    #[test]
+    fn problem_and_its_group_are_visible_among_a_thousand_groups() {
+        let mut status = render::tests::healthy();
+        status.groups = vec![status.groups[0].clone(); 1000];
+        status.groups[999].name = "last".into();
+        status.groups[999].situation = "master-down".into();
+        let text = render_to_string(&View { status: Some(status), ..View::default() }, 80, 24);
+        let parts =
+            ["CRITICAL  master-down  last", "Remedy: ", "last  master-down", "mymaster  ok", "q quits"];
+        assert!(parts.map(|part| text.find(part).expect(&text)).is_sorted(), "{text}");
     }
 
     #[test]

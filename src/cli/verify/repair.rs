@@ -7,7 +7,7 @@ use crate::daemon::data_client::connection::Connection;
 use crate::daemon::verify::result::{GroupResult, ReplicaResult, Verdict};
 use crate::daemon::verify::{Context, Plan, has_checksums, master_offset, replica_offset};
 use crate::model::Address;
-use crate::model::condition::IDENTICAL_DATA;
+use crate::model::condition::{CHOSEN_DATA, IDENTICAL_DATA};
 use crate::model::status::GroupStatus;
 use crate::resp::Reply;
 use std::path::Path;
@@ -29,7 +29,17 @@ impl Verifier {
     pub(super) fn master_warning(&mut self, group: &GroupResult) -> Option<String> {
         let different = Vec::from_iter(group.replicas_with(Verdict::Different).map(Address::to_string));
         let (name, first) = (&group.name, different.first()?);
-        let was_different = self.group(name).map(|status| {
+        let status = self.group(name);
+        if status
+            .as_ref()
+            .is_ok_and(|status| status.missing_conditions.iter().any(|it| it.problem == CHOSEN_DATA))
+        {
+            return Some(format!(
+                "{CHOSEN_DATA}. Copy the master's data to them with `vedette verify {name} --repair --replica {}`",
+                different.join(",")
+            ));
+        }
+        let was_different = status.map(|status| {
             status
                 .missing_conditions
                 .iter()

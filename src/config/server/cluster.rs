@@ -98,6 +98,11 @@ fn port(args: &[String]) -> Result<u16, String> {
 
 pub(super) const ROWS: &[Directive] = &[
     start("cluster-enabled", |c| yes_no_text(c.cluster.enabled), set_enabled),
+    live(
+        "cluster-allow-reads-when-down",
+        |c| yes_no_text(c.allow_reads_when_down),
+        |c, w| yes_no(w).map(|v| c.allow_reads_when_down = v),
+    ),
     live("cluster-announce-ip", |c| c.cluster.announce_ip.clone().unwrap_or_default(), set_announce_ip),
     live(
         "cluster-announce-hostname",

@@ -198,7 +198,6 @@ pub(super) const ROWS: &[Directive] = &[
     kept!(live, "cluster-blacklist-ttl", "60", [0, i64::MAX]),
     kept!(live, "cluster-manual-failover-timeout", "5000", [1, COUNT_MAX]),
     kept!(live, "cluster-allow-pubsubshard-when-down", "yes", switch),
-    kept!(live, "cluster-allow-reads-when-down", "no", switch),
     kept!(live, "cluster-allow-replica-migration", "yes", switch),
     kept!(live, "cluster-migration-barrier", "1", [0, COUNT_MAX]),
     renamed(kept!(live, "cluster-replica-no-failover", "no", switch), "cluster-slave-no-failover"),

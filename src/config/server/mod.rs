@@ -143,6 +143,8 @@ pub struct ServerConfig {
     /// Serve no data while unsupervised. A master that has lost its directory cannot know that it was replaced.
     pub require_supervision: bool,
     pub read_consistency: read_consistency::ReadConsistency,
+    /// `cluster-allow-reads-when-down`: a master that may have been replaced still serves reads, also outside a cluster.
+    pub allow_reads_when_down: bool,
     /// Stored state is used only under the name with which it was written.
     pub installation: Option<InstallationName>,
     /// State of this other installation is given new identities instead of being refused.
@@ -231,6 +233,7 @@ impl Default for ServerConfig {
             enable_drill_command: "local".into(),
             require_supervision: false,
             read_consistency: read_consistency::ReadConsistency::default(),
+            allow_reads_when_down: false,
             installation: None,
             restore_from_installation: None,
             ending: shutdown::ShutdownConfig::default(),

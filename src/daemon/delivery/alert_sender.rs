@@ -5,7 +5,7 @@
 //! 2. every `Action::Webhook`: [`AlertSender::own`] or [`AlertSender::disown`].
 //!
 //! It must feed each [`Progress`] back as `Input::Webhook`, merge [`status`] into the snapshot's webhooks
-//! with [`merge_status`], and call `follow_ledger` in every iteration. None of these calls blocks.
+//! with [`merge_status`], and pass on each `AlertUpdate`. None of these calls blocks.
 //!
 //! Requests do not follow redirects and ignore proxy environment variables. The connect timeout is 5 s, the
 //! total timeout is 10 s, and at most 4 KB of a response are read. Dropping the sender cancels requests in
@@ -19,24 +19,20 @@ use crate::alerts::target::BadTarget;
 use crate::alerts::{Endpoint, Files, Target};
 use crate::config::Secret;
 use crate::config::webhook::{TEMPLATE_BYTES_MAX, WebhookConfig};
+use crate::model::alert::AlertUpdate;
 use crate::model::event::Event;
-use crate::model::problem_id::OpenProblems;
 use crate::model::status::WebhookStatus;
 use crate::model::webhook::{Progress, WebhookAssignment};
-use crate::sentinel::ledger::Ledger;
 use crate::stdx::Rng;
-use crate::stdx::time::{Instant, Now};
+use crate::stdx::time::Now;
 use slog::{Logger, info, warn};
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-/// Listing the open problems visits every group, so it is not done for each event.
-const LIST_PROBLEMS_EVERY: Duration = Duration::from_secs(1);
 const SECRET_FILE_BYTES: usize = 4096;
 const CA_FILE_BYTES: usize = 1 << 20;
 
@@ -57,24 +53,12 @@ pub struct AlertSender {
     inputs: mpsc::UnboundedSender<Message>,
     status: watch::Receiver<Vec<WebhookStatus>>,
     setups: BTreeMap<String, Setup>,
-    /// `None` if no receiver tracks open problems.
-    ledger_cursor: Option<LedgerCursor>,
 }
 
 enum Message {
     Input(Input),
-    OpenProblems(OpenProblems),
-    MajorityLost(Option<Instant>),
+    Update(Box<AlertUpdate>),
     Replace(Box<(Target, WebhookClient)>),
-}
-
-/// The ledger state last sent to the delivery task.
-#[derive(Default)]
-struct LedgerCursor {
-    /// The ledger's last event id and feature level.
-    version: Option<(u64, u16)>,
-    listed_at: Option<Instant>,
-    has_majority: bool,
 }
 
 /// The contents of a webhook's files that are read again when they change.
@@ -206,9 +190,8 @@ impl AlertSender {
             in_flight: JoinSet::new(),
             webhook_by_task: BTreeMap::new(),
         };
-        let followed = task.delivery.tracks_problems().then(LedgerCursor::default);
         tokio::spawn(task.run(input_queue));
-        Ok((AlertSender { inputs, status, setups, ledger_cursor: followed }, progress_queue))
+        Ok((AlertSender { inputs, status, setups }, progress_queue))
     }
 
     /// Sets the cluster name. No alert is sent until it is known.
@@ -253,22 +236,8 @@ impl AlertSender {
         Ok(warning)
     }
 
-    /// Passes on the ledger's open problems, and whether this sentinel has contact with a majority.
-    pub(crate) fn follow_ledger(&mut self, now: Now, ledger: &Ledger, has_majority: bool) {
-        let Some(followed) = &mut self.ledger_cursor else { return };
-        let mut messages = Vec::new();
-        // A sentinel that never had a majority reports no loss: its ledger may be arbitrarily old.
-        if std::mem::replace(&mut followed.has_majority, has_majority) != has_majority {
-            messages.push(Message::MajorityLost((!has_majority).then_some(now.mono)));
-        }
-        let version = (ledger.last_event_id, ledger.feature_level());
-        let due = followed.listed_at.is_none_or(|at| now.mono.since(at) >= LIST_PROBLEMS_EVERY);
-        // A new feature level is passed on at once, because it selects the keys of the next alerts.
-        if followed.version.is_none_or(|(id, level)| level != version.1 || (due && id != version.0)) {
-            (followed.version, followed.listed_at) = (Some(version), Some(now.mono));
-            messages.push(Message::OpenProblems(ledger.open_problems(now.wall.as_millis())));
-        }
-        messages.into_iter().for_each(|message| self.send(message));
+    pub(crate) fn update(&self, update: AlertUpdate) {
+        self.send(Message::Update(Box::new(update)));
     }
 
     /// Watches the status of the webhooks that this node owns.
@@ -324,7 +293,7 @@ impl<C: Fn() -> Now> DeliveryTask<C> {
             };
             let input = tokio::select! {
                 input = inputs.recv() => match input {
-                    Some(message) => self.apply_message(message),
+                    Some(message) => self.apply_message(message, &mut actions),
                     None => return,
                 },
                 Some(finished) = self.in_flight.join_next_with_id() => {
@@ -346,11 +315,10 @@ impl<C: Fn() -> Now> DeliveryTask<C> {
     }
 
     /// A message that only changes state becomes a tick, which sends whatever is due because of it.
-    fn apply_message(&mut self, message: Message) -> Input {
+    fn apply_message(&mut self, message: Message, actions: &mut Vec<Action>) -> Input {
         match message {
             Message::Input(input) => return input,
-            Message::OpenProblems(open) => self.delivery.set_open_problems((self.clock)(), open),
-            Message::MajorityLost(since) => self.delivery.set_majority_lost(since),
+            Message::Update(update) => self.delivery.update((self.clock)(), *update, actions),
             Message::Replace(replacement) => {
                 let (target, client) = *replacement;
                 self.clients.insert(target.name.clone(), Arc::new(client));

@@ -14,6 +14,7 @@ use base64::Engine;
 use hmac::{KeyInit, Mac};
 use reqwest::dns::Resolve;
 use std::collections::VecDeque;
+use std::time::Duration;
 use tokio::sync::Mutex;
 
 const SECRET: &[u8] = b"a secret of the test";

@@ -7,6 +7,7 @@
 
 use crate::alerts::Endpoint;
 use crate::alerts::destination_guard::Host;
+use crate::net::names::Names;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use std::error::Error;
 use std::net::SocketAddr;
@@ -17,6 +18,12 @@ use std::time::Duration;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Behind a proxy, DNS queries for outside names may get no answer at all.
 const PROXY_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+
+thread_local! {
+    /// Outlasts the clients, so that an alert reaches a known receiver while DNS is down. Lookups run on the
+    /// caller's runtime, so threads do not share it.
+    static NAMES: Arc<Names> = Names::of_system(Box::new(|_, _, _| {}));
+}
 
 /// A DNS resolver that enforces the address rules for one receiver.
 #[derive(Clone)]
@@ -74,7 +81,8 @@ impl Resolve for GuardedClient {
     fn resolve(&self, name: Name) -> Resolving {
         let (host, allow_private) = (self.host.clone(), self.allow_private);
         Box::pin(async move {
-            let addresses: Vec<SocketAddr> = tokio::net::lookup_host((name.as_str(), 0)).await?.collect();
+            let found = NAMES.with(Arc::clone).find(name.as_str()).await?;
+            let addresses: Vec<SocketAddr> = found.into_iter().map(|ip| SocketAddr::new(ip, 0)).collect();
             for address in &addresses {
                 host.admits(address.ip(), allow_private)
                     .map_err(|why| format!("{}: {why}", name.as_str()))?;

@@ -7,6 +7,7 @@ pub(crate) mod machine;
 pub mod memory_meter;
 pub(crate) mod panics;
 pub(crate) mod pid_file;
+pub(crate) mod program_pages;
 pub mod reload;
 pub mod shutdown;
 pub mod systemd;

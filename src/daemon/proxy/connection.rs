@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
+use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 /// Clients speak first, so this delays only those that have nothing to send yet.
@@ -32,7 +33,7 @@ pub(super) async fn serve(mut client: TcpStream, peer: SocketAddr, shared: Arc<S
     }
     let mut problem = "no sentinel has named one".to_owned();
     let connected = timeout(shared.settings.wait, connect(&shared, &mut problem)).await;
-    let Ok(Connected { mut server, master, was_held }) = connected else {
+    let Ok(Connected { mut server, name_moved, master, was_held }) = connected else {
         shared.log_refusal(&format!("no master is reachable: {problem}"));
         return reply_and_close(client, "-MASTERDOWN the proxy cannot reach a master").await;
     };
@@ -53,6 +54,7 @@ pub(super) async fn serve(mut client: TcpStream, peer: SocketAddr, shared: Arc<S
         let mut shutdown = shared.shutdown.clone();
         tokio::select! {
             () = replaced(&shared, &master) => Ending::Replaced,
+            Some(()) = async { name_moved?.await.ok() } => Ending::Replaced,
             _ = shutdown.requested() => Ending::Shutdown,
         }
     };
@@ -68,6 +70,7 @@ async fn has_closed(client: &TcpStream) -> bool {
 
 struct Connected {
     server: TcpStream,
+    name_moved: Option<oneshot::Receiver<()>>,
     master: Address,
     /// The first attempt did not succeed.
     was_held: bool,
@@ -81,9 +84,7 @@ async fn connect(shared: &Shared, problem: &mut String) -> Connected {
         let master = route.borrow_and_update().for_new_connections().cloned();
         let attempt = async {
             if let Some(master) = master {
-                // The name is resolved for each connection, because a restarted pod has a new address.
-                match timeout(CONNECT_TIMEOUT, TcpStream::connect((master.host.as_str(), master.port))).await
-                {
+                match timeout(CONNECT_TIMEOUT, shared.dialer.connect(&master, |_| true)).await {
                     Ok(Ok(server)) => return Some((server, master.clone())),
                     Ok(Err(error)) => *problem = format!("{master}: {error}"),
                     Err(_) => *problem = format!("{master} does not answer"),
@@ -96,8 +97,8 @@ async fn connect(shared: &Shared, problem: &mut String) -> Connected {
             biased;
             Ok(()) = route.changed() => {}
             connected = attempt => {
-                if let Some((server, master)) = connected {
-                    return Connected { server, master, was_held };
+                if let Some(((server, name_moved), master)) = connected {
+                    return Connected { server, name_moved, master, was_held };
                 }
             }
         }

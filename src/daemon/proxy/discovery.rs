@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
 const DEADLINE: Duration = Duration::from_secs(2);
 
 pub(super) async fn follow(shared: Arc<Shared>, route: watch::Sender<Route>) {
@@ -52,7 +53,7 @@ struct Watcher {
 
 impl Watcher {
     async fn run(mut self) {
-        let dialer = Dialer::plain();
+        let dialer = self.shared.dialer.clone();
         loop {
             let Err(error) = self.session(&dialer).await;
             self.report(Answer::Unknown, Some(error.to_string())).await;
@@ -66,14 +67,35 @@ impl Watcher {
         let mut events = self.connect(dialer, &credentials).await?;
         // If the ACL denies this, polling alone still finds the master.
         events.call(&["SUBSCRIBE", "+switch-master"], DEADLINE).await?;
+        let mut resolve_at = Instant::now();
         loop {
             let (answer, problem) = ask(&mut queries, &self.shared.settings.group).await?;
+            let host = match &answer {
+                Answer::Master(master, _) if Instant::now() >= resolve_at => Some(master.host.clone()),
+                _ => None,
+            };
             self.report(answer, problem).await;
+            if let Some(host) = host {
+                resolve_at = Instant::now() + RESOLVE_INTERVAL;
+                self.resolve_servers(&mut queries, &host).await?;
+            }
             match events.read(POLL_INTERVAL).await {
                 Ok(_) | Err(ClientError::Late) => {}
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Keeps the names of all servers in the cache, so that the proxy can follow a failover while DNS is down.
+    async fn resolve_servers(&self, client: &mut Client, master: &str) -> Result<(), ClientError> {
+        let reply = client.call(&["SENTINEL", "REPLICAS", &self.shared.settings.group], DEADLINE).await?;
+        let replicas =
+            reply.as_array().into_iter().flatten().filter_map(|replica| field(replica, "ip")?.as_str());
+        for host in replicas.chain([master]) {
+            let (names, host) = (self.shared.dialer.names.clone(), host.to_owned());
+            tokio::spawn(async move { timeout(DEADLINE, names.find(&host)).await });
+        }
+        Ok(())
     }
 
     async fn connect(&self, dialer: &Dialer, credentials: &Credentials) -> Result<Client, ClientError> {
@@ -128,6 +150,9 @@ fn address_of(reply: &Reply) -> Option<Address> {
 }
 
 fn epoch_of(details: &Reply) -> Option<Epoch> {
-    let pair = details.as_array()?.chunks(2).find(|pair| pair[0].as_str() == Some("config-epoch"))?;
-    Epoch::try_from(pair.get(1)?.as_integer()?).ok()
+    Epoch::try_from(field(details, "config-epoch")?.as_integer()?).ok()
+}
+
+fn field<'a>(details: &'a Reply, name: &str) -> Option<&'a Reply> {
+    details.as_array()?.chunks(2).find(|pair| pair[0].as_str() == Some(name))?.get(1)
 }

@@ -12,6 +12,7 @@ use super::process::shutdown::Shutdown;
 use super::process::systemd::Notifier;
 use crate::config::Secret;
 use crate::model::Address;
+use crate::net::dial::Dialer;
 use crate::net::listener;
 use crate::net::tls::Connector;
 use choice::Route;
@@ -56,6 +57,7 @@ pub(crate) struct Settings {
 /// What all connections share.
 struct Shared {
     settings: Settings,
+    dialer: Dialer,
     route: watch::Receiver<Route>,
     shutdown: Shutdown,
     logger: Logger,
@@ -102,6 +104,7 @@ async fn serve(socket: std::net::TcpListener, settings: Settings, logger: &Logge
     let (sender, route) = watch::channel(Route::default());
     let shared = Arc::new(Shared {
         settings,
+        dialer: Dialer::plain(),
         route,
         shutdown: shutdown.clone(),
         logger: logger.clone(),

@@ -99,6 +99,7 @@ pub(crate) fn run_with_loader(
         shell.config_file = ConfigFile::new(reader);
         // Installed after start-up, where a database panic caused by a corrupt log is converted to an error.
         panics::abort_on_panic(&logger);
+        tokio::spawn(crate::daemon::process::program_pages::release_after_start());
         // Spawned as a task because waking the `block_on` future costs the runtime a write syscall each time.
         tokio::spawn(shell.run(first)).await.unwrap_or_else(|error| Err(Fatal::from_error(error)))
     });

@@ -188,7 +188,7 @@ impl Shared {
     /// Fsyncs without holding the lock, so that other threads can keep writing.
     fn sync_if_due(&self, closing: bool) {
         let policy = self.queue.policy();
-        let (file, written) = {
+        let (file, written, is_requested) = {
             let mut state = self.state.lock();
             if state.written == state.synced || state.discards_writes {
                 return;
@@ -204,10 +204,11 @@ impl Shared {
                 Fsync::EverySecond | Fsync::Never => return,
             }
             state.last_sync = Instant::now();
-            (state.log.file(), state.written)
+            (state.log.file(), state.written, state.synced < self.queue.requested_sync())
         };
         let began = Instant::now();
         let result = file.map_or(Ok(()), |file| file.sync_data());
+        self.queue.record_fsync(began.elapsed(), is_requested || policy.fsync == Fsync::Always);
         if policy.fsync == Fsync::Always {
             self.note_slow("aof-fsync-always", began);
         }

@@ -1,58 +1,48 @@
-//! The card of one cluster: its slot map, shards, slot moves and warnings.
+//! The card of one cluster: its slot map, shards and slot moves.
 
-use super::{bytes, plural, slot_bar, span, thousands};
+use super::group::{Groups, ShardParts, fact};
+use super::{counted, fold, plural, problems, slot_bar, span, thousands};
 use crate::model::cluster::SlotSet;
 use crate::model::cluster::status::{ClusterStatus, MoveState, MoveStatus, RebalanceMode, ShardStatus};
-use crate::model::status::Status;
+use crate::model::problems::Problem;
+use crate::observe::usage::size;
 use crate::observe::view::{Element, el};
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;
 
 /// Rows beyond these counts are collapsed.
-const SHARDS_SHOWN: usize = 8;
 const OPEN_MOVES_SHOWN: usize = 5;
-const WARNINGS_SHOWN: usize = 3;
-const ENDED_MOVES_SHOWN: usize = 3;
+const ENDED_MOVES_SHOWN: usize = 1;
 const RANGES_SHOWN: usize = 3;
 
-/// `None` without clusters. The cards have their own parent, because the page's script recreates elements
-/// without a key that have siblings with one.
-pub(super) fn cards(status: &Status) -> Option<Element> {
-    let cards = status.clusters.iter().enumerate().map(|(key, cluster)| card(cluster, status, key));
-    (!status.clusters.is_empty()).then(|| el("div", "clusters").children(cards))
-}
-
-fn card(cluster: &ClusterStatus, status: &Status, key: usize) -> Element {
+pub(super) fn card(cluster: &ClusterStatus, groups: &Groups<'_>, problems: &[Problem]) -> Element {
     let (mut open, mut ended): (Vec<_>, Vec<_>) = cluster.moves.iter().partition(|m| m.state.is_open());
     open.sort_by_key(|slot_move| slot_move.state == MoveState::Queued);
     ended.sort_by_key(|slot_move| std::cmp::Reverse((slot_move.ended_ms, slot_move.id)));
-    let (tone, state) = match cluster {
-        _ if !cluster.serving => ("bad", "not serving"),
-        _ if !open.is_empty() => ("busy", "moving slots"),
-        _ if !cluster.warnings.is_empty() => ("warn", "serving"),
-        _ => ("ok", "serving"),
+    let name = &cluster.name;
+    let own = problems.iter().filter(|problem| problem.cluster.as_ref() == Some(name));
+    let (tone, state) = match problems::worst(own) {
+        Some(severity) => (problems::tone(Some(severity)), severity.name()),
+        None if !groups.status.fresh => ("idle", "unknown"),
+        None if !open.is_empty() => ("busy", "moving slots"),
+        None => ("ok", "ok"),
     };
     let revision = if cluster.converged { "" } else { ", not yet on all servers" };
     let head = el("div", "cardhead")
         .child(el("h2", "").text(format!("Cluster {}", cluster.name)))
         .child(el("span", &format!("pill {tone}")).text(state))
         .child(el("span", "epoch").text(format!("map revision {}{revision}", cluster.revision)));
-    let warnings = cluster.warnings.iter().map(|warning| el("li", "note warn").text(&**warning));
-    // Every part is always present, so that live updates keep expanded lists open.
-    el("section", &format!("card cluster {tone}{}", if status.fresh { "" } else { " old" }))
-        .attr("data-key", format!("c{key}"))
+    let shards = cluster.shards.iter().enumerate();
+    let shards =
+        shards.filter_map(|(index, shard)| Some((groups.get(&shard.name)?, Some(shard_parts(index, shard)))));
+    el("section", &format!("card cluster {tone}"))
+        .attr("data-key", fold::id(name))
         .child(head)
         .child(el("p", "summary").text(summary(cluster)))
-        .child(list(None, "warning", warnings.collect(), WARNINGS_SHOWN))
         .child(slot_bar::drawing(cluster))
-        .child(shards(cluster, status))
-        .child(list(Some("Open moves"), "move", open.into_iter().map(move_row).collect(), OPEN_MOVES_SHOWN))
-        .child(list(
-            Some("Recent moves"),
-            "move",
-            ended.into_iter().map(move_row).collect(),
-            ENDED_MOVES_SHOWN,
-        ))
+        .child(groups.list(&format!("shards {name}"), "shard", shards.collect()))
+        .child(moves(name, "Open moves", &open, OPEN_MOVES_SHOWN))
+        .child(moves(name, "Recent moves", &ended, ENDED_MOVES_SHOWN))
         .child(facts(cluster))
 }
 
@@ -69,65 +59,34 @@ fn summary(cluster: &ClusterStatus) -> String {
     }
 }
 
-fn counted(count: u64, noun: &str) -> String {
-    format!("{} {noun}{}", thousands(count), if count == 1 { "" } else { "s" })
-}
-
-/// A list whose rows after the first `shown` are collapsed. Empty if there are no rows.
-fn list(title: Option<&str>, noun: &str, mut rows: Vec<Element>, shown: usize) -> Element {
-    let part = el("div", "part");
-    if rows.is_empty() {
+fn moves(cluster: &str, title: &str, moves: &[&MoveStatus], shown: usize) -> Element {
+    let part = el("div", "moves");
+    if moves.is_empty() {
         return part;
     }
-    let rest = rows.split_off(shown.min(rows.len()));
-    let collapsed = (!rest.is_empty()).then(|| {
-        el("details", "")
-            .child(el("summary", "").text(counted(rest.len() as u64, &format!("more {noun}"))))
-            .child(el("ul", "").children(rest))
-    });
-    part.children(title.map(|title| el("h3", "").text(title)))
-        .child(el("ul", "").children(rows))
-        .children(collapsed)
+    let rows = moves.iter().copied().map(move_row).collect();
+    part.child(el("h3", "").text(title)).child(fold::list(
+        &format!("{title} {cluster}"),
+        "more move",
+        rows,
+        shown,
+    ))
 }
 
-fn shards(cluster: &ClusterStatus, status: &Status) -> Element {
-    let mut shards: Vec<_> = cluster.shards.iter().enumerate().collect();
-    // Shards that are not serving must not be in the collapsed part.
-    if shards.len() > SHARDS_SHOWN {
-        shards.sort_by_key(|(_, shard)| shard.serving);
+fn shard_parts(index: usize, shard: &ShardStatus) -> ShardParts {
+    let drain = if shard.slots.is_empty() { "drained" } else { "draining" };
+    let mut sizes = vec![counted(shard.slots.len() as u64, "slot")];
+    sizes.extend(shard.data_bytes.map(size));
+    ShardParts {
+        colour: slot_bar::colour(index),
+        tags: Vec::from_iter((shard.weight == 0).then(|| el("span", "tag busy").text(drain))),
+        size: sizes.join(" \u{b7} "),
+        facts: vec![
+            fact("Slots", if shard.slots.is_empty() { "none".to_owned() } else { ranges(&shard.slots) }),
+            fact("Keys", shard.keys.map_or("unknown".to_owned(), thousands)),
+            fact("Weight", shard.weight.to_string()),
+        ],
     }
-    list(
-        None,
-        "shard",
-        shards.into_iter().map(|(index, shard)| shard_row(index, shard, status)).collect(),
-        SHARDS_SHOWN,
-    )
-}
-
-fn shard_row(index: usize, shard: &ShardStatus, status: &Status) -> Element {
-    let group = status.groups.iter().find(|group| group.name == shard.name);
-    let tag = |tone: &str, text: String| el("span", &format!("tag {tone}")).text(text);
-    let name = el("div", "name")
-        .child(el("strong", &slot_bar::colour(index)).text(&*shard.name))
-        .children((!shard.serving).then(|| tag("bad", "not serving".to_owned())))
-        .children(group.and_then(super::group::durability_tag))
-        .children(shard.colocated.then(|| tag("warn", "colocated".to_owned())))
-        .children(
-            (shard.weight == 0)
-                .then(|| tag("busy", if shard.slots.is_empty() { "drained" } else { "draining" }.to_owned())),
-        );
-    let keys = shard.keys.map_or("keys unknown".to_owned(), |keys| counted(keys, "key"));
-    let size = shard.data_bytes.map(bytes).unwrap_or_default();
-    let replicas = counted(shard.replicas.len() as u64, "replica");
-    let cell = |first: Element, second: Element| el("div", "").child(first).child(second);
-    el("li", if shard.serving { "shard" } else { "shard down" })
-        .child(cell(name, el("div", "dim").text(format!("weight {}", shard.weight))))
-        .child(cell(
-            el("div", "").text(counted(shard.slots.len() as u64, "slot")),
-            el("div", "mono dim").text(ranges(&shard.slots)),
-        ))
-        .child(cell(el("div", "mono").text(shard.master.to_string()), el("div", "dim").text(replicas)))
-        .child(cell(el("div", "").text(keys), el("div", "dim").text(size)))
 }
 
 /// The first few ranges, and the number of the others.
@@ -181,7 +140,7 @@ fn progress(slot_move: &MoveStatus) -> Option<Element> {
         .attr("max", "100")
         .attr("value", percent.to_string())
         .attr("aria-label", format!("progress of move {}", slot_move.id));
-    let text = format!("{} of {}, {}", thousands(keys_sent), counted(keys_total, "key"), bytes(bytes_sent));
+    let text = format!("{} of {}, {}", thousands(keys_sent), counted(keys_total, "key"), size(bytes_sent));
     Some(
         el("div", "gapline")
             .child(bar)
@@ -197,7 +156,7 @@ fn facts(cluster: &ClusterStatus) -> Element {
     };
     let rate = match cluster.move_rate {
         0 => "unlimited".to_owned(),
-        rate => format!("{}/s", bytes(rate)),
+        rate => format!("{}/s", size(rate)),
     };
     let facts = [
         ("Rebalance", rebalance.to_owned()),
@@ -207,9 +166,5 @@ fn facts(cluster: &ClusterStatus) -> Element {
         ("Moves failed", thousands(cluster.moves_failed)),
         ("Attempts aborted", thousands(cluster.attempts_aborted)),
     ];
-    el("dl", "facts").children(
-        facts.map(|(name, value)| {
-            el("div", "").child(el("dt", "").text(name)).child(el("dd", "").text(value))
-        }),
-    )
+    el("dl", "facts").children(facts.map(|(name, value)| fact(name, value)))
 }

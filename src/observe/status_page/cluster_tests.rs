@@ -17,9 +17,9 @@ fn card_shows_slots_moves_and_warnings() {
         "<path class=\"hue3\" d=\"M9552 0H10928V1H9552z\"><title>move 3: shop-2 to shop-4</title>",
         "<path class=\"hue3 queued\" d=\"M15008 0H16384V1H15008z\">",
         "value=\"62\"",
-        "59 300 of 95 620 keys, 7.6 MB",
+        "59 300 of 95 620 keys, 7.3 MiB",
         "raise its maxmemory",
-        "add a replica in another zone",
+        "a replica in another zone",
     ] {
         assert!(page.contains(text), "missing: {text}");
     }
@@ -28,7 +28,7 @@ fn card_shows_slots_moves_and_warnings() {
 
 #[test]
 fn fleet_without_clusters_has_no_cluster_section() {
-    assert!(!page(&sample::healthy()).contains("class=\"clusters\""));
+    assert!(!page(&sample::healthy()).contains("card cluster"));
 }
 
 #[test]
@@ -40,10 +40,13 @@ fn move_of_empty_slots_has_a_progress_bar() {
 
 #[test]
 fn shard_that_is_not_serving_is_in_the_headline_and_not_collapsed() {
-    let page = page(&sample_clusters::hundred_shards(164));
-    assert!(page.contains("<h1>1 of 1 cluster is not serving all slots</h1><p>shop</p>"));
+    let mut status = sample_clusters::hundred_shards(164);
+    status.groups =
+        (0..100).map(|at| sample::group(&format!("shop-{}", at + 1), &format!("10.1.{at}"))).collect();
+    let page = page(&status);
+    assert!(page.contains("<h1>1 critical problem</h1>"));
     assert!(page.contains("Not served: 164 slots."));
-    assert!(page.find(">shop-58</strong>").unwrap() < page.find("92 more shards").unwrap());
+    assert!(page.find(">shop-58</h3>").unwrap() < page.find("99 healthy shards").unwrap());
 }
 
 #[test]

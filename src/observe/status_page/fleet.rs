@@ -1,30 +1,31 @@
 //! Fleet-wide cards: sentinels, webhooks and events.
 
-use super::{ago, ago_or_none, plural};
+use super::{ago, ago_or_none, fold, plural};
 use crate::model::NodeId;
 use crate::model::event::{Event, EventKind, Severity};
+use crate::model::problems::Problem;
 use crate::model::status::{PeerStatus, Status, WebhookStatus};
+use crate::observe::overview::has_webhook_problem;
 use crate::observe::view::{Element, el};
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;
 
-const EVENTS_SHOWN: usize = 24;
+const EVENTS_SHOWN: usize = 3;
+/// Including the folded ones.
+const EVENTS_MAX: usize = 24;
 /// Followers rarely message each other, so an idle link older than this is shown only as connected.
 const LAST_SEEN_SHOWN_MS: u64 = 3_000;
 
-pub(super) fn side(status: &Status) -> Element {
+pub(super) fn side(status: &Status, problems: &[Problem]) -> Element {
     let mut side = el("div", "side").child(sentinels(status)).children(super::usage::certificates(status));
     if let Some(card) = super::drills::card(status) {
         side = side.child(card);
     }
-    if status.webhooks.is_empty() { side } else { side.child(webhooks(status)) }
+    if status.webhooks.is_empty() { side } else { side.child(webhooks(status, problems)) }
 }
 
 /// Summarizes how many sentinels are connected to this one.
 pub(super) fn connectivity_summary(status: &Status) -> String {
-    if let Some(lost) = status.lost_sentinels() {
-        return lost;
-    }
     let others = || status.peers.iter().filter(|peer| peer.id != status.node);
     let (all, connected) = (others().count() + 1, others().filter(|peer| peer.connected).count() + 1);
     if all == connected {
@@ -37,20 +38,23 @@ pub(super) fn connectivity_summary(status: &Status) -> String {
 fn sentinels(status: &Status) -> Element {
     let others = status.peers.iter().filter(|peer| peer.id != status.node).map(|peer| {
         let role = if status.raft_leader == Some(peer.id) { "leader" } else { "follower" };
-        (peer.id, peer_row(peer, role))
+        (peer.id, peer_row(status, peer, role))
     });
     let me = status.peers.iter().find(|peer| peer.id == status.node);
     let mut rows: Vec<(u64, Element)> = others.collect();
     let address = me.map_or("this sentinel".to_owned(), |peer| format!("{} (this one)", peer.address));
     let quorum = if status.fresh { ("ok", "has quorum") } else { ("bad", "no quorum") };
-    rows.push((status.node, row(status.node, &status.raft_role, address, quorum.0, quorum.1.to_owned())));
+    rows.push((
+        status.node,
+        row(status, status.node, &status.raft_role, address, quorum.0, quorum.1.to_owned()),
+    ));
     rows.sort_by_key(|(id, _)| *id);
-    el("section", "card")
+    el("section", "card sentinels")
         .child(el("h3", "").text("Sentinels"))
         .child(el("ul", "rows").children(rows.into_iter().map(|(_, row)| row)))
 }
 
-fn peer_row(peer: &PeerStatus, role: &str) -> Element {
+fn peer_row(status: &Status, peer: &PeerStatus, role: &str) -> Element {
     let last_seen = ago_or_none(peer.last_heard_ms);
     let (tone, text) = match (peer.connected, peer.last_heard_ms) {
         _ if peer.down => ("bad", "down".to_owned()),
@@ -59,27 +63,32 @@ fn peer_row(peer: &PeerStatus, role: &str) -> Element {
         (false, Some(_)) => ("bad", format!("no contact for {last_seen}")),
         (false, None) => ("bad", "never seen".to_owned()),
     };
-    row(peer.id, role, peer.address.to_string(), tone, text)
+    row(status, peer.id, role, peer.address.to_string(), tone, text)
 }
 
-fn row(id: u64, role: &str, address: String, tone: &str, text: String) -> Element {
+fn row(status: &Status, id: u64, role: &str, address: String, tone: &str, text: String) -> Element {
     let first = el("div", "line")
         .child(el("strong", "").text(format!("sentinel {id}")))
+        .children(
+            status
+                .sentinel_version(id)
+                .map(|version| el("span", "tag version").text(format!("vedette {version}"))),
+        )
         .child(el("span", if role == "leader" { "tag busy" } else { "tag" }).text(role));
     let second =
         el("div", "line dim").child(el("span", "mono").text(address)).child(el("span", "").text(text));
     el("li", &format!("dot {tone}")).child(first).child(second)
 }
 
-fn webhooks(status: &Status) -> Element {
+fn webhooks(status: &Status, problems: &[Problem]) -> Element {
     // Only the leader delivers webhooks, so only it knows their errors.
     let deliverer = status.raft_leader.filter(|leader| *leader != status.node);
-    let rows = status.webhooks.iter().map(|hook| webhook(hook, deliverer));
+    let rows = status.webhooks.iter().map(|hook| webhook(hook, deliverer, problems));
     el("section", "card").child(el("h3", "").text("Webhooks")).child(el("ul", "rows").children(rows))
 }
 
 /// `deliverer` is the sentinel that delivers the webhook, if it is not this one.
-fn webhook(hook: &WebhookStatus, deliverer: Option<NodeId>) -> Element {
+fn webhook(hook: &WebhookStatus, deliverer: Option<NodeId>, problems: &[Problem]) -> Element {
     let tone = match hook {
         _ if hook.disabled.is_some() => "bad",
         _ if hook.last_error.is_some() || !hook.dead.is_empty() => "warn",
@@ -108,39 +117,18 @@ fn webhook(hook: &WebhookStatus, deliverer: Option<NodeId>) -> Element {
     if !destination.is_empty() {
         item = item.child(el("div", "dim payload").text(destination.join(" to ")));
     }
-    if let Some(reason) = &hook.disabled {
-        item = item.child(el("div", "error").text(format!("Disabled: {reason}")));
-    } else if let Some(error) = &hook.last_error {
-        item = item.child(el("div", "error").text(&**error));
-    }
-    let dead_count = hook.dead.len();
-    if dead_count > 0 {
-        let remedy = format!(
-            "{dead_count} failed permanently; to resend them, run: vedette webhooks replay {}",
-            hook.name
-        );
-        item = item.child(el("div", "error").text(remedy));
-    }
-    item
+    let error = hook.last_error.as_deref().filter(|_| !has_webhook_problem(problems, &hook.name));
+    item.children(error.map(|error| el("div", "error").text(error)))
 }
 
 pub(super) fn events(status: &Status) -> Element {
-    let newest = status.events.iter().rev().take(EVENTS_SHOWN);
-    let mut list = Vec::new();
-    let mut day = String::new();
-    for event in newest {
-        let date = calendar::date(Wall(event.at_ms));
-        if date != day {
-            list.push(el("li", "day").text(&*date));
-            day = date;
-        }
-        list.push(entry(event));
-    }
-    let card = el("section", "card").child(el("h3", "").text("Events"));
+    let newest = status.events.iter().rev().take(EVENTS_MAX);
+    let list: Vec<Element> = newest.map(|event| entry(event, status.time_ms)).collect();
+    let card = el("section", "card events").child(el("h3", "").text("Events"));
     if list.is_empty() {
         return card.child(el("p", "dim").text(format!("No events in the last {}.", ago(status.uptime_ms))));
     }
-    card.child(el("ol", "events").children(list))
+    card.child(fold::list("events", "older event", list, EVENTS_SHOWN))
 }
 
 /// In the names of these events, `+` begins a problem and `-` ends it. In most others, `-` marks a failure.
@@ -155,7 +143,9 @@ const RECOVERIES: [EventKind; 7] = [
     EventKind::WebhookEnabled,
 ];
 
-fn entry(event: &Event) -> Element {
+fn entry(event: &Event, now_ms: u64) -> Element {
+    let date = calendar::date(Wall(event.at_ms));
+    let date = if date == calendar::date(Wall(now_ms)) { String::new() } else { date + " " };
     let row = event.kind.row();
     let tone = match (row.severity, row.name.as_bytes().first()) {
         _ if RECOVERIES.contains(&event.kind) => "good",
@@ -172,7 +162,7 @@ fn entry(event: &Event) -> Element {
         .child(
             el("time", "mono")
                 .attr("datetime", calendar::rfc3339(Wall(event.at_ms)))
-                .text(calendar::time_of_day(Wall(event.at_ms))),
+                .text(date + &calendar::time_of_day(Wall(event.at_ms))),
         )
         .child(
             el("div", "")

@@ -1,122 +1,161 @@
-//! The card of one group: its situation, master, replicas and running failover.
+//! Lists of groups and shards. Each is one line that opens to its servers, settings and running failover.
 
-use super::actions;
-use super::instance;
-use super::policy;
-use super::topology;
-use super::usage;
-use super::{ago_or_none, bytes, plural};
-use crate::model::status::{FailoverStatus, GroupStatus, REPLICA_AWAY, Status};
-use crate::observe::durability;
+use super::{actions, ago_or_none, fold, instance, plural, policy, problems};
+use crate::model::problems::Problem;
+use crate::model::status::{FailoverStatus, GroupStatus, Status};
+use crate::observe::overview::{self, GroupProblems};
 use crate::observe::view::{Element, el};
+use crate::observe::{durability, usage};
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;
+use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) fn is_healthy(group: &GroupStatus) -> bool {
-    group.state() == "ok" && group.failover.is_none()
+/// A longer list folds its healthy groups, and the unhealthy ones beyond this count.
+const LINES_SHOWN: usize = 8;
+/// The number of unhealthy groups that are open at first.
+const OPEN_MAX: usize = 2;
+/// Every live update has the whole page. In a larger fleet, only this many notable groups therefore have all
+/// figures of their servers.
+const WITH_FIGURES_MAX: usize = 24;
+/// For the same reason, the other groups of a still larger fleet are lines that do not open.
+const WITH_SERVERS_MAX: usize = 128;
+
+/// What a group shows in addition if it is a shard.
+pub(super) struct ShardParts {
+    /// The CSS class of its colour in the slot map.
+    pub colour: String,
+    pub tags: Vec<Element>,
+    pub size: String,
+    pub facts: Vec<Element>,
 }
 
-/// A missing replica does not affect clients, but operators should see it.
-pub(super) fn lacks_a_replica(group: &GroupStatus) -> bool {
-    group.state() == REPLICA_AWAY && group.failover.is_none()
+pub(super) struct Groups<'a> {
+    pub status: &'a Status,
+    problems: GroupProblems<'a>,
+    by_name: BTreeMap<&'a str, &'a GroupStatus>,
+    /// At most [`WITH_FIGURES_MAX`] names, most severe first.
+    notable: Vec<&'a str>,
 }
 
-pub(super) fn tone(group: &GroupStatus) -> &'static str {
-    match group {
-        _ if is_healthy(group) => "ok",
-        _ if group.failover.is_some() => "busy",
-        _ if group.why_not_served().is_some() || group.master.sdown => "bad",
-        _ if group.durability.refuses_writes() => "bad",
-        _ => "warn",
+impl<'a> Groups<'a> {
+    pub(super) fn new(status: &'a Status, open: &'a [Problem]) -> Self {
+        let problems = GroupProblems::new(status, open);
+        let mut notable: Vec<_> = status.groups.iter().filter(|group| problems.is_notable(group)).collect();
+        notable.sort_by_key(|group| problems.rank(group));
+        let notable = notable.into_iter().take(WITH_FIGURES_MAX).map(|group| group.name.as_str()).collect();
+        let by_name = status.groups.iter().map(|group| (group.name.as_str(), group)).collect();
+        Groups { status, problems, by_name, notable }
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&'a GroupStatus> {
+        self.by_name.get(name).copied()
+    }
+
+    /// Lists unhealthy groups first. `name` identifies the list's fold.
+    pub(super) fn list(
+        &self,
+        name: &str,
+        noun: &str,
+        mut groups: Vec<(&GroupStatus, Option<ShardParts>)>,
+    ) -> Element {
+        groups.sort_by_key(|(group, _)| self.problems.rank(group));
+        let notable = groups.iter().filter(|(group, _)| self.problems.is_notable(group)).count();
+        let shown = if groups.len() > LINES_SHOWN { notable.min(LINES_SHOWN) } else { groups.len() };
+        let adjective = if notable <= shown && self.status.fresh { "healthy" } else { "more" };
+        let rows = groups.into_iter().map(|(group, shard)| self.row(group, shard)).collect();
+        fold::list(name, &format!("{adjective} {noun}"), rows, shown)
+    }
+
+    fn row(&self, group: &GroupStatus, shard: Option<ShardParts>) -> Element {
+        let (tone, state) = match self.problems.severity(&group.name) {
+            None if !self.status.fresh => ("idle", "unknown"),
+            None if group.failover.is_some() => ("busy", "failover"),
+            severity => (problems::tone(severity), self.problems.state(&group.name)),
+        };
+        let (name, tags, size, shard_facts) = match shard {
+            Some(shard) => {
+                (el("h3", &format!("name {}", shard.colour)), shard.tags, Some(shard.size), shard.facts)
+            }
+            None => {
+                let memory = group.master.stats.as_ref().and_then(|stats| usage::memory(&stats.memory));
+                (el("h2", "name"), Vec::new(), memory, Vec::new())
+            }
+        };
+        let total = self.status.groups.len();
+        let position = self.notable.iter().position(|name| *name == group.name);
+        let can_open = position.is_some() || total <= WITH_SERVERS_MAX;
+        let head = el(if can_open { "summary" } else { "div" }, "grouphead")
+            .child(name.text(&*group.name))
+            .child(el("span", &format!("pill {tone}")).text(state))
+            .children(durability_tag(group))
+            .children(group.policy.paused.as_ref().map(|_| el("span", "tag busy").text("in maintenance")))
+            .children(tags)
+            .child(el("span", "brief dim").text(brief(group, size, !can_open)));
+        let row = el("li", "group").attr("data-key", fold::id(&group.name));
+        if !can_open {
+            return row.child(head);
+        }
+        let is_open = total == 1 || position.is_some_and(|position| position < OPEN_MAX);
+        let has_figures = position.is_some() || total <= WITH_FIGURES_MAX;
+        let body = self.body(group, shard_facts, has_figures);
+        row.child(fold::new(&format!("group {}", group.name), head, is_open).child(body))
+    }
+
+    fn body(&self, group: &GroupStatus, shard_facts: Vec<Element>, has_figures: bool) -> Element {
+        let now_ms = self.status.time_ms;
+        let notes = el("div", "")
+            .children(self.problems.remaining_summary(group).map(|text| el("p", "summary").text(text)))
+            .children(policy::notes(group))
+            .children(group.failover.as_ref().map(progress));
+        let replicas = group.replicas.iter().map(|replica| (replica, "replica"));
+        let servers = std::iter::once((&group.master, "master")).chain(replicas).map(|(server, role)| {
+            instance::row(server, role, group).children(super::usage::of_server(server, now_ms, has_figures))
+        });
+        el("div", "groupbody")
+            .child(notes)
+            .child(el("ul", "nodes").children(servers))
+            .child(facts(group).children(durability_facts(group, now_ms)).children(shard_facts))
+            .children(actions::bar(group))
     }
 }
 
-pub(super) fn card(group: &GroupStatus, status: &Status, key: usize) -> Element {
-    let tone = tone(group);
-    let situation = if group.failover.is_some() { "failover" } else { group.state() };
-    let head = el("div", "cardhead")
-        .child(el("h2", "").text(&*group.name))
-        .child(el("span", &format!("pill {tone}")).text(situation))
-        .children(durability_tag(group))
-        .child(
-            el("span", "epoch")
-                .attr("title", "increases with every failover, usually by more than 1")
-                .text(format!("epoch {}", group.epoch)),
-        );
-    let mut card = el("section", &format!("card group {tone}{}", if status.fresh { "" } else { " old" }))
-        .attr("data-key", format!("g{key}"))
-        .child(head)
-        .child(el("p", "summary").text(&*group.summary))
-        .children(durability_notes(group))
-        .children(policy::notes(group))
-        .children(actions::bar(group));
-    if let Some(failover) = &group.failover {
-        card = card.child(progress(failover));
+/// The figures in a group's line.
+fn brief(group: &GroupStatus, size: Option<String>, with_master: bool) -> String {
+    let servers = std::iter::once(&group.master).chain(&group.replicas);
+    let mut parts = Vec::from_iter(size);
+    parts.push(format!("{}/{} in sync", overview::replicas_in_sync(group), group.replicas.len()));
+    if with_master {
+        parts.push(format!("master {}", group.master.address));
+        parts.extend(servers.map(overview::version).collect::<BTreeSet<_>>());
     }
-    card.child(servers(group, status, key))
-        .children(usage::rows(group, status.time_ms))
-        .child(facts(group))
-        .children(durability_facts(group, status.time_ms))
+    parts.join(" \u{b7} ")
 }
 
 /// The durability mode. `None` for an asynchronous group.
-pub(super) fn durability_tag(group: &GroupStatus) -> Option<Element> {
+fn durability_tag(group: &GroupStatus) -> Option<Element> {
     let status = &group.durability;
-    let class = if status.problem().is_some() { "tag warn" } else { "tag" };
-    (!status.is_async()).then(|| el("span", class).attr("title", "durability").text(durability::mode(status)))
+    (!status.is_async()).then(|| el("span", "tag").attr("title", "durability").text(durability::mode(status)))
 }
 
-fn durability_notes(group: &GroupStatus) -> impl Iterator<Item = Element> {
-    let class = if group.durability.refuses_writes() { "note bad" } else { "note warn" };
-    durability::problems(&group.durability).into_iter().map(move |problem| el("p", class).text(problem))
-}
-
-fn durability_facts(group: &GroupStatus, now_ms: u64) -> Option<Element> {
-    let status = Some(&group.durability).filter(|status| !status.is_async())?;
+fn durability_facts(group: &GroupStatus, now_ms: u64) -> Vec<Element> {
+    let status = &group.durability;
+    if status.is_async() {
+        return Vec::new();
+    }
     let time_degraded = match status.time_degraded_ms(now_ms) {
         0 => "none".to_owned(),
-        ms => durability::duration(ms),
+        ms => super::ago(ms),
     };
-    Some(
-        el("dl", "facts")
-            .child(fact("Durability", durability::mode(status)))
-            .child(fact("When degraded", status.when_degraded.to_string()))
-            .child(fact("Time degraded", time_degraded))
-            .child(fact(
-                "Commit latency",
-                status.commit_latency.map_or("unknown".to_owned(), durability::latency),
-            )),
-    )
+    vec![
+        fact("Durability", durability::mode(status)),
+        fact("When degraded", status.when_degraded.to_string()),
+        fact("Time degraded", time_degraded),
+        fact("Commit latency", status.commit_latency.map_or("unknown".to_owned(), durability::latency)),
+    ]
 }
 
-fn fact(name: &str, value: String) -> Element {
+pub(super) fn fact(name: &str, value: String) -> Element {
     el("div", "").child(el("dt", "").text(name)).child(el("dd", "").text(value))
-}
-
-/// The topology drawing, with a card for each server beside it.
-fn servers(group: &GroupStatus, status: &Status, key: usize) -> Element {
-    let replicas = group.replicas.iter().map(|replica| instance::card(replica, "replica", group));
-    let nodes = el("div", "nodes").child(instance::card(&group.master, "master", group)).children(replicas);
-    el("div", "servers").child(el("div", "picture").child(topology::drawing(group, status, key))).child(nodes)
-}
-
-/// A group in one line, which keeps the page of a large fleet readable.
-pub(super) fn line(group: &GroupStatus, key: usize) -> Element {
-    let worst = group.replicas.iter().filter_map(|replica| replica.lag_bytes).max();
-    let replicas = group.replicas.len();
-    let master_usage = group.master.stats.as_deref().and_then(crate::observe::usage::summary);
-    el("li", &format!("dot {} groupline", tone(group)))
-        .attr("data-key", format!("g{key}"))
-        .child(el("strong", "").text(&*group.name))
-        .child(el("span", "mono").text(group.master.address.to_string()))
-        .child(el("span", "dim").text(format!("{replicas} replica{}", plural(replicas))))
-        .child(
-            el("span", "dim")
-                .text(worst.map_or("lag unknown".to_owned(), |lag| format!("lag {}", bytes(lag)))),
-        )
-        .children(durability_tag(group))
-        .children(master_usage.map(|text| el("span", "dim").text(text)))
-        .child(el("span", "epoch").text(format!("epoch {}", group.epoch)))
 }
 
 fn facts(group: &GroupStatus) -> Element {
@@ -126,7 +165,7 @@ fn facts(group: &GroupStatus) -> Element {
     } else {
         match group.sync_set.len() {
             0 => format!("{quorum}, but no replica is in sync"),
-            members => format!("{quorum} of {members} in sync"),
+            members => format!("{quorum} of {members}"),
         }
     };
     let switched = match group.last_switch_ms {
@@ -141,6 +180,7 @@ fn facts(group: &GroupStatus) -> Element {
         ))
         .child(fact("Down quorum", format!("{} sentinel{}", group.quorum, plural(group.quorum))))
         .child(fact("Down after", ago_or_none(Some(group.down_after_ms))))
+        .child(fact("Epoch", group.epoch.to_string()))
         .child(fact("Failovers", group.failovers.to_string()))
         .child(fact("Last failover", switched))
 }

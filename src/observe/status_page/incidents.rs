@@ -1,6 +1,6 @@
 //! Past failovers, each with a bar of its phases drawn to scale, its steps, evidence and data loss.
 
-use super::{plural, span};
+use super::{fold, plural, span};
 use crate::model::incident::{Incident, Outcome, StepKind, Witness};
 use crate::model::status::Status;
 use crate::observe::view::{Element, el};
@@ -21,7 +21,7 @@ pub(super) fn card(status: &Status) -> Option<Element> {
     let mut card = el("section", "card incidents")
         .attr("aria-labelledby", "incidents")
         .child(el("h3", "").attr("id", "incidents").text("Failovers"))
-        .child(el("ul", "stories").children(list));
+        .child(fold::list("failovers", "older failover", list.collect(), 1));
     if total > SHOWN {
         let more = el("p", "dim more")
             .text(format!("Showing the newest {SHOWN} of {total}. See all "))
@@ -180,8 +180,7 @@ fn details(incident: &Incident, from: u64) -> Element {
     let facts = facts
         .into_iter()
         .map(|(name, value)| el("div", "").child(el("dt", "").text(name)).child(el("dd", "").text(value)));
-    el("details", "")
-        .child(el("summary", "").text("Timeline"))
+    fold::closed(&format!("timeline {}", incident.id), "Timeline".to_owned())
         .child(el("ol", "steplist").children(steps))
         .child(el("dl", "evidence").children(facts))
 }

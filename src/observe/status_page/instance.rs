@@ -1,26 +1,19 @@
 //! One data server, as master or replica.
 
-use super::{ago_or_none, bytes, thousands};
+use super::{ago_or_none, thousands};
 use crate::model::status::{GroupStatus, InstanceStatus, Vouched};
+use crate::observe::overview;
+use crate::observe::usage::size;
 use crate::observe::view::{Element, el};
 
-/// The CSS class of the replication link to a replica.
-pub(super) fn link_class(replica: &InstanceStatus) -> &'static str {
-    match replica {
-        _ if replica.sdown || !replica.reachable => "gone",
-        _ if replica.link_up == Some(true) => "flows",
-        _ => "broken",
-    }
-}
-
-pub(super) fn card(instance: &InstanceStatus, role: &'static str, group: &GroupStatus) -> Element {
+pub(super) fn row(instance: &InstanceStatus, role: &'static str, group: &GroupStatus) -> Element {
     let (tone, state) = state(instance, role);
     let successor = group.failover.as_ref().and_then(|failover| failover.successor.as_ref());
     let chosen = role == "replica" && successor == Some(&instance.address);
     let head = el("div", "nodehead")
         .child(el("span", &format!("role {role}")).text(role))
+        .child(el("span", "address").text(instance.address.to_string()))
         .child(el("span", &format!("state {tone}")).text(state));
-    let address = el("div", "address").text(instance.address.to_string());
     let mut values = el("dl", "values");
     let mut value = |name: &str, class: &str, text: String| {
         let pair = el("div", class).child(el("dt", "").text(name)).child(el("dd", "").text(text));
@@ -32,7 +25,7 @@ pub(super) fn card(instance: &InstanceStatus, role: &'static str, group: &GroupS
         let is_up = instance.reachable && !instance.sdown;
         let (class, text) = match instance.lag_bytes.filter(|_| is_up) {
             Some(0) => ("good", "none".to_owned()),
-            Some(lag) => ("", bytes(lag)),
+            Some(lag) => ("", size(lag)),
             None => ("", "unknown".to_owned()),
         };
         value("lag", class, text);
@@ -52,7 +45,7 @@ pub(super) fn card(instance: &InstanceStatus, role: &'static str, group: &GroupS
         }
     }
     value("last reply", "", ago_or_none(instance.last_reply_ms));
-    let mut tags = el("div", "tags");
+    let mut tags = el("div", "tags").child(el("span", "tag version").text(overview::version(instance)));
     let mut tag = |class: &str, text: String| {
         tags = std::mem::replace(&mut tags, el("div", "tags")).child(el("span", class).text(text));
     };
@@ -72,26 +65,22 @@ pub(super) fn card(instance: &InstanceStatus, role: &'static str, group: &GroupS
     }
     if role == "replica" {
         if instance.in_sync_set {
-            tag("tag ok", "in sync set".to_owned());
+            tag(if overview::is_in_sync(instance) { "tag ok" } else { "tag" }, "in sync set".to_owned());
         } else {
             tag("tag", "not in sync set".to_owned());
         }
     }
     let expected = if role == "master" { "master" } else { "slave" };
-    if instance.role != expected && instance.role != "unknown" {
+    if instance.reachable && instance.role != expected && instance.role != "unknown" {
         tag("tag warn", format!("reports role {}", instance.role));
-    }
-    // The kind is known only once the server has answered INFO.
-    if instance.bundled || instance.offset.is_some() {
-        tag("tag", if instance.bundled { "bundled" } else { "stock" }.to_owned());
     }
     if let Some(priority) = instance.priority.filter(|&priority| priority != 100) {
         tag("tag", if priority == 0 { "never promoted".to_owned() } else { format!("priority {priority}") });
     }
-    el("article", &format!("node {role} {tone}")).child(head).child(address).child(values).child(tags)
+    el("li", &format!("node {role} {tone}")).child(head).child(tags).child(values)
 }
 
-pub(super) fn state(instance: &InstanceStatus, role: &str) -> (&'static str, &'static str) {
+fn state(instance: &InstanceStatus, role: &str) -> (&'static str, &'static str) {
     match instance {
         _ if instance.odown => ("bad", "down (quorum)"),
         _ if instance.sdown => ("bad", "down"),

@@ -6,30 +6,28 @@ mod actions;
 mod cluster;
 mod drills;
 mod fleet;
+mod fold;
 mod group;
 mod incidents;
 mod instance;
 mod policy;
+mod problems;
 mod slot_bar;
-mod topology;
 mod usage;
 
 pub use actions::Viewer;
 
-use crate::model::status::{GroupStatus, InstanceStatus, Status, Vouched};
+use crate::model::status::Status;
 use crate::observe::view::{Element, el};
 use crate::stdx::markup::escape;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
 
 const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = concat!(include_str!("page.js"), include_str!("actions.js"));
 const DIALOG: &str = include_str!("dialog.html");
-/// In a fleet with more groups than this, each healthy group is shown as one line.
-const DRAWN_MAX: usize = 8;
-/// Maximum number of unhealthy groups that get a full card. The rest are shown as one line each.
-const UNHEALTHY_DRAWN_MAX: usize = 24;
 const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 32 32'%3E%3Crect width='32' height='32' rx='8' fill='%234f46e5'/%3E%3Cpath d='M8 10l8 13 8-13' fill='none' stroke='white' stroke-width='3.4' stroke-linecap='round' stroke-linejoin='round'/%3E%3Ccircle cx='16' cy='9.5' r='2.6' fill='white'/%3E%3C/svg%3E";
 
 /// The `Content-Security-Policy` value. It allows only this document's own style and script, and connections
@@ -71,34 +69,38 @@ fn meta(name: &str, content: &str) -> String {
 
 /// The dynamic part of the page.
 pub fn tree(status: &Status) -> Element {
-    // Unhealthy groups come first. The sort is stable so that cards do not jump.
-    let mut groups: Vec<_> = status.groups.iter().enumerate().collect();
-    groups.sort_by_key(|(_, group)| group::is_healthy(group));
-    let (drawn, lines): (Vec<_>, Vec<_>) = groups.into_iter().enumerate().partition(|(at, (_, group))| {
-        !group::is_healthy(group) && *at < UNHEALTHY_DRAWN_MAX || status.groups.len() <= DRAWN_MAX
-    });
-    let drawn = drawn.into_iter().map(|(_, (key, group))| group::card(group, status, key));
-    let warnings = crate::observe::warnings::of(status);
-    let mut page = el("div", "page").attr("id", "page").child(header(status));
-    page = page.child(verdict(status, !warnings.is_empty())).children(usage::warnings(&warnings));
-    page = page.children(policy::fleet(status)).children(cluster::cards(status));
-    if status.groups.is_empty() {
-        let hint = "No group is monitored yet. Add one with: vedette group add NAME HOST:PORT";
-        page = page.child(el("section", "card empty").text(hint));
-    }
-    let warnings = status.config_files.iter().filter_map(|file| file.warning());
-    page = page.children(warnings.map(|text| el("section", "card group warn").child(el("p", "").text(text))));
-    let mut main = el("main", "groups").children(drawn);
-    if !lines.is_empty() {
-        let lines = lines.into_iter().map(|(_, (key, group))| group::line(group, key));
-        main = main.child(el("section", "card").child(el("ul", "rows").children(lines)));
-    }
-    page = page.child(main);
-    if let Some(card) = incidents::card(status) {
-        page = page.child(card);
-    }
-    page.child(el("div", "columns").child(fleet::events(status)).child(fleet::side(status)))
+    let open = crate::model::problems::of(status);
+    let groups = group::Groups::new(status, &open);
+    let clusters = status.clusters.iter().map(|cluster| cluster::card(cluster, &groups, &open));
+    // Optional cards have a parent that is always present, so that a live update does not shift the others.
+    let main = el("main", "")
+        .child(problems::verdict(status, &open))
+        .child(el("div", "").children(problems::card(status, &open)))
+        .child(el("div", "").children(clusters))
+        .child(el("div", "").children(groups_outside_clusters(status, &groups)))
+        .child(el("div", "columns").child(fleet::side(status, &open)).child(history(status)));
+    el("div", if status.fresh { "page" } else { "page old" })
+        .attr("id", "page")
+        .child(header(status))
+        .child(main)
         .child(footer(status))
+}
+
+fn groups_outside_clusters(status: &Status, groups: &group::Groups<'_>) -> Option<Element> {
+    if status.groups.is_empty() && status.fresh {
+        let hint = "No group is monitored yet. Add one with: vedette group add NAME HOST:PORT";
+        return Some(el("section", "card empty").text(hint));
+    }
+    let shards: BTreeSet<&String> =
+        status.clusters.iter().flat_map(|cluster| &cluster.shards).map(|shard| &shard.name).collect();
+    let others = status.groups.iter().filter(|group| !shards.contains(&group.name));
+    let others: Vec<_> = others.map(|group| (group, None)).collect();
+    let card = el("section", "card groups").attr("aria-label", "Groups");
+    (!others.is_empty()).then(|| card.child(groups.list("groups", "group", others)))
+}
+
+fn history(status: &Status) -> Element {
+    el("div", "").child(el("div", "").children(incidents::card(status))).child(fleet::events(status))
 }
 
 fn header(status: &Status) -> Element {
@@ -120,84 +122,6 @@ fn header(status: &Status) -> Element {
             .child(quorum)
             .child(el("span", "live").attr("title", "this page updates automatically").text("live")),
     )
-}
-
-/// The headline that summarizes the state of the fleet.
-fn verdict(status: &Status, has_warnings: bool) -> Element {
-    let unhealthy =
-        status.groups.iter().filter(|group| !group::is_healthy(group) && !group::lacks_a_replica(group));
-    let unhealthy: Vec<&str> = unhealthy.map(|group| group.name.as_str()).collect();
-    let total = status.groups.len();
-    let failing_clusters = status.clusters.iter().filter(|cluster| !cluster.serving);
-    let failing_clusters: Vec<&str> = failing_clusters.map(|cluster| cluster.name.as_str()).collect();
-    let (class, title, text) = if status.removed {
-        let text = "This page shows the last state it received. Stop it and use another sentinel.".to_owned();
-        ("bad", "This sentinel was removed from the fleet".to_owned(), text)
-    } else if !status.fresh {
-        let lost = status.lost_sentinels().map_or(String::new(), |lost| format!("{lost} "));
-        let text = format!(
-            "{lost}This page shows the last committed state, which may be outdated. Start the missing \
-             sentinels or use another sentinel. If the majority is permanently lost, use `vedette recover`."
-        );
-        ("bad", "This sentinel has lost contact with the majority".to_owned(), text)
-    } else if total == 0 {
-        (
-            "idle",
-            "No groups to monitor".to_owned(),
-            "The sentinels have a quorum; no group is configured.".to_owned(),
-        )
-    } else if unhealthy.is_empty() && !failing_clusters.is_empty() {
-        let (failing, all) = (failing_clusters.len(), status.clusters.len());
-        let verb = if failing == 1 { "is" } else { "are" };
-        let title = format!("{failing} of {all} cluster{} {verb} not serving all slots", plural(all));
-        ("bad", title, failing_clusters.join(", "))
-    } else if unhealthy.is_empty() {
-        let replicas: usize = status.groups.iter().map(|group| group.replicas.len()).sum();
-        let monitored = || {
-            let all = status.groups.iter().flat_map(|group| &group.replicas);
-            all.filter(|replica| replica.paused.is_none())
-        };
-        let is_down = |replica: &&InstanceStatus| replica.sdown || !replica.reachable;
-        let is_behind = |replica: &&InstanceStatus| replica.link_up == Some(false) || !replica.in_sync_set;
-        let (down, behind) = (monitored().filter(is_down).count(), monitored().filter(is_behind).count());
-        let text = format!(
-            "{total} group{}, {replicas} replica{}. {}",
-            plural(total),
-            plural(replicas),
-            fleet::connectivity_summary(status)
-        );
-        let lacks_lease = |group: &GroupStatus| group.master.vouched() == Vouched::ByNobody;
-        match (down, behind) {
-            _ if status.groups.iter().any(lacks_lease) => {
-                ("warn", "A master has no write lease".to_owned(), text)
-            }
-            (0, 0) => ("ok", "The fleet is healthy".to_owned(), text),
-            (0, 1) => ("warn", "All masters are up, but 1 replica is not in sync".to_owned(), text),
-            (0, _) => ("warn", format!("All masters are up, but {behind} replicas are not in sync"), text),
-            (1, _) => ("warn", "All masters are up, but 1 replica is down".to_owned(), text),
-            _ => ("warn", format!("All masters are up, but {down} replicas are down"), text),
-        }
-    } else {
-        let worst =
-            if status.groups.iter().any(|group| group::tone(group) == "bad") { "bad" } else { "warn" };
-        let verb = if unhealthy.len() == 1 { "needs" } else { "need" };
-        (
-            worst,
-            format!("{} of {total} group{} {verb} attention", unhealthy.len(), plural(total)),
-            unhealthy.join(", "),
-        )
-    };
-    let down = status.peers.iter().filter(|peer| peer.down).count();
-    let (class, title) = match (class, down) {
-        ("ok", 1) => ("warn", "All masters are up, but 1 sentinel is down".to_owned()),
-        ("ok", 2..) => ("warn", format!("All masters are up, but {down} sentinels are down")),
-        ("ok", 0) if has_warnings => ("warn", "All masters are up, but there are warnings".to_owned()),
-        _ => (class, title),
-    };
-    el("section", &format!("verdict {class}"))
-        .attr("role", "status")
-        .child(el("span", "beacon"))
-        .child(el("div", "").child(el("h1", "").text(title)).child(el("p", "").text(text)))
 }
 
 fn footer(status: &Status) -> Element {
@@ -250,13 +174,8 @@ fn thousands(number: u64) -> String {
     out
 }
 
-fn bytes(count: u64) -> String {
-    match count {
-        0..1_000 => format!("{count} B"),
-        1_000..1_000_000 => format!("{:.1} kB", count as f64 / 1e3),
-        1_000_000..1_000_000_000 => format!("{:.1} MB", count as f64 / 1e6),
-        _ => format!("{:.1} GB", count as f64 / 1e9),
-    }
+fn counted(count: u64, noun: &str) -> String {
+    format!("{} {noun}{}", thousands(count), if count == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

@@ -24,16 +24,19 @@
     const [tag, attributes, ...children] = want;
     if (have.nodeType !== Node.ELEMENT_NODE || have.localName !== tag) return have.replaceWith(make(want));
     for (const name of have.getAttributeNames()) {
-      // What a reader has opened stays open.
+      // Only `update` opens and closes folds.
       if (!(name in attributes) && name !== "open") have.removeAttribute(name);
     }
     for (const [name, value] of Object.entries(attributes)) {
-      if (have.getAttribute(name) !== value) have.setAttribute(name, value);
+      if (name !== "open" && have.getAttribute(name) !== value) have.setAttribute(name, value);
     }
     // Entries with a key are moved, not written over.
     const keyed = new Map();
     for (const child of have.children) if (child.dataset?.key) keyed.set(child.dataset.key, child);
     if (keyed.size > 0) {
+      // An entry that stayed in place would make all later ones move, and moving loses the keyboard focus.
+      const keys = new Set(children.map((child) => child[1]?.["data-key"]));
+      for (const [key, child] of keyed) if (!keys.has(key)) child.remove();
       children.forEach((child, index) => {
         const known = keyed.get(child[1]?.["data-key"]);
         const here = have.childNodes[index];
@@ -48,6 +51,16 @@
     });
   };
 
+  // The reader's choices are kept by id, because a fold is recreated when it moves to another list.
+  const chosen = new Map();
+  const isOpen = (fold) => chosen.get(fold.dataset.fold) ?? "open" in fold.dataset;
+  const update = (tree) => {
+    const folds = () => document.querySelectorAll("details[data-fold]");
+    for (const fold of folds()) if (fold.open !== isOpen(fold)) chosen.set(fold.dataset.fold, fold.open);
+    patch(document.getElementById("page"), tree);
+    for (const fold of folds()) fold.open = isOpen(fold);
+  };
+
   const heard = () => {
     lastHeard = Date.now();
     lost.hidden = true;
@@ -57,7 +70,7 @@
   const stream = new EventSource("/events?view=page");
   stream.addEventListener("page", (event) => {
     heard();
-    patch(document.getElementById("page"), JSON.parse(event.data));
+    update(JSON.parse(event.data));
   });
   stream.addEventListener("pulse", heard);
   stream.onerror = () => {

@@ -1,7 +1,7 @@
-//! Notes on what blocks failovers: maintenance, and guards that need an acknowledgement.
+//! Notes on a group's maintenance and planned switchovers.
 
-use crate::model::policy::{HeldStatus, PauseStatus};
-use crate::model::status::{GroupStatus, Status};
+use crate::model::policy::PauseStatus;
+use crate::model::status::GroupStatus;
 use crate::observe::view::{Element, el};
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;
@@ -25,15 +25,6 @@ fn paused(what: &str, pause: &PauseStatus) -> Element {
     el("p", "note").text(format!("{text}."))
 }
 
-fn held(held: &HeldStatus) -> Element {
-    let end = held.until_ms.map_or(String::new(), |ms| format!(" The hold ends at {}.", date_time(ms)));
-    el("p", "note warn").text(format!(
-        "On hold because of the {} guard: {}.{end}",
-        held.guard,
-        held.reason.trim_end_matches('.')
-    ))
-}
-
 /// The notes shown under a group's heading.
 pub(super) fn notes(group: &GroupStatus) -> Vec<Element> {
     let policy = &group.policy;
@@ -46,17 +37,6 @@ pub(super) fn notes(group: &GroupStatus) -> Vec<Element> {
         let pause = instance.paused.as_ref()?;
         Some(paused(&format!("{} is in maintenance", instance.address), pause))
     }));
-    if let Some(hold) = policy.held.as_ref().filter(|hold| hold.guard != "pause") {
-        notes.push(held(hold));
-    }
-    if policy.flapping {
-        notes.push(el("p", "note warn").text(format!(
-            "{} automatic failovers in {} min (limit: {}). The next one needs an operator's acknowledgement.",
-            policy.failovers_counted,
-            policy.failovers_window_ms / 60_000,
-            policy.failovers_max
-        )));
-    }
     if let Some(to) = &policy.handover_to {
         notes.push(el("p", "note").text(format!("The master role moves to {to} once it has caught up.")));
     }
@@ -64,21 +44,4 @@ pub(super) fn notes(group: &GroupStatus) -> Vec<Element> {
         notes.push(el("p", "note").text(format!("A switchover is scheduled for {} UTC.", date_time(at))));
     }
     notes
-}
-
-/// The card shown above all groups during a fleet-wide hold.
-pub(super) fn fleet(status: &Status) -> Option<Element> {
-    let hold = status.held.as_ref()?;
-    Some(
-        el("section", "card group warn")
-            .child(el("h3", "").text("All automatic failovers are on hold"))
-            .child(el("p", "").text(format!(
-                "Since {}: {}.",
-                date_time(hold.since_ms),
-                hold.reason.trim_end_matches('.')
-            )))
-            .child(
-                el("div", "actions").child(super::actions::button("acknowledge-fleet", "Resume failovers")),
-            ),
-    )
 }

@@ -43,6 +43,8 @@ fn untrusted_names_never_become_markup() {
     }
     status.webhooks[0].name = HOSTILE.into();
     status.webhooks[0].last_error = Some(HOSTILE.into());
+    status.problems = crate::model::problems::derive(&status);
+    status.problems[0].remedy = format!("Run `{HOSTILE}`.");
     let page = html(&status, &Viewer::default());
     assert_eq!(page.matches("<script>").count(), 1, "only the page's own");
     assert!(!page.contains("alert('x')") && !page.contains('\u{202e}'));
@@ -95,37 +97,32 @@ fn headline_names_the_worst_problem() {
     status.peers[0].connected = false;
     assert_shows(&status, "Only 2 of 3 sentinels connected.");
     status.peers[0].down = true;
-    assert_shows(
-        &status,
-        "<h1>All masters are up, but 1 sentinel is down</h1><p>2 groups, 4 replicas. Sentinel 2 (",
-    );
+    assert_shows(&status, "<h1>1 warning</h1>");
     assert_shows(&status, ") is down: 2 of 3 are left, and a failover needs 2.</p>");
     status.peers[0].down = false;
     status.groups[0].replicas[0].sdown = true;
-    assert_shows(&status, "<h1>All masters are up, but 1 replica is down</h1>");
     status.groups[0].situation = crate::model::status::REPLICA_AWAY.into();
-    assert_shows(&status, "<h1>All masters are up, but 1 replica is down</h1>");
-    status.groups[0].replicas[0].sdown = false;
-    status.groups[0].replicas[0].link_up = Some(false);
-    assert_shows(&status, "<h1>All masters are up, but 1 replica is not in sync</h1>");
+    assert_shows(&status, "<h1>1 warning</h1>");
     status = sample::failing_over();
-    assert_shows(&status, "<h1>1 of 2 groups needs attention</h1><p>sessions</p>");
+    status.groups[1].situation = "master-down".into();
+    assert_shows(&status, "<h1>1 critical problem");
     let page = html(&status, &Viewer::default());
-    assert!(page.find("<h2>sessions</h2>") < page.find("<h2>mymaster</h2>"), "unhealthy groups come first");
+    let parts = ["Remedy: ", ">sessions</h2>", ">mymaster</h2>", ">Sentinels</h3>", ">Events</h3>"];
+    assert!(parts.map(|part| page.find(part).unwrap()).is_sorted());
     assert_shows(&status, "<li class=\"now\">Promote and confirm</li>");
     assert_shows(&status, "selected for promotion");
     status.fresh = false;
-    assert_shows(&status, "<h1>This sentinel has lost contact with the majority</h1>");
+    assert_shows(&status, "<strong>no-majority</strong>");
     assert_shows(&status, "Sentinel 3 (10.0.9.1:26381) is unreachable: 2 of 3 are reachable");
-    assert_shows(&status, ", 1 disconnected</text>");
+    assert_shows(&status, "which may be outdated");
     assert_shows(&Status { fresh: true, ..Status::default() }, "No groups to monitor");
 }
 
 #[test]
-fn headline_reports_a_master_without_a_lease_before_it_is_down() {
+fn master_without_a_lease_is_marked_before_it_is_down() {
     let mut status = sample::healthy();
     status.groups[0].master.lease_ms = Some(0);
-    assert!(html(&status, &Viewer::default()).contains("<h1>A master has no write lease</h1>"));
+    assert!(html(&status, &Viewer::default()).contains("\"poor\"><dt>lease from</dt><dd>no lease</dd>"));
 }
 
 #[test]
@@ -145,7 +142,7 @@ fn master_with_replica_role_is_shown_as_failed() {
     status.groups[0].situation = "held".into();
     status.groups[0].master.role = "slave".into();
     let page = html(&status, &Viewer::default());
-    for words in ["verdict bad", "up, not serving", "<title>master 10.0.0.1:6379: up, not serving</title>"] {
+    for words in ["verdict bad", "up, not serving", "node master bad"] {
         assert!(page.contains(words), "missing: {words}");
     }
 }
@@ -171,8 +168,6 @@ fn follower_omits_leader_only_state() {
 fn figures_are_readable() {
     assert_eq!(thousands(0), "0");
     assert_eq!(thousands(48_213_377).replace('\u{202f}', " "), "48 213 377");
-    assert_eq!(bytes(999), "999 B");
-    assert_eq!(bytes(18_400), "18.4 kB");
     assert_eq!(ago(999), "999 ms");
     assert_eq!(ago(73_000), "1 min 13 s");
     assert_eq!(ago(90_000_000), "1 d 1 h");
@@ -193,14 +188,21 @@ fn server_figures_and_warnings_are_shown() {
         assert!(html(status, &Viewer::default()).contains(text), "missing: {text}");
     };
     let mut status = sample::healthy();
-    for text in
-        ["1.5 GiB of 4.0 GiB", "allkeys-lru", "3 blocked", "90% hits", "5 evicted", "AOF on", "2028-08-16"]
-    {
+    for text in [
+        "1.5 GiB of 4.0 GiB",
+        "allkeys-lru",
+        "3 blocked",
+        "90% hits",
+        "5 evicted",
+        "AOF on",
+        "vedette 0.2.0",
+        "2028-08-16",
+    ] {
         assert_shows(&status, text);
     }
     let stats = std::sync::Arc::make_mut(status.groups[0].master.stats.as_mut().unwrap());
     stats.persistence.aof_write_ok = Some(false);
-    assert_shows(&status, "All masters are up, but there are warnings");
+    assert_shows(&status, "<strong>persistence-failing</strong>");
     assert_shows(&status, "The last AOF write of 10.0.0.1:6379 failed");
 }
 
@@ -217,5 +219,5 @@ fn durability_is_shown_only_for_synchronous_groups() {
     assert!(page.contains("p50 0.18 ms, p99 1.2 ms") && page.contains("The fleet is healthy"), "{page}");
     status.groups[0].durability.degraded = true;
     let page = render(&status);
-    assert!(page.contains("verdict bad") && page.contains("no write is acknowledged"), "{page}");
+    assert!(page.contains("verdict bad") && page.contains("The master refuses writes"), "{page}");
 }

@@ -1,24 +1,22 @@
-//! A server's memory, clients, commands, keys, persistence and certificate, and the fleet's warnings.
+//! A server's memory, clients, commands, keys, persistence and certificate, and this sentinel's certificates.
 
-use super::{ago, thousands};
+use super::{ago, fold, thousands};
 use crate::model::certificate::{CertificateFile, Validity};
 use crate::model::server_stats::{PersistenceStats, ServerStats};
-use crate::model::status::{GroupStatus, InstanceStatus, Status};
+use crate::model::status::{InstanceStatus, Status};
 use crate::observe::usage;
 use crate::observe::view::{Element, el};
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;
 
-/// One row for each server whose figures are known.
-pub(super) fn rows(group: &GroupStatus, now_ms: u64) -> Vec<Element> {
-    let replicas = group.replicas.iter().map(|replica| (replica, "replica"));
-    let rows = std::iter::once((&group.master, "master")).chain(replicas).filter_map(|(server, role)| {
-        let name = el("div", "server")
-            .child(el("span", &format!("role {role}")).text(role))
-            .child(el("span", "mono").text(server.address.to_string()));
-        Some(el("div", "usagerow").child(name).child(figures(server, now_ms)?))
-    });
-    rows.collect()
+/// The main figures in one line. With `has_figures`, the line opens to all of them.
+pub(super) fn of_server(server: &InstanceStatus, now_ms: u64, has_figures: bool) -> Option<Element> {
+    let line = server.stats.as_deref().and_then(usage::summary);
+    if !has_figures {
+        return line.map(|line| el("p", "dim").text(line));
+    }
+    let label = line.unwrap_or_else(|| "details".to_owned());
+    Some(fold::closed(&format!("server {}", server.address), label).child(figures(server, now_ms)?))
 }
 
 fn figures(server: &InstanceStatus, now_ms: u64) -> Option<Element> {
@@ -121,10 +119,4 @@ pub(super) fn certificates(status: &Status) -> Option<Element> {
     });
     let card = el("section", "card").child(el("h3", "").text("Certificates"));
     (!status.certificates.is_empty()).then(|| card.child(el("ul", "rows").children(rows)))
-}
-
-pub(super) fn warnings(warnings: &[String]) -> Option<Element> {
-    let notes = warnings.iter().map(|text| el("p", "note warn").text(text.as_str()));
-    let card = el("section", "card warnings").child(el("h3", "").text("Warnings"));
-    (!warnings.is_empty()).then(|| card.children(notes))
 }

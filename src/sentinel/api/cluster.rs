@@ -15,6 +15,8 @@ pub(super) const HELP: &[&str] = &[
     "    Set the shard's weight to 0 and move its slots to the other shards.",
     "CLUSTER REMOVE-SHARD <name> <shard> [FORCE] [DRYRUN]",
     "    Remove a shard without slots. FORCE removes the only shard, and with it the cluster.",
+    "CLUSTER ABANDON-SHARD <name> <shard>",
+    "    Remove a shard whose servers are all down. Other shards get its slots, without their keys.",
     "CLUSTER MOVE <name> <slots> <shard> [DRYRUN]",
     "    Move slots, such as 0-99,200, to the shard.",
     "CLUSTER REBALANCE <name> [<shard>=<weight> ...] [DRYRUN]",
@@ -37,6 +39,11 @@ pub enum ClusterQuery {
 pub(super) fn cluster(call: &mut Call<'_, '_>) -> Outcome {
     let args: Option<Vec<&str>> = call.argv[2..].iter().map(|word| std::str::from_utf8(word).ok()).collect();
     let Some(args) = args else { return call.error("ERR the arguments are not valid UTF-8") };
+    match Command::abandon_shard(&args) {
+        Some(Ok(command)) => return Outcome::Submit { command, count: None },
+        Some(Err(error)) => return call.error(&error),
+        None => {}
+    }
     match args.as_slice() {
         [verb, names @ ..] if verb.eq_ignore_ascii_case("STATUS") => match names {
             [] => Outcome::Cluster(ClusterQuery::Status(None)),

@@ -1,11 +1,14 @@
 //! Lists the conditions of the guarantees that a group does not meet, as far as a sentinel can see them.
 //!
-//! To add one, write a function, list it in [`CHECKS`], and add its row to `docs/monitoring.md`.
+//! To add one, write a function, list it in [`CHECKS`], and add its name to `model::problems::catalogue` and
+//! `docs/troubleshooting.md`.
 
 use super::state_view::distinct_replicas;
-use crate::model::condition::{IDENTICAL_DATA, MissingCondition, UNMODIFIED_MASTER};
+use crate::model::condition::{
+    CHOSEN_DATA, IDENTICAL_DATA, MissingCondition, SUPERVISED_CLUSTER, UNMODIFIED_MASTER,
+};
 use crate::model::{Address, Durability};
-use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, quorum_for};
+use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, Ledger, quorum_for};
 use crate::sentinel::monitor::durability::DurabilityLimit;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
@@ -20,6 +23,7 @@ const STOCK_DOWN_AFTER_MIN_MS: u64 = 2000;
 type Check = fn(&Facts<'_>) -> Option<MissingCondition>;
 
 const CHECKS: &[Check] = &[
+    |facts| super::slow_master::condition(facts.group),
     identical_data,
     scheduled_verify,
     durability_committed,
@@ -40,10 +44,13 @@ const CHECKS: &[Check] = &[
     min_replicas,
     stock_down_after,
     config_rewrite,
+    supervised_servers,
+    supervised_cluster,
 ];
 
 pub(super) struct Facts<'a> {
     pub group: &'a Group,
+    pub ledger: &'a Ledger,
     pub registry: &'a Registry,
     pub now: Instant,
     pub feature_level: u16,
@@ -110,7 +117,14 @@ fn non_empty<'a>(servers: impl Iterator<Item = &'a Address>) -> Option<Vec<Addre
 fn identical_data(facts: &Facts<'_>) -> Option<MissingCondition> {
     let servers = non_empty(facts.group.verification.different.iter())?;
     let name = &facts.group.name;
-    let (problem, next_step) = if facts.group.differs(&facts.group.master) {
+    let (problem, next_step) = if facts.group.has_chosen_master() {
+        let replicas =
+            Vec::from_iter(distinct_replicas(facts.group, facts.registry).map(Address::to_string)).join(",");
+        (
+            CHOSEN_DATA,
+            format!("then `vedette verify {name} --repair --replica {replicas}` to copy the master's data"),
+        )
+    } else if facts.group.differs(&facts.group.master) {
         (
             "the master was promoted after a verification found its data different",
             format!("and `vedette failover {name} --to HOST:PORT` if a replica has the right data"),
@@ -213,13 +227,10 @@ fn full_quorum(facts: &Facts<'_>) -> Option<MissingCondition> {
     (set.quorum < full).then(|| {
         let problem =
             format!("replicas are down, so the sync quorum has fallen from {full} to {}", set.quorum);
-        facts.lacks(
-            "full-quorum",
-            "P12",
-            away,
-            &problem,
-            "start them, or remove them with `vedette replica forget`",
-        )
+        let forget = away.iter().map(|address| format!("`vedette replica forget {} {address}`", group.name));
+        let forget = Vec::from_iter(forget).join(" and ");
+        let remedy = format!("start them, or repair the network; if they are gone for good, run {forget}");
+        facts.lacks("full-quorum", "P12", away, &problem, &remedy)
     })
 }
 
@@ -334,4 +345,31 @@ fn config_rewrite(facts: &Facts<'_>) -> Option<MissingCondition> {
         "CONFIG REWRITE fails, so a restart would restore an old role",
         "allow the command, and make the server's file and its directory writable",
     ))
+}
+
+/// For example the old replicas of a master that lost its directory while the sentinels were reinstalled.
+fn supervised_servers(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let master = facts.server(&facts.group.master)?.current()?.bundled.as_ref()?;
+    let servers = non_empty(master.refused_replicas.iter().filter(|server| !facts.group.knows(server)))?;
+    let problem = "a running server is not supervised: it has another group id, so the master refuses it with \
+                   WRONGGROUP, and it may hold the group's earlier data";
+    let remedy = "send it SAVE and keep its files, which `vedette restore` can load into the group; then start it \
+                  with an empty directory";
+    Some(MissingCondition {
+        critical: true,
+        ..facts.lacks("supervised-servers", "P15", servers, problem, remedy)
+    })
+}
+
+fn supervised_cluster(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let Group { master, cluster, .. } = facts.group;
+    let report = facts.server(master)?.current()?.cluster()?;
+    // A shard that was removed before a reinstall has the map without being a member.
+    let id = report.cluster_id.as_ref()?;
+    (cluster.is_none() && facts.ledger.clusters.values().all(|known| known.map.id != *id)).then(|| {
+        let problem = "the master has the slot map of a cluster that these sentinels do not manage, so its slots \
+                       would not be served after a restart or failover";
+        let remedy = "adopt the cluster with `vedette cluster create NAME GROUP`, giving its name and all its groups";
+        MissingCondition { critical: true, ..facts.lacks(SUPERVISED_CLUSTER, "P6", vec![master.clone()], problem, remedy) }
+    })
 }

@@ -67,6 +67,7 @@ pub(crate) fn explain(state: &StateView<'_>, now: Now, name: &str) -> Option<Exp
         reachable_in_sync,
         needed_in_sync: (set.members.len() + 1).saturating_sub(set.quorum).max(1),
         blockers,
+        slow_master: super::slow_master::condition(group).map(|condition| condition.problem),
         durability: super::durability::status(group, state.registry, mono),
     })
 }

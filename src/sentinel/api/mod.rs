@@ -29,6 +29,7 @@ pub mod policy;
 mod process;
 mod scripts;
 pub mod settings;
+mod slow_master;
 pub(crate) mod snapshot;
 pub(crate) mod state_view;
 pub(crate) mod status;

@@ -16,7 +16,7 @@ use crate::sentinel::ledger::{Group, Pause};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::monitor::servers::naming;
+use crate::sentinel::monitor::servers::{misplaced, naming};
 use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::monitor::wanted_durability;
 use crate::sentinel::replicas::refusals;
@@ -29,17 +29,26 @@ const EVENTS_SHOWN: usize = 50;
 /// Builds the fleet status from group statuses that the caller has already collected.
 pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStatus>) -> Status {
     let node = &state.node;
-    let mono = now.mono;
     let newest = node.ledger.events.len().saturating_sub(EVENTS_SHOWN);
     Status {
         drills: drill::status(node, now),
+        groups,
+        events: node.ledger.events.iter().skip(newest).cloned().collect(),
+        incidents: node.ledger.incidents.iter().cloned().collect(),
+        ..sentinels_status(state, now)
+    }
+}
+
+/// The part of the status that describes the sentinels themselves.
+pub(crate) fn sentinels_status(state: &StateView<'_>, now: Now) -> Status {
+    let (node, mono) = (&state.node, now.mono);
+    Status {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         cluster_id: node.ledger.cluster_id.clone(),
         node: node.config.id,
         run_id: node.local.identity().run_id.clone(),
         uptime_ms: ms(mono.since(node.local.started_at())),
         time_ms: now.wall.as_millis(),
-        certificates: Vec::new(),
         raft_role: node.consensus.role().name().to_owned(),
         raft_term: node.consensus.term(),
         raft_leader: node.consensus.leader(),
@@ -76,11 +85,11 @@ pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStat
                 learner: true,
             }))
             .collect(),
-        groups,
-        events: node.ledger.events.iter().skip(newest).cloned().collect(),
-        clusters: Vec::new(),
-        config_files: Vec::new(),
-        incidents: node.ledger.incidents.iter().cloned().collect(),
+        peer_versions: node
+            .peers
+            .iter()
+            .filter_map(|(id, peer)| Some((*id, peer.version.clone()?)))
+            .collect(),
         held: node.ledger.held.as_ref().filter(|held| !held.acknowledged).map(|held| HeldStatus {
             guard: Guard::BlastRadius.name().to_owned(),
             reason: held.reason.clone(),
@@ -88,6 +97,7 @@ pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStat
             until_ms: None,
         }),
         webhooks: webhooks::statuses(node.config, node.ledger),
+        ..Status::default()
     }
 }
 
@@ -103,7 +113,7 @@ pub(crate) fn group_statuses(
     groups.map(|(_, group)| group_status(state, group, now)).collect()
 }
 
-fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -> GroupStatus {
+pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -> GroupStatus {
     let set = group.sync_set();
     let runtime = state.groups.get(&group.name);
     let situation = runtime.map(|runtime| runtime.situation().clone()).unwrap_or_default();
@@ -127,7 +137,7 @@ fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -> GroupStat
         failover: group.failover.as_ref().map(|failover| FailoverStatus {
             epoch: failover.epoch,
             phase: failover.phase_name().to_owned(),
-            cause: failover.cause.name().to_owned(),
+            cause: group.cause_name(failover.cause).to_owned(),
             successor: failover.successor.clone(),
             started_ms: failover.started_ms,
         }),
@@ -138,6 +148,9 @@ fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -> GroupStat
         master_withheld: naming::withheld(group, state.registry).is_some(),
         durability: super::durability::status(group, state.registry, now),
         missing_conditions: missing_conditions(state, group, now),
+        // Restarted without cluster mode, its servers form an ordinary group again.
+        abandoned: group.abandoned_in_layout.is_some()
+            && (group.history.is_none() || !group.announced.is_empty()),
     }
 }
 
@@ -149,7 +162,14 @@ fn missing_conditions(state: &StateView<'_>, group: &Group, now: Instant) -> Vec
     let (registry, feature_level) = (state.registry, state.node.ledger.feature_level());
     let wanted = wanted_durability::uncommitted(group, registry, state.file_durability, feature_level);
     let uncommitted = wanted.map(|wanted| wanted.mode);
-    conditions::missing(&conditions::Facts { group, registry, now, feature_level, uncommitted })
+    conditions::missing(&conditions::Facts {
+        group,
+        ledger: state.node.ledger,
+        registry,
+        now,
+        feature_level,
+        uncommitted,
+    })
 }
 
 fn instance_status(
@@ -205,6 +225,7 @@ fn instance_status(
         probe: instance.map(|i| ProbeStatus { linked: i.up(), ..i.probe }).unwrap_or_default(),
         stats: answering.and_then(|i| i.stats.clone()),
         certificate: None,
+        fault: ours.and_then(Instance::fault),
     }
 }
 
@@ -238,13 +259,24 @@ fn policy_status(group: &Group) -> PolicyStatus {
 /// A group's summary: the situation, plus apply errors, refused commands, a sync quorum above 1 and
 /// maintenance.
 fn group_summary(group: &Group, registry: &Registry, situation: &Situation) -> String {
-    let mut text = situation.sentence();
+    let mut text = match situation {
+        Situation::FailingOver(_) if group.slow_switchover().is_some() => {
+            "A switchover is replacing the slow master.".to_owned()
+        }
+        _ => situation.sentence(),
+    };
     if let Some(why) =
         naming::withheld(group, registry).filter(|_| !matches!(situation, Situation::MasterForeign(_)))
     {
         text.push_str(&format!(" Clients are not sent to {}: {why}.", group.master));
     }
-    if registry.get(&group.master).is_some_and(|master| master.ownership.foreign().is_some()) {
+    for sentence in group.instances().filter_map(|address| misplaced::describe(group, registry, address)) {
+        text.push_str(&format!(" {sentence}"));
+    }
+    if registry.get(&group.master).is_some_and(|master| master.ownership.foreign().is_some())
+        && group.shard_of().is_none()
+        && misplaced::describe(group, registry, &group.master).is_none()
+    {
         let name = &group.name;
         text.push_str(&format!(
             " If it is the right server, run vedette group remove {name}, and add the group again."

@@ -36,7 +36,11 @@ impl ServerMaps {
         let (Some(id), version) = (&report.cluster_id, report.version) else { return };
         let is_wanted = match context.ledger.clusters.values().find(|cluster| cluster.map.id == *id) {
             // A follower's ledger is often behind the servers for a moment.
-            Some(cluster) => context.is_leader && version > cluster.map.version,
+            Some(_) if !context.is_leader => false,
+            Some(cluster) if cluster.unverified || cluster.is_pending(&group.name) => {
+                version > compared_version(cluster)
+            }
+            Some(cluster) => version > cluster.map.version,
             None => group.shard_of().is_none(),
         };
         if !is_wanted || !context.is_fresh || self.get(id).is_some_and(|map| map.version >= version) {
@@ -64,14 +68,21 @@ impl ServerMaps {
     /// Drops the maps that the ledger has caught up with.
     pub(super) fn prune(&mut self, ledger: &Ledger) {
         for cluster in ledger.clusters.values() {
-            if self.newer_than(cluster).is_none() {
+            if self.get(&cluster.map.id).is_some_and(|map| map.version <= compared_version(cluster)) {
                 self.maps.remove(&cluster.map.id);
             }
         }
     }
 
-    fn newer_than(&self, cluster: &Cluster) -> Option<&ClusterMap> {
-        self.get(&cluster.map.id).filter(|map| map.version > cluster.map.version)
+    /// The maps of clusters that the ledger lacks.
+    pub(super) fn unknown<'a>(&'a self, ledger: &'a Ledger) -> impl Iterator<Item = &'a ClusterMap> {
+        self.maps.values().filter(|map| !ledger.clusters.contains_key(&map.name))
+    }
+
+    /// The map to adopt as a whole. While shards are pending, `comparison` merges maps instead.
+    pub(super) fn newer_than(&self, cluster: &Cluster) -> Option<&ClusterMap> {
+        let is_merged = cluster.comparison.is_some() && !cluster.unverified;
+        self.get(&cluster.map.id).filter(|map| !is_merged && map.version > cluster.map.version)
     }
 
     /// If the servers have a newer map: the decision that adopts it, or why it cannot be adopted.
@@ -95,6 +106,31 @@ impl ServerMaps {
         let decision = ClusterDecision::Adopt { cluster: cluster.name().to_owned(), assignment };
         Some(ledger.check_cluster_decision(&decision).map(|()| decision))
     }
+}
+
+/// The version up to which the ledger reflects the maps that servers have stored.
+fn compared_version(cluster: &Cluster) -> MapVersion {
+    match &cluster.comparison {
+        _ if cluster.unverified => MapVersion::default(),
+        Some(comparison) => comparison.version,
+        None => cluster.map.version,
+    }
+}
+
+/// Repeats the removals that a recovered ledger has missed. An abandoned shard that stayed in the map without slots
+/// would delete its keys on its return.
+pub(super) fn missed_removals(cluster: &Cluster, newer: &ClusterMap) -> Vec<ClusterDecision> {
+    let (name, mut decisions) = (|| cluster.name().to_owned(), Vec::new());
+    for shard in cluster.map.shards.iter().filter(|shard| newer.shard(&shard.name).is_none()) {
+        let moves = cluster.open_moves.iter().filter(|open| open.involves(&shard.name));
+        decisions.extend(moves.map(|open| ClusterDecision::Cancel { cluster: name(), id: Some(open.id) }));
+        decisions.push(ClusterDecision::RemoveShard {
+            cluster: name(),
+            shard: shard.name.clone(),
+            force: false,
+        });
+    }
+    decisions
 }
 
 pub(super) fn assignment_of(map: &ClusterMap) -> Assignment {
@@ -150,6 +186,7 @@ pub(super) fn silent_shards<'a>(
 
 /// Whether every server of the cluster is down or has reported that it has no newer map than the ledger. One
 /// server of each shard must answer, because a source or target may be the only shard that knows of a commit.
+/// Used only below the feature level of `comparison`.
 pub(super) fn is_verified(view: ClusterView<'_>, cluster: &Cluster) -> bool {
     let is_checked = |group: &Group, address: &Address| {
         let Some(instance) = view.registry.get(address) else { return false };

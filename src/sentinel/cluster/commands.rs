@@ -6,17 +6,17 @@ use super::adoption::{ServerMaps, assignment_of};
 use super::durability;
 use super::planner::{self, PlanShard};
 use super::protection;
-use super::view::{ClusterView, apply_moves, projected};
+use super::view::{ClusterView, abandon_advice, apply_moves, projected};
 use crate::config::clusters::{ClusterConfig, DEFAULT_MOVE_RATE};
 use crate::model::cluster::status::{Plan, PlannedMove, PlannedShard, RebalanceMode};
-use crate::model::cluster::{MapVersion, MoveAttempt, Shard, SlotSet};
+use crate::model::cluster::{ClusterMap, MapVersion, MoveAttempt, Shard, SlotSet};
 use crate::model::{Durability, GroupId, WhenDegraded};
 use crate::sentinel::fleet::command::{ClusterCommand, ClusterOperation};
 use crate::sentinel::ledger::cluster::{
     Assignment, Change, Cluster, ClusterDecision, DEFAULT_WEIGHT, MoveOrigin, NewMove, no_such_cluster,
     no_such_shard,
 };
-use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, IDENTITY_LEVEL};
+use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, IDENTITY_LEVEL, LAST_COPY_LEVEL};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +38,7 @@ pub(super) struct Commands<'a> {
     pub configured: &'a [ClusterConfig],
 }
 
-impl Commands<'_> {
+impl<'a> Commands<'a> {
     /// Returns the error reply if the command is refused.
     pub(super) fn prepare(&self, command: &ClusterCommand) -> Result<Prepared, String> {
         let name = &command.cluster;
@@ -54,6 +54,14 @@ impl Commands<'_> {
             ClusterOperation::Move { slots, target } => self.move_slots(find()?, slots, target)?,
             ClusterOperation::Cancel { id } => self.cancel(find()?, *id),
             ClusterOperation::RemoveShard { shard, force } => {
+                let map = &find()?.map;
+                let has_slots = map.shard(shard).is_some_and(|shard| !shard.slots.is_empty());
+                if has_slots && map.shards.len() > 1 && self.view.is_lost_shard(shard) {
+                    return Err(format!(
+                        "ERR '{shard}' still owns slots; {}",
+                        abandon_advice(find()?, shard)
+                    ));
+                }
                 let decision = ClusterDecision::RemoveShard { cluster, shard: shard.clone(), force: *force };
                 let mut prepared = self.without_moves(find()?, decision);
                 prepared.plan.shards.retain(|planned| planned.name != *shard);
@@ -84,7 +92,16 @@ impl Commands<'_> {
         &self,
         config: &ClusterConfig,
     ) -> Result<Option<ClusterDecision>, String> {
-        let shards = config.shards.iter().map(|shard| (shard.clone(), None)).collect();
+        let groups: Vec<&Group> =
+            config.shards.iter().filter_map(|name| self.view.ledger.group(name)).collect();
+        // The file may still list shards that were removed since, and lack those that were added.
+        let shards = match self.stored_map(&config.name, &groups)? {
+            Some(map) => {
+                let monitored = map.shards.iter().filter_map(|shard| self.view.ledger.group(&shard.name));
+                monitored.map(|group| (group.name.clone(), None)).collect()
+            }
+            None => config.shards.iter().map(|shard| (shard.clone(), None)).collect(),
+        };
         let operation = ClusterOperation::Create { shards, rebalance: config.rebalance };
         Ok(self.prepare(&ClusterCommand { cluster: config.name.clone(), operation })?.decision)
     }
@@ -113,7 +130,7 @@ impl Commands<'_> {
         }
         ledger.check_new_cluster(name)?;
         shards.iter().try_for_each(|(shard, _)| ledger.check_new_shard(shard))?;
-        let groups: Vec<&Group> = shards.iter().filter_map(|(shard, _)| ledger.group(shard)).collect();
+        let mut groups: Vec<&Group> = shards.iter().filter_map(|(shard, _)| ledger.group(shard)).collect();
         let config = self.configured.iter().find(|config| config.name == name);
         let (durability, when_degraded) =
             config.map(|config| (config.durability, config.when_degraded)).unwrap_or_default();
@@ -143,11 +160,25 @@ impl Commands<'_> {
         // A mistake in the command is reported before any condition that may pass.
         ledger.check_cluster_decision(&decision(assignment.clone()))?;
         check_range_count(assignment.shards.iter().map(|(_, slots)| slots))?;
-        groups.iter().try_for_each(|group| admission::check_servers(view, group, groups.len() > 1))?;
+
+        let stored = self.stored_map(name, &groups)?;
+        let unlisted = stored.iter().flat_map(|map| &map.shards).map(|shard| &shard.name);
+        let unlisted = unlisted.filter(|name| shards.iter().all(|(listed, _)| listed != *name));
+        groups.extend(
+            unlisted.filter_map(|name| ledger.group(name)).filter(|group| group.shard_of().is_none()),
+        );
+        // A shard of the stored map may be down, because the cluster then starts unverified.
+        let is_compared_later = |group: &Group| {
+            ledger.feature_level() >= LAST_COPY_LEVEL
+                && stored.is_some_and(|map| map.shard(&group.name).is_some())
+        };
+        for group in groups.iter().filter(|group| !is_compared_later(group)) {
+            admission::check_servers(view, group, groups.len() > 1)?;
+        }
 
         let mut warnings = Vec::new();
-        if let Some((version, id)) = admission::newest_reported(view, &groups) {
-            assignment = self.adopt(name, &groups, version, id)?.unwrap_or(assignment);
+        if let Some(map) = stored {
+            assignment = Self::adopt(map, &groups)?;
             warnings
                 .push("The servers already have a slot map of this cluster. Its slots are kept.".to_owned());
         }
@@ -166,23 +197,24 @@ impl Commands<'_> {
         Ok(Prepared { decision: Some(decision(assignment)), plan })
     }
 
-    /// The slots of `groups` in the servers' own map. `None` if that is the map of another cluster.
-    fn adopt(
-        &self,
-        name: &str,
-        groups: &[&Group],
-        version: MapVersion,
-        id: &GroupId,
-    ) -> Result<Option<Assignment>, String> {
-        if self.view.ledger.clusters.values().any(|cluster| cluster.map.id == *id) {
+    /// The newest map that the servers of `groups` have. `None` if they have none, or that of another cluster.
+    pub(super) fn stored_map(&self, name: &str, groups: &[&Group]) -> Result<Option<&'a ClusterMap>, String> {
+        let Some((version, id)) = admission::newest_reported(self.view, groups) else { return Ok(None) };
+        if self.view.ledger.clusters.values().any(|cluster| cluster.map.id == *id || cluster.name() == name) {
             return Ok(None);
         }
-        let Some(map) = self.server_maps.get(id).filter(|map| map.version >= version) else {
+        let is_newest = |map: &&ClusterMap| {
+            map.version >= version && groups.iter().all(|group| self.view.has_probed(group))
+        };
+        let Some(map) = self.server_maps.get(id).filter(is_newest) else {
             return Err("TRYAGAIN the servers already have a slot map, which is being fetched".to_owned());
         };
-        if map.name != name {
-            return Ok(None);
-        }
+        Ok((map.name == name).then_some(map))
+    }
+
+    /// The slots of `groups` in the servers' own map.
+    fn adopt(map: &ClusterMap, groups: &[&Group]) -> Result<Assignment, String> {
+        let name = &map.name;
         let mut assignment = assignment_of(map);
         let mut owned: BTreeMap<String, SlotSet> =
             std::mem::take(&mut assignment.shards).into_iter().collect();
@@ -193,7 +225,7 @@ impl Commands<'_> {
             Some(missing) => Err(format!(
                 "ERR the servers' slot map of '{name}' gives or moves slots to '{missing}'; monitor that group and list it as a shard"
             )),
-            None => Ok(Some(assignment)),
+            None => Ok(assignment),
         }
     }
 
@@ -211,7 +243,9 @@ impl Commands<'_> {
         let group = view.ledger.group(name).ok_or_else(|| no_such_shard(cluster.name(), name))?;
         // Only a cluster of one shard can have servers that are not in cluster mode yet.
         for only in view.groups(cluster).filter(|group| !group.requires_cluster_mode()) {
-            admission::check_servers(view, only, true)?;
+            if !(view.is_lost(only) && only.announced.contains_key(&only.master)) {
+                admission::check_servers(view, only, true)?;
+            }
         }
         admission::check_servers(view, group, true)?;
         admission::check_cluster_id(view, group, &cluster.map.id)?;
@@ -226,7 +260,8 @@ impl Commands<'_> {
         let mut change = Change { add: Some(name.to_owned()), weights, ..Change::default() };
         if cluster.rebalance == RebalanceMode::Auto {
             // Only the new shard gains slots, so that manual moves between the others are not undone.
-            change.moves = planner::plan(&shards, |_| true, |shard| shard.name == name);
+            change.moves =
+                planner::plan(&shards, |shard| !view.is_lost_shard(&shard.name), |shard| shard.name == name);
             change.origin = MoveOrigin::Automatic;
             let planned: usize = change.moves.iter().map(|new| new.slots.len()).sum();
             if planner::shares(&shards).last().is_some_and(|share| planned < *share) {
@@ -267,7 +302,11 @@ impl Commands<'_> {
             only_source.is_none_or(|only| shard.name == *only)
                 || (shard.weight == 0 && interrupted.contains(&shard.name))
         };
-        change.moves = planner::plan(&shards, gives, |_| true);
+        // A move of a lost shard would wait for ever, so it is queued only to drain that shard.
+        let is_skipped = |shard: &&PlanShard| shard.weight > 0 && self.view.is_lost_shard(&shard.name);
+        let lost: BTreeSet<String> =
+            shards.iter().filter(is_skipped).map(|shard| shard.name.clone()).collect();
+        change.moves = planner::plan_without(&shards, &lost, gives);
         let planned: usize = change.moves.iter().map(|new| new.slots.len()).sum();
         let left = planner::unbalanced_slots(&shards).saturating_sub(planned);
         let cancelled = change.cancel.len();
@@ -275,7 +314,13 @@ impl Commands<'_> {
         if cancelled > 0 {
             prepared.plan.warnings.push(format!("Open moves to a drained shard are cancelled: {cancelled}."));
         }
-        if left > 0 && only_source.is_none() {
+        let remedy = "rebalance again when they are back";
+        prepared.plan.warnings.extend(super::warnings::sentence(
+            "Shards that are down are left out",
+            lost.iter(),
+            remedy,
+        ));
+        if left > 0 && only_source.is_none() && lost.is_empty() {
             let warning =
                 format!("{left} slots are still moving and stay unbalanced. Rebalance again afterwards.");
             prepared.plan.warnings.push(warning);

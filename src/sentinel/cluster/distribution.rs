@@ -109,7 +109,7 @@ impl MapDistributor {
 
     /// Queues the server's group if the server lacks the map. Called when its report has changed.
     pub(super) fn check_server(&mut self, view: ClusterView<'_>, group: &Group, address: &Address) {
-        let Some(cluster) = view.ledger.cluster_of(group) else { return };
+        let Some(cluster) = cluster_to_send(view.ledger, view, group) else { return };
         let Some(report) = lagging_report(view, cluster, group, address) else {
             self.lagging.remove(address);
             return;
@@ -193,7 +193,7 @@ impl MapDistributor {
     fn update_group(&mut self, context: &mut Context<'_>, name: &str) {
         let (ledger, now) = (context.ledger, context.now);
         let Some(group) = ledger.group(name) else { return };
-        let Some(cluster) = ledger.cluster_of(group).filter(|cluster| !cluster.unverified) else { return };
+        let Some(cluster) = cluster_to_send(ledger, context.view(), group) else { return };
         for address in group.instances() {
             let view = context.view();
             let Some(version) = lagging_report(view, cluster, group, address).map(|report| report.version)
@@ -239,6 +239,19 @@ impl MapDistributor {
         let (id, version) = (known.id.clone(), known.version);
         context.send(group, address, Request::Map { group: group.name.clone(), id, version, encoded });
     }
+}
+
+/// The cluster whose map the group's servers may get now.
+fn cluster_to_send<'a>(ledger: &'a Ledger, view: ClusterView<'_>, group: &Group) -> Option<&'a Cluster> {
+    // Reinstalled sentinels have no record of a removed shard, whose old map may still give it slots.
+    let reported = || {
+        let id = group.instances().find_map(|address| view.report(address)?.cluster_id.as_ref())?;
+        ledger.clusters.values().find(|cluster| cluster.map.id == *id && cluster.comparison.is_none())
+    };
+    // Until the shard's master is found, the map names a guess and would stop the real one.
+    let lacks_master = group.shard_of().is_some() && group.run_id.is_none();
+    let cluster = ledger.cluster_of(group).or_else(reported)?;
+    (!cluster.unverified && !cluster.is_pending(&group.name) && !lacks_master).then_some(cluster)
 }
 
 /// The report of a server that would accept the cluster's map and does not have it.

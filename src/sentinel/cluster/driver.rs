@@ -53,7 +53,7 @@ impl MoveDriver {
         let now = view.now;
         self.progress.retain(|attempt, _| cluster.attempt(*attempt).is_some());
         let mut decisions = Vec::new();
-        for attempt in &cluster.map.moves {
+        for attempt in cluster.map.moves.iter().filter(|attempt| !cluster.is_in_doubt(attempt)) {
             let new = Progress { first_seen: now, reported: None, changed_at: now, proposed_at: None };
             let progress = self.progress.entry(attempt.attempt).or_insert(new);
             if progress.proposed_at.is_some_and(|at| now.since(at) < PROPOSAL_LIMIT) {

@@ -8,15 +8,20 @@
 //! | `distribution` | sends the map to servers that lack it |
 //! | `driver` | starts, commits and aborts move attempts |
 //! | `adoption` | takes over a map that the servers have and the ledger lacks |
+//! | `comparison`, `discovery` | verify the map shard by shard after a recovery; monitor the shards that it names |
+//! | `abandon` | gives up a lost shard |
 //! | `planner` | chooses the slots that a rebalance moves |
 //! | `commands`, `admission` | turn a command into a decision and a plan; check new shards |
 //! | `durability` | refuses commands that would weaken synchronous durability |
 //! | `status`, `warnings` | what operators see |
 
+pub(crate) mod abandon;
 mod admission;
 mod adoption;
 mod announcements;
 mod commands;
+mod comparison;
+mod discovery;
 mod distribution;
 mod driver;
 mod durability;
@@ -33,7 +38,8 @@ use super::Action;
 use super::fleet::command::{ClusterCommand, ClusterOperation};
 use super::fleet::proposals::ReplyTo;
 use super::ledger::cluster::{Cluster, ClusterDecision};
-use super::ledger::{Group, Ledger};
+use super::ledger::decision::Decision;
+use super::ledger::{Group, LAST_COPY_LEVEL, Ledger};
 use super::monitor::Monitor;
 use super::monitor::request::Request;
 use crate::config::clusters::ClusterConfig;
@@ -115,6 +121,8 @@ struct WaitingCommand {
 #[derive(Debug, Default)]
 pub(crate) struct Proposal {
     pub decisions: Vec<ClusterDecision>,
+    /// Lists of decisions that must each be applied as one entry.
+    pub entries: Vec<Vec<Decision>>,
     /// A client's decision, which needs an entry of its own.
     pub command: Option<(ReplyTo, ClusterDecision)>,
 }
@@ -251,16 +259,23 @@ impl Clusters {
             ledger.clusters.get(name).is_some_and(|cluster| !cluster.open_moves.is_empty())
         });
         self.in_flight.take_if(|(_, at)| now.since(*at) > PROPOSAL_LIMIT);
-        if self.in_flight.is_none() {
+        if context.is_leader && self.in_flight.is_none() {
+            proposal.entries.extend(self.monitor_unlisted_shards(context));
+        }
+        if self.in_flight.is_none() && proposal.entries.is_empty() {
             proposal.command = self.decide_command(context);
         }
-        let is_idle = self.in_flight.is_none() && proposal.command.is_none();
+        let is_idle = self.in_flight.is_none() && proposal.command.is_none() && proposal.entries.is_empty();
         for cluster in ledger.clusters.values() {
             driver::poll_sources(context, cluster);
             if context.is_leader {
-                proposal.decisions.extend(self.lead(context.view(), cluster, is_idle));
+                match self.reconcile(context.view(), cluster) {
+                    Some(entry) => proposal.entries.extend((is_idle && !entry.is_empty()).then_some(entry)),
+                    None => proposal.decisions.extend(self.lead(context.view(), cluster, is_idle)),
+                }
             }
-            let has_work = !cluster.open_moves.is_empty() || cluster.unverified;
+            let has_work =
+                !cluster.open_moves.is_empty() || cluster.unverified || cluster.comparison.is_some();
             if !cluster.map.moves.is_empty() || (context.is_leader && has_work) {
                 self.wake(now + POLL_INTERVAL);
             }
@@ -278,21 +293,52 @@ impl Clusters {
         proposal
     }
 
+    /// The entry that monitors the remaining shards of a cluster that is about to be created from the servers' map.
+    fn monitor_unlisted_shards(&self, context: &Context<'_>) -> Option<Vec<Decision>> {
+        let (view, ledger) = (context.view(), context.ledger);
+        let requested = self.commands.front().map(|waiting| &waiting.command);
+        let requested =
+            requested.filter(|command| matches!(command.operation, ClusterOperation::Create { .. }));
+        let requested = requested.map(|command| (&command.cluster, groups_to_inspect(ledger, command)));
+        let configured = awaiting_import(ledger, context.configured).map(|config| {
+            (&config.name, config.shards.iter().filter_map(|name| ledger.group(name)).collect())
+        });
+        requested.into_iter().chain(configured).find_map(|(name, groups)| {
+            let map = self.commands(view, context.configured).stored_map(name, &groups).ok()??;
+            discovery::monitor_shards(view, map, |_| true)
+        })
+    }
+
+    /// The next entry that brings the ledger up to date with the servers' maps. It is empty if moves must wait for
+    /// such an entry.
+    fn reconcile(&self, view: ClusterView<'_>, cluster: &Cluster) -> Option<Vec<Decision>> {
+        if let Some(newer) = self.server_maps.newer_than(cluster) {
+            return discovery::monitor_shards(view, newer, |shard| !shard.slots.is_empty()).or_else(|| {
+                let mut decisions = Vec::from_iter(self.server_maps.adoption(view, cluster)?);
+                if cluster.unverified && !decisions.is_empty() {
+                    decisions.extend(adoption::missed_removals(cluster, newer));
+                }
+                Some(decisions.into_iter().map(Decision::Cluster).collect())
+            });
+        }
+        let stored = self.server_maps.get(&cluster.map.id);
+        if !cluster.unverified {
+            return comparison::resume(view, cluster, stored);
+        }
+        if view.ledger.feature_level() >= LAST_COPY_LEVEL {
+            return Some(comparison::begin(view, cluster, stored));
+        }
+        let verified = Decision::Cluster(ClusterDecision::Verified { cluster: cluster.name().to_owned() });
+        Some(Vec::from_iter(adoption::is_verified(view, cluster).then_some(verified)))
+    }
+
     /// The leader's decisions for one cluster. The end of an attempt does not wait for other proposals, because
     /// clients wait for it.
     fn lead(&mut self, view: ClusterView<'_>, cluster: &Cluster, is_idle: bool) -> Vec<ClusterDecision> {
-        if let Some(adoption) = self.server_maps.adoption(view, cluster) {
-            return adoption.into_iter().filter(|_| is_idle).collect();
-        }
-        if cluster.unverified {
-            let verified = ClusterDecision::Verified { cluster: cluster.name().to_owned() };
-            return (is_idle && adoption::is_verified(view, cluster))
-                .then_some(verified)
-                .into_iter()
-                .collect();
-        }
         if cluster.open_moves.is_empty() {
-            let is_due = is_idle && !cluster.pending_rebalance.is_empty();
+            let is_due = is_idle
+                && !cluster.pending_rebalance.is_empty()
+                && !view.groups(cluster).any(|group| view.is_lost(group));
             let decision = is_due.then(|| self.commands(view, &[]).finish_automatic_rebalance(cluster));
             return decision
                 .into_iter()

@@ -7,7 +7,7 @@
 use crate::model::cluster::{SLOT_COUNT, Slot, SlotSet};
 use crate::sentinel::ledger::cluster::{MOVE_RANGES_MAX, NewMove};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 /// Bounds the work that an aborted attempt loses, and the share of the keys that pauses at a handover.
 pub(super) const MOVE_SLOTS_MAX: usize = 1024;
@@ -24,18 +24,19 @@ pub(super) struct PlanShard {
 
 /// The number of slots that each shard should own. Shares are rounded in the direction that moves fewer slots.
 pub(super) fn shares(shards: &[PlanShard]) -> Vec<usize> {
+    let slot_count: usize = shards.iter().map(|shard| shard.slots.len()).sum();
     let total: u64 = shards.iter().map(|shard| u64::from(shard.weight)).sum();
     if total == 0 {
         return shards.iter().map(|shard| shard.slots.len()).collect();
     }
-    let scaled = |index: usize| u64::from(shards[index].weight) * SLOT_COUNT as u64;
+    let scaled = |index: usize| u64::from(shards[index].weight) * slot_count as u64;
     let mut shares: Vec<usize> = (0..shards.len()).map(|index| (scaled(index) / total) as usize).collect();
     let mut fractional: Vec<usize> =
         (0..shards.len()).filter(|index| !scaled(*index).is_multiple_of(total)).collect();
     fractional.sort_by_cached_key(|&index| {
         (shards[index].slots.len() <= shares[index], Reverse(scaled(index) % total))
     });
-    let left = SLOT_COUNT - shares.iter().sum::<usize>();
+    let left = slot_count - shares.iter().sum::<usize>();
     for index in fractional.into_iter().take(left) {
         shares[index] += 1;
     }
@@ -84,6 +85,17 @@ pub(super) fn plan(
         })
     });
     moves.collect()
+}
+
+/// Like `plan`, but the `skipped` shards keep their slots, and the others share the rest.
+pub(super) fn plan_without(
+    shards: &[PlanShard],
+    skipped: &BTreeSet<String>,
+    gives: impl Fn(&PlanShard) -> bool,
+) -> Vec<NewMove> {
+    let others: Vec<PlanShard> =
+        shards.iter().filter(|shard| !skipped.contains(&shard.name)).cloned().collect();
+    plan(&others, gives, |_| true)
 }
 
 /// Takes `total` units from `amounts`, each from the amount that has the most left.

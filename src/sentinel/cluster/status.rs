@@ -1,11 +1,11 @@
 //! Builds the status of clusters from the ledger and this sentinel's observations. It makes no decisions.
 
-use super::view::{ClusterView, has_map, is_foreign, projected};
+use super::view::{ClusterView, abandon_advice, has_map, is_foreign, projected};
 use super::warnings::{self, sentence, servers_where};
 use super::{Clusters, planner};
 use crate::config::clusters::ClusterConfig;
 use crate::model::cluster::status::{ClusterStatus, MoveState, MoveStatus, ShardStatus};
-use crate::model::cluster::{ExportPhase, ServerReport};
+use crate::model::cluster::{ClusterMap, ExportPhase, ServerReport};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::cluster::{Cluster, Move};
 
@@ -27,7 +27,9 @@ impl Clusters {
                 ..ClusterStatus::default()
             }
         });
-        existing.chain(waiting).collect()
+        let is_configured = |map: &ClusterMap| configured.iter().any(|config| config.name == map.name);
+        let unknown = self.server_maps.unknown(view.ledger).filter(|map| !is_configured(map));
+        existing.chain(waiting).chain(unknown.filter_map(|map| unknown_cluster_status(view, map))).collect()
     }
 
     fn status(
@@ -101,6 +103,14 @@ impl Clusters {
                 "start one server of each, with an empty directory if its data is lost",
             ));
         }
+        for attempt in cluster.map.moves.iter().filter(|attempt| cluster.is_in_doubt(attempt)) {
+            let shard = if cluster.is_pending(&attempt.target) { &attempt.target } else { &attempt.source };
+            all.push(format!(
+                "Slots {} wait for '{shard}', which alone can know whether their move was committed; {}.",
+                attempt.slots,
+                abandon_advice(cluster, shard)
+            ));
+        }
         let in_file = configured
             .iter()
             .filter(|config| config.name == cluster.name())
@@ -113,6 +123,29 @@ impl Clusters {
         ));
         all
     }
+}
+
+/// A cluster that was created by a command before the sentinels were installed again. A map of one shard is also
+/// what `REMOVE-SHARD FORCE` leaves behind.
+fn unknown_cluster_status(view: ClusterView<'_>, map: &ClusterMap) -> Option<ClusterStatus> {
+    let has_this_map = |group: &&Group| {
+        let servers = group.instances().filter_map(|address| view.registry.get(address));
+        let mut reports =
+            servers.filter(|server| !server.read_only).filter_map(|server| server.current()?.cluster());
+        reports.any(|report| report.cluster_id.as_ref() == Some(&map.id))
+    };
+    let shard =
+        &map.shards.iter().filter_map(|shard| view.ledger.group(&shard.name)).find(has_this_map)?.name;
+    let name = map.name.clone();
+    let warning = format!(
+        "Only the servers know this cluster, so its shards cannot fail over; adopt it with \
+         `vedette cluster create {name} {shard}`."
+    );
+    (map.shards.len() > 1).then(|| ClusterStatus {
+        name,
+        warnings: vec![warning],
+        ..ClusterStatus::default()
+    })
 }
 
 fn without_code(error: &str) -> &str {

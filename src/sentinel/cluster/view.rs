@@ -46,6 +46,38 @@ impl<'a> ClusterView<'a> {
         (is_committed && is_up).then_some(info)
     }
 
+    /// Whether each server of the group has answered, or has had time to.
+    pub(super) fn has_probed(&self, group: &Group) -> bool {
+        group.instances().all(|address| {
+            self.registry.get(address).is_some_and(|server| {
+                server.latest_info().is_some()
+                    || sdown::suspect(server, group, self.now)
+                    || self.now.since(server.role_since) > group.settings.down_after()
+            })
+        })
+    }
+
+    /// Whether a server of the group replies at this address, if only with an error such as `LOADING`.
+    pub(super) fn answers(&self, group: &Group, address: &Address) -> bool {
+        self.registry.get(address).is_some_and(|server| {
+            server.may_answer() && (server.complaint.is_some() || !sdown::suspect(server, group, self.now))
+        })
+    }
+
+    /// Whether no server of the group has answered for down-after.
+    pub(super) fn is_lost(&self, group: &Group) -> bool {
+        group.instances().all(|address| {
+            !self.answers(group, address)
+                && self.registry.get(address).is_some_and(|server| {
+                    server.ownership.foreign().is_some() || sdown::down(server, group, self.now)
+                })
+        })
+    }
+
+    pub(super) fn is_lost_shard(&self, name: &str) -> bool {
+        self.ledger.group(name).is_some_and(|group| self.is_lost(group))
+    }
+
     /// What the committed master of the source reports about this attempt.
     pub(super) fn export(&self, attempt: &MoveAttempt) -> Option<&'a ExportReport> {
         let source = self.ledger.group(&attempt.source)?;
@@ -98,8 +130,14 @@ impl<'a> ClusterView<'a> {
         ))
     }
 
-    fn master_obstacle(&self, cluster: &Cluster, group: &Group) -> Option<String> {
+    pub(super) fn master_obstacle(&self, cluster: &Cluster, group: &Group) -> Option<String> {
         let name = &group.name;
+        if self.is_lost(group) {
+            return Some(format!(
+                "waiting for '{name}' to have a working master; {}",
+                abandon_advice(cluster, name)
+            ));
+        }
         let Some(info) = self.working_master(group) else {
             return Some(format!("waiting for '{name}' to have a working master"));
         };
@@ -128,6 +166,13 @@ impl<'a> ClusterView<'a> {
         };
         members.filter(|(address, _)| is_live(address)).count()
     }
+}
+
+pub(super) fn abandon_advice(cluster: &Cluster, shard: &str) -> String {
+    let name = cluster.name();
+    format!(
+        "if its servers are gone for good, give up its keys with `vedette cluster abandon-shard {name} {shard}`"
+    )
 }
 
 /// Whether the server has a confirmed map of this cluster.

@@ -9,7 +9,7 @@
 use super::attempt::FailoverAttempt;
 use super::successor;
 use crate::model::Address;
-use crate::sentinel::ledger::decision::{AbortKind, Decision};
+use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
 use crate::sentinel::ledger::{Ancestor, Failover, IDENTITY_LEVEL};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
@@ -64,9 +64,9 @@ impl FailoverAttempt {
             return true;
         }
         if FrozenReplica::from_facts(to).and_then(|copy| copy.holds(view.group)) >= goal.holds(view.group) {
-            // An operator's request is not retried automatically while the master is still reachable.
+            // A switchover is not retried automatically while the master is still reachable.
             let master_answers = view.master().is_some_and(|master| master.current().is_some());
-            let next = if failover.cause.planned() && master_answers {
+            let next = if failover.cause.planned() && failover.cause != Cause::Forced && master_answers {
                 "ask again"
             } else {
                 "the failover restarts"

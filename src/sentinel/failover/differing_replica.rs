@@ -1,12 +1,14 @@
 //! A replica that `vedette verify` found different has the newest writes. They may be confirmed, so another replica
 //! can be promoted only after copying them. That must be a partial sync: a full sync would copy the difference too.
+//!
+//! A replica whose disk refuses writes is avoided in the same way.
 
 use super::attempt::FailoverAttempt;
 use super::successor;
 use crate::model::Address;
 use crate::sentinel::ledger::{Failover, Group};
 use crate::sentinel::monitor::frozen::FrozenReplica;
-use crate::sentinel::monitor::instances::Registry;
+use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::rule::{Corrections, GroupView, Output};
 use crate::stdx::time::Duration;
 use std::collections::BTreeMap;
@@ -16,18 +18,26 @@ const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
 
 pub(crate) const REASON: &str = "had different data in the last verification";
 
-/// If `chosen` differs, the best other replica that can catch up from its backlog.
+fn is_avoided(group: &Group, registry: &Registry, address: &Address) -> bool {
+    // A stock server that answers MISCONF serves no sync.
+    let can_supply = |replica: &&Instance| replica.current().is_some_and(|info| info.bundled.is_some());
+    group.differs(address)
+        || registry.get(address).filter(can_supply).is_some_and(Instance::disk_refuses_writes)
+}
+
+/// If `chosen` differs or cannot write, the best other replica that can catch up from its backlog.
 pub(super) fn replacement(
     group: &Group,
     registry: &Registry,
     frozen: &BTreeMap<Address, FrozenReplica>,
     chosen: &Address,
 ) -> Option<Address> {
-    let source = frozen.get(chosen).filter(|_| group.differs(chosen))?;
+    let source = frozen.get(chosen).filter(|_| is_avoided(group, registry, chosen))?;
     let backlog_start = registry.get(chosen)?.facts.as_ref()?.backlog_start?;
     let mut candidates = frozen.clone();
     candidates.retain(|address, copy| {
         !group.differs(address)
+            && (group.differs(chosen) || !registry.get(address).is_some_and(Instance::disk_refuses_writes))
             && !copy.apply_failed
             && copy.history == source.history
             && copy.offset >= backlog_start
@@ -64,7 +74,7 @@ impl FailoverAttempt {
             .info(chosen)
             .zip(self.frozen.get(chosen))
             .is_some_and(|(info, frozen)| info.offset < frozen.offset);
-        if is_outdated && view.group.differs(chosen) {
+        if is_outdated && is_avoided(view.group, view.registry, chosen) {
             out.ensure_info_requested(view, chosen);
             return true;
         }

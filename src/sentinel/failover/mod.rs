@@ -15,13 +15,15 @@
 //! | | `freeze` | stops the old master and the replicas |
 //! | | `selection`, `successor` | when to choose, and which replica |
 //! | | `catch_up` | copies writes that only an ineligible replica holds |
-//! | | `differing_replica` | avoids promoting a replica that failed its verification |
+//! | | `differing_replica` | avoids promoting a replica that failed its verification or cannot write |
+//! | | `forced` | the choice and the retries of a forced failover |
 //! | planned | `switchover/` | moves the role of a working master |
 
 pub(crate) mod attempt;
 mod catch_up;
 pub(crate) mod differing_replica;
 mod external;
+mod forced;
 mod freeze;
 pub(crate) mod hold_replicas;
 pub(crate) mod limits;

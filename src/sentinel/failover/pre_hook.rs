@@ -105,7 +105,7 @@ fn ask_hook(
         "hook": "pre-failover",
         "group": group.name,
         "epoch": failover.epoch,
-        "cause": failover.cause.name(),
+        "cause": view.group.cause_name(failover.cause),
         "mode": crate::sentinel::ledger::settings::group::mode_name(group.settings.mode),
         "master": group.master.to_string(),
         "target": failover.target.as_ref().map(Address::to_string),

@@ -20,8 +20,8 @@ use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::monitor::servers::acknowledgers;
 use crate::sentinel::monitor::servers::copies::{self, UnreadReplicas};
+use crate::sentinel::monitor::servers::{acknowledgers, misplaced};
 use crate::sentinel::replicas::foreign_data::is_foreign_replica;
 use crate::sentinel::replicas::lease::{LeaseTracker, with_margin};
 use crate::sentinel::rule::{GroupView, Output};
@@ -88,7 +88,7 @@ impl FailoverAttempt {
             no_better_copy || (self.all_copies_read(view, failover) && self.uncommitted_copy_has_more(view));
         let last_resort = (no_better_copy && holding.is_empty())
             .then(|| {
-                let mut own = self.frozen.clone();
+                let mut own = self.candidates(failover);
                 let is_ours = |address: &Address| {
                     !is_foreign_replica(view, address) || (forced && may_be_last_copy(view, address))
                 };
@@ -96,7 +96,7 @@ impl FailoverAttempt {
                 successor::last_resort(view.group, &own)
             })
             .flatten();
-        let waited = view.now.since(self.since);
+        let waited = view.now.since(*self.freeze_began.get_or_insert(view.now));
         let (late_wait, freeze_limit) = (self.timeout(LATE_REPLICA_WAIT, 3), freeze_limit(self));
         let replicas_pending = view.group.replicas.iter().any(|address| {
             let reachable = view
@@ -105,6 +105,11 @@ impl FailoverAttempt {
                 .is_some_and(|i| i.may_answer() && !sdown::down(i, view.group, view.now));
             reachable && !self.frozen.contains_key(address)
         });
+        let forced_choice = forced.then(|| self.forced_choice(view.group, failover));
+        // Only a slow replica can still make this attempt succeed.
+        if matches!(forced_choice, Some(Choice::Nobody(_))) && replicas_pending && waited < freeze_limit {
+            return;
+        }
         let take_risk = !view.group.settings.safe() || failover.cause == Cause::Forced;
         let is_lossless = self.is_lossless(view);
         let risk = match &rule {
@@ -176,22 +181,33 @@ impl FailoverAttempt {
                 (!is_lossless).then(|| unmet_rule.explain())
             }
         };
-        let (address, offset) =
-            match successor::choose(view.group, &self.frozen, failover.wanted(), take_risk) {
-                Choice::Promote(address, offset) => (address, offset),
-                Choice::Nobody(reason) => match last_resort {
-                    Some(choice) => choice,
-                    None if self.catch_up_from_ineligible(view, out, deps.corrections, failover) => return,
-                    None => {
-                        deps.retry.note_no_eligible_replica(&self.frozen, self.stopped_master.is_some());
-                        return self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
-                    }
-                },
-            };
+        let choice = forced_choice
+            .unwrap_or_else(|| successor::choose(view.group, &self.frozen, failover.wanted(), take_risk));
+        let (address, offset) = match choice {
+            Choice::Promote(address, offset) => (address, offset),
+            Choice::Nobody(reason) => match last_resort {
+                Some(choice) => choice,
+                None if self.catch_up_from_ineligible(view, out, deps.corrections, failover) => return,
+                None => {
+                    deps.retry.note_no_eligible_replica(&self.frozen, self.stopped_master.is_some());
+                    return self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
+                }
+            },
+        };
         if self.catch_up_from_differing(view, out, deps.corrections, failover, &address) {
             return;
         }
+        if failover.cause == Cause::Silent
+            && view.master().is_some_and(sdown::is_refusing_service)
+            && view.registry.get(&address).is_some_and(Instance::disk_refuses_writes)
+        {
+            let reason = format!(
+                "{address} has the newest writes but cannot save to its disk; free or repair that disk"
+            );
+            return self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
+        }
         let risk = risk.or_else(|| successor::loss_to_ineligible_replica(view.group, &self.frozen, offset));
+        let risk = risk.or_else(|| self.loss_to_other_replica(view.group, offset));
         let least = self.frozen.iter().filter_map(|(a, f)| Some((f.holds(view.group)?, a.clone()))).min();
         let (address, offset) = match least.filter(|_| view.bugs.least_is_chosen) {
             Some((offset, address)) => (address, offset),
@@ -428,12 +444,13 @@ impl FailoverAttempt {
             let branch = Ancestor::new(history, master.offset);
             out.propose(Decision::Branch { group: view.group.name.clone(), branch });
         }
+        let swap_advice = misplaced::swap_advice(view.group, view.registry).unwrap_or_default();
         out.propose(Decision::Reconfirm {
             group: view.group.name.clone(),
             epoch: failover.epoch,
             run_id: master.run_id.clone(),
             reason: format!(
-                "restarted with offset {}; none of {} replicas has more{restart_note}",
+                "restarted with offset {}; none of {} replicas has more{restart_note}{swap_advice}",
                 master.offset,
                 self.frozen.len()
             ),

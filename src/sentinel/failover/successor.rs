@@ -199,6 +199,10 @@ pub fn holds_nothing(group: &Group, frozen: &FrozenReplica) -> Option<String> {
 
 /// Sort key, lower is better: the server's `replica-priority`, then the operator's preferred zone.
 pub fn preference(group: &Group, address: &Address, priority: i64) -> (i64, bool) {
+    // An idle replica does not show whether it would still be slow as master.
+    if group.was_slow(address) {
+        return (i64::MAX, true);
+    }
     let policy = &group.settings.policy;
     let elsewhere = policy.prefer_zone.as_deref().is_some_and(|zone| policy.zone(address) != Some(zone));
     (priority, elsewhere)

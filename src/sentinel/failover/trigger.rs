@@ -18,8 +18,8 @@ use crate::sentinel::monitor::info::Role;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::reboot_grace::in_reboot_grace;
-use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::copies::{self, UnreadReplicas};
+use crate::sentinel::monitor::{disks, sdown};
 use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::Instant;
@@ -92,8 +92,9 @@ impl FailoverTrigger {
         }
         let (reachable, rule, loss_error) = (preview.reachable, preview.rule, preview.loss_refusal);
         let feasible = rule == Rule::Met || (!view.group.settings.safe() && !reachable.is_empty());
-        let unknown =
-            unknown_master_reason(view).or_else(|| modified_master::refusal(view.group, view.registry));
+        let unknown = unknown_master_reason(view)
+            .or_else(|| modified_master::refusal(view.group, view.registry))
+            .or_else(|| full_disks_reason(view, cause));
         let feasible = feasible && loss_error.is_none();
         let master = view.master_info().and_then(FrozenReplica::from_facts);
         let all_read =
@@ -122,6 +123,13 @@ impl FailoverTrigger {
         let stopped_cleanly = self.stopping.is_some() && self.stopping == view.group.run_id;
         begin_failover(view, out, cause, !stopped_cleanly);
     }
+}
+
+/// A master that still answers may recover, so it is not replaced by a server that could not write either.
+fn full_disks_reason(view: &GroupView, cause: Cause) -> Option<String> {
+    let is_alive = cause == Cause::Silent && view.master().is_some_and(sdown::is_refusing_service);
+    (is_alive && disks::no_successor_can_write(view.group, view.registry, view.now))
+        .then(|| "no eligible replica can save to its disk; free or repair their disks".to_owned())
 }
 
 fn end_previous_failover(view: &GroupView, out: &mut Output) {
@@ -198,10 +206,12 @@ pub(super) fn refusal_reason(
         .chain(refusing)
         .chain(loading);
     let reason = reasons.fold(rule.explain(), |text, why| text + &why);
-    // A healthy master does not need to be started.
+    let may_force = cause != Cause::Forced;
+    // A master that answers does not need to be started, even if this attempt has fenced it.
+    let runs = view.master_info().is_some_and(|info| info.run_id == view.group.run_id);
     let serves = view.master_matches_ledger();
     let master_to_start =
-        Some(&view.group.master).filter(|m| !serves && !master_may_stay(view, cause) && !loads(m));
+        Some(&view.group.master).filter(|m| !runs && !master_may_stay(view, cause) && !loads(m));
     let answers = |address: &Address| {
         let replica = view.registry.get(address);
         replica.is_some_and(|i| i.up() && !sdown::suspect(i, view.group, view.now))
@@ -225,7 +235,7 @@ pub(super) fn refusal_reason(
             true => String::new(),
             false => format!(": start {}", servers.join(" or ")),
         };
-        let force = match view.master_restarted() {
+        let force = match may_force && view.master_restarted() && !view.master_is_foreign() {
             true => format!(", or take the loss with `vedette failover {} --force`", view.group.name),
             false => String::new(),
         };
@@ -236,13 +246,13 @@ pub(super) fn refusal_reason(
         frozen.holds(view.group).is_some()
             && successor::ineligible_reason(view.group, address, frozen).is_none()
     };
-    let force_helps = view.master_restarted()
+    let force_helps = (view.master_restarted() && !view.master_is_foreign())
         || frozen.iter().any(fit)
         || successor::last_resort(view.group, frozen).is_some();
     let mut missing = if let Rule::Short { missing, .. } = &rule { missing.clone() } else { Vec::new() };
     missing.retain(|address| !awaited.contains(address));
     missing.extend(awaited.into_iter().chain(master_to_start.cloned()));
-    let remedy = Rule::start_or_force(&view.group.name, &missing, force_helps);
+    let remedy = Rule::start_or_force(&view.group.name, &missing, may_force && force_helps);
     let wait = || (serves && rule == Rule::NobodyInSync).then(|| "wait until one has synced".to_owned());
     remedy.or_else(wait).map_or_else(|| reason.clone(), |remedy| format!("{reason}; {remedy}"))
 }

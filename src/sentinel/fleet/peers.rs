@@ -5,12 +5,16 @@
 
 use crate::config::sentinel::SentinelConfig;
 use crate::consensus::Members;
+use crate::model::software::is_version;
 use crate::model::{Address, NodeId, RunId};
-use crate::sentinel::ledger::Ledger;
+use crate::sentinel::ledger::{LAST_COPY_LEVEL, Ledger};
 use crate::sentinel::monitor::peer_reports::{Peer, View};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 use std::ops::Deref;
+
+/// The version of every release that does not send its version to peers.
+const UNREPORTED_VERSION: &str = "0.1.0";
 
 /// What a peer reported when its link came up.
 pub(crate) struct Handshake {
@@ -60,6 +64,7 @@ impl Peers {
         let members = &ledger.membership.members;
         let peer = self.peers.entry(id).or_default();
         peer.log_version = log_version;
+        peer.version = (log_version < LAST_COPY_LEVEL).then(|| UNREPORTED_VERSION.to_owned());
         peer.learner |= !members.is_empty() && !members.contains_key(&id);
         peer.connected = true;
         peer.address = address.or(peer.address.take());
@@ -69,6 +74,12 @@ impl Peers {
         peer.uuid = uuid;
         peer.run_id = run_id;
         !rejected
+    }
+
+    pub(crate) fn record_version(&mut self, id: NodeId, version: String) {
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.version = is_version(&version).then_some(version);
+        }
     }
 
     pub(crate) fn disconnect(&mut self, id: NodeId) {

@@ -52,7 +52,7 @@ impl MasterFinder {
         // or both servers store the same group id.
         let id_at = |address: &Address| view.info(address)?.bundled.as_ref()?.group_id.as_ref();
         let is_ours =
-            |to: &Address| view.group.history.is_some() || (id_at(to).is_some() && id_at(to) == id_at(named));
+            |to: &Address| is_identified(view) || (id_at(to).is_some() && id_at(to) == id_at(named));
         let named_rank = master_rank(view, named);
         let better = |to: &&Address| {
             master_rank(view, to).is_some_and(|rank| (rank.1 > 0 || is_ours(to)) && Some(rank) > named_rank)
@@ -112,6 +112,11 @@ fn master_rank(view: &GroupView, address: &Address) -> Option<(Epoch, usize)> {
     Some((master.bundled.as_ref().map_or(0, |bundled| bundled.epoch), followers))
 }
 
+/// Whether the group's servers can be told from foreign ones without asking the configured master.
+fn is_identified(view: &GroupView) -> bool {
+    view.group.history.is_some() || view.group.discovered_in.is_some()
+}
+
 /// Whether this server shares data with the configured master. A file may list servers that have since
 /// moved to another group.
 fn shares_data_with_master(view: &GroupView, address: &Address) -> bool {
@@ -119,7 +124,7 @@ fn shares_data_with_master(view: &GroupView, address: &Address) -> bool {
     let assigned = |info: &InstanceInfo| {
         info.bundled.as_ref().is_some_and(|b| b.epoch > 0 && b.group == view.group.name)
     };
-    if view.group.history.is_some() && info(address).is_some_and(assigned) {
+    if is_identified(view) && info(address).is_some_and(assigned) {
         return true;
     }
     let (Some(named), Some(other)) = (info(&view.group.master), info(address)) else { return false };

@@ -2,6 +2,7 @@
 //! For display only: no decision depends on it.
 
 use crate::model::Address;
+use crate::model::server_fault::ServerFault;
 use crate::sentinel::failover::loss::OffsetHistory;
 use crate::sentinel::failover::trigger::current_refusal_reason;
 use crate::sentinel::failover::unknown_master::displaced_master_reason;
@@ -10,6 +11,7 @@ use crate::sentinel::monitor::info::{InstanceInfo, Role};
 use crate::sentinel::monitor::instances::{Instance, PingError};
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::servers::misplaced;
 use crate::sentinel::monitor::situation::{ReplicaProblem, Situation};
 use crate::sentinel::replicas::refusals::{self, Refusals};
 use crate::sentinel::rule::GroupView;
@@ -34,6 +36,9 @@ pub(crate) fn diagnose(
     let owner = info.and_then(|info| info.bundled.as_ref()).map(|bundled| &bundled.group);
     if let Some(other) = owner.filter(|owner| !owner.is_empty() && **owner != view.group.name) {
         return Situation::MasterOfOtherGroup(other.clone());
+    }
+    if let Some(situation) = connection_problem(view) {
+        return situation;
     }
     if let Some(reason) = &view.group.refused {
         let serves = restarted && !view.group.bundled && info.is_some_and(InstanceInfo::is_master);
@@ -97,8 +102,11 @@ pub(crate) fn diagnose(
     if view.group.retired.running().any(|(_, state)| state.accepts_writes()) {
         return Situation::RetiredMaster;
     }
-    if !view.group.foreign.is_empty() {
-        return Situation::ForeignData(view.group.foreign.iter().cloned().collect());
+    // This situation advises discarding the data.
+    let is_unknown = |address: &&Address| misplaced::describe(view.group, view.registry, address).is_none();
+    let foreign: Vec<Address> = view.group.foreign.iter().filter(is_unknown).cloned().collect();
+    if !foreign.is_empty() {
+        return Situation::ForeignData(foreign);
     }
     if view.group.replicas.is_empty() {
         return Situation::NoReplicas;
@@ -111,6 +119,18 @@ pub(crate) fn diagnose(
             unavailable if unavailable.is_empty() => Situation::Ok,
             unavailable => Situation::ReplicaAway(unavailable),
         },
+    }
+}
+
+/// While no server of the group answers, a refused failover is only a consequence of these.
+fn connection_problem(view: &GroupView) -> Option<Situation> {
+    let master = view.master().filter(|master| !master.up())?;
+    if view.group.replicas.iter().any(|replica| view.info(replica).is_some()) {
+        None
+    } else if master.fault() == Some(ServerFault::ClosesConnections) {
+        Some(Situation::MasterClosesConnections)
+    } else {
+        (view.group.run_id.is_none() && master.answered_at.is_none()).then_some(Situation::Unknown)
     }
 }
 

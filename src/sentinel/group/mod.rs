@@ -44,7 +44,7 @@ mod runtime;
 pub(crate) use replies::Sender;
 pub(crate) use runtime::GroupRuntime;
 
-use super::cluster::commit_announcements;
+use super::cluster::{abandon, commit_announcements};
 use super::failover::attempt::Dependencies;
 use super::failover::hold_replicas;
 use super::failover::switchover::scheduled;
@@ -128,6 +128,7 @@ impl GroupRuntime {
             hold_replicas::fence_emptied_master(view, out, corrections);
             scheduled::run_scheduled_switchover(view, out, situation, verdict);
             leader.shutdown_switchover.tick(view, out, corrections, situation, verdict);
+            leader.slow_master.tick(view, out, verdict);
         }
 
         // 5. Renew the master's write lease.
@@ -136,7 +137,9 @@ impl GroupRuntime {
             unhealthy: self.health.is_degraded() || self.health.is_urgent(),
             switchover_requested: leader.shutdown_switchover.is_requested(),
         };
-        leader.lease.tick(view, out, activity);
+        if !abandon::may_claim_slots(view) {
+            leader.lease.tick(view, out, activity);
+        }
 
         // 6. Maintain the replicas.
         if !view.group.failing_over() {

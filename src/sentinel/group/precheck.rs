@@ -20,7 +20,7 @@ pub(crate) fn switchover_error(
     runtime: Option<&GroupRuntime>,
     switchover: &Switchover,
 ) -> Option<String> {
-    if group.failover.is_some() {
+    if group.failing_over() || (group.failover.is_some() && !switchover.force) {
         return None;
     }
     if group.run_id.is_none()
@@ -49,7 +49,9 @@ pub(crate) fn switchover_error(
     // A restarted master may get its role back even if all replicas are unreachable.
     let current = registry.get(&group.master).and_then(Instance::current);
     let restarted = |info: &InstanceInfo| {
-        info.awaiting() || ((info.is_master() || info.is_frozen()) && info.run_id != group.run_id)
+        // A stock master can restart as a replica, if its arguments or its file say so.
+        let was_master = group.run_id.is_some() || info.is_master() || info.is_frozen();
+        info.awaiting() || (was_master && info.run_id != group.run_id)
     };
     if switchover.force && reachable.is_empty() && current.is_some_and(restarted) {
         return None;
@@ -65,7 +67,8 @@ pub(crate) fn switchover_error(
                      and vedette group add {name} with its address"
             ),
         };
-        return refuse(&format!("no replica answers; start {}{gone}", all.join(" or ")));
+        let servers = if all.is_empty() { "one".to_owned() } else { all.join(" or ") };
+        return refuse(&format!("no replica answers; start {servers}{gone}"));
     }
     let is_promotable = |address: &&&Address| {
         let info = live(address).and_then(Instance::current);

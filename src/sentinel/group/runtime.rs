@@ -14,6 +14,7 @@ use crate::sentinel::failover::maintenance::MaintenanceDeadlines;
 use crate::sentinel::failover::retry::RetryState;
 use crate::sentinel::failover::switchover::on_shutdown::ShutdownSwitchover;
 use crate::sentinel::failover::switchover::preferred::PreferredHandover;
+use crate::sentinel::failover::switchover::slow_master::SlowMasterSwitchover;
 use crate::sentinel::failover::trigger::FailoverTrigger;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Group, Ledger};
@@ -42,6 +43,7 @@ pub(crate) struct GroupRuntime {
     /// Index and local apply time of the last master switch, while other sentinels may not have it yet.
     recent_switch: Option<(u64, Instant)>,
     pub(super) health: GroupHealth,
+    pub(crate) problems_checked_at: Option<Instant>,
     pub(super) offsets: OffsetHistory,
     pub(super) master_sample: MasterSample,
     pub(super) maintenance: MaintenanceDeadlines,
@@ -67,6 +69,7 @@ pub(super) struct LeaderState {
     pub failover: FailoverRunner,
     pub retry: RetryState,
     pub shutdown_switchover: ShutdownSwitchover,
+    pub slow_master: SlowMasterSwitchover,
     pub lease: LeaseTracker,
     pub sync_set: SyncSetTracker,
     pub min_replicas: MinReplicasManager,
@@ -86,6 +89,7 @@ impl LeaderState {
             failover: FailoverRunner::default(),
             retry: RetryState::new(now),
             shutdown_switchover: ShutdownSwitchover::default(),
+            slow_master: SlowMasterSwitchover::default(),
             lease,
             sync_set: SyncSetTracker::default(),
             min_replicas: MinReplicasManager::default(),
@@ -101,6 +105,7 @@ impl GroupRuntime {
         GroupRuntime {
             configured,
             recent_switch: None,
+            problems_checked_at: None,
             health: GroupHealth::default(),
             offsets: OffsetHistory::default(),
             master_sample: MasterSample::default(),

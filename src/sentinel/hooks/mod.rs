@@ -1,6 +1,7 @@
 //! Scripts, hooks and webhooks: which of them an event triggers, and how far they have run. The leader's daemon
 //! runs them, and `Hooks` commits their progress so that the next leader does not repeat them.
 
+mod alerts;
 pub mod job;
 pub mod queue;
 pub(crate) mod webhooks;
@@ -26,6 +27,7 @@ pub(crate) struct Hooks {
     pending_events: Vec<(EventKind, String)>,
     next_commit: Option<Instant>,
     webhooks: WebhookCursors,
+    pub(crate) alerts: alerts::Alerts,
 }
 
 impl Hooks {

@@ -96,6 +96,12 @@ pub struct Group {
     /// The master has loaded modified data files, and no operator has chosen between them and the replicas' data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub master_modified: bool,
+    /// The cluster from whose slot map the group's addresses were taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub discovered_in: Option<GroupId>,
+    /// Set for an abandoned shard: the first layout of the slot map that lacks it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub abandoned_in_layout: Option<u64>,
     /// Set by `vedette recover`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovered: Option<super::recovered::GroupRecovery>,
@@ -391,6 +397,8 @@ impl Group {
             retired: super::RetiredServers::default(),
             verification: super::Verification::default(),
             master_modified: false,
+            discovered_in: None,
+            abandoned_in_layout: None,
             recovered: None,
             cluster: None,
             announced: BTreeMap::new(),

@@ -144,6 +144,9 @@ impl Incidents {
                 health_event.detail("reason").map_or(text.to_owned(), |said| format!("{text}: {said}"));
             incident.add_step(entry, step, health_event.at_ms, Some(&old_master), &text);
         }
+        if let Some(slow) = group.and_then(Group::slow_switchover) {
+            incident.add_step(entry, StepKind::Quorum, entry.at_ms, Some(&old_master), &slow.evidence);
+        }
         let cause = incident.cause.clone();
         incident.add_step(entry, StepKind::Began, entry.at_ms, Some(&old_master), &format!("cause: {cause}"));
         // Merge consecutive failed automatic attempts for the same master into one record.

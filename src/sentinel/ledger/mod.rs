@@ -4,7 +4,9 @@
 //! `apply` is the only writer and the only source of events, whose IDs are consecutive.
 
 mod abort;
+mod address_swap;
 mod admissions;
+mod alerts;
 mod apply;
 pub mod cluster;
 pub mod decision;
@@ -29,6 +31,7 @@ pub(crate) mod seal;
 mod sentinel_down;
 mod servers;
 pub mod settings;
+mod slow_master;
 mod switch;
 mod verification;
 pub mod webhooks;
@@ -62,6 +65,7 @@ pub(crate) use recovered::Survivor;
 pub use retired::{RetiredChange, RetiredProcess, RetiredServers};
 pub(crate) use retired::{RetiredServer, RetiredState};
 pub use servers::{Absence, ServerRecord};
+pub use slow_master::{SlowMaster, SlowMasterChange};
 pub use verification::Verification;
 
 /// Number of recent events kept for late subscribers and lagging webhooks.
@@ -128,6 +132,9 @@ pub struct Ledger {
     /// Cluster names already imported from a configuration file.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) configured_clusters: BTreeSet<String>,
+    /// By the key of their problem.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) alerts: BTreeMap<String, alerts::OpenAlert>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,7 +13,10 @@ impl Ledger {
         let mut writer =
             EventWriter { at_ms: now_ms, level, leader: String::new(), last_id: &mut 0, out: Vec::new() };
         for group in self.groups.values() {
-            group.list_problems(&mut writer);
+            // The operator has accepted that the servers of an abandoned shard stay down.
+            if group.abandoned_in_layout.is_none() {
+                group.list_problems(&mut writer);
+            }
             for node in &group.silent {
                 let Some(voter) = self.voters.get(node) else { continue };
                 let (Some(address), run_id) = (&voter.address, &voter.run_id) else { continue };
@@ -36,6 +39,7 @@ impl Ledger {
         }
         let mut events = writer.out;
         events.iter_mut().for_each(|event| event.id = 0);
+        events.extend(self.alert_events());
         OpenProblems { as_of: self.last_event_id, events, fleet_upgraded: level >= IDENTITY_LEVEL }
     }
 }
@@ -62,7 +66,8 @@ impl Group {
             let event = writer.master(EventKind::FailoverHeld, self, &self.master, held.guard.name());
             detail(event, "reason", &held.reason);
         }
-        for server in &self.down {
+        // Status does not list an address that a new server has replaced, so its alert ends too.
+        for server in self.down.iter().filter(|at| **at == self.master || !self.is_replaced(at)) {
             writer.instance(EventKind::SDown, self, server, "");
         }
         for (server, state) in self.retired.running() {

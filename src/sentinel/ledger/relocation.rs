@@ -41,7 +41,7 @@ impl Group {
         let event = writer.emit(EventKind::SwitchMaster, self, Some(new), payload);
         detail(event, "from", old);
         detail(event, "to", new);
-        detail(event, "cause", cause.name());
+        detail(event, "cause", self.cause_name(cause));
         if let Some(offset) = offset {
             detail(event, "offset", offset);
         }

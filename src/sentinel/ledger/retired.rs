@@ -17,7 +17,7 @@ const WATCHED_MAX: usize = 8;
 pub struct RetiredServers {
     /// Members that have been a stock master. They are watched once they leave.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    former_masters: BTreeSet<Address>,
+    pub(super) former_masters: BTreeSet<Address>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) watched: BTreeMap<Address, RetiredServer>,
 }

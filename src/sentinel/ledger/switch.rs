@@ -1,5 +1,6 @@
 //! Applies the switch to a new master: resets the old master's state and carries over the rest.
 
+use super::decision::Cause;
 use super::events::EventWriter;
 use super::group::ANCESTORS_MAX;
 use super::{Ancestor, Group, IDENTITY_LEVEL, Phase};
@@ -22,6 +23,9 @@ impl Group {
         let (up_to, detached) = (failover.offset, failover.apart);
         let mut equals = std::mem::take(&mut failover.equals);
         let cause = failover.cause;
+        let is_named =
+            matches!(cause, Cause::Manual | Cause::Forced) && failover.target.as_ref() == Some(&successor);
+        self.verification.chosen_in = (is_named && self.differs(&successor)).then_some(epoch);
         writer.replica(EventKind::PromotedReplica, self, &successor, "");
         writer.master(EventKind::ReconfReplicas, self, &old, "");
         // Emit recovery events for the old master's problems, so that open alerts are closed.

@@ -3,9 +3,9 @@
 
 use super::Group;
 use super::events::{EventWriter, detail};
-use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::model::verify::VerifyReport;
+use crate::model::{Address, Epoch};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -16,6 +16,9 @@ pub struct Verification {
     pub(crate) different: BTreeSet<Address>,
     /// Why the last scheduled run could not compare every replica.
     pub(crate) failure: Option<String>,
+    /// The epoch in which an operator promoted one of the differing servers by name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) chosen_in: Option<Epoch>,
 }
 
 impl Verification {
@@ -28,6 +31,10 @@ impl Group {
     /// Whether a verification found this server's data different, and none has cleared it since.
     pub(crate) fn differs(&self, server: &Address) -> bool {
         self.verification.different.contains(server)
+    }
+
+    pub(crate) fn has_chosen_master(&self) -> bool {
+        self.verification.chosen_in == Some(self.epoch)
     }
 
     pub(super) fn apply_verified(&mut self, report: &VerifyReport, writer: &mut EventWriter<'_>) {
@@ -58,7 +65,8 @@ impl Group {
         self.set_verification(next, writer);
     }
 
-    fn set_verification(&mut self, next: Verification, writer: &mut EventWriter<'_>) {
+    fn set_verification(&mut self, mut next: Verification, writer: &mut EventWriter<'_>) {
+        next.chosen_in = next.chosen_in.filter(|_| !next.different.is_empty());
         let old = std::mem::replace(&mut self.verification, next);
         if old.different.is_empty() {
             self.emit_data_differs(writer);

@@ -7,13 +7,18 @@ use super::known_data::KnownData;
 use super::latency::Latency;
 use super::request::{Request, RequestId};
 use super::servers::{Forks, Ownership};
+use super::write_errors::WriteErrors;
+use crate::model::server_fault::ServerFault;
 use crate::model::server_stats::ServerStats;
 use crate::model::status::ProbeStatus;
 use crate::model::{Address, TlsFault};
 use crate::sentinel::Rejection;
 use crate::stdx::time::{Duration, Instant};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
+
+/// A process that is exiting closes a few connections too.
+const CLOSED_CONNECTIONS_MIN: u8 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Link {
@@ -67,8 +72,10 @@ pub struct Instance {
     pub reigned_at: Option<Instant>,
     /// The last PING on this connection got a valid reply.
     pub served: bool,
-    /// While all requests are answered, the instance is presumed alive until shortly before the next PING.
+    /// The instance is presumed alive until the first request that it did not serve.
     pub presumed_at: Instant,
+    /// The PING interval is so long that the time since the last reply says nothing.
+    pub is_probed_rarely: bool,
     /// Time of the last reply of any kind.
     pub answered_at: Option<Instant>,
     pub complaint: Option<PingError>,
@@ -106,6 +113,9 @@ pub struct Instance {
     pub audience: HelloSubscribers,
     pub next_dial: Instant,
     pub dial_failures: u32,
+    /// Consecutive connections that were accepted, but ended before a valid reply.
+    pub closed_connections: u8,
+    pub write_errors: WriteErrors,
     /// Estimated round-trip time of a request.
     pub latency: Latency,
     /// Probe statistics. Informational only.
@@ -136,6 +146,7 @@ impl Instance {
             reigned_at: None,
             served: false,
             presumed_at: Instant::ZERO,
+            is_probed_rarely: false,
             answered_at: None,
             complaint: None,
             login_refused: false,
@@ -159,8 +170,22 @@ impl Instance {
             audience: HelloSubscribers::default(),
             next_dial: now,
             dial_failures: 0,
+            closed_connections: 0,
+            write_errors: WriteErrors::default(),
             latency: Latency::default(),
             probe: ProbeStatus::default(),
+        }
+    }
+
+    /// Informational only.
+    pub(crate) fn fault(&self) -> Option<ServerFault> {
+        if !self.up() {
+            return (self.closed_connections >= CLOSED_CONNECTIONS_MIN)
+                .then_some(ServerFault::ClosesConnections);
+        }
+        match self.complaint {
+            Some(PingError::CannotPersist) => Some(ServerFault::Disk),
+            _ => self.current().and(self.write_errors.fault()),
         }
     }
 
@@ -177,9 +202,12 @@ impl Instance {
         self.up() && !self.ownership.is_alias() && self.ownership.foreign().is_none()
     }
 
-    /// Time since the last valid reply. For an instance that has answered every request so far, it is at most
-    /// the age of the open request plus a small margin, because time without a request is not silence.
+    /// Time since the first request without a valid reply, because time without a request is not silence. Between
+    /// probes, it is the time since the last reply.
     pub fn silence(&self, now: Instant) -> Duration {
+        if self.is_probed_rarely && self.is_between_pings() {
+            return Duration::ZERO;
+        }
         now.since(self.valid_at.max(self.presumed_at))
     }
 
@@ -216,7 +244,11 @@ impl Instance {
 
 #[derive(Debug, Default)]
 pub struct Registry {
-    instances: BTreeMap<Address, Instance>,
+    /// The highest link generation of any removed instance.
+    removed_generation: u64,
+    /// Hashed, because every probe and every rule looks instances up. The iterators sort, to stay deterministic.
+    instances: HashMap<Address, Box<Instance>, foldhash::fast::FixedState>,
+    sorted: BTreeSet<Address>,
 }
 
 impl Registry {
@@ -226,19 +258,24 @@ impl Registry {
     }
 
     pub(crate) fn get_with_retired(&self, address: &Address) -> Option<&Instance> {
-        self.instances.get(address)
+        self.instances.get(address).map(Box::as_ref)
     }
 
     pub fn get_mut(&mut self, address: &Address) -> Option<&mut Instance> {
-        self.instances.get_mut(address)
+        self.instances.get_mut(address).map(Box::as_mut)
     }
 
-    pub fn insert(&mut self, address: Address, instance: Instance) {
-        self.instances.insert(address, instance);
+    pub fn insert(&mut self, address: Address, mut instance: Instance) {
+        // An address may return with another server, whose link must not be taken for an earlier one.
+        instance.generation = instance.generation.max(self.removed_generation);
+        self.sorted.insert(address.clone());
+        self.instances.insert(address, Box::new(instance));
     }
 
     pub fn remove(&mut self, address: &Address) -> Option<Instance> {
-        self.instances.remove(address)
+        self.removed_generation = self.removed_generation.max(self.instances.get(address)?.generation);
+        self.sorted.remove(address);
+        self.instances.remove(address).map(|instance| *instance)
     }
 
     pub fn len(&self) -> usize {
@@ -250,10 +287,12 @@ impl Registry {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&Address, &Instance)> {
-        self.instances.iter()
+        self.sorted.iter().filter_map(|address| Some((address, self.get_with_retired(address)?)))
     }
 
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (&Address, &mut Instance)> {
-        self.instances.iter_mut()
+        let mut all: Vec<_> = self.instances.iter_mut().map(|(address, it)| (address, it.as_mut())).collect();
+        all.sort_unstable_by_key(|(address, _)| *address);
+        all.into_iter()
     }
 }

@@ -2,6 +2,7 @@
 //! Nothing here is replicated. `Monitor` owns the state.
 
 pub(crate) mod credentials;
+pub(crate) mod disks;
 pub(crate) mod durability;
 mod fleet_claim;
 pub(crate) mod frozen;
@@ -19,8 +20,10 @@ pub mod request;
 pub(crate) mod sdown;
 pub(crate) mod servers;
 pub(crate) mod situation;
+pub(crate) mod slow_master;
 pub(crate) mod timers;
 pub(crate) mod wanted_durability;
+mod write_errors;
 
 use super::ledger::{Group, Ledger};
 use super::{Action, Auth};
@@ -30,6 +33,7 @@ use crate::stdx::time::{Duration, Instant};
 use credentials::Credentials;
 use instances::{Instance, Registry};
 use request::{Request, RequestId};
+use slow_master::SlowMasters;
 use std::collections::BTreeMap;
 use timers::{Schedule, Timer};
 
@@ -39,6 +43,7 @@ pub(crate) struct Monitor {
     schedule: Schedule<Timer>,
     next_request: RequestId,
     credentials: Credentials,
+    slow_masters: SlowMasters,
     read_only: bool,
 }
 
@@ -50,6 +55,7 @@ impl Monitor {
             schedule: Schedule::default(),
             next_request: 1,
             credentials: Credentials::new(auth),
+            slow_masters: SlowMasters::default(),
             read_only,
         }
     }
@@ -198,6 +204,7 @@ impl Monitor {
     /// Discards outdated observations after this process was paused, so that the pause does not count as
     /// silence of an instance.
     pub(crate) fn on_process_pause(&mut self, now: Instant, pause: Duration, ledger: &Ledger) {
+        self.slow_masters.on_process_pause(now, pause);
         for (address, instance) in self.registry.iter_mut() {
             let half = ledger.group(&instance.group).map(|group| group.settings.down_after() / 2);
             if half.is_some_and(|half| pause > half) {

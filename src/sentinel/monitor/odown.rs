@@ -68,6 +68,16 @@ pub fn down_voters(
         .collect()
 }
 
+/// Whether a fresh report of another sentinel says that this instance is not down.
+pub(crate) fn is_reported_up(
+    peers: &BTreeMap<NodeId, Peer>,
+    group: &Group,
+    instance: &Address,
+    now: Instant,
+) -> bool {
+    reports(peers, group, instance, now).any(|view| !view.sdown)
+}
+
 pub fn evaluate(group: &Group, registry: &Registry, peers: &BTreeMap<NodeId, Peer>, now: Instant) -> Verdict {
     let Some(master) = registry.get(&group.master) else { return Verdict::Well };
     if !sdown::suspect(master, group, now) && !sdown::down(master, group, now) {

@@ -21,6 +21,8 @@ pub struct Peer {
     /// Receives the log but has no vote. Its views are not counted.
     pub learner: bool,
     pub log_version: u16,
+    /// The version of its program. It is only displayed.
+    pub version: Option<String>,
     pub heard_at: Option<Instant>,
     /// Its latest reported views, dated by `views_at`.
     pub views: Vec<View>,

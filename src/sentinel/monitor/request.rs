@@ -135,6 +135,13 @@ pub enum Request {
     KillClient {
         id: u64,
     },
+    /// A PING that measures the delay and has no part in failure detection.
+    SampleDelay,
+    /// Reads the counters that show what the server spends its time on.
+    SampleUsage {
+        /// The server accepts several sections in one INFO.
+        by_section: bool,
+    },
 }
 
 impl Request {
@@ -208,7 +215,11 @@ impl Request {
             Request::Fleet { group, fleet, ttl_ms } => {
                 vec!["VEDETTE".into(), "FLEET".into(), group.clone(), fleet.clone(), ttl_ms.to_string()]
             }
-            Request::Ping => vec!["PING".into()],
+            Request::Ping | Request::SampleDelay => vec!["PING".into()],
+            Request::SampleUsage { by_section: true } => {
+                ["INFO", "cpu", "persistence", "stats", "commandstats"].map(String::from).into()
+            }
+            Request::SampleUsage { by_section: false } => vec!["INFO".into(), "all".into()],
             Request::Info => vec!["INFO".into()],
             Request::Hello { payload } => {
                 vec!["PUBLISH".into(), "__sentinel__:hello".into(), payload.clone()]

@@ -101,6 +101,7 @@ pub enum Situation {
     MasterForeign(String),
     /// The TLS connection to the master failed.
     MasterTls(TlsFault),
+    MasterClosesConnections,
     /// A promotion is needed but was refused, for this reason.
     Refused(String),
     FailingOver(Cause),
@@ -172,7 +173,7 @@ impl Situation {
             Situation::MasterCannotPersist => "master-cannot-persist",
             Situation::MasterRefusesUs | Situation::MasterRejects(_) => "master-refuses-us",
             Situation::MasterOfOtherGroup(_) | Situation::MasterForeign(_) => "master-of-other-group",
-            Situation::MasterTls(_) => "master-tls",
+            Situation::MasterTls(_) | Situation::MasterClosesConnections => "master-tls",
             Situation::Refused(_) => "failover-refused",
             Situation::FailingOver(_) => "failing-over",
             Situation::Held(_) => "held",
@@ -248,6 +249,9 @@ impl Situation {
             ),
             Situation::MasterRejects(why) => format!("The master is alive and rejects new connections: {why}."),
             Situation::MasterTls(fault) => format!("The TLS connection to the master failed: {fault}."),
+            Situation::MasterClosesConnections => {
+                "The master's port accepts connections and closes them without a reply: it may require TLS.".into()
+            }
             Situation::Refused(reason) => format!("A failover is needed but was refused: {reason}."),
             Situation::FailingOver(cause) => format!("A failover is in progress (cause: {}).", cause.name()),
             Situation::Held(reason) => format!("Held back: {reason}."),

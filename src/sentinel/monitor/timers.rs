@@ -30,6 +30,8 @@ pub(crate) fn aligned_deadline(now: Instant, pace: Duration, key: &Address, inst
 pub(crate) enum Timer {
     Group(String),
     Instance(Address),
+    /// The next samples of a group whose master may be slow.
+    Samples(String),
 }
 
 #[derive(Clone, Debug)]

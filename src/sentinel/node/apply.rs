@@ -126,7 +126,7 @@ impl Sentinel {
         if !replayed && self.is_active_leader() {
             self.note_replicas_returned_during_reset(now.mono, &entry.decisions);
         }
-        let touched: BTreeSet<&str> = entry.decisions.iter().filter_map(Decision::group).collect();
+        let touched: BTreeSet<&str> = entry.decisions.iter().flat_map(Decision::groups).collect();
         for group in touched {
             self.sync_group(now, group, actions);
             if let Some(runtime) = self.groups.get_mut(group) {
@@ -145,7 +145,11 @@ impl Sentinel {
         }
         for decision in &entry.decisions {
             drill::on_applied(&view!(self), decision, replayed, actions);
-            if matches!(decision, Decision::Member(MemberDecision::Admit { .. })) {
+            if let Decision::Member(MemberDecision::Admit { id, .. }) = decision {
+                // A new id has no peer entry before this point.
+                if !replayed && self.is_active_leader() {
+                    self.peers.restart_silence(now.mono, *id);
+                }
                 self.check_binding(actions);
             }
             if let Decision::Lead { node, .. } = decision {

@@ -4,6 +4,7 @@ use super::Sentinel;
 use crate::model::Address;
 use crate::model::cluster::status::{ClusterStatus, Plan};
 use crate::resp::Reply;
+use crate::sentinel::cluster::abandon::{self, Step};
 use crate::sentinel::cluster::{ClusterView, Clusters, Context, Proposal};
 use crate::sentinel::fleet::command::ClusterCommand;
 use crate::sentinel::fleet::leadership::takeover::split_into_entries;
@@ -47,8 +48,9 @@ impl Sentinel {
             return false;
         }
         let mut context = context!(self, now.mono, actions);
-        let Proposal { decisions, command } = self.clusters.run(&mut context);
-        for entry in split_into_entries(decisions.into_iter().map(Decision::Cluster).collect()) {
+        let Proposal { decisions, mut entries, command } = self.clusters.run(&mut context);
+        entries.extend(split_into_entries(decisions.into_iter().map(Decision::Cluster).collect()));
+        for entry in entries {
             self.clusters.proposed(self.consensus.last_index() + 1, now.mono);
             // A lost proposal is repeated after its timeout.
             let _ = self.propose(now, entry, actions);
@@ -72,6 +74,24 @@ impl Sentinel {
     ) {
         let mut context = context!(self, now, actions);
         self.clusters.submit(&mut context, reply_to, command);
+    }
+
+    /// The decisions for `ABANDON-SHARD`, or its error reply.
+    pub(super) fn abandon_shard(
+        &mut self,
+        now: Now,
+        cluster: &str,
+        shard: &str,
+        actions: &mut Vec<Action>,
+    ) -> Result<Vec<Decision>, String> {
+        let lease_end = self.groups.get(shard).map_or(now.mono, |runtime| runtime.lease().end());
+        match abandon::decide(self.cluster_view(now.mono), &self.peers, lease_end, cluster, shard)? {
+            Step::Abandon(decision) => Ok(vec![decision]),
+            Step::EndExport(decision) => {
+                self.propose(now, vec![decision], actions)?;
+                Err(format!("TRYAGAIN the running move of '{shard}' is being aborted"))
+            }
+        }
     }
 
     pub(super) fn on_cluster_reply(

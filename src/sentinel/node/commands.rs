@@ -94,7 +94,13 @@ impl Sentinel {
     /// As leader, validates a command and proposes its decisions.
     fn decide(&mut self, now: Now, reply_to: ReplyTo, command: &Command, actions: &mut Vec<Action>) {
         if self.config.observe
-            && matches!(command, Command::Failover { .. } | Command::Drill(_) | Command::Cluster(_))
+            && matches!(
+                command,
+                Command::Failover { .. }
+                    | Command::Drill(_)
+                    | Command::Cluster(_)
+                    | Command::AbandonShard { .. }
+            )
         {
             return reply_to.answer(Some(OBSERVING), actions);
         }
@@ -119,6 +125,7 @@ impl Sentinel {
         }
         let decisions = match command {
             Command::Drill(command) => self.drill_decisions(now, command),
+            Command::AbandonShard { cluster, shard } => self.abandon_shard(now, cluster, shard, actions),
             other => {
                 let refused = self
                     .switchover_error(now.mono, other)

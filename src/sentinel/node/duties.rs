@@ -51,6 +51,7 @@ impl Sentinel {
             self.report_disk_failures(now, actions);
             self.check_peer_liveness(now, actions);
         }
+        self.check_alerts(now, actions);
         self.commit_webhook_progress(now, actions);
         self.tick_drills(now, actions);
         self.commit_job_progress(now, actions);

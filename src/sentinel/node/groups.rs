@@ -18,11 +18,14 @@ impl Sentinel {
         let authority =
             self.leader_authority(now.mono).map(|authority| self.extend_lease(now, name, authority, actions));
         self.monitor.identify_servers(now.mono, &self.ledger, name, actions);
+        let proposal_limit = self.proposals.commit_timeout(&view!(self), PROPOSAL_LIMIT);
+        if authority.is_some() {
+            self.propose_address_swap(now, name, proposal_limit, actions);
+        }
         let failing_over = self.ledger.groups.get(name).is_some_and(Group::failing_over);
         let hook = failing_over.then(|| self.hook_of(name, HookKind::PreFailover)).flatten().cloned();
         let feature_level = self.ledger.feature_level();
         let fleet_round_trip = self.leadership.heartbeats().round_trip();
-        let proposal_limit = self.proposals.commit_timeout(&view!(self), PROPOSAL_LIMIT);
         let is_leader = self.is_active_leader();
         let fleet = self.guard.view(now.mono, &self.ledger, self.blast_radius_percent());
         let (Some(group), Some(runtime)) = (self.ledger.groups.get(name), self.groups.get_mut(name)) else {
@@ -45,6 +48,7 @@ impl Sentinel {
             group,
             registry: self.monitor.registry(),
             peers: &self.peers,
+            slow_masters: self.monitor.slow_masters(),
             authority,
             observes: self.config.observe,
             feature_level,

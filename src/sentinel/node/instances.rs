@@ -21,9 +21,12 @@ impl Sentinel {
     }
 
     pub(super) fn probe_instance(&mut self, now: Instant, address: &Address, actions: &mut Vec<Action>) {
+        let is_follower = self.consensus.leader().is_some_and(|leader| leader != self.config.id);
         let node = view!(self);
         let urgency_of = |group: &str| match self.groups.get(group) {
-            Some(runtime) => Urgency { urgent: runtime.is_urgent(), degraded: runtime.is_degraded() },
+            Some(runtime) => {
+                Urgency { urgent: runtime.is_urgent(), degraded: runtime.is_degraded(), is_follower }
+            }
             None => Urgency::UNKNOWN,
         };
         let hello_sender = || {
@@ -49,11 +52,23 @@ impl Sentinel {
             None => {}
         }
         let changed = match &asked.request {
-            Request::Ping | Request::Hello { .. } | Request::CountListeners => {
+            Request::Ping => {
+                self.monitor.measure_if_late(now, &self.ledger, address, &asked);
+                self.monitor.on_probe_reply(now, &self.ledger, address, &asked, reply)
+            }
+            Request::SampleDelay | Request::SampleUsage { .. } => {
+                self.monitor.on_sample_reply(now, &self.ledger, address, &asked, reply, actions);
+                false
+            }
+            Request::Hello { .. } | Request::CountListeners => {
                 self.monitor.on_probe_reply(now, &self.ledger, address, &asked, reply)
             }
             Request::Info => {
+                let slow_fsyncs = self.monitor.slow_fsyncs(address);
                 let info_changed = self.monitor.on_probe_reply(now, &self.ledger, address, &asked, reply);
+                if slow_fsyncs.is_some() && self.monitor.slow_fsyncs(address) > slow_fsyncs {
+                    self.monitor.measure_master(now, &self.ledger, address);
+                }
                 let verdict_changed = self.monitor.identify_servers(now, &self.ledger, &group, actions);
                 self.on_cluster_reply(now, address, &asked.request, reply, actions);
                 info_changed || verdict_changed

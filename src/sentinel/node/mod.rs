@@ -20,6 +20,8 @@ macro_rules! view {
     };
 }
 
+mod address_swap;
+mod alerts;
 mod apply;
 mod clusters;
 mod commands;
@@ -33,6 +35,7 @@ mod groups;
 mod instances;
 mod membership;
 mod peers;
+mod problems;
 mod propose;
 mod queries;
 pub mod recovery;
@@ -59,9 +62,11 @@ use super::replicas::release::Releases;
 use super::{Action, Input};
 use crate::config::sentinel::SentinelConfig;
 use crate::consensus::{self, Consensus};
+use crate::model::problems::Tracker;
 use crate::stdx::time::{Duration, Instant, Now};
 use apply::ApplyState;
 use durability::DurabilityChanges;
+pub(crate) use problems::ProcessReport;
 pub use start::StartError;
 use std::collections::BTreeMap;
 
@@ -92,6 +97,8 @@ pub struct Sentinel {
     hooks: Hooks,
     drills: DrillCoordinator,
     clusters: Clusters,
+    problems: Tracker,
+    problem_inputs: problems::ProblemInputs,
     /// The crash points set by SIMULATE-FAILURE.
     simulated_failures: u8,
     /// Injected bugs for the simulator. No configuration or command can set them.
@@ -170,13 +177,20 @@ impl Sentinel {
         for _ in 0..TURNS_MAX {
             match self.monitor.pop_due(now.mono) {
                 Some(Timer::Instance(address)) => self.probe_instance(now.mono, &address, actions),
-                Some(Timer::Group(name)) => self.check_group(now, &name, actions),
+                Some(Timer::Samples(name)) => {
+                    self.monitor.take_samples(now.mono, &self.ledger, &name, actions)
+                }
+                Some(Timer::Group(name)) => {
+                    self.check_group(now, &name, actions);
+                    self.track_group_problems(now, &name);
+                }
                 None if self.run_clusters(now, actions) => {}
                 None if self.propose_batch(now, actions) => {}
                 None => break,
             }
         }
         self.advance_durability_changes(now.mono, actions);
+        self.track_fleet_problems(now);
     }
 
     /// The latest time at which `handle` must be called with [`Input::Tick`].

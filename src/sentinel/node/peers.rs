@@ -64,6 +64,11 @@ impl Sentinel {
                     let views = self.views(now.mono);
                     let message = PeerMessage::BeatAck { term, sequence, stamp_us, views };
                     actions.push(Action::SendPeer { to: from, message });
+                    let reports = self.monitor.slow_masters().own_reports();
+                    if !reports.is_empty() {
+                        actions
+                            .push(Action::SendPeer { to: from, message: PeerMessage::SlowMasters(reports) });
+                    }
                 }
             }
             PeerMessage::BeatAck { term, sequence, stamp_us, views } => {
@@ -96,6 +101,12 @@ impl Sentinel {
                     let stamped = LeaseReply { stamp, vouched, renewed_by_replicas: false, version };
                     runtime.lease_mut().relayed(now.mono, &instance, from, generation, stamped);
                     self.monitor.wake_group(&group, now.mono);
+                }
+            }
+            PeerMessage::Version(version) => self.peers.record_version(from, version),
+            PeerMessage::SlowMasters(reports) => {
+                if self.consensus.members().voters.contains(&from) {
+                    self.monitor.record_slow_reports(now.mono, from, reports);
                 }
             }
             PeerMessage::Join(request) => self.admit(now, &request, actions),

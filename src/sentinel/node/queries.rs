@@ -147,7 +147,9 @@ impl Sentinel {
     }
 
     pub fn status(&self, now: Now) -> Status {
-        self.status_with(now, self.group_statuses(now.mono, None, usize::MAX))
+        let mut status = self.status_with(now, self.group_statuses(now.mono, None, usize::MAX));
+        self.list_problems(&mut status);
+        status
     }
 
     /// Up to `count` groups whose names sort after `after`, so that a large fleet can be read in parts.
@@ -155,7 +157,8 @@ impl Sentinel {
         status::group_statuses(&self.state_view(), now, after, count)
     }
 
-    /// The status of the fleet, using group statuses that the caller has already collected.
+    /// The status of the fleet, using group statuses that the caller has already collected. It has no problems
+    /// until [`Self::list_problems`] adds them.
     pub(crate) fn status_with(&self, now: Now, groups: Vec<GroupStatus>) -> Status {
         Status {
             clusters: self.cluster_statuses(now.mono),
@@ -184,7 +187,7 @@ impl Sentinel {
         explain::explain(&self.state_view(), now, name)
     }
 
-    fn state_view(&self) -> StateView<'_> {
+    pub(super) fn state_view(&self) -> StateView<'_> {
         StateView {
             node: view!(self),
             file_durability: self.file.durability(),

@@ -99,6 +99,8 @@ impl Sentinel {
             hooks: Hooks::default(),
             drills: DrillCoordinator::new(now.mono),
             clusters: Clusters::default(),
+            problems: Default::default(),
+            problem_inputs: Default::default(),
             simulated_failures: 0,
             bugs: InjectedBugs::default(),
         };

@@ -5,6 +5,7 @@
 //! | `lease/` | grants the write lease of a bundled master |
 //! | `min_replicas` | manages `min-replicas-to-write` on a stock master |
 //! | `sync_set`, `master_sample` | which replicas count for WAIT and promotion; when one has caught up |
+//! | `acknowledgements` | connected replicas that do not acknowledge writes |
 //! | `durability`, `durability_replies` | the mode of the next sync set; the reply to a change of mode |
 //! | `reconcile`, `persist_role` | repoints replicas and demotes old masters; CONFIG REWRITE |
 //! | `discovery`, `expiry`, `reset` | adds replicas; removes them; protects them from SENTINEL RESET |
@@ -14,6 +15,7 @@
 //! | `script_kill` | kills a script that blocks a server |
 //! | `release` | ends the supervision of a removed group's servers |
 
+mod acknowledgements;
 mod client_drain;
 pub(crate) mod discovery;
 pub(crate) mod durability;

@@ -21,6 +21,9 @@ use crate::sentinel::rule::{Corrections, GroupView, Output, PROPAGATION_POLL};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// How long a failover waits for a repointed replica to connect, as in Redis Sentinel.
+const CONNECT_LIMIT: Duration = Duration::from_secs(10);
+
 /// The stages that a replica has reached since the committed one. Each produces an event.
 fn new_stages(committed: Option<Stage>, follows_master: bool, done: bool) -> impl Iterator<Item = Stage> {
     let reached = [true, follows_master, done];
@@ -89,7 +92,8 @@ impl Reconciler {
                     .as_ref()
                     .is_none_or(|b| b.role == BundledRole::Replica && b.epoch == view.group.epoch);
             let done = follows_master && info.link_up && !info.syncing;
-            let stuck = follows_master && info.apply_error().is_some();
+            let stuck = follows_master
+                && (info.apply_error().is_some() || cannot_connect(view, corrections, phase_since, address));
             let foreign = is_foreign_replica(view, address);
             if switched.is_some() {
                 stages.extend(new_stages(stage, follows_master, done).map(|stage| (address.clone(), stage)));
@@ -160,7 +164,7 @@ impl Reconciler {
             }
             if switched.is_some() && stage.is_none() {
                 stages.push((address.clone(), Stage::Sent));
-                syncing += 1;
+                syncing += usize::from(!view.group.was_slow(address));
             }
             let wrong = previous_master.is_some_and(|master| master != view.group.master && master.port != 1);
             let handed_over = switched.is_some_and(|f| f.cause.planned() && f.old_master == *address);
@@ -304,6 +308,19 @@ fn end_repointing(
     }
 }
 
+/// Whether a repointed replica has failed to reach the new master. It would otherwise hold up the other replicas
+/// and the end of the failover for the whole failover timeout.
+fn cannot_connect(
+    view: &GroupView,
+    corrections: &Corrections,
+    phase_since: Option<Instant>,
+    address: &Address,
+) -> bool {
+    view.info(address).is_some_and(|info| !info.link_up && !info.syncing && !info.loading)
+        && corrections.sent_at(address).max(phase_since).is_some_and(|at| view.now.since(at) > CONNECT_LIMIT)
+        && view.master_info().is_some_and(|master| !master.lists(address))
+}
+
 /// Counts replicas that were repointed in this failover, committed or not, and have not finished syncing.
 fn syncing_count(view: &GroupView, corrections: &Corrections, phase_since: Option<Instant>) -> usize {
     let was_sent = |address: &Address| corrections.sent_at(address) >= phase_since && phase_since.is_some();
@@ -315,8 +332,15 @@ fn syncing_count(view: &GroupView, corrections: &Corrections, phase_since: Optio
         view.group.failover.as_ref().and_then(|f| f.stages.get(address)).is_some_and(|s| *s != Stage::Done)
     };
     let open = |address: &&Address| {
+        // A restarted server refuses the command until it has loaded its own files.
+        if view.info(address).is_some_and(|info| info.loading && !info.follows(&view.group.master)) {
+            return false;
+        }
         let live = view.registry.get(address).filter(|i| !sdown::suspect(i, view.group, view.now));
-        (was_sent(address) || committed(address)) && live.is_some_and(|i| !done(i))
+        (was_sent(address) || committed(address))
+            && live.is_some_and(|i| !done(i))
+            && !cannot_connect(view, corrections, phase_since, address)
     };
-    view.group.replicas.iter().filter(open).count()
+    // A slow server must not keep the new master waiting for its other replicas.
+    view.group.replicas.iter().filter(open).filter(|address| !view.group.was_slow(address)).count()
 }

@@ -5,7 +5,7 @@
 use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::{Group, Ledger};
+use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
 use crate::sentinel::monitor::info::Bundled;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
@@ -63,8 +63,10 @@ pub(crate) fn forget_error(
         format!(
             "TRYAGAIN {replica} still counts for WAIT, until the other replicas are known to have its writes"
         )
-    } else if group.unheard.contains(replica) {
-        format!("ERR {replica} may still follow an old master after a forced failover; it must return first")
+    } else if group.unheard.contains(replica) && ledger.feature_level() < LAST_COPY_LEVEL {
+        format!(
+            "ERR {replica} may still follow an old master after a forced failover; start it, or upgrade every sentinel"
+        )
     } else {
         return None;
     })

@@ -6,6 +6,7 @@
 //! The sync quorum follows the number of live replicas, because a stale address would otherwise make `WAIT 1`
 //! meaningless.
 
+use super::acknowledgements::Acknowledgements;
 use super::durability::{DurabilityTracker, SetSize, is_excluded, joining_replicas};
 use super::expiry::has_moved;
 use super::foreign_data::is_foreign_replica;
@@ -53,6 +54,7 @@ pub(crate) struct SyncSetTracker {
     /// When each unhealthy member became unhealthy.
     unhealthy_since: BTreeMap<Address, Instant>,
     durability: DurabilityTracker,
+    acknowledgements: Acknowledgements,
 }
 
 impl SyncSetTracker {
@@ -67,6 +69,7 @@ impl SyncSetTracker {
             return;
         }
         self.note_adoption(view, lease);
+        self.acknowledgements.observe(view, out);
         self.settle(view, out);
         self.poll_awaited_servers(view, out);
         if view.group.sets.len() >= OPEN_MAX && !self.is_stuck(view, out) {
@@ -80,7 +83,7 @@ impl SyncSetTracker {
         if are_first {
             members.retain(|address, _| self.holds_earlier_writes(view, address));
         }
-        let quorum = wanted_quorum(view, members.len());
+        let quorum = wanted_quorum(view, &self.acknowledgements, members.len());
         let healthy = members.keys().filter(|member| !self.unhealthy_since.contains_key(member)).count();
         let (durability, degraded) =
             self.durability.tick(view, out, SetSize { members: members.len(), healthy, quorum });
@@ -168,6 +171,7 @@ impl SyncSetTracker {
             let following = info.is_some_and(|info| {
                 info.link_up
                     && !cannot_apply
+                    && !self.acknowledgements.are_missing(view, address)
                     && !info.syncing
                     && !info.loading
                     && info.follows(&view.group.master)
@@ -247,12 +251,13 @@ impl SyncSetTracker {
 
 /// The sync quorum to propose. Unless it is configured, only new members raise it. A live replica that is
 /// still catching up prevents a decrease, so that the quorum does not fall and rise with every failover.
-fn wanted_quorum(view: &GroupView, members: usize) -> usize {
+fn wanted_quorum(view: &GroupView, acknowledgements: &Acknowledgements, members: usize) -> usize {
     let alive = |replica: &&Address| {
         let answers = |i: &Instance| i.current().is_some() && !sdown::suspect(i, view.group, view.now);
         view.registry.get(replica).is_some_and(answers)
             && !is_foreign_replica(view, replica)
             && !is_excluded(view, replica)
+            && !acknowledgements.have_failed(view, replica)
     };
     let kept = quorum_for(view.group.replicas.iter().filter(alive).count()).min(view.group.sync_set().quorum);
     view.group.settings.policy.sync_quorum.unwrap_or(quorum_for(members).max(kept))

@@ -14,6 +14,7 @@ use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::peer_reports::Peer;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::slow_master::SlowMasters;
 use crate::sentinel::monitor::wanted_durability;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
@@ -42,6 +43,7 @@ pub(crate) struct GroupView<'a> {
     /// This sentinel's observations of the instances of all groups.
     pub registry: &'a Registry,
     pub peers: &'a BTreeMap<NodeId, Peer>,
+    pub slow_masters: &'a SlowMasters,
     /// `None` unless this sentinel is the leader and has quorum contact.
     pub authority: Option<LeaderAuthority>,
     /// The fleet is in observe mode.

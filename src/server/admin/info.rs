@@ -249,9 +249,33 @@ fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
     if server.has_pending_replies(now.mono) {
         out.field("vedette_replies_pending", 1);
     }
+    if let Some(host) = &server.config.replica_announce_ip {
+        out.field("vedette_announced_host", host);
+    }
+    if let Some(reason) = write_refusal(server, now) {
+        out.field(crate::model::server_fault::INFO_FIELD, reason);
+    }
+    let refused =
+        Vec::from_iter(server.replication.replicas.with_other_group_id(now.mono).map(ToString::to_string));
+    if !refused.is_empty() {
+        out.field("vedette_refused_replicas", refused.join(","));
+    }
     server.durability_info(out);
     if server.config.cluster.enabled {
         out.field("vedette_cluster", server.cluster_report().encode());
+    }
+}
+
+/// Why a master accepts no writes, unless PING, the lease or the commit state already shows it.
+fn write_refusal(server: &Server, now: Now) -> Option<&'static str> {
+    if server.replication.is_replica() {
+        None
+    } else if server.hub.is_paused(now.mono, true) && !server.hub.is_paused_for_switchover() {
+        Some("paused")
+    } else if server.refuse_for_memory().is_some() {
+        Some("memory")
+    } else {
+        server.replication.lacks_min_replicas(now).then_some("min-replicas")
     }
 }
 

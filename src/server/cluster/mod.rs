@@ -43,6 +43,8 @@ pub(crate) struct Cluster {
     /// When this server last stopped being a master.
     pub(crate) demoted_at: Option<Instant>,
     ownership: Ownership,
+    /// The epoch under which the map names this master, and the link generation, which any change of role raises.
+    named_as_master: Option<(Epoch, u64)>,
     /// The role at the last call of `on_topology_changed`.
     known_role: RoleVersion,
 }
@@ -60,6 +62,8 @@ impl Server {
     /// Applies a new map, role or epoch to everything that depends on them.
     pub(crate) fn on_topology_changed(&mut self, now: Now) {
         self.cluster.known_role = self.role_version();
+        let own = self.master_topology().and_then(Topology::own_shard);
+        self.cluster.named_as_master = own.map(|shard| (shard.epoch, self.replication.generation));
         self.update_bus_peers(now);
         self.update_owned_slots();
         self.update_moves(now);

@@ -217,7 +217,8 @@ impl<'a> ClusterView<'a> {
             ("cluster_stats_messages_dropped", bus.dropped),
             ("total_cluster_links_buffer_limit_exceeded", bus.limit_exceeded),
         ];
-        let mut text = format!("cluster_state:{}\r\n", if self.mapped.is_empty() { "fail" } else { "ok" });
+        let is_down = self.mapped.is_empty() || self.server.is_isolated(self.now.mono);
+        let mut text = format!("cluster_state:{}\r\n", if is_down { "fail" } else { "ok" });
         for (name, value) in fields {
             // Writing to a string cannot fail.
             let _ = write!(text, "{name}:{value}\r\n");

@@ -61,10 +61,13 @@ impl Server {
 
     /// The topology, if this server is a master and the map names its epoch. Such a map includes every move
     /// that was committed before the promotion, so only then may the server serve, send or delete slots.
+    /// A new epoch without a change of role is no promotion, so the master need not wait for a new map.
     #[inline]
     pub(crate) fn master_topology(&self) -> Option<&Topology> {
         let topology = self.confirmed_topology()?;
-        let is_named = topology.own_shard()?.epoch == self.replication.supervision.epoch;
+        let epoch = topology.own_shard()?.epoch;
+        let is_named = epoch == self.replication.supervision.epoch
+            || self.cluster.named_as_master == Some((epoch, self.replication.generation));
         (is_named && !self.replication.is_replica()).then_some(topology)
     }
 }

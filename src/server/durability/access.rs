@@ -249,6 +249,9 @@ impl Server {
                 .refuse_read_on_former_master(session, id, argv)
                 .or_else(|| Some(STALE_WITHOUT_ROLE.into()));
         }
+        if self.is_isolated(now.mono) && self.is_refused_in_isolation(session, id, argv) {
+            return Some(self.isolation_error(session));
+        }
         if replication.supervision.durability.is_async() && !self.has_strict_reads() {
             return None;
         }
@@ -265,6 +268,16 @@ impl Server {
             || self.needs_lease(session, id, argv) && self.reads_expired_data(now, session, id, argv);
         (self.commits.is_refusing() && (self.may_show_uncommitted(session, id, argv) || needs_deletion()))
             .then(|| READ_REFUSED.into())
+    }
+
+    #[cold]
+    fn is_refused_in_isolation(&self, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
+        let entry = self.table.entry(id);
+        match shows(entry, session, argv) {
+            Shows::Nothing => matches!(entry.spec.name, "subscribe" | "psubscribe" | "ssubscribe"),
+            Shows::Message => true,
+            _ => !self.config.allow_reads_when_down,
+        }
     }
 
     /// Clients may still take a restarted, fenced or just demoted master for the master.

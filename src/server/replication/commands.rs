@@ -42,10 +42,17 @@ fn exchange_groups(
     let own = server.replication.supervision.identity();
     let replica =
         server.replication.replicas.entry(session.id, &session.outbox, peer_address(session), now.mono);
+    let has_same_name = own.as_ref().is_some_and(|own| own.name == theirs.name);
     // Remembered even if it conflicts, so that a PSYNC on this connection is refused too.
     replica.group = Some(theirs);
     replica.is_self = option(b"vedette-run-id").is_some_and(|id| id == server.run_id.as_str());
-    replica.check_group(own.as_ref())?;
+    if let Err(refusal) = replica.check_group(own.as_ref()) {
+        let address = replica.address.clone();
+        if has_same_name && address.port != 0 {
+            server.replication.replicas.note_other_group_id(address, now.mono);
+        }
+        return Err(refusal);
+    }
     match own {
         Some(own) => out.simple(&own.to_reply()),
         None => out.ok(),

@@ -21,6 +21,7 @@ pub mod foreign;
 pub mod freshness;
 pub mod full_sync;
 pub mod handshake;
+mod isolation;
 pub mod presence;
 pub mod rdb_transfer;
 mod recovery;
@@ -263,11 +264,15 @@ impl Replication {
         if self.write_hold.has_timed_out() && !self.gate.is_vouched(now.mono) {
             return Some(self.lease_error());
         }
+        self.lacks_min_replicas(now).then(|| "NOREPLICAS Not enough good replicas to write.".into())
+    }
+
+    #[inline]
+    pub(crate) fn lacks_min_replicas(&self, now: Now) -> bool {
         let Settings { min_replicas, min_replicas_lag, .. } = self.settings;
-        let short = min_replicas > 0
+        min_replicas > 0
             && !min_replicas_lag.is_zero()
-            && self.replicas.count_good(now.mono, min_replicas_lag) < min_replicas;
-        short.then(|| "NOREPLICAS Not enough good replicas to write.".into())
+            && self.replicas.count_good(now.mono, min_replicas_lag) < min_replicas
     }
 
     pub(crate) fn lease_error(&self) -> CommandError {

@@ -28,7 +28,14 @@ pub struct Replicas {
     /// Bytes sent to disconnected replicas and not yet counted in the statistics.
     disconnected_sent_bytes: u64,
     refusals: Refusals,
+    /// Servers with this group's name and another id, and when each was last refused. No sentinel would learn of them
+    /// otherwise.
+    other_group_id: BTreeMap<Address, Instant>,
 }
+
+const REFUSED_SERVERS_MAX: usize = 8;
+/// Longer than the pause between a replica's attempts to connect.
+const REFUSAL_REPORTED_FOR: Duration = Duration::from_secs(8);
 
 #[derive(Debug)]
 struct DisconnectedReplica {
@@ -38,6 +45,18 @@ struct DisconnectedReplica {
 }
 
 impl Replicas {
+    pub(super) fn note_other_group_id(&mut self, address: Address, now: Instant) {
+        self.other_group_id.retain(|known, at| *known != address && now.since(*at) < REFUSAL_REPORTED_FOR);
+        if self.other_group_id.len() < REFUSED_SERVERS_MAX {
+            self.other_group_id.insert(address, now);
+        }
+    }
+
+    pub(crate) fn with_other_group_id(&self, now: Instant) -> impl Iterator<Item = &Address> {
+        let recent = self.other_group_id.iter().filter(move |(_, at)| now.since(**at) < REFUSAL_REPORTED_FOR);
+        recent.map(|(address, _)| address)
+    }
+
     /// Returns the session's entry, creating it on its first replication command.
     pub fn entry(
         &mut self,

@@ -6,6 +6,7 @@
 //!
 //! A synchronous master also holds reads here, and writes that it could not commit now.
 
+use super::isolation::Isolation;
 use crate::resp::spec::{CommandSpec, MAY_REPLICATE, RUNS_SCRIPT, WRITE};
 use crate::server::{Level, Server};
 use crate::session::{Session, SessionId};
@@ -31,6 +32,7 @@ pub(crate) struct WriteHold {
     /// The last tick that found no lease.
     last_tick: Option<Instant>,
     timed_out: bool,
+    pub(super) isolation: Isolation,
 }
 
 impl WriteHold {
@@ -90,6 +92,7 @@ impl WriteHold {
     /// Restarts the timeout, so that writes are held for the full down-after the next time the lease expires.
     pub(crate) fn reset_timer(&mut self) {
         (self.waited, self.last_tick, self.timed_out) = (Duration::ZERO, None, false);
+        self.isolation = Isolation::None;
     }
 }
 
@@ -156,6 +159,9 @@ impl Server {
             );
             self.log(Level::Warning, message);
             self.resume_held_writes(false);
+        }
+        if self.replication.write_hold.timed_out {
+            self.tick_isolation(now);
         }
         if self.replication.write_hold.timed_out && self.reads_need_lease() {
             // Reads, timeouts of blocking commands and messages wait for the lease too. Closing their connections

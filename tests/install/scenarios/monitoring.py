@@ -86,8 +86,8 @@ with Fleet() as fleet:
         wait_until(
             "status warns",
             lambda: (
-                "Warning: The last RDB save of 10.0.0.1:6379"
-                in first.run("vedette status")
+                "The last RDB save of 10.0.0.1:6379"
+                in first.attempt("vedette status").stdout
             ),
         )
     finally:

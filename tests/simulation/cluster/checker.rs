@@ -46,6 +46,8 @@ pub struct ClusterChecker {
     at_risk: BTreeMap<usize, BTreeSet<Key>>,
     faulty_groups: BTreeSet<usize>,
     has_any_fault: bool,
+    /// Shards that an operator has given up. Their slots change owner without a move.
+    pub abandoned: BTreeSet<String>,
     pub counts: Counts,
 }
 
@@ -59,6 +61,7 @@ impl ClusterChecker {
             at_risk: BTreeMap::new(),
             faulty_groups: BTreeSet::new(),
             has_any_fault: false,
+            abandoned: BTreeSet::new(),
             counts: Counts::default(),
         }
     }
@@ -105,7 +108,7 @@ impl ClusterChecker {
             }
         }
         map.validate().map_err(|reason| format!("I20: the map at index {applied} is invalid: {reason}"))?;
-        old.map_or(Ok(()), |old| check_successor(&old, map))
+        old.map_or(Ok(()), |old| check_successor(&old, map, &self.abandoned))
     }
 
     pub fn event(&mut self, event: &Event) -> Verdict {
@@ -216,7 +219,7 @@ impl ClusterChecker {
     }
 }
 
-fn check_successor(old: &ClusterMap, new: &ClusterMap) -> Verdict {
+fn check_successor(old: &ClusterMap, new: &ClusterMap, abandoned: &BTreeSet<String>) -> Verdict {
     let (before, after) = (old.version, new.version);
     if old.id != new.id || after.revision <= before.revision || after.layout < before.layout {
         return Err(format!("I20: the map changed, and its version went from {before:?} to {after:?}"));
@@ -233,6 +236,8 @@ fn check_successor(old: &ClusterMap, new: &ClusterMap) -> Verdict {
             Some(earlier) => shard.slots.difference(&earlier.slots),
             None => shard.slots.clone(),
         };
+        let given_up = abandoned.iter().filter_map(|name| old.shard(name));
+        let gained = given_up.fold(gained, |slots, shard| slots.difference(&shard.slots));
         let is_listed =
             old.moves.iter().any(|attempt| attempt.target == shard.name && attempt.slots == gained);
         if !gained.is_empty() && (!is_listed || after.layout == before.layout) {

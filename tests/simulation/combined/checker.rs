@@ -120,6 +120,10 @@ impl Checker {
         self.groups[group].accepted_loss = Some(reason);
     }
 
+    pub fn protects_any(&self, writes: &Values) -> bool {
+        self.writes.iter().any(|(id, write)| write.is_protected() && writes.contains(*id))
+    }
+
     pub fn accepts_loss(&self, group: usize) -> bool {
         self.groups[group].accepted_loss.is_some()
     }

@@ -36,7 +36,9 @@ const FOR_BUNDLED: Kinds = &[
     (Kind::Terminate, 2),
     (Kind::DiskFull, 1),
     (Kind::Move, 1),
-    (Kind::SwapAddresses, 1),
+    (Kind::SwapAddresses, 2),
+    (Kind::StaleDns, 2),
+    (Kind::DnsDown, 1),
     (Kind::CloneServer, 1),
     (Kind::OldDirectory, 1),
     (Kind::Restore, 1),
@@ -47,7 +49,7 @@ const FOR_AOF: Kinds = &[(Kind::EditFile, 3), (Kind::SlowFsync, 1)];
 const SCALING: [Kind; 6] =
     [Kind::MoveSlots, Kind::MoveSlots, Kind::Rebalance, Kind::AddShard, Kind::DrainShard, Kind::CancelMoves];
 
-fn pick<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
+pub(super) fn pick<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
     values[rng.usize(..values.len())]
 }
 
@@ -78,7 +80,7 @@ impl Plan {
             is_named: rng.bool(),
             has_fixed_config: !bundled && rng.bool(),
             has_early_faults: rng.u32(0..10) == 0,
-            disabled: None,
+            ..CombinedPlan::default()
         };
         let cluster = ClusterPlan {
             group_size,
@@ -134,6 +136,9 @@ pub fn draw(plan: &Plan, cluster: &ClusterPlan, combined: &CombinedPlan) -> Vec<
         faults.extend(ordinary.filter(|fault| !matches!(fault.kind, Kind::DiskLies | Kind::Rogue)));
     }
     faults.sort_by_key(|fault| fault.at_ms);
+    if combined.operator.is_some() && !is_fault_free {
+        faults.extend(super::lasting::draw(plan, cluster, rng));
+    }
     faults
 }
 
@@ -188,6 +193,7 @@ fn draw_size(plan: &Plan, kind: Kind, rng: &mut Rng) -> i64 {
         Kind::SetDurability => pick(rng, &[0, 1, 1, 1, 2, 3, 4]),
         Kind::Move => pick(rng, &[0, 0, 1, 4, 5]),
         Kind::MoveSlots => (rng.usize(..KEYS) * FIRST_KEY_FACTOR + rng.usize(1..=3)) as i64,
+        Kind::SwapAddresses | Kind::StaleDns => rng.i64(0..3),
         Kind::Rebalance => rng.i64(1..4),
         _ => 0,
     }

@@ -1,12 +1,16 @@
 //! Combined worlds draw their shape, durability, persistence, faults and operator commands independently. This folder
-//! has the plan, the schedule and the checks of P15 and P18. `world/cluster/combined` runs such a world.
+//! has the plan, the schedule and the checks of P15 to P18. `world/cluster/combined` runs such a world.
 
 pub mod checker;
+mod defects;
 pub mod draw;
+pub mod health;
+mod lasting;
 pub mod safeguards;
 mod sweep;
 
 use super::process::Persistence;
+pub use defects::Defect;
 use std::collections::BTreeMap;
 use std::fmt;
 use vedette::model::safeguard::Safeguard;
@@ -26,12 +30,43 @@ pub struct CombinedPlan {
     pub has_fixed_config: bool,
     /// The schedule begins with the first start, before any group has formed.
     pub has_early_faults: bool,
+    /// Set if the world has a pager, and ends with an operator who follows the remedies for the lasting faults.
+    pub operator: Option<Preference>,
     pub disabled: Option<Safeguard>,
+    pub defect: Option<Defect>,
+}
+
+/// What the operator tries first if a remedy offers both.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Preference {
+    Repairs,
+    Commands,
+}
+
+/// What an operator can do to a host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Repair {
+    Network,
+    Start,
+    Disk,
+    Memory,
+    /// A new, empty host takes the place of one that is gone.
+    Replace,
+    /// A server restarts with an empty directory.
+    Wipe,
 }
 
 impl CombinedPlan {
-    pub const OPTIONS: &[&str] =
-        &["file-mode", "file-degraded", "persistence", "cache", "named", "fixed-config", "early-faults"];
+    pub const OPTIONS: &[&str] = &[
+        "operator",
+        "file-mode",
+        "file-degraded",
+        "persistence",
+        "cache",
+        "named",
+        "fixed-config",
+        "early-faults",
+    ];
 
     /// Reads one `NAME=VALUE` of a schedule's plan line.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
@@ -41,6 +76,13 @@ impl CombinedPlan {
             "file-mode" => self.mode = value.parse().map_err(invalid)?,
             "file-degraded" => self.when_degraded = value.parse().map_err(invalid)?,
             "persistence" => self.persistence = value.parse().map_err(invalid)?,
+            "operator" => {
+                self.operator = Some(match value {
+                    "repairs" => Preference::Repairs,
+                    "commands" => Preference::Commands,
+                    _ => return Err(invalid("repairs or commands")),
+                })
+            }
             "cache" => self.is_cache = truth()?,
             "named" => self.is_named = truth()?,
             "fixed-config" => self.has_fixed_config = truth()?,
@@ -53,6 +95,11 @@ impl CombinedPlan {
 
 impl fmt::Display for CombinedPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.operator {
+            Some(Preference::Repairs) => f.write_str("operator=repairs ")?,
+            Some(Preference::Commands) => f.write_str("operator=commands ")?,
+            None => {}
+        }
         let Self { mode, when_degraded, persistence, .. } = self;
         write!(f, "file-mode={mode} file-degraded={when_degraded} persistence={persistence} ")?;
         let Self { is_cache, is_named, has_fixed_config, has_early_faults, .. } = self;
@@ -105,6 +152,21 @@ pub enum Count {
     RetiredServersExempt,
     /// Worlds in which every group had a master at the end.
     Serving,
+    /// Impairments that lasted beyond the deadline of P16, and were in every status and at the receiver.
+    Reported(health::Impairment),
+    ResolvedAlerts,
+    /// Alerts of a fleet that was reinstalled. The new fleet cannot know them.
+    OrphanedAlerts,
+    CalmWorlds,
+    RestoredWithoutOperator,
+    RestoredByRemedies,
+    Repaired(Repair),
+    /// Servers that had to return to their old address.
+    MovedBack,
+    /// Printed commands, by name.
+    Ran(&'static str),
+    /// Keys that were served when a remedy was applied, and so had to stay served.
+    ServedDuringRemedy,
 }
 
 #[derive(Clone, Debug, Default)]

@@ -1,18 +1,21 @@
 //! The seed sweep of combined worlds.
 
-use super::Count;
+use super::health::Impairment;
+use super::{Count, Counts, Repair};
 use crate::simulation::schedule::{Plan, draw, read, write};
 use crate::simulation::sweep::{Totals, fail_with_schedule, number, sweep, sweep_all};
 use crate::simulation::{Outcome, run};
 use std::collections::BTreeMap;
 
 const USUAL_SEEDS: u64 = 300;
+const LASTING_SEEDS: u64 = 80;
 
 /// Prints the failing seeds, grouped by invariant and shape.
 fn list_failures(failures: &[(Plan, Outcome)]) {
     let mut by_kind: BTreeMap<(&str, &str), Vec<u64>> = BTreeMap::new();
     for (plan, outcome) in failures {
         let invariant = outcome.failure.iter().flat_map(|text| text.split(':')).next().unwrap_or_default();
+        println!("seed {}: {}", plan.seed, outcome.failure.as_deref().unwrap_or_default());
         let shape = match &plan.cluster {
             _ if !plan.bundled => "stock",
             Some(cluster) if cluster.shards > 0 => "cluster",
@@ -27,11 +30,10 @@ fn list_failures(failures: &[(Plan, Outcome)]) {
 
 /// `VEDETTE_COMBINED_SEEDS` sets the number of seeds, and `VEDETTE_FIRST` the first one. With `VEDETTE_KEEP_GOING=1`,
 /// the sweep lists all failing seeds instead of minimizing the first.
-#[test]
-fn last_copy_is_never_destroyed() {
+fn run_sweep(plan: fn(u64) -> Plan, usual_seeds: u64) -> Totals {
     let (first, wanted) =
-        (number("VEDETTE_FIRST").unwrap_or(1), number("VEDETTE_COMBINED_SEEDS").unwrap_or(USUAL_SEEDS));
-    let shape = |seed| super::safeguards::apply_environment(Plan::combined(seed));
+        (number("VEDETTE_FIRST").unwrap_or(1), number("VEDETTE_COMBINED_SEEDS").unwrap_or(usual_seeds));
+    let shape = |seed| super::safeguards::apply_environment(plan(seed));
     let enough = |totals: &Totals| totals.seeds >= wanted;
     let (failures, totals) = match number("VEDETTE_KEEP_GOING") {
         Some(1) => sweep_all(first, shape, enough),
@@ -40,13 +42,51 @@ fn last_copy_is_never_destroyed() {
             (None, totals) => (Vec::new(), totals),
         },
     };
-    let Totals { seeds, failovers, switchovers, combined: counts, .. } = totals;
+    let Totals { seeds, failovers, switchovers, combined: counts, .. } = &totals;
     let (moves, seconds) = (totals.cluster.moves_committed, totals.virtual_us / 1_000_000);
     println!(
         "{seeds} seeds, {seconds} simulated seconds, {failovers} failovers, {switchovers} switchovers, {moves} slot moves, {counts:?}"
     );
     list_failures(&failures);
     assert!(failures.is_empty(), "{} seeds fail", failures.len());
+    totals
+}
+
+fn assert_minimums(counts: &Counts, minimums: &[(Count, u64)]) {
+    for &(count, minimum) in minimums {
+        assert!(counts.get(count) >= minimum, "too little was checked: {count:?} is below {minimum}");
+    }
+}
+
+#[test]
+fn problems_are_reported_and_remedies_work() {
+    let Totals { seeds, combined: counts, .. } = run_sweep(Plan::lasting, LASTING_SEEDS);
+    let minimums = [
+        (Count::Verified, seeds * 100),
+        (Count::Reported(Impairment::WritesFail), seeds / 5),
+        (Count::Reported(Impairment::NoReplica), seeds / 10),
+        (Count::Reported(Impairment::NoMajority), seeds / 10),
+        (Count::Reported(Impairment::Unsupervised), seeds / 20),
+        (Count::Reported(Impairment::DiskFails), seeds / 50),
+        (Count::ResolvedAlerts, seeds / 2),
+        (Count::CalmWorlds, seeds / 40),
+        (Count::RestoredByRemedies, seeds / 2),
+        (Count::ServedDuringRemedy, seeds),
+        (Count::Repaired(Repair::Network), seeds / 10),
+        (Count::Repaired(Repair::Disk), seeds / 50),
+        (Count::Repaired(Repair::Memory), seeds / 50),
+        (Count::Ran("failover"), seeds / 40),
+        (Count::Ran("recover"), seeds / 40),
+        (Count::Ran("replica forget"), seeds / 40),
+    ];
+    assert_minimums(&counts, &minimums);
+}
+
+#[test]
+fn last_copy_is_never_destroyed() {
+    let Totals { seeds, failovers, switchovers, cluster, combined: counts, .. } =
+        run_sweep(Plan::combined, USUAL_SEEDS);
+    let moves = cluster.moves_committed;
     assert!(counts.get(Count::Verified) * 3 > counts.get(Count::Confirmed) * 2, "too many writes are exempt");
     assert!(counts.get(Count::Serving) * 4 > seeds * 3, "too many worlds end without a master");
     assert!(failovers.min(switchovers).min(moves) * 10 > seeds, "too few masters and slots have changed");
@@ -58,14 +98,12 @@ fn last_copy_is_never_destroyed() {
         (Count::Clones, seeds / 200),
         (Count::RetiredServers, seeds / 200),
     ];
-    for (count, minimum) in minimums {
-        assert!(counts.get(count) >= minimum, "too little was checked: {count:?} is below {minimum}");
-    }
+    assert_minimums(&counts, &minimums);
 }
 
 #[test]
 fn same_seed_gives_same_digest() {
-    for plan in (1..=6).map(Plan::combined) {
+    for plan in (1..=6).map(Plan::combined).chain([Plan::lasting(1)]) {
         let (first, second) = (run(plan.clone(), draw(&plan)), run(plan.clone(), draw(&plan)));
         assert_eq!(first.digest, second.digest, "seed {} is not deterministic", plan.seed);
     }
@@ -73,7 +111,7 @@ fn same_seed_gives_same_digest() {
 
 #[test]
 fn schedule_round_trips() {
-    for plan in (1..200).map(Plan::combined) {
+    for plan in (1..200).flat_map(|seed| [Plan::combined(seed), Plan::lasting(seed)]) {
         let (seed, faults) = (plan.seed, draw(&plan));
         assert_eq!(read(&write(&plan, &faults)), Ok((plan, faults)), "seed {seed}");
     }

@@ -142,8 +142,9 @@ pub struct Process {
     out: Outgoing,
 }
 
+/// A server with a host name announces it, so its IP address does not matter.
 pub fn socket_address(address: &Address) -> SocketAddr {
-    SocketAddr::new(address.host.parse().expect("simulated hosts are IP addresses"), address.port)
+    SocketAddr::new(address.host.parse().unwrap_or([10, 0, 1, 1].into()), address.port)
 }
 
 impl Process {
@@ -157,7 +158,9 @@ impl Process {
         mut directory: Directory,
         first_connection: ConnectionId,
     ) -> Self {
-        let mut server = Server::new(options.config(address.port, master), seed, now);
+        let mut config = options.config(address.port, master);
+        config.replica_announce_ip = (!address.is_ip()).then(|| address.host.clone());
+        let mut server = Server::new(config, seed, now);
         server.inject_bugs(options.bugs);
         let (record, group_id) = directory.state.clone().unzip();
         server.restore(now, record);
@@ -217,6 +220,12 @@ impl Process {
         self.replica_links.retain_mut(|link| link.tick(now, &mut self.server, &mut self.out));
         self.input(now, Input::Tick);
         self.run_until_idle(now);
+    }
+
+    /// From now on, the process uses this much memory, whatever keys it has.
+    pub fn set_used_memory(&mut self, now: Now, resident_bytes: u64) {
+        self.is_cache = false;
+        self.input(now, Input::Memory { resident_bytes });
     }
 
     pub fn terminate(&mut self, now: Now) {

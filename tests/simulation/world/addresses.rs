@@ -37,7 +37,7 @@ struct Rollout {
 
 #[derive(Default)]
 pub(super) struct Addresses {
-    /// Oldest first. The group's servers never return to one of these.
+    /// Oldest first. Only an operator moves a server back to one of these.
     vacated: Vec<Vacated>,
     rollout: Option<Rollout>,
     healthy_since: Option<u64>,

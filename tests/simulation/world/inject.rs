@@ -198,6 +198,9 @@ impl World {
             }
             NetworkFault::Delay { most_us } => format!("all is late by up to {} ms", most_us / MS),
             NetworkFault::Loss { percent } => format!("{percent} % are lost"),
+            NetworkFault::HostLoss { host, percent } => {
+                format!("{percent} % are lost at {}", self.host_name(*host))
+            }
             NetworkFault::Duplicate { percent } => format!("{percent} % come twice"),
             NetworkFault::Reorder { percent } => format!("{percent} % come out of order"),
         }

@@ -3,7 +3,7 @@
 
 use super::{Event, MS, PEERS, World, sentinel_address};
 use crate::simulation::adapter;
-use crate::simulation::schedule::{Fault, Kind};
+use crate::simulation::schedule::{Fault, Kind, When};
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::model::Address;
 use vedette::sentinel::Command;
@@ -35,6 +35,7 @@ impl Joining {
     pub fn new(faults: &[Fault]) -> Self {
         let enabled = faults.iter().any(|fault| {
             matches!(fault.kind, Kind::Wipe | Kind::Join | Kind::Relocate | Kind::Recover | Kind::Reinstall)
+                || (fault.kind, fault.when) == (Kind::Destroy, When::Lasting)
         });
         Joining { enabled, ..Joining::default() }
     }

@@ -79,6 +79,12 @@ impl World {
             Kind::Reset if fault.size == 1 => {
                 for node in 0..self.nodes.len() {
                     let replica = self.nodes[node].node.address.clone();
+                    // After a forced failover, FORGET states that the server is gone for good.
+                    let mut groups =
+                        self.sentinels.iter().filter_map(|host| host.core.as_ref()?.ledger().group(&name));
+                    if groups.any(|group| group.unheard.contains(&replica)) {
+                        continue;
+                    }
                     self.schedule_operator_command(&Command::Forget { name: name.clone(), replica }, 1);
                 }
                 return;

@@ -150,7 +150,9 @@ impl World {
             }
         }
         for sentinel in 0..self.sentinels.len() {
-            if let Some(&(channel, _)) = self.sentinels[sentinel].links.get(&from) {
+            if let Some(&(channel, _)) = self.sentinels[sentinel].links.get(&from)
+                && self.server_reached_by(channel).is_none_or(|reached| reached == index)
+            {
                 let life = self.sentinels[sentinel].life;
                 let reason = LinkError::Reset;
                 let event = Event::LinkDown {

@@ -14,7 +14,7 @@ impl World {
     pub(super) fn config(&self, index: usize) -> SentinelConfig {
         // Parse a minimal file so that other settings get their real defaults.
         let groups = match self.cluster {
-            Some(_) => self.cluster_config(),
+            Some(_) => self.cluster_config() + self.webhook_config(),
             None => format!("masters: [{{ name: {GROUP}, address: \"{}\", quorum: 1 }}]", node_address(0)),
         };
         let text =
@@ -171,6 +171,7 @@ impl World {
             if self.sentinels[index].life != life {
                 return;
             }
+            self.forward_to_delivery(index, &action);
             match action {
                 Action::Persist(persist) => self.persist(index, persist),
                 Action::SendPeer { to, message } => {
@@ -243,8 +244,10 @@ impl World {
 
     fn dial(&mut self, index: usize, instance: Address, timeout_ms: u64) {
         let life = self.sentinels[index].life;
-        let Some(node) = self.server_at(&instance) else {
-            let Some(why) = self.addresses.dial_error(&instance) else { return };
+        let reached = self.resolve_name(self.sentinel_host(index), &instance);
+        let Some(node) = reached.as_ref().and_then(|at| self.server_at(at)) else {
+            let error = reached.map_or(Some(LinkError::Unreachable), |at| self.addresses.dial_error(&at));
+            let Some(why) = error else { return };
             let delay = if why == LinkError::Timeout { timeout_ms * MS } else { MS };
             let event = Event::LinkDown { sentinel: index, life, channel: None, instance, why };
             return self.schedule(self.now_us + delay, event);
@@ -259,6 +262,7 @@ impl World {
             return;
         } else if self.nodes[node].node.alive {
             self.next_channel += 1;
+            self.watch_name(self.next_channel + FIRST_LINK, from, &instance, node);
             // The kernel accepts connections even while the process is paused.
             let run = self.nodes[node].node.run;
             Event::LinkUp { sentinel: index, life, channel: self.next_channel + FIRST_LINK, run, instance }
@@ -284,7 +288,7 @@ impl World {
 
     fn command(&mut self, index: usize, instance: &Address, request: u64, argv: Vec<Vec<u8>>) {
         let Some(&(channel, run)) = self.sentinels[index].links.get(instance) else { return };
-        let Some(node) = self.server_at(instance) else { return };
+        let Some(node) = self.server_reached_by(channel).or_else(|| self.server_at(instance)) else { return };
         self.check_command_target(index, instance, &argv);
         let begins = |words: &[&str]| argv.iter().zip(words).all(|(had, word)| had == word.as_bytes());
         let usual: [&[&str]; 7] = [

@@ -107,7 +107,7 @@ impl Sentinels {
     }
 
     pub(super) fn wait_until_serving(&mut self, name: &str) -> Result<(), String> {
-        self.session.wait_until_serving(name).map(drop).map_err(|failure| failure.message)
+        self.session.wait_until_serving(name, |_| true).map(drop).map_err(|failure| failure.message)
     }
 }
 

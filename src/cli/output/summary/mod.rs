@@ -8,11 +8,14 @@ mod outcome;
 #[cfg(test)]
 mod tests;
 
+pub(in crate::cli) use crate::model::problems::is_healthy;
 pub(in crate::cli) use changes::{changes, leadership_change};
 pub(in crate::cli) use outcome::{outcome, settled_at_ms};
 
 use crate::model::Address;
+use crate::model::problems;
 use crate::model::status::{GroupStatus, Status};
+use crate::observe::overview::{self, GroupProblems};
 
 /// Keeps the summary of a large fleet on one line.
 const GROUPS_NAMED_MAX: usize = 3;
@@ -34,19 +37,6 @@ impl Naming {
     }
 }
 
-/// True if this sentinel has quorum contact, no sentinel is down, every group is `ok`, and every cluster
-/// serves.
-pub(in crate::cli) fn is_healthy(status: &Status) -> bool {
-    status.fresh
-        && status.peers.iter().all(|peer| !peer.down)
-        && status.groups.iter().all(is_ok)
-        && status.clusters.iter().all(|cluster| cluster.serving)
-}
-
-fn is_ok(group: &GroupStatus) -> bool {
-    group.state() == "ok" && group.failover.is_none()
-}
-
 /// The first line of `vedette status`. It starts with `Healthy` exactly if [`is_healthy`] is true.
 pub(in crate::cli) fn fleet(status: &Status) -> String {
     if status.removed {
@@ -60,26 +50,32 @@ pub(in crate::cli) fn fleet(status: &Status) -> String {
     let stopped = status.clusters.iter().filter(|cluster| !cluster.serving).take(GROUPS_NAMED_MAX);
     let stopped: String =
         stopped.map(|cluster| format!("; cluster {} is not serving", cluster.name)).collect();
-    format!("{verdict}: {}{stopped}; {}{held}.", groups(&status.groups), sentinels(status))
+    format!(
+        "{verdict}: {}{stopped}; {}{held}.",
+        groups(&status.groups, &GroupProblems::new(status, &problems::of(status))),
+        sentinels(status)
+    )
 }
 
-fn groups(groups: &[GroupStatus]) -> String {
-    let failing: Vec<&GroupStatus> = groups.iter().filter(|group| !is_ok(group)).collect();
+fn groups(groups: &[GroupStatus], problems: &GroupProblems<'_>) -> String {
+    let mut failing: Vec<_> =
+        groups.iter().filter(|group| problems.severity(&group.name).is_some()).collect();
+    failing.sort_by_key(|group| problems.rank(group));
     match (groups, failing.len()) {
         ([], _) => "no group is monitored".to_owned(),
         ([only], 0) => format!(
             "{} has master {} and {} of {} in sync",
             only.name,
             only.master.address,
-            only.replicas.iter().filter(|replica| replica.in_sync_set).count(),
+            overview::replicas_in_sync(only),
             counted(only.replicas.len(), "replica")
         ),
-        ([only], _) => format!("{} needs attention ({})", only.name, only.state()),
+        ([only], _) => format!("{} needs attention ({})", only.name, problems.state(&only.name)),
         (_, 0) => format!("all {} groups are ok", groups.len()),
         (_, count) => {
             let named = failing.iter().take(GROUPS_NAMED_MAX);
             let mut named: Vec<String> =
-                named.map(|group| format!("{}: {}", group.name, group.state())).collect();
+                named.map(|group| format!("{}: {}", group.name, problems.state(&group.name))).collect();
             if count > named.len() {
                 named.push(format!("and {} more", count - named.len()));
             }

@@ -2,7 +2,7 @@
 
 use super::Naming;
 use crate::model::event::EventKind;
-use crate::model::incident::{Incident, Outcome, StepKind, format_byte_count};
+use crate::model::incident::{Incident, Outcome, SLOW_CAUSE, StepKind, format_byte_count};
 use crate::model::status::Status;
 
 /// `6380 died; 6379 took over after 0.4 s; no confirmed write lost`. `None` while the outcome is open.
@@ -32,6 +32,9 @@ pub(in crate::cli) fn outcome(incident: &Incident, status: &Status, naming: Nami
             let new = naming.of(incident.successor.as_ref()?);
             let result = match master_failure(incident) {
                 Some(failure) => format!("{old} {failure}; {new} took over{}", took("after")),
+                None if incident.cause == SLOW_CAUSE => {
+                    format!("{old} was slow; switched over to {new}{}", took("in"))
+                }
                 None => format!("switched over from {old} to {new}{}", took("in")),
             };
             let late = match incident.outcome {
@@ -53,7 +56,8 @@ pub(in crate::cli) fn settled_at_ms(incident: &Incident) -> Option<u64> {
 /// switchover.
 fn master_failure(incident: &Incident) -> Option<&'static str> {
     let evidence = incident.evidence.as_ref();
-    if !incident.was_lost() && !evidence.is_some_and(|evidence| evidence.was_lost) {
+    let was_lost = incident.was_lost() || evidence.is_some_and(|evidence| evidence.was_lost);
+    if !was_lost || incident.cause == SLOW_CAUSE {
         return None;
     }
     Some(match incident.cause.as_str() {

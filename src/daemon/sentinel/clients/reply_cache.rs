@@ -227,10 +227,12 @@ impl ReplySource<'_> {
 
     /// The status for operators, including this node's webhook deliveries and certificates.
     fn status(&self) -> Status {
-        let mut status = self.core.status(self.now);
+        let mut status =
+            self.core.status_with(self.now, self.core.group_statuses(self.now.mono, None, usize::MAX));
         merge_status(&mut status.webhooks, &self.webhooks.borrow());
         self.cache.certificates.add_to_groups(&mut status.groups);
         status.certificates = self.cache.certificates.files();
+        self.core.list_problems(&mut status);
         status
     }
 }

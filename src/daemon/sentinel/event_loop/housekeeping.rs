@@ -3,11 +3,13 @@
 
 use crate::daemon::sentinel::{Fatal, Shell, bootstrap};
 use crate::model::status::Status;
+use crate::sentinel::ProcessReport;
 use crate::stdx::time::{Duration, Now};
 use slog::{info, warn};
 
 /// Maximum age of the status page and metrics when nothing changes.
 const STATUS_EVERY: Duration = Duration::from_secs(1);
+const PROBLEMS_NAMED_MAX: usize = 5;
 
 impl Shell {
     /// Handles core state changes that produce no action: the cluster name, membership, log lines and the
@@ -21,9 +23,9 @@ impl Shell {
             self.alerts.named(cluster);
             self.cluster.clone_from(cluster);
         }
-        // A removed sentinel has not lost its majority: the fleet goes on without it.
-        let has_majority = self.core.is_fresh(now.mono) || self.core.is_removed();
-        self.alerts.follow_ledger(now, self.core.ledger(), has_majority);
+        if let Some(update) = self.core.take_alert_update(now) {
+            self.alerts.update(update);
+        }
         if self.members_version != self.core.members_version() {
             self.members_version = self.core.members_version();
             self.peers.set_peers(self.core.reach());
@@ -88,6 +90,11 @@ impl Shell {
             self.served.cut_off_the_stuck();
             self.run_verify_schedule(now);
             self.tls.certificates.check_next_server(now);
+            self.core.note_process_report(ProcessReport {
+                certificate_files: self.tls.certificates.files(),
+                server_certificates: self.tls.certificates.with_problems(now.wall.as_millis()),
+                webhooks: self.alert_status.borrow().clone(),
+            });
             for (peer, silence) in self.peers.silences() {
                 self.core.peer_lives(peer, now.mono.earlier_by(silence));
             }
@@ -112,11 +119,9 @@ impl Shell {
 
 /// The line of `systemctl status`.
 fn summary(status: &Status) -> String {
-    let unhealthy: Vec<String> = status
-        .groups
-        .iter()
-        .filter(|group| group.situation != "ok")
-        .map(|group| format!("{}: {}", group.name, group.situation))
+    let failing = status.problems.iter().filter(|problem| problem.fails_status()).take(PROBLEMS_NAMED_MAX);
+    let unhealthy: Vec<String> = failing
+        .map(|it| it.group.as_ref().map_or_else(|| it.key.clone(), |group| format!("{group}: {}", it.kind)))
         .collect();
     let groups = status.groups.len();
     let health = if unhealthy.is_empty() { "all healthy".to_owned() } else { unhealthy.join(", ") };

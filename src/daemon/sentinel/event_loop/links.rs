@@ -6,7 +6,8 @@ use crate::daemon::sentinel::{Fatal, Shell};
 use crate::model::Address;
 use crate::net::link::LinkEvent;
 use crate::net::peer_link::{self, Refusal};
-use crate::sentinel::{Auth, Input, LinkError};
+use crate::sentinel::ledger::LAST_COPY_LEVEL;
+use crate::sentinel::{Auth, Input, LinkError, PeerMessage};
 use crate::stdx::time::Now;
 use slog::{debug, error, info, warn};
 
@@ -18,6 +19,10 @@ impl Shell {
                 info!(self.logger, "peer connected"; "peer" => peer.id);
                 let peer_link::PeerIdentity { id, uuid, address, log_version, .. } = peer;
                 let run_id = identity::my_id(&uuid);
+                // The handshake has a fixed layout, and an older peer closes the link on an unknown message.
+                if log_version >= LAST_COPY_LEVEL {
+                    let _ = self.peers.send(id, &PeerMessage::Version(env!("CARGO_PKG_VERSION").to_owned()));
+                }
                 self.input(now, Input::PeerUp { id, uuid, run_id, address, log_version })
             }
             LinkEvent::Down { id, why } => {

@@ -135,6 +135,14 @@ impl CertificateTracker {
         }
     }
 
+    /// The servers whose certificate fails or is due for renewal.
+    pub(crate) fn with_problems(&self, now_ms: u64) -> BTreeMap<Address, ServerCertificate> {
+        let state = self.0.lock();
+        let due =
+            state.servers.iter().filter(|(_, it)| it.fault.is_some() || it.validity.is_renewal_due(now_ms));
+        due.map(|(address, it)| (address.clone(), ServerCertificate::new(it.validity, it.fault))).collect()
+    }
+
     pub(crate) fn files(&self) -> Vec<CertificateFile> {
         let state = self.0.lock();
         let entry = |kind: &str, file: &str, validity| CertificateFile {

@@ -108,6 +108,7 @@ impl Publisher {
                 status.fresh &= draft.fresh_throughout;
                 merge_status(&mut status.webhooks, &webhooks.borrow());
                 status.certificates = certificates.files();
+                core.list_problems(&mut status);
                 self.published_is_fresh = status.fresh;
                 self.paused_until = now.mono + (draft.cost * PAUSE_PER_COST).min(PAUSE_MAX);
                 let status = Arc::new(status);

@@ -13,6 +13,7 @@ mod paused_master;
 pub(crate) mod preferred;
 pub(crate) mod replies;
 pub(crate) mod scheduled;
+pub(crate) mod slow_master;
 mod standby;
 
 use super::attempt::{Dependencies, FailoverAttempt};
@@ -102,6 +103,12 @@ fn promotion_limit(attempt: &FailoverAttempt) -> Duration {
 }
 
 impl FailoverAttempt {
+    /// Makes the retry of a forced failover continue as an unplanned one.
+    pub(super) fn skips_standby(&mut self) -> bool {
+        self.switchover.unplanned |= self.continues.is_some();
+        self.continues.is_some()
+    }
+
     /// Runs the next step of a planned switchover. Returns false if no master can take part, or if a forced
     /// switchover continues without it.
     pub(super) fn switch_over(
@@ -113,7 +120,14 @@ impl FailoverAttempt {
     ) -> bool {
         let master = &view.group.master;
         let gone = !can_hand_over(view);
-        if self.switchover.master_keeps_role() && self.is_paused_entirely(view) {
+        let is_slow = view.group.slow_switchover().is_some();
+        // The long pause limit must not delay the failover of a master that has died meanwhile.
+        if is_slow && view.group.odown && self.switchover.promote_sent_at.is_none() && !self.inherited {
+            self.abort(view, out, failover, AbortKind::RolledBack, format!("{master} is down"));
+            return true;
+        }
+        // Packet loss can make a master look paused while it takes writes.
+        if !is_slow && self.switchover.master_keeps_role() && self.is_paused_entirely(view) {
             self.switchover.unplanned = gone;
             out.hang_up(master);
             return !gone;
@@ -246,7 +260,10 @@ impl FailoverAttempt {
         let old = &failover.old_master;
         if view.switch_propagating {
             out.check_again_at(view.now + PROPAGATION_POLL);
-        } else if failover.cause.planned() && !self.switchover.released {
+        } else if failover.cause.planned()
+            && !self.switchover.released
+            && !may_have_missed_demotion(view, old)
+        {
             self.switchover.released =
                 self.switchover.refusal.is_some() || out.send(view, old, Request::ResumeWrites);
             if self.switchover.released && !view.group.bundled {
@@ -259,6 +276,16 @@ impl FailoverAttempt {
             self.role_written = persist_role(view, out, master);
         }
     }
+}
+
+/// Whether the command that demotes a slow stock master may have been lost with its connection. The end of the pause
+/// would then let it acknowledge writes again.
+fn may_have_missed_demotion(view: &GroupView, old: &Address) -> bool {
+    let is_demoted = view.registry.get(old).is_some_and(|server| {
+        server.awaits(|request| matches!(request, Request::ReplicaOf { .. }))
+            || server.current().is_some_and(|info| !info.is_master())
+    });
+    !view.group.bundled && view.group.was_slow(old) && !is_demoted
 }
 
 /// Whether the master is reachable and has its role. A restarted bundled master has no role: it takes no

@@ -36,8 +36,10 @@ impl FailoverAttempt {
             let fitness =
                 check_eligibility(view, &address, self.since, failover.target.is_some()).and_then(|fit| {
                     let replica = view.info(&address);
-                    let caught_up = replica
-                        .is_some_and(|info| master_sample.is_caught_up(view, info.asked_at, info.offset));
+                    // Over a lossy link, a replica may catch up only once writes are paused.
+                    let caught_up = view.group.slow_switchover().is_some()
+                        || replica
+                            .is_some_and(|info| master_sample.is_caught_up(view, info.asked_at, info.offset));
                     let saves = replica.is_some_and(|info| !info.cannot_persist);
                     match () {
                         () if !caught_up => Err(format!("is behind (offset {})", fit.2)),

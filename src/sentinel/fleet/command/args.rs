@@ -62,6 +62,9 @@ impl Command {
                 args.push("CLUSTER".into());
                 args.extend(command.words());
             }
+            Command::AbandonShard { cluster, shard } => {
+                args.extend(["ABANDON-SHARD".into(), cluster.clone(), shard.clone()]);
+            }
             Command::Peer(command) => {
                 args.push("PEER".into());
                 args.extend(command.words());
@@ -99,6 +102,7 @@ impl Command {
             },
             ["DRILL", args @ ..] => Command::Drill(DrillCommand::parse(args)?),
             ["CLUSTER", args @ ..] => Command::Cluster(ClusterCommand::parse(args)?),
+            args @ ["ABANDON-SHARD", ..] => Command::abandon_shard(args)?.ok()?,
             ["PEER", args @ ..] => Command::Peer(PeerCommand::parse(args)?),
             ["FORGET", name, replica] => {
                 Command::Forget { name: (*name).to_owned(), replica: replica.parse().ok()? }
@@ -135,7 +139,10 @@ impl Command {
                 options: options.chunks(2).map(|pair| (pair[0].to_owned(), pair[1].to_owned())).collect(),
             },
             ("DRILL", args) => Command::Drill(DrillCommand::from_client(args).ok()?),
-            ("CLUSTER", args) => Command::Cluster(ClusterCommand::without_dry_run(args)?),
+            ("CLUSTER", args) => match Command::abandon_shard(args) {
+                Some(parsed) => parsed.ok()?,
+                None => Command::Cluster(ClusterCommand::without_dry_run(args)?),
+            },
             ("REMOVE", [name]) => Command::Remove { name: (*name).to_owned() },
             ("PEER", args) => Command::Peer(PeerCommand::parse(args)?),
             ("FORGET", [name, replica]) => {
@@ -202,6 +209,7 @@ mod tests {
             Command::Monitor { name: "m".into(), address: address.clone(), quorum: 2 },
             Command::Set { name: "m".into(), options: vec![("quorum".into(), "3".into())] },
             Command::Remove { name: "m".into() },
+            Command::AbandonShard { cluster: "c".into(), shard: "m".into() },
             Command::Failover {
                 name: "m".into(),
                 wish: FailoverRequest::Now(Switchover { to: Some(address.clone()), ..Switchover::default() }),

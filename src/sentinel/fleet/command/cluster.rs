@@ -1,5 +1,6 @@
 //! The arguments of the `SENTINEL CLUSTER` commands that change a cluster.
 
+use super::Command;
 use crate::config::clusters::{WEIGHT_MAX, parse_rate};
 use crate::config::validate::is_group_name;
 use crate::model::cluster::SlotSet;
@@ -173,6 +174,19 @@ impl ClusterCommand {
     }
 }
 
+impl Command {
+    /// Parses the arguments after `SENTINEL CLUSTER`, if they begin with `ABANDON-SHARD`.
+    pub(crate) fn abandon_shard(args: &[&str]) -> Option<Result<Command, String>> {
+        let (_, args) = args.split_first().filter(|(verb, _)| is(verb, "ABANDON-SHARD"))?;
+        Some(match args {
+            [cluster, shard] => {
+                name(cluster).and_then(|cluster| Ok(Command::AbandonShard { cluster, shard: name(shard)? }))
+            }
+            _ => Err("ERR syntax error; expected SENTINEL CLUSTER ABANDON-SHARD <name> <shard>".to_owned()),
+        })
+    }
+}
+
 fn create(args: &[&str], rebalance: RebalanceMode) -> Result<ClusterOperation, String> {
     let shard = |text: &&str| match text.split_once('=') {
         Some((shard, text)) => Ok((name(shard)?, Some(slots(text)?))),
@@ -223,7 +237,6 @@ fn mode(text: &str) -> Result<RebalanceMode, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sentinel::fleet::command::Command;
     use crate::sentinel::fleet::peer::codec;
 
     #[test]

@@ -9,7 +9,7 @@ use crate::config::limits::NAME_BYTES_MAX;
 use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::sentinel::ledger::decision::{Cause, Decision};
-use crate::sentinel::ledger::settings::group::{Settings, is_durability_key};
+use crate::sentinel::ledger::settings::group::{SWITCHOVER_WHEN_SLOW, Settings, is_durability_key};
 use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, LAST_COPY_LEVEL, Ledger, RetiredChange};
 use crate::stdx::glob;
 
@@ -77,6 +77,9 @@ impl Command {
                     // The defaults already apply, and older sentinels do not know these keys.
                     options.retain(|(name, _)| !is_durability_key(name));
                 }
+                if ledger.feature_level() < LAST_COPY_LEVEL && trial.switchover_when_slow {
+                    options.retain(|(name, _)| !name.eq_ignore_ascii_case(SWITCHOVER_WHEN_SLOW));
+                }
                 Ok(vec![Decision::Set { group: name.clone(), options }])
             }
             Command::Remove { name } => {
@@ -128,7 +131,9 @@ impl Command {
             }
             // The safety checks need more than the ledger: see `Sentinel::drill_decisions`.
             Command::Drill(_) => Err("ERR drills are decided by the leader".to_owned()),
-            Command::Cluster(_) => Err("ERR cluster commands are decided by the leader".to_owned()),
+            Command::Cluster(_) | Command::AbandonShard { .. } => {
+                Err("ERR cluster commands are decided by the leader".to_owned())
+            }
             Command::Peer(command) => command.decisions(ledger),
             Command::Forget { name, replica } => {
                 let group = ledger.group(name).ok_or_else(unknown)?;
@@ -143,8 +148,13 @@ impl Command {
                 if !group.replicas.contains(replica) {
                     return Err(format!("ERR {replica} is not a known replica of '{name}'"));
                 }
+                let lost = group
+                    .unheard
+                    .contains(replica)
+                    .then(|| Decision::ReplicaLost { group: name.clone(), replica: replica.clone() });
                 // `Reset` also handles a replica that returns while the entry is being committed.
-                Ok(vec![Decision::Reset { group: name.clone(), forget: vec![replica.clone()] }])
+                let reset = Decision::Reset { group: name.clone(), forget: vec![replica.clone()] };
+                Ok(lost.into_iter().chain([reset]).collect())
             }
             Command::Verified { name, report } => {
                 let group = ledger.group(name).ok_or_else(unknown)?;
@@ -211,7 +221,9 @@ fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, Stri
         FailoverRequest::Now(switchover) => (switchover, None),
         FailoverRequest::At { at_ms, how: switchover } => (switchover, Some(*at_ms)),
     };
-    if group.failover.is_some() && at_ms.is_none() {
+    // A slow sync from the new master can keep the previous failover open for its whole timeout.
+    let previous = group.failover.as_ref().filter(|previous| switchover.force && previous.switched());
+    if group.failover.is_some() && previous.is_none() && at_ms.is_none() {
         return Err("INPROG Failover already in progress".to_owned());
     }
     // Replicas cannot be checked against the master's replication ID until a master has been seen.
@@ -231,7 +243,9 @@ fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, Stri
         }
     }
     let (group_name, target, timeout_ms) = (name.clone(), switchover.to.clone(), switchover.timeout_ms);
-    Ok(vec![match at_ms {
+    let end =
+        previous.map(|previous| Decision::End { group: name.clone(), epoch: previous.epoch, timeout: true });
+    let request = match at_ms {
         Some(at_ms) => Decision::Schedule { group: group_name, at_ms, target, timeout_ms },
         None => Decision::Begin {
             group: group_name,
@@ -240,7 +254,8 @@ fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, Stri
             target,
             timeout_ms,
         },
-    }])
+    };
+    Ok(end.into_iter().chain([request]).collect())
 }
 
 #[cfg(test)]

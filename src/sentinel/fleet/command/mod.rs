@@ -58,6 +58,11 @@ pub enum Command {
     /// Adds, replaces or removes a sentinel.
     Peer(PeerCommand),
     Cluster(ClusterCommand),
+    /// Gives up a lost shard. `ClusterOperation` is released and cannot gain a variant for it.
+    AbandonShard {
+        cluster: String,
+        shard: String,
+    },
     /// Removes one replica from its group.
     Forget {
         name: String,

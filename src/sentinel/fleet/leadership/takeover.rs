@@ -7,7 +7,7 @@ use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::decision::{Decision, ENTRY_BYTES_MAX, LOG_VERSION};
 use crate::sentinel::ledger::settings::file_durability::FileDurability;
 use crate::sentinel::ledger::settings::fleet::{BLAST_RADIUS, LONGEST_LEASE, RESOLVE_HOSTNAMES};
-use crate::sentinel::ledger::settings::group::{DURABILITY, Settings, WHEN_DEGRADED};
+use crate::sentinel::ledger::settings::group::{DURABILITY, SWITCHOVER_WHEN_SLOW, Settings, WHEN_DEGRADED};
 use crate::sentinel::ledger::{
     ClusterDecision, DURABILITY_LEVEL, LAST_COPY_LEVEL, MemberDecision, groups_max,
 };
@@ -81,6 +81,9 @@ fn import_file(node: &NodeView<'_>, raise: Option<Decision>) -> Vec<Decision> {
     } else if before < LAST_COPY_LEVEL && level >= LAST_COPY_LEVEL {
         decisions.extend(earlier_overrides(node));
     }
+    if before < LAST_COPY_LEVEL && level >= LAST_COPY_LEVEL {
+        decisions.extend(postponed_slow_master_settings(node));
+    }
     decisions
 }
 
@@ -105,6 +108,16 @@ fn postponed_durability(node: &NodeView<'_>) -> Vec<Decision> {
     });
     // A shard's own settings may be stronger than its cluster's, so they come last.
     clusters.chain(groups).collect()
+}
+
+/// Applies the file's `switchover-when-slow: no` in the entry that enables such switchovers.
+fn postponed_slow_master_settings(node: &NodeView<'_>) -> Vec<Decision> {
+    let known = node.config.masters.iter().filter(|master| node.ledger.group(&master.name).is_some());
+    let decisions = known.filter(|master| !master.switchover_when_slow).map(|master| Decision::Set {
+        group: master.name.clone(),
+        options: vec![(SWITCHOVER_WHEN_SLOW.to_owned(), "no".to_owned())],
+    });
+    decisions.collect()
 }
 
 /// Marks the file's mode as overridden in groups that have a weaker one, so that an upgrade changes no mode. Lower
@@ -145,6 +158,7 @@ fn configured_groups(node: &NodeView<'_>, level: u16) -> Vec<Decision> {
     let room = groups_max(level).saturating_sub(node.ledger.groups.len());
     let decisions = new.take(room).flat_map(|master| {
         let mut settings = Settings::from_config(master);
+        settings.switchover_when_slow |= level < LAST_COPY_LEVEL;
         if level < DURABILITY_LEVEL {
             // The group is monitored meanwhile. `postponed_durability` adds these settings later.
             (settings.durability, settings.when_degraded) = Default::default();

@@ -4,8 +4,10 @@
 
 use super::{PeerMessage, View};
 use crate::model::Address;
+use crate::model::software::VERSION_BYTES_MAX;
 use crate::sentinel::fleet::membership::JoinRequest;
 use crate::sentinel::monitor::peer_reports::MAX_VIEWS;
+use crate::sentinel::monitor::slow_master::SlowReport;
 use crate::stdx::cursor::{Malformed, Put, Reader};
 
 /// The largest frame between peers, in bytes.
@@ -18,6 +20,9 @@ const MAX_ARG_BYTES: usize = 64 * 1024;
 const MAX_ERROR: usize = 4096;
 /// The minimum encoded size of a view: 2 lengths, port, age and flags.
 const VIEW_HEAD: usize = 4 + 4 + 2 + 8 + 5;
+/// The minimum encoded sizes of an address and of a report on a slow master.
+const ADDRESS_HEAD: usize = 4 + 2;
+const SLOW_REPORT_HEAD: usize = 4 + ADDRESS_HEAD + 4 + 4;
 
 /// Whether a command can be forwarded. A peer closes the link on a frame that it cannot decode.
 pub(crate) fn fits(argv: &[Vec<u8>]) -> bool {
@@ -85,12 +90,22 @@ pub fn encode(message: &PeerMessage) -> Vec<u8> {
         PeerMessage::Relayed { group, instance, generation, stamp, vouched, version } => {
             out.put_u8(21);
             out.put_bytes(group.as_bytes());
-            out.put_bytes(instance.host.as_bytes());
-            out.put_u16(instance.port);
+            put_address(&mut out, instance);
             out.put_u64(*generation);
             out.put_u64(*stamp);
             out.put_flag(*vouched);
             out.put_u64(*version);
+        }
+        PeerMessage::Version(version) => {
+            out.put_u8(31);
+            out.put_bytes(version.as_bytes());
+        }
+        PeerMessage::SlowMasters(reports) => {
+            out.put_u8(40);
+            out.put_count(reports.len());
+            for report in reports {
+                put_slow_report(&mut out, report);
+            }
         }
         PeerMessage::Join(request) => {
             out.put_u8(30);
@@ -143,7 +158,7 @@ pub fn decode(bytes: &[u8]) -> Result<PeerMessage, Malformed> {
         }
         21 => PeerMessage::Relayed {
             group: reader.text(MAX_NAME)?.to_owned(),
-            instance: Address::new(reader.text(MAX_HOST)?, reader.u16()?),
+            instance: read_address(&mut reader)?,
             generation: reader.u64()?,
             stamp: reader.u64()?,
             vouched: reader.flag()?,
@@ -152,16 +167,50 @@ pub fn decode(bytes: &[u8]) -> Result<PeerMessage, Malformed> {
         30 => PeerMessage::Join(
             JoinRequest::decode(reader.bytes(MAX_ARG_BYTES)?).ok_or(Malformed::Meaningless)?,
         ),
+        31 => PeerMessage::Version(reader.text(VERSION_BYTES_MAX)?.to_owned()),
+        40 => {
+            let count = reader.count(MAX_VIEWS, SLOW_REPORT_HEAD)?;
+            PeerMessage::SlowMasters(
+                (0..count).map(|_| read_slow_report(&mut reader)).collect::<Result<_, _>>()?,
+            )
+        }
         kind => return Err(Malformed::NewerKind(kind)),
     };
     reader.end()?;
     Ok(message)
 }
 
+fn put_address(out: &mut Vec<u8>, address: &Address) {
+    out.put_bytes(address.host.as_bytes());
+    out.put_u16(address.port);
+}
+
+fn read_address(reader: &mut Reader<'_>) -> Result<Address, Malformed> {
+    Ok(Address::new(reader.text(MAX_HOST)?, reader.u16()?))
+}
+
+fn put_slow_report(out: &mut Vec<u8>, report: &SlowReport) {
+    out.put_bytes(report.group.as_bytes());
+    put_address(out, &report.master);
+    out.put_bytes(report.evidence.as_bytes());
+    out.put_count(report.better.len());
+    for replica in &report.better {
+        put_address(out, replica);
+    }
+}
+
+fn read_slow_report(reader: &mut Reader<'_>) -> Result<SlowReport, Malformed> {
+    let group = reader.text(MAX_NAME)?.to_owned();
+    let master = read_address(reader)?;
+    let evidence = reader.text(MAX_ERROR)?.to_owned();
+    let count = reader.count(MAX_VIEWS, ADDRESS_HEAD)?;
+    let better = (0..count).map(|_| read_address(reader)).collect::<Result<_, _>>()?;
+    Ok(SlowReport { group, master, evidence, better })
+}
+
 fn put_view(out: &mut Vec<u8>, view: &View) {
     out.put_bytes(view.group.as_bytes());
-    out.put_bytes(view.instance.host.as_bytes());
-    out.put_u16(view.instance.port);
+    put_address(out, &view.instance);
     out.put_u64(view.silent_ms);
     out.put_flag(view.sdown);
     out.put_option(view.refused_ms, |out, ms| out.put_u64(ms));
@@ -173,7 +222,7 @@ fn put_view(out: &mut Vec<u8>, view: &View) {
 fn read_view(reader: &mut Reader<'_>) -> Result<View, Malformed> {
     Ok(View {
         group: reader.text(MAX_NAME)?.to_owned(),
-        instance: Address::new(reader.text(MAX_HOST)?, reader.u16()?),
+        instance: read_address(reader)?,
         silent_ms: reader.u64()?,
         sdown: reader.flag()?,
         refused_ms: reader.option(Reader::u64)?,
@@ -232,6 +281,11 @@ mod tests {
                     version
                 }
             ),
+            "[0-9a-z.]{1,20}".prop_map(PeerMessage::Version),
+            (view(), "[ -~]{0,99}", 0..3usize).prop_map(|(View { group, instance, .. }, evidence, count)| {
+                let better = vec![Address::new("replica", 1); count];
+                PeerMessage::SlowMasters(vec![SlowReport { group, master: instance, evidence, better }])
+            }),
             any::<[u64; 2]>().prop_map(|[applied, digest]| PeerMessage::State { applied, digest }),
             (any::<u64>(), any::<Option<String>>())
                 .prop_map(|(id, error)| PeerMessage::Forwarded { id, error }),

@@ -6,6 +6,7 @@ pub mod codec;
 use super::membership::JoinRequest;
 use crate::model::Address;
 pub use crate::sentinel::monitor::peer_reports::View;
+use crate::sentinel::monitor::slow_master::SlowReport;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum PeerMessage {
@@ -38,4 +39,8 @@ pub enum PeerMessage {
     Forwarded { id: u64, error: Option<String> },
     /// Follower to leader, from feature level 6 on: a join request that the follower received.
     Join(JoinRequest),
+    /// The version of the sender's program. Sent on each new link to a peer of log version 8 or later.
+    Version(String),
+    /// Follower to leader, from feature level 8 on: follows each `BeatAck` while the follower finds a master slow.
+    SlowMasters(Vec<SlowReport>),
 }

@@ -21,6 +21,9 @@ impl Group {
                     }
                 }
             }
+            Decision::ReplicaLost { replica, .. } => {
+                self.unheard.remove(replica);
+            }
             Decision::Gone { replica, gone, .. } => self.mark_gone(replica, *gone, writer.at_ms),
             Decision::Dismiss { replicas, reason, .. } => {
                 for replica in replicas {
@@ -34,6 +37,9 @@ impl Group {
                 if *epoch == self.epoch {
                     self.master_modified = *modified;
                 }
+            }
+            Decision::SlowMaster { address, change, .. } => {
+                self.apply_slow_master(epoch, writer.at_ms, address, change)
             }
             Decision::Verified { report, .. } => self.apply_verified(report, writer),
             Decision::Forget { replica, since_ms, .. } => self.forget_gone(replica, *since_ms, writer),
@@ -151,7 +157,10 @@ impl Group {
                 });
                 writer.emit(EventKind::NewEpoch, self, None, epoch.to_string());
                 let event = writer.master(EventKind::TryFailover, self, &self.master, "");
-                detail(event, "cause", cause.name());
+                detail(event, "cause", self.cause_name(*cause));
+                if let Some(slow) = self.slow_switchover() {
+                    detail(event, "reason", &slow.evidence);
+                }
                 let vote = format!("{} {epoch}", writer.leader);
                 writer.emit(EventKind::VoteForLeader, self, None, vote);
                 writer.master(EventKind::ElectedLeader, self, &self.master, "");
@@ -290,6 +299,7 @@ impl Group {
             | Decision::Monitor { .. }
             | Decision::Remove { .. }
             | Decision::AddReplica { .. }
+            | Decision::SwapAddresses { .. }
             | Decision::Retired { .. }
             | Decision::EpochFloor { .. }
             | Decision::Configure { .. }
@@ -299,6 +309,8 @@ impl Group {
             | Decision::Webhooks { .. }
             | Decision::Webhook { .. }
             | Decision::Cluster(_)
+            | Decision::Shard(_)
+            | Decision::Alerts { .. }
             | Decision::Drill(_) => {}
         }
     }

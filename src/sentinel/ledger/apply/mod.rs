@@ -187,10 +187,15 @@ impl Ledger {
                     }
                 }
             },
+            Decision::Alerts { opened, ended } => self.apply_alerts(opened, ended, writer),
             Decision::Drill(decision) => self.apply_drill(decision, writer),
             Decision::Cluster(decision) => self.apply_cluster(decision, writer),
+            Decision::Shard(decision) => self.apply_shard(decision, writer),
             Decision::Retired { group, address, change } => {
                 self.apply_retired(group, address, change, writer)
+            }
+            Decision::SwapAddresses { group, from, other_group, to } => {
+                self.swap_addresses(epoch, (group, from), (other_group, to), writer)
             }
             Decision::AddReplica { group, address } => {
                 if self.group_of(address).is_some() {
@@ -216,6 +221,7 @@ impl Ledger {
             | Decision::Gone { group, .. }
             | Decision::Forget { group, .. }
             | Decision::Verified { group, .. }
+            | Decision::SlowMaster { group, .. }
             | Decision::MasterModified { group, .. }
             | Decision::Dismiss { group, .. }
             | Decision::Identity { group, .. }
@@ -239,6 +245,7 @@ impl Ledger {
             | Decision::Server { group, .. }
             | Decision::Branch { group, .. }
             | Decision::Uncounted { group }
+            | Decision::ReplicaLost { group, .. }
             | Decision::Observe { group, .. }
             | Decision::Reconfirm { group, .. } => {
                 self.apply_to_group(group, epoch, decision, writer);

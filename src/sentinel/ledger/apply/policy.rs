@@ -6,7 +6,7 @@ use crate::model::event::EventKind;
 use crate::model::{Address, Offset, RunId};
 use crate::sentinel::ledger::events::{EventWriter, detail};
 use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
-use crate::sentinel::ledger::{Group, IDENTITY_LEVEL, Ledger};
+use crate::sentinel::ledger::{Group, IDENTITY_LEVEL, Ledger, SlowMaster};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -30,6 +30,11 @@ pub struct Policy {
     /// The last counted failover, until the sync set is back to its earlier size.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery: Option<Recovery>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slow_master: Option<SlowMaster>,
+    /// When each server lost the master role for being slow. They are promoted last.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub slow_replicas: BTreeMap<Address, u64>,
 }
 
 /// The conditions for removing a failover from the count: the old master's process is gone, and the sync set
@@ -130,6 +135,7 @@ impl Policy {
     pub(crate) fn forget(&mut self, instance: &Address) {
         self.instances.remove(instance);
         self.spared.remove(instance);
+        self.slow_replicas.remove(instance);
         if self.handover.as_ref().is_some_and(|handover| handover.target == *instance) {
             self.handover = None;
         }
@@ -226,6 +232,7 @@ impl Group {
                 if self.policy.has_counted() {
                     self.policy.flapping = false;
                     self.policy.automatic_ms.clear();
+                    self.policy.slow_replicas.clear();
                     writer.master(EventKind::Acknowledged, self, &self.master, "");
                 }
             }
@@ -283,7 +290,10 @@ impl Group {
     /// Counts a published failover, unless an operator caused it.
     pub(crate) fn count_switch(&mut self, old_master: Option<RunId>, writer: &EventWriter<'_>) {
         let Some(switched) = &self.failover else { return };
-        if !switched.cause.planned() && !switched.uncounted {
+        if self.slow_switchover().is_some() {
+            self.policy.count(writer.at_ms, &self.settings.policy);
+            self.policy.slow_replicas.insert(switched.old_master.clone(), writer.at_ms);
+        } else if !switched.cause.planned() && !switched.uncounted {
             let (at_ms, was_flapping) = (writer.at_ms, self.policy.flapping);
             self.policy.count(at_ms, &self.settings.policy);
             if writer.level >= IDENTITY_LEVEL {

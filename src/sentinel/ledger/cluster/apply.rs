@@ -6,7 +6,7 @@ use crate::model::cluster::{ClusterMap, SlotSet};
 use crate::model::event::{Event, EventKind};
 use crate::model::{Durability, WhenDegraded};
 use crate::sentinel::ledger::events::{EventWriter, detail};
-use crate::sentinel::ledger::{Group, Ledger};
+use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Added to the revision of a map that lost sentinels may have continued. Revisions and attempt numbers that
@@ -47,6 +47,7 @@ impl Ledger {
                 let mut cluster = Cluster::new(name, assignment, *rebalance, *move_rate);
                 (cluster.durability, cluster.when_degraded) = (*durability, *when_degraded);
                 cluster.assign(assignment, &self.groups, writer);
+                cluster.unverified = assignment.version.revision > 0 && writer.level >= LAST_COPY_LEVEL;
                 self.clusters.insert(name.clone(), cluster);
                 self.update_memberships(name);
                 self.inherit_durability(name, 0, writer);
@@ -97,9 +98,7 @@ impl Ledger {
             | ClusterDecision::SetDurability { .. }
             | ClusterDecision::RemoveShard { .. } => {}
         }
-        if was_rebalancing && !cluster.is_rebalancing() {
-            cluster.emit(EventKind::RebalanceDone, "", "", writer);
-        }
+        cluster.end_rebalance(was_rebalancing, writer);
         if cluster.shards.len() != shard_count {
             self.update_memberships(name);
             self.inherit_durability(name, shard_count, writer);
@@ -107,7 +106,7 @@ impl Ledger {
     }
 
     /// Gives the cluster's durability settings to the shards that were appended at position `first_new`.
-    fn inherit_durability(&mut self, name: &str, first_new: usize, writer: &mut EventWriter<'_>) {
+    pub(super) fn inherit_durability(&mut self, name: &str, first_new: usize, writer: &mut EventWriter<'_>) {
         let Some(cluster) = self.clusters.get(name) else { return };
         for shard in cluster.map.shards.iter().skip(first_new) {
             if let Some(group) = self.groups.get_mut(&shard.name) {
@@ -117,7 +116,7 @@ impl Ledger {
         }
     }
 
-    fn remove_shard(&mut self, name: &str, shard: &str, writer: &mut EventWriter<'_>) {
+    pub(super) fn remove_shard(&mut self, name: &str, shard: &str, writer: &mut EventWriter<'_>) {
         let Some(cluster) = self.clusters.get_mut(name) else { return };
         let Some(index) = cluster.position(shard) else { return };
         cluster.emit(EventKind::ShardRemoved, shard, shard, writer);
@@ -135,6 +134,9 @@ impl Ledger {
         cluster.map.shards.remove(index);
         cluster.shards.remove(index);
         cluster.pending_rebalance.remove(shard);
+        cluster
+            .comparison
+            .take_if(|comparison| comparison.pending.remove(shard) && comparison.pending.is_empty());
         cluster.next_revision();
         if let Some(group) = self.groups.get_mut(shard) {
             group.cluster =
@@ -144,13 +146,14 @@ impl Ledger {
     }
 
     /// Records in each shard's group where its map entry is, after the list of shards has changed.
-    fn update_memberships(&mut self, name: &str) {
+    pub(super) fn update_memberships(&mut self, name: &str) {
         let Some(cluster) = self.clusters.get(name) else { return };
         let has_other_shards = cluster.shards.len() > 1;
         for (index, shard) in cluster.map.shards.iter().enumerate() {
             if let Some(group) = self.groups.get_mut(&shard.name) {
                 group.cluster =
                     Some(ClusterMembership { name: name.to_owned(), index: Some(index), has_other_shards });
+                group.abandoned_in_layout = None;
             }
         }
         for cluster in self.clusters.values_mut() {
@@ -185,6 +188,7 @@ impl Cluster {
             attempts_aborted: 0,
             config_epoch: 0,
             unverified: false,
+            comparison: None,
             durability: Durability::default(),
             when_degraded: WhenDegraded::default(),
         }
@@ -221,7 +225,7 @@ impl Cluster {
     }
 
     /// Ends the open moves whose slots have left their source in an adopted map.
-    fn end_outdated_moves(&mut self, writer: &mut EventWriter<'_>) {
+    pub(super) fn end_outdated_moves(&mut self, writer: &mut EventWriter<'_>) {
         for open in self.open_moves.clone() {
             let owns = |name| self.map.shard(name).is_some_and(|shard| open.slots.is_subset(&shard.slots));
             if owns(&open.target) {

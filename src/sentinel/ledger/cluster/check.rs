@@ -23,7 +23,7 @@ pub(crate) fn no_such_shard(cluster: &str, shard: &str) -> String {
     )
 }
 
-fn require(condition: bool, error: impl FnOnce() -> String) -> Result<(), String> {
+pub(super) fn require(condition: bool, error: impl FnOnce() -> String) -> Result<(), String> {
     if condition { Ok(()) } else { Err(error()) }
 }
 
@@ -38,6 +38,7 @@ impl Ledger {
     pub(crate) fn cluster_conflict(&self, decisions: &[Decision]) -> Option<String> {
         match decisions {
             [Decision::Cluster(decision)] => self.check_cluster_decision(decision).err(),
+            [Decision::Shard(decision)] => self.check_shard_decision(decision).err(),
             [Decision::Remove { group }] => self.group(group)?.removal_error(),
             _ => None,
         }
@@ -221,7 +222,7 @@ impl Ledger {
             let is_stable = self
                 .group(name)
                 .is_some_and(|group| group.epoch == epoch && group.run_id.is_some() && !group.failing_over());
-            is_stable && cluster.map.move_of(name).is_none()
+            is_stable && !cluster.is_pending(name) && cluster.map.move_of(name).is_none()
         };
         !cluster.unverified
             && self.durability_obstacle(&open.source, &open.target).is_none()
@@ -238,12 +239,17 @@ impl Cluster {
                 format!("ERR '{shard}' is the only shard of '{name}'; add FORCE to remove it and the cluster")
             });
         }
-        if let Some(open) = self.open_moves.iter().find(|open| open.source == shard || open.target == shard) {
+        if let Some(open) = self.open_moves.iter().find(|open| open.involves(shard)) {
             return Err(format!(
                 "ERR '{shard}' takes part in move {}; wait for it, or use SENTINEL CLUSTER CANCEL {name}",
                 open.id
             ));
         }
+        require(self.map.move_of(shard).is_none(), || {
+            format!(
+                "ERR '{shard}' takes part in a move whose outcome is unknown; see SENTINEL CLUSTER STATUS {name}"
+            )
+        })?;
         require(slots.is_empty(), || {
             format!(
                 "ERR '{shard}' still owns {} slots; move them away with SENTINEL CLUSTER DRAIN-SHARD {name} {shard}",

@@ -9,11 +9,13 @@
 //! | `check` | their preconditions and limits |
 //! | `apply` | creation, adoption and changes of the shard list |
 //! | `moves` | the move queue and the attempts |
+//! | `lost_shards` | shards that a recovery still waits for, and abandoned shards |
 //! | `shard` | keeps each map entry in line with its group |
 
 mod apply;
 mod check;
 mod decision;
+mod lost_shards;
 mod moves;
 mod shard;
 #[cfg(test)]
@@ -21,6 +23,8 @@ mod tests;
 
 pub(crate) use check::{MOVE_RANGES_MAX, no_such_cluster, no_such_shard};
 pub use decision::{Assignment, Change, ClusterDecision, NewMove};
+pub use lost_shards::ShardDecision;
+pub(crate) use lost_shards::{Comparison, NewOwners};
 pub use moves::{Move, MoveOrigin};
 pub use shard::ClusterMembership;
 
@@ -55,9 +59,11 @@ pub struct Cluster {
     pub attempts_aborted: u64,
     /// The highest config epoch assigned so far.
     config_epoch: u64,
-    /// Set by `vedette recover` until the leader has compared the map with those of the servers. No map is sent
+    /// Set by a recovery or reinstall until the leader has read the maps of the reachable servers. No map is sent
     /// meanwhile, because it could unfreeze the source of a move that the lost majority committed.
     pub(crate) unverified: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) comparison: Option<Comparison>,
     /// This and the next setting are given to every shard that joins.
     #[serde(default, skip_serializing_if = "Durability::is_async")]
     pub durability: Durability,

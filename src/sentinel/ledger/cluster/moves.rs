@@ -46,7 +46,19 @@ pub enum MoveOrigin {
     Automatic,
 }
 
+impl Move {
+    pub(crate) fn involves(&self, shard: &str) -> bool {
+        self.source == shard || self.target == shard
+    }
+}
+
 impl Cluster {
+    pub(super) fn end_rebalance(&self, was_rebalancing: bool, writer: &mut EventWriter<'_>) {
+        if was_rebalancing && !self.is_rebalancing() {
+            self.emit(EventKind::RebalanceDone, "", "", writer);
+        }
+    }
+
     pub(super) fn is_rebalancing(&self) -> bool {
         self.open_moves.iter().any(|open| open.origin != MoveOrigin::Manual)
     }

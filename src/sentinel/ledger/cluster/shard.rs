@@ -135,7 +135,9 @@ impl Cluster {
             }
         }
 
-        let Some(running) = self.map.move_of(&group.name) else { return };
+        let Some(running) = self.map.move_of(&group.name).filter(|listed| !self.is_in_doubt(listed)) else {
+            return;
+        };
         let reason = if group.failing_over() {
             format!("a failover of '{}' began", group.name)
         } else if has_new_master || has_new_process {

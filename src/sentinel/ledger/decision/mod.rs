@@ -312,6 +312,11 @@ pub enum Decision {
         name: String,
         wish: WebhookRequest,
     },
+    /// Opens or updates alerts, and ends those with the given keys.
+    Alerts {
+        opened: Vec<crate::model::alert::Alert>,
+        ended: Vec<String>,
+    },
     /// Drill leases and results.
     Drill(DrillDecision),
     /// Every sentinel supports this feature level.
@@ -341,6 +346,11 @@ pub enum Decision {
     Uncounted {
         group: String,
     },
+    /// An operator states that this replica is gone for good, so it cannot be following an old master.
+    ReplicaLost {
+        group: String,
+        replica: Address,
+    },
     /// Slot maps and slot moves.
     Cluster(ClusterDecision),
     /// A record of observe mode. Ignored if the group has another epoch by now.
@@ -365,6 +375,21 @@ pub enum Decision {
         group: String,
         epoch: Epoch,
         modified: bool,
+    },
+    /// Shards that are lost, or known only from a server's slot map.
+    Shard(super::cluster::ShardDecision),
+    /// Changes what is known about a master that answers but is slow.
+    SlowMaster {
+        group: String,
+        address: Address,
+        change: super::SlowMasterChange,
+    },
+    /// The server of `group` that was at `from` answers at `to`. `other_group` gets `from` in place of `to`.
+    SwapAddresses {
+        group: String,
+        from: Address,
+        other_group: String,
+        to: Address,
     },
 }
 

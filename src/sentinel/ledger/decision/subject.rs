@@ -9,6 +9,9 @@ impl Decision {
     /// The minimum feature level at which this decision may be proposed.
     pub(crate) fn feature_level(&self) -> u16 {
         match self {
+            Decision::Monitor { settings, .. } if !settings.switchover_when_slow => {
+                crate::sentinel::ledger::LAST_COPY_LEVEL
+            }
             Decision::Monitor { settings, .. } if settings.uses_durability() => DURABILITY_LEVEL,
             Decision::SyncSet { durability, .. } if !durability.is_async() => DURABILITY_LEVEL,
             Decision::Cluster(decision) if decision.uses_durability() => DURABILITY_LEVEL,
@@ -16,15 +19,20 @@ impl Decision {
                 kind: EventKind::Degraded | EventKind::DurabilityRefused | EventKind::DurabilityRefusedEnd,
                 ..
             } => DURABILITY_LEVEL,
-            Decision::Retired { .. } | Decision::Verified { .. } | Decision::MasterModified { .. } => {
-                crate::sentinel::ledger::LAST_COPY_LEVEL
-            }
+            Decision::Shard(_)
+            | Decision::Retired { .. }
+            | Decision::ReplicaLost { .. }
+            | Decision::SwapAddresses { .. }
+            | Decision::Verified { .. }
+            | Decision::SlowMaster { .. }
+            | Decision::MasterModified { .. } => crate::sentinel::ledger::LAST_COPY_LEVEL,
             Decision::GroupId { .. }
             | Decision::Server { .. }
             | Decision::Branch { .. }
             | Decision::Uncounted { .. }
             | Decision::Observe { .. }
             | Decision::Cluster(_) => IDENTITY_LEVEL,
+            Decision::Alerts { .. } => crate::sentinel::ledger::LAST_COPY_LEVEL,
             Decision::Member(MemberDecision::Admit { .. } | MemberDecision::Expire { .. }) => IDENTITY_LEVEL,
             Decision::Set { options, .. } | Decision::Own { options, .. } => {
                 options.iter().map(|(name, value)| required_level(name, value)).fold(BASE_LEVEL, u16::max)
@@ -43,6 +51,15 @@ impl Decision {
         }
     }
 
+    /// Every group that it changes.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = &str> {
+        let other = match self {
+            Decision::SwapAddresses { other_group, .. } => Some(other_group.as_str()),
+            _ => None,
+        };
+        self.group().into_iter().chain(other)
+    }
+
     /// The group it concerns, if it concerns one.
     pub fn group(&self) -> Option<&str> {
         match self {
@@ -55,9 +72,11 @@ impl Decision {
             | Decision::Own { .. }
             | Decision::Member(_)
             | Decision::Errands { .. }
+            | Decision::Alerts { .. }
             | Decision::Webhooks { .. }
             | Decision::Webhook { .. }
             | Decision::FeatureLevel { .. }
+            | Decision::Shard(_)
             | Decision::Drill(_) => None,
             Decision::Monitor { group, .. }
             | Decision::Set { group, .. }
@@ -69,6 +88,7 @@ impl Decision {
             | Decision::Dismiss { group, .. }
             | Decision::Identity { group, .. }
             | Decision::Relocate { group, .. }
+            | Decision::SwapAddresses { group, .. }
             | Decision::EpochFloor { group, .. }
             | Decision::Flag { group, .. }
             | Decision::SyncSet { group, .. }
@@ -92,8 +112,10 @@ impl Decision {
             | Decision::Server { group, .. }
             | Decision::Branch { group, .. }
             | Decision::Uncounted { group }
+            | Decision::ReplicaLost { group, .. }
             | Decision::Retired { group, .. }
             | Decision::Verified { group, .. }
+            | Decision::SlowMaster { group, .. }
             | Decision::MasterModified { group, .. }
             | Decision::Observe { group, .. }
             | Decision::Reconfirm { group, .. } => Some(group),

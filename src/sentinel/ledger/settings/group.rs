@@ -5,7 +5,7 @@ use crate::config::policy::{self, Policy};
 use crate::config::renames::Renames;
 use crate::config::sentinel::{MasterConfig, Mode};
 use crate::model::{Durability, WhenDegraded};
-use crate::sentinel::ledger::{DURABILITY_LEVEL, seal};
+use crate::sentinel::ledger::{DURABILITY_LEVEL, LAST_COPY_LEVEL, seal};
 use crate::stdx::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -46,10 +46,16 @@ pub struct Settings {
     pub durability: Durability,
     #[serde(default, skip_serializing_if = "WhenDegraded::is_refuse")]
     pub when_degraded: WhenDegraded,
+    #[serde(
+        default = "crate::config::sentinel::defaults::yes",
+        skip_serializing_if = "crate::config::sentinel::defaults::is_yes"
+    )]
+    pub switchover_when_slow: bool,
 }
 
 pub(crate) const DURABILITY: &str = "durability";
 pub(crate) const WHEN_DEGRADED: &str = "when-degraded";
+pub(crate) const SWITCHOVER_WHEN_SLOW: &str = "switchover-when-slow";
 
 pub(crate) fn is_durability_key(name: &str) -> bool {
     name.eq_ignore_ascii_case(DURABILITY) || name.eq_ignore_ascii_case(WHEN_DEGRADED)
@@ -57,7 +63,13 @@ pub(crate) fn is_durability_key(name: &str) -> bool {
 
 /// The feature level from which every sentinel applies this option in the same way.
 pub(crate) fn required_level(name: &str, value: &str) -> u16 {
-    if is_durability_key(name) { DURABILITY_LEVEL } else { seal::required_level(name, value) }
+    if is_durability_key(name) {
+        DURABILITY_LEVEL
+    } else if name.eq_ignore_ascii_case(SWITCHOVER_WHEN_SLOW) {
+        LAST_COPY_LEVEL
+    } else {
+        seal::required_level(name, value)
+    }
 }
 
 impl Settings {
@@ -81,6 +93,7 @@ impl Settings {
             reboot_down_after_ms: 0,
             durability: Durability::default(),
             when_degraded: WhenDegraded::default(),
+            switchover_when_slow: defaults::yes(),
         }
     }
 
@@ -102,6 +115,7 @@ impl Settings {
             reboot_down_after_ms: config.master_reboot_down_after_period,
             durability: config.durability,
             when_degraded: config.when_degraded,
+            switchover_when_slow: config.switchover_when_slow,
         }
     }
 
@@ -125,6 +139,11 @@ impl Settings {
     pub fn crash_grace(&self) -> Duration {
         let disabled = self.down_after_ms > CRASH_DETECTION_DOWN_AFTER_MAX_MS;
         if disabled { Duration::ZERO } else { Duration::from_millis(self.crash_grace_ms) }
+    }
+
+    /// A down-after that disables crash detection disables this too, for the same reason.
+    pub(crate) fn replaces_slow_master(&self) -> bool {
+        self.switchover_when_slow && self.down_after_ms <= CRASH_DETECTION_DOWN_AFTER_MAX_MS
     }
 
     pub fn failover_timeout(&self) -> Duration {
@@ -310,14 +329,7 @@ pub const ROWS: &[Row] = &[
     Row {
         name: "prefer-handover",
         expected: "yes or no",
-        set: |s, v| {
-            s.policy.prefer_handover = match v.to_ascii_lowercase().as_str() {
-                "yes" => true,
-                "no" => false,
-                _ => return None,
-            };
-            Some(())
-        },
+        set: |s, v| yes_or_no(v).map(|v| s.policy.prefer_handover = v),
         get: |s| if s.policy.prefer_handover { "yes" } else { "no" }.to_owned(),
         secret: false,
     },
@@ -350,14 +362,7 @@ pub const ROWS: &[Row] = &[
     Row {
         name: "manage-min-replicas",
         expected: "yes or no",
-        set: |s, v| {
-            s.manage_min_replicas = match v.to_ascii_lowercase().as_str() {
-                "yes" => true,
-                "no" => false,
-                _ => return None,
-            };
-            Some(())
-        },
+        set: |s, v| yes_or_no(v).map(|v| s.manage_min_replicas = v),
         get: |s| if s.manage_min_replicas { "yes" } else { "no" }.to_owned(),
         secret: false,
     },
@@ -401,7 +406,22 @@ pub const ROWS: &[Row] = &[
         get: |s| s.when_degraded.to_string(),
         secret: false,
     },
+    Row {
+        name: SWITCHOVER_WHEN_SLOW,
+        expected: "yes or no",
+        set: |s, v| yes_or_no(v).map(|v| s.switchover_when_slow = v),
+        get: |s| if s.switchover_when_slow { "yes" } else { "no" }.to_owned(),
+        secret: false,
+    },
 ];
+
+fn yes_or_no(value: &str) -> Option<bool> {
+    match value.to_ascii_lowercase().as_str() {
+        "yes" => Some(true),
+        "no" => Some(false),
+        _ => None,
+    }
+}
 
 fn limit(value: &str) -> Option<Option<u64>> {
     if value.eq_ignore_ascii_case("off") { Some(None) } else { value.parse().ok().map(Some) }

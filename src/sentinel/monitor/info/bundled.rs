@@ -3,6 +3,7 @@
 
 use super::LISTED_MAX;
 use crate::model::cluster::ServerReport;
+use crate::model::fsync_stats::FsyncStats;
 use crate::model::info::Info;
 use crate::model::persistence::Persistence;
 use crate::model::{Address, Durability, Epoch, GroupId, Offset, ReplId};
@@ -24,6 +25,8 @@ pub struct Bundled {
     pub synced: bool,
     /// Identifies the data directory, so it survives a change of address.
     pub node: Option<Box<str>>,
+    /// Its `replica-announce-ip`.
+    pub(crate) announced_host: Option<Box<str>>,
     /// The role before the restart, until the server is assigned a new one.
     pub last_role: Option<BundledRole>,
     /// While awaiting a role: its last master, or its last sync set members.
@@ -56,6 +59,7 @@ pub struct Bundled {
     /// Its mode as master, which survives a restart. On a replica, the mode of its master.
     pub(crate) durability: Durability,
     pub(crate) aof_enabled: bool,
+    pub(crate) slow_fsyncs: u64,
     /// `None` from an earlier release without an AOF, which may or may not save snapshots.
     pub(crate) persistence: Option<Persistence>,
     /// `None` from a release that does not report the directive.
@@ -68,6 +72,8 @@ pub struct Bundled {
     pub(crate) holds_modified_data: bool,
     /// A full sync has replaced such data.
     pub(crate) replaced_modified_data: bool,
+    /// Servers that it has just refused, because they have its group's name and another id.
+    pub(crate) refused_replicas: Vec<Address>,
     /// It is shutting down.
     pub(crate) stopping: bool,
     /// On a paused master: a fence would discard replies, for example those that wait for a commit.
@@ -110,7 +116,9 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
     let (placeholders, last_peers): (Vec<Address>, Vec<Address>) =
         peers.filter_map(|peer| peer.parse().ok()).take(LISTED_MAX).partition(Address::is_placeholder);
     let members = info.get("vedette_sync_set").into_iter().flat_map(|set| set.split(','));
+    let refused = info.get("vedette_refused_replicas").into_iter().flat_map(|list| list.split(','));
     Some(Bundled {
+        refused_replicas: refused.filter_map(|server| server.parse().ok()).take(LISTED_MAX).collect(),
         sync_set: members.filter_map(|member| member.parse().ok()).take(LISTED_MAX).collect(),
         group_id: info.get("vedette_group_id").and_then(GroupId::parse),
         takes_group_id: capable("group-id"),
@@ -127,6 +135,7 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
             .and_then(Persistence::from_name)
             .or_else(|| (info.get("aof_enabled") == Some("1")).then_some(Persistence::Aof)),
         aof_enabled: info.get("aof_enabled") == Some("1"),
+        slow_fsyncs: FsyncStats::read(info).slow_calls,
         requires_supervision: info.get("vedette_require_supervision").map(|value| value == "1"),
         holds_modified_data: info.get("vedette_modified_files") == Some("loaded"),
         replaced_modified_data: info.get("vedette_modified_files") == Some("replaced"),
@@ -135,6 +144,7 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         apply_error: info
             .get("vedette_apply_error")
             .map(|text| text.chars().filter(|c| !c.is_control()).take(ERROR_CHARS_MAX).collect()),
+        announced_host: info.get("vedette_announced_host").map(Into::into),
         node: info.get("vedette_node").map(Into::into),
         group: info.get("vedette_group").unwrap_or_default().to_owned(),
         epoch: info.offset("vedette_epoch").unwrap_or(0),

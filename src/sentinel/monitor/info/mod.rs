@@ -48,6 +48,10 @@ pub struct InstanceInfo {
     pub loading: bool,
     /// The last RDB save failed, or the AOF or the state file cannot be written.
     pub cannot_persist: bool,
+    /// The AOF cannot be written.
+    pub(crate) aof_fails: bool,
+    /// The AOF of a bundled server is not valid until its rewrite ends, as after a full sync.
+    pub(crate) aof_awaits_rewrite: bool,
     /// `replica-priority`. 0 means never promote.
     pub priority: i64,
     /// Whether the replica is listed to clients (`replica-announced`).
@@ -70,10 +74,16 @@ pub struct InstanceInfo {
     pub bundled: Option<Bundled>,
     /// The server itself reported a previous replication ID. A full sync clears it.
     pub(crate) continues_own_data: bool,
-    /// Seconds since the last acknowledgement of each replica that is listed as online.
-    replica_lags: Vec<u64>,
+    /// For each replica that is listed as online.
+    replica_acks: Vec<LastAck>,
     /// Accepts several sections in one INFO command. Servers before Redis 7 accept at most one.
     takes_sections: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct LastAck {
+    age_s: u64,
+    offset: Option<Offset>,
 }
 
 /// Limit on replica lines read from one INFO.
@@ -118,18 +128,27 @@ impl InstanceInfo {
 
     /// Whether this replica is online and still sends acknowledgements. Redis lists a dead one for another minute.
     pub(crate) fn is_acknowledged_by(&self, replica: &Address) -> bool {
-        let mut online = self.replicas.iter().filter(|listed| listed.online).zip(&self.replica_lags);
-        online.any(|(listed, lag)| listed.address == *replica && *lag <= WORKING_LAG_MAX_S)
+        self.acks_of(replica).any(|ack| ack.age_s <= WORKING_LAG_MAX_S)
+    }
+
+    pub(crate) fn offset_acknowledged_by(&self, replica: &Address) -> Option<Offset> {
+        self.acks_of(replica).filter_map(|ack| ack.offset).max()
+    }
+
+    /// A half-open connection can be listed beside the replica's new one.
+    fn acks_of(&self, replica: &Address) -> impl Iterator<Item = LastAck> {
+        let online = self.replicas.iter().filter(|listed| listed.online).zip(&self.replica_acks);
+        online.filter(move |(listed, _)| listed.address == *replica).map(|(_, ack)| *ack)
     }
 
     /// Whether a replica that is listed as online has been silent for a second or more.
     pub(crate) fn has_silent_replica(&self) -> bool {
-        self.replica_lags.iter().any(|lag| *lag > 0)
+        self.replica_acks.iter().any(|ack| ack.age_s > 0)
     }
 
     /// How many online replicas have acknowledged within this many seconds.
     pub(crate) fn replicas_with_lag_up_to(&self, lag_s: u64) -> usize {
-        self.replica_lags.iter().filter(|lag| **lag <= lag_s).count()
+        self.replica_acks.iter().filter(|ack| ack.age_s <= lag_s).count()
     }
 
     pub fn follows(&self, master: &Address) -> bool {

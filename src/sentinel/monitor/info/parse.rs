@@ -3,14 +3,15 @@
 //! Missing or unrecognized fields are treated as unknown. This module makes no health decisions.
 
 use super::bundled::bundled;
-use super::{InstanceInfo, LISTED_MAX, ListedReplica, Role};
+use super::{InstanceInfo, LISTED_MAX, LastAck, ListedReplica, Role};
 use crate::model::info::Info;
 use crate::model::{Address, ReplId, RunId};
 use crate::stdx::time::{Duration, Instant};
 
 /// The sections that contain every parsed field.
-const SECTIONS: &[&str] = &["server", "persistence", "stats", "replication", "keyspace"];
-const SECTIONS_BUNDLED: &[&str] = &["server", "persistence", "replication", "keyspace", "vedette"];
+const SECTIONS: &[&str] = &["server", "persistence", "stats", "replication", "errorstats", "keyspace"];
+const SECTIONS_BUNDLED: &[&str] =
+    &["server", "persistence", "replication", "errorstats", "keyspace", "vedette"];
 
 /// The smallest AOF that can hold a key: an empty snapshot has 74 to 89 bytes, and SELECT with the shortest
 /// write adds more than 40.
@@ -55,7 +56,11 @@ impl InstanceInfo {
             None => seconds.map(|seconds| Duration::from_secs(seconds + 1)),
         };
         let listed = listed(info);
-        let replica_lags = listed.iter().filter(|(replica, _)| replica.online).map(|(_, lag)| *lag).collect();
+        let has_failed = |field| info.get(field) == Some("err");
+        let aof_awaits_rewrite = bundled.is_some() && info.get("aof_pending_rewrite") == Some("1");
+        let aof_fails = has_failed("aof_last_write_status")
+            || (aof_awaits_rewrite && has_failed("aof_last_bgrewrite_status"));
+        let replica_acks = listed.iter().filter(|(replica, _)| replica.online).map(|(_, ack)| *ack).collect();
         Some(InstanceInfo {
             asked_at,
             generation,
@@ -75,17 +80,18 @@ impl InstanceInfo {
             syncing: info.get("master_sync_in_progress") == Some("1"),
             silence,
             loading: info.get("loading") == Some("1"),
-            cannot_persist: ["rdb_last_bgsave_status", "aof_last_write_status"]
-                .iter()
-                .any(|field| info.get(field) == Some("err"))
+            cannot_persist: aof_fails
+                || has_failed("rdb_last_bgsave_status")
                 || info.get("vedette_state").is_some(),
+            aof_fails,
+            aof_awaits_rewrite,
             priority: info
                 .number("slave_priority")
                 .or_else(|| info.number("replica_priority"))
                 .unwrap_or(100),
             is_announced: info.get("replica_announced") != Some("0"),
             replicas: listed.into_iter().map(|(replica, _)| replica).collect(),
-            replica_lags,
+            replica_acks,
             keys,
             keys_outside_db0: keys.saturating_sub(info.get("db0").and_then(key_count).unwrap_or(0)),
             forgets_history: info.get("aof_enabled") == Some("1")
@@ -114,8 +120,8 @@ fn has_aof_without_backlog(info: &Info<'_>) -> bool {
         && info.get("vedette_role").is_none()
 }
 
-/// Each replica with its lag in seconds, from `slave0:ip=10.0.0.2,port=6379,state=online,offset=1,lag=0`.
-fn listed(info: &Info<'_>) -> Vec<(ListedReplica, u64)> {
+/// Each replica with its last acknowledgement, from `slave0:ip=10.0.0.2,port=6379,state=online,offset=1,lag=0`.
+fn listed(info: &Info<'_>) -> Vec<(ListedReplica, LastAck)> {
     let line = |(name, value): (&str, &str)| {
         let number = name.strip_prefix("slave")?;
         if number.is_empty() || !number.bytes().all(|b| b.is_ascii_digit()) {
@@ -132,7 +138,7 @@ fn listed(info: &Info<'_>) -> Vec<(ListedReplica, u64)> {
         let lag = field("lag").and_then(|lag| lag.parse().ok()).unwrap_or(0);
         Some((
             ListedReplica { address, online: state == Some("online"), awaiting: state == Some("awaiting") },
-            lag,
+            LastAck { age_s: lag, offset: field("offset").and_then(|offset| offset.parse().ok()) },
         ))
     };
     info.fields().filter_map(line).take(LISTED_MAX).collect()

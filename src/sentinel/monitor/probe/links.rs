@@ -45,6 +45,10 @@ impl Monitor {
         let answered = instance.answered_at.is_some_and(|at| at >= instance.link_since);
         let established = instance.up() && answered && now.since(instance.link_since) >= ESTABLISHED_AFTER;
         let ours = std::mem::replace(&mut instance.hanging_up, false);
+        let was_closed = !instance.up() && matches!(why, LinkError::Reset | LinkError::Malformed);
+        instance.closed_connections =
+            if was_closed { instance.closed_connections.saturating_add(1) } else { 0 };
+        instance.discount_idle_time(now);
         instance.link = Link::Down;
         instance.probe.failures += 1;
         instance.link_since = now;
@@ -85,6 +89,12 @@ impl Monitor {
             growth.min(DIAL_PACE_MAX)
         };
         instance.next_dial = now + pause;
+        if let Some(window) =
+            ledger.group(&instance.group).and_then(|group| instance.last_probe_window(group, address))
+            && (now < window.start || (now < window.end && matches!(why, LinkError::Timeout)))
+        {
+            instance.next_dial = instance.next_dial.min(window.start.max(now));
+        }
         let (at, group) = (instance.next_dial, instance.group.clone());
         self.wake_instance(address, at);
         self.wake_group(&group, now);

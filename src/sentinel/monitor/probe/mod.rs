@@ -4,12 +4,13 @@
 mod links;
 mod replies;
 mod requests;
+mod silence;
 mod views;
 
 use super::instances::{Instance, Link};
 use super::request::Request;
 use super::timers::{self, Timer};
-use super::{Monitor, fleet_claim};
+use super::{Monitor, fleet_claim, slow_master};
 use crate::model::Address;
 use crate::sentinel::Action;
 use crate::sentinel::ledger::{Group, Ledger};
@@ -36,15 +37,10 @@ const DIAL_ROUND_TRIPS: u32 = 6;
 /// Every nth consecutive connection attempt uses the long timeout, because the path may have become slower.
 const LONG_DIAL_EVERY: u32 = 8;
 
-/// How long before the first unanswered request a silence is assumed to have begun.
-fn leeway(down_after: Duration) -> Duration {
-    down_after / 5
-}
-
 /// The PING interval: min(ping-period, down-after / 5), or slightly longer for a healthy group. Silence is
-/// measured from the request (`Instance::silence`), so a hang is detected at 0.8 to 1.05 times down-after.
+/// measured from the request (`Instance::silence`), so a hang is detected at most one interval after down-after.
 fn ping_pace(down_after: Duration, period: Duration, healthy: bool) -> Duration {
-    let pace = if healthy { down_after / 4 } else { leeway(down_after) };
+    let pace = if healthy { down_after / 4 } else { down_after / 5 };
     pace.min(period).max(Duration::from_millis(10))
 }
 
@@ -71,11 +67,12 @@ fn dial_timeout(down_after: Duration, instance: &Instance) -> Duration {
 pub(crate) struct Urgency {
     pub urgent: bool,
     pub degraded: bool,
+    pub is_follower: bool,
 }
 
 impl Urgency {
     /// For a group without runtime state.
-    pub(crate) const UNKNOWN: Urgency = Urgency { urgent: false, degraded: true };
+    pub(crate) const UNKNOWN: Urgency = Urgency { urgent: false, degraded: true, is_follower: false };
 }
 
 /// The identity of this sentinel in a hello message.
@@ -100,13 +97,17 @@ impl Monitor {
         let Some(group) = ledger.group(&instance.group) else { return };
         let down_after = group.settings.down_after();
         let fleet = &ledger.fleet;
-        let Urgency { urgent, degraded } = urgency_of(&instance.group);
+        let Urgency { urgent, degraded, is_follower } = urgency_of(&instance.group);
         // A failover may pause writes on the master or on a replica, and PUBLISH would hold up the link until then.
         let failing_over = group.failing_over();
-        // Probes due soon are sent with those due now: one write here, one wakeup on the server.
-        let ping_pace = ping_pace(down_after, fleet.ping_period(), !urgent && !degraded);
+        let healthy = !urgent && !degraded;
+        // Only the leader acts on the state of a replica, so the others save most of those probes.
+        let rarely = healthy && is_follower && group.master != *address;
+        let period = fleet.ping_period();
+        let ping_pace = if rarely { down_after.min(period) } else { ping_pace(down_after, period, healthy) };
         let instances = self.registry.len();
         let soon = |pace| timers::aligned_deadline(now, pace, address, instances);
+        // Probes due soon are sent with those due now: one write here, one wakeup on the server.
         let slack = if instance.next_ping <= now { ping_pace / 2 } else { Duration::ZERO };
         // No hello is published on a server until INFO has shown which group it belongs to.
         let hello_due = instance.latest_info().is_some()
@@ -130,9 +131,17 @@ impl Monitor {
         });
         let next_request = &mut self.next_request;
         let Some(instance) = self.registry.get_mut(address) else { return };
+        if std::mem::replace(&mut instance.is_probed_rarely, rarely) && !rarely {
+            instance.next_ping = now;
+        }
+        let last_probe =
+            instance.last_probe_window(group, address).map(|window| window.start).filter(|at| *at > now);
         let next = match instance.link {
             Link::Down if instance.next_dial <= now => {
                 let limit = dial_timeout(down_after, instance);
+                // A connection request that was lost during a stall would not be repeated in time.
+                let limit =
+                    last_probe.map_or(limit, |at| limit.min(at.since(now) + Duration::from_millis(1)));
                 instance.link = Link::Dialing { until: now + limit };
                 let timeout_ms = limit.as_millis() as u64;
                 actions.push(Action::Dial { instance: address.clone(), timeout_ms });
@@ -157,7 +166,10 @@ impl Monitor {
                     instance.next_hello = now + HELLO_RETRY_STALE;
                 }
                 if instance.next_info <= now + slack {
-                    let pace = match (urgent, degraded) {
+                    // Each reply that is lost holds up the commands of the switchover behind it.
+                    let is_handing_over =
+                        group.master == *address && group.slow_switchover().is_some() && failing_over;
+                    let pace = match (urgent && !is_handing_over, degraded) {
                         (true, _) => INFO_INTERVAL_URGENT,
                         (false, true) => INFO_INTERVAL_DEGRADED,
                         (false, false) => Duration::MAX,
@@ -174,14 +186,13 @@ impl Monitor {
                     }
                 }
                 if instance.next_ping <= now {
-                    instance.next_ping = soon(ping_pace);
+                    let shifts = group.master == *address && instance.served;
+                    let offset =
+                        if shifts { slow_master::ping_offset(now, ping_pace) } else { Duration::ZERO };
+                    let regular = soon(ping_pace) + offset;
+                    instance.next_ping = last_probe.map_or(regular, |at| at.min(regular));
                     if !instance.awaits(|request| *request == Request::Ping) {
-                        if instance.served {
-                            // The instance answered every request, so the idle time does not count as
-                            // silence. A new silence counts from shortly before the oldest open request.
-                            let open = instance.asked.front().map_or(now, |asked| asked.at);
-                            instance.presumed_at = open.earlier_by(leeway(down_after));
-                        }
+                        instance.discount_idle_time(now);
                         send(instance, address, now, Request::Ping, group, next_request, actions);
                     }
                 }

@@ -14,7 +14,7 @@ use crate::sentinel::monitor::hello::{on_hello_reply, on_numsub_reply};
 use crate::sentinel::monitor::info::{InstanceInfo, Role};
 use crate::sentinel::monitor::instances::{Instance, PendingRequest, PingError};
 use crate::sentinel::monitor::request::{Request, RequestId};
-use crate::sentinel::monitor::{Monitor, reboot_grace};
+use crate::sentinel::monitor::{Monitor, disks, reboot_grace};
 use crate::stdx::time::Instant;
 use std::sync::Arc;
 
@@ -62,9 +62,20 @@ impl Monitor {
             Request::Ping => {
                 instance.probe.round_trip_us = Some(now.since(asked.at).as_micros() as u64);
                 let as_master = ledger.group(&instance.group).filter(|group| group.master == *address);
-                on_ping_reply(instance, now, reply, as_master)
+                let is_kept = reply.error().is_some()
+                    && as_master
+                        .is_some_and(|group| disks::no_successor_can_write(group, &self.registry, now));
+                self.registry
+                    .get_mut(address)
+                    .is_some_and(|instance| on_ping_reply(instance, now, reply, as_master, is_kept))
             }
-            Request::Info => on_info_reply(instance, asked, reply, now),
+            Request::Info => {
+                let changed = on_info_reply(instance, asked, reply, now);
+                if let Some(group) = ledger.group(&instance.group) {
+                    self.date_silence_by_replicas(group);
+                }
+                changed
+            }
             Request::Hello { .. } => on_hello_reply(instance, reply),
             Request::CountListeners => on_numsub_reply(instance, reply),
             _ => false,
@@ -79,8 +90,14 @@ pub(crate) fn configured_master_is_replica(group: &Group, master: &Instance) -> 
 }
 
 /// Records a reply to PING and returns whether anything changed. `as_master`: the group, if the instance is
-/// its committed master.
-fn on_ping_reply(instance: &mut Instance, now: Instant, reply: &Reply, as_master: Option<&Group>) -> bool {
+/// its committed master. `is_kept`: no replica could write in its place.
+fn on_ping_reply(
+    instance: &mut Instance,
+    now: Instant,
+    reply: &Reply,
+    as_master: Option<&Group>,
+    is_kept: bool,
+) -> bool {
     let before = instance.complaint;
     let ping_error = match reply.error() {
         None => as_master
@@ -107,8 +124,8 @@ fn on_ping_reply(instance: &mut Instance, now: Instant, reply: &Reply, as_master
         Some(PingError::Loading) => {
             as_master.is_none_or(|group| reboot_grace::counts_as_answer(instance, group, now))
         }
-        // A replica still holds its master's data even if its disk fails.
-        Some(PingError::CannotPersist) => as_master.is_none(),
+        // A replica still holds its master's data even if its disk fails. A master that is kept still serves reads.
+        Some(PingError::CannotPersist) => as_master.is_none() || is_kept,
         Some(PingError::Busy | PingError::NotMaster) => false,
     };
     // A reply from a foreign server does not show that ours is alive.
@@ -153,6 +170,7 @@ fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply,
         // An observer issues no epochs or leases, so it treats a bundled server like a stock one.
         facts.bundled = None;
     }
+    instance.write_errors.observe(&info, facts.is_master(), now);
     let before = instance.facts.take();
     if instance.whole_info.is_some_and(|(id, _)| id == asked.id) {
         instance.info = reply.as_str().map(truncate_info);

@@ -7,9 +7,9 @@
 //! `holds_foreign_data`.
 
 use super::ownership::Verdict;
-use super::{aliases, duplicates};
+use super::{aliases, duplicates, misplaced};
 use crate::model::{Address, GroupId, ReplId};
-use crate::sentinel::ledger::Group;
+use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::info::{Bundled, InstanceInfo};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::request::Request;
@@ -41,12 +41,20 @@ fn foreign(reason: String) -> Classification {
 pub(super) fn classify<'a>(
     group: &'a Group,
     registry: &Registry,
-    level: u16,
+    ledger: &Ledger,
     now: Instant,
 ) -> Vec<(&'a Address, Classification)> {
-    let shown = || registry.get(&group.master)?.latest_info()?.bundled.as_ref()?.group_id.as_ref();
+    let shown = || {
+        let master = registry.get(&group.master)?.latest_info()?;
+        master
+            .bundled
+            .as_ref()?
+            .group_id
+            .as_ref()
+            .filter(|_| misplaced::other_group(ledger, group, master).is_none())
+    };
     let mut rules =
-        Rules { group, registry, now, id: group.id.as_ref().or_else(shown), master: Verdict::Ours };
+        Rules { ledger, group, registry, now, id: group.id.as_ref().or_else(shown), master: Verdict::Ours };
     let mut verdicts = Vec::new();
     for address in group.instances() {
         let Some(instance) = registry.get(address) else { continue };
@@ -63,7 +71,7 @@ pub(super) fn classify<'a>(
         if *address == group.master {
             rules.master = classification.verdict.clone();
         } else if classification.verdict == Verdict::Ours
-            && aliases::is_alias(group, registry, address, level)
+            && aliases::is_alias(group, registry, address, ledger.feature_level())
         {
             classification.verdict = Verdict::Alias;
         }
@@ -73,6 +81,7 @@ pub(super) fn classify<'a>(
 }
 
 struct Rules<'a> {
+    ledger: &'a Ledger,
     group: &'a Group,
     registry: &'a Registry,
     now: Instant,
@@ -90,16 +99,30 @@ impl Rules<'_> {
         facts: &InstanceInfo,
     ) -> Classification {
         let proven = Classification { proven: true, ..Verdict::Ours.into() };
+        if let Some(own) = misplaced::own_name(self.group, self.registry, address, facts) {
+            return foreign(format!("it is {own}, so the DNS record of {} is out of date", address.host));
+        }
+        if let Some(at) = misplaced::moved_predecessor(self.group, self.registry, address, facts) {
+            return foreign(format!("the server that had this address answers at {at}"));
+        }
+        let of_other_group = || {
+            let own = misplaced::other_group(self.ledger, self.group, facts)?;
+            Some(foreign(format!("it belongs to the group '{}'", own.name)))
+        };
         let supervised = facts.supervised();
+        if self.contradicts_slot_map(facts) {
+            return foreign("it is not the server that the slot map names at this address".to_owned());
+        }
         if let Some((ours, theirs)) = self.id.zip(supervised.and_then(|bundled| bundled.group_id.as_ref())) {
             return match ours == theirs {
                 true => proven,
-                false => foreign(format!("it has the group id {theirs}, not {ours}")),
+                false => of_other_group()
+                    .unwrap_or_else(|| foreign(format!("it has the group id {theirs}, not {ours}"))),
             };
         }
         if self.group.history.is_none() {
             // The operator named this master, and nothing is known yet to compare it with.
-            return Verdict::Ours.into();
+            return of_other_group().unwrap_or_else(|| Verdict::Ours.into());
         }
         if let Some(bundled) = supervised.filter(|bundled| bundled.group != self.group.name)
             && facts.run_id != self.group.run_id
@@ -113,8 +136,24 @@ impl Rules<'_> {
         match (known, supervised) {
             (true, _) => self.classify_known(address, instance, facts),
             (false, Some(bundled)) => self.classify_supervised(facts, bundled),
-            (false, None) => self.classify_unsupervised(address, instance, facts),
+            (false, None) => {
+                of_other_group().unwrap_or_else(|| self.classify_unsupervised(address, instance, facts))
+            }
         }
+    }
+
+    /// An address from a stored slot map may have been reused. Until the master is known, only a server of that
+    /// cluster and shard is accepted, or an empty replacement.
+    fn contradicts_slot_map(&self, facts: &InstanceInfo) -> bool {
+        let Some(id) = self.group.discovered_in.as_ref().filter(|_| self.group.history.is_none()) else {
+            return false;
+        };
+        let fits = match (facts.cluster(), facts.supervised()) {
+            (None, _) => false,
+            (Some(_), Some(own)) if own.group != self.group.name => false,
+            (Some(report), _) => report.cluster_id.as_ref().map_or(facts.keys == 0, |own| own == id),
+        };
+        !fits
     }
 
     fn has_our_history(&self, address: &Address, facts: &InstanceInfo) -> bool {

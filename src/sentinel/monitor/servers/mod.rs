@@ -8,6 +8,7 @@
 //! | `other_fleet` | sentinels of another fleet among a server's clients |
 //! | `aliases` | one server under a host name and an IP address |
 //! | `duplicates` | two live processes with one node uuid |
+//! | `misplaced` | a server of the fleet at the address or host name of another |
 //! | `group_id` | the id that bundled servers store |
 //! | `records` | what the leader commits about each address |
 //! | `acknowledgers` | which replicas the promotion rule covers |
@@ -21,6 +22,7 @@ pub(crate) mod copies;
 mod duplicates;
 pub(crate) mod group_id;
 mod lineage;
+pub(crate) mod misplaced;
 pub(crate) mod naming;
 mod other_fleet;
 mod ownership;
@@ -53,7 +55,7 @@ impl Monitor {
     ) -> bool {
         let Some(group) = ledger.group(name) else { return false };
         lineage::complete_lineage(group, &mut self.registry);
-        let verdicts = classify::classify(group, &self.registry, ledger.feature_level(), now);
+        let verdicts = classify::classify(group, &self.registry, ledger, now);
         let mut changed = false;
         for (address, classification) in verdicts {
             let needs_info = duplicates::needs_info(group, &self.registry, address);

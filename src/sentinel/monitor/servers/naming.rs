@@ -11,7 +11,7 @@ use crate::sentinel::monitor::instances::Registry;
 pub(crate) fn withheld(group: &Group, registry: &Registry) -> Option<&'static str> {
     let master = registry.get(&group.master)?;
     if master.ownership.foreign().is_some() {
-        return Some("a server of another installation answers at its address");
+        return Some("another server answers at its address");
     }
     is_emptied(group, registry).then_some("it restarted without its data")
 }

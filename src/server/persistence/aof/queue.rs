@@ -5,6 +5,8 @@
 //! [`Queue::waiting_bytes`]. It does not depend on files or threads.
 
 use crate::config::server::aof::Fsync;
+use crate::model::fsync_stats::FsyncStats;
+use crate::stdx::time::Duration;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -62,6 +64,7 @@ pub struct Queue {
     watched: AtomicBool,
     /// The position up to which an fsync is wanted now, whatever the policy.
     sync_requested: AtomicU64,
+    fsyncs: Mutex<FsyncStats>,
 }
 
 impl Default for Queue {
@@ -79,6 +82,7 @@ impl Default for Queue {
             files: AtomicU64::new(0),
             watched: AtomicBool::new(false),
             sync_requested: AtomicU64::new(0),
+            fsyncs: Mutex::default(),
         }
     }
 }
@@ -103,6 +107,14 @@ impl Queue {
                 }
             }
         });
+    }
+
+    pub(crate) fn record_fsync(&self, took: Duration, delays_replies: bool) {
+        self.fsyncs.lock().record(took, delays_replies);
+    }
+
+    pub(crate) fn fsyncs(&self) -> FsyncStats {
+        *self.fsyncs.lock()
     }
 
     pub fn rotate(&self, fresh: bool) {

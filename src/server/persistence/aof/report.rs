@@ -30,6 +30,7 @@ impl Server {
                 .field("aof_buffer_length", aof.queue.waiting_bytes())
                 .field("aof_pending_bio_fsync", u8::from(pending))
                 .field("aof_delayed_fsync", aof.disk_monitor.delays);
+            aof.queue.fsyncs().write(out);
         }
     }
 }

@@ -133,13 +133,17 @@ impl World {
         self.note(format!("operator: {text}"));
         let running: Vec<usize> = (0..self.sentinels.len()).filter(|at| self.answer(*at).is_some()).collect();
         let via = self.rng.choice(running)?;
+        Some((via, self.parse_at(via, text)?))
+    }
+
+    pub(super) fn parse_at(&mut self, via: usize, text: &str) -> Option<Command> {
         let core = self.sentinels[via].core.as_ref()?;
         let facts = core.facts(self.sentinel_now(via).mono, ProcessFacts::default());
         let argv: Vec<&[u8]> = text.split(' ').map(str::as_bytes).collect();
         let mut reply = Vec::new();
         let outcome = api::execute(&facts, &argv, &mut Writer::new(&mut reply, Protocol::Resp2));
         if let Outcome::Submit { command, .. } = outcome {
-            return Some((via, command));
+            return Some(command);
         }
         self.note(format!("s{} answers {}", via + 1, String::from_utf8_lossy(&reply).trim_end()));
         None

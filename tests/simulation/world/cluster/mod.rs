@@ -4,6 +4,7 @@
 mod clients;
 mod combined;
 mod convergence;
+mod dns;
 mod durability;
 mod faults;
 mod processes;
@@ -82,6 +83,7 @@ impl ClusterEvent {
 }
 
 pub struct Cluster {
+    dns: dns::Dns,
     pub plan: ClusterPlan,
     pub checker: ClusterChecker,
     clients: clients::Clients,
@@ -141,7 +143,7 @@ impl World {
             format!(", durability: {mode}, when-degraded: {when_degraded}")
         });
         let master = |group: usize| {
-            let address = node_address(plan.nodes_of(group).start);
+            let address = self.initial_address(plan.nodes_of(group).start);
             // The first shards get these settings from their cluster.
             let own = if group < plan.shards { "" } else { &durability };
             format!("{{ name: {}, address: \"{address}\", quorum: 1{own} }}", group_name(group))
@@ -160,6 +162,7 @@ impl World {
     pub(super) fn boot_cluster(&mut self, plan: ClusterPlan) {
         let groups = self.plan.nodes / plan.group_size;
         self.cluster = Some(Box::new(Cluster {
+            dns: dns::Dns::default(),
             checker: ClusterChecker::new(&plan),
             clients: clients::Clients::new(self.rng.u64(..), plan.keys),
             workload: self.plan.durability.clone().map(|plan| durability::Workload::new(plan, groups)),
@@ -176,6 +179,7 @@ impl World {
             refuses_maps_until: BTreeMap::new(),
             plan: plan.clone(),
         }));
+        self.assign_host_names();
         let cache = Rc::new(MapCache::default());
         for index in 0..self.nodes.len() {
             if plan.real_servers {
@@ -231,7 +235,7 @@ impl World {
             match self.faults[index].when {
                 When::Step(step) => self.cluster_mut().step_faults.push((at_us, step, index)),
                 When::At => self.schedule(at_us, Event::InjectFault { index }),
-                When::Whole | When::Then => {}
+                When::Whole | When::Then | When::Lasting => {}
             }
         }
         self.begin_chained_faults();
@@ -385,10 +389,11 @@ impl World {
                 self.cluster_mut().checker.end_risk(group);
             }
         }
+        self.check_names();
         if self.now_us % RESOLVE_US < PROBE_US {
             for node in 0..self.plan.nodes {
                 let address = &self.nodes[node].node.address;
-                let has_moved = *address != node_address(node);
+                let has_moved = *address != self.initial_address(node);
                 let group = || self.newest_ledger()?.group(&group_name(self.group_of(node)));
                 if has_moved && !self.nodes[node].paused && group().is_some_and(|group| !group.knows(address))
                 {
@@ -403,7 +408,10 @@ impl World {
         let group = self.group_of(node);
         let committed = self.newest_ledger().and_then(|ledger| ledger.group(&group_name(group)));
         let master = committed.and_then(|committed| self.last_node_at(&committed.master));
-        master.unwrap_or(self.cluster().plan.nodes_of(group).start)
+        // A server of another group may have taken the address.
+        master
+            .filter(|master| self.group_of(*master) == group)
+            .unwrap_or(self.cluster().plan.nodes_of(group).start)
     }
 
     /// Points a real server at its master, as its start script would. A supervised server refuses that.

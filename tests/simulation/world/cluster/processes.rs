@@ -278,9 +278,9 @@ impl World {
             return;
         }
         // The simulated sentinels send no message when they close a connection.
-        let address = &self.nodes[node].node.address;
         let is_abandoned = |(connection, peer): &(&ConnectionId, &Peer)| match peer {
             Peer::Sentinel { index, .. } => {
+                let address = self.dialled_address(**connection, node);
                 self.sentinels[*index].links.get(address).is_none_or(|(channel, _)| channel != *connection)
             }
             _ => false,
@@ -340,10 +340,12 @@ impl World {
             Effect::Dial { connection, address } => {
                 self.check_dial(node, &address);
                 let own = self.endpoint(node);
+                let reached =
+                    self.resolve_name(self.node_host(node), &address).and_then(|at| self.node_at(&at));
                 // Both ends of a connection have one ID, so a server cannot connect to itself.
-                match self.node_at(&address).filter(|other| *other != node).map(|other| self.endpoint(other))
-                {
+                match reached.filter(|other| *other != node).map(|other| self.endpoint(other)) {
                     Some(to) => {
+                        self.watch_name(connection, self.node_host(node), &address, to.0);
                         self.process_host(node).peers.insert(connection, Peer::Server(to));
                         self.send_segment(Segment { connection, from: own, to, content: Content::Open });
                     }
@@ -375,7 +377,7 @@ impl World {
     }
 
     fn send_bytes(&mut self, node: usize, connection: ConnectionId, bytes: Vec<u8>) {
-        let (from, instance) = (self.endpoint(node), self.nodes[node].node.address.clone());
+        let (from, instance) = (self.endpoint(node), self.dialled_address(connection, node).clone());
         match self.process_host(node).peers.get_mut(&connection) {
             None => {}
             Some(&mut Peer::Server(to)) => {
@@ -416,7 +418,7 @@ impl World {
     }
 
     /// Tells the other end that the process on `node` has closed the connection.
-    fn close_connection(&mut self, node: usize, connection: ConnectionId) {
+    pub(super) fn close_connection(&mut self, node: usize, connection: ConnectionId) {
         match self.process_host(node).peers.remove(&connection) {
             None => {}
             Some(Peer::Server(to)) => {
@@ -430,7 +432,8 @@ impl World {
             Some(Peer::Workload(number)) => self.send_to_client(number, Content::Close),
             Some(Peer::Sentinel { index, .. }) => {
                 self.process_host(node).broken.insert(connection);
-                let (life, instance) = (self.sentinels[index].life, self.nodes[node].node.address.clone());
+                let (life, instance) =
+                    (self.sentinels[index].life, self.dialled_address(connection, node).clone());
                 let (channel, why) = (Some(connection), LinkError::Reset);
                 let event = Event::LinkDown { sentinel: index, life, channel, instance, why };
                 self.send(connection, self.node_host(node), self.sentinel_host(index), event);
@@ -449,7 +452,13 @@ impl World {
         }
     }
 
-    fn schedule_reset(&mut self, after_us: u64, connection: ConnectionId, from: Endpoint, to: Endpoint) {
+    pub(super) fn schedule_reset(
+        &mut self,
+        after_us: u64,
+        connection: ConnectionId,
+        from: Endpoint,
+        to: Endpoint,
+    ) {
         let segment = Segment { connection, from, to, content: Content::Close };
         self.schedule(self.now_us + after_us, Event::Cluster(ClusterEvent::Segment(segment)));
     }

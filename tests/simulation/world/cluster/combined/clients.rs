@@ -86,7 +86,11 @@ impl World {
         if !keeps_master || master.is_none() || pending.is_some() {
             self.look_up_master(client);
         }
-        if let Some((node, key)) = self.writer(client).master.zip(self.draw_key(client)) {
+        let (Some(key), now_us) = (self.draw_key(client), self.now_us) else { return };
+        if self.combined().checker.owners[key] == self.combined().clients[client].group {
+            self.combined_mut().health.record_attempt(key, now_us);
+        }
+        if let Some(node) = self.writer(client).master {
             self.send_write(client, node, key);
         }
     }
@@ -192,6 +196,7 @@ impl World {
         let (quorum, group) = (self.confirming_replicas(), self.group_of(node));
         // The model has one reply for a write and its WAIT, so its errors do not say whether the write ran.
         let is_fault_free = !self.combined().has_fault && self.has_real_servers();
+        let now_us = self.now_us;
         let combined = self.combined_mut();
         combined
             .checker
@@ -204,6 +209,7 @@ impl World {
             }
             return;
         };
+        combined.health.record_acknowledgement(combined.checker.key_of(id), now_us);
         combined.last_acknowledged.insert(group, (node, sent_us));
         let is_synchronous =
             combined.operator.synchronous_since_us.is_some_and(|since_us| since_us <= sent_us);

@@ -46,7 +46,8 @@ impl World {
                 );
                 self.move_server(node, fault.size & !1, for_us);
             }
-            (Kind::SwapAddresses, Some(node)) => self.swap_addresses(node, for_us),
+            (Kind::SwapAddresses | Kind::StaleDns, Some(node)) => self.rotate_addresses(node, fault),
+            (Kind::DnsDown, _) => self.stop_dns(fault),
             (Kind::CloneServer, Some(node)) => self.start_clone(node),
             (Kind::PowerCut, _) => self.cut_power_everywhere(for_us),
             (Kind::CutSentinels, Some(node)) => {
@@ -115,20 +116,6 @@ impl World {
     pub(super) fn back_up_directory(&mut self, node: usize) {
         let copy = self.copy_of_directory(node);
         self.combined_mut().backups.insert(node, copy);
-    }
-
-    /// This server and the next one of its group restart, each at the address of the other.
-    fn swap_addresses(&mut self, node: usize, down_us: u64) {
-        let servers = self.group_servers(node);
-        let other = if node + 1 < servers.end { node + 1 } else { servers.start };
-        self.crash(node, Damage::None, down_us);
-        self.crash(other, Damage::None, down_us / 2);
-        let Ok([a, b]) = self.nodes.get_disjoint_mut([node, other]) else { return };
-        std::mem::swap(&mut a.node.address, &mut b.node.address);
-        // A sentinel's connection is known by address and run, and must not continue with the other server.
-        let run = a.node.run.max(b.node.run);
-        (a.node.run, b.node.run) = (run, run);
-        self.note(format!("n{} and n{} swap their addresses", node + 1, other + 1));
     }
 
     fn cut_power_everywhere(&mut self, for_us: u64) {

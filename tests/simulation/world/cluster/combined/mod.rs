@@ -1,15 +1,24 @@
-//! Runs a combined world. Only `observe` and `clients` decide what the checker learns; the other files act on the world.
+//! Runs a combined world. `observe`, `health`, `pager` and `clients` decide what the checkers learn; the other files act
+//! on the world.
 
 mod clients;
 mod clone;
+mod command_line;
 mod environment;
+mod health;
+mod lasting;
 mod observe;
 mod operator;
+mod pager;
+mod remedies;
 mod retirement;
 mod stock;
+mod swaps;
 
 use crate::simulation::combined::checker::Checker;
+use crate::simulation::combined::health::HealthChecker;
 use crate::simulation::combined::{CombinedPlan, Counts};
+use crate::simulation::network::Host;
 use crate::simulation::process::{Directory, Options};
 use crate::simulation::schedule::{Fault, Kind};
 use crate::simulation::world::{MS, World};
@@ -24,6 +33,12 @@ const STEP_US: u64 = 200 * MS;
 pub(super) struct Combined {
     plan: CombinedPlan,
     checker: Checker,
+    health: HealthChecker,
+    pager: pager::Pager,
+    /// By lasting network fault, the host whose links it affects.
+    lasting_links: BTreeMap<u64, Host>,
+    /// Servers that the current fleet has known at some time.
+    discovered: BTreeSet<usize>,
     clients: Vec<clients::Client>,
     operator: operator::Operator,
     /// By server.
@@ -49,6 +64,10 @@ impl Combined {
     pub(super) fn new(plan: CombinedPlan, groups: usize, keys: usize) -> Self {
         Combined {
             checker: Checker::new(groups, keys),
+            health: HealthChecker::default(),
+            pager: pager::Pager::default(),
+            lasting_links: BTreeMap::new(),
+            discovered: BTreeSet::new(),
             clients: Vec::new(),
             operator: operator::Operator::new(plan.mode),
             stock: BTreeMap::new(),
@@ -113,14 +132,23 @@ impl World {
         self.arm_schedule();
         self.run_until(self.now_us + self.plan.chaos_ms * MS);
         crate::simulation::heal(self);
+        if self.has_lasting_faults() {
+            self.inject_lasting_faults();
+            self.follow_remedies();
+        } else {
+            self.settle();
+        }
+        let settled_us = self.now_us;
+        self.run_until(settled_us + 2 * STEP_US);
+        self.check_final_state(settled_us);
+    }
+
+    fn settle(&mut self) {
         let deadline_us = self.now_us + SETTLE_MAX_US;
         self.run_until(self.now_us + STEP_US);
         while self.now_us < deadline_us && !self.checkers.failed() && !self.is_settled() {
             self.run_until(self.now_us + STEP_US);
         }
-        let settled_us = self.now_us;
-        self.run_until(settled_us + 2 * STEP_US);
-        self.check_final_state(settled_us);
     }
 
     fn is_settled(&mut self) -> bool {

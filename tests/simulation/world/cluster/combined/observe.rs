@@ -9,6 +9,8 @@ use vedette::model::info::Info;
 
 /// A discarded write stays missing, so the checks need not run at every step.
 const CHECK_PERIOD_US: u64 = 400 * MS;
+/// While faults last, little changes and the data sets are larger.
+const LATE_CHECK_PERIOD_US: u64 = 2_000 * MS;
 
 impl World {
     pub(super) fn writes_in_memory(&self, node: usize) -> Values {
@@ -121,10 +123,15 @@ impl World {
     }
 
     pub(in crate::simulation::world::cluster) fn probe_combined(&mut self) {
+        if self.has_lasting_faults() {
+            self.probe_health();
+        }
         self.check_clone();
         self.apply_stock_save_rules();
         self.continue_retirement();
-        if self.now_us % CHECK_PERIOD_US < PROBE_US {
+        let is_late = self.has_lasting_faults() && self.chained_faults.over;
+        let period_us = if is_late { LATE_CHECK_PERIOD_US } else { CHECK_PERIOD_US };
+        if self.now_us % period_us < PROBE_US {
             self.end_accepted_losses();
             self.check_copies();
             self.check_positions();

@@ -5,7 +5,7 @@ use crate::simulation::adapter;
 use crate::simulation::checkers::Checkers;
 use crate::simulation::cluster::checker::ClusterChecker;
 use crate::simulation::cluster::{CLUSTER, group_name, group_named};
-use crate::simulation::combined::Exemption;
+use crate::simulation::combined::{Count, Exemption};
 use crate::simulation::durability::draw::SETTINGS;
 use crate::simulation::process::{Persistence, Process};
 use crate::simulation::schedule::{Fault, Kind};
@@ -21,7 +21,7 @@ pub(super) const FORCE: i64 = 2;
 /// The sentinels act on a command within this time, or not at all.
 const COMMAND_US: u64 = 1_000 * MS;
 /// The option of `wipe` that does not wait for other sentinels to rejoin.
-const AT_ONCE: i64 = 2;
+pub(super) const AT_ONCE: i64 = 2;
 
 #[derive(Default)]
 pub(super) struct Operator {
@@ -38,6 +38,8 @@ pub(super) struct Operator {
     /// Servers that got SIGTERM, and how long each will stay down.
     pub(super) stopping: BTreeMap<usize, u64>,
     pub(super) retirement: Option<super::retirement::Retirement>,
+    /// Shards that were given up.
+    pub(super) abandoned: BTreeSet<usize>,
     has_replaced_fleet: bool,
 }
 
@@ -66,6 +68,8 @@ impl World {
             (Kind::Save, Some(node)) => self.save(node),
             (Kind::Restore, Some(node)) => self.restore_backup(node),
             (Kind::Retire, Some(node)) => self.retire(node, for_us),
+            // A fleet needs much of a short run to form, so a second replacement would leave little to check.
+            (Kind::Reinstall | Kind::Recover, _) if self.combined().operator.has_replaced_fleet => {}
             (Kind::Reinstall, _) => self.replace_fleet(None, for_us),
             (Kind::Recover, _) => self.replace_fleet(self.resolve_target(fault.who), for_us),
             (Kind::Switchover, _) if fault.size == FORCE => {
@@ -130,7 +134,7 @@ impl World {
         }
     }
 
-    fn accept_loss(&mut self, group: usize, reason: Exemption) {
+    pub(super) fn accept_loss(&mut self, group: usize, reason: Exemption) {
         self.operator_state().loss_accepted_us = self.now_us;
         self.checker().begin_accepted_loss(group, reason);
     }
@@ -208,9 +212,8 @@ impl World {
     }
 
     /// All sentinels lose their directories, except that `vedette recover` runs on the survivor, if there is one.
-    fn replace_fleet(&mut self, survivor: Option<usize>, down_us: u64) {
-        // A fleet needs much of a short run to form, so a second replacement would leave little to check.
-        if self.combined().operator.has_replaced_fleet || self.checkers.failed() {
+    pub(super) fn replace_fleet(&mut self, survivor: Option<usize>, down_us: u64) {
+        if self.checkers.failed() {
             return;
         }
         if survivor.is_some_and(|survivor| !self.recover_sentinel(survivor, down_us / 2)) {
@@ -218,6 +221,11 @@ impl World {
         }
         for index in (0..self.sentinels.len()).filter(|index| Some(*index) != survivor) {
             self.wipe(index, AT_ONCE, down_us);
+        }
+        self.combined_mut().discovered.clear();
+        if survivor.is_none() {
+            let orphaned = std::mem::take(&mut self.combined_mut().pager.open);
+            self.checker().counts.increase(Count::OrphanedAlerts, orphaned.len() as u64);
         }
         self.joining.lingering.clear();
         self.joining.survivor = survivor;

@@ -1,0 +1,189 @@
+//! Every kind of problem. A test requires an entry in `docs/troubleshooting.md` for each.
+
+use super::Severity::{self, Critical, Notice, Warning};
+
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Kind {
+    pub name: &'static str,
+    /// The usual severity. A rule may choose another.
+    pub severity: Severity,
+    /// Used unless the rule has a more exact one. `{}` stands for the group, cluster or webhook.
+    pub remedy: &'static str,
+}
+
+const fn kind(name: &'static str, severity: Severity, remedy: &'static str) -> Kind {
+    Kind { name, severity, remedy }
+}
+
+const AWAIT_FAILOVER: &str = "Wait for the failover. If this lasts, start the missing servers or repair the network; \
+                              `vedette explain {}` shows what blocks it.";
+const ADD_REPLICA: &str = "Start or add a replica, and wait for its sync.";
+
+pub const KINDS: &[Kind] = &[
+    // The sentinels
+    kind(
+        "no-majority",
+        Critical,
+        "Start the missing sentinels, or repair the network. If they are lost for good, stop this one and \
+         run `vedette recover FILE` on its host, which may lose recent changes.",
+    ),
+    kind("sentinel-removed", Warning, "Stop it and query another one."),
+    kind(
+        "sentinel-down",
+        Warning,
+        "Start it, with an empty directory if its own is lost, or repair the network.",
+    ),
+    kind("failovers-held", Warning, "Check the network, then run `vedette acknowledge --fleet`."),
+    kind("config-file", Notice, "Correct the file."),
+    kind("webhook-disabled", Warning, "Correct its URL, and run `vedette webhooks enable {}`."),
+    kind(
+        "webhook-failing",
+        Warning,
+        "Repair the receiver or its settings, and run `vedette webhooks test {}`.",
+    ),
+    kind(
+        "webhook-dead-letters",
+        Notice,
+        "See them with `vedette webhooks dead {}`, and resend them with `vedette webhooks replay {}`.",
+    ),
+    kind("certificate-expiring", Notice, "Renew it."),
+    kind("certificate-invalid", Warning, "Renew it."),
+    // The master
+    kind(
+        "unknown",
+        Critical,
+        "Start it. If it runs, check its address, the network, and that both sides or neither use TLS.",
+    ),
+    kind(
+        "master-suspect",
+        Warning,
+        "If this lasts, start the master or repair the network to it. If its clients are paused, send it CLIENT UNPAUSE.",
+    ),
+    kind(
+        "master-unreachable",
+        Critical,
+        "Repair the network between the sentinels and the master. If its clients are paused, send it CLIENT \
+         UNPAUSE.",
+    ),
+    kind("master-down", Critical, AWAIT_FAILOVER),
+    kind("master-crashed", Critical, AWAIT_FAILOVER),
+    kind("master-restarted", Critical, AWAIT_FAILOVER),
+    kind("master-restarted-empty", Critical, AWAIT_FAILOVER),
+    kind("failing-over", Critical, AWAIT_FAILOVER),
+    kind("confirming", Critical, "If this lasts, start the master or repair the network to it."),
+    kind("master-wrong-role", Critical, AWAIT_FAILOVER),
+    kind("master-loading", Critical, "Wait; INFO persistence shows the progress."),
+    kind(
+        "master-busy",
+        Critical,
+        "Send it SCRIPT KILL. If the script has written, only SHUTDOWN NOSAVE ends it, which loses unsaved \
+         data.",
+    ),
+    kind(
+        "master-cannot-persist",
+        Critical,
+        "Free space on its disk, or repair the disk. Writes resume without a restart.",
+    ),
+    kind("master-refuses-us", Critical, "Correct the server's settings."),
+    kind("master-of-other-group", Critical, "Start the group's own server at that address."),
+    kind(
+        "master-tls",
+        Critical,
+        "Match the sentinels' tls-replication and certificates to the server's port. Behind a port \
+         forwarder, start the server.",
+    ),
+    kind(
+        "failover-refused",
+        Critical,
+        "Start the missing servers with their data, or repair the network. `vedette explain {}` shows what \
+         blocks the failover.",
+    ),
+    kind("held", Critical, "Remove the cause, then run `vedette acknowledge {}`."),
+    kind("lease-lost", Critical, "Repair the network between the master and the sentinels or its replicas."),
+    kind(
+        "out-of-memory",
+        Critical,
+        "Raise maxmemory on every server. Deleting keys or a maxmemory-policy that evicts also helps, but \
+         loses data.",
+    ),
+    kind("writes-paused", Critical, "Unless the pause is intended, send it CLIENT UNPAUSE."),
+    // The replicas
+    kind("writes-refused", Critical, ADD_REPLICA),
+    kind("degraded", Warning, ADD_REPLICA),
+    kind("none-in-sync", Warning, ADD_REPLICA),
+    kind("sync-quorum-short", Warning, "Start or add a replica, or lower sync-quorum."),
+    kind("no-replicas", Warning, ADD_REPLICA),
+    kind(
+        "replica-away",
+        Warning,
+        "Wait for its sync. If that fails, read its log, and check masterauth and the network.",
+    ),
+    kind(
+        "persistence-failing",
+        Warning,
+        "Free space on its disk, or repair the disk; its log has the error.",
+    ),
+    // The group
+    kind("durability-refused", Warning, "Meet that requirement, or lower durability."),
+    kind("quorum-too-large", Warning, "Add sentinels, or lower the quorum."),
+    kind("command-refused", Warning, "Allow the command, or set rename-commands."),
+    kind("other-sentinels", Warning, "Stop them."),
+    kind("retired-master", Critical, "Stop that server."),
+    kind("foreign-data", Warning, "Stop that server."),
+    kind(
+        "flapping",
+        Warning,
+        "Fix the cause, which `vedette incidents {}` shows, then run `vedette acknowledge {}`.",
+    ),
+    kind("maintenance", Notice, "When the work is done, run `vedette resume {}`."),
+    // Clusters
+    kind("shard-lost", Critical, "Start one of its servers, or repair the network."),
+    kind("shard-abandoned", Notice, "Once its machines cannot return, run `vedette group remove {}`."),
+    kind(
+        "shard-not-serving",
+        Critical,
+        "Start the missing servers of the cluster, or repair the network, so that the sentinels can send \
+         the slot map.",
+    ),
+    kind(
+        "cluster-not-created",
+        Critical,
+        "Start a server of each shard, or correct the clusters entry in the sentinels' files.",
+    ),
+    kind("move-stuck", Warning, "Remove that cause."),
+    kind("cluster-warning", Notice, "Check the servers with `vedette cluster status {}`."),
+];
+
+/// Missing conditions are kinds too. Each brings its own severity and remedy.
+pub const CONDITIONS: &[&str] = &[
+    "slow-master",
+    "identical-data",
+    "scheduled-verify",
+    "durability-committed",
+    "durability-in-force",
+    "durability-supported",
+    "append-only",
+    "persistence",
+    "full-quorum",
+    "require-supervision",
+    "supervision-reported",
+    "unmodified-master",
+    "unmodified-replicas",
+    "one-fleet",
+    "safe-mode",
+    "sync-quorum",
+    "current-sync-set",
+    "reachable-replicas",
+    "min-replicas",
+    "stock-down-after",
+    "config-rewrite",
+    "supervised-servers",
+    "supervised-cluster",
+];
+
+/// A sentinel of another release may report a situation that is not listed.
+pub(super) fn find(name: &str) -> Kind {
+    let listed = KINDS.iter().find(|kind| kind.name == name);
+    listed.copied().unwrap_or(kind("", Warning, "See `vedette explain {}`."))
+}

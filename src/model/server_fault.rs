@@ -1,0 +1,26 @@
+//! Why a running data server accepts no writes or no connections.
+
+use serde::{Deserialize, Serialize};
+
+/// The INFO field in which a bundled master names its fault.
+pub(crate) const INFO_FIELD: &str = "vedette_writes_refused";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum ServerFault {
+    /// It replies `MISCONF`.
+    Disk,
+    /// It replies `OOM`.
+    Memory,
+    /// It replies `NOREPLICAS` because of `min-replicas-to-write`.
+    MinReplicas,
+    Paused,
+    /// It cannot write its state file. A server that has none yet then accepts no role.
+    StateFile,
+    /// It accepts connections and closes them without a valid reply, as a TLS port does with plaintext.
+    ClosesConnections,
+    /// A fault that this release does not know.
+    #[serde(other)]
+    Unknown,
+}

@@ -1,0 +1,146 @@
+//! Decides when a problem has lasted long enough for an alert, and when it has been absent long enough to end.
+
+use super::{Check, STARTUP_GRACE, shared_key};
+use crate::model::alert::Alert;
+use crate::model::problems::{Problem, Severity};
+use crate::stdx::time::{Duration, Instant};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+// An alert is due within down-after plus 10 s. These leave time to list the problem and to elect a leader.
+const CRITICAL_AFTER: Duration = Duration::from_secs(4);
+const WARNING_AFTER: Duration = Duration::from_secs(6);
+const END_AFTER: Duration = Duration::from_secs(3);
+/// A problem that returns within `FLAP_WINDOW` ends later, so that it does not page each time.
+const FLAPPING_END_AFTER: Duration = Duration::from_secs(30);
+const FLAP_WINDOW: Duration = Duration::from_secs(120);
+/// Keeps an entry well below its size limit.
+pub(super) const CHANGES_PER_ENTRY: usize = 64;
+/// Bounds the snapshot. Warnings leave room for critical alerts, and one alert counts the rest.
+const ALERTS_MAX: usize = 1024;
+const WARNINGS_MAX: usize = 768;
+const OVERFLOW: &str = "too-many-problems";
+
+/// A problem that has no alert, or an outdated one.
+#[derive(Debug)]
+struct Pending {
+    group: Option<String>,
+    severity: Severity,
+    /// Rises while the problem is listed and falls while it is not, so one with short gaps alerts too.
+    lasted: Duration,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Debounce {
+    pending: BTreeMap<String, Pending>,
+    /// How long this leader has not seen the problem of an open alert.
+    absent: BTreeMap<String, Duration>,
+    ended_at: BTreeMap<String, Instant>,
+}
+
+impl Debounce {
+    pub(super) fn observe(&mut self, check: &Check<'_>, problems: &[&Problem]) {
+        let alerts = &check.node.ledger.alerts;
+        let needs_alert = |problem: &&&Problem| {
+            alerts.get(&problem.key).is_none_or(|open| open.alert.is_outdated_by(problem))
+        };
+        let waiting: BTreeMap<&str, &Problem> =
+            problems.iter().filter(needs_alert).map(|problem| (problem.key.as_str(), *problem)).collect();
+        // An outage changes its kind as it goes on, which must not restart the wait.
+        let mut inherited = BTreeMap::new();
+        self.pending.retain(|key, pending| {
+            if waiting.contains_key(key.as_str()) {
+                return true;
+            }
+            if alerts.contains_key(key) {
+                return false;
+            }
+            if let Some(group) = &pending.group {
+                let longest = inherited.entry((group.clone(), pending.severity)).or_default();
+                *longest = pending.lasted.max(*longest);
+            }
+            pending.lasted = pending.lasted.saturating_sub(check.step);
+            !pending.lasted.is_zero()
+        });
+        for (key, problem) in waiting {
+            if let Some(pending) = self.pending.get_mut(key) {
+                pending.lasted = (pending.lasted + check.step).min(WARNING_AFTER);
+                pending.severity = problem.severity;
+                continue;
+            }
+            let (group, severity) = (problem.group.clone(), problem.severity);
+            let lasted = group.clone().and_then(|group| inherited.get(&(group, severity)).copied());
+            self.pending
+                .insert(key.to_owned(), Pending { group, severity, lasted: lasted.unwrap_or_default() });
+        }
+
+        let listed: BTreeSet<&String> = problems.iter().map(|problem| &problem.key).collect();
+        let absent = alerts.keys().filter(|key| check.can_commit && !listed.contains(key));
+        let longer = |key: &String| self.absent.get(key).map_or(Duration::ZERO, |time| *time + check.step);
+        self.absent = absent.map(|key| (key.clone(), longer(key))).collect();
+        self.ended_at.retain(|key, at| alerts.contains_key(key) || check.now.mono.since(*at) < FLAP_WINDOW);
+    }
+
+    /// The alerts to open or update, and the keys of those to end.
+    pub(super) fn changes(
+        &mut self,
+        check: &Check<'_>,
+        problems: Vec<&Problem>,
+    ) -> (Vec<Alert>, Vec<String>) {
+        if check.uptime() < STARTUP_GRACE {
+            return Default::default();
+        }
+        let opened = self.open_due(check, problems);
+        let ended = self.due_to_end(check);
+        self.ended_at.extend(ended.iter().map(|key| (key.clone(), check.now.mono)));
+        (opened, ended)
+    }
+
+    fn open_due(&mut self, check: &Check<'_>, mut problems: Vec<&Problem>) -> Vec<Alert> {
+        let alerts = &check.node.ledger.alerts;
+        let limits = |problem: &Problem| match problem.severity {
+            Severity::Critical => (CRITICAL_AFTER, ALERTS_MAX),
+            Severity::Warning | Severity::Notice => (WARNING_AFTER, WARNINGS_MAX),
+        };
+        problems
+            .retain(|problem| self.pending.get(&problem.key).is_some_and(|p| p.lasted >= limits(problem).0));
+        problems.sort_by_key(|problem| Reverse(problem.severity));
+        let (mut opened, mut left_out) = (Vec::new(), 0);
+        for problem in problems {
+            if !alerts.contains_key(&problem.key) && alerts.len() + opened.len() >= limits(problem).1 {
+                left_out += 1;
+            } else if opened.len() < CHANGES_PER_ENTRY && self.pending.remove(&problem.key).is_some() {
+                opened.push(Alert::new(problem, shared_key::of(check, problem)));
+            }
+        }
+        if left_out > 0 {
+            self.absent.remove(OVERFLOW);
+            opened.extend((!alerts.contains_key(OVERFLOW)).then(|| Alert {
+                evidence: format!(
+                    "Too many alerts are open, so at least {left_out} further problems have none."
+                ),
+                remedy: "Run `vedette status` to list all problems.".to_owned(),
+                ..Alert::critical(OVERFLOW)
+            }));
+        }
+        opened
+    }
+
+    fn due_to_end(&self, check: &Check<'_>) -> Vec<String> {
+        let ledger = check.node.ledger;
+        let changing: BTreeSet<&String> = self.pending.values().filter_map(|p| p.group.as_ref()).collect();
+        let is_due = |(key, absent): &(&String, &Duration)| {
+            let Some(name) = ledger.alerts.get(*key).map(|open| &open.alert.group) else { return false };
+            match ledger.group(name) {
+                None if !name.is_empty() => true,
+                // A process that has just started cannot know yet that a server is still down.
+                Some(group) if check.uptime() < group.settings.down_after() + END_AFTER => false,
+                _ if self.ended_at.contains_key(*key) => **absent >= FLAPPING_END_AFTER,
+                // The next problem of the same outage gets its alert first.
+                _ if changing.contains(name) => **absent >= WARNING_AFTER + END_AFTER,
+                _ => **absent >= END_AFTER,
+            }
+        };
+        self.absent.iter().filter(is_due).take(CHANGES_PER_ENTRY).map(|(key, _)| key.clone()).collect()
+    }
+}

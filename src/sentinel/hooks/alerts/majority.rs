@@ -1,0 +1,134 @@
+//! The alert of a sentinel that has no majority. All sentinels use one key for it.
+//!
+//! The sender may restart or be lost, and nothing records that it alerted. The alert is therefore resolved
+//! whenever it could be open: by its sender, by a restarted sentinel, by the first leader after a time without
+//! one, and by a leader that sees a lost sentinel return or leave.
+
+use super::{Check, STARTUP_GRACE};
+use crate::model::alert::{Alert, LocalAlert, NO_MAJORITY};
+use crate::model::event::EventKind;
+use crate::model::problems::Problem;
+use crate::sentinel::fleet::view::NodeView;
+use crate::sentinel::ledger::{Group, Ledger};
+use crate::sentinel::monitor::sdown;
+use crate::stdx::time::{Duration, Instant, Now};
+
+/// Longer than an election. Shorter than `ALERT_AFTER`, so that the next leader knows of every alerted loss.
+const LOST_AFTER: Duration = Duration::from_secs(4);
+const ALERT_AFTER: Duration = Duration::from_secs(6);
+/// A problem that a leader would have alerted by now shortens the wait, because its own deadline does not restart.
+const OVERDUE_AFTER: Duration = Duration::from_secs(7);
+const OVERDUE_ALERT_AFTER: Duration = Duration::from_millis(1500);
+const END_AFTER: Duration = Duration::from_secs(2);
+/// Alertmanager lets the alert expire, and another sentinel may have resolved it.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
+const MASTERS_NAMED: usize = 5;
+
+#[derive(Debug, Default)]
+pub(super) struct MajorityAlert {
+    has_started: bool,
+    /// The time without a majority since one last lasted for `END_AFTER`.
+    without: Duration,
+    with: Duration,
+    /// How long some other problem has been without an alert.
+    unalerted: Duration,
+    /// This process or an earlier one was without a majority.
+    may_be_open: bool,
+    /// When the alert was last sent, and the most masters that it has reported as down.
+    sent: Option<(Instant, usize)>,
+    commit_end: bool,
+    local: Option<LocalAlert>,
+}
+
+impl MajorityAlert {
+    pub(super) fn is_lost(&self) -> bool {
+        self.without >= LOST_AFTER && self.with.is_zero()
+    }
+
+    pub(super) fn check(&mut self, check: &Check<'_>, problem: Option<&Problem>, others: &[&Problem]) {
+        let node = check.node;
+        let is_waiting = others.iter().any(|other| !node.ledger.alerts.contains_key(&other.key));
+        self.unalerted = if is_waiting { self.unalerted + check.step } else { Duration::ZERO };
+        let is_first = !std::mem::replace(&mut self.has_started, true);
+        // Until its first election, a fleet has no id for the dedup key and protects nothing.
+        if node.ledger.cluster_id.is_empty() {
+            return;
+        }
+        let had_peers =
+            || node.ledger.membership.members.len() > 1 || node.ledger.lost_voters().next().is_some();
+        self.may_be_open |= is_first && had_peers();
+        if node.is_fresh(check.now.mono) {
+            self.with += check.step;
+            if self.with >= END_AFTER {
+                self.without = Duration::ZERO;
+                if std::mem::take(&mut self.may_be_open) {
+                    self.commit_end = check.can_commit;
+                    self.resolve(node, check.now);
+                }
+            }
+            return;
+        }
+        (self.with, self.commit_end) = (Duration::ZERO, false);
+        self.without += check.step;
+        self.may_be_open |= self.is_lost();
+        let wait = if self.unalerted >= OVERDUE_AFTER { OVERDUE_ALERT_AFTER } else { ALERT_AFTER };
+        if let Some(problem) = problem.filter(|_| self.without >= wait && check.uptime() >= STARTUP_GRACE) {
+            self.may_be_open = true;
+            self.trigger(check, problem);
+        }
+    }
+
+    /// Whether the leader commits the end of this alert along with the ends of `ended`.
+    pub(super) fn take_end(&mut self, ledger: &Ledger, ended: &[String]) -> bool {
+        let mut shared = ended.iter().filter_map(|key| ledger.alerts.get(key)?.alert.shares.as_ref());
+        let of_sentinel = shared.any(|key| key.event == EventKind::SDown && key.subject.is_some());
+        std::mem::take(&mut self.commit_end) || of_sentinel
+    }
+
+    pub(super) fn take_local(&mut self, node: &NodeView<'_>, now: Now) -> Option<LocalAlert> {
+        // A removed sentinel runs no more checks.
+        if node.local.is_removed() && self.sent.is_some() {
+            self.resolve(node, now);
+        }
+        self.local.take()
+    }
+
+    fn trigger(&mut self, check: &Check<'_>, problem: &Problem) {
+        let (node, now) = (check.node, check.now);
+        let is_down = |group: &&Group| {
+            check.registry.get(&group.master).is_some_and(|master| sdown::down(master, group, now.mono))
+        };
+        let down: Vec<&Group> = node.ledger.groups.values().filter(is_down).collect();
+        let is_news = self.sent.is_none_or(|(_, most)| down.len() > most);
+        if !is_news && self.sent.is_some_and(|(at, _)| now.mono.since(at) < REPEAT_INTERVAL) {
+            return;
+        }
+        self.sent = Some((now.mono, self.sent.map_or(0, |(_, most)| most).max(down.len())));
+        let named = down.iter().take(MASTERS_NAMED).map(|group| format!("{} ({})", group.name, group.master));
+        let masters = match down.len() {
+            0 => "no master down".to_owned(),
+            count => {
+                let (all, more) =
+                    (node.ledger.groups.len(), if count > MASTERS_NAMED { " and others" } else { "" });
+                format!("{count} of {all} masters down: {}{more}", named.collect::<Vec<_>>().join(", "))
+            }
+        };
+        let alert = Alert {
+            evidence: format!("{} Sentinel {} sees {masters}.", problem.evidence, node.config.id),
+            remedy: problem.remedy.clone(),
+            ..Alert::critical(NO_MAJORITY)
+        };
+        self.send(node, now, EventKind::Problem, &alert, !is_news);
+    }
+
+    fn resolve(&mut self, node: &NodeView<'_>, now: Now) {
+        let pagers_only = self.sent.take().is_none() || self.commit_end;
+        self.send(node, now, EventKind::ProblemEnd, &Alert::critical(NO_MAJORITY), pagers_only);
+    }
+
+    fn send(&mut self, node: &NodeView<'_>, now: Now, kind: EventKind, alert: &Alert, pagers_only: bool) {
+        let mut event = alert.event(kind, 0, now.wall.as_millis());
+        event.details.push(("sender".to_owned(), node.config.id.to_string()));
+        self.local = Some(LocalAlert { event, pagers_only });
+    }
+}

@@ -1,0 +1,64 @@
+//! Finds the event, such as `+odown`, that reports the same outage as a problem, so that both use one dedup key.
+
+use super::Check;
+use crate::model::Address;
+use crate::model::alert::SharedKey;
+use crate::model::event::EventKind;
+use crate::model::problem_id::refused_command;
+use crate::model::problems::{Problem, Severity};
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::sdown;
+
+pub(super) fn of(check: &Check<'_>, problem: &Problem) -> Option<SharedKey> {
+    if let Some(name) = &problem.group {
+        return of_group(check, check.node.ledger.group(name)?, problem);
+    }
+    let event = match problem.kind.as_str() {
+        "sentinel-down" => EventKind::SDown,
+        "failovers-held" => EventKind::FailoversHeld,
+        "webhook-disabled" => EventKind::WebhookDisabled,
+        _ => return None,
+    };
+    let subject = problem.key.split_once('/').map(|(_, subject)| subject.to_owned());
+    Some(SharedKey { event, server: None, subject })
+}
+
+fn of_group(check: &Check<'_>, group: &Group, problem: &Problem) -> Option<SharedKey> {
+    let whole = |event| Some(SharedKey { event, server: None, subject: None });
+    let at = |event, server: &Address| Some(SharedKey { event, server: Some(server.clone()), subject: None });
+    // With a long down-after, the problem's alert precedes `+sdown`.
+    let is_lost = |server: &&Address| {
+        group.down.contains(*server)
+            || check.registry.get(server).is_some_and(|seen| sdown::suspect(seen, group, check.now.mono))
+    };
+    let cannot_apply =
+        |server: &&Address| group.servers.get(*server).is_some_and(|record| record.apply_error.is_some());
+    match problem.kind.as_str() {
+        "master-unreachable" => whole(EventKind::Unreachable),
+        "held" => whole(EventKind::FailoverHeld),
+        "other-sentinels" | "one-fleet" => whole(EventKind::OtherSentinels),
+        "identical-data" => whole(EventKind::DataDiffers),
+        "scheduled-verify" => whole(EventKind::VerifyFailed),
+        "durability-refused" | "durability-supported" | "append-only" => whole(EventKind::DurabilityRefused),
+        "foreign-data" => at(EventKind::ForeignData, problem.servers.first().or(group.foreign.first())?),
+        "retired-master" => at(EventKind::RetiredMaster, group.retired.running().next()?.0),
+        "command-refused" => {
+            let (server, text) = group.refusing.iter().next()?;
+            Some(SharedKey { subject: refused_command(text), ..at(EventKind::CommandRefused, server)? })
+        }
+        "master-suspect" | "master-down" | "master-crashed" | "failover-refused" => whole(EventKind::ODown),
+        _ if problem.severity == Severity::Critical && (group.odown || is_lost(&&group.master)) => {
+            whole(EventKind::ODown)
+        }
+        "lease-lost" => whole(EventKind::LeaseLost),
+        "degraded" | "writes-refused" => whole(EventKind::Degraded),
+        "replica-away" => match problem.servers.iter().find(cannot_apply) {
+            Some(replica) => at(EventKind::ApplyError, replica),
+            None => at(EventKind::SDown, problem.servers.iter().find(is_lost)?),
+        },
+        "none-in-sync" | "sync-quorum-short" | "sync-quorum" | "full-quorum" => {
+            at(EventKind::SDown, group.replicas.iter().find(is_lost)?)
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,115 @@
+//! Keeps the open problems of this sentinel up to date. The rules are in `model::problems`.
+
+use super::Sentinel;
+use crate::model::Address;
+use crate::model::certificate::{CertificateFile, ServerCertificate};
+use crate::model::commit_stats::CommitState;
+use crate::model::problems::{self, GroupContext, Problem};
+use crate::model::status::{Status, WebhookStatus};
+use crate::sentinel::api::status;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::situation::Situation;
+use crate::stdx::time::{Duration, Instant, Now};
+use std::collections::BTreeMap;
+
+const FLEET_INTERVAL: Duration = Duration::from_secs(1);
+const GROUP_INTERVAL: Duration = Duration::from_millis(250);
+/// For a group that looks healthy. Only missing conditions and certificates are found this late.
+const HEALTHY_GROUP_INTERVAL: Duration = Duration::from_millis(3500);
+
+/// The facts that only the daemon knows.
+#[derive(Debug, Default)]
+pub(crate) struct ProcessReport {
+    pub certificate_files: Vec<CertificateFile>,
+    /// Only those that fail or are due for renewal.
+    pub server_certificates: BTreeMap<Address, ServerCertificate>,
+    pub webhooks: Vec<WebhookStatus>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ProblemInputs {
+    process: ProcessReport,
+    fleet_checked_at: Option<Instant>,
+}
+
+impl Sentinel {
+    #[doc(hidden)]
+    pub fn open_problems(&self) -> impl Iterator<Item = &Problem> {
+        self.problems.open()
+    }
+
+    /// Increases whenever [`Self::open_problems`] changes.
+    #[doc(hidden)]
+    pub fn problems_revision(&self) -> u64 {
+        self.problems.revision()
+    }
+
+    pub(crate) fn note_process_report(&mut self, report: ProcessReport) {
+        self.problem_inputs.process = report;
+    }
+
+    /// Fills in the problems of an otherwise complete snapshot, so that they agree with its other fields.
+    pub(crate) fn list_problems(&self, status: &mut Status) {
+        status.problems = problems::derive(status);
+        self.problems.set_start_times(&mut status.problems, status.time_ms);
+    }
+
+    pub(super) fn track_group_problems(&mut self, now: Now, name: &str) {
+        let (Some(group), Some(runtime)) = (self.ledger.group(name), self.groups.get(name)) else { return };
+        let is_healthy = self.looks_healthy(group, runtime.situation());
+        let interval = if is_healthy { HEALTHY_GROUP_INTERVAL } else { GROUP_INTERVAL };
+        if runtime.problems_checked_at.is_some_and(|at| now.mono.since(at) < interval) {
+            return;
+        }
+        let mut status = status::group_status(&self.state_view(), group, now.mono);
+        for server in
+            std::iter::once(&mut status.master).chain(&mut status.replicas).filter(|it| it.reachable)
+        {
+            server.certificate =
+                self.problem_inputs.process.server_certificates.get(&server.address).cloned();
+        }
+        let context = GroupContext {
+            cluster: group.shard_of(),
+            awaits_cluster: self.problems.of_fleet().iter().any(|open| open.kind == "cluster-not-created"),
+            now_ms: now.wall.as_millis(),
+        };
+        self.problems.update_group(name, problems::of_group(&status, context), context.now_ms);
+        if let Some(runtime) = self.groups.get_mut(name) {
+            runtime.problems_checked_at = Some(now.mono);
+        }
+    }
+
+    /// A test without allocations. A wrong `true` delays a problem, but does not hide it.
+    fn looks_healthy(&self, group: &Group, situation: &Situation) -> bool {
+        let accepts_writes = |master: &Instance| {
+            let commits = master.stats.as_ref().and_then(|stats| stats.commits.as_ref());
+            master.fault().is_none() && commits.is_none_or(|commits| commits.state == CommitState::Protected)
+        };
+        matches!(situation, Situation::Ok | Situation::NoReplicas)
+            && self.monitor.registry().get(&group.master).is_some_and(accepts_writes)
+            && !self.problems.of_group(&group.name).iter().any(Problem::is_unhealthy)
+    }
+
+    pub(super) fn track_fleet_problems(&mut self, now: Now) {
+        let tick = Some(now.mono.down_to(FLEET_INTERVAL));
+        if std::mem::replace(&mut self.problem_inputs.fleet_checked_at, tick) == tick {
+            return;
+        }
+        let process = &self.problem_inputs.process;
+        let mut status = status::sentinels_status(&self.state_view(), now);
+        status.certificates.clone_from(&process.certificate_files);
+        for webhook in &mut status.webhooks {
+            if let Some(own) = process.webhooks.iter().find(|own| own.name == webhook.name) {
+                *webhook = WebhookStatus { dead: std::mem::take(&mut webhook.dead), ..own.clone() };
+            }
+        }
+        let mut found = problems::of_fleet(&status);
+        let has_outage = |shard: &str| self.problems.of_group(shard).iter().any(Problem::is_outage);
+        for cluster in self.cluster_statuses(now.mono) {
+            found.extend(problems::of_cluster(&cluster, status.time_ms, &has_outage));
+        }
+        self.problems.update_fleet(found, status.time_ms);
+        self.problems.retain_groups(|name| self.ledger.group(name).is_some());
+    }
+}

@@ -1,0 +1,83 @@
+//! A master that may have been replaced sends its clients away. Readers, blocked clients and subscribers get no
+//! error otherwise, so they would never look for the successor.
+//!
+//! A lost lease alone is not enough. While every replica that could be promoted still follows this master, only
+//! the sentinels are missing and its data is current.
+
+use crate::commands::CommandError;
+use crate::model::Address;
+use crate::server::{Level, Server};
+use crate::session::{Class, Session};
+use crate::stdx::time::{Duration, Instant};
+
+/// A working replica acknowledges at least once a second.
+const REPLICA_SILENCE_MIN: Duration = Duration::from_secs(2);
+/// Time for a replica to reconnect, or for this server to read its links after a stall of its own.
+const CONFIRM_AFTER: Duration = Duration::from_secs(1);
+const CLUSTER_ERROR: &str = "CLUSTERDOWN This master has lost its sentinels and may have been replaced";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Isolation {
+    #[default]
+    None,
+    Suspected(Instant),
+    Confirmed,
+}
+
+impl Server {
+    #[inline]
+    pub(crate) fn is_isolated(&self, now: Instant) -> bool {
+        self.replication.write_hold.isolation == Isolation::Confirmed && self.lacks_lease(now)
+    }
+
+    /// Called while the write hold has timed out.
+    pub(super) fn tick_isolation(&mut self, now: Instant) {
+        let state = self.replication.write_hold.isolation;
+        self.replication.write_hold.isolation = match (self.possible_successor(now), state) {
+            (None, _) => Isolation::None,
+            (Some(_), Isolation::None) => Isolation::Suspected(now),
+            (Some(replica), Isolation::Suspected(since)) if now.since(since) >= CONFIRM_AFTER => {
+                let message = format!(
+                    "no write lease and no contact with {replica}, which may be the master now: disconnecting \
+                     clients until the lease is renewed"
+                );
+                self.log(Level::Warning, message);
+                self.hub
+                    .close_where(|session| self.is_application(session) && self.waits_for_changes(session));
+                Isolation::Confirmed
+            }
+            (Some(_), state) => state,
+        };
+    }
+
+    /// A replica that this master had at its last lease and that no longer follows it.
+    fn possible_successor(&self, now: Instant) -> Option<&Address> {
+        let supervision = &self.replication.supervision;
+        let limit = supervision.down_after.max(REPLICA_SILENCE_MIN);
+        supervision.peers.iter().filter(|peer| !peer.is_placeholder()).find(|peer| {
+            let mut links = self.replication.replicas.attached().filter(|replica| replica.address == **peer);
+            // A replica sends nothing during a full sync.
+            !links.any(|replica| !replica.is_online() || now.since(replica.heard_at) < limit)
+        })
+    }
+
+    fn is_application(&self, session: &Session) -> bool {
+        session.class != Class::Replica
+            && !self.replication.supervision.supervisors.contains(&session.id)
+            && !self.admin.ending.was_requested_by(session.id)
+            && !self.cluster.bus.is_link(session.id)
+    }
+
+    /// Such a client sends no request that could be refused. A tracking client reads from its own cache.
+    fn waits_for_changes(&self, session: &Session) -> bool {
+        session.blocked
+            || session.class == Class::PubSub
+            || (session.tracks && !self.config.allow_reads_when_down)
+    }
+
+    /// Also closes the connection after the reply, because many clients look for the master only then.
+    pub(crate) fn isolation_error(&self, session: &mut Session) -> CommandError {
+        session.leaves |= self.is_application(session);
+        if self.config.cluster.enabled { CLUSTER_ERROR.into() } else { self.replication.lease_error() }
+    }
+}

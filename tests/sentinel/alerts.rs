@@ -1,0 +1,283 @@
+//! What webhook receivers get for outages, in virtual time.
+
+use super::world::World;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use vedette::config::webhook::WebhookConfig;
+use vedette::model::Address;
+use vedette::sentinel::Command;
+
+/// Down-after plus 10 s.
+const DUE_MS: u64 = 11_000;
+const FORMATS: [&str; 8] =
+    ["pagerduty", "alertmanager", "generic", "cloudevents", "slack", "teams", "discord", "telegram"];
+const NO_MAJORITY: &str = "no-majority/problem";
+
+fn server(port: u16) -> Address {
+    Address::new("127.0.0.1", port)
+}
+
+fn webhook(format: &str) -> WebhookConfig {
+    let chat = (format == "telegram").then(|| "1".to_owned());
+    WebhookConfig { format: format.to_owned(), chat, ..WebhookConfig::new(format, "http://127.0.0.1:1/") }
+}
+
+fn add_receivers(world: &mut World) {
+    FORMATS.iter().for_each(|format| world.add_webhook(&webhook(format)));
+    world.restart_fleet(&[1, 2, 3]);
+    world.run(DUE_MS);
+}
+
+fn fleet() -> World {
+    let mut world = World::new(3, 2, true, "safe", 1, 0);
+    add_receivers(&mut world);
+    world
+}
+
+fn pause(world: &mut World, port: u16, paused: bool) {
+    world.nodes.get_mut(&server(port)).unwrap().paused = paused;
+}
+
+fn command(world: &mut World, line: &str) {
+    let words: Vec<&[u8]> = ["SENTINEL"].into_iter().chain(line.split(' ')).map(str::as_bytes).collect();
+    world.command(&Command::from_client(&words).unwrap());
+}
+
+/// The key of each incident that PagerDuty created, and the last payload of those that are open.
+fn incidents(world: &World) -> (Vec<&str>, BTreeMap<&str, &Value>) {
+    let (mut created, mut open) = (Vec::new(), BTreeMap::new());
+    for body in &world.webhooks.received["pagerduty"] {
+        // The alarms of single events have no end.
+        let Some(key) = body["dedup_key"].as_str().unwrap().splitn(3, '/').nth(2) else { continue };
+        if body["event_action"] == "resolve" {
+            open.remove(key);
+        } else if open.insert(key, &body["payload"]).is_none() {
+            created.push(key);
+        }
+    }
+    (created, open)
+}
+
+fn has_text(world: &World, format: &str, text: &str) -> bool {
+    world.webhooks.received[format].iter().any(|body| body.to_string().contains(text))
+}
+
+/// Checks PagerDuty, Alertmanager and a program that pairs the events of problems.
+#[track_caller]
+fn assert_resolved(world: &World, part: &str) {
+    let received = &world.webhooks.received;
+    let open = incidents(world).1;
+    assert!(open.keys().all(|key| !key.contains(part)), "{open:#?}");
+    let alerts = received["alertmanager"].iter().flat_map(|body| body.as_array().unwrap());
+    let last: BTreeMap<_, _> = alerts.map(|alert| (alert["labels"].to_string(), alert)).collect();
+    for (labels, alert) in last.iter().filter(|(_, alert)| alert["annotations"]["problem"].is_string()) {
+        let end = chrono::DateTime::parse_from_rfc3339(alert["endsAt"].as_str().unwrap()).unwrap();
+        let has_ended = end.timestamp() as f64 <= world.wall_in(0).parse().unwrap();
+        assert!(has_ended || !labels.contains(part), "{alert}");
+    }
+    let events = received["generic"].iter();
+    let last: BTreeMap<_, _> =
+        events.filter_map(|e| Some((e["details"]["problem"].as_str()?, &e["type"]))).collect();
+    assert!(last.iter().all(|(key, kind)| *kind == "-problem" || !key.contains(part)), "{last:?}");
+}
+
+#[test]
+fn a_start_a_stall_a_switchover_and_a_rolling_restart_page_nobody() {
+    let mut world = fleet();
+    for _ in 0..4 {
+        pause(&mut world, 6381, true);
+        world.run(2000);
+        pause(&mut world, 6381, false);
+        world.run(4000);
+    }
+    command(&mut world, "FAILOVER m");
+    world.run(3000);
+    for id in 1..=3 {
+        world.sentinels.remove(&id);
+        world.run(3000);
+        world.start_sentinel(id);
+        world.run(1000);
+    }
+    world.run(DUE_MS);
+    assert!(has_text(&world, "generic", "+sdown") && has_text(&world, "generic", "+switch-master"));
+    assert_eq!(incidents(&world).0, [""; 0]);
+    assert!(!has_text(&world, "generic", "+problem"));
+}
+
+#[test]
+fn a_lasting_problem_pages_once_across_elections_and_restarts() {
+    const KEY: &str = "m/127.0.0.1:6381/sdown";
+    let mut world = fleet();
+    pause(&mut world, 6381, true);
+    world.run(6000);
+    let leader = world.leader();
+    world.stop_leader();
+    world.run(2000);
+    world.start_sentinel(leader);
+    world.run(DUE_MS - 8000);
+    let details = &incidents(&world).1[KEY]["custom_details"];
+    assert!(details["evidence"].as_str().unwrap().contains("6381"), "{details}");
+    let remedy = details["remedy"].as_str().unwrap().split('`').next().unwrap();
+    for format in FORMATS {
+        assert!(has_text(&world, format, remedy), "{format} lacks {remedy}");
+    }
+    world.restart_fleet(&[1, 2, 3]);
+    world.run(15_000);
+    assert!(incidents(&world).1.contains_key(KEY));
+    pause(&mut world, 6381, false);
+    world.restart_fleet(&[1, 2, 3]);
+    world.run(15_000);
+    assert_resolved(&world, "");
+    assert_eq!(incidents(&world).0, [KEY]);
+}
+
+#[test]
+fn a_flapping_problem_stops_paging() {
+    let mut world = fleet();
+    for paused in [true, false].repeat(4) {
+        pause(&mut world, 6381, paused);
+        world.run(DUE_MS);
+    }
+    assert_eq!(incidents(&world).0.len(), 2);
+    world.run(25_000);
+    assert_resolved(&world, "");
+}
+
+#[test]
+fn a_refused_failover_uses_the_key_of_odown_and_ends_with_its_group() {
+    let mut world = fleet();
+    (6379..=6381).for_each(|port| world.kill(&server(port)));
+    world.run(DUE_MS);
+    let (created, open) = incidents(&world);
+    assert_eq!(open["m/odown"]["class"], "failover-refused");
+    assert_eq!(open.values().filter(|payload| payload["severity"] == "critical").count(), 1, "{created:?}");
+    command(&mut world, "REMOVE m");
+    world.run(3000);
+    assert_resolved(&world, "");
+}
+
+#[test]
+fn a_sentinel_without_a_majority_alerts_and_others_resolve_it() {
+    let mut world = fleet();
+    world.sentinels.retain(|id, _| *id == 1);
+    world.run(DUE_MS);
+    assert_eq!(incidents(&world).0, [NO_MAJORITY]);
+    world.kill(&server(6379));
+    world.run(3000);
+    for format in FORMATS {
+        assert!(has_text(&world, format, "1 of 1 masters down: m (127.0.0.1:6379)"), "{format}");
+    }
+    world.restart_fleet(&[2, 3]);
+    world.run(5000);
+    assert_resolved(&world, "no-majority");
+}
+
+#[test]
+fn a_start_without_a_majority_alerts_until_the_fleet_is_recovered() {
+    let mut world = fleet();
+    world.restart_fleet(&[1]);
+    world.run(DUE_MS);
+    assert_eq!(incidents(&world).0, [NO_MAJORITY]);
+    world.recover(false);
+    world.run(5000);
+    assert_resolved(&world, "no-majority");
+}
+
+#[test]
+fn the_alert_of_an_isolated_sentinel_ends_although_it_has_restarted() {
+    let mut world = fleet();
+    let lost = world.leader();
+    world.isolate(lost);
+    world.run(DUE_MS);
+    assert_eq!(incidents(&world).0, [NO_MAJORITY, &format!("sentinel/{lost}/sdown")]);
+    world.sentinels.remove(&lost);
+    world.heal_partitions();
+    world.start_sentinel(lost);
+    world.run(DUE_MS);
+    assert_resolved(&world, "");
+}
+
+/// One replica is down for a while, and then the other for good.
+fn one_ended_and_one_open_outage(world: &mut World) {
+    pause(world, 6380, true);
+    world.run(DUE_MS);
+    pause(world, 6380, false);
+    world.run(DUE_MS);
+    pause(world, 6381, true);
+    world.run(DUE_MS);
+}
+
+#[test]
+fn a_new_receiver_gets_only_what_is_open() {
+    let mut world = World::new(3, 2, true, "safe", 1, 0);
+    world.add_webhook(&WebhookConfig { name: "first".to_owned(), ..webhook("generic") });
+    world.restart_fleet(&[1, 2, 3]);
+    world.run(3000);
+    one_ended_and_one_open_outage(&mut world);
+    add_receivers(&mut world);
+    assert_eq!(incidents(&world).0, ["m/127.0.0.1:6381/sdown"]);
+    assert!(has_text(&world, "slack", "6381") && !has_text(&world, "slack", "6380"));
+}
+
+#[test]
+fn a_returning_pager_gets_only_what_is_open() {
+    for status in [503, 410, 400] {
+        let mut world = fleet();
+        world.webhooks.failure = Some(status);
+        one_ended_and_one_open_outage(&mut world);
+        world.webhooks.failure = None;
+        FORMATS.iter().for_each(|name| command(&mut world, &format!("WEBHOOKS ENABLE {name}")));
+        world.run(if status == 400 { 61_000 } else { 3000 });
+        let created = incidents(&world).0.into_iter().filter(|key| !key.contains("webhook"));
+        assert_eq!(created.collect::<Vec<_>>(), ["m/127.0.0.1:6381/sdown"], "{status}");
+    }
+}
+
+#[test]
+fn a_pager_whose_events_were_dropped_is_brought_up_to_date() {
+    let mut world = fleet();
+    pause(&mut world, 6380, true);
+    world.run(DUE_MS);
+    world.webhooks.failure = Some(503);
+    one_ended_and_one_open_outage(&mut world);
+    for _ in 0..=vedette::alerts::delivery::RING / 16 {
+        command(&mut world, &format!("SET m{}", " parallel-syncs 2".repeat(16)));
+        world.run(10);
+    }
+    world.run(1000);
+    world.webhooks.failure = None;
+    world.stop_leader();
+    world.run(3000);
+    assert!(has_text(&world, "pagerduty", "-webhook-dropped"));
+    let open = incidents(&world).1.into_keys().filter(|key| key.starts_with("m/"));
+    assert_eq!(open.collect::<Vec<_>>(), ["m/127.0.0.1:6381/sdown"]);
+    assert!(has_text(&world, "slack", "6381"));
+}
+
+#[test]
+fn heartbeats_outlive_a_leader_and_stop_without_a_majority() {
+    let mut world = World::new(3, 2, true, "safe", 1, 0);
+    world.add_webhook(&WebhookConfig { heartbeat_seconds: Some(2), ..webhook("generic") });
+    world.restart_fleet(&[1, 2, 3]);
+    for expected in [5, 5, 0] {
+        world.run(2000);
+        let before = world.webhooks.received["generic"].len();
+        world.run(10_000);
+        assert_eq!(world.webhooks.received["generic"].len() - before, expected);
+        world.stop_leader();
+    }
+    assert!(world.webhooks.received["generic"].iter().all(|body| body["type"] == "+heartbeat"));
+}
+
+#[test]
+fn problems_beyond_the_limit_share_one_alert() {
+    let groups: Vec<_> = (0..1030).map(|index| (format!("m{index}"), 7000 + index, 0)).collect();
+    let mut world = World::with_groups(1, &groups, true, "safe", 0);
+    world.nodes.values_mut().for_each(|node| node.alive = false);
+    world.add_webhook(&WebhookConfig { events: vec!["+problem".to_owned()], ..webhook("pagerduty") });
+    world.restart_fleet(&[1]);
+    world.run(DUE_MS);
+    let open = incidents(&world).1;
+    assert_eq!(open.len(), 1025);
+    assert!(open.contains_key("too-many-problems/problem"));
+}

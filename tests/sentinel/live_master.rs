@@ -1,0 +1,197 @@
+//! Failovers and sync sets while the master is alive: FORCE, full disks, and stalls.
+
+use super::node::Node;
+use super::server_faults::ServerFault;
+use super::world::World;
+use vedette::model::Address;
+use vedette::sentinel::{Command, FailoverRequest};
+
+const SYNC_DISK: &str = "safe\n    durability: sync-disk\n    when-degraded: continue";
+
+fn running(bundled: bool, settings: &str) -> World {
+    let mut world = World::new(3, 2, bundled, settings, 1, 0);
+    world.nodes.values_mut().for_each(|node| node.append_only = true);
+    world.run(3000);
+    world.transcript.clear();
+    world
+}
+
+fn node(world: &mut World, port: u16) -> &mut Node {
+    world.nodes.get_mut(&Address::new("127.0.0.1", port)).unwrap()
+}
+
+fn fail(world: &mut World, ports: &[u16], fault: ServerFault, ms: u64) {
+    ports.iter().for_each(|port| node(world, *port).fault = fault);
+    world.run(ms);
+}
+
+fn force(world: &mut World, options: &str) {
+    let args: Vec<&[u8]> = options.split_whitespace().chain(["FORCE"]).map(str::as_bytes).collect();
+    world.command(&Command::Failover { name: "m".into(), wish: FailoverRequest::parse(&args).unwrap() });
+}
+
+#[track_caller]
+fn assert_master(world: &World, port: u16) {
+    assert_eq!(world.group_status().master.address.port, port, "{:#?}", world.transcript);
+}
+
+#[track_caller]
+fn assert_logged(world: &World, text: &str, times: usize) {
+    let count = world.transcript.iter().filter(|line| line.contains(text)).count();
+    assert_eq!(count, times, "{text}: {:#?}", world.transcript);
+}
+
+#[test]
+fn force_finishes_when_no_replica_can_catch_up() {
+    for bundled in [true, false] {
+        for (options, successor) in [("", 6381), ("TO 127.0.0.1:6380", 6380)] {
+            let mut world = running(bundled, "safe");
+            fail(&mut world, &[6380], ServerFault::Syncing, 500);
+            fail(&mut world, &[6381], ServerFault::Syncing, 7000);
+            force(&mut world, options);
+            world.run(4000);
+            assert_master(&world, successor);
+            assert_logged(&world, "+data-loss-risk", 1);
+            // The other replica still cannot follow, so that failover stays open.
+            force(&mut world, "TO 127.0.0.1:6379");
+            world.run(6000);
+            assert_master(&world, 6379);
+        }
+    }
+}
+
+#[test]
+fn an_old_master_that_cannot_reach_its_successor_does_not_keep_the_failover_open() {
+    let mut world = running(true, "safe");
+    node(&mut world, 6379).fault = ServerFault::Syncing;
+    force(&mut world, "");
+    world.run(12_000);
+    assert_logged(&world, "+failover-end ", 1);
+    assert_eq!(world.group_status().sync_set, [Address::new("127.0.0.1", 6381)]);
+}
+
+#[test]
+fn force_continues_with_another_replica_when_the_first_choice_fails() {
+    for bundled in [true, false] {
+        for trigger in ["<- CLIENT PAUSE", "6380 <- "] {
+            let mut world = running(bundled, "safe");
+            force(&mut world, "");
+            let has_begun = (0..1000).any(|_| {
+                world.run(1);
+                world.transcript.iter().any(|line| line.contains(trigger))
+            });
+            assert!(has_begun, "{:#?}", world.transcript);
+            world.kill(&Address::new("127.0.0.1", 6380));
+            world.run(10_000);
+            assert_master(&world, 6381);
+            assert_logged(&world, "+switch-master", 1);
+        }
+    }
+}
+
+#[test]
+fn a_failed_force_ends_and_does_not_advise_itself() {
+    let mut world = running(false, "safe");
+    world.nodes.values_mut().for_each(|node| node.forbidden = vec!["SLAVEOF".into(), "REPLICAOF".into()]);
+    force(&mut world, "");
+    world.run(20_000);
+    assert_master(&world, 6379);
+    assert_logged(&world, "+try-failover", 2);
+    assert_logged(&world, "--force", 0);
+    assert_logged(&world, "start 127.0.0.1:6379", 0);
+}
+
+#[test]
+fn members_stay_only_while_they_acknowledge_in_the_mode() {
+    let sync = SYNC_DISK.replace("sync-disk", "sync");
+    for (bundled, settings, fault, members, degradations) in [
+        (true, SYNC_DISK, ServerFault::CannotPersist, 0, 1),
+        (true, sync.as_str(), ServerFault::CannotPersist, 2, 0),
+        (true, sync.as_str(), ServerFault::Syncing, 0, 1),
+        (false, "safe", ServerFault::Syncing, 0, 0),
+    ] {
+        let mut world = running(bundled, settings);
+        fail(&mut world, &[6380, 6381], fault, 10_000);
+        assert_eq!(world.group_status().sync_set.len(), members, "{settings} {fault:?}");
+        assert_logged(&world, "+degraded", degradations);
+        fail(&mut world, &[6380, 6381], ServerFault::None, 4000);
+        assert_eq!(world.group_status().sync_set.len(), 2, "{settings} {fault:?}");
+    }
+}
+
+#[test]
+fn a_master_with_a_full_disk_is_kept_until_a_replica_can_write() {
+    for (bundled, settings) in [(true, "safe"), (true, SYNC_DISK), (false, "safe")] {
+        let mut world = running(bundled, settings);
+        fail(&mut world, &[6379, 6380, 6381], ServerFault::CannotPersist, 8000);
+        assert_logged(&world, "+try-failover", 0);
+        assert_eq!(world.group_status().situation, "master-cannot-persist");
+        fail(&mut world, &[6381], ServerFault::None, 6000);
+        assert_master(&world, 6381);
+        assert_logged(&world, "+switch-master", 1);
+    }
+}
+
+#[test]
+fn a_replica_with_a_full_disk_replaces_a_dead_master_but_not_a_busy_one() {
+    let mut world = running(true, "safe");
+    fail(&mut world, &[6380, 6381], ServerFault::CannotPersist, 0);
+    fail(&mut world, &[6379], ServerFault::BusyWriting, 4000);
+    assert_logged(&world, "+try-failover", 0);
+    assert_eq!(world.group_status().situation, "failover-refused");
+    world.kill(&Address::new("127.0.0.1", 6379));
+    world.run(2000);
+    assert_master(&world, 6380);
+}
+
+#[test]
+fn a_replica_that_can_write_catches_up_from_one_that_cannot() {
+    let mut world = running(true, "safe");
+    node(&mut world, 6380).backlog_start = Some(1);
+    fail(&mut world, &[6380], ServerFault::CannotPersist, 3000);
+    world.kill(&Address::new("127.0.0.1", 6379));
+    node(&mut world, 6381).offset -= 5;
+    world.run(4000);
+    assert_master(&world, 6381);
+    assert_logged(&world, "+switch-master", 1);
+    assert_logged(&world, "+data-loss-risk", 0);
+}
+
+#[test]
+fn a_stall_shorter_than_down_after_is_not_a_failure() {
+    let stalls: [fn(&mut Node, bool); 3] = [
+        |node, on| node.paused = on,
+        |node, on| (node.paused, node.hidden) = (on, on),
+        |node, on| node.fault = if on { ServerFault::BusyWriting } else { ServerFault::None },
+    ];
+    for (bundled, stall) in [true, false].into_iter().flat_map(|bundled| stalls.map(|stall| (bundled, stall)))
+    {
+        let mut world = running(bundled, "safe");
+        // Each stall starts at another point of the PING interval.
+        for _ in 0..5 {
+            stall(node(&mut world, 6379), true);
+            world.run(970);
+            stall(node(&mut world, 6379), false);
+            world.run(580);
+        }
+        assert_logged(&world, "+sdown master", 0);
+        stall(node(&mut world, 6379), true);
+        world.run(1400);
+        assert_logged(&world, "+try-failover", 1);
+    }
+}
+
+#[test]
+fn the_hang_of_a_bundled_master_is_detected_without_waiting_for_the_next_ping() {
+    for phase in [0, 300, 600, 900] {
+        let mut world = running(true, "safe");
+        let options = vec![("down-after-milliseconds".into(), "4000".into())];
+        world.command(&Command::Set { name: "m".into(), options });
+        world.run(2000 + phase);
+        node(&mut world, 6379).paused = true;
+        world.run(3990);
+        assert_logged(&world, "+sdown master", 0);
+        world.run(250);
+        assert_logged(&world, "+try-failover", 1);
+    }
+}

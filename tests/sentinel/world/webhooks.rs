@@ -1,0 +1,75 @@
+//! The production webhook delivery of each sentinel, with receivers that answer at once.
+
+use super::{Message, World};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use vedette::alerts::delivery::{Action, Answer, Delivery, Input};
+use vedette::alerts::{Files, Target};
+use vedette::config::webhook::WebhookConfig;
+use vedette::stdx::Rng;
+
+#[derive(Default)]
+pub struct Webhooks {
+    senders: BTreeMap<u64, Delivery>,
+    /// The accepted bodies, by the name of the webhook.
+    pub received: BTreeMap<String, Vec<Value>>,
+    /// The status with which all receivers refuse requests.
+    pub failure: Option<u16>,
+}
+
+impl World {
+    /// Effective at the next start of each sentinel.
+    pub fn add_webhook(&mut self, webhook: &WebhookConfig) {
+        self.configs.values_mut().for_each(|config| config.webhooks.push(webhook.clone()));
+        self.webhooks.received.entry(webhook.name.clone()).or_default();
+    }
+
+    pub(super) fn start_delivery(&mut self, id: u64) {
+        let files = Files { key: Some("k".repeat(32)), ..Files::default() };
+        let targets = self.configs[&id].webhooks.iter().map(|config| Target::new(config, &files).unwrap());
+        self.webhooks.senders.insert(id, Delivery::new(String::new(), targets.collect(), Rng::with_seed(id)));
+    }
+
+    pub(super) fn run_delivery(&mut self, id: u64, actions: &[vedette::sentinel::Action]) {
+        use vedette::sentinel::Action::{Emit, Webhook};
+        let (now, mut out) = (self.current_time(), Vec::new());
+        let Some(mut delivery) = self.webhooks.senders.remove(&id) else { return };
+        for action in actions {
+            let input = match action {
+                Emit { event, .. } => Input::Event(event.clone()),
+                Webhook { name, office: Some(office) } => {
+                    Input::Own { webhook: name.clone(), office: office.clone() }
+                }
+                Webhook { name, office: None } => Input::Disown { webhook: name.clone() },
+                _ => continue,
+            };
+            delivery.handle(now, input, &mut out);
+        }
+        if let Some(update) = self.sentinels.get_mut(&id).and_then(|sentinel| sentinel.take_alert_update(now))
+        {
+            delivery.update(now, update, &mut out);
+        }
+        if delivery.next_wakeup().is_some_and(|at| at <= now.mono) {
+            delivery.handle(now, Input::Tick, &mut out);
+        }
+        while !out.is_empty() {
+            match out.remove(0) {
+                Action::Send { webhook, request } => {
+                    if self.webhooks.failure.is_none() {
+                        let body = serde_json::from_slice(&request.body).unwrap();
+                        self.webhooks.received.get_mut(&webhook).unwrap().push(body);
+                    }
+                    let answer =
+                        Answer::Status { code: self.webhooks.failure.unwrap_or(200), retry_after: None };
+                    delivery.handle(now, Input::Answered { webhook, answer }, &mut out);
+                }
+                Action::Progress(progress) => {
+                    self.push(1, id, Message::Input(super::Input::Webhook(progress)))
+                }
+                Action::Notice { .. } => {}
+            }
+        }
+        assert!(delivery.next_wakeup().is_none_or(|at| at > now.mono), "the delivery task would spin");
+        self.webhooks.senders.insert(id, delivery);
+    }
+}

@@ -1,0 +1,237 @@
+//! Checks P16, and that remedies do no harm. It compares what clients and servers experience with what `status` and
+//! the alert receiver show, and knows no rule of the problem list.
+
+use super::{Count, Counts};
+use crate::simulation::SECOND;
+use crate::simulation::cluster::{Key, group_name};
+use std::collections::{BTreeMap, BTreeSet};
+use vedette::model::problems::{Problem, Severity};
+
+type Verdict = Result<(), String>;
+
+/// P16 allows down-after plus this time.
+const REPORT_US: u64 = 10 * SECOND;
+/// Clients notice the end of an outage later than the sentinels, so a report may be missing for this long. The checks
+/// begin earlier by the same time, which keeps the deadline.
+const LAG_US: u64 = 3 * SECOND;
+/// An alert that recurs stays open this much longer, so that a flapping problem pages once.
+pub const RECURRENCE_US: u64 = 30 * SECOND;
+/// A key counts as served after this long without an interruption. A longer interruption is more than a switchover.
+const STEADY_US: u64 = 5 * SECOND;
+/// Longer than a request to a working master takes.
+const REQUEST_US: u64 = SECOND / 2;
+pub const NO_MAJORITY: &str = "no-majority";
+
+/// A true state of the world that P16 requires to be reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Impairment {
+    WritesFail,
+    /// The group was deployed with replicas, and none replicates.
+    NoReplica,
+    /// A server reports that it cannot write its files.
+    DiskFails,
+    /// A running server has no connection from any sentinel.
+    Unsupervised,
+    NoMajority,
+}
+
+/// An impairment, and the group that has it.
+pub type Finding = (Impairment, Option<usize>);
+
+/// An incident at the receiver.
+#[derive(Clone, Debug)]
+pub struct Alert {
+    /// Empty for a cluster or the fleet.
+    pub group: String,
+    pub kind: String,
+    pub has_recurred: bool,
+}
+
+pub struct Observation {
+    /// Without `WritesFail`, which follows from the clients' history.
+    pub findings: BTreeSet<Finding>,
+    /// No fault is active, every process runs, and every replica replicates.
+    pub is_intact: bool,
+    /// By running sentinel and its life, the problems that make it report the fleet as unhealthy.
+    pub statuses: BTreeMap<(usize, u64), Vec<Problem>>,
+    /// By deduplication key.
+    pub alerts: BTreeMap<String, Alert>,
+    /// By key, the group that owns its slot.
+    pub owners: Vec<usize>,
+}
+
+#[derive(Clone, Default)]
+struct KeyHistory {
+    /// The first attempt since the last acknowledgement.
+    waiting_since_us: Option<u64>,
+    served_since_us: u64,
+    /// The last remedy that was applied while the key was served.
+    remedy: Option<String>,
+}
+
+#[derive(Default)]
+pub struct HealthChecker {
+    pub down_after_us: u64,
+    keys: BTreeMap<Key, KeyHistory>,
+    findings_since_us: BTreeMap<Finding, u64>,
+    /// Findings that a status or the receiver lacks.
+    omitted_since_us: BTreeMap<Finding, u64>,
+    running_since_us: BTreeMap<(usize, u64), u64>,
+    /// Open alerts for whose group no status has a problem.
+    unfounded_since_us: BTreeMap<String, u64>,
+    impaired_us: u64,
+    reported: BTreeSet<Finding>,
+}
+
+/// Keeps the start times of the `current` items, and drops all others.
+pub fn track<T: Ord>(since_us: &mut BTreeMap<T, u64>, current: impl IntoIterator<Item = T>, now_us: u64) {
+    let earlier = std::mem::take(since_us);
+    for item in current {
+        let start_us = earlier.get(&item).copied().unwrap_or(now_us);
+        since_us.insert(item, start_us);
+    }
+}
+
+/// A lost majority covers every group, because such a sentinel cannot know their masters.
+fn covers(problem: &Problem, (impairment, group): Finding) -> bool {
+    let is_about_group = group.is_some_and(|group| match &problem.group {
+        Some(name) => *name == group_name(group),
+        None => problem.cluster.is_some() && impairment == Impairment::WritesFail,
+    });
+    let is_severe_enough = impairment != Impairment::WritesFail || problem.severity == Severity::Critical;
+    problem.kind == NO_MAJORITY || (is_about_group && is_severe_enough)
+}
+
+/// I38 and I39.
+fn check_reported(finding: Finding, sentinel: usize, problems: &[Problem], seen: &Observation) -> Verdict {
+    let (impairment, subject) = (finding.0, finding.1.map_or("the fleet".into(), group_name));
+    if !problems.iter().any(|problem| covers(problem, finding)) {
+        let listed: Vec<_> = problems.iter().map(|problem| (&problem.key, problem.severity)).collect();
+        return Err(format!("I38: {subject} has {impairment:?}, and s{} lists {listed:?}", sentinel + 1));
+    }
+    let covering = || seen.statuses.values().flatten().filter(|problem| covers(problem, finding));
+    let is_relevant = |alert: &Alert| match alert.group.as_str() {
+        "" => alert.kind == NO_MAJORITY || covering().any(|problem| problem.kind == alert.kind),
+        name => name == subject,
+    };
+    if !seen.alerts.values().any(is_relevant) {
+        return Err(format!(
+            "I39: {subject} has {impairment:?}, and the open alerts are {:?}",
+            seen.alerts.keys()
+        ));
+    }
+    Ok(())
+}
+
+impl HealthChecker {
+    pub fn deadline_us(&self) -> u64 {
+        self.down_after_us + REPORT_US
+    }
+
+    pub fn record_attempt(&mut self, key: Key, now_us: u64) {
+        self.keys.entry(key).or_default().waiting_since_us.get_or_insert(now_us);
+    }
+
+    pub fn record_acknowledgement(&mut self, key: Key, now_us: u64) {
+        let history = self.keys.entry(key).or_default();
+        if history.waiting_since_us.take().is_some_and(|since_us| now_us > since_us + REQUEST_US) {
+            history.served_since_us = now_us;
+        }
+    }
+
+    pub fn record_remedy(&mut self, remedy: &str, now_us: u64, counts: &mut Counts) {
+        for history in self.keys.values_mut() {
+            if !history.has_waited(REQUEST_US, now_us) && now_us > history.served_since_us + STEADY_US {
+                history.remedy = Some(remedy.to_owned());
+                counts.increase(Count::ServedDuringRemedy, 1);
+            }
+        }
+    }
+
+    pub fn unserved_key(&self, now_us: u64) -> Option<Key> {
+        self.keys.iter().find(|(_, history)| history.has_waited(REQUEST_US, now_us)).map(|(key, _)| *key)
+    }
+
+    pub fn has_findings(&self) -> bool {
+        !self.findings_since_us.is_empty()
+    }
+
+    pub fn check(&mut self, now_us: u64, seen: &Observation, counts: &mut Counts) -> Verdict {
+        track(&mut self.findings_since_us, seen.findings.iter().copied(), now_us);
+        track(&mut self.running_since_us, seen.statuses.keys().copied(), now_us);
+        let failing_writes = self.keys.iter().filter_map(|(key, history)| {
+            Some(((Impairment::WritesFail, Some(seen.owners[*key])), history.waiting_since_us?))
+        });
+        let all: Vec<(Finding, u64)> = failing_writes.chain(self.findings_since_us.clone()).collect();
+        let mut omissions = BTreeMap::new();
+        for (finding, since_us) in all {
+            let witnesses = seen.statuses.iter().filter(|(process, _)| {
+                now_us + LAG_US >= since_us.max(self.running_since_us[process]) + self.deadline_us()
+            });
+            let verdicts = Vec::from_iter(
+                witnesses.map(|((index, _), problems)| check_reported(finding, *index, problems, seen)),
+            );
+            if let Some(Err(text)) = verdicts.iter().find(|verdict| verdict.is_err()) {
+                omissions.insert(finding, text.clone());
+            } else if !verdicts.is_empty() && self.reported.insert(finding) {
+                counts.increase(Count::Reported(finding.0), 1);
+            }
+        }
+        track(&mut self.omitted_since_us, omissions.keys().copied(), now_us);
+        if let Some((finding, _)) =
+            self.omitted_since_us.iter().find(|(_, since_us)| now_us >= **since_us + LAG_US)
+        {
+            return Err(omissions[finding].clone());
+        }
+        self.check_ended(now_us, seen)?;
+        self.check_remedies_did_no_harm(now_us)
+    }
+
+    /// I40.
+    fn check_ended(&mut self, now_us: u64, seen: &Observation) -> Verdict {
+        let problems = || seen.statuses.values().flatten();
+        if !seen.is_intact || self.has_findings() || self.unserved_key(now_us).is_some() {
+            self.impaired_us = now_us;
+        }
+        // A problem with a command may wait for a decision, such as that an old address is gone for good.
+        if now_us > self.impaired_us + self.deadline_us()
+            && let Some(Problem { key, evidence, .. }) =
+                problems().find(|problem| problem.commands.is_empty())
+        {
+            return Err(format!("I40: everything works, and status still lists {key}: {evidence}"));
+        }
+        let is_founded = |alert: &Alert| {
+            problems().any(|problem| {
+                problem.kind == NO_MAJORITY || problem.group.as_deref().unwrap_or("") == alert.group
+            })
+        };
+        let unfounded =
+            seen.alerts.iter().filter(|(_, alert)| !seen.statuses.is_empty() && !is_founded(alert));
+        track(&mut self.unfounded_since_us, unfounded.map(|(key, _)| key.clone()), now_us);
+        for (key, since_us) in &self.unfounded_since_us {
+            let extra_us = if seen.alerts[key].has_recurred { RECURRENCE_US } else { 0 };
+            if now_us > since_us + self.deadline_us() + extra_us {
+                return Err(format!("I40: the alert {key} stays open after its problem has ended"));
+            }
+        }
+        Ok(())
+    }
+
+    /// I43. No fault begins after the first remedy, so only a remedy can have stopped the writes.
+    fn check_remedies_did_no_harm(&self, now_us: u64) -> Verdict {
+        for (key, history) in &self.keys {
+            if let Some(remedy) = &history.remedy
+                && history.has_waited(self.down_after_us + STEADY_US, now_us)
+            {
+                return Err(format!("I43: key {key} was served until the remedy `{remedy}`"));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl KeyHistory {
+    fn has_waited(&self, duration_us: u64, now_us: u64) -> bool {
+        self.waiting_since_us.is_some_and(|since_us| now_us > since_us + duration_us)
+    }
+}

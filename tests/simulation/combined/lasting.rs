@@ -1,0 +1,81 @@
+//! Draws the combined worlds that end with faults which stay until the operator acts.
+
+use super::draw::pick;
+use super::{CombinedPlan, Preference};
+use crate::simulation::cluster::ClusterPlan;
+use crate::simulation::cluster::draw::fault;
+use crate::simulation::schedule::{Fault, Kind, Plan, When, Who};
+use vedette::stdx::Rng;
+
+const FOR_SERVERS: &[Kind] = &[
+    Kind::Destroy,
+    Kind::Destroy,
+    Kind::Destroy,
+    Kind::Kill,
+    Kind::Pause,
+    Kind::CutSentinels,
+    Kind::CutReplication,
+    Kind::IsolateWithClients,
+    Kind::LossyHost,
+];
+const FOR_BUNDLED_SERVERS: &[Kind] = &[Kind::DiskFull, Kind::DiskFull, Kind::Maxmemory, Kind::SwapAddresses];
+const FOR_SENTINELS: &[Kind] = &[Kind::Destroy, Kind::Destroy, Kind::Kill, Kind::IsolateWithClients];
+
+impl Plan {
+    pub fn lasting(seed: u64) -> Self {
+        let (plan, rng) = (Plan::combined(seed), &mut Rng::with_seed(seed ^ 0x1f83_d9ab_fb41_bd6b));
+        let operator = Some(pick(rng, &[Preference::Repairs, Preference::Commands]));
+        // A simulated cache frees memory only after a command, so it refuses some writes without any fault.
+        let combined =
+            plan.combined.clone().map(|combined| CombinedPlan { operator, is_cache: false, ..combined });
+        Plan { chaos_ms: plan.chaos_ms / 2, combined, ..plan }
+    }
+}
+
+pub(super) fn draw(plan: &Plan, cluster: &ClusterPlan, rng: &mut Rng) -> Vec<Fault> {
+    let mut faults = Vec::new();
+    // The earlier faults may or may not have been overcome.
+    let mut at_ms = pick(rng, &[100, 2_000, 3_000]);
+    for _ in 0..pick(rng, &[1, 1, 2, 2, 3]) {
+        let (kind, targets) = if rng.u32(0..4) == 0 {
+            draw_for_sentinels(plan, rng)
+        } else {
+            draw_for_servers(plan, cluster, rng)
+        };
+        let size = match kind {
+            Kind::LossyHost => pick(rng, &[10, 30, 60]),
+            Kind::Kill => 0,
+            _ => rng.i64(0..2),
+        };
+        let for_ms = if kind == Kind::SwapAddresses { rng.u64(1..1_000) } else { 0 };
+        faults.extend(
+            targets
+                .into_iter()
+                .map(|who| Fault { when: When::Lasting, ..fault(at_ms, for_ms, kind, who, size) }),
+        );
+        at_ms += pick(rng, &[0, 1, 3]) * rng.u64(..plan.down_after_ms);
+    }
+    faults
+}
+
+fn draw_for_sentinels(plan: &Plan, rng: &mut Rng) -> (Kind, Vec<Who>) {
+    let spared = rng.usize(..plan.sentinels);
+    let majority = (0..plan.sentinels).filter(|index| *index != spared).map(Who::Sentinel).collect();
+    (pick(rng, FOR_SENTINELS), if rng.u32(0..4) == 0 { vec![Who::Leader] } else { majority })
+}
+
+fn draw_for_servers(plan: &Plan, cluster: &ClusterPlan, rng: &mut Rng) -> (Kind, Vec<Who>) {
+    let kind = pick(rng, &[FOR_SERVERS, if plan.bundled { FOR_BUNDLED_SERVERS } else { &[] }].concat());
+    let node = rng.usize(..plan.nodes);
+    let group = cluster.nodes_of(cluster.group_of(node));
+    let targets = match rng.u32(0..4) {
+        _ if matches!(kind, Kind::SwapAddresses | Kind::LossyHost) => {
+            vec![pick(rng, &[Who::Master, Who::Node(node)])]
+        }
+        0 => vec![Who::Master],
+        1 => vec![Who::Node(node)],
+        2 if group.len() > 1 => group.filter(|other| *other != node).map(Who::Node).collect(),
+        _ => group.map(Who::Node).collect(),
+    };
+    (kind, targets)
+}

@@ -1,0 +1,121 @@
+//! Runs the production delivery core beside each sentinel, and models a PagerDuty service that all of them reach.
+
+use crate::simulation::combined::health::Alert;
+use crate::simulation::combined::{Count, Defect};
+use crate::simulation::world::World;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use vedette::alerts::delivery::{Action, Answer, Delivery, Input};
+use vedette::alerts::{Files, Target};
+use vedette::sentinel;
+use vedette::stdx::Rng;
+
+const WEBHOOKS: &str =
+    ", webhooks: [{ name: pager, format: pagerduty, url: \"https://pager.invalid/\", key-file: /nowhere }]";
+/// Begins the key of an alert about a past event, which only a person resolves.
+const EVENT_KEY_PREFIX: &str = "evt_";
+
+struct Sender {
+    life: u64,
+    delivery: Delivery,
+    /// Handled at the next probe, so a sentinel can die with a request in flight.
+    inputs: Vec<Input>,
+}
+
+#[derive(Default)]
+pub(super) struct Pager {
+    /// By sentinel.
+    senders: BTreeMap<usize, Sender>,
+    pub(super) open: BTreeMap<String, Alert>,
+    resolved: BTreeSet<String>,
+}
+
+impl World {
+    pub(in crate::simulation::world) fn webhook_config(&self) -> &str {
+        if self.has_lasting_faults() { WEBHOOKS } else { "" }
+    }
+
+    fn pager(&mut self) -> &mut Pager {
+        &mut self.combined_mut().pager
+    }
+
+    fn sender(&mut self, index: usize) -> &mut Sender {
+        let life = self.sentinels[index].life;
+        if self.pager().senders.get(&index).is_none_or(|sender| sender.life != life) {
+            let files = Files { key: Some("k".repeat(32)), ..Files::default() };
+            let target = Target::new(&self.config(index).webhooks[0], &files).expect("the webhook is valid");
+            let delivery = Delivery::new(String::new(), vec![target], Rng::with_seed(self.plan.seed ^ life));
+            self.pager().senders.insert(index, Sender { life, delivery, inputs: Vec::new() });
+        }
+        self.pager().senders.get_mut(&index).expect("it was just inserted")
+    }
+
+    pub(in crate::simulation::world) fn forward_to_delivery(
+        &mut self,
+        index: usize,
+        action: &sentinel::Action,
+    ) {
+        let input = match action {
+            _ if !self.has_lasting_faults() => return,
+            sentinel::Action::Emit { event, .. } => Input::Event(event.clone()),
+            sentinel::Action::Webhook { name, office: Some(office) } => {
+                Input::Own { webhook: name.clone(), office: office.clone() }
+            }
+            sentinel::Action::Webhook { name, office: None } => Input::Disown { webhook: name.clone() },
+            _ => return,
+        };
+        self.sender(index).inputs.push(input);
+    }
+
+    pub(super) fn deliver_alerts(&mut self) {
+        for index in self.running_sentinels() {
+            let now = self.sentinel_now(index);
+            let update = self.sentinels[index].core.as_mut().and_then(|core| core.take_alert_update(now));
+            let (Sender { delivery, inputs, .. }, mut actions) = (self.sender(index), Vec::new());
+            inputs.extend(delivery.next_wakeup().filter(|at| *at <= now.mono).map(|_| Input::Tick));
+            inputs.drain(..).for_each(|input| delivery.handle(now, input, &mut actions));
+            if let Some(update) = update {
+                delivery.update(now, update, &mut actions);
+            }
+            for action in actions {
+                match action {
+                    Action::Send { webhook, request } => {
+                        self.receive_alert(
+                            index,
+                            &serde_json::from_slice(&request.body).expect("the body is JSON"),
+                        );
+                        let answer = Answer::Status { code: 202, retry_after: None };
+                        self.sender(index).inputs.push(Input::Answered { webhook, answer });
+                    }
+                    Action::Progress(progress) => self.input(index, sentinel::Input::Webhook(progress)),
+                    Action::Notice { text, .. } => self.note(format!("s{}: {text}", index + 1)),
+                }
+            }
+        }
+    }
+
+    fn receive_alert(&mut self, from: usize, body: &Value) {
+        let text =
+            |pointer: &str| body.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
+        let (key, action, kind) =
+            (text("/dedup_key"), text("/event_action"), text("/payload/custom_details/kind"));
+        let is_trigger = action == "trigger";
+        if self.has_defect(if is_trigger { Defect::NoTriggers } else { Defect::NoResolves }) {
+            return;
+        }
+        self.note(format!("pager: s{} sends {action} {key} {kind}", from + 1));
+        if is_trigger && self.is_calm() {
+            self.checkers.fail(format!("I41: a world without faults pages: {}", text("/payload/summary")));
+        } else if is_trigger && !key.starts_with(EVENT_KEY_PREFIX) {
+            let alert = Alert {
+                group: text("/payload/group"),
+                kind,
+                has_recurred: self.pager().resolved.contains(&key),
+            };
+            self.pager().open.insert(key, alert);
+        } else if self.pager().open.remove(&key).is_some() {
+            self.pager().resolved.insert(key);
+            self.checker().counts.increase(Count::ResolvedAlerts, 1);
+        }
+    }
+}

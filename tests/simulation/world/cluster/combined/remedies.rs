@@ -1,0 +1,252 @@
+//! The operator at the end of a world with lasting faults, and I42: the printed remedies restore the service.
+//!
+//! The operator knows which hosts are gone for good, and takes everything else from `status`.
+
+use super::Combined;
+use super::environment::Damage;
+use crate::simulation::SECOND;
+use crate::simulation::cluster::group_named;
+use crate::simulation::combined::health::{NO_MAJORITY, RECURRENCE_US, track};
+use crate::simulation::combined::{Count, Preference, Repair};
+use crate::simulation::network::Host;
+use crate::simulation::world::World;
+use std::collections::BTreeMap;
+use vedette::model::Address;
+use vedette::model::problems::{Problem, Severity};
+
+/// The operator gives a new problem this long to end by itself, and a step this long to work.
+const WAIT_US: u64 = 4 * SECOND;
+/// The operator gives up after this long without a step to take. A server can wait 60 s before it writes a file again.
+const IDLE_MAX_US: u64 = 70 * SECOND;
+/// A command can be refused during an election or a failover.
+const ATTEMPTS_MAX: u32 = 3;
+/// `vedette replica forget` repeats its request for this long.
+const FORGET_TIMEOUT_US: u64 = 90 * SECOND;
+
+/// Each repair, and the words of which a remedy must contain one to ask for it.
+const REPAIRS: [(Repair, &[&str]); 6] = [
+    (Repair::Network, &["network"]),
+    (Repair::Start, &["start "]),
+    (Repair::Wipe, &["to discard the data"]),
+    (Repair::Disk, &["disk"]),
+    (Repair::Memory, &["maxmemory"]),
+    (Repair::Replace, &["add a replica", "add a new replica", "empty directory"]),
+];
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    Repairs(Vec<(Host, Repair)>),
+    Command(String),
+    /// Removes the group, and adds it with this running master.
+    AddAgain(String, Address),
+    /// A server that the sentinels have not found at its new address starts at the one that the remedy names.
+    MoveBack(usize, Address),
+}
+
+impl Step {
+    fn attempts_max(&self) -> u32 {
+        match self {
+            Step::Command(line) if line.starts_with("vedette replica forget") => {
+                (FORGET_TIMEOUT_US / WAIT_US) as u32
+            }
+            _ => ATTEMPTS_MAX,
+        }
+    }
+}
+
+#[derive(Default)]
+struct Progress {
+    /// By group, since when it has had a problem without a step being taken.
+    waiting_since_us: BTreeMap<Option<String>, u64>,
+    attempts: BTreeMap<Step, u32>,
+    last_step_us: u64,
+}
+
+/// These two remedies depend on the operator's judgement of the server, so they are only in the text.
+fn master_to_add(problem: &Problem) -> Option<Address> {
+    if problem.remedy.contains("add the group again") {
+        return problem.servers.first().cloned();
+    }
+    problem.remedy.split_once("then vedette group add ")?.1.split(' ').nth(1)?.parse().ok()
+}
+
+impl World {
+    pub(super) fn follow_remedies(&mut self) {
+        // The faults must first last long enough for P16 to apply.
+        let start_us = self.now_us + self.combined().health.deadline_us() + 2 * SECOND;
+        let mut progress = Progress { last_step_us: start_us, ..Progress::default() };
+        self.run_until(start_us - WAIT_US - SECOND);
+        let mut was_restored = false;
+        while !self.checkers.failed() {
+            self.run_until(self.now_us + SECOND);
+            self.take_steps(&mut progress);
+            let blocker = self.service_blocker();
+            let is_restored = blocker.is_none() && self.combined().pager.open.is_empty();
+            if is_restored && was_restored {
+                let count = match progress.attempts.is_empty() {
+                    _ if self.is_calm() => Count::CalmWorlds,
+                    true => Count::RestoredWithoutOperator,
+                    false => Count::RestoredByRemedies,
+                };
+                return self.checker().counts.increase(count, 1);
+            }
+            was_restored = is_restored;
+            let idle_max_us = IDLE_MAX_US + if blocker.is_none() { RECURRENCE_US } else { 0 };
+            if !is_restored && self.now_us > progress.last_step_us + idle_max_us {
+                self.note_problems();
+                let reason = blocker.unwrap_or_else(|| "an alert is open".into());
+                self.checkers.fail(format!("I42: no remedy is left, and {reason}"));
+            }
+        }
+    }
+
+    fn service_blocker(&mut self) -> Option<String> {
+        let problem =
+            self.running_sentinels().into_iter().find_map(|index| self.problems_at(index).into_iter().next());
+        let has_master =
+            |group: usize| self.cluster().plan.nodes_of(group).any(|node| self.is_committed_master(node));
+        let health = &self.combined().health;
+        problem
+            .map(|problem| format!("status lists {}", problem.key))
+            .or_else(|| health.unserved_key(self.now_us).map(|key| format!("key {key} cannot be written")))
+            .or_else(|| health.has_findings().then(|| "protection is not in force".into()))
+            .or_else(|| {
+                (!self.groups_in_use().into_iter().all(has_master)).then(|| "a group has no master".into())
+            })
+    }
+
+    /// Takes at most one step for each group, and one for the fleet.
+    fn take_steps(&mut self, progress: &mut Progress) {
+        let mut statuses: Vec<_> =
+            self.running_sentinels().into_iter().map(|index| (index, self.problems_at(index))).collect();
+        self.rng.shuffle(&mut statuses);
+        let lacks_majority =
+            |problems: &[Problem]| problems.iter().any(|problem| problem.kind == NO_MAJORITY);
+        let best =
+            statuses.into_iter().min_by_key(|(_, problems)| (problems.is_empty(), lacks_majority(problems)));
+        let Some((via, mut problems)) = best else { return };
+        if lacks_majority(&problems) {
+            // The status says that its other details may be stale.
+            problems.retain(|problem| problem.kind == NO_MAJORITY);
+        }
+        track(
+            &mut progress.waiting_since_us,
+            problems.iter().map(|problem| problem.group.clone()),
+            self.now_us,
+        );
+        for problem in &problems {
+            if self.now_us < progress.waiting_since_us[&problem.group] + WAIT_US {
+                continue;
+            }
+            let attempts = |step: &Step| progress.attempts.get(step).copied().unwrap_or(0);
+            let steps =
+                self.steps_for(problem).into_iter().filter(|step| attempts(step) < step.attempts_max());
+            let Some(step) = steps.min_by_key(attempts) else { continue };
+            self.note(format!("operator reads {}: {} {}", problem.key, problem.evidence, problem.remedy));
+            self.take_step(via, &step);
+            *progress.attempts.entry(step).or_default() += 1;
+            progress.waiting_since_us.insert(problem.group.clone(), self.now_us);
+            progress.last_step_us = self.now_us;
+        }
+    }
+
+    /// What the remedy offers, in the operator's order of preference.
+    fn steps_for(&mut self, problem: &Problem) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for line in &problem.commands {
+            if let Err(error) = vedette::cli::check_command_line(line) {
+                self.checkers.fail(format!("I42: {} prints `{line}`: {error}", problem.key));
+            } else if self.is_applicable(line) {
+                steps.push(Step::Command(line.clone()));
+            }
+        }
+        let repairs = self.repairs_for(problem);
+        if !repairs.is_empty() {
+            let prefers_repairs = self.combined().plan.operator == Some(Preference::Repairs);
+            steps.insert(if prefers_repairs { 0 } else { steps.len() }, Step::Repairs(repairs));
+        }
+        if problem.severity == Severity::Critical && problem.remedy.contains("Start ") {
+            for address in problem.servers.iter().filter(|address| self.node_at(address).is_none()) {
+                let is_unknown = |node: &usize| {
+                    !self.is_destroyed(self.node_host(*node))
+                        && self
+                            .newest_ledger()
+                            .is_some_and(|ledger| ledger.group_of(&self.nodes[*node].node.address).is_none())
+                };
+                steps.extend(
+                    self.last_node_at(address)
+                        .filter(is_unknown)
+                        .map(|node| Step::MoveBack(node, address.clone())),
+                );
+            }
+        }
+        let master = master_to_add(problem)
+            .filter(|master| self.node_at(master).is_some_and(|node| self.nodes[node].node.alive));
+        steps.extend(problem.group.clone().zip(master).map(|(name, master)| Step::AddAgain(name, master)));
+        steps
+    }
+
+    fn repairs_for(&mut self, problem: &Problem) -> Vec<(Host, Repair)> {
+        let remedy = problem.remedy.to_lowercase();
+        let asked = REPAIRS.iter().filter(|(_, words)| words.iter().any(|word| remedy.contains(word)));
+        let mut repairs = Vec::new();
+        for &(repair, _) in asked {
+            for host in 0..self.node_host(self.plan.nodes) {
+                if self.names_host(problem, host, repair) && self.needs_repair(host, repair) {
+                    repairs.push((host, repair));
+                }
+            }
+        }
+        repairs
+    }
+
+    fn names_host(&self, problem: &Problem, host: Host, repair: Repair) -> bool {
+        let Some(node) = host.checked_sub(self.sentinels.len()) else {
+            return problem.kind == NO_MAJORITY || problem.servers.contains(&self.joining.address(host));
+        };
+        let is_in_group = problem.group.as_deref().and_then(group_named) == Some(self.group_of(node));
+        let is_implied = match repair {
+            // A new server has no name yet.
+            Repair::Replace => true,
+            // The link of a named replica has two ends.
+            Repair::Network => {
+                (!problem.servers.is_empty() || problem.remedy.contains("and the master"))
+                    && self.is_committed_master(node)
+            }
+            _ => problem.remedy.contains("every server"),
+        };
+        (is_in_group && is_implied)
+            || problem.servers.iter().any(|address| self.last_node_at(address) == Some(node))
+    }
+
+    fn take_step(&mut self, via: usize, step: &Step) {
+        let description = match step {
+            Step::Command(line) => line.clone(),
+            Step::AddAgain(name, master) => format!("add {name} again at {master}"),
+            Step::MoveBack(node, address) => format!("start n{} at {address}", node + 1),
+            Step::Repairs(repairs) => Vec::from_iter(
+                repairs.iter().map(|(host, repair)| format!("{repair:?} {}", self.host_name(*host))),
+            )
+            .join(", "),
+        };
+        self.note(format!("operator: {description}"));
+        let now_us = self.now_us;
+        let Combined { health, checker, .. } = self.combined_mut();
+        health.record_remedy(&description, now_us, &mut checker.counts);
+        match step {
+            Step::Command(line) => self.run_command_line(via, line),
+            Step::AddAgain(name, master) => self.replace_group(via, name, Some(master.clone())),
+            Step::MoveBack(node, address) => {
+                self.checker().counts.increase(Count::MovedBack, 1);
+                self.crash(*node, Damage::None, SECOND / 10);
+                self.nodes[*node].node.address = address.clone();
+            }
+            Step::Repairs(repairs) => {
+                for &(host, repair) in repairs {
+                    self.checker().counts.increase(Count::Repaired(repair), 1);
+                    self.repair(host, repair);
+                }
+            }
+        }
+    }
+}

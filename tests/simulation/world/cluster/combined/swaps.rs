@@ -1,0 +1,43 @@
+//! Servers that restart at each other's addresses.
+
+use super::environment::Damage;
+use crate::simulation::schedule::{Fault, Kind};
+use crate::simulation::world::{MS, World};
+
+/// The longest time for which a replaced pod is down.
+const POD_RESTART_MAX_US: u64 = 300 * MS;
+
+impl World {
+    /// Injects [`Kind::SwapAddresses`] or [`Kind::StaleDns`].
+    pub(super) fn rotate_addresses(&mut self, node: usize, fault: &Fault) {
+        let (for_us, keeps_names) = (fault.for_ms * MS, fault.kind == Kind::StaleDns);
+        let down_us = if keeps_names { POD_RESTART_MAX_US.min(for_us) } else { for_us };
+        let others = self.rotation_partners(node, fault.size);
+        self.crash(node, Damage::None, down_us);
+        for other in others {
+            self.crash(other, Damage::None, down_us / 2);
+            match keeps_names {
+                true => self.swap_ip_addresses([node, other], for_us),
+                false => self.swap_addresses(node, other),
+            }
+        }
+    }
+
+    fn rotation_partners(&self, node: usize, size: i64) -> Vec<usize> {
+        let (group, all) = (self.group_servers(node), self.plan.nodes);
+        match size {
+            0 => vec![if node + 1 < group.end { node + 1 } else { group.start }],
+            1 => vec![(node + group.len().min(all - 1)) % all],
+            _ => vec![(node + 1) % all, (node + 2) % all],
+        }
+    }
+
+    fn swap_addresses(&mut self, node: usize, other: usize) {
+        let Ok([a, b]) = self.nodes.get_disjoint_mut([node, other]) else { return };
+        std::mem::swap(&mut a.node.address, &mut b.node.address);
+        // A sentinel's connection is known by address and run, and must not continue with the other server.
+        let run = a.node.run.max(b.node.run);
+        (a.node.run, b.node.run) = (run, run);
+        self.note(format!("n{} and n{} swap their addresses", node + 1, other + 1));
+    }
+}
