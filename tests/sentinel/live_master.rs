@@ -41,6 +41,15 @@ fn assert_logged(world: &World, text: &str, times: usize) {
     assert_eq!(count, times, "{text}: {:#?}", world.transcript);
 }
 
+#[track_caller]
+fn run_until_logged(world: &mut World, text: &str) {
+    let is_logged = (0..10_000).any(|_| {
+        world.run(1);
+        world.transcript.iter().any(|line| line.contains(text))
+    });
+    assert!(is_logged, "{text}: {:#?}", world.transcript);
+}
+
 #[test]
 fn force_finishes_when_no_replica_can_catch_up() {
     for bundled in [true, false] {
@@ -76,16 +85,28 @@ fn force_continues_with_another_replica_when_the_first_choice_fails() {
         for trigger in ["<- CLIENT PAUSE", "6380 <- "] {
             let mut world = running(bundled, "safe");
             force(&mut world, "");
-            let has_begun = (0..1000).any(|_| {
-                world.run(1);
-                world.transcript.iter().any(|line| line.contains(trigger))
-            });
-            assert!(has_begun, "{:#?}", world.transcript);
+            run_until_logged(&mut world, trigger);
             world.kill(&Address::new("127.0.0.1", 6380));
             world.run(10_000);
             assert_master(&world, 6381);
             assert_logged(&world, "+switch-master", 1);
         }
+    }
+}
+
+#[test]
+fn a_new_leader_retries_a_forced_failover() {
+    for bundled in [true, false] {
+        let mut world = running(bundled, "safe");
+        force(&mut world, "");
+        run_until_logged(&mut world, "6380 <- ");
+        world.kill(&Address::new("127.0.0.1", 6380));
+        run_until_logged(&mut world, "-failover-abort");
+        world.isolate(world.leader());
+        world.stop_leader();
+        world.run(10_000);
+        assert_master(&world, 6381);
+        assert_logged(&world, "+switch-master", 1);
     }
 }
 

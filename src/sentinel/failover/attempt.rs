@@ -6,7 +6,7 @@
 //! selection.
 
 use super::external::{self, Change};
-use super::forced::ForcedRetry;
+use super::forced;
 use super::loss::OffsetHistory;
 use super::pre_hook::HookCall;
 use super::retry::RetryState;
@@ -48,31 +48,23 @@ pub(crate) struct FailoverRunner {
     attempt: Option<FailoverAttempt>,
     /// The epoch of a failover that was open when this node became leader.
     inherited: Option<Epoch>,
-    /// Kept from the abort of a forced attempt until the next attempt begins.
-    forced_retry: Option<ForcedRetry>,
 }
 
 impl FailoverRunner {
     pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output, deps: &mut Dependencies) {
         let Some(failover) = &view.group.failover else {
             self.attempt = None;
-            if let Some(retry) = &self.forced_retry {
-                retry.begin(view, out);
-            }
-            return;
+            return forced::begin_retry(view, out);
         };
         self.attempt.take_if(|attempt| attempt.epoch != failover.epoch);
-        let attempt = self.attempt.get_or_insert_with(|| FailoverAttempt {
-            continues: self.forced_retry.take().filter(|retry| retry.is_continued_by(failover)),
-            ..FailoverAttempt::new(failover, view.now, view.group_round_trip())
-        });
+        let attempt = self
+            .attempt
+            .get_or_insert_with(|| FailoverAttempt::new(failover, view.now, view.group_round_trip()));
         attempt.inherited = self.inherited == Some(failover.epoch);
         if attempt.phase != failover.phase {
             attempt.phase = failover.phase;
             attempt.since = view.now;
             attempt.sent.clear();
-            // An abort that was proposed in the previous phase did not take effect.
-            attempt.aborted = None;
         }
         out.check_again_at(view.now + RECHECK_INTERVAL);
         match failover.phase {
@@ -80,9 +72,6 @@ impl FailoverRunner {
             Phase::Promoted => attempt.promote(view, out, deps.lease, failover),
             Phase::Switched => attempt.finish_switch(view, out, deps.reconciler, failover),
         }
-        self.forced_retry = attempt
-            .aborted
-            .and_then(|kind| ForcedRetry::after(attempt.continues.as_ref(), view.group, failover, kind));
         if std::mem::take(&mut attempt.needs_backoff) {
             deps.retry.back_off(view.now);
         }
@@ -121,10 +110,6 @@ pub(crate) struct FailoverAttempt {
     pub(super) since: Instant,
     /// When the replicas were first told to stop. A hook or a handover may have taken any time before that.
     pub(super) freeze_began: Option<Instant>,
-    /// Set if this attempt repeats a forced failover.
-    pub(super) continues: Option<ForcedRetry>,
-    /// The last abort that was proposed in this phase.
-    aborted: Option<AbortKind>,
     pub(super) frozen: BTreeMap<Address, FrozenReplica>,
     pub(super) sent: BTreeMap<Address, SendTimes>,
     /// The group's longest round-trip time when this attempt began. It is not updated, so that timeouts
@@ -161,8 +146,6 @@ impl FailoverAttempt {
             phase: failover.phase,
             since: now,
             freeze_began: None,
-            continues: None,
-            aborted: None,
             frozen: BTreeMap::new(),
             sent: BTreeMap::new(),
             round_trip,
@@ -226,7 +209,6 @@ impl FailoverAttempt {
         kind: AbortKind,
         reason: impl Into<String>,
     ) {
-        self.aborted = Some(kind);
         if !matches!(kind, AbortKind::RolledBack | AbortKind::CaughtUp) {
             self.needs_backoff = true;
         }
@@ -282,7 +264,10 @@ impl FailoverAttempt {
             return;
         }
         // A retry commits no standby, so that it can choose among all replicas.
-        if failover.cause.planned() && !self.skips_standby() && self.switch_over(view, out, deps, failover) {
+        if failover.cause.planned()
+            && !self.skips_standby(failover)
+            && self.switch_over(view, out, deps, failover)
+        {
             return;
         }
         if failover.cause.planned() && !self.await_handover(view, out, failover) {
@@ -394,6 +379,7 @@ mod tests {
         let failover = Failover {
             epoch: 15,
             uncounted: false,
+            retry: None,
             cause: Cause::Silent,
             target: None,
             timeout_ms: 0,

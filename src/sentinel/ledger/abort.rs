@@ -2,7 +2,7 @@
 
 use super::decision::{AbortKind, Cause};
 use super::events::{EventWriter, detail};
-use super::{Group, Phase};
+use super::{ForcedRetry, Group, LAST_COPY_LEVEL, Phase};
 use crate::model::Epoch;
 
 impl Group {
@@ -38,6 +38,8 @@ impl Group {
             None => writer.master(kind.event(), self, &self.master, ""),
         };
         detail(event, "reason", reason);
+        self.forced_retry =
+            ForcedRetry::after(self, failover, kind).filter(|_| writer.level >= LAST_COPY_LEVEL);
         self.failover = None;
         self.policy.handover = None;
         if let Some(master_epoch) = master_epoch {

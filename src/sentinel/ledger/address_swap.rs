@@ -105,6 +105,7 @@ impl Group {
         }
         let references = [
             self.failover.as_mut().map(|failover| &mut failover.old_master),
+            self.forced_retry.as_mut().and_then(|retry| retry.target.as_mut()),
             self.scheduled.as_mut().and_then(|scheduled| scheduled.target.as_mut()),
             self.policy.handover.as_mut().map(|handover| &mut handover.target),
         ];

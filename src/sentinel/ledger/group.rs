@@ -42,6 +42,9 @@ pub struct Group {
     /// Never empty; the last is current. Older ones count for promotions until settled.
     pub sets: Vec<SyncSet>,
     pub failover: Option<Failover>,
+    /// Set from the abort of a forced failover until the next attempt begins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forced_retry: Option<super::ForcedRetry>,
     /// Instances committed as down.
     pub down: BTreeSet<Address>,
     /// Since when each down instance has not been listed by any master (Unix time in milliseconds).
@@ -225,6 +228,9 @@ pub struct Failover {
     /// It does not count towards the failover limit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub uncounted: bool,
+    /// Set if this attempt repeats a forced failover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry: Option<super::ForcedRetry>,
     pub equals: BTreeMap<Address, RunId>,
     pub stages: BTreeMap<Address, Stage>,
 }
@@ -237,6 +243,11 @@ pub struct StandBy {
 }
 
 impl Failover {
+    /// The committed standby or the operator's target, if any.
+    pub(crate) fn wanted(&self) -> Option<&Address> {
+        self.standby.as_ref().map(|standby| &standby.address).or(self.target.as_ref())
+    }
+
     /// Clients use the new master already.
     pub fn switched(&self) -> bool {
         self.phase == Phase::Switched
@@ -375,6 +386,7 @@ impl Group {
             replicas: BTreeSet::new(),
             sets: vec![SyncSet { version: 1, quorum: 1, ..SyncSet::default() }],
             failover: None,
+            forced_retry: None,
             down: BTreeSet::new(),
             gone_since: BTreeMap::new(),
             odown: false,

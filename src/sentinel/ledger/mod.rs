@@ -15,6 +15,7 @@ mod durability;
 mod events;
 mod expiry;
 mod features;
+mod forced_retry;
 mod group;
 mod hook_progress;
 mod incidents;
@@ -51,6 +52,7 @@ pub use cluster::{Cluster, ClusterDecision};
 pub use drills::{CARDS_MAX, Considered, Drill, DrillDecision, Drills, Plan};
 pub(crate) use features::LAST_COPY_LEVEL;
 pub use features::{BASE_LEVEL, DURABILITY_LEVEL, IDENTITY_LEVEL};
+pub use forced_retry::ForcedRetry;
 pub(crate) use group::quorum_for;
 pub use group::{
     Ancestor, Failover, Group, Managed, Phase, Rule, Scheduled, StandBy, SyncSet, refusal_summary,

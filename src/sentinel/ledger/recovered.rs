@@ -145,6 +145,8 @@ impl Group {
         // Servers that took part in an interrupted failover then show an epoch above the group's.
         self.last_epoch = self.epoch;
         self.refused = None;
+        // The lost majority may have finished that failover.
+        self.forced_retry = None;
         // A bundled master ignores a sync set that is older than the one it has.
         for set in &mut self.sets {
             set.version = set.version.saturating_add(JUMP);

@@ -82,11 +82,6 @@ impl SwitchoverAttempt {
 }
 
 impl Failover {
-    /// The committed standby or the operator's target, if any.
-    pub(crate) fn wanted(&self) -> Option<&Address> {
-        self.standby.as_ref().map(|standby| &standby.address).or(self.target.as_ref())
-    }
-
     /// The longest allowed write pause. The default scales with the round-trip time, because pausing, reading
     /// the master's offset, reading the standby's offset and fencing each take a round trip.
     fn pause_limit(&self, attempt: &FailoverAttempt) -> Duration {
@@ -104,9 +99,9 @@ fn promotion_limit(attempt: &FailoverAttempt) -> Duration {
 
 impl FailoverAttempt {
     /// Makes the retry of a forced failover continue as an unplanned one.
-    pub(super) fn skips_standby(&mut self) -> bool {
-        self.switchover.unplanned |= self.continues.is_some();
-        self.continues.is_some()
+    pub(super) fn skips_standby(&mut self, failover: &Failover) -> bool {
+        self.switchover.unplanned |= failover.retry.is_some();
+        failover.retry.is_some()
     }
 
     /// Runs the next step of a planned switchover. Returns false if no master can take part, or if a forced

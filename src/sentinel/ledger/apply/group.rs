@@ -2,7 +2,7 @@
 
 use crate::model::event::EventKind;
 use crate::model::{Address, Epoch};
-use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::events::{EventWriter, detail};
 use crate::sentinel::ledger::group::ANCESTORS_MAX;
 use crate::sentinel::ledger::settings::group::required_level;
@@ -152,6 +152,10 @@ impl Group {
                     offset: 0,
                     apart: false,
                     uncounted: false,
+                    retry: self
+                        .forced_retry
+                        .take()
+                        .filter(|retry| *cause == Cause::Forced && retry.target == *target),
                     equals: BTreeMap::new(),
                     stages: BTreeMap::new(),
                 });
