@@ -235,7 +235,7 @@ fn a_shard_that_is_abandoned_during_a_move_is_fenced_and_keeps_its_keys() {
     fleet.recover();
     fleet.await_warning("`vedette cluster abandon-shard c s1`");
     fleet.ok("cluster abandon-shard c s1");
-    let (lost, mut client) = (keys(8192, 16383), fleet.client());
+    let (lost, mut client) = (keys(12001, 16383), fleet.client());
     for key in &lost {
         assert_eq!(client.ask(&["EXISTS", key]).as_integer(), Some(0), "{key}");
     }
@@ -244,8 +244,22 @@ fn a_shard_that_is_abandoned_during_a_move_is_fenced_and_keeps_its_keys() {
     fleet.restart_with_commit(1);
     let returned = fleet.shards[1][fleet.master(1)].port;
     assert_eq!(Client::new(&[returned]).ask(&["GET", &lost[0]]).as_str(), Some("new"));
-    assert_eq!(report(returned).unwrap().keys, lost.len() as u64);
-    client.assert_filled(&keys(0, 8191));
+    assert_eq!(report(returned).unwrap().keys, keys(8192, 16383).len() as u64);
+    client.assert_filled(&keys(0, 12000));
+}
+
+#[test]
+fn a_complete_import_is_kept_while_its_source_is_lost() {
+    let mut fleet = Fleet::start(2);
+    fleet.seal_move(&SlotSet::range(8192, 12000), 1, 0);
+    fleet.kill_shard(1);
+    fleet.sentinels.iter_mut().for_each(Daemon::start);
+    fleet.wait("the shard has been lost for longer than a move may stall", |status| {
+        let mut lost = status.problems.iter().filter(|problem| problem.kind == "shard-lost");
+        lost.any(|problem| status.time_ms > problem.since_ms + 5500)
+    });
+    fleet.ok("cluster abandon-shard c s1");
+    fleet.client().assert_filled(&keys(0, 12000));
 }
 
 #[test]

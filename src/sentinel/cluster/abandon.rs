@@ -2,6 +2,7 @@
 
 use super::planner::{self, PlanShard};
 use super::view::{ClusterView, has_map, projected};
+use crate::model::cluster::{MoveAttempt, SlotSet};
 use crate::model::{Address, NodeId};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::cluster::{
@@ -51,8 +52,16 @@ pub(crate) fn decide(
     if cluster.unverified {
         return Err("TRYAGAIN the slot map is being compared with the servers".to_owned());
     }
-    let owners = new_owners(view, cluster, group)?;
-    if let Some(export) = cluster.map.move_of(shard).filter(|attempt| attempt.source == shard) {
+    let export = cluster.map.move_of(shard).filter(|attempt| attempt.source == shard);
+    let target =
+        export.and_then(|export| view.ledger.group(&export.target)).filter(|target| !view.is_lost(target));
+    // Only the target's master knows whether its copy is complete.
+    if let Some(obstacle) = target.and_then(|target| view.master_obstacle(cluster, target)) {
+        return Err(format!("TRYAGAIN {obstacle}"));
+    }
+    let complete = export.filter(|export| view.is_import_complete(export));
+    let owners = new_owners(view, cluster, group, complete)?;
+    if let Some(export) = export.filter(|_| complete.is_none()) {
         return Ok(Step::EndExport(Decision::Cluster(ClusterDecision::Abort {
             cluster: name.to_owned(),
             attempt: export.attempt,
@@ -70,8 +79,13 @@ pub(crate) fn decide(
 }
 
 /// Splits the slots by weight among the working shards. A drained shard, or one with a weaker durability, gets
-/// slots only if there is no other.
-fn new_owners(view: ClusterView<'_>, cluster: &Cluster, lost: &Group) -> Result<NewOwners, String> {
+/// slots only if there is no other. The slots of a `complete` export go to its target, which has their keys.
+fn new_owners(
+    view: ClusterView<'_>,
+    cluster: &Cluster,
+    lost: &Group,
+    complete: Option<&MoveAttempt>,
+) -> Result<NewOwners, String> {
     let rank = |shard: &PlanShard| {
         let group = view.ledger.group(&shard.name).filter(|group| !cluster.is_pending(&group.name))?;
         view.working_master(group)?.cluster().filter(|report| has_map(report, cluster))?;
@@ -87,8 +101,13 @@ fn new_owners(view: ClusterView<'_>, cluster: &Cluster, lost: &Group) -> Result<
     };
     for shard in &mut shards {
         shard.weight = if rank(shard) == Some(best) { shard.weight.max(1) } else { 0 };
+        if let Some(export) = complete {
+            let change = if shard.name == export.target { SlotSet::union } else { SlotSet::difference };
+            shard.slots = change(&shard.slots, &export.slots);
+        }
     }
-    let mut owners = NewOwners::new();
+    let mut owners =
+        NewOwners::from_iter(complete.map(|export| (export.target.clone(), export.slots.clone())));
     for new in planner::plan(&shards, |shard| shard.name == lost.name, |_| true) {
         let slots = owners.entry(new.target).or_default();
         *slots = slots.union(&new.slots);

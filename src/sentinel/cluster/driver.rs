@@ -141,6 +141,8 @@ impl Progress {
             }
             Some(ExportReport { phase: ExportPhase::Refused, .. }) => (error(), true),
             Some(ExportReport { phase: ExportPhase::Failed, .. }) => (error(), false),
+            // An abort would delete what may be the last copy of the keys.
+            _ if view.is_lost_shard(&running.source) && view.is_import_complete(running) => return None,
             _ => (self.stall(view, running, export)?, false),
         };
         Some(ClusterDecision::Abort { cluster, attempt, reason, permanent })

@@ -85,6 +85,15 @@ impl<'a> ClusterView<'a> {
         info.cluster()?.export.as_ref().filter(|export| export.attempt == attempt.attempt)
     }
 
+    /// Whether the target's master had every key of this attempt when it last answered.
+    pub(super) fn is_import_complete(&self, attempt: &MoveAttempt) -> bool {
+        let confirmed = || {
+            let target = self.ledger.group(&attempt.target).filter(|target| !self.is_lost(target))?;
+            self.registry.get(&target.master)?.facts.as_ref()?.bundled.as_ref()?.confirmed_import
+        };
+        confirmed() == Some(attempt.attempt)
+    }
+
     /// Why the next attempt at this move cannot start, apart from other attempts of its shards.
     pub(super) fn obstacle(&self, cluster: &Cluster, open: &Move) -> Option<String> {
         if cluster.unverified {

@@ -264,6 +264,9 @@ fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
     if server.config.cluster.enabled {
         out.field("vedette_cluster", server.cluster_report().encode());
     }
+    if let Some(attempt) = server.cluster.moves.confirmed_import() {
+        out.field("vedette_confirmed_import", attempt);
+    }
 }
 
 /// Why a master accepts no writes, unless PING, the lease or the commit state already shows it.

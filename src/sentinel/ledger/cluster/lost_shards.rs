@@ -38,7 +38,7 @@ pub enum ShardDecision {
         in_doubt: Vec<MoveAttempt>,
         owners: NewOwners,
     },
-    /// Removes a shard and gives its slots, without their keys, to other shards.
+    /// Removes a shard and gives its slots to other shards. Only the keys of a complete export survive.
     Abandon { cluster: String, shard: String, owners: NewOwners },
 }
 
@@ -73,8 +73,15 @@ impl Ledger {
             ShardDecision::Abandon { cluster: name, shard, owners } => {
                 let cluster = find(name)?;
                 let slots = &cluster.map.shard(shard).ok_or_else(|| no_such_shard(name, shard))?.slots;
+                let goes_to_target = |export: &MoveAttempt| {
+                    owners.get(&export.target).is_some_and(|gained| export.slots.is_subset(gained))
+                };
                 let fits = !cluster.unverified
-                    && cluster.map.moves.iter().all(|attempt| attempt.source != *shard)
+                    && cluster
+                        .map
+                        .moves
+                        .iter()
+                        .all(|attempt| attempt.source != *shard || goes_to_target(attempt))
                     && owners.keys().all(|name| name != shard && cluster.position(name).is_some())
                     && all_slots(owners) == *slots;
                 require(fits, changed)

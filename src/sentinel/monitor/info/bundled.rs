@@ -25,6 +25,8 @@ pub struct Bundled {
     pub synced: bool,
     /// Identifies the data directory, so it survives a change of address.
     pub node: Option<Box<str>>,
+    /// The slot move attempt of which it has received every key.
+    pub(crate) confirmed_import: Option<u64>,
     /// Its `replica-announce-ip`.
     pub(crate) announced_host: Option<Box<str>>,
     /// The role before the restart, until the server is assigned a new one.
@@ -163,6 +165,7 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         last_history: info.get("vedette_last_history").and_then(ReplId::parse),
         diverged: info.get("vedette_diverged").and_then(diverged),
         cluster: info.get("vedette_cluster").and_then(ServerReport::decode).map(Box::new),
+        confirmed_import: info.get("vedette_confirmed_import").and_then(|text| text.parse().ok()),
         wrote: info.offset("vedette_wrote"),
     })
 }

@@ -67,6 +67,11 @@ struct Outcomes {
 }
 
 impl Moves {
+    /// The attempt of which this server has received every key.
+    pub(crate) fn confirmed_import(&self) -> Option<u64> {
+        self.import.as_ref().filter(|import| import.is_confirmed()).map(|import| import.attempt.attempt)
+    }
+
     /// Whether this session carries the keys of a move to this server.
     pub(crate) fn is_import_session(&self, session: crate::session::SessionId) -> bool {
         self.import.as_ref().is_some_and(|import| import.is_session(session))
