@@ -226,6 +226,34 @@ fn after_a_recovery_only_the_slots_in_doubt_wait_for_a_dead_shard() {
 }
 
 #[test]
+fn a_dead_shards_commit_survives_a_second_loss_of_the_sentinels() {
+    for reinstalls in [false, true] {
+        let mut fleet = Fleet::start(3);
+        fleet.seal_move(&SlotSet::range(0, 1999), 0, 2);
+        fleet.kill_shard(2);
+        fleet.recover();
+        fleet.await_warning("Slots 0-1999 wait for 's2'");
+        fleet.await_shards(&[0, 1]);
+        fleet.ok("cluster cancel c");
+        // This raises the layout of the other shards above that of the missed commit.
+        fleet.kill_shard(1);
+        fleet.ok("cluster abandon-shard c s1");
+        fleet.kill_sentinels();
+        if reinstalls {
+            fleet.restart_with_commit(2);
+            fleet.install(&[0, 2], true);
+        } else {
+            fleet.recover();
+            fleet.await_warning("Slots 0-1999 wait for 's2'");
+            fleet.restart_with_commit(2);
+        }
+        fleet.await_shards(&[0, 2]);
+        fleet.wait("the missed commit applies", |status| status.clusters[0].shards[1].slots.contains(0));
+        fleet.client().assert_filled(&keys(0, 5000));
+    }
+}
+
+#[test]
 fn a_shard_that_is_abandoned_during_a_move_is_fenced_and_keeps_its_keys() {
     let mut fleet = Fleet::start(2);
     let refused = fleet.run("cluster abandon-shard c s1");

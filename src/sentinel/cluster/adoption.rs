@@ -2,6 +2,7 @@
 //! sentinels were installed again. The servers' map says where the keys are, so the ledger adopts it.
 
 use super::Context;
+use super::pending_maps::PendingMaps;
 use super::view::ClusterView;
 use crate::config::limits::CLUSTERS_MAX;
 use crate::model::cluster::{ClusterMap, MapVersion, SlotSet};
@@ -15,7 +16,7 @@ use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 /// Every server of a cluster reports the same map, and one copy is enough.
-const FETCH_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const FETCH_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(super) struct ServerMaps {
@@ -23,6 +24,7 @@ pub(super) struct ServerMaps {
     maps: BTreeMap<GroupId, ClusterMap>,
     /// Requests within the last `FETCH_INTERVAL`.
     requested: BTreeMap<GroupId, (MapVersion, Instant)>,
+    pub(super) pending: PendingMaps,
 }
 
 impl ServerMaps {
@@ -32,6 +34,7 @@ impl ServerMaps {
 
     /// Requests this server's map if neither the ledger nor an earlier request has it.
     pub(super) fn fetch_if_newer(&mut self, context: &mut Context<'_>, group: &Group, address: &Address) {
+        self.pending.fetch(context, group, address);
         let Some(report) = context.view().report(address) else { return };
         let (Some(id), version) = (&report.cluster_id, report.version) else { return };
         let is_wanted = match context.ledger.clusters.values().find(|cluster| cluster.map.id == *id) {
@@ -53,10 +56,11 @@ impl ServerMaps {
         }
     }
 
-    pub(super) fn on_reply(&mut self, reply: &Reply) {
+    pub(super) fn on_reply(&mut self, group: &Group, reply: &Reply) {
         let Some(map) = reply.as_str().and_then(|text| ClusterMap::decode(text.as_bytes()).ok()) else {
             return;
         };
+        self.pending.on_reply(&group.name, &map);
         if self.get(&map.id).is_none_or(|known| known.version < map.version) {
             if self.maps.len() >= CLUSTERS_MAX {
                 self.maps.pop_first();
@@ -67,6 +71,7 @@ impl ServerMaps {
 
     /// Drops the maps that the ledger has caught up with.
     pub(super) fn prune(&mut self, ledger: &Ledger) {
+        self.pending.prune(ledger);
         for cluster in ledger.clusters.values() {
             if self.get(&cluster.map.id).is_some_and(|map| map.version <= compared_version(cluster)) {
                 self.maps.remove(&cluster.map.id);

@@ -5,6 +5,7 @@
 //! other slots are served, failed over and moved meanwhile.
 
 use super::discovery;
+use super::pending_maps::PendingMaps;
 use super::view::ClusterView;
 use crate::model::Address;
 use crate::model::cluster::{ClusterMap, ExportPhase, MapVersion, MoveAttempt, Shard, SlotSet};
@@ -12,6 +13,7 @@ use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::cluster::{Cluster, Comparison, NewOwners, ShardDecision};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::sdown;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 /// The entry that lets an unverified cluster send maps again, or one that prepares it. `stored` is the newest map
@@ -23,8 +25,17 @@ pub(super) fn begin(view: ClusterView<'_>, cluster: &Cluster, stored: Option<&Cl
     if !view.groups(cluster).all(is_ready) {
         return Vec::new();
     }
-    let silent = view.groups(cluster).filter(|group| !has_answered(view, group));
-    let mut pending: BTreeSet<String> = silent.map(|group| group.name.clone()).collect();
+    // A shard that was pending under lost sentinels has an older map, which may record the end of its attempt.
+    let may_hide_commit = |group: &Group| {
+        stored.and_then(|map| map.move_of(&group.name)).is_some_and(|attempt| {
+            let mut reports = group.instances().filter_map(|address| view.report(address));
+            reports.any(|report| report.version < fetched && report.version.revision > attempt.attempt)
+        })
+    };
+    let unread = view.groups(cluster).filter(|group| {
+        !has_answered(view, group) || cluster.is_pending(&group.name) || may_hide_commit(group)
+    });
+    let mut pending: BTreeSet<String> = unread.map(|group| group.name.clone()).collect();
     if let Some(map) = stored.filter(|map| map.version.layout >= layout) {
         let is_wanted = |shard: &Shard| !cluster.former_shards.contains(&shard.name);
         if let Some(entry) = discovery::monitor_shards(view, map, is_wanted) {
@@ -49,6 +60,7 @@ pub(super) fn resume(
     view: ClusterView<'_>,
     cluster: &Cluster,
     stored: Option<&ClusterMap>,
+    own_maps: &PendingMaps,
 ) -> Option<Vec<Decision>> {
     let comparison = cluster.comparison.as_ref()?;
     let (mut pending, mut version) = (comparison.pending.clone(), comparison.version);
@@ -67,9 +79,21 @@ pub(super) fn resume(
         pending.extend(map.shards.iter().filter(|shard| is_new(shard)).map(|shard| shard.name.clone()));
         (version, attempts) = (map.version, &map.moves);
     } else {
-        let is_compared =
-            |group: &Group| has_answered(view, group) && !has_later_map(view, cluster, group, version);
-        pending.retain(|name| !view.ledger.group(name).is_some_and(is_compared));
+        let is_read = |group: &&Group| {
+            has_answered(view, group)
+                && !has_later_map(view, cluster, group, version.min(own_maps.version(&group.name)))
+        };
+        let read = comparison.pending.iter().filter_map(|name| view.ledger.group(name)).filter(is_read);
+        let mut read = Vec::from_iter(read.map(|group| &group.name));
+        read.sort_by_key(|name| Reverse(own_maps.version(name)));
+        for name in read {
+            pending.remove(name);
+            owners = own_maps.missed_commits(cluster, comparison, name);
+            // The older maps must be compared with the result.
+            if !owners.is_empty() {
+                break;
+            }
+        }
         if pending == comparison.pending {
             return None;
         }

@@ -25,6 +25,7 @@ mod discovery;
 mod distribution;
 mod driver;
 mod durability;
+mod pending_maps;
 mod planner;
 mod protection;
 mod status;
@@ -193,7 +194,7 @@ impl Clusters {
                 return context.ensure_info_requested(group, address);
             }
             Request::GetMap { .. } => {
-                self.server_maps.on_reply(reply);
+                self.server_maps.on_reply(group, reply);
                 return self.wake(now);
             }
             _ => self.server_maps.fetch_if_newer(context, group, address),
@@ -323,7 +324,7 @@ impl Clusters {
         }
         let stored = self.server_maps.get(&cluster.map.id);
         if !cluster.unverified {
-            return comparison::resume(view, cluster, stored);
+            return comparison::resume(view, cluster, stored, &self.server_maps.pending);
         }
         if view.ledger.feature_level() >= LAST_COPY_LEVEL {
             return Some(comparison::begin(view, cluster, stored));

@@ -43,12 +43,15 @@ pub enum ShardDecision {
 }
 
 /// What remains to be compared after a recovery or a reinstall.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Comparison {
     /// Never empty. These shards get no map, because it would overwrite the only record of a commit.
     pub pending: BTreeSet<String>,
-    /// Only a later map of a pending shard has anything to add.
+    /// The newest stored map that the ledger reflects.
     pub version: MapVersion,
+    /// The shards that were already pending before a further recovery, each with `version` at that time.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub earlier: BTreeMap<String, MapVersion>,
     /// These slots have new data, so no stored map may reassign them.
     pub abandoned: SlotSet,
 }
@@ -120,8 +123,12 @@ impl Ledger {
                     cluster.map.version.layout = version.layout.max(*layout).saturating_add(1);
                     cluster.reassign(owners, writer);
                 }
-                let abandoned = cluster.comparison.take().map(|old| old.abandoned).unwrap_or_default();
-                let comparison = Comparison { pending: pending.clone(), version: *version, abandoned };
+                let mut comparison = cluster.comparison.take().unwrap_or_default();
+                for shard in comparison.pending.iter().filter(|_| cluster.unverified) {
+                    comparison.earlier.entry(shard.clone()).or_insert(comparison.version);
+                }
+                comparison.earlier.retain(|shard, _| pending.contains(shard));
+                (comparison.pending, comparison.version) = (pending.clone(), *version);
                 cluster.comparison = (!pending.is_empty()).then_some(comparison);
                 cluster.unverified = false;
                 in_doubt.iter().for_each(|attempt| cluster.list_if_in_doubt(attempt));
