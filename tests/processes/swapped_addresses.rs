@@ -87,6 +87,11 @@ fn stock_masters_without_identity_are_restored_by_the_advice() {
     fleet.data.iter_mut().for_each(Daemon::start);
     fleet.sentinels[0].await_log("remove both groups and add them");
     await_masters(&fleet);
+    let notices =
+        || fleet.status().problems.iter().filter(|problem| problem.kind == "identified-master").count();
+    fleet.wait("both groups list the possible swap", DEADLINE, || notices() == 2);
+    fleet.sentinel_command(sentinel, &["SENTINEL", "ACKNOWLEDGE", GROUP]);
+    fleet.wait("the acknowledgement ends both notices", DEADLINE, || notices() == 0);
 
     for group in [GROUP, OTHER] {
         fleet.sentinel_command(sentinel, &["SENTINEL", "REMOVE", group]);

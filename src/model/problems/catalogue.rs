@@ -174,6 +174,7 @@ pub const CONDITIONS: &[&str] = &[
     "safe-mode",
     "sync-quorum",
     "current-sync-set",
+    "identified-master",
     "reachable-replicas",
     "min-replicas",
     "stock-down-after",

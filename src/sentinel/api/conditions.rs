@@ -19,6 +19,8 @@ use crate::stdx::time::Instant;
 
 /// A stock master pings its replicas at most once a second, and they report the silence in whole seconds.
 const STOCK_DOWN_AFTER_MIN_MS: u64 = 2000;
+/// Masters can swap addresses only if both are down at once, so restarts further apart are taken as unrelated.
+const SWAP_WINDOW_MS: u64 = 3_600_000;
 
 type Check = fn(&Facts<'_>) -> Option<MissingCondition>;
 
@@ -36,6 +38,7 @@ const CHECKS: &[Check] = &[
     supervision_reported,
     unmodified_master,
     unmodified_replicas,
+    identified_master,
     one_fleet,
     safe_mode,
     sync_quorum,
@@ -137,6 +140,32 @@ fn identical_data(facts: &Facts<'_>) -> Option<MissingCondition> {
     };
     let remedy = format!("run `vedette verify {name}` to see the keys, {next_step}");
     Some(MissingCondition { critical: true, ..facts.lacks(IDENTICAL_DATA, "P2", servers, problem, &remedy) })
+}
+
+/// Only a notice, because two masters that restart at their own addresses look the same.
+fn identified_master(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let restarted_ms = |group: &Group| {
+        let (run_id, at_ms) = group.policy.unidentified_master.as_ref()?;
+        (group.run_id.as_ref() == Some(run_id)).then_some(*at_ms)
+    };
+    let (name, own_ms) = (&facts.group.name, restarted_ms(facts.group)?);
+    let other = facts.ledger.groups.values().find(|other| {
+        other.name != *name
+            && restarted_ms(other).is_some_and(|at_ms| at_ms.abs_diff(own_ms) <= SWAP_WINDOW_MS)
+    })?;
+    let problem = format!(
+        "the stock masters of {name} and {} restarted without their replication IDs, and may have swapped addresses",
+        other.name
+    );
+    let remedy = format!(
+        "if the master has this group's keys, run `vedette acknowledge {name}`; otherwise remove both groups and add \
+         them at their new addresses"
+    );
+    let servers = vec![facts.group.master.clone()];
+    Some(MissingCondition {
+        critical: false,
+        ..facts.lacks("identified-master", "P10", servers, &problem, &remedy)
+    })
 }
 
 fn scheduled_verify(facts: &Facts<'_>) -> Option<MissingCondition> {

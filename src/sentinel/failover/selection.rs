@@ -15,7 +15,7 @@ use super::trigger::refusal_reason;
 use crate::model::incident::format_byte_count;
 use crate::model::{Address, Offset, RunId, lease};
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
-use crate::sentinel::ledger::{Ancestor, Failover, IDENTITY_LEVEL, Rule};
+use crate::sentinel::ledger::{Ancestor, Failover, IDENTITY_LEVEL, LAST_COPY_LEVEL, Rule};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
@@ -445,6 +445,12 @@ impl FailoverAttempt {
             out.propose(Decision::Branch { group: view.group.name.clone(), branch });
         }
         let swap_advice = misplaced::swap_advice(view.group, view.registry).unwrap_or_default();
+        if !swap_advice.is_empty() && view.feature_level >= LAST_COPY_LEVEL {
+            out.propose(Decision::UnidentifiedMaster {
+                group: view.group.name.clone(),
+                run_id: master.run_id.clone(),
+            });
+        }
         out.propose(Decision::Reconfirm {
             group: view.group.name.clone(),
             epoch: failover.epoch,

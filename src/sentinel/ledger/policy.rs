@@ -235,7 +235,8 @@ impl PolicyCommand {
                 PolicyDecision::ReleaseAll { acknowledged: true }
             }
             PolicyCommand::Acknowledge { name } => {
-                if !named(name)?.policy.has_counted() {
+                let policy = &named(name)?.policy;
+                if !policy.has_counted() && policy.unidentified_master.is_none() {
                     return Ok(Vec::new());
                 }
                 PolicyDecision::Acknowledge { group: name.clone() }

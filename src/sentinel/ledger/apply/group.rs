@@ -38,6 +38,9 @@ impl Group {
                     self.master_modified = *modified;
                 }
             }
+            Decision::UnidentifiedMaster { run_id, .. } => {
+                self.policy.unidentified_master = Some((run_id.clone(), writer.at_ms));
+            }
             Decision::SlowMaster { address, change, .. } => {
                 self.apply_slow_master(epoch, writer.at_ms, address, change)
             }

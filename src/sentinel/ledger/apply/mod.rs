@@ -223,6 +223,7 @@ impl Ledger {
             | Decision::Verified { group, .. }
             | Decision::SlowMaster { group, .. }
             | Decision::MasterModified { group, .. }
+            | Decision::UnidentifiedMaster { group, .. }
             | Decision::Dismiss { group, .. }
             | Decision::Identity { group, .. }
             | Decision::Relocate { group, .. }

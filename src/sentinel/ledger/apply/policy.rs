@@ -35,6 +35,9 @@ pub struct Policy {
     /// When each server lost the master role for being slow. They are promoted last.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub slow_replicas: BTreeMap<Address, u64>,
+    /// The last stock master that restarted with data of unknown origin, and when.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unidentified_master: Option<(RunId, u64)>,
 }
 
 /// The conditions for removing a failover from the count: the old master's process is gone, and the sync set
@@ -229,6 +232,7 @@ impl Group {
                 }
             }
             PolicyDecision::Acknowledge { .. } => {
+                self.policy.unidentified_master = None;
                 if self.policy.has_counted() {
                     self.policy.flapping = false;
                     self.policy.automatic_ms.clear();

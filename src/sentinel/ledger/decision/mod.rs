@@ -391,6 +391,11 @@ pub enum Decision {
         other_group: String,
         to: Address,
     },
+    /// This stock master was kept after a restart, although its data has no replication ID of the group.
+    UnidentifiedMaster {
+        group: String,
+        run_id: RunId,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

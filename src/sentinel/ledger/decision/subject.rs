@@ -25,6 +25,7 @@ impl Decision {
             | Decision::SwapAddresses { .. }
             | Decision::Verified { .. }
             | Decision::SlowMaster { .. }
+            | Decision::UnidentifiedMaster { .. }
             | Decision::MasterModified { .. } => crate::sentinel::ledger::LAST_COPY_LEVEL,
             Decision::GroupId { .. }
             | Decision::Server { .. }
@@ -117,6 +118,7 @@ impl Decision {
             | Decision::Verified { group, .. }
             | Decision::SlowMaster { group, .. }
             | Decision::MasterModified { group, .. }
+            | Decision::UnidentifiedMaster { group, .. }
             | Decision::Observe { group, .. }
             | Decision::Reconfirm { group, .. } => Some(group),
         }
