@@ -11,10 +11,11 @@ use super::adopt::MasterFinder;
 use crate::model::{Address, ReplId};
 use crate::sentinel::failover::unknown_master::ReportedEpochs;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::{Ancestor, Group};
+use crate::sentinel::ledger::{Absence, Ancestor, Group, IDENTITY_LEVEL, ServerRecord};
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::instances::{PingError, Registry};
 use crate::sentinel::monitor::request::Request;
+use crate::sentinel::replicas::discovery::commit_records;
 use crate::sentinel::rule::{Corrections, GroupView, Output};
 use crate::stdx::time::Duration;
 
@@ -75,13 +76,10 @@ impl MasterFinder {
             out.propose(Decision::Relocate { group, to: last });
             return true;
         }
-        // Other unreachable replicas are rediscovered when they return. They are needed only if the servers of the
-        // latest epoch have lost their data.
+        // Other unreachable replicas are needed only if the servers of the latest epoch have lost their data.
         let has_data = view.group.instances().filter_map(|at| view.info(at)).any(InstanceInfo::holds_data);
         let unreachable_replicas: Vec<Address> = view.group.replicas.iter().filter(silent).cloned().collect();
-        if !unreachable_replicas.is_empty() && (has_data || self.data_loss_accepted) {
-            let reason = "not needed to find the last master".to_owned();
-            out.propose(Decision::Dismiss { group, replicas: unreachable_replicas, reason });
+        if (has_data || self.data_loss_accepted) && self.stop_awaiting(view, out, unreachable_replicas) {
             return true;
         }
         let Some(master) = view.info(&last) else { return false };
@@ -111,6 +109,27 @@ impl MasterFinder {
         let epoch = view.group.epoch;
         self.data_loss_accepted = false;
         out.propose(Decision::Identity { group, epoch, run_id, history, bundled: true, before });
+        true
+    }
+
+    /// Returns whether it proposed a change. Unless an operator gave the replicas up, they stay in the group, so
+    /// that the status reports them.
+    fn stop_awaiting(&self, view: &GroupView, out: &mut Output, mut replicas: Vec<Address>) -> bool {
+        let absence = Some(Absence { up_to: 0, covered: true });
+        let removes = self.data_loss_accepted || view.feature_level < IDENTITY_LEVEL;
+        replicas.retain(|address| removes || view.group.absence(address) != absence);
+        if replicas.is_empty() {
+            return false;
+        }
+        if removes {
+            let reason = "not needed to find the last master".to_owned();
+            out.propose(Decision::Dismiss { group: view.group.name.clone(), replicas, reason });
+        } else {
+            let records = replicas
+                .into_iter()
+                .map(|address| (address, ServerRecord { absence, ..ServerRecord::default() }));
+            commit_records(view, out, records.collect());
+        }
         true
     }
 }
