@@ -43,7 +43,15 @@ fn sentinels(status: &Status) -> Vec<Problem> {
             "Sentinel {} has no contact with a majority, so it cannot fail over and its details may be stale. {lost}",
             status.node
         );
-        return vec![Problem::new("no-majority", "", evidence.trim_end())];
+        let problem = Problem::new("no-majority", "", evidence.trim_end());
+        // `vedette recover` needs a log, and this sentinel has none yet.
+        if status.cluster_id.is_empty() {
+            return vec![problem.with_remedy(
+                "Start the missing sentinels, or repair the network. If all of them are lost for good, start new ones \
+                 with empty directories.",
+            )];
+        }
+        return vec![problem];
     }
     let down = status.peers.iter().filter(|peer| peer.down).map(|peer| {
         let problem = Problem::new("sentinel-down", &peer.id.to_string(), &lost);

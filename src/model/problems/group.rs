@@ -102,7 +102,14 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
         problem.severity = Severity::Warning;
     }
     let is_gone = |server: &InstanceStatus| server.sdown && server.fault.is_none();
-    if matches!(kind, "failover-refused" | "master-wrong-role" | "unknown") {
+    if kind == "master-wrong-role" && group.summary.contains("should be the master") {
+        // It counts as down but answers, so the advice for lost servers does not apply.
+        if master.follows.is_some() {
+            problem = problem.append_remedy(
+                "If no server is a master, first send REPLICAOF NO ONE to the one with the newest data.",
+            );
+        }
+    } else if matches!(kind, "failover-refused" | "master-wrong-role" | "unknown") {
         if servers(group).all(is_gone) {
             problem = all_servers_lost(group, problem, context.cluster);
         } else if servers(group).any(is_gone) && !problem.remedy.contains("network") {

@@ -12,6 +12,7 @@ use crate::simulation::network::Host;
 use crate::simulation::world::World;
 use std::collections::BTreeMap;
 use vedette::model::Address;
+use vedette::model::info::Info;
 use vedette::model::problems::{Problem, Severity};
 
 /// The operator gives a new problem this long to end by itself, and a step this long to work.
@@ -41,6 +42,8 @@ enum Step {
     AddAgain(String, Address),
     /// A server that the sentinels have not found at its new address starts at the one that the remedy names.
     MoveBack(usize, Address),
+    /// Sends `REPLICAOF NO ONE`.
+    Promote(usize),
 }
 
 impl Step {
@@ -180,10 +183,28 @@ impl World {
                 );
             }
         }
+        if problem.remedy.contains("If no server is a master") {
+            let group = problem.group.as_deref().and_then(group_named);
+            steps
+                .extend(group.and_then(|group| self.newest_replica_without_master(group)).map(Step::Promote));
+        }
         let master = master_to_add(problem)
             .filter(|master| self.node_at(master).is_some_and(|node| self.nodes[node].node.alive));
         steps.extend(problem.group.clone().zip(master).map(|(name, master)| Step::AddAgain(name, master)));
         steps
+    }
+
+    fn newest_replica_without_master(&mut self, group: usize) -> Option<usize> {
+        let mut offsets = Vec::new();
+        for node in self.cluster().plan.nodes_of(group) {
+            let Some(text) = self.server_info(node) else { continue };
+            let info = Info::parse(&text);
+            if info.get("role") == Some("master") {
+                return None;
+            }
+            offsets.push((info.number("slave_repl_offset"), self.committed_master_for(node) == node, node));
+        }
+        offsets.into_iter().max().map(|(.., node)| node)
     }
 
     fn repairs_for(&mut self, problem: &Problem) -> Vec<(Host, Repair)> {
@@ -224,6 +245,7 @@ impl World {
             Step::Command(line) => line.clone(),
             Step::AddAgain(name, master) => format!("add {name} again at {master}"),
             Step::MoveBack(node, address) => format!("start n{} at {address}", node + 1),
+            Step::Promote(node) => format!("REPLICAOF NO ONE on n{}", node + 1),
             Step::Repairs(repairs) => Vec::from_iter(
                 repairs.iter().map(|(host, repair)| format!("{repair:?} {}", self.host_name(*host))),
             )
@@ -241,6 +263,7 @@ impl World {
                 self.crash(*node, Damage::None, SECOND / 10);
                 self.nodes[*node].node.address = address.clone();
             }
+            Step::Promote(node) => _ = self.query_process(*node, &["REPLICAOF", "NO", "ONE"]),
             Step::Repairs(repairs) => {
                 for &(host, repair) in repairs {
                     self.checker().counts.increase(Count::Repaired(repair), 1);
