@@ -33,8 +33,12 @@ impl World {
     }
 
     fn inject_lasting_fault(&mut self, host: Host, fault: &Fault) {
-        // Without any sentinel there is no status to check. The heartbeat webhook covers that case.
-        if self.running_sentinels() == [host] || self.is_destroyed(host) {
+        // An alert needs a sentinel that has joined a fleet. The heartbeat webhook covers the loss of all of them.
+        let mut joined = self.running_sentinels();
+        joined.retain(|index| {
+            self.sentinels[*index].core.as_ref().is_some_and(|core| !core.ledger().cluster_id.is_empty())
+        });
+        if joined == [host] || self.running_sentinels() == [host] || self.is_destroyed(host) {
             return;
         }
         self.combined_mut().has_fault = !self.has_defect(Defect::PagesWithoutFault);
