@@ -159,6 +159,35 @@ fn modified_master_records_keep_their_bytes_and_their_effect() {
 }
 
 #[test]
+fn unidentified_master_records_keep_their_bytes_and_their_effect() {
+    let mut ledger = Ledger::default();
+    for (index, line) in (1..).zip(include_str!("level-8/unidentified-master.bin").lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        ledger.apply(index, &entry);
+    }
+    assert!(
+        String::from_utf8_lossy(&ledger.encode()).contains(r#""unidentified_master":["aa",1800000002000]"#)
+    );
+}
+
+/// A forced failover begins, aborts and begins again. The first entry raises the feature level.
+#[test]
+fn forced_retries_are_stored_from_level_8() {
+    for skipped in [0, 1] {
+        let mut ledger = Ledger::default();
+        for (index, line) in (1..).zip(include_str!("level-8/forced-retry.bin").lines()).skip(skipped) {
+            ledger.apply(index, &Entry::decode(line.as_bytes()).unwrap());
+            let stored = String::from_utf8(ledger.encode()).unwrap();
+            for (field, due) in [("forced_retry", 5), ("retry", 6)] {
+                let record = format!(r#""{field}":{{"attempts":1,"target":null,"failed":[]}}"#);
+                assert_eq!(stored.contains(&record), index == due && skipped == 0, "{index}: {stored}");
+            }
+        }
+    }
+}
+
+#[test]
 fn slow_master_records_keep_their_bytes_and_their_effect() {
     let finding = r#""slow_master":{"address":"10.0.0.1:6379","evidence":"30 of 40 probes were late","last_attempt":{"number":1,"at_ms":1800000002000,"epoch":3}}"#;
     let mut ledger = Ledger::default();
