@@ -91,6 +91,14 @@ impl Webhook {
 
     /// Records what the request for `event` does at a pager.
     pub(super) fn note_sent(&mut self, event: &Event, ended: &[ProblemId], problems: &Problems) {
+        // Below feature level 8 an abort triggers the master's alert, and no event may follow that ends it.
+        if !problems.follows_state
+            && self.target.is_pager()
+            && self.target.vendor() != Vendor::Alertmanager
+            && event.kind.turn() != ProblemTransition::Begins
+        {
+            self.catch_up.triggered.extend(pagerduty::opened(event));
+        }
         if !problems.follows_state || !self.target.is_pager() {
             return;
         }

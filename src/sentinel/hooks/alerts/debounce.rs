@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 // An alert is due within down-after plus 10 s. These leave time to list the problem and to elect a leader.
 const CRITICAL_AFTER: Duration = Duration::from_secs(4);
 const WARNING_AFTER: Duration = Duration::from_secs(6);
+/// For a group without any alert, whose problems keep replacing each other.
+const GROUP_AFTER: Duration = Duration::from_secs(7);
 const END_AFTER: Duration = Duration::from_secs(3);
 /// A problem that returns within `FLAP_WINDOW` ends later, so that it does not page each time.
 const FLAPPING_END_AFTER: Duration = Duration::from_secs(30);
@@ -33,6 +35,8 @@ struct Pending {
 #[derive(Debug, Default)]
 pub(super) struct Debounce {
     pending: BTreeMap<String, Pending>,
+    /// Like `Pending::lasted`, for each group that has problems and no alert.
+    unalerted_groups: BTreeMap<String, Duration>,
     /// How long this leader has not seen the problem of an open alert.
     absent: BTreeMap<String, Duration>,
     ended_at: BTreeMap<String, Instant>,
@@ -46,6 +50,7 @@ impl Debounce {
         };
         let waiting: BTreeMap<&str, &Problem> =
             problems.iter().filter(needs_alert).map(|problem| (problem.key.as_str(), *problem)).collect();
+        self.observe_groups(check, problems);
         // An outage changes its kind as it goes on, which must not restart the wait.
         let mut inherited = BTreeMap::new();
         self.pending.retain(|key, pending| {
@@ -81,6 +86,22 @@ impl Debounce {
         self.ended_at.retain(|key, at| alerts.contains_key(key) || check.now.mono.since(*at) < FLAP_WINDOW);
     }
 
+    fn observe_groups(&mut self, check: &Check<'_>, problems: &[&Problem]) {
+        let alerted: BTreeSet<&String> =
+            check.node.ledger.alerts.values().map(|open| &open.alert.group).collect();
+        let mut unhealthy: BTreeSet<&String> =
+            problems.iter().filter_map(|problem| problem.group.as_ref()).collect();
+        self.unalerted_groups.retain(|group, lasted| {
+            *lasted = match unhealthy.remove(group) {
+                true => (*lasted + check.step).min(GROUP_AFTER),
+                false => lasted.saturating_sub(check.step),
+            };
+            !lasted.is_zero() && !alerted.contains(group)
+        });
+        self.unalerted_groups
+            .extend(unhealthy.difference(&alerted).map(|group| ((*group).clone(), Duration::ZERO)));
+    }
+
     /// The alerts to open or update, and the keys of those to end.
     pub(super) fn changes(
         &mut self,
@@ -102,9 +123,13 @@ impl Debounce {
             Severity::Critical => (CRITICAL_AFTER, ALERTS_MAX),
             Severity::Warning | Severity::Notice => (WARNING_AFTER, WARNINGS_MAX),
         };
-        problems
-            .retain(|problem| self.pending.get(&problem.key).is_some_and(|p| p.lasted >= limits(problem).0));
         problems.sort_by_key(|problem| Reverse(problem.severity));
+        let overdue = self.unalerted_groups.iter().filter(|(_, lasted)| **lasted >= GROUP_AFTER);
+        let mut overdue: BTreeSet<&String> = overdue.map(|(group, _)| group).collect();
+        problems.retain(|problem| {
+            problem.group.as_ref().is_some_and(|group| overdue.remove(group))
+                || self.pending.get(&problem.key).is_some_and(|p| p.lasted >= limits(problem).0)
+        });
         let (mut opened, mut left_out) = (Vec::new(), 0);
         for problem in problems {
             if !alerts.contains_key(&problem.key) && alerts.len() + opened.len() >= limits(problem).1 {

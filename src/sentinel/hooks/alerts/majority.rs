@@ -20,6 +20,8 @@ const ALERT_AFTER: Duration = Duration::from_secs(6);
 const OVERDUE_AFTER: Duration = Duration::from_secs(7);
 const OVERDUE_ALERT_AFTER: Duration = Duration::from_millis(1500);
 const END_AFTER: Duration = Duration::from_secs(2);
+/// The alert also stands for the problems that could not be committed, so it waits this long for their alerts.
+const END_AFTER_MAX: Duration = STARTUP_GRACE;
 /// Alertmanager lets the alert expire, and another sentinel may have resolved it.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 const MASTERS_NAMED: usize = 5;
@@ -30,10 +32,12 @@ pub(super) struct MajorityAlert {
     /// The time without a majority since one last lasted for `END_AFTER`.
     without: Duration,
     with: Duration,
-    /// How long some other problem has been without an alert.
+    /// Rises while some other problem has no alert, and falls otherwise.
     unalerted: Duration,
     /// This process or an earlier one was without a majority.
     may_be_open: bool,
+    /// Another sentinel may have resolved the alert since this one sent it.
+    may_be_resolved: bool,
     /// When the alert was last sent, and the most masters that it has reported as down.
     sent: Option<(Instant, usize)>,
     commit_end: bool,
@@ -48,7 +52,11 @@ impl MajorityAlert {
     pub(super) fn check(&mut self, check: &Check<'_>, problem: Option<&Problem>, others: &[&Problem]) {
         let node = check.node;
         let is_waiting = others.iter().any(|other| !node.ledger.alerts.contains_key(&other.key));
-        self.unalerted = if is_waiting { self.unalerted + check.step } else { Duration::ZERO };
+        self.unalerted = if is_waiting {
+            (self.unalerted + check.step).min(OVERDUE_AFTER)
+        } else {
+            self.unalerted.saturating_sub(check.step)
+        };
         let is_first = !std::mem::replace(&mut self.has_started, true);
         // Until its first election, a fleet has no id for the dedup key and protects nothing.
         if node.ledger.cluster_id.is_empty() {
@@ -61,7 +69,8 @@ impl MajorityAlert {
             self.with += check.step;
             if self.with >= END_AFTER {
                 self.without = Duration::ZERO;
-                if std::mem::take(&mut self.may_be_open) {
+                self.may_be_resolved = true;
+                if (!is_waiting || self.with >= END_AFTER_MAX) && std::mem::take(&mut self.may_be_open) {
                     self.commit_end = check.can_commit;
                     self.resolve(node, check.now);
                 }
@@ -99,7 +108,8 @@ impl MajorityAlert {
             check.registry.get(&group.master).is_some_and(|master| sdown::down(master, group, now.mono))
         };
         let down: Vec<&Group> = node.ledger.groups.values().filter(is_down).collect();
-        let is_news = self.sent.is_none_or(|(_, most)| down.len() > most);
+        let is_news =
+            std::mem::take(&mut self.may_be_resolved) || self.sent.is_none_or(|(_, most)| down.len() > most);
         if !is_news && self.sent.is_some_and(|(at, _)| now.mono.since(at) < REPEAT_INTERVAL) {
             return;
         }
