@@ -75,6 +75,10 @@ impl FailoverTrigger {
             _ if wrong_for.is_some_and(|long| long > view.group.settings.down_after()) => Cause::WrongRole,
             Verdict::Well => {
                 retry.reset(view.now);
+                // The master recovered before the attempt aborted. Without ODOWN, this only clears the refusal.
+                if view.group.refused.is_some() && !view.group.odown && view.master_matches_ledger() {
+                    out.propose_event(view, &view.group.master, EventKind::ODownEnd, "");
+                }
                 return;
             }
             _ => return,
