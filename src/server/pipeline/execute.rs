@@ -361,6 +361,9 @@ impl Server {
             && client.eq_ignore_ascii_case(b"client")
             && pause.eq_ignore_ascii_case(b"pause")
         {
+            if self.is_late_switchover_pause(session) {
+                return self.hub.end_pause(None);
+            }
             if !self.replication.supervision.supervisors.contains(&session.id) {
                 return self.pause_stream();
             }
