@@ -117,6 +117,16 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
                 format!("If the missing servers run, repair the network to them. {}", problem.remedy);
             problem = problem.with_remedy(&remedy);
         }
+        // Only a foreign server answers without a known role.
+        if servers(group)
+            .any(|server| server.probe.linked && server.last_reply_ms.is_some() && server.role == "unknown")
+        {
+            let remedy = format!(
+                "If servers have swapped addresses, start each at its former one. {}",
+                problem.remedy
+            );
+            problem = problem.with_remedy(&remedy);
+        }
         if is_gone(master) && problem.commands.iter().all(|line| line.starts_with("vedette explain")) {
             problem = problem.append_remedy(&last_resort(name, context.cluster));
         }

@@ -44,6 +44,8 @@ enum Step {
     MoveBack(usize, Address),
     /// Sends `REPLICAOF NO ONE`.
     Promote(usize),
+    /// Each server at an address of another group returns to one of its own.
+    UndoSwaps,
 }
 
 impl Step {
@@ -188,6 +190,9 @@ impl World {
             steps
                 .extend(group.and_then(|group| self.newest_replica_without_master(group)).map(Step::Promote));
         }
+        if problem.remedy.contains("have swapped addresses") && self.swapped_pair().is_some() {
+            steps.insert(0, Step::UndoSwaps);
+        }
         let master = master_to_add(problem)
             .filter(|master| self.node_at(master).is_some_and(|node| self.nodes[node].node.alive));
         steps.extend(problem.group.clone().zip(master).map(|(name, master)| Step::AddAgain(name, master)));
@@ -245,6 +250,7 @@ impl World {
             Step::Command(line) => line.clone(),
             Step::AddAgain(name, master) => format!("add {name} again at {master}"),
             Step::MoveBack(node, address) => format!("start n{} at {address}", node + 1),
+            Step::UndoSwaps => "start each server at its former address".to_owned(),
             Step::Promote(node) => format!("REPLICAOF NO ONE on n{}", node + 1),
             Step::Repairs(repairs) => Vec::from_iter(
                 repairs.iter().map(|(host, repair)| format!("{repair:?} {}", self.host_name(*host))),
@@ -263,6 +269,7 @@ impl World {
                 self.crash(*node, Damage::None, SECOND / 10);
                 self.nodes[*node].node.address = address.clone();
             }
+            Step::UndoSwaps => self.undo_swaps(),
             Step::Promote(node) => _ = self.query_process(*node, &["REPLICAOF", "NO", "ONE"]),
             Step::Repairs(repairs) => {
                 for &(host, repair) in repairs {

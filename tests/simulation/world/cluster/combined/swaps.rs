@@ -1,6 +1,7 @@
 //! Servers that restart at each other's addresses.
 
 use super::environment::Damage;
+use crate::simulation::cluster::group_name;
 use crate::simulation::schedule::{Fault, Kind};
 use crate::simulation::world::{MS, World};
 
@@ -21,6 +22,28 @@ impl World {
                 false => self.swap_addresses(node, other),
             }
         }
+    }
+
+    /// A running server at an address that its group does not know, and one of another group at an address of the first.
+    pub(super) fn swapped_pair(&self) -> Option<(usize, usize)> {
+        let is_listed = |node: usize, member: usize| {
+            let group =
+                self.newest_ledger().and_then(|ledger| ledger.group(&group_name(self.group_of(member))));
+            group.is_some_and(|group| group.knows(&self.nodes[node].node.address))
+        };
+        let misplaced =
+            || (0..self.plan.nodes).filter(|node| self.nodes[*node].node.alive && !is_listed(*node, *node));
+        misplaced().find_map(|node| Some((node, misplaced().find(|other| is_listed(*other, node))?)))
+    }
+
+    pub(super) fn undo_swaps(&mut self) {
+        while let Some((node, other)) = self.swapped_pair() {
+            self.crash(node, Damage::None, MS);
+            self.crash(other, Damage::None, MS);
+            self.swap_addresses(node, other);
+            self.run_until(self.now_us + 2 * MS);
+        }
+        (0..self.plan.nodes).for_each(|node| self.resolve_master_for(node));
     }
 
     fn rotation_partners(&self, node: usize, size: i64) -> Vec<usize> {
