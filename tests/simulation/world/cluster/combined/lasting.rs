@@ -38,7 +38,9 @@ impl World {
         joined.retain(|index| {
             self.sentinels[*index].core.as_ref().is_some_and(|core| !core.ledger().cluster_id.is_empty())
         });
-        if joined == [host] || self.running_sentinels() == [host] || self.is_destroyed(host) {
+        if (host < self.sentinels.len() && joined.iter().all(|index| *index == host))
+            || self.is_destroyed(host)
+        {
             return;
         }
         self.combined_mut().has_fault = !self.has_defect(Defect::PagesWithoutFault);

@@ -19,6 +19,7 @@ use crate::simulation::combined::checker::Checker;
 use crate::simulation::combined::health::HealthChecker;
 use crate::simulation::combined::{CombinedPlan, Counts};
 use crate::simulation::network::Host;
+use crate::simulation::process::Persistence;
 use crate::simulation::process::{Directory, Options};
 use crate::simulation::schedule::{Fault, Kind};
 use crate::simulation::world::{MS, World};
@@ -187,6 +188,13 @@ impl World {
     fn is_planned(&mut self, fault: &Fault) -> bool {
         match fault.kind {
             Kind::Switchover => fault.size != operator::FORCE,
+            // A single server loses what it has not saved.
+            Kind::Terminate
+                if self.cluster().plan.group_size == 1
+                    && self.combined().plan.persistence == Persistence::None =>
+            {
+                false
+            }
             // As in an upgrade, one server at a time.
             Kind::Terminate => self.combined().operator.stopping.is_empty() && self.start_blocker().is_none(),
             Kind::MoveSlots | Kind::Rebalance | Kind::AddShard | Kind::DrainShard | Kind::CancelMoves => true,

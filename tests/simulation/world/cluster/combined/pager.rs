@@ -28,6 +28,8 @@ pub(super) struct Pager {
     senders: BTreeMap<usize, Sender>,
     pub(super) open: BTreeMap<String, Alert>,
     resolved: BTreeSet<String>,
+    /// The keys of problems that have ended. An alert that two problems share is not resolved then.
+    ended: BTreeSet<String>,
 }
 
 impl World {
@@ -57,7 +59,14 @@ impl World {
     ) {
         let input = match action {
             _ if !self.has_lasting_faults() => return,
-            sentinel::Action::Emit { event, .. } => Input::Event(event.clone()),
+            sentinel::Action::Emit { event, .. } => {
+                let ended = event
+                    .details
+                    .iter()
+                    .filter(|(name, _)| name == "problem" && event.kind.name() == "-problem");
+                self.pager().ended.extend(ended.map(|(_, key)| key.clone()));
+                Input::Event(event.clone())
+            }
             sentinel::Action::Webhook { name, office: Some(office) } => {
                 Input::Own { webhook: name.clone(), office: office.clone() }
             }
@@ -110,7 +119,8 @@ impl World {
             let alert = Alert {
                 group: text("/payload/group"),
                 kind,
-                has_recurred: self.pager().resolved.contains(&key),
+                has_recurred: self.pager().resolved.contains(&key)
+                    || self.pager().ended.contains(&text("/payload/custom_details/problem")),
             };
             self.pager().open.insert(key, alert);
         } else if self.pager().open.remove(&key).is_some() {
