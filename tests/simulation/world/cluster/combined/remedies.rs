@@ -178,9 +178,14 @@ impl World {
                             .newest_ledger()
                             .is_some_and(|ledger| ledger.group_of(&self.nodes[*node].node.address).is_none())
                 };
+                // After a swap, the group lists an address that its server never had.
+                let group = problem.group.as_deref().and_then(group_named);
                 steps.extend(
                     self.last_node_at(address)
-                        .filter(is_unknown)
+                        .into_iter()
+                        .chain(0..self.plan.nodes)
+                        .filter(|node| group.is_none_or(|group| self.group_of(*node) == group))
+                        .find(is_unknown)
                         .map(|node| Step::MoveBack(node, address.clone())),
                 );
             }
