@@ -47,6 +47,7 @@ pub const KINDS: &[Kind] = &[
         Notice,
         "See them with `vedette webhooks dead {}`, and resend them with `vedette webhooks replay {}`.",
     ),
+    kind("too-many-problems", Critical, "Run `vedette status` to list all problems."),
     kind("certificate-expiring", Notice, "Renew it."),
     kind("certificate-invalid", Warning, "Renew it."),
     // The master
@@ -184,7 +185,7 @@ pub const CONDITIONS: &[&str] = &[
 ];
 
 /// A sentinel of another release may report a situation that is not listed.
-pub(super) fn find(name: &str) -> Kind {
+pub(crate) fn find(name: &str) -> Kind {
     let listed = KINDS.iter().find(|kind| kind.name == name);
     listed.copied().unwrap_or(kind("", Warning, "See `vedette explain {}`."))
 }

@@ -2,7 +2,7 @@
 
 use super::{Check, STARTUP_GRACE, shared_key};
 use crate::model::alert::Alert;
-use crate::model::problems::{Problem, Severity};
+use crate::model::problems::{Problem, Severity, catalogue};
 use crate::stdx::time::{Duration, Instant};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -144,7 +144,7 @@ impl Debounce {
                 evidence: format!(
                     "Too many alerts are open, so at least {left_out} further problems have none."
                 ),
-                remedy: "Run `vedette status` to list all problems.".to_owned(),
+                remedy: catalogue::find(OVERFLOW).remedy.to_owned(),
                 ..Alert::critical(OVERFLOW)
             }));
         }
