@@ -16,6 +16,8 @@ pub enum ServerFault {
     /// It replies `NOREPLICAS` because of `min-replicas-to-write`.
     MinReplicas,
     Paused,
+    /// It rejects new connections because of `maxclients`.
+    MaxClients,
     /// It cannot write its state file. A server that has none yet then accepts no role.
     StateFile,
     /// It accepts connections and closes them without a valid reply, as a TLS port does with plaintext.

@@ -237,7 +237,7 @@ fn a_dead_shards_commit_survives_a_second_loss_of_the_sentinels() {
         fleet.ok("cluster cancel c");
         // This raises the layout of the other shards above that of the missed commit.
         fleet.kill_shard(1);
-        fleet.ok("cluster abandon-shard c s1");
+        fleet.ok("cluster abandon-shard c s1 --yes");
         fleet.kill_sentinels();
         if reinstalls {
             fleet.restart_with_commit(2);
@@ -256,13 +256,14 @@ fn a_dead_shards_commit_survives_a_second_loss_of_the_sentinels() {
 #[test]
 fn a_shard_that_is_abandoned_during_a_move_is_fenced_and_keeps_its_keys() {
     let mut fleet = Fleet::start(2);
-    let refused = fleet.run("cluster abandon-shard c s1");
+    assert!(fleet.run("cluster abandon-shard c s1").stderr.contains("add --yes"));
+    let refused = fleet.run("cluster abandon-shard c s1 --yes");
     assert!(refused.code == Some(1) && refused.stderr.contains("the shard is not lost"), "{refused:?}");
     fleet.seal_move(&SlotSet::range(8192, 12000), 1, 0);
     fleet.kill_shard(1);
     fleet.recover();
     fleet.await_warning("`vedette cluster abandon-shard c s1`");
-    fleet.ok("cluster abandon-shard c s1");
+    fleet.ok("cluster abandon-shard c s1 --yes");
     let (lost, mut client) = (keys(12001, 16383), fleet.client());
     for key in &lost {
         assert_eq!(client.ask(&["EXISTS", key]).as_integer(), Some(0), "{key}");
@@ -286,7 +287,7 @@ fn a_complete_import_is_kept_while_its_source_is_lost() {
         let mut lost = status.problems.iter().filter(|problem| problem.kind == "shard-lost");
         lost.any(|problem| status.time_ms > problem.since_ms + 5500)
     });
-    fleet.ok("cluster abandon-shard c s1");
+    fleet.ok("cluster abandon-shard c s1 --yes");
     fleet.client().assert_filled(&keys(0, 12000));
 }
 
@@ -312,7 +313,7 @@ fn reinstalled_sentinels_find_the_shards_in_the_stored_map() {
     fleet.wait("the status names the command", |_| {
         fleet.run("status --json").stdout.contains("abandon-shard c s3")
     });
-    fleet.ok("cluster abandon-shard c s3");
+    fleet.ok("cluster abandon-shard c s3 --yes");
     fleet.wait("only a notice remains", |status| {
         let problems = status.problems.iter().filter(|problem| problem.group.as_deref() == Some("s3"));
         problems.map(|problem| problem.kind.as_str()).eq(["shard-abandoned"])
@@ -345,7 +346,7 @@ fn a_cluster_that_new_sentinels_do_not_know_keeps_serving_and_is_adopted_by_the_
     let _other = Daemon::new("other".into(), port, crate::support::vedette(), args, log).started();
     fleet.wait("the other server runs", |_| info_field(port, "role").is_some());
     fleet.ok("cluster create c s0");
-    fleet.ok("cluster abandon-shard c s1");
+    fleet.ok("cluster abandon-shard c s1 --yes");
     assert_eq!(info_field(port, "vedette_epoch").as_deref(), Some("0"));
     fleet.client().assert_filled(&keys(0, 8191));
 }

@@ -69,6 +69,22 @@ fn maxmemory_with_nothing_to_evict() {
 }
 
 #[test]
+fn master_at_maxclients_and_replicas_with_priority_0() {
+    with_bundled_and_stock(|data| {
+        let fleet = pair(data).start();
+        let mut admin = Wire::connect(fleet.data[0].port);
+        assert!(admin.line("CONFIG SET maxclients 10").error().is_none());
+        let clients = Vec::from_iter((0..10).map(|_| Wire::connect(fleet.data[0].port)));
+        assert_eq!(await_only(&fleet, "max-clients", None).severity, Severity::Critical);
+        drop(clients);
+        send(fleet.data[1].port, "CONFIG SET replica-priority 0");
+        await_only(&fleet, "no-candidate", None);
+        send(fleet.data[1].port, "CONFIG SET replica-priority 1");
+        await_healthy(&fleet);
+    });
+}
+
+#[test]
 fn full_disk_of_a_master() {
     with_bundled_and_stock(|data| {
         let (disk, builder) = (Disk::new("1m"), pair(data).nodes(0));

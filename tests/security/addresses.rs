@@ -63,7 +63,9 @@ fn hung_resolver_does_not_delay_other_groups() {
     let args = ["--mount", "sh", "-c", &script, &vedette().display().to_string()].map(str::to_owned).to_vec();
     let one = sentinel_with_wrapper(dir.path(), 1, &free_ports(1), &text, "unshare".into(), args);
     let mut question = [0; 512];
-    mute.recv_from(&mut question).expect("the resolver is asked");
+    while let Err(error) = mute.recv_from(&mut question) {
+        assert_eq!(error.kind(), std::io::ErrorKind::Interrupted, "the resolver was not asked");
+    }
     // The lookup now hangs for over a minute; the other group must still be monitored.
     one.await_status("no-replicas");
     for _ in 0..50 {

@@ -132,6 +132,18 @@ fn a_lasting_problem_pages_once_across_elections_and_restarts() {
 }
 
 #[test]
+fn a_replica_that_is_down_pages_only_after_the_maintenance() {
+    let mut world = fleet();
+    command(&mut world, "PAUSE m");
+    pause(&mut world, 6381, true);
+    world.run(2 * DUE_MS);
+    assert_eq!(incidents(&world).0, [""; 0]);
+    command(&mut world, "RESUME m");
+    world.run(DUE_MS);
+    assert_eq!(incidents(&world).0, ["m/127.0.0.1:6381/sdown"]);
+}
+
+#[test]
 fn a_flapping_problem_stops_paging() {
     let mut world = fleet();
     for paused in [true, false].repeat(4) {
@@ -150,7 +162,7 @@ fn a_refused_failover_uses_the_key_of_odown_and_ends_with_its_group() {
     world.run(DUE_MS);
     let (created, open) = incidents(&world);
     assert_eq!(open["m/odown"]["class"], "failover-refused");
-    assert_eq!(open.values().filter(|payload| payload["severity"] == "critical").count(), 1, "{created:?}");
+    assert_eq!(created, ["m/odown"]);
     command(&mut world, "REMOVE m");
     world.run(3000);
     assert_resolved(&world, "");

@@ -150,6 +150,9 @@ impl Webhook {
         }
         state.rejected.retain(|_, until| *until > now);
         state.compare_by(state.rejected.values().copied().min());
+        // Alertmanager groups related alerts itself, while PagerDuty opens an incident for each.
+        let merges = self.target.vendor() == Vendor::PagerDuty && filter.is_default();
+        let open = open.filter(|(id, _)| !merges || !problems.is_part_of_outage(id, filter));
         let mut due = BTreeSet::new();
         for (id, problem) in open.filter(|(id, _)| !state.triggered.contains(&id.alert())) {
             match problems.held_until(problem, filter).filter(|until| *until > now) {

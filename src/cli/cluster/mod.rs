@@ -95,6 +95,9 @@ pub(super) enum ClusterAction {
         cluster: String,
         /// The lost shard
         shard: String,
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
         /// Print the outcome as JSON
         #[arg(long)]
         json: bool,
@@ -191,11 +194,16 @@ pub(super) fn run(to: &SentinelOptions, action: ClusterAction) -> Result<(), Fai
         ClusterAction::RemoveShard { cluster, shard, force, options } => {
             (cluster, Change::RemoveShard { shard, force }, options)
         }
-        ClusterAction::AbandonShard { cluster, shard, json, timeout } => (
-            cluster,
-            Change::AbandonShard { shard },
-            WaitOptions { dry_run: false, json, no_wait: false, timeout },
-        ),
+        ClusterAction::AbandonShard { cluster, shard, yes, json, timeout } => {
+            if !yes {
+                super::confirm::ask(&format!("give up all keys of {shard}"), "give up the shard's keys")?;
+            }
+            (
+                cluster,
+                Change::AbandonShard { shard },
+                WaitOptions { dry_run: false, json, no_wait: false, timeout },
+            )
+        }
         ClusterAction::Move { cluster, slots, target, options } => {
             (cluster, Change::Move { slots, target }, options)
         }

@@ -65,6 +65,7 @@ fn paragraph(problem: &Problem, now_ms: u64) -> [String; 3] {
     let mut heading = vec![problem.severity.name().to_uppercase(), problem.kind.clone()];
     heading.extend(overview::subject(problem));
     heading.extend(overview::since(problem, now_ms));
+    heading.extend(problem.silenced.then(|| "(unhealthy, but no alert)".to_owned()));
     // Evidence can quote a server or a webhook receiver, which must not control the terminal.
     [
         heading.join("  "),

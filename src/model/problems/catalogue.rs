@@ -109,7 +109,13 @@ pub const KINDS: &[Kind] = &[
          loses data.",
     ),
     kind("writes-paused", Critical, "Unless the pause is intended, send it CLIENT UNPAUSE."),
+    kind(
+        "max-clients",
+        Critical,
+        "Stop the application that holds too many connections, or raise maxclients on every server.",
+    ),
     // The replicas
+    kind("no-candidate", Warning, "Set replica-priority above 0 on a replica, or add a replica."),
     kind("writes-refused", Critical, ADD_REPLICA),
     kind("degraded", Warning, ADD_REPLICA),
     kind("none-in-sync", Warning, ADD_REPLICA),
@@ -118,7 +124,7 @@ pub const KINDS: &[Kind] = &[
     kind(
         "replica-away",
         Warning,
-        "Wait for its sync. If that fails, read its log, and check masterauth and the network.",
+        "Wait while the replica syncs. If it does not, read its log, and check masterauth and the network.",
     ),
     kind(
         "persistence-failing",
@@ -140,7 +146,11 @@ pub const KINDS: &[Kind] = &[
     kind("maintenance", Notice, "When the work is done, run `vedette resume {}`."),
     // Clusters
     kind("shard-lost", Critical, "Start one of its servers, or repair the network."),
-    kind("shard-abandoned", Notice, "Once its machines cannot return, run `vedette group remove {}`."),
+    kind(
+        "shard-abandoned",
+        Notice,
+        "Once its machines cannot return, run `vedette group remove {}`, and delete it from the sentinels' files.",
+    ),
     kind(
         "shard-not-serving",
         Critical,

@@ -87,7 +87,7 @@ fn config_files(alike: &[FileReport]) -> Option<Problem> {
     let remedy = if first.invalid {
         "See the errors with `vedette check FILE`."
     } else {
-        "Compare them with `vedette config diff`."
+        "Compare them with `vedette config diff`, then edit the files or apply them."
     };
     Some(Problem::from_message("config-file", &first.sentinel.to_string(), &message).with_remedy(remedy))
 }

@@ -31,8 +31,7 @@ pub(crate) struct GroupContext<'a> {
 
 pub(crate) fn of_group(group: &GroupStatus, context: GroupContext<'_>) -> Vec<Problem> {
     if group.abandoned {
-        let problem =
-            Problem::new("shard-abandoned", &group.name, "The shard was abandoned and has no slots.");
+        let problem = Problem::new("shard-abandoned", &group.name, &group.summary);
         return vec![Problem { group: Some(group.name.clone()), ..problem }];
     }
     let mut found = Vec::from_iter(situation(group, context));
@@ -130,6 +129,15 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
         if is_gone(master) && problem.commands.iter().all(|line| line.starts_with("vedette explain")) {
             problem = problem.append_remedy(&last_resort(name, context.cluster));
         }
+        let needs_replica = !group.durability.mode.is_async() && group.durability.when_degraded.is_refuse();
+        if needs_replica && servers(group).filter(|server| server.reachable).count() == 1 {
+            problem =
+                problem.append_remedy("A single server accepts writes only with when-degraded continue.");
+        }
+    }
+    if kind == "failover-refused" && problem.kind == kind && master.sdown {
+        // A phone notification shows only the first words.
+        problem.evidence = format!("The master is down. {}", problem.evidence);
     }
     let is_outage = problem.is_outage() && kind != "retired-master";
     let is_concerned = |server: &&InstanceStatus| {
@@ -187,14 +195,20 @@ fn last_resort(name: &str, cluster: Option<&str>) -> String {
 
 fn all_servers_lost(group: &GroupStatus, problem: Problem, cluster: Option<&str>) -> Problem {
     let name = &group.name;
+    let moved = match group.master.bundled {
+        true => {
+            "If they have moved, put the new addresses in the sentinels' files, and restart the sentinels."
+        }
+        false => "If they have moved, remove the group and add it at its master's new address.",
+    };
     match cluster {
         Some(cluster) => Problem::new("shard-lost", name, "No server of the shard answers.").append_remedy(&format!(
-            "If all are gone for good, `vedette cluster abandon-shard {cluster} {name}` gives its slots to the other \
-             shards and loses its keys. A cluster without another shard needs a new one first."
+            "{moved} If all are gone for good, `vedette cluster abandon-shard {cluster} {name}` gives its slots to \
+             the other shards and loses its keys. If it is the only shard, add one first."
         )),
         None if problem.kind == "unknown" => problem,
         None => problem.append_remedy(&format!(
-            "If the servers run, repair the network. If all are gone for good, their data is lost: run \
+            "If the servers run, repair the network. {moved} If all are gone for good, their data is lost: run \
              `vedette group remove {name}`, then `vedette group add {name} HOST:PORT` with a new server."
         )),
     }
@@ -202,16 +216,16 @@ fn all_servers_lost(group: &GroupStatus, problem: Problem, cluster: Option<&str>
 
 fn master_fault(group: &GroupStatus) -> Option<Problem> {
     let master = &group.master;
-    let (kind, evidence) = match master.fault? {
-        ServerFault::Disk => {
-            ("master-cannot-persist", "The master refuses writes because it cannot save to its disk.")
-        }
+    let (kind, state) = match master.fault? {
+        ServerFault::Disk => ("master-cannot-persist", "refuses writes because it cannot save to its disk"),
         ServerFault::Memory => {
-            ("out-of-memory", "The master refuses writes with OOM: it is at maxmemory and can evict no key.")
+            ("out-of-memory", "refuses writes with OOM: it is at maxmemory and can evict no key")
         }
-        ServerFault::Paused => ("writes-paused", "Writes wait, because the master has paused its clients."),
+        ServerFault::Paused => ("writes-paused", "has paused its clients, so writes wait"),
+        ServerFault::MaxClients => ("max-clients", "is at maxclients and rejects new connections"),
         _ => return None,
     };
+    let evidence = format!("The master {} {state}.", master.address);
     Some(Problem { servers: vec![master.address.clone()], ..Problem::new(kind, &group.name, evidence) })
 }
 

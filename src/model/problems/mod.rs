@@ -71,7 +71,6 @@ pub struct Problem {
     /// Full sentences, with the safe step first.
     pub remedy: String,
     /// The complete command lines that the remedy prints, in order.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub commands: Vec<String>,
 }
 

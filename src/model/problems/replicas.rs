@@ -27,7 +27,16 @@ pub(super) fn problems(group: &GroupStatus, cluster: Option<&str>) -> Vec<Proble
     if found.is_empty() && group.situation == REPLICA_AWAY {
         found.push(Problem::new(REPLICA_AWAY, &group.name, &group.summary));
     }
+    found.extend(no_candidate(group).filter(|_| found.is_empty()));
     found
+}
+
+fn no_candidate(group: &GroupStatus) -> Option<Problem> {
+    let is_excluded = |replica: &InstanceStatus| replica.priority == Some(0);
+    (!group.replicas.is_empty() && group.replicas.iter().all(is_excluded)).then(|| Problem {
+        servers: group.replicas.iter().map(|replica| replica.address.clone()).collect(),
+        ..Problem::new("no-candidate", &group.name, "Every replica has priority 0, so none can be promoted.")
+    })
 }
 
 fn unavailable(group: &GroupStatus, replica: &InstanceStatus, may_forget: bool) -> Problem {

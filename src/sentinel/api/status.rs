@@ -119,6 +119,7 @@ pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -
     let situation = runtime.map(|runtime| runtime.situation().clone()).unwrap_or_default();
     let master = instance_status(state, group, &group.master, None, now);
     let master_offset = master.offset;
+    let abandoned = group.is_abandoned();
     GroupStatus {
         name: group.name.clone(),
         epoch: group.epoch,
@@ -130,7 +131,10 @@ pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -
             .collect(),
         master,
         situation: situation.name().to_owned(),
-        summary: group_summary(group, state.registry, &situation),
+        summary: match abandoned {
+            true => "The shard was abandoned and has no slots.".to_owned(),
+            false => group_summary(group, state.registry, &situation),
+        },
         policy: policy_status(group),
         sync_set: set.members.keys().cloned().collect(),
         sync_quorum: set.quorum,
@@ -148,9 +152,7 @@ pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -
         master_withheld: naming::withheld(group, state.registry).is_some(),
         durability: super::durability::status(group, state.registry, now),
         missing_conditions: missing_conditions(state, group, now),
-        // Restarted without cluster mode, its servers form an ordinary group again.
-        abandoned: group.abandoned_in_layout.is_some()
-            && (group.history.is_none() || !group.announced.is_empty()),
+        abandoned,
     }
 }
 

@@ -118,7 +118,8 @@ impl Clusters {
         let is_shard = |name: &str| view.ledger.group(name).and_then(Group::shard_of) == Some(cluster.name());
         all.extend(sentence(
             "Shards in the configuration file are not in the cluster, because the file is imported only once",
-            in_file.filter(|name| !is_shard(name)),
+            in_file
+                .filter(|name| !is_shard(name) && !view.ledger.group(name).is_some_and(Group::is_abandoned)),
             "use SENTINEL CLUSTER ADD-SHARD, or delete them from the file",
         ));
         all

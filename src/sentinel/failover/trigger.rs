@@ -209,7 +209,13 @@ pub(super) fn refusal_reason(
         .chain(frozen.iter().filter_map(useless))
         .chain(refusing)
         .chain(loading);
-    let reason = reasons.fold(rule.explain(), |text, why| text + &why);
+    let first = match rule {
+        Rule::NobodyInSync if view.group.has_recovered_sync_set() => {
+            "no replica is known to be in sync after the recovery".to_owned()
+        }
+        _ => rule.explain(),
+    };
+    let reason = reasons.fold(first, |text, why| text + &why);
     let may_force = cause != Cause::Forced;
     // A master that answers does not need to be started, even if this attempt has fenced it.
     let runs = view.master_info().is_some_and(|info| info.run_id == view.group.run_id);

@@ -76,8 +76,12 @@ impl WebhookCursors {
             }
             later
         });
+        // A cursor that passed unreported losses would hide them from the next leader.
+        let (later, cursors) =
+            std::mem::take(&mut self.cursors).into_iter().partition(|(name, _)| self.dead.contains_key(name));
+        self.cursors = later;
         Decision::Webhooks {
-            cursors: std::mem::take(&mut self.cursors),
+            cursors,
             dropped,
             dead,
             replayed: std::mem::take(&mut self.replayed),

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct OpenAlert {
     pub alert: Alert,
     event_id: u64,
-    at_ms: u64,
+    pub at_ms: u64,
 }
 
 impl Ledger {

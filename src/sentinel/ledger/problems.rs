@@ -2,7 +2,7 @@
 //! alerts open need this list after a restart or a snapshot.
 
 use super::events::{EventWriter, detail};
-use super::{Group, IDENTITY_LEVEL, Ledger};
+use super::{Group, IDENTITY_LEVEL, LAST_COPY_LEVEL, Ledger};
 use crate::model::event::{EventKind, Subject};
 use crate::model::problem_id::OpenProblems;
 
@@ -14,7 +14,7 @@ impl Ledger {
             EventWriter { at_ms: now_ms, level, leader: String::new(), last_id: &mut 0, out: Vec::new() };
         for group in self.groups.values() {
             // The operator has accepted that the servers of an abandoned shard stay down.
-            if group.abandoned_in_layout.is_none() {
+            if !group.is_abandoned() {
                 group.list_problems(&mut writer);
             }
             for node in &group.silent {
@@ -45,6 +45,11 @@ impl Ledger {
 }
 
 impl Group {
+    /// Restarted without cluster mode, the servers of an abandoned shard form an ordinary group again.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.abandoned_in_layout.is_some() && (self.history.is_none() || !self.announced.is_empty())
+    }
+
     fn list_problems(&self, writer: &mut EventWriter<'_>) {
         for (open, kind) in [
             (self.odown, EventKind::ODown),
@@ -56,7 +61,9 @@ impl Group {
                 writer.master(kind, self, &self.master, "");
             }
         }
-        if self.degraded_since_ms.is_some() {
+        // As in the status, reduced protection is expected during maintenance.
+        let is_silenced = self.policy.pause.is_some() && writer.level >= LAST_COPY_LEVEL;
+        if self.degraded_since_ms.is_some() && !is_silenced {
             self.emit_degraded(writer);
         }
         self.emit_durability_refusal(writer);
@@ -67,7 +74,9 @@ impl Group {
             detail(event, "reason", &held.reason);
         }
         // Status does not list an address that a new server has replaced, so its alert ends too.
-        for server in self.down.iter().filter(|at| **at == self.master || !self.is_replaced(at)) {
+        for server in
+            self.down.iter().filter(|at| **at == self.master || !(is_silenced || self.is_replaced(at)))
+        {
             writer.instance(EventKind::SDown, self, server, "");
         }
         for (server, state) in self.retired.running() {

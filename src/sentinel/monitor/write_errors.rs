@@ -45,13 +45,22 @@ impl WriteErrors {
             Some("memory") => Some(ServerFault::Memory),
             Some("min-replicas") => Some(ServerFault::MinReplicas),
             Some("paused") => Some(ServerFault::Paused),
+            Some("max-clients") => Some(ServerFault::MaxClients),
             _ if replies_oom || cannot_evict => Some(ServerFault::Memory),
             _ if replies_no_replicas || info.get("min_slaves_good_slaves") == Some("0") => {
                 Some(ServerFault::MinReplicas)
             }
+            _ if is_at_client_limit(info) => Some(ServerFault::MaxClients),
             _ => state_file,
         };
     }
+}
+
+/// Replicas count towards `maxclients`, but not as `connected_clients`.
+fn is_at_client_limit(info: &Info<'_>) -> bool {
+    let count = |field| info.offset(field).unwrap_or(0);
+    let connected = count("connected_clients").saturating_add(count("connected_slaves"));
+    info.offset("maxclients").is_some_and(|limit| connected >= limit)
 }
 
 #[derive(Clone, Debug, Default)]

@@ -53,6 +53,12 @@ impl Sentinel {
     pub(crate) fn list_problems(&self, status: &mut Status) {
         status.problems = problems::derive(status);
         self.problems.set_start_times(&mut status.problems, status.time_ms);
+        // An alert outlives this process, so it may show an earlier start.
+        for problem in &mut status.problems {
+            if let Some(open) = self.ledger.alerts.get(&problem.key) {
+                problem.since_ms = problem.since_ms.min(open.at_ms);
+            }
+        }
     }
 
     pub(super) fn track_group_problems(&mut self, now: Now, name: &str) {

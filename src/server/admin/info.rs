@@ -277,6 +277,8 @@ fn write_refusal(server: &Server, now: Now) -> Option<&'static str> {
         Some("paused")
     } else if server.refuse_for_memory().is_some() {
         Some("memory")
+    } else if server.hub.len() >= server.hub.settings.clients_max {
+        Some("max-clients")
     } else {
         server.replication.lacks_min_replicas(now).then_some("min-replicas")
     }

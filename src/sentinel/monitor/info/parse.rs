@@ -9,7 +9,8 @@ use crate::model::{Address, ReplId, RunId};
 use crate::stdx::time::{Duration, Instant};
 
 /// The sections that contain every parsed field.
-const SECTIONS: &[&str] = &["server", "persistence", "stats", "replication", "errorstats", "keyspace"];
+const SECTIONS: &[&str] =
+    &["server", "clients", "persistence", "stats", "replication", "errorstats", "keyspace"];
 const SECTIONS_BUNDLED: &[&str] =
     &["server", "persistence", "replication", "errorstats", "keyspace", "vedette"];
 
