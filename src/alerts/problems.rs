@@ -136,17 +136,6 @@ impl Problems {
         (waits && problem.ended_ms.is_none()).then(|| problem.seen_at + HOLD)
     }
 
-    /// Whether `id` is a detail of an outage of its group that already has an alert with a remedy.
-    pub(super) fn is_part_of_outage(&self, id: &ProblemId, filter: &Filter) -> bool {
-        let outage = || ProblemId { kind: EventKind::ODown, scope: Scope::Whole, ..id.alert() };
-        id.listed.is_none()
-            && matches!(
-                (id.kind, &id.scope),
-                (EventKind::SDown, Scope::Server(_)) | (EventKind::LeaseLost | EventKind::Degraded, _)
-            )
-            && self.open_as(&outage(), filter).is_some_and(|open| open.listed.is_some())
-    }
-
     /// Whether the alert of the ended problem `id` is shared with one that is still open.
     pub(super) fn keeps_open(&self, id: &ProblemId, filter: &Filter) -> bool {
         self.open_as(id, filter).is_some_and(|open| open.listed.is_some() || id.listed.is_some())

@@ -128,6 +128,16 @@ impl ProblemId {
             && (self.group == other.group || matches!(self.scope, Scope::Sentinel(_)))
     }
 
+    /// Whether it adds nothing to a critical listed problem of its group.
+    pub(crate) fn is_symptom(&self) -> bool {
+        self.listed.is_none()
+            && matches!(
+                (self.kind, &self.scope),
+                (EventKind::SDown, Scope::Server(_))
+                    | (EventKind::LeaseLost | EventKind::Degraded | EventKind::CommandRefused, _)
+            )
+    }
+
     pub(crate) fn server(&self) -> Option<&Address> {
         match &self.scope {
             Scope::Server(server) | Scope::Command(server, _) => Some(server),

@@ -12,7 +12,7 @@ setTimeout(() => {
   process.exit(1);
 }, PATIENCE_MS);
 const pause = () => new Promise((resolve) => setTimeout(resolve, 20));
-const socket = { connectTimeout: 1000, reconnectStrategy: 50 };
+const socket = { connectTimeout: 10000, reconnectStrategy: 50 };
 
 async function story() {
   const sentinel = createSentinel({

@@ -170,6 +170,7 @@ fn recovery_keeps_state_and_rejects_old_sentinels() {
 fn replacements_with_empty_directories_get_their_votes_and_the_quorum_returns() {
     let mut fleet = Fleet::start();
     let survivor = fleet.sentinels[0].port;
+    let epoch = fleet.group_field(survivor, "config-epoch");
     for lost in &mut fleet.sentinels[1..] {
         lost.kill();
         fs::remove_dir_all(fleet.dir.path().join(&lost.name)).unwrap();
@@ -184,6 +185,10 @@ fn replacements_with_empty_directories_get_their_votes_and_the_quorum_returns() 
     let voters = || peers(survivor).iter().filter(|(_, _, state)| state == "voter").count();
     fleet.wait("all three vote", DEADLINE, || voters() == 3);
     assert_eq!(fleet.group_field(survivor, "quorum"), "2");
+    // The new epoch restarts the sync set.
+    fleet.wait("the master has a new epoch", DEADLINE, || {
+        fleet.group_field(survivor, "config-epoch") != epoch
+    });
     fleet.await_ready(2);
 
     let master = fleet.data[0].port;

@@ -144,6 +144,20 @@ fn a_replica_that_is_down_pages_only_after_the_maintenance() {
 }
 
 #[test]
+fn replicas_that_are_briefly_down_in_turn_page_nobody() {
+    let mut world = World::new(3, 4, true, "safe", 1, 0);
+    add_receivers(&mut world);
+    for port in 6380..=6383 {
+        pause(&mut world, port, true);
+        world.run(5000);
+        pause(&mut world, port, false);
+        world.run(500);
+    }
+    assert!(has_text(&world, "generic", "+sdown"));
+    assert_eq!(incidents(&world).0, [""; 0]);
+}
+
+#[test]
 fn a_flapping_problem_stops_paging() {
     let mut world = fleet();
     for paused in [true, false].repeat(4) {

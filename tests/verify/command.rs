@@ -228,12 +228,15 @@ fn a_promoted_differing_replica_is_not_the_source_of_a_repair() {
     vedette(sentinel, "verify", 1);
     vedette(sentinel, &format!("failover mymaster --to 127.0.0.1:{bad}"), 0);
     let repair = format!("verify --repair --save-dir {}", fleet.dir.path().display());
-    for (line, text) in [("verify", "before its promotion"), (&repair, "not repaired")] {
+    for (line, text) in [("verify", "an operator promoted the master"), (&repair, "not repaired")] {
         let ended = vedette(sentinel, line, 1);
         assert!(ended.stderr.contains(text) && !ended.stdout.contains("--repair"), "{ended:?}");
     }
     let status = vedette(sentinel, "status", 1).stdout;
-    assert!(status.contains("the master was promoted") && !status.contains("--repair"), "{status}");
+    assert!(
+        status.contains("operator promoted the master") && status.contains("--repair --replica"),
+        "{status}"
+    );
     vedette(sentinel, &format!("failover mymaster --to 127.0.0.1:{master}"), 0);
     vedette(sentinel, &repair, 0);
     assert_eq!(Wire::connect(bad).line("GET value").as_str(), Some("~"));

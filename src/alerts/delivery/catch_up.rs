@@ -13,6 +13,7 @@ use crate::alerts::{AlertContext, Vendor, alertmanager, pagerduty, request, unsi
 use crate::model::event::{Event, EventKind};
 use crate::model::problem::ProblemTransition;
 use crate::model::problem_id::ProblemId;
+use crate::model::problems::Severity;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -152,7 +153,13 @@ impl Webhook {
         state.compare_by(state.rejected.values().copied().min());
         // Alertmanager groups related alerts itself, while PagerDuty opens an incident for each.
         let merges = self.target.vendor() == Vendor::PagerDuty && filter.is_default();
-        let open = open.filter(|(id, _)| !merges || !problems.is_part_of_outage(id, filter));
+        let critical = covered().filter(|(_, problem)| {
+            merges
+                && problem.ended_ms.is_none()
+                && problem.opened_by.detail("severity") == Some(Severity::Critical.name())
+        });
+        let outages: BTreeSet<&String> = critical.map(|(id, _)| &id.group).collect();
+        let open = open.filter(|(id, _)| !(id.is_symptom() && outages.contains(&id.group)));
         let mut due = BTreeSet::new();
         for (id, problem) in open.filter(|(id, _)| !state.triggered.contains(&id.alert())) {
             match problems.held_until(problem, filter).filter(|until| *until > now) {

@@ -5,7 +5,7 @@ use crate::cli::connection::client::Client;
 use crate::cli::output::render::{indent, table};
 use crate::cli::output::wrap;
 use crate::cli::{Failure, SentinelOptions, print, print_json};
-use crate::model::incident::{Incident, LossReport, Outcome, Step};
+use crate::model::incident::{Incident, LossReport, Outcome, SLOW_CAUSE, Step};
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;
 
@@ -120,7 +120,7 @@ fn timeline(incident: &Incident) -> String {
     fact("decided by", leaders.join(", then "));
     if let Some(evidence) = &incident.evidence {
         let votes: Vec<String> = evidence.votes.iter().map(u64::to_string).collect();
-        if !votes.is_empty() {
+        if !votes.is_empty() && incident.cause != SLOW_CAUSE {
             fact("down votes", format!("sentinels {} ({} needed)", votes.join(", "), evidence.needed));
         }
         if let Some(last_error) = &evidence.complaint {

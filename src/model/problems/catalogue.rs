@@ -84,7 +84,7 @@ pub const KINDS: &[Kind] = &[
     kind(
         "master-cannot-persist",
         Critical,
-        "Free space on its disk, or repair the disk. Writes resume without a restart.",
+        "Free space on its disk, or repair the disk. Then send a stock server BGSAVE; no restart is needed.",
     ),
     kind("master-refuses-us", Critical, "Correct the server's settings."),
     kind("master-of-other-group", Critical, "Start the group's own server at that address."),
@@ -129,7 +129,7 @@ pub const KINDS: &[Kind] = &[
     kind(
         "persistence-failing",
         Warning,
-        "Free space on its disk, or repair the disk; its log has the error.",
+        "Free space on its disk, or repair the disk; its log has the error. Then send a stock server BGSAVE.",
     ),
     // The group
     kind("durability-refused", Warning, "Meet that requirement, or lower durability."),
@@ -145,7 +145,7 @@ pub const KINDS: &[Kind] = &[
     ),
     kind("maintenance", Notice, "When the work is done, run `vedette resume {}`."),
     // Clusters
-    kind("shard-lost", Critical, "Start one of its servers, or repair the network."),
+    kind("shard-lost", Critical, "Start its servers, or repair the network."),
     kind(
         "shard-abandoned",
         Notice,

@@ -195,7 +195,7 @@ fn last_resort(name: &str, cluster: Option<&str>) -> String {
 
 fn all_servers_lost(group: &GroupStatus, problem: Problem, cluster: Option<&str>) -> Problem {
     let name = &group.name;
-    let moved = match group.master.bundled {
+    let moved = match cluster.is_some() || group.master.bundled {
         true => {
             "If they have moved, put the new addresses in the sentinels' files, and restart the sentinels."
         }

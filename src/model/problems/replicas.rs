@@ -129,8 +129,9 @@ fn with_causes(mut problem: Problem, group: &GroupStatus) -> Problem {
     problem.servers = faulty().map(|replica| replica.address.clone()).collect();
     let mut remedies = Vec::new();
     // The last members cannot leave the sync set, and `replica forget` waits for that.
+    let may_forget = |replica: &InstanceStatus| !replica.in_sync_set && !group.sync_set.is_empty();
     for cause in
-        faulty().take(REPLICAS_DESCRIBED_MAX).map(|replica| unavailable(group, replica, !replica.in_sync_set))
+        faulty().take(REPLICAS_DESCRIBED_MAX).map(|replica| unavailable(group, replica, may_forget(replica)))
     {
         problem.evidence = format!("{} {}", problem.evidence, cause.evidence);
         if !remedies.contains(&cause.remedy) {

@@ -12,7 +12,7 @@ pub(super) fn condition(group: &Group) -> Option<MissingCondition> {
     } else if group.replicas.is_empty() {
         ("it has no replica", "add a replica on another host".to_owned())
     } else if !group.settings.replaces_slow_master() {
-        ("the group's settings forbid an automatic switchover", switch_over)
+        ("the group's settings forbid an automatic switchover (see switchover-when-slow)", switch_over)
     } else if group.policy.pause.is_some() {
         ("the group is in maintenance", format!("allow a switchover with `vedette resume {name}`"))
     } else if group.policy.next_failover_ms(&group.settings.policy).is_some() {

@@ -6,7 +6,7 @@ use super::decision::{Decision, Entry};
 use crate::model::Address;
 use crate::model::event::{Event, EventKind};
 use crate::model::incident::{
-    Copy, Evidence, Incident, LossReport, Outcome, Step, StepKind, format_byte_count,
+    Copy, Evidence, Incident, LossReport, Outcome, SLOW_CAUSE, Step, StepKind, format_byte_count,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -341,6 +341,7 @@ impl Incident {
         let ties = offsets.iter().filter(|(_, other)| *other == offset).count();
         let why = match () {
             () if risk.is_some() => format!("offset {offset}, the best that could be had"),
+            () if self.cause == SLOW_CAUSE => format!("clearly faster than the master, at offset {offset}"),
             () if self.target.as_ref() == Some(successor) => format!("asked for by name, at offset {offset}"),
             () if offset < best => format!("offset {offset}; others with more may not be promoted"),
             () if ties > 1 => {

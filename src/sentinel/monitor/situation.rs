@@ -25,7 +25,7 @@ impl ReplicaProblem {
     fn description(self) -> &'static str {
         match self {
             ReplicaProblem::Answer => "does not answer",
-            ReplicaProblem::Stream => "is not replicating from it",
+            ReplicaProblem::Stream => "is not replicating",
             ReplicaProblem::Sync => "is not in sync yet",
             ReplicaProblem::Disk => "cannot save to its disk",
             ReplicaProblem::Loads => "is loading its data set",
@@ -236,8 +236,8 @@ impl Situation {
                 "The master refuses writes because it cannot save to its disk.".into()
             }
             Situation::MasterRefusesUs => {
-                "The master rejects the sentinel's credentials; set auth-pass-file (and auth-user) for this group, or use \
-                 vedette config set GROUP --auth-pass-file FILE."
+                "The master rejects the sentinel's credentials; set auth-pass-file (and auth-user) for this group, or \
+                 correct the password in that file."
                     .into()
             }
             Situation::MasterOfOtherGroup(other) => format!(
@@ -278,7 +278,7 @@ mod tests {
         ];
         assert_eq!(
             Situation::ReplicaAway(away).sentence(),
-            "The master is up, but 10.0.0.1:1 does not answer, 10.0.0.1:2 is not replicating from it, \
+            "The master is up, but 10.0.0.1:1 does not answer, 10.0.0.1:2 is not replicating, \
              10.0.0.1:3 is not in sync yet."
         );
     }

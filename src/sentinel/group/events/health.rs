@@ -3,6 +3,7 @@
 
 use crate::model::event::EventKind;
 use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::replicas::lease::LeaseTracker;
@@ -83,7 +84,9 @@ impl HealthReporter {
 impl LeaseReporter {
     pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output, lease: &LeaseTracker) {
         let master = &view.group.master;
-        if !view.group.bundled || view.group.failover.is_some() {
+        // A master that rejects the sentinels may still have its lease from its replicas.
+        let is_unknown = view.master().is_some_and(Instance::refuses_login);
+        if !view.group.bundled || view.group.failover.is_some() || is_unknown {
             self.lost_since = None;
             return;
         }

@@ -1,8 +1,10 @@
 //! Decides when a problem has lasted long enough for an alert, and when it has been absent long enough to end.
 
 use super::{Check, STARTUP_GRACE, shared_key};
+use crate::model::Address;
 use crate::model::alert::Alert;
 use crate::model::problems::{Problem, Severity, catalogue};
+use crate::model::status::REPLICA_AWAY;
 use crate::stdx::time::{Duration, Instant};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 // An alert is due within down-after plus 10 s. These leave time to list the problem and to elect a leader.
 const CRITICAL_AFTER: Duration = Duration::from_secs(4);
 const WARNING_AFTER: Duration = Duration::from_secs(6);
+/// The measurement has already shown that it lasts.
+const SLOW_MASTER_AFTER: Duration = Duration::from_secs(2);
 /// For a group without any alert, whose problems keep replacing each other.
 const GROUP_AFTER: Duration = Duration::from_secs(7);
 const END_AFTER: Duration = Duration::from_secs(3);
@@ -24,12 +28,24 @@ const WARNINGS_MAX: usize = 768;
 const OVERFLOW: &str = "too-many-problems";
 
 /// A problem that has no alert, or an outdated one.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Pending {
     group: Option<String>,
+    servers: Vec<Address>,
     severity: Severity,
     /// Rises while the problem is listed and falls while it is not, so one with short gaps alerts too.
     lasted: Duration,
+}
+
+impl Pending {
+    /// Warnings about different servers, as in a rolling restart, are separate events.
+    fn continues_as(&self, next: &Problem) -> bool {
+        self.severity == next.severity
+            && (next.severity == Severity::Critical
+                || self.servers.is_empty()
+                || next.servers.is_empty()
+                || self.servers.iter().any(|server| next.servers.contains(server)))
+    }
 }
 
 #[derive(Debug, Default)]
@@ -52,7 +68,7 @@ impl Debounce {
             problems.iter().filter(needs_alert).map(|problem| (problem.key.as_str(), *problem)).collect();
         self.observe_groups(check, problems);
         // An outage changes its kind as it goes on, which must not restart the wait.
-        let mut inherited = BTreeMap::new();
+        let mut ended: BTreeMap<String, Vec<Pending>> = BTreeMap::new();
         self.pending.retain(|key, pending| {
             if waiting.contains_key(key.as_str()) {
                 return true;
@@ -61,8 +77,7 @@ impl Debounce {
                 return false;
             }
             if let Some(group) = &pending.group {
-                let longest = inherited.entry((group.clone(), pending.severity)).or_default();
-                *longest = pending.lasted.max(*longest);
+                ended.entry(group.clone()).or_default().push(pending.clone());
             }
             pending.lasted = pending.lasted.saturating_sub(check.step);
             !pending.lasted.is_zero()
@@ -74,9 +89,13 @@ impl Debounce {
                 continue;
             }
             let (group, severity) = (problem.group.clone(), problem.severity);
-            let lasted = group.clone().and_then(|group| inherited.get(&(group, severity)).copied());
-            self.pending
-                .insert(key.to_owned(), Pending { group, severity, lasted: lasted.unwrap_or_default() });
+            let earlier = group.as_ref().and_then(|group| ended.get(group)).into_iter().flatten();
+            let lasted = earlier.filter(|old| old.continues_as(problem)).map(|old| old.lasted).max();
+            let servers = problem.servers.clone();
+            self.pending.insert(
+                key.to_owned(),
+                Pending { group, servers, severity, lasted: lasted.unwrap_or_default() },
+            );
         }
 
         let listed: BTreeSet<&String> = problems.iter().map(|problem| &problem.key).collect();
@@ -89,8 +108,9 @@ impl Debounce {
     fn observe_groups(&mut self, check: &Check<'_>, problems: &[&Problem]) {
         let alerted: BTreeSet<&String> =
             check.node.ledger.alerts.values().map(|open| &open.alert.group).collect();
-        let mut unhealthy: BTreeSet<&String> =
-            problems.iter().filter_map(|problem| problem.group.as_ref()).collect();
+        // The group stays protected while its spare replicas restart in turn.
+        let counted = problems.iter().filter(|problem| problem.kind != REPLICA_AWAY);
+        let mut unhealthy: BTreeSet<&String> = counted.filter_map(|problem| problem.group.as_ref()).collect();
         self.unalerted_groups.retain(|group, lasted| {
             *lasted = match unhealthy.remove(group) {
                 true => (*lasted + check.step).min(GROUP_AFTER),
@@ -121,6 +141,7 @@ impl Debounce {
         let alerts = &check.node.ledger.alerts;
         let limits = |problem: &Problem| match problem.severity {
             Severity::Critical => (CRITICAL_AFTER, ALERTS_MAX),
+            _ if problem.kind == "slow-master" => (SLOW_MASTER_AFTER, WARNINGS_MAX),
             Severity::Warning | Severity::Notice => (WARNING_AFTER, WARNINGS_MAX),
         };
         problems.sort_by_key(|problem| Reverse(problem.severity));
