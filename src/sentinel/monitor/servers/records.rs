@@ -40,7 +40,8 @@ pub(crate) fn changed(
                 if let Some(absence) = &mut record.absence
                     && absence.up_to < Offset::MAX
                     && level >= LAST_COPY_LEVEL
-                    && is_chained(group, registry, address)
+                    && (is_chained(group, registry, address)
+                        || (committed.chained && predates_replicas(group, registry, address, master)))
                 {
                     (absence.up_to, record.chained) = (Offset::MAX, true);
                 }
@@ -81,6 +82,17 @@ pub(crate) fn changed(
 fn is_chained(group: &Group, registry: &Registry, address: &Address) -> bool {
     let mut others = group.replicas.iter().filter_map(|other| registry.get(other)?.current());
     others.any(|other| other.link_up && other.is_acknowledged_by(address))
+}
+
+/// Whether the master was read before the last news of another replica. Its offset then does not bound what that
+/// replica has passed on to this address.
+fn predates_replicas(group: &Group, registry: &Registry, address: &Address, master: &InstanceInfo) -> bool {
+    let mut others =
+        group.replicas.iter().filter(|other| *other != address).filter_map(|other| registry.get(other));
+    others.any(|other| {
+        let lost_at = other.refused_since.unwrap_or(other.link_since);
+        other.current().map_or(lost_at, |info| info.asked_at) > master.asked_at
+    })
 }
 
 /// If the node of this silent address answers at an address that is recorded for another node, that other node.
