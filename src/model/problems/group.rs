@@ -94,7 +94,7 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
             problem = problem.with_remedy("Check the network, then run `vedette acknowledge --fleet`.");
         }
         ("foreign-data", _) => problem = problem.with_remedy(&foreign_data_remedy(group)),
-        ("master-suspect", _) if master.sdown => problem.severity = Severity::Critical,
+        ("master-suspect", _) if master.sdown || group.lease_lost => problem.severity = Severity::Critical,
         _ => {}
     }
     if kind == "held" && is_serving {
