@@ -194,7 +194,10 @@ fn a_sentinel_without_a_majority_alerts_and_others_resolve_it() {
         assert!(has_text(&world, format, "1 of 1 masters down: m (127.0.0.1:6379)"), "{format}");
     }
     world.restart_fleet(&[2, 3]);
+    // It stays open until the dead server has an alert of its own.
     world.run(5000);
+    assert_eq!(incidents(&world).0, [NO_MAJORITY]);
+    world.run(7000);
     assert_resolved(&world, "no-majority");
 }
 

@@ -83,19 +83,20 @@ impl Debounce {
             !pending.lasted.is_zero()
         });
         for (key, problem) in waiting {
+            let earlier = problem.group.as_ref().and_then(|group| ended.get(group)).into_iter().flatten();
+            let lasted = earlier
+                .filter(|old| old.continues_as(problem))
+                .map(|old| old.lasted)
+                .max()
+                .unwrap_or_default();
             if let Some(pending) = self.pending.get_mut(key) {
-                pending.lasted = (pending.lasted + check.step).min(WARNING_AFTER);
+                pending.lasted = (pending.lasted.max(lasted) + check.step).min(WARNING_AFTER);
                 pending.severity = problem.severity;
                 continue;
             }
             let (group, severity) = (problem.group.clone(), problem.severity);
-            let earlier = group.as_ref().and_then(|group| ended.get(group)).into_iter().flatten();
-            let lasted = earlier.filter(|old| old.continues_as(problem)).map(|old| old.lasted).max();
             let servers = problem.servers.clone();
-            self.pending.insert(
-                key.to_owned(),
-                Pending { group, servers, severity, lasted: lasted.unwrap_or_default() },
-            );
+            self.pending.insert(key.to_owned(), Pending { group, servers, severity, lasted });
         }
 
         let listed: BTreeSet<&String> = problems.iter().map(|problem| &problem.key).collect();
