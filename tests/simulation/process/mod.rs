@@ -76,6 +76,10 @@ pub struct Directory {
 }
 
 impl Directory {
+    pub fn has_state_file(&self) -> bool {
+        self.state.is_some()
+    }
+
     fn load(&mut self, now: Now, server: &mut Server, options: Options) -> Option<Position> {
         if options.persistence == Persistence::AppendOnly {
             return self.aof.load(now, server);

@@ -125,19 +125,8 @@ impl World {
             |node: &usize| committed.is_some_and(|group| group.knows(&self.nodes[*node].node.address));
         let known: Vec<usize> =
             nodes.clone().filter(|node| self.nodes[*node].node.alive).filter(is_known).collect();
-        // No sentinel can tell a server that an empty one has replaced at its address from one that lost its directory.
-        let is_complete = committed.is_some_and(|group| {
-            let is_running = |address| self.node_at(address).is_some_and(|node| self.nodes[node].node.alive);
-            group.instances().filter(|address| is_running(*address)).count() >= nodes.len()
-        });
-        let is_unreported = |node: &usize| {
-            self.newest_ledger()
-                .is_some_and(|ledger| ledger.group_of(&self.nodes[*node].node.address).is_none())
-        };
-        let replaced: Vec<usize> = nodes.clone().filter(|node| is_complete && is_unreported(node)).collect();
         let Combined { discovered, operator, .. } = self.combined_mut();
         discovered.extend(known);
-        discovered.retain(|node| !replaced.contains(node));
         nodes.filter(|node| discovered.contains(node) && !operator.removed.contains(node)).collect()
     }
 
