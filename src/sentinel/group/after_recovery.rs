@@ -21,7 +21,12 @@ const RECHECK: Duration = Duration::from_millis(50);
 /// proposed.
 pub(crate) fn catch_up_after_recovery(view: &GroupView, out: &mut Output) -> bool {
     if !view.group.predates_recovery() {
-        return false;
+        // An aborted failover gives the master a new epoch, but keeps the sync set.
+        let is_due =
+            view.group.has_recovered_sync_set() && view.group.failover.is_none() && !view.group.confirm;
+        let Some(renewal) = is_due.then(|| renew_epoch(view)).flatten() else { return false };
+        out.propose(renewal);
+        return true;
     }
     if view.group.instances().any(|address| is_unread(view, address)) {
         out.check_again_at(view.now + RECHECK);
