@@ -116,6 +116,14 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
                 format!("If the missing servers run, repair the network to them. {}", problem.remedy);
             problem = problem.with_remedy(&remedy);
         }
+        if is_gone(master) && !problem.remedy.to_lowercase().contains("start ") {
+            let remedy = format!("Start the missing servers. {}", problem.remedy);
+            problem = problem.with_remedy(&remedy);
+        }
+        if is_gone(master) && kind == "unknown" && context.cluster.is_none() {
+            problem = problem
+                .append_remedy("If only a replica is left, promote it and monitor its address instead.");
+        }
         // Only a foreign server answers without a known role.
         if servers(group)
             .any(|server| server.probe.linked && server.last_reply_ms.is_some() && server.role == "unknown")

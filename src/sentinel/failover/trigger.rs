@@ -91,7 +91,8 @@ impl FailoverTrigger {
         // Preview the outcome first, to avoid freezing the replicas for nothing.
         let preview = preview_failover(view.group, view.registry, offsets, view.now);
         let inputs = retry::inputs(cause, view.group, view.registry, &preview);
-        if retry.would_fail_again(&inputs) {
+        // The end of ODOWN clears the refusal, and only another attempt reports it and its remedy again.
+        if retry.would_fail_again(&inputs) && view.group.refused.is_some() {
             return;
         }
         let (reachable, rule, loss_error) = (preview.reachable, preview.rule, preview.loss_refusal);
