@@ -65,6 +65,10 @@ impl World {
             }
             ["replica", "forget", name, address] => {
                 self.operator_state().has_requested_removal = true;
+                // The address may be the last record of a server that has moved. Known servers are discovered again.
+                let nodes = self.cluster().plan.nodes_of(printed_group(name));
+                let running = Vec::from_iter(nodes.filter(|node| self.nodes[*node].node.alive));
+                self.combined_mut().discovered.retain(|node| !running.contains(node));
                 ("replica forget", format!("FORGET {name} {address}"))
             }
             ["config", "set", name, option, value] => {

@@ -169,6 +169,9 @@ impl World {
             && !self.nodes[self.plan.nodes].node.alive
             && !(0..self.plan.nodes)
                 .any(|node| self.is_at_maxmemory(node) || self.has_failed_to_persist(node))
+            && !(0..self.plan.nodes).any(|node| {
+                self.server_info(node).is_some_and(|text| Info::parse(&text).get("vedette_state").is_some())
+            })
             && self.is_settled()
     }
 }

@@ -46,6 +46,8 @@ enum Step {
     Promote(usize),
     /// Each server at an address of another group returns to one of its own.
     UndoSwaps,
+    /// Stops a retired server for good.
+    Disable(usize),
 }
 
 impl Step {
@@ -198,6 +200,10 @@ impl World {
         if problem.remedy.contains("have swapped addresses") && self.swapped_pair().is_some() {
             steps.insert(0, Step::UndoSwaps);
         }
+        if problem.remedy.contains("Stop and disable") {
+            let named = problem.evidence.split(' ').filter_map(|word| self.node_at(&word.parse().ok()?));
+            steps.extend(named.map(Step::Disable));
+        }
         let master = master_to_add(problem)
             .filter(|master| self.node_at(master).is_some_and(|node| self.nodes[node].node.alive));
         steps.extend(problem.group.clone().zip(master).map(|(name, master)| Step::AddAgain(name, master)));
@@ -256,6 +262,7 @@ impl World {
             Step::AddAgain(name, master) => format!("add {name} again at {master}"),
             Step::MoveBack(node, address) => format!("start n{} at {address}", node + 1),
             Step::UndoSwaps => "start each server at its former address".to_owned(),
+            Step::Disable(node) => format!("stop and disable n{}", node + 1),
             Step::Promote(node) => format!("REPLICAOF NO ONE on n{}", node + 1),
             Step::Repairs(repairs) => Vec::from_iter(
                 repairs.iter().map(|(host, repair)| format!("{repair:?} {}", self.host_name(*host))),
@@ -275,6 +282,7 @@ impl World {
                 self.nodes[*node].node.address = address.clone();
             }
             Step::UndoSwaps => self.undo_swaps(),
+            Step::Disable(node) => self.destroy_host(self.node_host(*node), Some(*node)),
             Step::Promote(node) => _ = self.query_process(*node, &["REPLICAOF", "NO", "ONE"]),
             Step::Repairs(repairs) => {
                 for &(host, repair) in repairs {
