@@ -34,6 +34,9 @@ const BUSY_MACHINE_DELAY: Duration = Duration::from_millis(2);
 const BUSY_MACHINE_JITTER: Duration = Duration::from_millis(50);
 /// This much traffic may saturate a link or a disk, and would do so on any server.
 const HEAVY_TRAFFIC_BYTES_PER_S: f64 = 10e6;
+/// If every replica has this delay, they wait for CPU time too, and much less traffic would saturate them.
+const CONTENDED_DELAY: Duration = Duration::from_millis(1);
+const HEAVY_TRAFFIC_CONTENDED_BYTES_PER_S: f64 = 1e6;
 
 #[derive(Debug, Default)]
 pub(super) struct Samples {
@@ -142,9 +145,12 @@ impl Measurement {
 
     fn is_load(&self, usage: &Usage, late_share: f64) -> bool {
         let cpu_part = if self.may_share_busy_machine() { LOAD_PART_BUSY_MACHINE } else { LOAD_PART };
+        let is_contended = self.replicas().map(|(_, _, delays)| delays.mean).min() >= Some(CONTENDED_DELAY);
+        let heavy_traffic =
+            if is_contended { HEAVY_TRAFFIC_CONTENDED_BYTES_PER_S } else { HEAVY_TRAFFIC_BYTES_PER_S };
         usage.cpu_share >= late_share * cpu_part
             || usage.slow_command_share >= late_share * LOAD_PART
-            || usage.network_bytes_per_s >= HEAVY_TRAFFIC_BYTES_PER_S
+            || usage.network_bytes_per_s >= heavy_traffic
     }
 
     /// Returns the evidence and the better replicas.
