@@ -12,6 +12,7 @@ const ROUND_TRIPS: u32 = 3;
 pub(super) struct Timeouts {
     floor: Duration,
     round_trip: Duration,
+    backoff: Duration,
     /// The term of the last vote request, and when it was sent.
     vote_request: Option<(u64, Instant)>,
     /// Round trip plus the voter's log write, as seen in the current series of elections.
@@ -23,12 +24,23 @@ pub(super) struct Timeouts {
 impl Timeouts {
     pub(super) fn new(floor: Duration) -> Self {
         let zero = Duration::ZERO;
-        Timeouts { floor, round_trip: zero, vote_request: None, vote_latency: zero, failed_elections: 0 }
+        Timeouts {
+            floor,
+            round_trip: zero,
+            backoff: zero,
+            vote_request: None,
+            vote_latency: zero,
+            failed_elections: 0,
+        }
     }
 
     pub(super) fn set_round_trip(&mut self, round_trip: Duration) {
         self.round_trip = round_trip;
         self.vote_latency = Duration::ZERO;
+    }
+
+    pub(super) fn set_backoff(&mut self, backoff: Duration) {
+        self.backoff = backoff;
     }
 
     pub(super) fn vote_requested(&mut self, now: Instant, term: u64) {
@@ -56,7 +68,7 @@ impl Timeouts {
     }
 
     pub(super) fn follower(&self) -> Duration {
-        self.bounded(self.round_trip * ROUND_TRIPS)
+        self.bounded((self.round_trip * ROUND_TRIPS).max(self.backoff))
     }
 
     /// How long a leader waits for responses from a majority before it steps down.

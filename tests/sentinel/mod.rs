@@ -8,6 +8,7 @@ mod feature_level;
 mod incidents;
 mod live_master;
 mod node;
+mod overload;
 mod problems;
 mod server_faults;
 mod shutdown;

@@ -158,6 +158,11 @@ impl Consensus {
         self.writes.is_stalled(now)
     }
 
+    /// An overloaded node reads heartbeats late, and would be no better as the leader.
+    pub(crate) fn set_backoff(&mut self, backoff: Duration) {
+        self.timeouts.set_backoff(backoff);
+    }
+
     /// The measured round trip between the leader and a majority.
     pub(crate) fn set_round_trip(&mut self, round_trip: Duration) {
         self.timeouts.set_round_trip(round_trip);

@@ -104,10 +104,14 @@ impl GroupHealth {
         let acting = view.group.failover.is_some() || has_attempt || view.group.confirm;
         let urgent_limit = view.group.settings.down_after() + URGENT_CHECKS_FOR;
         let waits = !acting && self.suspected_since.is_some_and(|at| view.now.since(at) > urgent_limit);
+        let interval_min = match view.group.failing_over() {
+            true => Duration::ZERO,
+            false => view.registry.overload().interval_min(view.now, view.group.settings.down_after()),
+        };
         if self.urgent && !waits {
-            out.check_again_at(view.now + CHECK_INTERVAL_URGENT);
+            out.check_again_at(view.now + CHECK_INTERVAL_URGENT.max(interval_min));
         } else if self.urgent || self.degraded {
-            out.check_again_at(view.now + CHECK_INTERVAL_DEGRADED);
+            out.check_again_at(view.now + CHECK_INTERVAL_DEGRADED.max(interval_min));
         }
     }
 }

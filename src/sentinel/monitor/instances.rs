@@ -5,6 +5,7 @@ use super::hello::HelloSubscribers;
 use super::info::InstanceInfo;
 use super::known_data::KnownData;
 use super::latency::Latency;
+use super::overload::Overload;
 use super::request::{Request, RequestId};
 use super::servers::{Forks, Ownership};
 use super::write_errors::WriteErrors;
@@ -249,9 +250,19 @@ pub struct Registry {
     /// Hashed, because every probe and every rule looks instances up. The iterators sort, to stay deterministic.
     instances: HashMap<Address, Box<Instance>, foldhash::fast::FixedState>,
     sorted: BTreeSet<Address>,
+    overload: Overload,
 }
 
 impl Registry {
+    pub(crate) fn overload(&self) -> &Overload {
+        &self.overload
+    }
+
+    /// See [`Overload::record`].
+    pub(super) fn record_lateness(&mut self, now: Instant, late: Duration) -> Duration {
+        self.overload.record(now, late, self.instances.len())
+    }
+
     /// A member of any group.
     pub fn get(&self, address: &Address) -> Option<&Instance> {
         self.get_with_retired(address).filter(|instance| !instance.retired)

@@ -12,6 +12,7 @@ pub mod instances;
 pub(crate) mod known_data;
 pub(crate) mod latency;
 pub(crate) mod odown;
+mod overload;
 pub(crate) mod peer_reports;
 pub(crate) mod probe;
 pub(crate) mod reboot_grace;
@@ -205,7 +206,11 @@ impl Monitor {
     /// silence of an instance.
     pub(crate) fn on_process_pause(&mut self, now: Instant, pause: Duration, ledger: &Ledger) {
         self.slow_masters.on_process_pause(now, pause);
+        let discount = self.registry.record_lateness(now, pause);
         for (address, instance) in self.registry.iter_mut() {
+            if !discount.is_zero() {
+                instance.presumed_at = (instance.valid_at.max(instance.presumed_at) + discount).min(now);
+            }
             let half = ledger.group(&instance.group).map(|group| group.settings.down_after() / 2);
             if half.is_some_and(|half| pause > half) {
                 instance.forget(now);

@@ -122,6 +122,7 @@ impl Sentinel {
             return;
         }
         self.detect_own_pause(now.mono);
+        self.consensus.set_backoff(self.monitor.registry().overload().backoff(now.mono));
         match input {
             Input::Tick => {}
             Input::Persisted { count } => {

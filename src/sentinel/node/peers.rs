@@ -80,8 +80,10 @@ impl Sentinel {
                     self.leadership.on_heartbeat_ack(now.mono, from, sequence, stamp_us, own, consensus);
                 let Some(sent_at) = sent_at else { return };
                 let views = self.peers.record_views(from, views, sent_at);
+                // Every heartbeat repeats these reports.
+                let check_at = now.mono + self.monitor.registry().overload().backoff(now.mono) / 4;
                 for view in views.iter().filter(|view| view.sdown || view.refused_ms.is_some()) {
-                    self.monitor.wake_group(&view.group, now.mono);
+                    self.monitor.wake_group(&view.group, check_at);
                 }
             }
             PeerMessage::State { applied, digest } => {

@@ -114,7 +114,8 @@ impl SyncSetTracker {
 
     fn poll_awaited_servers(&self, view: &GroupView, out: &mut Output) {
         let set = view.group.sync_set();
-        if self.settling.since.is_none_or(|since| view.now.since(since) > FAST_POLL_FOR) {
+        let is_overloaded = !view.registry.overload().backoff(view.now).is_zero();
+        if is_overloaded || self.settling.since.is_none_or(|since| view.now.since(since) > FAST_POLL_FOR) {
             return;
         }
         let mut awaited: Vec<&Address> = Vec::new();

@@ -26,6 +26,7 @@ const INFO_INTERVAL_DEGRADED: Duration = Duration::from_secs(1);
 const HELLO_RETRY: Duration = Duration::from_millis(100);
 /// Retry delay for a hello that was skipped because this sentinel's state may be stale.
 const HELLO_RETRY_STALE: Duration = Duration::from_secs(1);
+const BACKOFF_STEP: Duration = Duration::from_millis(250);
 const DIAL_PACE_MIN: Duration = Duration::from_millis(50);
 pub(crate) const DIAL_PACE_MAX: Duration = Duration::from_millis(500);
 const DIAL_LIMIT: Duration = Duration::from_secs(1);
@@ -105,6 +106,12 @@ impl Monitor {
         let rarely = healthy && is_follower && group.master != *address;
         let period = fleet.ping_period();
         let ping_pace = if rarely { down_after.min(period) } else { ping_pace(down_after, period, healthy) };
+        let overload = self.registry.overload();
+        let grace = overload.backoff(now) * 2;
+        let pace_min = if failing_over { Duration::ZERO } else { overload.interval_min(now, down_after) };
+        // In steps, because aligned deadlines need a stable interval.
+        let pace_min = BACKOFF_STEP * (pace_min.as_millis() / BACKOFF_STEP.as_millis()) as u32;
+        let (rarely, ping_pace) = (rarely || pace_min > ping_pace, ping_pace.max(pace_min));
         let instances = self.registry.len();
         let soon = |pace| timers::aligned_deadline(now, pace, address, instances);
         // Probes due soon are sent with those due now: one write here, one wakeup on the server.
@@ -142,6 +149,7 @@ impl Monitor {
                 // A connection request that was lost during a stall would not be repeated in time.
                 let limit =
                     last_probe.map_or(limit, |at| limit.min(at.since(now) + Duration::from_millis(1)));
+                let limit = limit + grace;
                 instance.link = Link::Dialing { until: now + limit };
                 let timeout_ms = limit.as_millis() as u64;
                 actions.push(Action::Dial { instance: address.clone(), timeout_ms });
@@ -157,7 +165,7 @@ impl Monitor {
             Link::Dialing { until } => until + DIAL_LIMIT,
             Link::Up => {
                 if let Some(payload) = hello {
-                    instance.next_hello = soon(fleet.publish_period());
+                    instance.next_hello = soon(fleet.publish_period().max(pace_min * 2));
                     if instance.audience.heard {
                         send(instance, address, now, Request::CountListeners, group, next_request, actions);
                     }
@@ -174,7 +182,8 @@ impl Monitor {
                         (false, true) => INFO_INTERVAL_DEGRADED,
                         (false, false) => Duration::MAX,
                     };
-                    instance.next_info = soon(pace.min(fleet.info_period()));
+                    let info_pace_min = if healthy { pace_min * 2 } else { pace_min };
+                    instance.next_info = soon(pace.min(fleet.info_period()).max(info_pace_min));
                     if !instance.awaits(|request| *request == Request::Info) {
                         // Sentinels without a majority cannot supervise, so they must not keep another fleet out.
                         if let Some(claim) =
@@ -196,7 +205,7 @@ impl Monitor {
                         send(instance, address, now, Request::Ping, group, next_request, actions);
                     }
                 }
-                let limit = reply_timeout(down_after, instance);
+                let limit = reply_timeout(down_after, instance) + grace;
                 let oldest = instance.asked.front().map(|asked| asked.at + limit);
                 match oldest {
                     Some(at) if at <= now && !instance.hanging_up => {
@@ -207,13 +216,15 @@ impl Monitor {
                     }
                     // Already hung up, but the shell has not reported the link down yet.
                     Some(at) if at <= now => now + limit,
-                    oldest => {
-                        [instance.next_info, instance.next_ping, instance.next_hello.max(now + HELLO_RETRY)]
-                            .into_iter()
-                            .chain(oldest)
-                            .min()
-                            .unwrap_or(now + limit)
-                    }
+                    oldest => [
+                        instance.next_info,
+                        instance.next_ping,
+                        instance.next_hello.max(now + HELLO_RETRY.max(pace_min)),
+                    ]
+                    .into_iter()
+                    .chain(oldest)
+                    .min()
+                    .unwrap_or(now + limit),
                 }
             }
         };
