@@ -102,7 +102,12 @@ fn unread_replica(view: &GroupView) -> Option<Address> {
 
 /// If this server answers as master: its epoch, and how many servers of the group replicate from it.
 fn master_rank(view: &GroupView, address: &Address) -> Option<(Epoch, usize)> {
-    let answers = |i: &&Instance| !sdown::suspect(i, view.group, view.now);
+    // A server that returns stays suspect until its PING reply, which follows INFO. Its epoch must count at once, or
+    // the master that it replaced would be adopted in between.
+    let shows_epoch = |i: &Instance| {
+        *address != view.group.master && i.current().and_then(InstanceInfo::supervised).is_some()
+    };
+    let answers = |i: &&Instance| shows_epoch(i) || !sdown::suspect(i, view.group, view.now);
     let master = view.registry.get(address).filter(answers).and_then(Instance::current)?;
     if !ReportedEpochs::new(view.group, view.registry).is_latest_master(address) || master.loading {
         return None;
