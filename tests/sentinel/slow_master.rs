@@ -114,6 +114,19 @@ fn load_distance_and_light_loss_are_ignored() {
 }
 
 #[test]
+fn traffic_that_busy_replicas_could_not_serve_either_is_ignored() {
+    let mut world = fleet(2, true, "");
+    let busy = Slowdown { duty_cycle: Some((70, 100)), ..healthy() };
+    world.slowdowns.by_port.extend(PORTS.map(|port| (port, busy)));
+    let loaded = Slowdown { duty_cycle: Some((15, 300)), bytes_per_ms: 5000, ..starved() };
+    slow_down_master(&mut world, loaded, 0);
+    assert_ignored(&mut world, "overloaded hosts");
+    world.slowdowns.by_port.extend([(6380, healthy()), (6381, healthy())]);
+    world.run(15_000);
+    assert_ne!(master(&world), MASTER);
+}
+
+#[test]
 fn a_delay_that_the_replicas_share_is_ignored() {
     for slowdown in [starved(), slow_disk()] {
         let mut world = fleet(2, true, "");
