@@ -269,8 +269,9 @@ fn a_pager_whose_events_were_dropped_is_brought_up_to_date() {
     world.run(DUE_MS);
     world.webhooks.failure = Some(503);
     one_ended_and_one_open_outage(&mut world);
-    for _ in 0..=vedette::alerts::delivery::RING / 16 {
-        command(&mut world, &format!("SET m{}", " parallel-syncs 2".repeat(16)));
+    // The leader takes an identical command for a retry.
+    for value in 1..=vedette::alerts::delivery::RING / 16 + 1 {
+        command(&mut world, &format!("SET m{}", format!(" parallel-syncs {value}").repeat(16)));
         world.run(10);
     }
     world.run(1000);

@@ -69,7 +69,7 @@ pub struct InstanceInfo {
     /// Uptime, rounded down to seconds, if the server certainly started empty: it loaded nothing from disk or
     /// from a master, so all its keys were written since.
     pub began_empty: Option<Duration>,
-    /// Only the full INFO reports it.
+    /// A bundled server reports it only in the full INFO.
     pub connected_clients: Option<u64>,
     pub bundled: Option<Bundled>,
     /// The server itself reported a previous replication ID. A full sync clears it.

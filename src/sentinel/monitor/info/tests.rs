@@ -97,11 +97,7 @@ fn requested_sections_parse_like_full_info() {
     };
     let parts: String = whole.split("# ").filter(is_asked).map(|part| format!("# {part}")).collect();
     assert!(all.began_empty.is_some() && parts.len() < whole.len());
-    // The client count is taken from the whole INFO only, and remembered.
-    assert_eq!(
-        InstanceInfo::read(&parts, Instant::ZERO, 1).unwrap(),
-        InstanceInfo { connected_clients: None, ..all }
-    );
+    assert_eq!(InstanceInfo::read(&parts, Instant::ZERO, 1).unwrap(), all);
 }
 
 #[test]
