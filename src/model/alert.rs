@@ -4,7 +4,7 @@ use super::Address;
 use super::event::{Event, EventKind};
 use super::problem_id::OpenProblems;
 use super::problems::{Problem, Severity};
-use crate::stdx::time::Instant;
+use crate::stdx::time::{Instant, Now};
 use serde::{Deserialize, Serialize};
 
 /// The key and kind of the one problem that cannot be committed.
@@ -74,6 +74,13 @@ impl Alert {
         self.severity != problem.severity
             || self.servers.iter().ne(problem.servers.iter().take(SERVERS_KEPT))
             || (problem.remedy.len() <= REMEDY_BYTES && problem.commands.iter().any(is_new))
+    }
+
+    /// The event that `sender` sends without committing it.
+    pub(crate) fn local(&self, kind: EventKind, now: Now, sender: &str, pagers_only: bool) -> LocalAlert {
+        let mut event = self.event(kind, 0, now.wall.as_millis());
+        event.details.push(("sender".to_owned(), sender.to_owned()));
+        LocalAlert { event, pagers_only }
     }
 
     /// `kind` is `+problem` or `-problem`. An event that is not committed has the id 0.

@@ -11,4 +11,5 @@ mod receiver;
 mod servers;
 mod settings;
 mod tools;
+mod unjoined;
 mod webhooks;

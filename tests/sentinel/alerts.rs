@@ -213,6 +213,30 @@ fn a_start_without_a_majority_alerts_until_the_fleet_is_recovered() {
 }
 
 #[test]
+fn a_sentinel_that_cannot_join_alerts_until_it_has_joined() {
+    for restarts in [false, true] {
+        let mut world = World::new(3, 2, true, "safe", 1, 0);
+        FORMATS.iter().for_each(|format| world.add_webhook(&webhook(format)));
+        world.restart_fleet(&[1]);
+        world.run(DUE_MS);
+        assert_eq!(incidents(&world).0, [NO_MAJORITY]);
+        for format in FORMATS {
+            assert!(has_text(&world, format, "has not joined a fleet"), "{format}");
+        }
+        if restarts {
+            world.restart_fleet(&[1]);
+        }
+        [2, 3].into_iter().for_each(|id| world.start_sentinel(id));
+        world.run(DUE_MS);
+        let of_first = |body: &&Value| body["dedup_key"] == format!("vedette/host-1/{NO_MAJORITY}");
+        let requests = world.webhooks.received["pagerduty"].iter().filter(of_first);
+        assert_eq!(Vec::from_iter(requests.map(|body| &body["event_action"])), ["trigger", "resolve"]);
+        assert_eq!(incidents(&world).0.len(), 1);
+        assert_eq!(has_text(&world, "generic", "-problem"), !restarts);
+    }
+}
+
+#[test]
 fn the_alert_of_an_isolated_sentinel_ends_although_it_has_restarted() {
     let mut world = fleet();
     let lost = world.leader();

@@ -14,18 +14,25 @@ use crate::stdx::time::{Duration, Instant, Now};
 
 const LOCAL_RETRY_MAX: Duration = Duration::from_secs(30);
 
+/// Whose name is in the ids and dedup keys of an uncommitted event.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Origin {
+    Fleet,
+    UnjoinedSentinel(String),
+}
+
 /// What a request in flight carries.
 pub(super) enum Direct {
-    Local(Event),
+    Local(Origin, Event),
     CatchUp { id: ProblemId, is_open: bool },
 }
 
 impl Webhook {
-    pub(super) fn queue_local(&mut self, now: Instant, alert: &LocalAlert) {
+    pub(super) fn queue_local(&mut self, now: Instant, origin: Origin, alert: &LocalAlert) {
         if self.target.wants(&alert.event) && (self.target.is_pager() || !alert.pagers_only) {
-            self.local = Some((alert.event.clone(), now));
+            self.local.insert(origin, (alert.event.clone(), now));
         } else if alert.event.kind == EventKind::ProblemEnd {
-            self.local.take_if(|(event, _)| event.kind == EventKind::Problem);
+            self.local.retain(|queued, (event, _)| *queued != origin || event.kind != EventKind::Problem);
         }
     }
 
@@ -33,10 +40,12 @@ impl Webhook {
     pub(super) fn queue_heartbeat(&mut self, now: Now, has_majority: bool) {
         let Some(interval) = self.target.filter.heartbeat() else { return };
         if self.owned_since.is_none() || !has_majority {
-            (self.local, self.heartbeat_at) = (None, None);
+            self.local.remove(&Origin::Fleet);
+            self.heartbeat_at = None;
         } else if self.heartbeat_at.is_none_or(|at| at <= now.mono) {
             self.heartbeat_at = Some(now.mono + interval);
-            self.local = Some((Event::local(EventKind::Heartbeat, now.wall.as_millis()), now.mono));
+            let event = Event::local(EventKind::Heartbeat, now.wall.as_millis());
+            self.local.insert(Origin::Fleet, (event, now.mono));
         }
     }
 
@@ -47,21 +56,25 @@ impl Webhook {
         cluster: &str,
         actions: &mut Vec<Action>,
     ) {
-        let Some((event, _)) = self.local.as_ref().filter(|(_, due)| *due <= now.mono && !self.is_busy())
-        else {
+        let due = self.local.iter().find(|(_, (_, due))| *due <= now.mono && !self.is_busy());
+        let Some((origin, event)) = due.map(|(origin, (event, _))| (origin.clone(), event.clone())) else {
             return;
         };
         if problems.is_disabled(&self.target.name) {
-            self.local = None;
+            self.local.clear();
             return;
         }
-        match request(event, &self.target, cluster, now.wall) {
+        let name = match &origin {
+            Origin::Fleet => cluster,
+            Origin::UnjoinedSentinel(name) => name,
+        };
+        match request(&event, &self.target, name, now.wall) {
             Ok(request) => {
-                self.direct = Some(Direct::Local(event.clone()));
+                self.direct = Some(Direct::Local(origin, event));
                 actions.push(Action::Send { webhook: self.target.name.clone(), request });
             }
             Err(why) => {
-                self.local = None;
+                self.local.remove(&origin);
                 self.record_failure(&why, actions);
             }
         }
@@ -86,10 +99,13 @@ impl Webhook {
         self.owned_since.is_some() && !self.is_busy() && self.disabled.is_none() && self.retry_at.is_none()
     }
 
+    pub(super) fn next_local(&self) -> Option<Instant> {
+        self.local.values().map(|(_, due)| *due).min().filter(|_| !self.is_busy())
+    }
+
     pub(super) fn next_direct(&self) -> Option<Instant> {
-        let local = self.local.as_ref().map(|(_, due)| *due).filter(|_| !self.is_busy());
         let compare = self.catch_up.compare_at.filter(|_| self.can_catch_up());
-        [local, compare, self.heartbeat_at].into_iter().flatten().min()
+        [compare, self.heartbeat_at].into_iter().flatten().min()
     }
 
     pub(super) fn on_direct_response(
@@ -114,12 +130,15 @@ impl Webhook {
             || (verdict == Verdict::Unfit && self.failures_in_a_row >= REJECTED_ATTEMPTS_MAX);
         let backoff = self.backoff(jitter);
         match direct {
-            Direct::Local(sent) => {
-                let is_current = self.local.take_if(|(event, _)| *event == sent).is_some();
-                if is_current && !is_done && verdict != Verdict::Gone {
-                    let wait = backoff.min(LOCAL_RETRY_MAX).max(pause.unwrap_or_default());
-                    self.local = Some((sent, now.mono + wait));
-                }
+            // A newer event has replaced it.
+            Direct::Local(origin, sent)
+                if self.local.get(&origin).is_none_or(|(event, _)| *event != sent) => {}
+            Direct::Local(origin, _) if is_done || verdict == Verdict::Gone => {
+                self.local.remove(&origin);
+            }
+            Direct::Local(origin, sent) => {
+                let wait = backoff.min(LOCAL_RETRY_MAX).max(pause.unwrap_or_default());
+                self.local.insert(origin, (sent, now.mono + wait));
             }
             Direct::CatchUp { id, .. } if verdict == Verdict::Unfit && self.target.is_pager() => {
                 self.catch_up.reject(now.mono, id)

@@ -12,6 +12,7 @@ mod catch_up;
 mod dead_letters;
 mod direct;
 mod renewal;
+mod unjoined;
 mod webhook;
 
 use crate::alerts::problems::Problems;
@@ -23,7 +24,9 @@ use crate::model::status::WebhookStatus;
 use crate::model::webhook::{Progress, WebhookAssignment};
 use crate::stdx::Rng;
 use crate::stdx::time::{Duration, Instant, Now};
+use direct::Origin;
 use std::collections::BTreeMap;
+use unjoined::UnjoinedAlert;
 use webhook::Webhook;
 
 /// Capacity of the event ring. On overflow the older half is dropped at once, so a lagging webhook causes one
@@ -32,7 +35,7 @@ pub const RING: usize = 2048;
 
 #[derive(Debug)]
 pub enum Input {
-    /// The cluster name, which is part of every message id. Nothing is sent until it is known.
+    /// The cluster name, which is part of every message id. No event is sent until it is known.
     Named { cluster: String },
     /// The time returned by `next_wakeup` has been reached.
     Tick,
@@ -87,6 +90,7 @@ pub struct Delivery {
     problems: Problems,
     /// Time at which this sentinel lost contact with a majority.
     majority_lost: Option<Instant>,
+    unjoined: Option<UnjoinedAlert>,
 }
 
 struct BufferedEvent {
@@ -107,6 +111,28 @@ impl Delivery {
             rng,
             problems: Problems::default(),
             majority_lost: None,
+            unjoined: None,
+        }
+    }
+
+    /// Alerts unless [`Input::Named`] soon brings the fleet's name. `name` identifies this sentinel across restarts.
+    #[doc(hidden)]
+    pub fn await_fleet(&mut self, now: Instant, name: String) {
+        self.unjoined.get_or_insert_with(|| UnjoinedAlert::new(now, name));
+    }
+
+    fn queue_unjoined_alert(&mut self, now: Now) {
+        let Some(unjoined) = &mut self.unjoined else { return };
+        let origin = Origin::UnjoinedSentinel(unjoined.name().to_owned());
+        let alert = if self.cluster.is_empty() {
+            unjoined.trigger_if_due(now)
+        } else {
+            self.unjoined.take().map(|unjoined| unjoined.resolve(now))
+        };
+        if let Some(alert) = alert {
+            self.webhooks
+                .iter_mut()
+                .for_each(|webhook| webhook.queue_local(now.mono, origin.clone(), &alert));
         }
     }
 
@@ -119,7 +145,7 @@ impl Delivery {
             self.set_open_problems(now, open);
         }
         if let Some(alert) = &update.local {
-            self.webhooks.iter_mut().for_each(|webhook| webhook.queue_local(now.mono, alert));
+            self.webhooks.iter_mut().for_each(|webhook| webhook.queue_local(now.mono, Origin::Fleet, alert));
         }
         self.handle(now, Input::Named { cluster: update.cluster }, actions);
     }
@@ -169,12 +195,14 @@ impl Delivery {
             }
             Input::Answered { webhook, answer } => self.on_response(now, &webhook, answer, actions),
         }
-        // Message ids contain the cluster name. Without it, receivers could not recognize a duplicate after a
-        // restart.
-        if self.cluster.is_empty() {
-            return;
-        }
+        self.queue_unjoined_alert(now);
         for webhook in &mut self.webhooks {
+            // Message ids contain the cluster name. Without it, receivers could not recognize a duplicate after a
+            // restart.
+            if self.cluster.is_empty() {
+                webhook.send_local(now, &self.problems, &self.cluster, actions);
+                continue;
+            }
             if may_differ {
                 webhook.catch_up.compare_soon(now.mono);
             }
@@ -193,7 +221,9 @@ impl Delivery {
         let renewals = renewing
             .flat_map(|webhook| [webhook.next_renewal(self.majority_lost), webhook.next_direct()])
             .flatten();
-        owned.filter_map(Webhook::next_wakeup).chain(renewals).min()
+        let local = self.webhooks.iter().filter_map(Webhook::next_local);
+        let unjoined = self.unjoined.as_ref().map(UnjoinedAlert::due);
+        owned.filter_map(Webhook::next_wakeup).chain(renewals).chain(local).chain(unjoined).min()
     }
 
     /// Status of the webhooks that this node delivers.

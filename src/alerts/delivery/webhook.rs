@@ -3,7 +3,7 @@
 //! At most one request is in flight, and the cursor never moves back while this node owns the webhook.
 
 use super::catch_up::CatchUp;
-use super::direct::Direct;
+use super::direct::{Direct, Origin};
 use super::renewal::{FIRST_AFTER, Renewal};
 use super::{Action, BufferedEvent};
 use crate::alerts::problems::Problems;
@@ -62,8 +62,8 @@ pub(super) struct Webhook {
     pub(super) resolves: Resolves,
     pub(super) renewal: Renewal,
     pub(super) catch_up: CatchUp,
-    /// An uncommitted event, and when to send it.
-    pub(super) local: Option<(Event, Instant)>,
+    /// Uncommitted events, and when to send them.
+    pub(super) local: BTreeMap<Origin, (Event, Instant)>,
     pub(super) heartbeat_at: Option<Instant>,
     pub(super) direct: Option<Direct>,
 }
@@ -89,7 +89,7 @@ impl Webhook {
             resolves: Resolves::default(),
             renewal: Renewal::new(),
             catch_up: CatchUp::default(),
-            local: None,
+            local: BTreeMap::new(),
             heartbeat_at: None,
             direct: None,
         }

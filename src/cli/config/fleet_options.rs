@@ -23,7 +23,7 @@ pub(in crate::cli) struct FleetOptions {
 
 fn id(text: &str) -> Result<NodeId, String> {
     match text {
-        "ordinal" => crate::config::environment::ordinal_id(&super::load::host_name()),
+        "ordinal" => crate::config::environment::ordinal_id(&crate::daemon::process::machine::host_name()),
         _ => text.parse().map_err(|_| "expected a number, or `ordinal`".to_owned()),
     }
 }

@@ -27,15 +27,11 @@ impl<T> Loaded<T> {
     }
 }
 
-pub(in crate::cli) fn host_name() -> String {
-    rustix::system::uname().nodename().to_string_lossy().into_owned()
-}
-
 pub(in crate::cli) fn process_environment() -> Environment {
     let text = |bytes: OsString| byte_text::encode(bytes.as_bytes());
     Environment {
         variables: std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect(),
-        host_name: host_name(),
+        host_name: crate::daemon::process::machine::host_name(),
         path_exists: Path::exists,
     }
 }

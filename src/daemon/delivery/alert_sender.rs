@@ -57,6 +57,7 @@ pub struct AlertSender {
 
 enum Message {
     Input(Input),
+    AwaitFleet(String),
     Update(Box<AlertUpdate>),
     Replace(Box<(Target, WebhookClient)>),
 }
@@ -194,7 +195,12 @@ impl AlertSender {
         Ok((AlertSender { inputs, status, setups }, progress_queue))
     }
 
-    /// Sets the cluster name. No alert is sent until it is known.
+    /// See [`Delivery::await_fleet`].
+    pub(crate) fn await_fleet(&self, name: String) {
+        self.send(Message::AwaitFleet(name));
+    }
+
+    /// Sets the cluster name. No event is sent until it is known.
     pub fn named(&self, cluster: &str) {
         self.send_input(Input::Named { cluster: cluster.to_owned() });
     }
@@ -318,6 +324,7 @@ impl<C: Fn() -> Now> DeliveryTask<C> {
     fn apply_message(&mut self, message: Message, actions: &mut Vec<Action>) -> Input {
         match message {
             Message::Input(input) => return input,
+            Message::AwaitFleet(name) => self.delivery.await_fleet((self.clock)().mono, name),
             Message::Update(update) => self.delivery.update((self.clock)(), *update, actions),
             Message::Replace(replacement) => {
                 let (target, client) = *replacement;

@@ -146,3 +146,7 @@ pub(crate) fn crash(logger: &Logger) {
         error!(logger, "cannot kill this process: {error}");
     }
 }
+
+pub(crate) fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}

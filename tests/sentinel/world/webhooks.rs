@@ -27,7 +27,11 @@ impl World {
     pub(super) fn start_delivery(&mut self, id: u64) {
         let files = Files { key: Some("k".repeat(32)), ..Files::default() };
         let targets = self.configs[&id].webhooks.iter().map(|config| Target::new(config, &files).unwrap());
-        self.webhooks.senders.insert(id, Delivery::new(String::new(), targets.collect(), Rng::with_seed(id)));
+        let mut delivery = Delivery::new(String::new(), targets.collect(), Rng::with_seed(id));
+        if self.sentinels[&id].ledger().cluster_id.is_empty() {
+            delivery.await_fleet(self.current_time().mono, format!("host-{id}"));
+        }
+        self.webhooks.senders.insert(id, delivery);
     }
 
     pub(super) fn run_delivery(&mut self, id: u64, actions: &[vedette::sentinel::Action]) {

@@ -52,6 +52,8 @@ pub(super) struct BootstrapIo<'a> {
     pub peers: &'a mut mpsc::Receiver<Stream>,
     pub shutdown: &'a mut Shutdown,
     pub notifier: &'a mut Notifier,
+    /// Called before this sentinel waits for the others.
+    pub on_wait: &'a (dyn Fn() + Sync),
 }
 
 /// Waits for bootstrap to complete and fills in `id` and `peers`. Returns false if shutdown is requested
@@ -278,7 +280,8 @@ impl BootstrapPhase {
     }
 
     async fn run(mut self, io: BootstrapIo<'_>) -> Result<Outcome, Fatal> {
-        let BootstrapIo { clients, peers, shutdown, notifier } = io;
+        let BootstrapIo { clients, peers, shutdown, notifier, on_wait } = io;
+        on_wait();
         let mut listener = BootstrapListener::new(self.expect);
         let mut tick = tokio::time::interval(TICK);
         notifier.ready("bootstrapping: waiting for the other sentinels");

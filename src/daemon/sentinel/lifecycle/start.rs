@@ -7,6 +7,7 @@ use crate::consensus::Stored;
 use crate::daemon::delivery::alert_sender::AlertSender;
 use crate::daemon::delivery::hook_runner::HookRunner;
 use crate::daemon::process::clock;
+use crate::daemon::process::machine::host_name;
 use crate::daemon::process::shutdown::Shutdown;
 use crate::daemon::process::systemd::Notifier;
 use crate::daemon::sentinel::clients::Clients;
@@ -63,21 +64,29 @@ pub(crate) async fn start(
     let (mut new_clients, mut to_peers) =
         open_ports(&config, &tls_context, descriptors.pending_connections, &logger)?;
     bootstrap::installation::verify(&config, &logger)?;
+    let seed =
+        getrandom::u64().map_err(|error| Fatal::Failed(format!("the system has no entropy: {error}")))?;
+    let mut rng = Rng::with_seed(seed);
+    let (alerts, alert_progress) =
+        AlertSender::start(&config.webhooks, String::new(), logger.clone(), clock::now, rng.fork())
+            .map_err(Fatal::from_error)?;
+    // Not the id, which bootstrap has yet to assign.
+    let own_name =
+        format!("{}:{}", host_name(), if config.port == 0 { config.tls_port } else { config.port });
+    let await_fleet = || alerts.await_fleet(own_name.clone());
     let mut notifier = Notifier::from_environment();
     let bootstrap_io = bootstrap::BootstrapIo {
         clients: &mut new_clients,
         peers: &mut to_peers,
         shutdown: &mut shutdown,
         notifier: &mut notifier,
+        on_wait: &await_fleet,
     };
     if !bootstrap::bootstrap(&mut config, &tls_context, &secrets, bootstrap_io, &logger).await? {
         return Ok(None);
     }
     let (peer_transport, peer_secret) = (tls_context.peer_transport(), cluster_secret(&secrets)?);
     let (mut log, stored, node) = open_log(&config, &peer_transport, &peer_secret).await?;
-    let seed =
-        getrandom::u64().map_err(|error| Fatal::Failed(format!("the system has no entropy: {error}")))?;
-    let mut rng = Rng::with_seed(seed);
     // Peers get an ID that changes on every start; clients get one derived from the data directory.
     let incarnation = RunId::random(&mut rng).to_string();
     let run_id = my_id(&node.uuid);
@@ -99,13 +108,13 @@ pub(crate) async fn start(
     core.enable_joining(now.mono);
     core.take_credentials(secrets.masters.clone(), secrets.cluster.as_ref(), &mut first);
     let cluster = core.ledger().cluster_id.clone();
-    if !cluster.is_empty() {
+    if cluster.is_empty() {
+        await_fleet();
+    } else {
         log.bind_cluster(&core.ledger().cluster_name()).map_err(Fatal::from_error)?;
+        alerts.named(&cluster);
     }
 
-    let (alerts, alert_progress) =
-        AlertSender::start(&config.webhooks, cluster.clone(), logger.clone(), clock::now, rng.fork())
-            .map_err(Fatal::from_error)?;
     let alert_status = alerts.status();
     let (hooks, hook_events) = HookRunner::new(logger.clone());
 

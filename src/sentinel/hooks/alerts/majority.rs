@@ -58,7 +58,7 @@ impl MajorityAlert {
             self.unalerted.saturating_sub(check.step)
         };
         let is_first = !std::mem::replace(&mut self.has_started, true);
-        // Until its first election, a fleet has no id for the dedup key and protects nothing.
+        // Without a fleet id for the dedup key, the webhook delivery alerts instead.
         if node.ledger.cluster_id.is_empty() {
             return;
         }
@@ -137,8 +137,6 @@ impl MajorityAlert {
     }
 
     fn send(&mut self, node: &NodeView<'_>, now: Now, kind: EventKind, alert: &Alert, pagers_only: bool) {
-        let mut event = alert.event(kind, 0, now.wall.as_millis());
-        event.details.push(("sender".to_owned(), node.config.id.to_string()));
-        self.local = Some(LocalAlert { event, pagers_only });
+        self.local = Some(alert.local(kind, now, &node.config.id.to_string(), pagers_only));
     }
 }

@@ -33,14 +33,8 @@ impl World {
     }
 
     fn inject_lasting_fault(&mut self, host: Host, fault: &Fault) {
-        // An alert needs a sentinel that has joined a fleet. The heartbeat webhook covers the loss of all of them.
-        let mut joined = self.running_sentinels();
-        joined.retain(|index| {
-            self.sentinels[*index].core.as_ref().is_some_and(|core| !core.ledger().cluster_id.is_empty())
-        });
-        if (host < self.sentinels.len() && joined.iter().all(|index| *index == host))
-            || self.is_destroyed(host)
-        {
+        // An alert needs a sentinel. The heartbeat webhook covers the loss of all of them.
+        if self.running_sentinels() == [host] || self.is_destroyed(host) {
             return;
         }
         self.combined_mut().has_fault = !self.has_defect(Defect::PagesWithoutFault);

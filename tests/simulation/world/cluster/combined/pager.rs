@@ -46,7 +46,11 @@ impl World {
         if self.pager().senders.get(&index).is_none_or(|sender| sender.life != life) {
             let files = Files { key: Some("k".repeat(32)), ..Files::default() };
             let target = Target::new(&self.config(index).webhooks[0], &files).expect("the webhook is valid");
-            let delivery = Delivery::new(String::new(), vec![target], Rng::with_seed(self.plan.seed ^ life));
+            let mut delivery =
+                Delivery::new(String::new(), vec![target], Rng::with_seed(self.plan.seed ^ life));
+            if self.sentinels[index].core.as_ref().is_some_and(|core| core.ledger().cluster_id.is_empty()) {
+                delivery.await_fleet(self.sentinel_now(index).mono, format!("s{}", index + 1));
+            }
             self.pager().senders.insert(index, Sender { life, delivery, inputs: Vec::new() });
         }
         self.pager().senders.get_mut(&index).expect("it was just inserted")
