@@ -23,6 +23,8 @@ fn counter(server: &Process, name: &str) -> u64 {
 #[test]
 fn the_link_to_the_master_is_listed_and_can_be_killed() {
     let (master, replica) = pair(&[]);
+    // The replica runs SELECT and PUBLISH through the same dispatch as CLIENT.
+    run(&mut master.connect(), &["SELECT 3", "SET a 1", "PUBLISH news x", "SET b 1", "WAIT 1 0"]);
     let mut wire = replica.connect();
     let listed = wire.line("CLIENT LIST TYPE master");
     let listed = listed.as_str().unwrap();
@@ -30,7 +32,7 @@ fn the_link_to_the_master_is_listed_and_can_be_killed() {
         listed.contains(" flags=M ") && listed.contains(&format!(" addr={} ", master.address())),
         "{listed}"
     );
-    assert_eq!(listed.lines().count(), 1);
+    assert!(listed.lines().count() == 1 && listed.contains(" db=3 "), "{listed}");
     assert_eq!(wire.line("CLIENT KILL TYPE normal USER default ID 999"), Reply::Integer(0));
     assert!(!wire.line("CLIENT LIST TYPE normal").as_str().unwrap().contains("flags=M"));
 

@@ -253,7 +253,9 @@ impl Server {
             // The only CLIENT subcommand that needs server state.
             Run::Session(_) if is_unblock(argv) => self.client_unblock(argv, out),
             Run::Session(handler) => {
-                self.describe_master_link();
+                if argv[0].eq_ignore_ascii_case(b"client") {
+                    self.describe_master_link();
+                }
                 let result = handler(&mut self.hub, session, now, argv, out);
                 if result.is_ok() {
                     self.after_session_command(now, session, argv);

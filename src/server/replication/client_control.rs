@@ -5,7 +5,8 @@ use crate::server::{Action, Server};
 use crate::stdx::time::Now;
 
 impl Server {
-    /// Updates the entry that CLIENT LIST and CLIENT KILL see for the link.
+    /// Updates the entry that CLIENT LIST and CLIENT KILL see for the link. Must not be called while the master's stream is
+    /// applied, because the link is then taken out of the role and would count as closed.
     pub(crate) fn describe_master_link(&mut self) {
         match (self.replication.upstream().filter(|upstream| upstream.is_up()), &mut self.hub.master_link) {
             (Some(upstream), Some(entry)) => {
