@@ -86,6 +86,15 @@ fn obsolete_reason(view: &GroupView, configured: &[Address], replica: &Address) 
         {
             "it was replaced"
         }
+        // It was tried while the master was silent, and the master shows that the file is outdated.
+        None if view.group.is_replaced(replica)
+            && !instance.ever_valid
+            && view.group.servers.get(replica).is_some_and(|record| record.run_id.is_none())
+            && configured.contains(replica)
+            && !configured.contains(&view.group.master) =>
+        {
+            "nothing answers at this address from the configuration file"
+        }
         _ => return None,
     };
     is_unlisted(view, replica).then_some(reason)
