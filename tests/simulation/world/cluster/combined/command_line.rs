@@ -113,7 +113,12 @@ impl World {
     /// Includes the next steps that `vedette recover` prints.
     fn recover_fleet(&mut self, survivor: usize) {
         self.checker().counts.increase(Count::Ran("recover"), 1);
-        self.replace_fleet(Some(survivor), SECOND / 5);
+        self.rebuild_fleet(Some(survivor));
+    }
+
+    /// Also replaces the sentinels that are gone for good.
+    pub(super) fn rebuild_fleet(&mut self, survivor: Option<usize>) {
+        self.replace_fleet(survivor, SECOND / 5);
         for index in 0..self.sentinels.len() {
             if self.is_destroyed(index) {
                 self.repair(index, Repair::Replace);

@@ -48,6 +48,8 @@ enum Step {
     UndoSwaps,
     /// Stops a retired server for good.
     Disable(usize),
+    /// Starts all sentinels with empty directories.
+    Reinstall,
 }
 
 impl Step {
@@ -200,6 +202,9 @@ impl World {
         if problem.remedy.contains("have swapped addresses") && self.swapped_pair().is_some() {
             steps.insert(0, Step::UndoSwaps);
         }
+        if problem.remedy.contains("start new ones with empty directories") && self.is_every_log_lost() {
+            steps.push(Step::Reinstall);
+        }
         if problem.remedy.contains("Stop and disable") {
             let named = problem.evidence.split(' ').filter_map(|word| self.node_at(&word.parse().ok()?));
             steps.extend(named.map(Step::Disable));
@@ -208,6 +213,15 @@ impl World {
             .filter(|master| self.node_at(master).is_some_and(|node| self.nodes[node].node.alive));
         steps.extend(problem.group.clone().zip(master).map(|(name, master)| Step::AddAgain(name, master)));
         steps
+    }
+
+    fn is_every_log_lost(&self) -> bool {
+        let is_empty = |index: usize| {
+            self.sentinels[index].core.as_ref().is_some_and(|core| core.ledger().cluster_id.is_empty())
+        };
+        let all = 0..self.sentinels.len();
+        all.clone().any(|index| self.is_destroyed(index))
+            && all.into_iter().all(|index| self.is_destroyed(index) || is_empty(index))
     }
 
     fn newest_replica_without_master(&mut self, group: usize) -> Option<usize> {
@@ -261,6 +275,7 @@ impl World {
             Step::Command(line) => line.clone(),
             Step::AddAgain(name, master) => format!("add {name} again at {master}"),
             Step::MoveBack(node, address) => format!("start n{} at {address}", node + 1),
+            Step::Reinstall => "start all sentinels with empty directories".to_owned(),
             Step::UndoSwaps => "start each server at its former address".to_owned(),
             Step::Disable(node) => format!("stop and disable n{}", node + 1),
             Step::Promote(node) => format!("REPLICAOF NO ONE on n{}", node + 1),
@@ -281,6 +296,7 @@ impl World {
                 self.crash(*node, Damage::None, SECOND / 10);
                 self.nodes[*node].node.address = address.clone();
             }
+            Step::Reinstall => self.rebuild_fleet(None),
             Step::UndoSwaps => self.undo_swaps(),
             Step::Disable(node) => self.destroy_host(self.node_host(*node), Some(*node)),
             Step::Promote(node) => _ = self.query_process(*node, &["REPLICAOF", "NO", "ONE"]),
