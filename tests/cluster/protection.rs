@@ -9,10 +9,12 @@ fn a_weaker_target_gets_slots_only_from_an_operator_and_large_moves_share_a_snap
     let fleet = Cluster::start("--shards 1 --replicas 1 --spare-shards 1");
     fleet.wait_until_healthy();
     let ask = |port: u16, args: &[&str]| {
-        let reply = Wire::once(port, args).unwrap();
+        let reply = Wire::connect(port).ask(args);
         assert_eq!(reply.error(), None, "{args:?}");
         reply
     };
+    // On a busy machine, the large write below can stall its master for longer than the usual down-after.
+    ask(fleet.leader(), &["SENTINEL", "SET", "shard-1", "down-after-milliseconds", "30000"]);
     let plan = || -> Plan {
         let reply = ask(fleet.leader(), &["SENTINEL", "CLUSTER", "ADD-SHARD", CLUSTER, "shard-2", "DRYRUN"]);
         serde_json::from_slice(reply.as_bytes().unwrap()).unwrap()
