@@ -4,6 +4,8 @@ use crate::aof::disk_full::Disk;
 use crate::support::fleet::{Builder, Data, Fleet};
 use crate::support::{Authority, DEADLINE, Ended, Wire, spawn_vedette};
 use std::fs;
+use std::io::Write;
+use std::net::TcpStream;
 use vedette::model::problems::{Problem, Severity};
 
 fn pair(data: Data) -> Builder {
@@ -57,12 +59,12 @@ fn maxmemory_with_nothing_to_evict() {
     with_bundled_and_stock(|data| {
         let fleet = pair(data).start();
         let master = fleet.data[0].port;
-        for (policy, error) in [("volatile-lru", None), ("noeviction", Some("OOM"))] {
+        for (policy, error, raised) in [("volatile-lru", None, "1gb"), ("noeviction", Some("OOM"), "0")] {
             send(master, &format!("CONFIG SET maxmemory-policy {policy} maxmemory 1"));
             let problem = await_only(&fleet, "out-of-memory", error);
             assert_eq!((problem.severity, problem.servers[0].port), (Severity::Critical, master));
             assert_eq!(exit_code(&fleet, "vedette status"), Some(1));
-            send(master, "CONFIG SET maxmemory 1gb");
+            send(master, &format!("CONFIG SET maxmemory {raised}"));
             await_healthy(&fleet);
         }
     });
@@ -151,12 +153,22 @@ fn synchronous_master_without_its_replica_writes_after_the_printed_commands() {
 #[test]
 fn paused_writes() {
     with_bundled_and_stock(|data| {
-        let fleet = pair(data).start();
-        send(fleet.data[0].port, "CLIENT PAUSE 600000 WRITE");
-        // A stock server does not report a pause, and holds the sentinel's requests behind its hello message.
-        let kind = if data == Data::Bundled { "writes-paused" } else { "master-suspect" };
-        assert!(await_only(&fleet, kind, None).remedy.contains("CLIENT UNPAUSE"));
-        send(fleet.data[0].port, "CLIENT UNPAUSE");
+        let fleet = pair(data).down_after_ms(4000).start();
+        let master = fleet.data[0].port;
+        // A stock server shows its pause only to a hello. The new link gets the last scheduled one.
+        send(fleet.sentinels[0].port, "SENTINEL DEBUG PUBLISH-PERIOD 600000");
+        send(master, "CONFIG RESETSTAT");
+        send(master, "CLIENT KILL TYPE normal");
+        fleet.wait("a hello is published", DEADLINE, || {
+            Wire::connect(master).line("INFO commandstats").as_str().unwrap().contains("cmdstat_publish")
+        });
+        send(master, "CLIENT PAUSE 600000 WRITE");
+        let mut writer = TcpStream::connect(("127.0.0.1", master)).unwrap();
+        writer.write_all(b"SET key value\r\n").unwrap();
+        let problem = await_only(&fleet, "writes-paused", None);
+        assert!(problem.remedy.contains("CLIENT UNPAUSE"));
+        assert_eq!(problem.remedy.contains("agent"), data == Data::Stock);
+        send(master, "CLIENT UNPAUSE");
         await_healthy(&fleet);
     });
 }

@@ -81,6 +81,7 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
     let kind = match group.situation.as_str() {
         "failing-over" => "failing-over",
         _ if master.fault == Some(ServerFault::Disk) => return master_fault(group),
+        "master-suspect" if master.fault == Some(ServerFault::Paused) => return master_fault(group),
         kind if kind == "ok" || replicas::SITUATIONS.contains(&kind) => return None,
         // Only the leader counts the votes.
         "master-suspect" if master.odown => "master-down",
@@ -234,7 +235,15 @@ fn master_fault(group: &GroupStatus) -> Option<Problem> {
         _ => return None,
     };
     let evidence = format!("The master {} {state}.", master.address);
-    Some(Problem { servers: vec![master.address.clone()], ..Problem::new(kind, &group.name, evidence) })
+    let problem =
+        Problem { servers: vec![master.address.clone()], ..Problem::new(kind, &group.name, evidence) };
+    Some(if master.fault == Some(ServerFault::Paused) && !master.bundled {
+        problem.append_remedy(
+            "If its agent logs that it has no lease, correct the agent's sentinels or their network.",
+        )
+    } else {
+        problem
+    })
 }
 
 pub(super) fn persistence(group: &GroupStatus, server: &InstanceStatus) -> Option<Problem> {

@@ -180,6 +180,10 @@ impl Instance {
 
     /// Informational only.
     pub(crate) fn fault(&self) -> Option<ServerFault> {
+        // The link to a paused server is closed and opened again and again.
+        if self.write_errors.is_paused() {
+            return Some(ServerFault::Paused);
+        }
         if !self.up() {
             return (self.closed_connections >= CLOSED_CONNECTIONS_MIN)
                 .then_some(ServerFault::ClosesConnections);

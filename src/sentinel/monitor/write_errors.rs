@@ -1,8 +1,10 @@
-//! Finds out from successive INFO replies whether a master refuses writes. Only the status uses the result.
+//! Finds out from successive replies whether a master refuses writes. Only the status uses the result.
 //!
 //! The server's state shows most refusals even without traffic. Its error counters show the rest: stock servers do
-//! not report `min-replicas-to-write`, and a server just below `maxmemory` exceeds it only during a write.
+//! not report `min-replicas-to-write`, and a server just below `maxmemory` exceeds it only during a write. A paused
+//! stock server shows neither, but it holds the hello message, because PUBLISH is replicated.
 
+use super::request::Request;
 use crate::model::info::Info;
 use crate::model::server_fault::{INFO_FIELD, ServerFault};
 use crate::stdx::time::{Duration, Instant};
@@ -11,6 +13,8 @@ use crate::stdx::time::{Duration, Instant};
 const ERRORS_LAST_MIN: Duration = Duration::from_millis(1500);
 /// Errors that are further apart are unrelated.
 const ERROR_GAP_MAX: Duration = Duration::from_secs(15);
+/// One hello can time out because a stall or a partition began just then.
+const HELD_HELLOS_MIN: u8 = 2;
 
 #[derive(Clone, Debug, Default)]
 pub struct WriteErrors {
@@ -18,12 +22,36 @@ pub struct WriteErrors {
     no_replicas: ErrorCounter,
     changes: Option<u64>,
     evicted_keys: Option<u64>,
+    /// Redis does not stop `current_eviction_exceeded_time` when the limit is removed.
+    is_eviction_time_stale: bool,
+    /// Consecutive connections on which the server answered everything up to a hello.
+    held_hellos: u8,
+    may_be_paused: bool,
     fault: Option<ServerFault>,
 }
 
 impl WriteErrors {
     pub(crate) fn fault(&self) -> Option<ServerFault> {
         self.fault
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.held_hellos >= HELD_HELLOS_MIN
+    }
+
+    /// Clients are blocked and nothing is written. Only a hello tells a pause from idle workers in BRPOP.
+    pub(super) fn may_be_paused(&self) -> bool {
+        self.may_be_paused
+    }
+
+    /// `timed_out` is the oldest open request, if this sentinel closed the link for lack of a reply.
+    pub(super) fn link_down(&mut self, timed_out: Option<&Request>) {
+        let is_hello = matches!(timed_out, Some(Request::Hello { .. }));
+        self.held_hellos = if is_hello { self.held_hellos.saturating_add(1) } else { 0 };
+    }
+
+    pub(super) fn hello_answered(&mut self) {
+        self.held_hellos = 0;
     }
 
     pub(super) fn observe(&mut self, info: &Info<'_>, is_master: bool, now: Instant) {
@@ -34,13 +62,18 @@ impl WriteErrors {
         }
         let (changes, evicted) = (info.offset("rdb_changes_since_last_save"), info.offset("evicted_keys"));
         let has_written = std::mem::replace(&mut self.changes, changes) < changes;
+        self.may_be_paused = !has_written && info.offset("blocked_clients") > Some(0);
         let has_evicted = std::mem::replace(&mut self.evicted_keys, evicted) != evicted;
         let replies_oom = self.out_of_memory.keeps_rising(info.get("errorstat_OOM"), has_written, now);
         // A synchronous master uses the same error, and its commit state is more exact.
         let replies_no_replicas =
             self.no_replicas.keeps_rising(info.get("errorstat_NOREPLICAS"), has_written, now)
                 && info.get("vedette_commit_state").is_none();
-        let cannot_evict = !has_evicted && info.offset("current_eviction_exceeded_time") > Some(1000);
+        let exceeded_ms = info.offset("current_eviction_exceeded_time").unwrap_or(0);
+        // Only the full INFO has the limit.
+        let is_unlimited = info.offset("maxmemory").map_or(self.is_eviction_time_stale, |limit| limit == 0);
+        self.is_eviction_time_stale = is_unlimited && exceeded_ms > 0;
+        let cannot_evict = !has_evicted && !is_unlimited && exceeded_ms > 1000;
         self.fault = match info.get(INFO_FIELD) {
             Some("memory") => Some(ServerFault::Memory),
             Some("min-replicas") => Some(ServerFault::MinReplicas),
@@ -115,6 +148,18 @@ mod tests {
         assert_eq!(of(&[7, 7, 50, 90, 90, 90]), "......");
         assert_eq!(of(&[0, 1, 2, 3, 3, 3, 3]), "...xxx.");
         assert_eq!(of(&[0, 1, 1, 1, 1, 2, 2, 2, 2, 3]), ".....xxxxx");
+    }
+
+    #[test]
+    fn only_consecutive_timeouts_of_a_hello_show_a_pause() {
+        let hello = Request::Hello { payload: String::new() };
+        let mut errors = WriteErrors::default();
+        let timeouts = [Some(&hello), Some(&Request::Ping), Some(&hello), Some(&hello), None];
+        let paused = timeouts.map(|request| {
+            errors.link_down(request);
+            errors.is_paused()
+        });
+        assert_eq!(paused, [false, false, false, true, false]);
     }
 
     #[test]

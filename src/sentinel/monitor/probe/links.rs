@@ -48,6 +48,7 @@ impl Monitor {
         let was_closed = !instance.up() && matches!(why, LinkError::Reset | LinkError::Malformed);
         instance.closed_connections =
             if was_closed { instance.closed_connections.saturating_add(1) } else { 0 };
+        instance.write_errors.link_down(instance.asked.front().filter(|_| ours).map(|asked| &asked.request));
         instance.discount_idle_time(now);
         instance.link = Link::Down;
         instance.probe.failures += 1;

@@ -15,11 +15,13 @@ use crate::sentinel::monitor::info::{InstanceInfo, Role};
 use crate::sentinel::monitor::instances::{Instance, PendingRequest, PingError};
 use crate::sentinel::monitor::request::{Request, RequestId};
 use crate::sentinel::monitor::{Monitor, disks, reboot_grace};
-use crate::stdx::time::Instant;
+use crate::stdx::time::{Duration, Instant};
 use std::sync::Arc;
 
 /// Far above the INFO size of a server with fewer than 1000 replicas.
 const INFO_BYTES_KEPT: usize = 32 * 1024;
+/// Limits the rate of hellos while INFO is requested often.
+const PAUSE_CHECK_DELAY: Duration = Duration::from_millis(500);
 
 impl Monitor {
     /// Matches a reply to its request. Returns the instance's group and the request.
@@ -76,7 +78,10 @@ impl Monitor {
                 }
                 changed
             }
-            Request::Hello { .. } => on_hello_reply(instance, reply),
+            Request::Hello { .. } => {
+                instance.write_errors.hello_answered();
+                on_hello_reply(instance, reply)
+            }
             Request::CountListeners => on_numsub_reply(instance, reply),
             _ => false,
         }
@@ -172,6 +177,9 @@ fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply,
     }
     instance.write_errors.observe(&info, facts.is_master(), now);
     let before = instance.facts.take();
+    if facts.bundled.is_none() && instance.write_errors.may_be_paused() {
+        instance.next_hello = instance.next_hello.min(now + PAUSE_CHECK_DELAY);
+    }
     if instance.whole_info.is_some_and(|(id, _)| id == asked.id) {
         instance.info = reply.as_str().map(truncate_info);
         instance.stats = Some(Arc::new(ServerStats::read(&info)));
