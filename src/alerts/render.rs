@@ -136,7 +136,7 @@ pub(super) fn object(event: &Event, cluster: &str) -> Value {
         "instance": event.instance,
         "payload": event.payload,
         "severity": row.severity,
-        "summary": row.summary,
+        "summary": if event.kind.is_listed() { headline(event) } else { row.summary.to_owned() },
         "details": details,
     })
 }

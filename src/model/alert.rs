@@ -58,6 +58,18 @@ impl Alert {
         }
     }
 
+    /// For an alert that concerns no group.
+    pub(crate) fn fleet_problem(&self) -> Problem {
+        let problem = Problem {
+            key: self.key.clone(),
+            kind: self.kind.clone(),
+            severity: self.severity,
+            evidence: self.evidence.clone(),
+            ..Problem::default()
+        };
+        problem.with_remedy(&self.remedy)
+    }
+
     /// An alert about the whole fleet, without texts.
     pub(crate) fn critical(kind: &str) -> Alert {
         Alert {

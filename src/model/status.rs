@@ -54,6 +54,9 @@ pub struct Status {
     /// The fleet is in observe mode: it changes nothing, so it protects no group.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub observing: bool,
+    /// This sentinel's limit on client connections, while it has reached it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reached_client_limit: Option<usize>,
     /// Most severe first. Read it through `problems::of`, because earlier releases do not report it.
     #[serde(default)]
     pub problems: Vec<Problem>,

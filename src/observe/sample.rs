@@ -149,6 +149,7 @@ pub(crate) fn healthy() -> Status {
         fresh: true,
         removed: false,
         observing: false,
+        reached_client_limit: None,
         problems: Vec::new(),
         peers: vec![peer(2), peer(3)],
         peer_versions: [(2, "0.2.0".into())].into(),

@@ -8,6 +8,7 @@ mod haproxy;
 mod held;
 mod prometheus;
 mod receiver;
+mod sentinel_problems;
 mod servers;
 mod settings;
 mod tools;

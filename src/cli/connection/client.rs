@@ -261,6 +261,9 @@ impl Client {
             let reason = reason.split("; SENTINEL ").next().unwrap_or(reason);
             let remedy = match reason {
                 "No such master with that name" => "; vedette status lists the monitored groups",
+                "max number of clients reached" => {
+                    "; stop the application that holds too many connections, or raise the sentinel's file descriptor limit"
+                }
                 "No such incident" => "; vedette incidents lists the recorded incidents",
                 _ => "",
             };

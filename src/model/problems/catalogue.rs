@@ -34,6 +34,12 @@ pub const KINDS: &[Kind] = &[
         Warning,
         "Start it, with an empty directory if its own is lost, or repair the network.",
     ),
+    kind(
+        "sentinel-max-clients",
+        Critical,
+        "Stop the application that holds too many connections. If the limit is below 10,000, raise the sentinel's \
+         file descriptor limit and restart it.",
+    ),
     kind("failovers-held", Warning, "Check the network, then run `vedette acknowledge --fleet`."),
     kind("config-file", Notice, "Correct the file."),
     kind("webhook-disabled", Warning, "Correct its URL, and run `vedette webhooks enable {}`."),

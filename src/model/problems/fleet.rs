@@ -1,6 +1,7 @@
 //! The rules for the sentinels themselves: their majority, files, certificates and webhooks.
 
 use super::Problem;
+use crate::model::NodeId;
 use crate::model::certificate::{CertificateFile, Validity};
 use crate::model::settings::FileReport;
 use crate::model::status::{Status, WebhookStatus};
@@ -12,6 +13,13 @@ const WEBHOOK_FAILURES_MIN: u64 = 3;
 
 pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
     let mut found = sentinels(status);
+    found.extend(status.reached_client_limit.map(|limit| {
+        let evidence = format!(
+            "Sentinel {} is at its limit of {limit} connections, so new clients cannot ask it for a master.",
+            status.node
+        );
+        Problem::new("sentinel-max-clients", &status.node.to_string(), evidence)
+    }));
     found.extend(status.held.iter().map(|held| {
         Problem::new(
             "failovers-held",
@@ -30,6 +38,11 @@ pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
         status.config_files.chunk_by(|a, b| (a.invalid, &a.differences) == (b.invalid, &b.differences));
     found.extend(alike.filter_map(config_files));
     found
+}
+
+/// Whether the sentinel `node` cannot see a problem for itself, unless it is the leader.
+pub(crate) fn is_seen_only_by_leader(kind: &str, key: &str, node: NodeId) -> bool {
+    kind == "webhook-failing" || (kind == "sentinel-max-clients" && key != format!("{kind}/{node}"))
 }
 
 fn sentinels(status: &Status) -> Vec<Problem> {

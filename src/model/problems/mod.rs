@@ -10,7 +10,7 @@ mod text;
 mod tracker;
 
 pub(crate) use cluster::of_cluster;
-pub(crate) use fleet::of_fleet;
+pub(crate) use fleet::{is_seen_only_by_leader, of_fleet};
 pub(crate) use group::{GroupContext, of_group};
 pub(crate) use tracker::Tracker;
 
@@ -110,7 +110,7 @@ impl Problem {
         if remedy.is_empty() { problem } else { problem.with_remedy(&remedy) }
     }
 
-    fn with_remedy(self, remedy: &str) -> Self {
+    pub(crate) fn with_remedy(self, remedy: &str) -> Self {
         Problem { commands: text::commands(remedy), remedy: remedy.to_owned(), ..self }
     }
 
@@ -164,7 +164,7 @@ pub(crate) fn derive(status: &Status) -> Vec<Problem> {
     for cluster in &status.clusters {
         all.extend(of_cluster(cluster, status.time_ms, &|shard| outages.contains(shard)));
     }
-    all.sort_by_key(|problem| Reverse((problem.severity, problem.silenced)));
+    sort(&mut all);
     all
 }
 
@@ -175,5 +175,10 @@ pub(crate) fn refresh(status: &mut Status) {
     let mut added = if status.problems.is_empty() { derive(status) } else { of_fleet(status) };
     added.retain(|new| status.problems.iter().all(|listed| listed.key != new.key));
     status.problems.extend(added);
-    status.problems.sort_by_key(|problem| Reverse((problem.severity, problem.silenced)));
+    sort(&mut status.problems);
+}
+
+/// Most severe first.
+pub(crate) fn sort(problems: &mut [Problem]) {
+    problems.sort_by_key(|problem| Reverse((problem.severity, problem.silenced)));
 }

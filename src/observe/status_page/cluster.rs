@@ -125,7 +125,7 @@ fn move_row(slot_move: &MoveStatus) -> Element {
     el("li", "move")
         .child(line)
         .children(progress(slot_move))
-        .children(reason.map(|reason| el("p", "error").text(reason)))
+        .children(reason.map(|reason| problems::with_code(el("p", "error"), reason)))
 }
 
 fn progress(slot_move: &MoveStatus) -> Option<Element> {

@@ -89,7 +89,7 @@ fn entry(problem: &Problem, now_ms: u64) -> Element {
 }
 
 /// Appends text whose commands are in backticks.
-fn with_code(paragraph: Element, text: &str) -> Element {
+pub(super) fn with_code(paragraph: Element, text: &str) -> Element {
     let parts = text.split('`').enumerate().filter(|(_, part)| !part.is_empty());
     parts.fold(paragraph, |paragraph, (index, part)| match index % 2 {
         0 => paragraph.text(part),

@@ -120,7 +120,7 @@ impl Clusters {
             "Shards in the configuration file are not in the cluster, because the file is imported only once",
             in_file
                 .filter(|name| !is_shard(name) && !view.ledger.group(name).is_some_and(Group::is_abandoned)),
-            "use SENTINEL CLUSTER ADD-SHARD, or delete them from the file",
+            "add them with vedette cluster add-shard, or delete them from the file",
         ));
         all
     }

@@ -2,6 +2,7 @@
 
 use super::Sentinel;
 use crate::model::Address;
+use crate::model::alert::Alert;
 use crate::model::certificate::{CertificateFile, ServerCertificate};
 use crate::model::commit_stats::CommitState;
 use crate::model::problems::{self, GroupContext, Problem};
@@ -25,6 +26,7 @@ pub(crate) struct ProcessReport {
     /// Only those that fail or are due for renewal.
     pub server_certificates: BTreeMap<Address, ServerCertificate>,
     pub webhooks: Vec<WebhookStatus>,
+    pub reached_client_limit: Option<usize>,
 }
 
 #[derive(Debug, Default)]
@@ -51,7 +53,15 @@ impl Sentinel {
 
     /// Fills in the problems of an otherwise complete snapshot, so that they agree with its other fields.
     pub(crate) fn list_problems(&self, status: &mut Status) {
+        status.reached_client_limit = self.problem_inputs.process.reached_client_limit;
         status.problems = problems::derive(status);
+        if status.fresh && !view!(self).is_active_leader() {
+            let alerts = self.ledger.alerts.values().map(|open| &open.alert);
+            let of_leader =
+                alerts.filter(|it| problems::is_seen_only_by_leader(&it.kind, &it.key, status.node));
+            status.problems.extend(of_leader.map(Alert::fleet_problem));
+            problems::sort(&mut status.problems);
+        }
         self.problems.set_start_times(&mut status.problems, status.time_ms);
         // An alert outlives this process, so it may show an earlier start.
         for problem in &mut status.problems {
@@ -105,6 +115,7 @@ impl Sentinel {
         let process = &self.problem_inputs.process;
         let mut status = status::sentinels_status(&self.state_view(), now);
         status.certificates.clone_from(&process.certificate_files);
+        status.reached_client_limit = process.reached_client_limit;
         for webhook in &mut status.webhooks {
             if let Some(own) = process.webhooks.iter().find(|own| own.name == webhook.name) {
                 *webhook = WebhookStatus { dead: std::mem::take(&mut webhook.dead), ..own.clone() };

@@ -13,7 +13,7 @@ pub(in crate::cli) use changes::{changes, leadership_change};
 pub(in crate::cli) use outcome::{outcome, settled_at_ms};
 
 use crate::model::Address;
-use crate::model::problems;
+use crate::model::problems::{self, Problem};
 use crate::model::status::{GroupStatus, Status};
 use crate::observe::overview::{self, GroupProblems};
 
@@ -50,9 +50,17 @@ pub(in crate::cli) fn fleet(status: &Status) -> String {
     let stopped = status.clusters.iter().filter(|cluster| !cluster.serving).take(GROUPS_NAMED_MAX);
     let stopped: String =
         stopped.map(|cluster| format!("; cluster {} is not serving", cluster.name)).collect();
+    let problems = problems::of(status);
+    let is_unmentioned = |problem: &&Problem| {
+        problem.fails_status()
+            && (&problem.group, &problem.cluster) == (&None, &None)
+            && !matches!(problem.kind.as_str(), "sentinel-down" | "failovers-held")
+    };
+    let other = problems.iter().find(is_unmentioned);
+    let other = other.map_or_else(String::new, |problem| format!("; {} is open", problem.kind));
     format!(
-        "{verdict}: {}{stopped}; {}{held}.",
-        groups(&status.groups, &GroupProblems::new(status, &problems::of(status))),
+        "{verdict}: {}{stopped}; {}{held}{other}.",
+        groups(&status.groups, &GroupProblems::new(status, &problems)),
         sentinels(status)
     )
 }

@@ -200,6 +200,12 @@ impl Clients {
         self.waiting -= usize::from(gone.is_some_and(|client| client.waiting.is_some()));
     }
 
+    /// The limit counts as reached at 99%, because connections come and go while others are rejected.
+    pub(super) fn reached_limit(&self) -> Option<usize> {
+        let limit = self.hub.settings.clients_max;
+        (self.clients.len() >= limit - limit / 100).then_some(limit)
+    }
+
     /// Client statistics for INFO.
     pub(super) fn facts(&self) -> ProcessFacts {
         ProcessFacts {

@@ -94,6 +94,7 @@ impl Shell {
                 certificate_files: self.tls.certificates.files(),
                 server_certificates: self.tls.certificates.with_problems(now.wall.as_millis()),
                 webhooks: self.alert_status.borrow().clone(),
+                reached_client_limit: self.clients.reached_limit(),
             });
             for (peer, silence) in self.peers.silences() {
                 self.core.peer_lives(peer, now.mono.earlier_by(silence));
