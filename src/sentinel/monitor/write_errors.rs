@@ -1,4 +1,4 @@
-//! Finds out from successive replies whether a master refuses writes. Only the status uses the result.
+//! Finds out from successive replies whether a master refuses writes. No failover depends on the result.
 //!
 //! The server's state shows most refusals even without traffic. Its error counters show the rest: stock servers do
 //! not report `min-replicas-to-write`, and a server just below `maxmemory` exceeds it only during a write. A paused
