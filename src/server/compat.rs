@@ -14,11 +14,11 @@ pub struct ServerCommand {
     pub handler: Handler,
 }
 
-/// Converts the `ROWS` of modules under `server` to one slice of `ServerCommand`.
+/// Converts tables of rows under `server` to one slice of `ServerCommand`.
 macro_rules! commands {
     ($($($module:ident)::+),+) => {{
-        const TABLES: &[&[crate::server::ServerRow]] = &[$(crate::server::$($module)::+::ROWS),+];
-        const COUNT: usize = 0 $(+ crate::server::$($module)::+::ROWS.len())+;
+        const TABLES: &[&[crate::server::ServerRow]] = &[$(crate::server::$($module)::+),+];
+        const COUNT: usize = 0 $(+ crate::server::$($module)::+.len())+;
         &crate::server::compat::concat::<COUNT>(TABLES)
     }};
 }
@@ -50,7 +50,7 @@ pub mod aof {
 
     #[deprecated = "the server builds its table from the command rows"]
     pub const COMMANDS: &[&[crate::server::ServerCommand]] =
-        &[commands!(persistence::aof::rewrite), commands!(persistence::aof::waits)];
+        &[commands!(engine::persistence::REWRITE_ROWS), commands!(engine::persistence::WAIT_ROWS)];
 
     #[deprecated = "moved to `server::persistence::aof::base`"]
     pub mod base {
@@ -78,7 +78,7 @@ pub mod aof {
         pub use crate::server::persistence::aof::rewrite::Rewrites;
 
         #[deprecated = "the server builds its table from the command rows"]
-        pub const COMMANDS: &[crate::server::ServerCommand] = commands!(persistence::aof::rewrite);
+        pub const COMMANDS: &[crate::server::ServerCommand] = commands!(engine::persistence::REWRITE_ROWS);
     }
 
     #[deprecated = "moved to `server::persistence::aof::waits`"]
@@ -86,7 +86,7 @@ pub mod aof {
         pub use crate::server::persistence::aof::waits::Waits;
 
         #[deprecated = "the server builds its table from the command rows"]
-        pub const COMMANDS: &[crate::server::ServerCommand] = commands!(persistence::aof::waits);
+        pub const COMMANDS: &[crate::server::ServerCommand] = commands!(engine::persistence::WAIT_ROWS);
     }
 }
 
@@ -131,7 +131,7 @@ pub mod renames {
     pub use crate::server::pipeline::renames::Renames;
 }
 
-#[deprecated = "moved to `server::lifecycle::startup`"]
+#[deprecated = "moved to `server::engine::startup`"]
 pub mod starting {}
 
 #[deprecated = "moved to `server::metrics::stats`"]
@@ -149,24 +149,38 @@ pub mod transaction {
     pub use crate::server::pipeline::transaction::{PendingExec as Rest, Transactions};
 
     #[deprecated = "the server builds its table from the command rows"]
-    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(pipeline::transaction);
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(pipeline::transaction::ROWS);
 }
 
 pub(super) mod in_admin {
+    #[deprecated = "the server keeps this state in its components"]
+    #[derive(Debug, Default)]
+    pub struct Admin {
+        pub slowlog: crate::server::metrics::slowlog::Slowlog,
+        pub snapshot: crate::server::persistence::snapshot::Snapshot,
+        pub ending: crate::server::admin::shutdown::ShutdownState,
+        pub active_expire_off: bool,
+        pub process_id: u32,
+        pub place: Place,
+        pub loaded_keys: u64,
+        pub loaded_expired: u64,
+        pub cpu_seconds: [f64; 2],
+        pub first_thread_seconds: [f64; 2],
+    }
+
     #[deprecated = "the server builds its table from the command rows"]
     pub const COMMANDS: &[&[crate::server::ServerCommand]] = &[commands!(
-        admin::info,
-        admin::config,
-        admin::command,
-        admin::time,
-        admin::debug,
-        admin::memory,
-        admin::unsupported,
-        metrics::slowlog,
-        metrics::latency_command,
-        metrics::monitor,
-        admin::shutdown,
-        persistence::snapshot
+        admin::info::ROWS,
+        admin::config::ROWS,
+        admin::command::ROWS,
+        admin::time::ROWS,
+        admin::debug::ROWS,
+        admin::memory::ROWS,
+        admin::unsupported::ROWS,
+        engine::commands::SLOWLOG_ROWS,
+        engine::commands::LATENCY_ROWS,
+        engine::shutdown::ROWS,
+        engine::persistence::SNAPSHOT_ROWS
     )];
 
     #[deprecated = "use the name that this alias refers to"]
@@ -212,7 +226,7 @@ pub(super) mod in_admin_shutdown {
 
 pub(super) mod in_blocking {
     #[deprecated = "the server builds its table from the command rows"]
-    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(blocking);
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(engine::blocking::ROWS);
 
     #[deprecated = "use the name that this alias refers to"]
     pub use crate::server::blocking::OVERRIDES as INSTEAD;
@@ -220,11 +234,11 @@ pub(super) mod in_blocking {
 
 pub(super) mod in_migrate {
     #[deprecated = "the server builds its table from the command rows"]
-    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(migrate);
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(engine::moves::MIGRATE_ROWS);
 
     #[deprecated = "the command row finds the keys"]
     pub fn key_positions(argv: &[&[u8]]) -> Vec<usize> {
-        crate::server::migrate::ROWS[0].command.key_positions(argv).collect()
+        crate::server::engine::moves::MIGRATE_ROWS[0].command.key_positions(argv).collect()
     }
 
     #[deprecated = "use the name that this alias refers to"]
@@ -250,9 +264,9 @@ pub mod notify {
 pub(super) mod in_replication {
     #[deprecated = "the server builds its table from the command rows"]
     pub const COMMANDS: &[&[crate::server::ServerCommand]] = &[
-        commands!(replication::commands),
-        commands!(replication::failover),
-        commands!(supervised::commands),
+        commands!(engine::replication::ROWS),
+        commands!(engine::replication::FAILOVER_ROWS),
+        commands!(engine::supervision::ROWS),
     ];
 
     #[deprecated = "moved to `server::replication::snapshot_receiver`"]
@@ -293,7 +307,7 @@ pub(super) mod in_script {
     pub use crate::server::pipeline::capture::{Capture, Captured, TO_REPLICAS};
 
     #[deprecated = "the server builds its table from the command rows"]
-    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(script);
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(engine::scripts::ROWS);
 
     #[deprecated = "use the name that this alias refers to"]
     pub use crate::server::script::Sandbox as World;
@@ -355,20 +369,20 @@ pub(super) mod in_supervised_record {
 
 pub(super) mod in_function {
     #[deprecated = "the server builds its table from the command rows"]
-    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(function);
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(engine::scripts::FUNCTION_ROWS);
 }
 
 pub(super) mod in_replication_commands {
     #[deprecated = "the server builds its table from the command rows"]
-    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(replication::commands);
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(engine::replication::ROWS);
 }
 
 pub(super) mod in_replication_failover {
     #[deprecated = "the server builds its table from the command rows"]
-    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(replication::failover);
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(engine::replication::FAILOVER_ROWS);
 }
 
 pub(super) mod in_supervised_commands {
     #[deprecated = "the server builds its table from the command rows"]
-    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(supervised::commands);
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(engine::supervision::ROWS);
 }

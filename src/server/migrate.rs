@@ -211,15 +211,15 @@ fn migrate(
             Some(reason) => Err(CommandError::Text(reason)),
         };
     }
-    migration.paused = server.hub.pause.is_none();
-    server.hub.pause(now.mono + timeout * PHASES, true);
+    migration.paused = server.cx.hub.pause.is_none();
+    server.cx.hub.pause(now.mono + timeout * PHASES, true);
     server.migrations.by_session.insert(session.id, migration);
     let hold = server.reply_hold(session, false, server.batch_of_request());
     match hold.filter(|hold| !server.commits.is_committed(hold.batch)) {
         Some(hold) => server.migrations.uncommitted.push((hold, session.id, errand)),
-        None => server.actions.push(Action::Migrate { session: session.id, errand }),
+        None => server.cx.actions.push(Action::Migrate { session: session.id, errand }),
     }
-    server.block(session);
+    server.cx.block(session);
     Ok(())
 }
 
@@ -240,13 +240,13 @@ impl Server {
             return;
         }
         for (hold, session, errand) in std::mem::take(&mut self.migrations.uncommitted) {
-            match self.gate.commit_decision(hold) {
-                GateDecision::Open => self.actions.push(Action::Migrate { session, errand }),
+            match self.cx.gate.commit_decision(hold) {
+                GateDecision::Open => self.cx.actions.push(Action::Migrate { session, errand }),
                 GateDecision::Wait | GateDecision::Unwritten => {
                     self.migrations.uncommitted.push((hold, session, errand))
                 }
                 GateDecision::Never => {
-                    if let Some(session) = self.hub.session(session) {
+                    if let Some(session) = self.cx.hub.session(session) {
                         session.outbox.close(Close::Now);
                     }
                     self.migrated(now, session, Outcome::default());
@@ -258,7 +258,7 @@ impl Server {
     /// Runs a data command synchronously and returns its reply.
     fn run_data_command(&mut self, now: Now, db: usize, argv: &[&[u8]]) -> Vec<u8> {
         let mut reply = Vec::new();
-        let run = self.table.find(argv[0]).map(|id| self.table.entry(id).run);
+        let run = self.cx.table.find(argv[0]).map(|id| self.cx.table.entry(id).run);
         if let Some(Run::Data(handler)) = run {
             // An error leaves the reply empty, which callers treat as a missing key.
             let _ = self.call_data(now, db, handler, argv, &mut Writer::new(&mut reply, Protocol::Resp2));
@@ -286,7 +286,7 @@ impl Server {
             match answer {
                 None if *copy => {}
                 // A deletion would not reach the slot's next owner.
-                None if self.config.cluster.enabled && !self.is_local_slot(key_slot(key)) => {
+                None if self.cx.config.cluster.enabled && !self.is_local_slot(key_slot(key)) => {
                     error.get_or_insert(
                         "ERR the slot is moving to another shard: the keys now exist on both servers"
                             .to_owned(),
@@ -325,12 +325,12 @@ impl Server {
             None => out.ok(),
             Some(reason) => out.error(&reason),
         }
-        if paused && !self.stream_is_held() && !self.hub.is_paused_for_switchover() {
-            self.hub.end_pause(None);
+        if paused && !self.stream_is_held() && !self.cx.hub.is_paused_for_switchover() {
+            self.cx.hub.end_pause(None);
         }
         self.serve_ready(now);
         let hold = self.hold();
-        self.unblock(session, reply.into(), Some(hold));
+        self.cx.unblock(session, reply.into(), Some(hold));
     }
 }
 

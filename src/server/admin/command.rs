@@ -21,7 +21,7 @@ fn command(server: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &m
     };
     let args = &argv[2..];
     match subcommand.to_ascii_lowercase().as_slice() {
-        b"count" => out.integer(server.table.len() as i64),
+        b"count" => out.integer(server.cx.table.len() as i64),
         b"info" if args.is_empty() => write_all_commands(server, out),
         b"info" => {
             out.array(args.len());
@@ -35,7 +35,7 @@ fn command(server: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &m
         b"list" => list(server, args, out)?,
         b"docs" => {
             let commands: Vec<&Command> = match args {
-                [] => server.table.iter().map(|entry| entry.command).collect(),
+                [] => server.cx.table.iter().map(|entry| entry.command).collect(),
                 names => names.iter().filter_map(|name| find_command(server, name)).collect(),
             };
             out.map(commands.len());
@@ -54,21 +54,21 @@ fn command(server: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &m
 }
 
 fn write_all_commands(server: &Server, out: &mut Writer<'_>) {
-    out.array(server.table.len());
-    server.table.iter().for_each(|entry| command_reply::info(entry.command, out));
+    out.array(server.cx.table.len());
+    server.cx.table.iter().for_each(|entry| command_reply::info(entry.command, out));
 }
 
 /// The command, or the subcommand such as `config|get`, that clients know by this name.
 fn find_command(server: &Server, name: &[u8]) -> Option<&'static Command> {
     let name = server.original_command_name(&String::from_utf8_lossy(name).to_lowercase())?;
-    let Some((container, _)) = name.split_once('|') else { return server.table.command(name.as_bytes()) };
-    server.table.command(container.as_bytes())?.documented_subcommands().find(|row| row.spec.name == name)
+    let Some((container, _)) = name.split_once('|') else { return server.cx.table.command(name.as_bytes()) };
+    server.cx.table.command(container.as_bytes())?.documented_subcommands().find(|row| row.spec.name == name)
 }
 
 /// Returns a request's row and key positions. A container command resolves to its subcommand.
 fn keys_of(server: &Server, argv: &[&[u8]]) -> Result<(&'static Command, Vec<usize>), CommandError> {
     let unknown = || CommandError::from("ERR Invalid command specified");
-    let mut command = server.table.command(argv[0]).ok_or_else(unknown)?;
+    let mut command = server.cx.table.command(argv[0]).ok_or_else(unknown)?;
     if command.documented_subcommands().next().is_some() {
         command = command.subcommand(argv).filter(|row| row.is_documented()).ok_or_else(unknown)?;
     }
@@ -127,7 +127,7 @@ fn keys_and_flags(server: &Server, argv: &[&[u8]], out: &mut Writer<'_>) -> Done
 
 fn list(server: &Server, filter: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let mut commands: Vec<&Command> = Vec::new();
-    for entry in server.table.iter() {
+    for entry in server.cx.table.iter() {
         commands.push(entry.command);
         commands.extend(entry.command.documented_subcommands());
     }

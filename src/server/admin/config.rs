@@ -57,15 +57,15 @@ fn config(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out: &
         }
         b"resetstat" => {
             server.count_replica_bytes();
-            server.stats.reset();
-            server.latency.drop_histograms();
-            server.eviction.reset_stats();
-            server.keyspace.garbage_counters().reset_freed();
+            server.cx.metrics.stats.reset();
+            server.cx.metrics.drop_histograms();
+            server.memory.eviction.reset_stats();
+            server.cx.keyspace.garbage_counters().reset_freed();
             out.ok();
             Ok(())
         }
         b"rewrite" => {
-            let applier = server.config_applier.clone().filter(|_| server.config.file.is_some());
+            let applier = server.config_applier.clone().filter(|_| server.cx.config.file.is_some());
             let applier = applier.ok_or("ERR The server is running without a config file")?;
             server.rewrite_config(&*applier)?;
             out.ok();
@@ -88,7 +88,7 @@ fn get(server: &Server, patterns: &[&[u8]], out: &mut Writer<'_>) {
     let is_named = |name: &str| patterns.iter().any(|pattern| pattern == name.as_bytes());
     // Exporters redact the output of `CONFIG GET *` by name, and older ones know only `masterauth`.
     let is_unlisted = |name: &str| {
-        matches!(name, "primaryauth" | "primaryuser") && !server.config.compatibility.has_latest_forms()
+        matches!(name, "primaryauth" | "primaryuser") && !server.cx.config.compatibility.has_latest_forms()
     };
     let mut found = Vec::new();
     for row in DIRECTIVES.iter().filter(|row| !NOT_SHOWN.contains(&row.name)) {
@@ -111,7 +111,7 @@ fn set(server: &mut Server, now: Now, pairs: &[&[u8]]) -> Done {
             "ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"
         ))
     };
-    let mut next = server.config.clone();
+    let mut next = server.cx.config.clone();
     let mut seen: Vec<&str> = Vec::new();
     for pair in pairs.chunks_exact(2) {
         let name = String::from_utf8_lossy(pair[0]);
@@ -139,19 +139,19 @@ fn set(server: &mut Server, now: Now, pairs: &[&[u8]]) -> Done {
         row.apply(&mut next, &values).map_err(|reason| fail(&reason))?;
     }
     next.check_cluster_mode().map_err(|(name, reason)| failed(name, reason))?;
-    if server.config.aof.enabled && !next.aof.enabled && server.syncs_every_write() {
+    if server.cx.config.aof.enabled && !next.aof.enabled && server.syncs_every_write() {
         let reason =
             "the group's durability is sync-disk; lower it first with SENTINEL SET NAME durability sync";
         return Err(failed("appendonly", reason));
     }
     if let Some(applier) = &server.config_applier {
         let is_replica = server.replication.is_replica();
-        let change = Change { old: &server.config, new: &next, is_replica };
+        let change = Change { old: &server.cx.config, new: &next, is_replica };
         applier.adjust(&change).map_err(|(name, reason)| failed(name, &reason))?;
     }
-    let known = server.config.warnings();
+    let known = server.cx.config.warnings();
     for warning in next.warnings().into_iter().filter(|warning| !known.contains(warning)) {
-        server.log(Level::Warning, warning);
+        server.cx.log(Level::Warning, warning);
     }
     server.apply_config(now, next);
     Ok(())
@@ -164,7 +164,7 @@ impl Server {
     }
 
     pub(crate) fn apply_secrets(&mut self, now: Now, secrets: NewSecrets) {
-        let mut next = self.config.clone();
+        let mut next = self.cx.config.clone();
         if secrets.requirepass.is_some() {
             next.requirepass = secrets.requirepass;
         }
@@ -172,7 +172,7 @@ impl Server {
             next.masterauth = secrets.masterauth;
         }
         if let Some(passwords) = secrets.requirepass_extra {
-            self.hub.auth.set_extra_passwords(&passwords);
+            self.cx.hub.auth.set_extra_passwords(&passwords);
             next.requirepass_extra = passwords;
         }
         self.apply_config(now, next);
@@ -180,25 +180,25 @@ impl Server {
 
     /// Installs a configuration and updates the components that keep copies of its values.
     fn apply_config(&mut self, now: Now, next: ServerConfig) {
-        let old = std::mem::replace(&mut self.config, next);
-        let config = &self.config;
+        let old = std::mem::replace(&mut self.cx.config, next);
+        let config = &self.cx.config;
         // Only on a change: an ACL file or ACL SETUSER may have changed or removed the default user's
         // password.
         if config.requirepass != old.requirepass {
             let password = config.requirepass.as_ref().map(|secret| secret.expose_bytes());
-            self.hub.auth.set_password(password.as_deref());
+            self.cx.hub.auth.set_password(password.as_deref());
         }
-        self.hub.availability_zone.clone_from(&config.stock.availability_zone);
-        self.hub.settings.protected_mode = config.protected_mode;
-        self.hub.settings.clients_max = config.clients_max;
-        self.hub.settings.output_bytes_max = config.output_bytes_max();
-        self.hub.settings.output_soft = config.output_soft();
-        self.hub.auth.acl.channels_open = config.stock.channels_open;
-        self.hub.auth.acl.log.entries_max = config.stock.acl_log_max;
-        self.hub.auth.acl.log.entries.truncate(config.stock.acl_log_max);
-        self.hub.tracking.keys_max = config.tracking_keys_max;
+        self.cx.hub.availability_zone.clone_from(&config.stock.availability_zone);
+        self.cx.hub.settings.protected_mode = config.protected_mode;
+        self.cx.hub.settings.clients_max = config.clients_max;
+        self.cx.hub.settings.output_bytes_max = config.output_bytes_max();
+        self.cx.hub.settings.output_soft = config.output_soft();
+        self.cx.hub.auth.acl.channels_open = config.stock.channels_open;
+        self.cx.hub.auth.acl.log.entries_max = config.stock.acl_log_max;
+        self.cx.hub.auth.acl.log.entries.truncate(config.stock.acl_log_max);
+        self.cx.hub.tracking.keys_max = config.tracking_keys_max;
         if !config.latency.tracking {
-            self.latency.drop_histograms();
+            self.cx.metrics.drop_histograms();
         }
         self.replication.config_changed(config);
         // Only while the port serves both transports: with separate ports, as in Redis, the master's address
@@ -207,7 +207,7 @@ impl Server {
             self.reconnect_to_master(now, "tls-replication has changed");
             self.cluster.bus.reconnect();
         }
-        self.trim_command_logs();
+        self.cx.metrics.trim_command_logs(&self.cx.config);
         self.log_switched(now);
         self.memory_config_changed();
         self.evict(now);

@@ -19,7 +19,7 @@ type Done = Result<(), CommandError>;
 const SLEEP_MAX_S: f64 = 3600.0;
 
 fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    let allowed = match s.config.enable_debug_command.as_str() {
+    let allowed = match s.cx.config.enable_debug_command.as_str() {
         "yes" => true,
         "local" => c.is_loopback(),
         _ => false,
@@ -32,15 +32,15 @@ fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Wr
             let seconds = parse_f64(seconds).filter(|s| (0.0..=SLEEP_MAX_S).contains(s));
             let duration = Duration::from_secs_f64(seconds.ok_or(CommandError::NotFloat)?);
             // Block the engine itself to simulate a hung server. The reply is sent afterwards.
-            s.pending_calls.add_stall(duration);
-            s.actions.push(Action::Stall { duration });
+            s.cx.metrics.add_stall(duration);
+            s.cx.actions.push(Action::Stall { duration });
             if s.propagation.in_exec {
                 // A transaction has a single reply, so the sleep happens after EXEC completes.
                 out.ok();
             } else {
-                s.block(c);
+                s.cx.block(c);
                 let reply = bytes::Bytes::from_static(b"+OK\r\n");
-                s.actions.push(Action::Respond { session: c.id, reply });
+                s.cx.actions.push(Action::Respond { session: c.id, reply });
             }
         }
         (b"object", [key, ..]) => out.simple(&object(s, now, c.db, key)?),
@@ -48,16 +48,16 @@ fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Wr
             s.cluster.moves.set_hold_point(point)?;
             out.ok();
         }
-        (b"digest", []) => out.simple(&digest::of_keyspace(&s.keyspace).hex()),
+        (b"digest", []) => out.simple(&digest::of_keyspace(&s.cx.keyspace).hex()),
         (b"digest-value", keys) => {
             out.array(keys.len());
-            keys.iter().for_each(|key| out.simple(&digest::of_entry(s.keyspace.entry(c.db, key)).hex()));
+            keys.iter().for_each(|key| out.simple(&digest::of_entry(s.cx.keyspace.entry(c.db, key)).hex()));
         }
         (b"error", [text]) => {
             out.error(&String::from_utf8_lossy(text).replace(['\r', '\n'], " "));
         }
         (b"log", [text]) => {
-            s.log(Level::Warning, format!("DEBUG LOG: {}", text.escape_ascii()));
+            s.cx.log(Level::Warning, format!("DEBUG LOG: {}", text.escape_ascii()));
             out.ok();
         }
         #[expect(clippy::panic, reason = "DEBUG PANIC must panic")]
@@ -69,7 +69,7 @@ fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Wr
             out.ok();
         }
         (b"set-active-expire", [arg]) => {
-            s.admin.active_expire_off = arg == b"0";
+            s.memory.active_expire_off = arg == b"0";
             out.ok();
         }
         (b"help", []) => help::write(out, "debug", SUBCOMMANDS),
@@ -84,10 +84,10 @@ fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Wr
 }
 
 fn object(s: &Server, now: Now, db: usize, key: &[u8]) -> Result<String, CommandError> {
-    let place = s.keyspace.locate(db, key);
-    let entry = s.keyspace.at(place).ok_or(CommandError::NoSuchKey)?;
+    let place = s.cx.keyspace.locate(db, key);
+    let entry = s.cx.keyspace.at(place).ok_or(CommandError::NoSuchKey)?;
     let now_s = (now.wall.as_millis() / 1000) as u32;
-    let idle_s = match s.keyspace.used(place, now_s) {
+    let idle_s = match s.cx.keyspace.used(place, now_s) {
         Some(KeyUsage::IdleS(idle_s)) => idle_s,
         _ => 0,
     };
@@ -117,17 +117,17 @@ fn populate(s: &mut Server, db: usize, count: &[u8], rest: &[&[u8]], out: &mut W
     let count = positive(count)?;
     let prefix = rest.first().copied().unwrap_or(b"key");
     let size = rest.get(1).map(|arg| positive(arg)).transpose()?;
-    if u64::from(size.unwrap_or(0)) > s.config.proto_max_bulk_bytes {
+    if u64::from(size.unwrap_or(0)) > s.cx.config.proto_max_bulk_bytes {
         return Err("ERR string exceeds maximum allowed size (proto-max-bulk-len)".into());
     }
     for number in 0..count {
         let key = [prefix, format!(":{number}").as_bytes()].concat();
-        if s.keyspace.entry(db, &key).is_none() {
+        if s.cx.keyspace.entry(db, &key).is_none() {
             let mut value = format!("value:{number}").into_bytes();
             if let Some(size) = size {
                 value.resize(size as usize, 0);
             }
-            s.keyspace.insert(db, &key, Value::Str(Str::new(&value)), None);
+            s.cx.keyspace.insert(db, &key, Value::Str(Str::new(&value)), None);
         }
     }
     out.ok();
@@ -189,13 +189,13 @@ fn protocol(name: &[u8], out: &mut Writer<'_>) -> Done {
 
 /// DEBUG RELOAD: round-trips every value through the RDB encoding.
 fn reload(s: &mut Server, now: Now) -> Done {
-    if s.admin.snapshot.is_walking() || s.keyspace.is_snapshot_running() {
+    if s.persistence.snapshot.is_walking() || s.cx.keyspace.is_snapshot_running() {
         return Err("ERR a snapshot is being written, try again when it is done".into());
     }
-    let mut fresh = Keyspace::with_layout(s.hash_seed().seed, s.keyspace.layout());
-    fresh.set_limits(s.keyspace.limits());
-    for db in s.keyspace.occupied() {
-        for entry in s.keyspace.iter(db) {
+    let mut fresh = Keyspace::with_layout(s.hash_seed().seed, s.cx.keyspace.layout());
+    fresh.set_limits(s.cx.keyspace.limits());
+    for db in s.cx.keyspace.occupied() {
+        for entry in s.cx.keyspace.iter(db) {
             let read = rdb::restore(&rdb::dump(entry.value()), fresh.seed());
             let value = read.map_err(|error| {
                 let key = entry.key().escape_ascii();
@@ -205,9 +205,9 @@ fn reload(s: &mut Server, now: Now) -> Done {
         }
     }
     s.fail_moves("ran DEBUG RELOAD");
-    fresh.inherit_slot_copy(&mut s.keyspace);
-    let old = std::mem::replace(&mut s.keyspace, fresh);
-    s.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
+    fresh.inherit_slot_copy(&mut s.cx.keyspace);
+    let old = std::mem::replace(&mut s.cx.keyspace, fresh);
+    s.cx.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
     Ok(())
 }
 

@@ -27,7 +27,14 @@ const SECTIONS: &[(&str, Section)] = &[
     ("cluster", cluster),
     ("keyspace", keyspace),
     ("commandstats", commandstats),
-    ("latencystats", crate::server::metrics::latency::info),
+    ("latencystats", |s, _, out| {
+        crate::server::metrics::latency::info(
+            &s.cx.metrics,
+            &s.cx.config.latency.percentiles,
+            &s.cx.table,
+            out,
+        )
+    }),
 ];
 const DEFAULTS: usize = 11;
 /// Number of keys per database that INFO samples for the average TTL.
@@ -62,7 +69,7 @@ fn info(
 }
 
 fn rotation_info(server: &Server, asking: &Session, now: Now) -> RotationInfo {
-    let config = &server.config;
+    let config = &server.cx.config;
     let mut info = RotationInfo {
         accepts_tls: config.tls_port != 0,
         accepts_plaintext: config.port != 0 || config.tls.allow_plaintext,
@@ -72,7 +79,7 @@ fn rotation_info(server: &Server, asking: &Session, now: Now) -> RotationInfo {
     if let Some(password) = &config.masterauth {
         info.add_login(config.masteruser.as_deref(), &password.expose_bytes());
     }
-    server.hub.complete_rotation_info(&mut info, asking, now.mono);
+    server.cx.hub.complete_rotation_info(&mut info, asking, now.mono);
     info
 }
 
@@ -80,43 +87,46 @@ impl Server {
     /// Adds the per-replica counters of sent bytes to the stats. Call it before reading or resetting the
     /// stats.
     pub(crate) fn count_replica_bytes(&mut self) {
-        self.stats.replication_output_bytes += self.replication.replicas.take_sent_bytes();
+        self.cx.metrics.stats.replication_output_bytes += self.replication.replicas.take_sent_bytes();
     }
 }
 
 fn server(server: &Server, now: Now, out: &mut InfoWriter) {
-    let uptime_s = now.mono.since(server.started.mono).as_secs();
+    let uptime_s = now.mono.since(server.cx.started.mono).as_secs();
     out.section("Server")
-        .field("redis_version", server.config.compatibility.redis_version())
+        .field("redis_version", server.cx.config.compatibility.redis_version())
         .field("redis_git_sha1", "00000000")
         .field("redis_git_dirty", 0)
         .field("redis_build_id", "0")
         .field("vedette_version", env!("CARGO_PKG_VERSION"))
-        .field("redis_mode", server.hub.settings.mode)
-        .field("os", &server.admin.place.os)
+        .field("redis_mode", server.cx.hub.settings.mode)
+        .field("os", &server.process.place.os)
         .field("arch_bits", usize::BITS)
-        .field("monotonic_clock", server.admin.place.monotonic_clock)
+        .field("monotonic_clock", server.process.place.monotonic_clock)
         .field("multiplexing_api", "epoll")
         .field("atomicvar_api", "std")
         // Redis reports this value when it is not built with GCC.
         .field("gcc_version", "0.0.0")
-        .field("process_id", server.admin.process_id)
-        .field("process_supervised", &server.admin.place.supervised)
-        .field("run_id", &server.run_id)
-        .field("tcp_port", if server.config.port == 0 { server.config.tls_port } else { server.config.port })
+        .field("process_id", server.process.process_id)
+        .field("process_supervised", &server.process.place.supervised)
+        .field("run_id", &server.cx.run_id)
+        .field(
+            "tcp_port",
+            if server.cx.config.port == 0 { server.cx.config.tls_port } else { server.cx.config.port },
+        )
         .field("server_time_usec", now.wall.as_millis() * 1000)
         .field("uptime_in_seconds", uptime_s)
         .field("uptime_in_days", uptime_s / 86_400)
-        .field("hz", server.config.hz)
-        .field("configured_hz", server.config.hz)
+        .field("hz", server.cx.config.hz)
+        .field("configured_hz", server.cx.config.hz)
         .field("lru_clock", (now.wall.as_millis() / 1000) & 0x00ff_ffff)
-        .field("executable", one_line(&server.admin.place.executable))
-        .field("config_file", one_line(&server.admin.place.config_file))
-        .field("io_threads_active", u8::from(server.config.io_threads > 1));
-    if !server.config.stock.availability_zone.is_empty() {
-        out.field("availability_zone", one_line(&server.config.stock.availability_zone));
+        .field("executable", one_line(&server.process.place.executable))
+        .field("config_file", one_line(&server.process.place.config_file))
+        .field("io_threads_active", u8::from(server.cx.config.io_threads > 1));
+    if !server.cx.config.stock.availability_zone.is_empty() {
+        out.field("availability_zone", one_line(&server.cx.config.stock.availability_zone));
     }
-    if let Some(left_ms) = server.admin.ending.left_ms(now.mono) {
+    if let Some(left_ms) = server.shutdown.left_ms(now.mono) {
         out.field("shutdown_in_milliseconds", left_ms);
     }
     listeners(server, out);
@@ -124,7 +134,7 @@ fn server(server: &Server, now: Now, out: &mut InfoWriter) {
 
 /// Writes one line per listener, as in Redis 7.2.
 fn listeners(server: &Server, out: &mut InfoWriter) {
-    let config = &server.config;
+    let config = &server.cx.config;
     let bound: String = config.bind.iter().map(|address| format!(",bind={address}")).collect();
     let by_port = |name: &str, port: u16| (port != 0).then(|| format!("name={name}{bound},port={port}"));
     let unix = config.unix.path.as_ref().map(|path| format!("name=unix,bind={}", path.display()));
@@ -135,27 +145,30 @@ fn listeners(server: &Server, out: &mut InfoWriter) {
 }
 
 fn clients(server: &Server, _: Now, out: &mut InfoWriter) {
-    let count = |class| server.hub.others().filter(|session| session.class == class).count();
+    let count = |class| server.cx.hub.others().filter(|session| session.class == class).count();
     // Clients blocked on keys, in WAIT, or in WAITAOF.
-    let blocked = server.blocking.len() + server.replication.waits.len() + server.aof.waits.count();
-    let held = server.hub.paused() + server.replication.write_hold.count() + server.cluster.holds.count();
+    let blocked =
+        server.blocking.len() + server.replication.waits.len() + server.persistence.aof.waits.count();
+    let held = server.cx.hub.paused() + server.replication.write_hold.count() + server.cluster.holds.count();
     out.section("Clients")
-        .field("connected_clients", server.hub.len() - count(Class::Replica))
+        .field("connected_clients", server.cx.hub.len() - count(Class::Replica))
         .field("cluster_connections", server.cluster.bus.stats().connections)
-        .field("maxclients", server.config.clients_max)
-        .field("blocked_clients", blocked + held + server.admin.ending.waiting_clients())
+        .field("maxclients", server.cx.config.clients_max)
+        .field("blocked_clients", blocked + held + server.shutdown.waiting_clients())
         .field("pubsub_clients", count(Class::PubSub))
-        .field("tracking_clients", server.hub.tracking.clients())
+        .field("tracking_clients", server.cx.hub.tracking.clients())
         .field("clients_in_timeout_table", server.blocking.with_timeout())
         .field("total_blocking_keys", server.blocking.keys())
         .field("total_blocking_keys_on_nokey", server.blocking.keys_missed());
 }
 
 fn persistence(server: &Server, now: Now, out: &mut InfoWriter) {
-    let snapshot = &server.admin.snapshot;
-    out.section("Persistence").field("loading", u8::from(server.loading)).field("async_loading", 0);
+    let snapshot = &server.persistence.snapshot;
+    out.section("Persistence")
+        .field("loading", u8::from(server.persistence.loading))
+        .field("async_loading", 0);
     server.loading_info(now, out);
-    let [processed, total] = snapshot.progress(server.keyspace.snapshot_written());
+    let [processed, total] = snapshot.progress(server.cx.keyspace.snapshot_written());
     // The server never forks, so the copy-on-write figures are zero.
     out.field("current_cow_peak", 0)
         .field("current_cow_size", 0)
@@ -163,7 +176,7 @@ fn persistence(server: &Server, now: Now, out: &mut InfoWriter) {
         .field("current_fork_perc", "0.00")
         .field("current_save_keys_processed", processed)
         .field("current_save_keys_total", total)
-        .field("rdb_changes_since_last_save", server.stats.dirty)
+        .field("rdb_changes_since_last_save", server.cx.metrics.stats.dirty)
         .field("rdb_bgsave_in_progress", u8::from(snapshot.is_running()))
         .field("rdb_last_save_time", snapshot.last_saved.as_millis() / 1000)
         .field("rdb_last_bgsave_status", if snapshot.failing { "err" } else { "ok" })
@@ -171,8 +184,8 @@ fn persistence(server: &Server, now: Now, out: &mut InfoWriter) {
         .field("rdb_current_bgsave_time_sec", snapshot.running_for_s(now.mono))
         .field("rdb_saves", snapshot.saves)
         .field("rdb_last_cow_size", 0)
-        .field("rdb_last_load_keys_expired", server.admin.loaded_expired)
-        .field("rdb_last_load_keys_loaded", server.admin.loaded_keys);
+        .field("rdb_last_load_keys_expired", server.persistence.loaded_expired)
+        .field("rdb_last_load_keys_loaded", server.persistence.loaded_keys);
     server.log_info(now, out);
     out.field("aof_last_cow_size", 0)
         .field("module_fork_in_progress", 0)
@@ -180,12 +193,12 @@ fn persistence(server: &Server, now: Now, out: &mut InfoWriter) {
 }
 
 fn stats(server: &Server, now: Now, out: &mut InfoWriter) {
-    let stats = &server.stats;
+    let stats = &server.cx.metrics.stats;
     let [input_bytes, output_bytes] = stats.total_bytes();
     let [input_rate, output_rate] = stats.replication_kib_per_second();
-    let [exceeded, exceeded_in_all] = server.eviction.exceeded(now.mono);
+    let [exceeded, exceeded_in_all] = server.memory.eviction.exceeded(now.mono);
     out.section("Stats")
-        .field("total_connections_received", server.hub.connections_received)
+        .field("total_connections_received", server.cx.hub.connections_received)
         .field("total_commands_processed", stats.commands)
         .field("instantaneous_ops_per_sec", stats.commands_per_second())
         .field("total_net_input_bytes", input_bytes)
@@ -196,7 +209,7 @@ fn stats(server: &Server, now: Now, out: &mut InfoWriter) {
         .field("instantaneous_output_kbps", format_args!("{:.2}", stats.output_kib_per_second()))
         .field("instantaneous_input_repl_kbps", format_args!("{input_rate:.2}"))
         .field("instantaneous_output_repl_kbps", format_args!("{output_rate:.2}"))
-        .field("rejected_connections", server.hub.connections_rejected)
+        .field("rejected_connections", server.cx.hub.connections_rejected)
         .field("sync_full", stats.sync_full)
         .field("sync_partial_ok", stats.sync_partial_ok)
         .field("sync_partial_err", stats.sync_partial_err)
@@ -208,15 +221,15 @@ fn stats(server: &Server, now: Now, out: &mut InfoWriter) {
         .field("expired_stale_perc", "0.00")
         .field("expired_time_cap_reached_count", stats.expiry_cut_short)
         .field("expire_cycle_cpu_milliseconds", stats.expiry_took.as_millis())
-        .field("evicted_keys", server.eviction.evicted_keys)
+        .field("evicted_keys", server.memory.eviction.evicted_keys)
         .field("evicted_clients", stats.evicted_clients)
         .field("total_eviction_exceeded_time", exceeded_in_all.as_millis())
         .field("current_eviction_exceeded_time", exceeded.as_millis())
         .field("keyspace_hits", stats.keyspace_hits)
         .field("keyspace_misses", stats.keyspace_misses)
-        .field("pubsub_channels", server.hub.pubsub.channel_count())
-        .field("pubsub_patterns", server.hub.pubsub.pattern_count())
-        .field("pubsubshard_channels", server.hub.pubsub.shard_channel_count())
+        .field("pubsub_channels", server.cx.hub.pubsub.channel_count())
+        .field("pubsub_patterns", server.cx.hub.pubsub.pattern_count())
+        .field("pubsubshard_channels", server.cx.hub.pubsub.shard_channel_count())
         .field("latest_fork_usec", 0)
         .field("total_forks", 0)
         .field("migrate_cached_sockets", server.migrations.idle_connection_count())
@@ -227,9 +240,9 @@ fn stats(server: &Server, now: Now, out: &mut InfoWriter) {
         .field("active_defrag_key_misses", 0)
         .field("total_active_defrag_time", 0)
         .field("current_active_defrag_time", 0)
-        .field("tracking_total_keys", server.hub.tracking.keys())
-        .field("tracking_total_items", server.hub.tracking.items())
-        .field("tracking_total_prefixes", server.hub.tracking.prefixes())
+        .field("tracking_total_keys", server.cx.hub.tracking.keys())
+        .field("tracking_total_items", server.cx.hub.tracking.items())
+        .field("tracking_total_prefixes", server.cx.hub.tracking.prefixes())
         .field("unexpected_error_replies", 0)
         .field("total_error_replies", stats.error_replies)
         // Payloads are validated while parsing, not in a separate pass. Reply buffers have no fixed size.
@@ -237,11 +250,11 @@ fn stats(server: &Server, now: Now, out: &mut InfoWriter) {
         .field("reply_buffer_shrinks", 0)
         .field("reply_buffer_expands", 0);
     // Field names follow Redis 7.2.
-    for (reason, count) in server.hub.auth.acl.log.denied {
+    for (reason, count) in server.cx.hub.auth.acl.log.denied {
         let short = if reason == "command" { "cmd" } else { reason };
         out.field(&format!("acl_access_denied_{short}"), count);
     }
-    out.field("acl_access_denied_db", server.hub.auth.acl.log.denied_databases);
+    out.field("acl_access_denied_db", server.cx.hub.auth.acl.log.denied_databases);
 }
 
 fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
@@ -249,7 +262,7 @@ fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
     if server.has_pending_replies(now.mono) {
         out.field("vedette_replies_pending", 1);
     }
-    if let Some(host) = &server.config.replica_announce_ip {
+    if let Some(host) = &server.cx.config.replica_announce_ip {
         out.field("vedette_announced_host", host);
     }
     if let Some(reason) = write_refusal(server, now) {
@@ -261,7 +274,7 @@ fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
         out.field("vedette_refused_replicas", refused.join(","));
     }
     server.durability_info(out);
-    if server.config.cluster.enabled {
+    if server.cx.config.cluster.enabled {
         out.field("vedette_cluster", server.cluster_report().encode());
     }
     if let Some(attempt) = server.cluster.moves.confirmed_import() {
@@ -273,11 +286,11 @@ fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
 fn write_refusal(server: &Server, now: Now) -> Option<&'static str> {
     if server.replication.is_replica() {
         None
-    } else if server.hub.is_paused(now.mono, true) && !server.hub.is_paused_for_switchover() {
+    } else if server.cx.hub.is_paused(now.mono, true) && !server.cx.hub.is_paused_for_switchover() {
         Some("paused")
     } else if server.refuse_for_memory().is_some() {
         Some("memory")
-    } else if server.hub.len() >= server.hub.settings.clients_max {
+    } else if server.cx.hub.len() >= server.cx.hub.settings.clients_max {
         Some("max-clients")
     } else {
         server.replication.lacks_min_replicas(now).then_some("min-replicas")
@@ -285,8 +298,8 @@ fn write_refusal(server: &Server, now: Now) -> Option<&'static str> {
 }
 
 fn cpu(server: &Server, _: Now, out: &mut InfoWriter) {
-    let [user, system] = server.admin.cpu_seconds;
-    let [first_user, first_system] = server.admin.first_thread_seconds;
+    let [user, system] = server.process.cpu_seconds;
+    let [first_user, first_system] = server.process.first_thread_seconds;
     out.section("CPU")
         .field("used_cpu_sys", format_args!("{system:.6}"))
         .field("used_cpu_user", format_args!("{user:.6}"))
@@ -301,15 +314,15 @@ fn modules(_: &Server, _: Now, out: &mut InfoWriter) {
 }
 
 fn cluster(server: &Server, _: Now, out: &mut InfoWriter) {
-    out.section("Cluster").field("cluster_enabled", u8::from(server.config.cluster.enabled));
-    if server.config.cluster.enabled {
+    out.section("Cluster").field("cluster_enabled", u8::from(server.cx.config.cluster.enabled));
+    if server.cx.config.cluster.enabled {
         server.cluster.moves.write_info(out);
     }
 }
 
 fn errorstats(server: &Server, _: Now, out: &mut InfoWriter) {
     out.section("Errorstats");
-    for (code, count) in &server.stats.errors {
+    for (code, count) in &server.cx.metrics.stats.errors {
         out.field(&format!("errorstat_{code}"), format_args!("count={count}"));
     }
 }
@@ -318,19 +331,21 @@ fn errorstats(server: &Server, _: Now, out: &mut InfoWriter) {
 /// visits.
 fn mean_ttl_ms(server: &Server, db: usize, now: Now) -> u64 {
     let now_ms = now.wall.as_millis();
-    let times = server.keyspace.iter_visible(db).take(TTL_SAMPLES).filter_map(|entry| entry.expire_at_ms());
+    let times =
+        server.cx.keyspace.iter_visible(db).take(TTL_SAMPLES).filter_map(|entry| entry.expire_at_ms());
     let (count, sum) = times.fold((0, 0u64), |(count, sum), at| (count + 1, sum + at.saturating_sub(now_ms)));
     sum.checked_div(count).unwrap_or(0)
 }
 
 fn keyspace(server: &Server, now: Now, out: &mut InfoWriter) {
     out.section("Keyspace");
-    for db in server.keyspace.occupied().filter(|&db| server.keyspace.visible_len(db) > 0) {
-        let (keys, expires) = (server.keyspace.visible_len(db), server.keyspace.visible_expires_len(db));
+    for db in server.cx.keyspace.occupied().filter(|&db| server.cx.keyspace.visible_len(db) > 0) {
+        let (keys, expires) =
+            (server.cx.keyspace.visible_len(db), server.cx.keyspace.visible_expires_len(db));
         let ttl_ms = if expires == 0 { 0 } else { mean_ttl_ms(server, db, now) };
         let mut line = format!("keys={keys},expires={expires},avg_ttl={ttl_ms}");
-        if server.config.compatibility.has_latest_forms() {
-            line += &format!(",subexpiry={}", server.keyspace.visible_expiring_hashes(db));
+        if server.cx.config.compatibility.has_latest_forms() {
+            line += &format!(",subexpiry={}", server.cx.keyspace.visible_expiring_hashes(db));
         }
         out.field(&format!("db{db}"), line);
     }
@@ -338,11 +353,11 @@ fn keyspace(server: &Server, now: Now, out: &mut InfoWriter) {
 
 fn commandstats(server: &Server, _: Now, out: &mut InfoWriter) {
     out.section("Commandstats");
-    for (slot, calls) in server.stats.calls.iter().enumerate() {
+    for (slot, calls) in server.cx.metrics.stats.calls.iter().enumerate() {
         if calls.calls + calls.rejected > 0 {
             let per_call = calls.micros as f64 / calls.calls.max(1) as f64;
             out.field(
-                &format!("cmdstat_{}", server.table.name_of(slot)),
+                &format!("cmdstat_{}", server.cx.table.name_of(slot)),
                 format_args!(
                     "calls={},usec={},usec_per_call={per_call:.2},rejected_calls={},failed_calls={}",
                     calls.calls, calls.micros, calls.rejected, calls.failed

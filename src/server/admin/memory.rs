@@ -39,6 +39,7 @@ impl MemoryUsage {
         let used = server.used_bytes();
         let waiting = |class: fn(Class) -> bool| {
             server
+                .cx
                 .hub
                 .others()
                 .filter(|s| class(s.class))
@@ -47,19 +48,20 @@ impl MemoryUsage {
         };
         MemoryUsage {
             used,
-            peak: server.eviction.peak_bytes.max(used),
-            startup: server.eviction.startup_bytes,
-            resident: server.stats.resident_bytes,
+            peak: server.memory.eviction.peak_bytes.max(used),
+            startup: server.memory.eviction.startup_bytes,
+            resident: server.cx.metrics.stats.resident_bytes,
             backlog: server.replication.stream.backlog_used() as u64,
             replicas: waiting(|class| class == Class::Replica),
             clients: waiting(|class| class != Class::Replica),
-            log: server.aof.waiting_bytes(),
+            log: server.persistence.aof.waiting_bytes(),
             tables: server
+                .cx
                 .keyspace
                 .occupied()
-                .map(|db| (db, server.keyspace.table_bytes(db) as u64))
+                .map(|db| (db, server.cx.keyspace.table_bytes(db) as u64))
                 .collect(),
-            keys: server.keyspace.total_len() as u64,
+            keys: server.cx.keyspace.total_len() as u64,
         }
     }
 
@@ -103,9 +105,9 @@ fn human(bytes: u64) -> String {
 
 pub(super) fn info(server: &Server, _: Now, out: &mut InfoWriter) {
     let account = MemoryUsage::of(server);
-    let machine = server.eviction.machine_bytes;
-    let max = server.config.memory.max_bytes;
-    let garbage = server.keyspace.garbage_counters();
+    let machine = server.memory.eviction.machine_bytes;
+    let max = server.cx.config.memory.max_bytes;
+    let garbage = server.cx.keyspace.garbage_counters();
     let (scripts, texts, lua) = server.scripting.sizes();
     let (libraries, functions_lua) = server.functions.sizes();
     out.section("Memory")
@@ -146,7 +148,7 @@ pub(super) fn info(server: &Server, _: Now, out: &mut InfoWriter) {
         .field("used_memory_scripts_human", human(texts as u64))
         .field("maxmemory", max)
         .field("maxmemory_human", human(max))
-        .field("maxmemory_policy", server.config.memory.policy)
+        .field("maxmemory_policy", server.cx.config.memory.policy)
         .field("mem_fragmentation_ratio", format_args!("{:.2}", account.fragmentation()))
         .field("mem_fragmentation_bytes", account.fragmentation_bytes())
         .field("mem_not_counted_for_evict", server.not_counted_bytes())
@@ -176,7 +178,7 @@ fn memory(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut W
             out.verbatim("txt", text);
         }
         b"purge" => {
-            s.actions.push(Action::PurgeMemory);
+            s.cx.actions.push(Action::PurgeMemory);
             out.ok();
         }
         b"help" => help::write(out, "memory", SUBCOMMANDS),
@@ -199,7 +201,7 @@ fn usage(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Wr
             Err(_) => return Err(CommandError::Syntax),
         };
     }
-    let entry = s.keyspace.entry(c.db, argv[2]).filter(|entry| !entry.is_expired(now.wall.as_millis()));
+    let entry = s.cx.keyspace.entry(c.db, argv[2]).filter(|entry| !entry.is_expired(now.wall.as_millis()));
     match entry {
         Some(entry) => out.integer(footprint::of_entry(entry, samples) as i64),
         None => out.null(),

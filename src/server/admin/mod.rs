@@ -31,36 +31,21 @@ pub struct ProcessInfo {
     pub monotonic_clock: &'static str,
 }
 
+/// What INFO reports about the process.
 #[derive(Debug, Default)]
-pub struct Admin {
-    pub slowlog: super::metrics::slowlog::Slowlog,
-    pub snapshot: super::persistence::snapshot::Snapshot,
-    pub ending: shutdown::ShutdownState,
-    /// Set by `DEBUG SET-ACTIVE-EXPIRE 0`.
-    pub active_expire_off: bool,
+pub(crate) struct Process {
     pub process_id: u32,
     pub place: ProcessInfo,
-    /// Keys read by the last load. `loaded_expired` counts the keys that had expired.
-    pub loaded_keys: u64,
-    pub loaded_expired: u64,
     /// User and system CPU time of the process, updated periodically.
     pub cpu_seconds: [f64; 2],
     /// User and system CPU time of the main thread, which runs the background work.
     pub first_thread_seconds: [f64; 2],
 }
 
-impl Admin {
-    pub(super) fn starting(now: Now) -> Self {
-        let mut admin = Admin::default();
-        admin.snapshot.last_saved = now.wall;
-        admin
-    }
-}
-
 impl Server {
     /// Whether the key is still stored but has expired.
     pub(crate) fn keyspace_has_expired(&self, now: Now, db: usize, key: &[u8]) -> bool {
-        self.keyspace.entry(db, key).is_some_and(|entry| entry.is_expired(now.wall.as_millis()))
+        self.cx.keyspace.entry(db, key).is_some_and(|entry| entry.is_expired(now.wall.as_millis()))
     }
 
     /// Deletes an expired key, as any access would. A replica leaves that to its master. Skipped while a
@@ -69,8 +54,8 @@ impl Server {
     pub(crate) fn drop_if_expired(&mut self, now: Now, db: usize, key: &[u8]) {
         let may_change = !self.replication.is_replica() && !self.scripting.is_busy();
         if may_change && self.keyspace_has_expired(now, db, key) {
-            self.keyspace.remove(db, key);
-            self.stats.expired_keys += 1;
+            self.cx.keyspace.remove(db, key);
+            self.cx.metrics.stats.expired_keys += 1;
             self.feed(db, &[b"DEL", key]);
             self.touch(db, key);
             self.notify(crate::config::server::notify::EXPIRED, "expired", db, key);

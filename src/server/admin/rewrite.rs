@@ -29,12 +29,12 @@ impl Server {
         let replicaof = match &self.replication.role {
             Role::Master => None,
             Role::Replica(upstream) => Some(&upstream.master),
-            Role::Awaiting => return Cow::Borrowed(&self.config),
+            Role::Awaiting => return Cow::Borrowed(&self.cx.config),
         };
-        if self.config.replicaof.as_ref() == replicaof {
-            return Cow::Borrowed(&self.config);
+        if self.cx.config.replicaof.as_ref() == replicaof {
+            return Cow::Borrowed(&self.cx.config);
         }
-        Cow::Owned(ServerConfig { replicaof: replicaof.cloned(), ..self.config.clone() })
+        Cow::Owned(ServerConfig { replicaof: replicaof.cloned(), ..self.cx.config.clone() })
     }
 
     fn rewritten_text(&self, text: &str, read: &Reader<'_>) -> Result<String, String> {
@@ -46,7 +46,7 @@ impl Server {
         if config.environment.has_users() {
             from_file.users.clone_from(&config.users);
         }
-        let acl = &self.hub.auth.acl;
+        let acl = &self.cx.hub.auth.acl;
         let effective_acl = acl.text();
         let users: Option<Vec<String>> = match acl_texts(&from_file) {
             _ if config.aclfile.is_some() => None,
@@ -80,13 +80,13 @@ impl Server {
         let edited = applier.edit_file(&|text: &str, read: &Reader<'_>| self.rewritten_text(text, read));
         match edited {
             Ok(()) => {
-                self.log(Level::Info, "CONFIG REWRITE: the configuration file was updated");
+                self.cx.log(Level::Info, "CONFIG REWRITE: the configuration file was updated");
                 let replicaof = self.effective_config().replicaof.clone();
-                self.actions.push(crate::server::Action::RoleConfigured(replicaof));
+                self.cx.actions.push(crate::server::Action::RoleConfigured(replicaof));
                 Ok(())
             }
             Err(reason) => {
-                self.log(Level::Warning, format!("CONFIG REWRITE failed: {reason}"));
+                self.cx.log(Level::Warning, format!("CONFIG REWRITE failed: {reason}"));
                 Err(CommandError::Text(format!("ERR Rewriting config file: {reason}")))
             }
         }

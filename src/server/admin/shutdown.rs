@@ -102,31 +102,31 @@ fn shutdown(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut
         if !s.is_ending() {
             return Err("ERR No shutdown in progress.".into());
         }
-        s.log(Level::Info, format!("shutdown aborted by {}", c.peer_text()));
+        s.cx.log(Level::Info, format!("shutdown aborted by {}", c.peer_text()));
         s.abort_shutdown(now);
         out.ok();
         return Ok(());
     };
     // Sentinels can replace any supervised master, not only one in a cluster.
-    if options.failover && !s.config.cluster.enabled && !s.is_supervised() {
+    if options.failover && !s.cx.config.cluster.enabled && !s.is_supervised() {
         return Err("ERR SHUTDOWN FAILOVER is only supported in cluster mode.".into());
     }
-    s.log(Level::Info, format!("SHUTDOWN requested by {}", c.peer_text()));
+    s.cx.log(Level::Info, format!("SHUTDOWN requested by {}", c.peer_text()));
     if !s.begin_shutdown(now, options) {
         return Err(FAILED.into());
     }
     // No reply: the connection closes when the process exits.
-    s.block(c);
-    s.admin.ending.requesters.push(c.id);
+    s.cx.block(c);
+    s.shutdown.requesters.push(c.id);
     Ok(())
 }
 
 impl Server {
     /// Whether a shutdown is in progress.
     pub fn is_ending(&self) -> bool {
-        self.admin.ending.is_waiting()
-            || self.admin.ending.awaits_switchover()
-            || self.admin.snapshot.is_ending()
+        self.shutdown.is_waiting()
+            || self.shutdown.awaits_switchover()
+            || self.persistence.snapshot.is_ending()
     }
 
     /// Starts a shutdown. Returns false if SAFE forbids it.
@@ -140,8 +140,8 @@ impl Server {
         if is_safe_only && !asks_for_switchover && self.refuse_unsafe_shutdown() {
             return false;
         }
-        self.admin.ending.force |= options.force;
-        self.admin.ending.is_safe_only = is_safe_only;
+        self.shutdown.force |= options.force;
+        self.shutdown.is_safe_only = is_safe_only;
         if is_first {
             self.announce_stopping();
         }
@@ -151,7 +151,7 @@ impl Server {
     }
 
     fn may_delay_shutdown(&self) -> bool {
-        !self.loading && self.config.ending.timeout_s > 0
+        !self.persistence.loading && self.cx.config.ending.timeout_s > 0
     }
 
     /// Whether exiting would leave slots without a master. Logs the reason if so.
@@ -159,7 +159,7 @@ impl Server {
         let shard = self.cluster.topology.as_ref().and_then(Topology::own_shard);
         let is_unsafe = self.replication.is_master() && shard.is_some_and(|shard| !shard.slots.is_empty());
         if is_unsafe {
-            self.log(
+            self.cx.log(
                 Level::Warning,
                 "not shutting down: SAFE was given and this master owns slots; run `vedette failover` first, or \
                  add FORCE",
@@ -170,41 +170,41 @@ impl Server {
 
     fn wait_or_shut_down(&mut self, now: Now, options: ShutdownOptions, asks_for_switchover: bool) {
         let save = options.save;
-        let timeout = Duration::from_secs(self.config.ending.timeout_s);
+        let timeout = Duration::from_secs(self.cx.config.ending.timeout_s);
         let may_wait = !options.now && self.may_delay_shutdown();
         if asks_for_switchover {
-            self.admin.ending.switchover = Some((SwitchoverWait::new(now.mono, timeout), save));
+            self.shutdown.switchover = Some((SwitchoverWait::new(now.mono, timeout), save));
             let message = format!(
                 "asking the sentinels for a switchover, for up to {} s (SHUTDOWN NOW skips this)",
                 timeout.as_secs()
             );
-            return self.log(Level::Info, message);
+            return self.cx.log(Level::Info, message);
         }
         if may_wait && !self.is_ending() && self.may_have_unsent_replies(now.mono) {
-            self.admin.ending.switchover = Some((SwitchoverWait::new(now.mono, timeout), save));
+            self.shutdown.switchover = Some((SwitchoverWait::new(now.mono, timeout), save));
         }
         // A running script stops the tick that would end the wait.
         if may_wait
             && !self.scripting.is_busy()
-            && let Some((_, earlier)) = &mut self.admin.ending.switchover
+            && let Some((_, earlier)) = &mut self.shutdown.switchover
         {
             *earlier = save.or(*earlier);
             return;
         }
-        self.admin.ending.switchover = None;
+        self.shutdown.switchover = None;
         let waits = may_wait && self.has_replicas_behind();
-        if !waits || self.admin.snapshot.is_ending() {
-            self.admin.ending.replica_wait = None;
+        if !waits || self.persistence.snapshot.is_ending() {
+            self.shutdown.replica_wait = None;
             return self.shut_down(now, save);
         }
-        if self.admin.ending.is_waiting() {
+        if self.shutdown.is_waiting() {
             return;
         }
         let until = now.mono + timeout;
-        self.admin.ending.replica_wait = Some((until, save));
+        self.shutdown.replica_wait = Some((until, save));
         // Pause slightly past the deadline, so that there is no gap before the next step pauses writes again.
-        self.hub.pause(until + Duration::from_secs(1), true);
-        self.log(
+        self.cx.hub.pause(until + Duration::from_secs(1), true);
+        self.cx.log(
             Level::Info,
             format!("waiting up to {} s for replicas (SHUTDOWN NOW skips this)", timeout.as_secs()),
         );
@@ -220,33 +220,33 @@ impl Server {
 
     /// Advances a pending shutdown. Call it several times per second.
     pub(crate) fn tick_shutdown(&mut self, now: Now) {
-        if let Some((mut wait, save)) = self.admin.ending.switchover.take() {
+        if let Some((mut wait, save)) = self.shutdown.switchover.take() {
             match self.await_switchover(now.mono, &mut wait) {
-                true => self.admin.ending.switchover = Some((wait, save)),
-                false if self.admin.ending.is_safe_only && self.refuse_unsafe_shutdown() => {
+                true => self.shutdown.switchover = Some((wait, save)),
+                false if self.shutdown.is_safe_only && self.refuse_unsafe_shutdown() => {
                     self.shutdown_failed()
                 }
                 false => self.shut_down(now, save),
             }
         }
-        let Some((until, save)) = self.admin.ending.replica_wait else { return };
+        let Some((until, save)) = self.shutdown.replica_wait else { return };
         let behind = self.has_replicas_behind();
         if behind && now.mono < until {
             return;
         }
         if behind {
-            self.log(Level::Warning, "a replica has not caught up; shutting down anyway");
+            self.cx.log(Level::Warning, "a replica has not caught up; shutting down anyway");
         }
-        self.admin.ending.replica_wait = None;
+        self.shutdown.replica_wait = None;
         self.shut_down(now, save);
     }
 
     fn abort_shutdown(&mut self, now: Now) {
-        self.admin.ending.replica_wait = None;
-        self.admin.snapshot.forget_ending();
+        self.shutdown.replica_wait = None;
+        self.persistence.snapshot.forget_ending();
         // During a switchover the sentinels own the pause.
-        if !self.admin.ending.awaits_switchover() {
-            self.hub.end_pause(None);
+        if !self.shutdown.awaits_switchover() {
+            self.cx.hub.end_pause(None);
         }
         self.shutdown_failed();
         self.serve_ready(now);
@@ -258,9 +258,9 @@ impl Server {
         Writer::new(&mut reply, Protocol::Resp2).error(FAILED);
         let reply = Bytes::from(reply);
         self.replication.is_stopping = false;
-        let ending = std::mem::take(&mut self.admin.ending);
+        let ending = std::mem::take(&mut self.shutdown);
         for id in ending.requesters {
-            self.unblock(id, reply.clone(), None);
+            self.cx.unblock(id, reply.clone(), None);
         }
     }
 }

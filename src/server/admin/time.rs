@@ -11,7 +11,7 @@ use crate::stdx::time::Now;
 type Done = Result<(), CommandError>;
 
 fn time(s: &mut Server, _: &mut Session, now: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    let us = s.wall_micros(now);
+    let us = s.cx.wall_micros(now);
     out.array(2);
     out.bulk_integer((us / 1_000_000) as i64);
     out.bulk_integer((us % 1_000_000) as i64);

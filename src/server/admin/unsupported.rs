@@ -23,7 +23,7 @@ fn module(_: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Wri
 fn lolwut(server: &mut Server, _: &mut Session, _: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
     // A watchtower. Clients look for the version line below it.
     let tower = "    |>\n    |\n   _|_\n  |o o|\n  |___|\n  |   |\n__|___|__\n";
-    let version = server.config.compatibility.redis_version();
+    let version = server.cx.config.compatibility.redis_version();
     out.verbatim("txt", format!("{tower}Redis ver. {version}\n"));
     Ok(())
 }

@@ -31,7 +31,7 @@ impl Server {
     pub(crate) fn reroute_blocked(&mut self, now: Instant) {
         let (mut redirected, mut stalled) = (Vec::new(), Vec::new());
         for (&id, wait) in &self.blocking.waits {
-            let Some((session, slot)) = self.hub.session(id).zip(wait.slot()) else { continue };
+            let Some((session, slot)) = self.cx.hub.session(id).zip(wait.slot()) else { continue };
             if !self.serves_slot(now, slot, Access::of(session, wait.writes())) {
                 match self.redirection(session, slot) {
                     Some(error) => redirected.push((id, error)),
@@ -46,7 +46,7 @@ impl Server {
         if deadline.is_some_and(|deadline| deadline <= now) {
             for id in stalled {
                 self.end_wait(id, Some(CLUSTER_DOWN));
-                if let Some(session) = self.hub.session(id) {
+                if let Some(session) = self.cx.hub.session(id) {
                     session.outbox.close(Close::AfterFlush);
                 }
             }
@@ -64,10 +64,10 @@ impl Server {
     /// error would reach the application, because cluster clients cannot redirect a command without keys.
     pub(crate) fn end_acknowledgement_waits(&mut self) {
         for id in self.replication.waits.take_all() {
-            self.unblock(id, Bytes::from_static(b":0\r\n"), None);
+            self.cx.unblock(id, Bytes::from_static(b":0\r\n"), None);
         }
-        for id in self.aof.waits.take_all() {
-            self.unblock(id, Bytes::from_static(b"*2\r\n:0\r\n:0\r\n"), None);
+        for id in self.persistence.aof.waits.take_all() {
+            self.cx.unblock(id, Bytes::from_static(b"*2\r\n:0\r\n:0\r\n"), None);
         }
     }
 }

@@ -93,9 +93,9 @@ impl Server {
             for Waiter { id, reads } in waiting {
                 // Stream readers are always tried, because they must learn that a stream was deleted.
                 if reads || !is_empty {
-                    self.hub.defer_invalidations(id);
+                    self.cx.hub.defer_invalidations(id);
                     is_empty |= !self.serve_one(now, id, &key);
-                    self.hub.send_deferred_invalidations();
+                    self.cx.hub.send_deferred_invalidations();
                 }
             }
         }
@@ -105,13 +105,13 @@ impl Server {
     /// skipped.
     fn serve_one(&mut self, now: Now, id: SessionId, key: &[u8]) -> bool {
         let Some(wait) = self.blocking.waits.get(&id) else { return true };
-        if self.config.cluster.enabled && !self.may_serve_blocked(now.mono, wait) {
+        if self.cx.config.cluster.enabled && !self.may_serve_blocked(now.mono, wait) {
             return true;
         }
         let (db, kind, protocol) = (wait.db, wait.kind, wait.protocol);
         // Check before building the command, so that a client blocked on many keys does not make every write
         // to them expensive.
-        match self.keyspace.entry(db, key).map(|entry| kind.accepts(entry.value())) {
+        match self.cx.keyspace.entry(db, key).map(|entry| kind.accepts(entry.value())) {
             // A consumer must be notified if its stream was deleted.
             _ if matches!(kind, Kind::Read { .. }) => {}
             None => return false,
@@ -140,7 +140,7 @@ impl Server {
         self.blocking.forget(id);
         // A supervised replica never has a lease, so a gated reply to XREAD would never be sent.
         let gated = (self.replication.is_master() || !self.is_supervised()).then(|| self.hold());
-        self.unblock(id, Bytes::from(reply), gated);
+        self.cx.unblock(id, Bytes::from(reply), gated);
         true
     }
 
@@ -166,8 +166,8 @@ impl Server {
         }
         self.blocking.forget(id);
         // A timeout shows that the keys are empty, which may be the result of an uncommitted write.
-        let gated = self.hub.open_batch.hold().filter(|_| error.is_none());
-        self.unblock(id, Bytes::from(reply), gated);
+        let gated = self.cx.hub.open_batch.hold().filter(|_| error.is_none());
+        self.cx.unblock(id, Bytes::from(reply), gated);
         true
     }
 
@@ -175,7 +175,7 @@ impl Server {
     pub(crate) fn redirect_blocked(&mut self, master: &Address) {
         let error = redirect_error(master);
         let follows_redirects =
-            |id: &SessionId| self.hub.session(*id).is_some_and(|session| session.follows_redirects);
+            |id: &SessionId| self.cx.hub.session(*id).is_some_and(|session| session.follows_redirects);
         let ids: Vec<_> = self.blocking.waits.keys().copied().filter(follows_redirects).collect();
         for id in ids {
             self.end_wait(id, Some(&error));
@@ -187,10 +187,12 @@ impl Server {
     /// first, because some job queues give up on the first error.
     pub(crate) fn unblock_all(&mut self, cut_off: bool) {
         let mut ids: Vec<_> = self.blocking.waits.keys().copied().collect();
-        ids.extend(self.replication.waits.take_all().into_iter().chain(self.aof.waits.take_all()));
+        ids.extend(
+            self.replication.waits.take_all().into_iter().chain(self.persistence.aof.waits.take_all()),
+        );
         let is_planned = self.replication.switched_over_at.is_some();
         for id in ids {
-            let Some(session) = self.hub.session_mut(id) else { continue };
+            let Some(session) = self.cx.hub.session_mut(id) else { continue };
             let outbox = session.outbox.clone();
             if is_planned {
                 outbox.begin_graceful_close();
@@ -201,7 +203,7 @@ impl Server {
                 outbox.close(if is_planned { Close::AfterFlush } else { Close::Now });
             }
             if !self.end_wait(id, Some(DEMOTED)) {
-                self.unblock(id, Bytes::from(format!("-{DEMOTED}\r\n")), None);
+                self.cx.unblock(id, Bytes::from(format!("-{DEMOTED}\r\n")), None);
             }
             outbox.close(Close::AfterFlush);
         }
@@ -223,11 +225,15 @@ impl Server {
         let id = parse_i64(argv[2]).ok_or(CommandError::NotInteger)?;
         let id = u64::try_from(id).unwrap_or(0);
         let done = match error {
-            Some(error) if self.replication.waits.forget(id) || self.aof.waits.forget(id) => {
-                self.unblock(id, Bytes::from(format!("-{error}\r\n")), None);
+            Some(error) if self.replication.waits.forget(id) || self.persistence.aof.waits.forget(id) => {
+                self.cx.unblock(id, Bytes::from(format!("-{error}\r\n")), None);
                 true
             }
-            _ => self.end_wait(id, error) || self.replication.cancel_wait(id) || self.aof.waits.expire(id),
+            _ => {
+                self.end_wait(id, error)
+                    || self.replication.cancel_wait(id)
+                    || self.persistence.aof.waits.expire(id)
+            }
         };
         out.integer(i64::from(done));
         Ok(())
@@ -290,7 +296,7 @@ impl Server {
         argv: &[&[u8]],
         out: &mut Writer<'_>,
     ) -> Result<bool, CommandError> {
-        let found = self.table.find(argv[0]).map(|id| self.table.entry(id).run);
+        let found = self.cx.table.find(argv[0]).map(|id| self.cx.table.entry(id).run);
         let Some(super::shared::table::Run::Data(handler)) = found else {
             return Err("ERR this command is not available".into());
         };
@@ -336,7 +342,7 @@ impl Server {
         let argv_bytes: usize = wait.argv.iter().map(|arg| size_of_val(arg) + arg.len()).sum();
         let key_bytes: usize = keys.iter().map(|key| watch_bytes(key)).sum();
         self.blocking.add(session.id, wait);
-        self.block(session);
+        self.cx.block(session);
         session.memory.blocked_command = argv_bytes + key_bytes;
     }
 }

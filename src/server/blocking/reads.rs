@@ -50,7 +50,7 @@ impl Server {
     /// Marks the keys as ready on which a pending entry has become idle enough for a blocked CLAIM.
     pub(crate) fn signal_claimable_entries(&mut self, now: Now) {
         // Claiming is a write.
-        if self.stream_is_held() || self.hub.is_paused(now.mono, true) {
+        if self.stream_is_held() || self.cx.hub.is_paused(now.mono, true) {
             return;
         }
         let mut ready = Vec::new();
@@ -59,7 +59,7 @@ impl Server {
             let claim = ReadRequest::parse(&argv, true).ok().and_then(|request| request.claim());
             let Some((group, min_idle_ms)) = claim else { continue };
             for key in &wait.keys {
-                if let Some(Value::Stream(stream)) = self.keyspace.get(wait.db, key)
+                if let Some(Value::Stream(stream)) = self.cx.keyspace.get(wait.db, key)
                     && stream.may_have_claimable(group, now.wall.as_millis(), min_idle_ms)
                 {
                     ready.push((wait.db, key.clone()));
@@ -70,7 +70,7 @@ impl Server {
     }
 
     fn last_id(&self, now: Now, db: usize, key: &[u8]) -> StreamId {
-        match self.keyspace.entry(db, key) {
+        match self.cx.keyspace.entry(db, key) {
             Some(entry) if !entry.is_expired(now.wall.as_millis()) => match entry.value() {
                 Value::Stream(stream) => stream.last_id(),
                 _ => StreamId::ZERO,
@@ -82,10 +82,10 @@ impl Server {
     /// The error for a consumer whose group or stream was deleted while it was blocked.
     /// Current Redis reports `error`, which the retried command returned.
     pub(super) fn missing_group_error(&self, db: usize, key: &[u8], error: &CommandError) -> String {
-        if self.config.compatibility.has_latest_forms() {
+        if self.cx.config.compatibility.has_latest_forms() {
             return error.to_string();
         }
-        let text = match self.keyspace.entry(db, key).map(Entry::value) {
+        let text = match self.cx.keyspace.entry(db, key).map(Entry::value) {
             Some(Value::Stream(_)) => {
                 "NOGROUP the consumer group this client was blocked on no longer exists"
             }

@@ -16,7 +16,7 @@ use crate::stdx::time::Now;
 type Done = Result<(), CommandError>;
 
 fn require_cluster_mode(server: &Server) -> Done {
-    if server.config.cluster.enabled {
+    if server.cx.config.cluster.enabled {
         Ok(())
     } else {
         Err("ERR This instance has cluster support disabled".into())
@@ -54,7 +54,7 @@ fn cluster(
         ("keyslot", [key]) => out.integer(i64::from(key_slot(key))),
         ("countkeysinslot", [slot]) => {
             let slot = to_slot(parse_i64(slot).ok_or(CommandError::NotInteger)?).ok_or("ERR Invalid slot")?;
-            out.integer(if is_hidden(server, slot) { 0 } else { server.keyspace.slot_len(slot) as i64 });
+            out.integer(if is_hidden(server, slot) { 0 } else { server.cx.keyspace.slot_len(slot) as i64 });
         }
         ("getkeysinslot", [slot, count]) => keys_in_slot(server, slot, count, out)?,
         ("slot-stats", _) => super::slot_stats::slot_stats(server, argv, out)?,
@@ -83,8 +83,8 @@ fn keys_in_slot(server: &Server, slot: &[u8], count: &[u8], out: &mut Writer<'_>
     let (slot, count) = parse_i64(slot).zip(parse_i64(count)).ok_or(CommandError::NotInteger)?;
     let (slot, count) =
         to_slot(slot).zip(usize::try_from(count).ok()).ok_or("ERR Invalid slot or number of keys")?;
-    let count = if is_hidden(server, slot) { 0 } else { count.min(server.keyspace.slot_len(slot)) };
-    let keys = server.keyspace.slot_keys(slot, count);
+    let count = if is_hidden(server, slot) { 0 } else { count.min(server.cx.keyspace.slot_len(slot)) };
+    let keys = server.cx.keyspace.slot_keys(slot, count);
     out.array(keys.len());
     keys.iter().for_each(|key| out.bulk(key));
     Ok(())

@@ -85,7 +85,7 @@ impl Server {
         for (id, request) in &mut self.cluster.holds.requests {
             if !request.is_resumed
                 && due.is_none_or(|now| request.deadline <= now)
-                && let Some(session) = self.hub.session(*id)
+                && let Some(session) = self.cx.hub.session(*id)
             {
                 request.is_resumed = true;
                 session.outbox.resume(Bytes::new(), None);

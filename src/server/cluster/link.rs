@@ -59,9 +59,9 @@ pub(crate) struct LinkLogin {
 impl Server {
     pub(crate) fn link_login(&self) -> LinkLogin {
         LinkLogin {
-            source: self.config.stock.source_address,
-            user: self.config.masteruser.clone(),
-            password: self.config.masterauth.clone(),
+            source: self.cx.config.stock.source_address,
+            user: self.cx.config.masteruser.clone(),
+            password: self.cx.config.masterauth.clone(),
         }
     }
 }

@@ -36,7 +36,7 @@ impl Server {
             ),
             _ => return Err(CommandError::Syntax),
         };
-        if !self.config.cluster.enabled {
+        if !self.cx.config.cluster.enabled {
             return Err("ERR this server is not in cluster mode; restart it with cluster-enabled yes".into());
         }
         self.check_identity(&String::from_utf8_lossy(group), group_id.as_ref())?;
@@ -84,7 +84,7 @@ impl Server {
         }
         let is_new_layout = current.is_none_or(|current| current.map().version.layout != map.version.layout);
         let topology = Topology::new(map, group, true);
-        self.log(if is_new_layout { Level::Info } else { Level::Debug }, describe(&topology));
+        self.cx.log(if is_new_layout { Level::Info } else { Level::Debug }, describe(&topology));
         self.cluster.topology = Some(topology);
         if !is_stored {
             self.store_map();
@@ -95,13 +95,13 @@ impl Server {
 
     pub(super) fn store_map(&mut self) {
         let map = self.cluster.topology.as_ref().map(|topology| topology.map().encode().into());
-        self.actions.push(Action::StoreMap(map));
+        self.cx.actions.push(Action::StoreMap(map));
     }
 
     /// Installs the map from the map file. It serves nothing until a sentinel confirms it. Call it after
     /// [`Server::restore`], because only a supervised server has a map.
     pub fn restore_map(&mut self, now: Now, map: ClusterMap) {
-        if self.config.cluster.enabled && self.is_supervised() && map.validate().is_ok() {
+        if self.cx.config.cluster.enabled && self.is_supervised() && map.validate().is_ok() {
             self.cluster.stored_map = Some((map.id.clone(), map.version.layout));
             self.cluster.topology = Some(Topology::new(map, &self.replication.supervision.group, false));
             self.on_topology_changed(now);

@@ -91,7 +91,7 @@ impl Server {
         RoleVersion {
             epoch: self.replication.supervision.epoch,
             link_generation: self.replication.generation,
-            is_loading: self.loading,
+            is_loading: self.persistence.loading,
         }
     }
 

@@ -31,9 +31,9 @@ impl Server {
     pub(super) fn update_owned_slots(&mut self) {
         let topology = self.cluster.topology.as_ref();
         let own = topology.and_then(Topology::own_shard).map(|shard| shard.slots.clone());
-        self.keyspace.set_hidden_slots(&own.as_ref().map(SlotSet::complement).unwrap_or_default());
+        self.cx.keyspace.set_hidden_slots(&own.as_ref().map(SlotSet::complement).unwrap_or_default());
         let own = own.unwrap_or_default();
-        self.hub.unsubscribe_shard_channels(|channel| !own.contains(key_slot(channel)));
+        self.cx.hub.unsubscribe_shard_channels(|channel| !own.contains(key_slot(channel)));
 
         let ownership = &mut self.cluster.ownership;
         if self.replication.is_master() || topology.is_none() {
@@ -57,14 +57,14 @@ impl Server {
         if !lost.is_empty() {
             let is_lost = |key: &[u8]| lost.contains(key_slot(key));
             self.transactions.touch_matching(|_, key| is_lost(key));
-            self.hub.invalidate_where(is_lost);
+            self.cx.hub.invalidate_where(is_lost);
         }
     }
 
     /// Handles a REPLCONF from the master's stream.
     pub(crate) fn apply_slots_record(&mut self, argv: &[&[u8]]) {
         if let [_, option, ranges] = argv
-            && self.config.cluster.enabled
+            && self.cx.config.cluster.enabled
             && option.eq_ignore_ascii_case(SLOTS_OPTION)
         {
             // A malformed record counts as no slots, which sends readers to the master.
@@ -85,13 +85,13 @@ impl Server {
     pub(super) fn propagate_ownership(&mut self, now: Now) {
         let ownership = &self.cluster.ownership;
         let is_due = ownership.is_announcement_due || ownership.is_trim_due;
-        if !is_due || self.loading || self.scripting.is_busy() || self.stream_is_held() {
+        if !is_due || self.persistence.loading || self.scripting.is_busy() || self.stream_is_held() {
             return;
         }
         if std::mem::take(&mut self.cluster.ownership.is_announcement_due) {
             self.announce_slots();
         }
-        if !self.hub.is_paused(now.mono, true) && std::mem::take(&mut self.cluster.ownership.is_trim_due) {
+        if !self.cx.hub.is_paused(now.mono, true) && std::mem::take(&mut self.cluster.ownership.is_trim_due) {
             self.trim_foreign_slots(now);
         }
     }
@@ -109,6 +109,7 @@ impl Server {
         let Some(topology) = self.master_topology() else { return };
         let Some(shard) = topology.own_shard() else { return };
         let mut foreign = self
+            .cx
             .keyspace
             .occupied_slots()
             .difference(&shard.slots)
@@ -117,9 +118,9 @@ impl Server {
             foreign = foreign.difference(&attempt.slots);
         }
         if !foreign.is_empty() {
-            let keys: usize = foreign.iter().map(|slot| self.keyspace.slot_len(slot)).sum();
+            let keys: usize = foreign.iter().map(|slot| self.cx.keyspace.slot_len(slot)).sum();
             let message = format!("deleting {keys} keys in {} slots of other shards", foreign.len());
-            self.log(Level::Info, message);
+            self.cx.log(Level::Info, message);
             self.trim_slots(now, &foreign);
         }
     }

@@ -99,7 +99,7 @@ impl<'a> ClusterView<'a> {
         }
         out.integer(i64::from(node.client_port(self.uses_tls)));
         out.bulk(node.announced.id.as_bytes());
-        let preferred = self.server.config.cluster.endpoint_type;
+        let preferred = self.server.cx.config.cluster.endpoint_type;
         let ip = Some(node.ip()).filter(|_| preferred != EndpointType::Ip);
         let hostname = node.announced.hostname.as_deref().filter(|_| preferred != EndpointType::Hostname);
         out.map(ip.iter().chain(&hostname).count());
@@ -140,7 +140,7 @@ impl<'a> ClusterView<'a> {
         write_text_field("role", Some(role), out);
         out.bulk(b"replication-offset");
         out.integer(self.offset_of(node) as i64);
-        let is_loading = announced.id == self.own_id && self.server.loading;
+        let is_loading = announced.id == self.own_id && self.server.persistence.loading;
         let health = match (node.failed, is_loading) {
             (true, _) => "fail",
             (false, true) => "loading",

@@ -7,22 +7,26 @@ impl Server {
     pub(crate) fn cluster_report(&self) -> ServerReport {
         let topology = self.cluster.topology.as_ref();
         let used_bytes = self.used_bytes().saturating_sub(self.not_counted_bytes());
-        let max_bytes = self.config.memory.max_bytes;
+        let max_bytes = self.cx.config.memory.max_bytes;
         ServerReport {
             announced: self.announcement(),
             cluster_id: topology.map(|topology| topology.map().id.clone()),
             version: topology.map(|topology| topology.map().version).unwrap_or_default(),
             confirmed: self.confirmed_topology().is_some(),
-            keys: self.keyspace.visible_len(0) as u64,
-            key_slots: if topology.is_none() { self.keyspace.occupied_slots() } else { SlotSet::default() },
-            data_bytes: used_bytes.saturating_sub(self.eviction.startup_bytes),
+            keys: self.cx.keyspace.visible_len(0) as u64,
+            key_slots: if topology.is_none() {
+                self.cx.keyspace.occupied_slots()
+            } else {
+                SlotSet::default()
+            },
+            data_bytes: used_bytes.saturating_sub(self.memory.eviction.startup_bytes),
             free_bytes: (max_bytes > 0).then(|| max_bytes.saturating_sub(used_bytes)),
             export: self.export_report(),
         }
     }
 
     pub(super) fn announcement(&self) -> Announcement {
-        let config = &self.config;
+        let config = &self.cx.config;
         let cluster = &config.cluster;
         // The default host is the one that the sentinels use, so the default port must follow
         // `replica-announce-port` too.

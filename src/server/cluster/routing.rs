@@ -98,7 +98,7 @@ impl Server {
 
     /// The host by which clients should reach the node. `None`: the host that they already use.
     pub(super) fn endpoint<'a>(&self, node: &'a Node) -> Option<&'a str> {
-        match self.config.cluster.endpoint_type {
+        match self.cx.config.cluster.endpoint_type {
             EndpointType::Ip => Some(node.ip()),
             EndpointType::Hostname => Some(node.announced.hostname.as_deref().unwrap_or("?")),
             EndpointType::Unknown => None,
@@ -106,7 +106,9 @@ impl Server {
     }
 
     pub(super) fn uses_tls(&self, session: &Session) -> bool {
-        !session.is_plaintext && self.config.tls_port != 0 && session.local.port() == self.config.tls_port
+        !session.is_plaintext
+            && self.cx.config.tls_port != 0
+            && session.local.port() == self.cx.config.tls_port
     }
 }
 

@@ -17,15 +17,23 @@ struct Metric {
 }
 
 fn enabled_metrics(server: &Server) -> Vec<Metric> {
-    let config = server.config.slot_stats;
-    let mut metrics = vec![Metric { name: "key-count", read: |s, slot| s.keyspace.slot_len(slot) as u64 }];
+    let config = server.cx.config.slot_stats;
+    let mut metrics = vec![Metric { name: "key-count", read: |s, slot| s.cx.keyspace.slot_len(slot) as u64 }];
     if config.cpu {
-        metrics.push(Metric { name: "cpu-usec", read: |s, slot| s.stats.slots.of(slot).cpu_nanos / 1000 });
+        metrics.push(Metric {
+            name: "cpu-usec",
+            read: |s, slot| s.cx.metrics.stats.slots.of(slot).cpu_nanos / 1000,
+        });
     }
     if config.network {
-        metrics.push(Metric { name: "network-bytes-in", read: |s, slot| s.stats.slots.of(slot).input_bytes });
-        metrics
-            .push(Metric { name: "network-bytes-out", read: |s, slot| s.stats.slots.of(slot).output_bytes });
+        metrics.push(Metric {
+            name: "network-bytes-in",
+            read: |s, slot| s.cx.metrics.stats.slots.of(slot).input_bytes,
+        });
+        metrics.push(Metric {
+            name: "network-bytes-out",
+            read: |s, slot| s.cx.metrics.stats.slots.of(slot).output_bytes,
+        });
     }
     metrics
 }

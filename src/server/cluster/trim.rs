@@ -15,12 +15,12 @@ impl Server {
         if slots.is_empty() {
             return 0;
         }
-        let dropped = self.keyspace.drop_slots(slots);
-        self.stats.dirty += dropped as u64;
+        let dropped = self.cx.keyspace.drop_slots(slots);
+        self.cx.metrics.stats.dirty += dropped as u64;
         self.propagation.writes += 1;
         self.transactions.touch_matching(|db, key| db == 0 && slots.contains(key_slot(key)));
-        if dropped > 0 && self.hub.tracking.is_on() {
-            self.hub.invalidate_where(|key| slots.contains(key_slot(key)));
+        if dropped > 0 && self.cx.hub.tracking.is_on() {
+            self.cx.hub.invalidate_where(|key| slots.contains(key_slot(key)));
         }
         let mut words = vec!["TRIMSLOTS".to_owned(), "RANGES".to_owned(), slots.ranges().len().to_string()];
         words.extend(slots.ranges().flat_map(|range| [range.start().to_string(), range.end().to_string()]));

@@ -72,13 +72,13 @@ impl Server {
 
     #[inline]
     fn has_strict_reads(&self) -> bool {
-        self.config.read_consistency != ReadConsistency::Auto
+        self.cx.config.read_consistency != ReadConsistency::Auto
     }
 
     /// Whether the reply waits until the sync quorum has confirmed that this server is still its master.
     #[inline]
     fn needs_confirmation(&self, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
-        self.config.read_consistency == ReadConsistency::Quorum
+        self.cx.config.read_consistency == ReadConsistency::Quorum
             && self.commits.is_active()
             && self.needs_lease(session, id, argv)
     }
@@ -87,11 +87,11 @@ impl Server {
     /// slower clock would show that data again.
     fn reads_expired_data(&self, now: Now, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
         let now_ms = now.wall.as_millis();
-        if matches!(self.table.entry(id).spec.name, "keys" | "scan" | "randomkey") {
-            return self.keyspace.has_expired_key(session.db, now_ms);
+        if matches!(self.cx.table.entry(id).spec.name, "keys" | "scan" | "randomkey") {
+            return self.cx.keyspace.has_expired_key(session.db, now_ms);
         }
-        let keys = self.table.entry(id).command.key_positions(argv).filter_map(|at| argv.get(at));
-        keys.filter_map(|key| self.keyspace.entry(session.db, key)).any(|entry| {
+        let keys = self.cx.table.entry(id).command.key_positions(argv).filter_map(|at| argv.get(at));
+        keys.filter_map(|key| self.cx.keyspace.entry(session.db, key)).any(|entry| {
             entry.is_expired(now_ms)
                 || matches!(entry.value(), Value::Hash(hash) if hash.earliest_expiry().is_some_and(|at| at < now_ms))
         })
@@ -103,8 +103,8 @@ impl Server {
         if !self.commits.is_active() || !self.needs_lease(session, id, argv) {
             return false;
         }
-        let is_switchover = self.hub.is_paused_for_switchover();
-        let has_unknown_keys = shows(self.table.entry(id), session, argv) == Shows::Nested;
+        let is_switchover = self.cx.hub.is_paused_for_switchover();
+        let has_unknown_keys = shows(self.cx.table.entry(id), session, argv) == Shows::Nested;
         if is_switchover && (has_unknown_keys || self.needs_confirmation(session, id, argv)) {
             return true;
         }
@@ -116,7 +116,7 @@ impl Server {
     /// The batch that the reply depends on, not counting nested commands. `None` if it shows no data.
     #[inline]
     fn batch_shown(&self, session: &Session, id: CommandId, argv: &[&[u8]]) -> Option<BatchNumber> {
-        let (entry, batches) = (self.table.entry(id), &self.commits.batches);
+        let (entry, batches) = (self.cx.table.entry(id), &self.commits.batches);
         match shows(entry, session, argv) {
             Shows::Nothing => None,
             Shows::OwnKeys => {
@@ -131,7 +131,7 @@ impl Server {
 
     /// Whether the reply could depend on an uncommitted write. The keys of nested commands are not known yet.
     fn may_show_uncommitted(&self, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
-        let batch = match shows(self.table.entry(id), session, argv) {
+        let batch = match shows(self.cx.table.entry(id), session, argv) {
             Shows::Nested => Some(self.commits.batches.last_write()),
             _ => self.batch_shown(session, id, argv),
         };
@@ -184,7 +184,7 @@ impl Server {
             return None;
         }
         // Even committed data needs the lease, because a successor may have changed it.
-        Some(Hold { generation: self.gate.generation(), logged: 0, batch })
+        Some(Hold { generation: self.cx.gate.generation(), logged: 0, batch })
     }
 
     /// Whether the request must wait unexecuted where reads need the lease: for the lease, for members of the sync
@@ -201,19 +201,19 @@ impl Server {
             return !self.replication.write_hold.has_timed_out();
         }
         self.commits.holds_writes()
-            && (self.may_write_data(session, &self.table.entry(id).spec, argv)
+            && (self.may_write_data(session, &self.cx.table.entry(id).spec, argv)
                 || (self.commits.is_full() && self.may_show_uncommitted(session, id, argv)))
     }
 
     fn needs_lease(&self, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
         !session.skips_commit
             && !self.commits.bugs.reads_without_lease
-            && shows(self.table.entry(id), session, argv) != Shows::Nothing
+            && shows(self.cx.table.entry(id), session, argv) != Shows::Nothing
     }
 
     #[inline]
     pub(crate) fn awaits_supervision(&self) -> bool {
-        self.config.require_supervision && !self.is_supervised()
+        self.cx.config.require_supervision && !self.is_supervised()
     }
 
     /// The error for a write that this server must not execute, because of its role, its lease or its replicas.
@@ -243,7 +243,7 @@ impl Server {
         if !replication.settings.serve_stale_data
             && replication.is_awaiting_role()
             && self.needs_lease(session, id, argv)
-            && shows(self.table.entry(id), session, argv) != Shows::Message
+            && shows(self.cx.table.entry(id), session, argv) != Shows::Message
         {
             return self
                 .refuse_read_on_former_master(session, id, argv)
@@ -272,11 +272,11 @@ impl Server {
 
     #[cold]
     fn is_refused_in_isolation(&self, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
-        let entry = self.table.entry(id);
+        let entry = self.cx.table.entry(id);
         match shows(entry, session, argv) {
             Shows::Nothing => matches!(entry.spec.name, "subscribe" | "psubscribe" | "ssubscribe"),
             Shows::Message => true,
-            _ => !self.config.allow_reads_when_down,
+            _ => !self.cx.config.allow_reads_when_down,
         }
     }
 
@@ -291,9 +291,9 @@ impl Server {
         if !(is_sought || self.is_misdirected(session)) || !self.needs_lease(session, id, argv) {
             return None;
         }
-        if self.config.cluster.enabled {
+        if self.cx.config.cluster.enabled {
             // Routing has held or redirected every request with keys. Any server of a cluster may publish.
-            return (shows(self.table.entry(id), session, argv) != Shows::Message).then(|| NO_ROLE.into());
+            return (shows(self.cx.table.entry(id), session, argv) != Shows::Message).then(|| NO_ROLE.into());
         }
         session.leaves = true;
         Some(NOT_MASTER.into())

@@ -136,7 +136,7 @@ impl Server {
 
     /// Records that `argv` changed data, so that reads of its keys wait for the open batch.
     pub(crate) fn note_write(&mut self, argv: &[&[u8]]) {
-        let command = self.table.command(argv[0]);
+        let command = self.cx.table.command(argv[0]);
         let keys = command.into_iter().flat_map(|command| command.key_positions(argv));
         self.commits.batches.note_write(keys.filter_map(|at| argv.get(at).copied()));
         self.commits.needed = Some(self.commits.batches.open_number());
@@ -178,7 +178,7 @@ impl Server {
         self.open_batch();
         self.log_policy_changed();
         if is_master {
-            self.log(Level::Info, format!("durability is now {mode}"));
+            self.cx.log(Level::Info, format!("durability is now {mode}"));
             // The request also tells the replicas how to acknowledge.
             self.replication.ask_for_acknowledgements_soon(now.mono);
         }
@@ -187,7 +187,7 @@ impl Server {
 
     fn open_batch(&mut self) {
         let number = if self.commits.is_active() { self.commits.batches.open_number() } else { 0 };
-        self.hub.open_batch.open(self.gate.generation(), number);
+        self.cx.hub.open_batch.open(self.cx.gate.generation(), number);
     }
 
     fn close_batch(&mut self, now: Now) {
@@ -197,12 +197,12 @@ impl Server {
         let stream = &self.replication.stream;
         let appended = stream.offset().saturating_sub(self.commits.turn_end);
         self.commits.turn_end = stream.offset();
-        if self.commits.batches.is_used() || self.hub.open_batch.is_awaited() {
+        if self.commits.batches.is_used() || self.cx.hub.open_batch.is_awaited() {
             // The first batch after a promotion covers the inherited data, whose last writes may be uncommitted.
             let offset = stream.wrote().max(stream.received());
             let batches = &mut self.commits.batches;
             batches.count_held_bytes(usize::try_from(appended).unwrap_or(usize::MAX));
-            batches.close(now.mono, Position { offset, logged: self.aof.position() });
+            batches.close(now.mono, Position { offset, logged: self.persistence.aof.position() });
             self.commit(now);
         }
         self.open_batch();
@@ -227,7 +227,7 @@ impl Server {
         let inherited = if needs_two_copies { self.replication.stream.received() } else { 0 };
         self.commits.replicated = replicated.unwrap_or(0).max(inherited);
         self.commit(now);
-        let is_possible = replicated.is_some() && (!on_disk || self.aof.is_on());
+        let is_possible = replicated.is_some() && (!on_disk || self.persistence.aof.is_on());
         if is_possible && self.commits.batches.is_empty() {
             self.commits.stalled_for = Duration::ZERO;
         }
@@ -260,7 +260,7 @@ impl Server {
 
     fn commit(&mut self, now: Now) {
         let logged = match self.commits.mode {
-            Durability::SyncDisk if self.aof.is_on() => Some(self.gate.durable()),
+            Durability::SyncDisk if self.persistence.aof.is_on() => Some(self.cx.gate.durable()),
             // Without a valid AOF, its positions say nothing about the disk.
             Durability::SyncDisk => None,
             Durability::Async | Durability::Sync => Some(u64::MAX),
@@ -273,7 +273,7 @@ impl Server {
     }
 
     fn publish_commits(&mut self, now: Now) {
-        self.gate.commit(self.commits.batches.committed());
+        self.cx.gate.commit(self.commits.batches.committed());
         self.release_bus_batches(now);
     }
 
@@ -284,7 +284,7 @@ impl Server {
         }
         if previous == State::Refusing {
             // Commits have resumed, so new replies may wait for the remaining old batches.
-            self.gate.abandon(0);
+            self.cx.gate.abandon(0);
         }
         let message = match state {
             State::Refusing => {
@@ -298,7 +298,7 @@ impl Server {
             State::Protected if previous != State::Waiting => "writes reach the sync quorum again".to_owned(),
             State::Protected | State::Waiting => return,
         };
-        self.log(Level::Warning, message);
+        self.cx.log(Level::Warning, message);
     }
 
     /// Outlasts the slowest degradation: a replica drops a silent link after down-after, and the sentinels wait
@@ -322,7 +322,7 @@ impl Server {
         self.update_commits(now);
         if self.commits.is_refusing() {
             // The writes stay in the data set and may still be committed, so an error reply would be false.
-            self.gate.abandon(self.commits.batches.open_number() - 1);
+            self.cx.gate.abandon(self.commits.batches.open_number() - 1);
             self.release_bus_batches(now);
         }
     }

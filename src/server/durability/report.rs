@@ -13,7 +13,7 @@ impl Server {
         };
         out.field("vedette_durability", mode);
         out.field("vedette_persistence", self.persistence().name());
-        out.field("vedette_require_supervision", u8::from(self.config.require_supervision));
+        out.field("vedette_require_supervision", u8::from(self.cx.config.require_supervision));
         if !commits.is_active() {
             return;
         }

@@ -22,7 +22,7 @@ fn error(reason: String) -> CommandError {
 impl Server {
     /// Whether the command comes from the master or the AOF, and so was already admitted at its origin.
     fn is_replayed(&self, session: &Session) -> bool {
-        self.loading || session.id == 0
+        self.persistence.loading || session.id == 0
     }
 
     /// Returns an error if libraries cannot be changed right now.
@@ -51,7 +51,7 @@ impl Server {
     /// Counts a library change and propagates it to replicas and the AOF.
     fn library_changed(&mut self, session: &Session, argv: &[&[u8]]) {
         self.propagation.writes += 1;
-        self.stats.dirty += 1;
+        self.cx.metrics.stats.dirty += 1;
         self.feed(session.db, argv);
     }
 
@@ -92,7 +92,7 @@ impl Server {
         let check = rdb::VersionCheck::relaxed_if(self.propagation.obeys);
         let texts = rdb::read_functions(payload, check).map_err(|reason| error(reason.to_owned()))?;
         let mut log_lines = Vec::new();
-        let budget = || match self.loading || session.id == 0 {
+        let budget = || match self.persistence.loading || session.id == 0 {
             true => LoadBudget::unlimited(),
             false => LoadBudget::limited(self.scripting.clock()),
         };
@@ -191,7 +191,7 @@ fn function(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut
             if !known {
                 return Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option".into());
             }
-            s.functions = Functions::new(s.config.compatibility);
+            s.functions = Functions::new(s.cx.config.compatibility);
             s.library_changed(c, argv);
             out.ok();
             Ok(())

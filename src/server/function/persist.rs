@@ -25,7 +25,7 @@ impl Server {
         let result = self.functions.load(text, true, LoadBudget::unlimited(), &mut log_lines);
         self.emit_library_logs(log_lines);
         result?;
-        self.stats.dirty += 1;
+        self.cx.metrics.stats.dirty += 1;
         self.feed(0, &[b"FUNCTION", b"LOAD", b"REPLACE", text]);
         Ok(())
     }
@@ -38,7 +38,7 @@ impl Server {
     /// Replaces the current libraries with those of an RDB snapshot. A library that fails to load is skipped
     /// and logged, because the data does not depend on it.
     pub fn take_functions(&mut self, texts: &[Vec<u8>]) {
-        self.functions = Functions::new(self.config.compatibility);
+        self.functions = Functions::new(self.cx.config.compatibility);
         for text in texts {
             let mut log_lines = Vec::new();
             let result = self.functions.load(text, false, LoadBudget::unlimited(), &mut log_lines);
@@ -47,7 +47,7 @@ impl Server {
                 self.functions.is_incomplete = true;
                 let first = text.split(|&byte| byte == b'\n').next().unwrap_or_default();
                 let first = String::from_utf8_lossy(&first[..first.len().min(100)]).into_owned();
-                self.log(
+                self.cx.log(
                     Level::Error,
                     format!("skipped a function library ({first}): {reason}; fix it and reload it with FUNCTION LOAD"),
                 );
@@ -59,7 +59,7 @@ impl Server {
     /// fails to load, because a replica that acknowledges the snapshot's offset must have all of its
     /// contents.
     pub(crate) fn load_all_functions(&mut self, texts: &[Vec<u8>]) -> Result<Functions, String> {
-        let (mut functions, mut log_lines) = (Functions::new(self.config.compatibility), Vec::new());
+        let (mut functions, mut log_lines) = (Functions::new(self.cx.config.compatibility), Vec::new());
         let result = texts.iter().try_for_each(|text| {
             functions.load(text, false, LoadBudget::unlimited(), &mut log_lines).map(drop)
         });
@@ -75,7 +75,7 @@ impl Server {
                 _ => Level::Warning,
             };
             let message = &message[..message.len().min(1024)];
-            self.log(level, format!("function: {}", String::from_utf8_lossy(message)));
+            self.cx.log(level, format!("function: {}", String::from_utf8_lossy(message)));
         }
     }
 }

@@ -12,7 +12,7 @@ impl Server {
     /// requests are being run, with the size of the buffers that its connection has not reported yet.
     #[inline]
     pub(crate) fn evict_clients(&mut self, running: Option<(&mut Session, usize)>) {
-        match self.config.clients_bytes_max() {
+        match self.cx.config.clients_bytes_max() {
             0 => {}
             limit => self.evict_clients_above(limit.max(LIMIT_BYTES_MIN), running),
         }
@@ -26,9 +26,10 @@ impl Server {
                 || self.cluster.moves.is_import_session(id)
         };
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        for peer in self.hub.enforce_memory_limit(limit, running, is_internal) {
-            self.stats.evicted_clients += 1;
-            self.log(Level::Warning, format!("closed {peer}: total client memory exceeds maxmemory-clients"));
+        for peer in self.cx.hub.enforce_memory_limit(limit, running, is_internal) {
+            self.cx.metrics.stats.evicted_clients += 1;
+            self.cx
+                .log(Level::Warning, format!("closed {peer}: total client memory exceeds maxmemory-clients"));
         }
     }
 }

@@ -101,28 +101,28 @@ fn slice_keys(tenacity: u32) -> usize {
 impl Server {
     /// Sets the allocation meter and the machine's total memory. Called once at startup.
     pub fn set_meter(&mut self, meter: Meter, machine_bytes: u64) {
-        self.eviction.meter = Some(meter);
-        self.eviction.startup_bytes = (meter.used)();
-        self.eviction.machine_bytes = machine_bytes;
+        self.memory.eviction.meter = Some(meter);
+        self.memory.eviction.startup_bytes = (meter.used)();
+        self.memory.eviction.machine_bytes = machine_bytes;
     }
 
     /// Allocated bytes, or the resident size if there is no meter.
     pub(crate) fn used_bytes(&self) -> u64 {
-        self.eviction.meter.map_or(self.stats.resident_bytes, |meter| (meter.used)())
+        self.memory.eviction.meter.map_or(self.cx.metrics.stats.resident_bytes, |meter| (meter.used)())
     }
 
     pub(crate) fn note_memory_peak(&mut self) {
         let used = self.used_bytes();
         // Usage may have risen and fallen between two samples.
-        let peak = self.eviction.meter.map_or(used, |meter| (meter.peak)().max(used));
-        self.eviction.peak_bytes = self.eviction.peak_bytes.max(peak);
-        let high = self.eviction.high_bytes.max(peak);
+        let peak = self.memory.eviction.meter.map_or(used, |meter| (meter.peak)().max(used));
+        self.memory.eviction.peak_bytes = self.memory.eviction.peak_bytes.max(peak);
+        let high = self.memory.eviction.high_bytes.max(peak);
         // Small values are freed by the threads that held them, and the allocator keeps their pages until a
         // purge. The cost of a purge grows with the memory still in use, so require a proportional gain.
         let should_purge = high - used >= PURGE_BYTES_MIN.max(used / 8);
-        self.eviction.high_bytes = if should_purge { used } else { high };
+        self.memory.eviction.high_bytes = if should_purge { used } else { high };
         if should_purge {
-            self.actions.push(Action::PurgeMemory);
+            self.cx.actions.push(Action::PurgeMemory);
         }
     }
 
@@ -133,59 +133,64 @@ impl Server {
         let waiting = replication.replicas.attached().map(|replica| replica.waiting_bytes()).max();
         let stream = waiting.unwrap_or(0).max(replication.stream.transit_bytes());
         // Snapshot buffers: serialized data, the part being compressed, and data not yet sent to replicas.
-        let snapshots = self.keyspace.snapshot_bytes()
+        let snapshots = self.cx.keyspace.snapshot_bytes()
             + self.verify_result_bytes()
-            + self.admin.snapshot.ahead_bytes()
+            + self.persistence.snapshot.ahead_bytes()
             + replication.image_transit.bytes();
-        self.aof.waiting_bytes() + (stream + snapshots + self.cluster.moves.buffer_bytes()) as u64
+        self.persistence.aof.waiting_bytes() + (stream + snapshots + self.cluster.moves.buffer_bytes()) as u64
     }
 
     /// Whether usage exceeds `maxmemory`.
     fn exceeds_maxmemory(&self) -> bool {
-        let max = self.config.memory.max_bytes;
+        let max = self.cx.config.memory.max_bytes;
         if max == 0 {
             return false;
         }
         let used = self.used_bytes();
         used > max
-            && used.saturating_sub(self.not_counted_bytes() + self.hub.evicted_client_bytes() as u64) > max
+            && used.saturating_sub(self.not_counted_bytes() + self.cx.hub.evicted_client_bytes() as u64) > max
     }
 
     /// Evicts keys until usage is within the limit or the slice is used up. Cheap when already within the
     /// limit.
     pub(crate) fn evict(&mut self, now: Now) {
         self.evict_slice(now);
-        self.eviction.update_exceeded_time(now.mono);
+        self.memory.eviction.update_exceeded_time(now.mono);
     }
 
     fn evict_slice(&mut self, now: Now) {
-        self.eviction.is_running = false;
+        self.memory.eviction.is_running = false;
         if !self.exceeds_maxmemory() || !self.may_evict(now) {
-            self.eviction.is_out_of_memory = false;
+            self.memory.eviction.is_out_of_memory = false;
             return;
         }
-        let policy = policy_of(&self.config.memory);
-        let (samples, lazy) = (self.config.memory.samples as usize, self.config.memory.lazy.eviction);
-        for _ in 0..slice_keys(self.config.memory.eviction_tenacity) {
-            let mut pool = std::mem::take(&mut self.eviction.pool);
-            let victim =
-                self.keyspace.choose_victim(policy, samples, now.wall.as_millis(), &mut pool, &mut self.rng);
-            self.eviction.pool = pool;
+        let policy = policy_of(&self.cx.config.memory);
+        let (samples, lazy) = (self.cx.config.memory.samples as usize, self.cx.config.memory.lazy.eviction);
+        for _ in 0..slice_keys(self.cx.config.memory.eviction_tenacity) {
+            let mut pool = std::mem::take(&mut self.memory.eviction.pool);
+            let victim = self.cx.keyspace.choose_victim(
+                policy,
+                samples,
+                now.wall.as_millis(),
+                &mut pool,
+                &mut self.cx.rng,
+            );
+            self.memory.eviction.pool = pool;
             let Some((db, key)) = victim else {
                 // Memory awaiting a lazy free still counts as used, so wait for the free to finish before
                 // refusing commands.
-                self.eviction.is_running = self.is_freeing();
-                self.eviction.is_out_of_memory = !self.eviction.is_running;
+                self.memory.eviction.is_running = self.is_freeing();
+                self.memory.eviction.is_out_of_memory = !self.memory.eviction.is_running;
                 self.log_out_of_memory();
                 return;
             };
-            if let Some(value) = self.keyspace.remove(db, &key) {
+            if let Some(value) = self.cx.keyspace.remove(db, &key) {
                 if lazy {
-                    self.keyspace.discard_value(value);
+                    self.cx.keyspace.discard_value(value);
                 } else {
                     drop(value);
                 }
-                self.eviction.evicted_keys += 1;
+                self.memory.eviction.evicted_keys += 1;
                 let command: &[u8] = if lazy { b"UNLINK" } else { b"DEL" };
                 self.feed(db, &[command, &key]);
                 self.touch(db, &key);
@@ -196,52 +201,55 @@ impl Server {
                 break;
             }
             if !self.exceeds_maxmemory() {
-                self.eviction.is_out_of_memory = false;
+                self.memory.eviction.is_out_of_memory = false;
                 return;
             }
         }
-        self.eviction.is_running = true;
-        self.eviction.is_out_of_memory = false;
+        self.memory.eviction.is_running = true;
+        self.memory.eviction.is_out_of_memory = false;
     }
 
     pub(crate) fn is_freeing(&self) -> bool {
-        self.keyspace.has_garbage() || self.keyspace.garbage_counters().pending() > 0
+        self.cx.keyspace.has_garbage() || self.cx.keyspace.garbage_counters().pending() > 0
     }
 
     fn may_evict(&self, now: Now) -> bool {
         // A suspended script's writes are not yet propagated, so an eviction would be propagated ahead of
         // them.
-        if self.loading || self.hub.pause.is_some() || self.scripting.is_busy() {
+        if self.persistence.loading || self.cx.hub.pause.is_some() || self.scripting.is_busy() {
             return false;
         }
         match self.replication.is_replica() {
-            true => !self.config.memory.replica_ignores_max,
-            false => self.gate.is_vouched(now.mono) && !self.import_suspends_eviction(now.mono),
+            true => !self.cx.config.memory.replica_ignores_max,
+            false => self.cx.gate.is_vouched(now.mono) && !self.import_suspends_eviction(now.mono),
         }
     }
 
     fn log_out_of_memory(&mut self) {
-        if self.eviction.is_out_of_memory && !std::mem::replace(&mut self.eviction.oom_logged, true) {
+        if self.memory.eviction.is_out_of_memory
+            && !std::mem::replace(&mut self.memory.eviction.oom_logged, true)
+        {
             let text = format!(
                 "used memory exceeds maxmemory ({} bytes) and maxmemory-policy {} can evict no key: \
                  commands that need memory are refused; raise maxmemory, choose a policy that evicts, or \
                  delete keys",
-                self.config.memory.max_bytes, self.config.memory.policy
+                self.cx.config.memory.max_bytes, self.cx.config.memory.policy
             );
-            self.log(Level::Warning, text);
+            self.cx.log(Level::Warning, text);
         }
     }
 
     /// The OOM error for commands that need memory, if it applies.
     pub(crate) fn refuse_for_memory(&self) -> Option<CommandError> {
-        self.eviction
+        self.memory
+            .eviction
             .is_out_of_memory
             .then(|| "OOM command not allowed when used memory > 'maxmemory'.".into())
     }
 
     /// Whether another eviction slice is due.
     pub(crate) fn is_evicting(&self) -> bool {
-        self.eviction.is_running
+        self.memory.eviction.is_running
     }
 
     pub(crate) fn eviction_wakeup(&self, now: Instant) -> Option<Instant> {
@@ -252,12 +260,12 @@ impl Server {
 
     /// Updates the components that keep copies of the memory settings.
     pub(crate) fn memory_config_changed(&mut self) {
-        let config = &self.config.memory;
+        let config = &self.cx.config.memory;
         let lfu = Lfu { log_factor: config.lfu_log_factor, decay_minutes: config.lfu_decay_minutes };
         let tracking = if policy_of(config).is_lfu() { Tracking::Frequency(lfu) } else { Tracking::Recency };
         let small = |limit: u64| u32::try_from(limit).unwrap_or(u32::MAX);
         let encodings = &config.encodings;
-        self.keyspace.set_limits(Limits {
+        self.cx.keyspace.set_limits(Limits {
             hash_entries: small(encodings.hash_entries),
             hash_bytes: small(encodings.hash_bytes),
             set_ints: small(encodings.set_ints),
@@ -278,19 +286,19 @@ impl Server {
             .unwrap_or(IdempotenceSettings::DEFAULT),
         });
         let lazy = &config.lazy;
-        self.keyspace.lazy = Lazy {
+        self.cx.keyspace.lazy = Lazy {
             deleted: lazy.user_del,
             replaced: lazy.server_del,
             expired: lazy.expire,
             flushed: lazy.user_flush,
             resynced: lazy.replica_flush,
         };
-        if self.keyspace.tracking() != tracking {
-            self.keyspace.track(tracking);
+        if self.cx.keyspace.tracking() != tracking {
+            self.cx.keyspace.track(tracking);
         }
-        self.keyspace.tells_uses = policy_of(config).is_by_use();
-        self.eviction.pool.forget();
-        self.eviction.oom_logged = false;
+        self.cx.keyspace.tells_uses = policy_of(config).is_by_use();
+        self.memory.eviction.pool.forget();
+        self.memory.eviction.oom_logged = false;
     }
 }
 

@@ -19,10 +19,10 @@ fn cycle_pause(effort: usize) -> Duration {
 impl Server {
     /// Runs one active expiry cycle.
     pub(crate) fn expire_actively(&mut self, now: Now) {
-        self.next_expiry = None;
+        self.memory.next_expiry = None;
         // The data set must not change while clients are paused, so that replicas can catch up.
         let is_suspended =
-            self.admin.active_expire_off || self.stream_is_held() || self.hub.is_paused(now.mono, true);
+            self.memory.active_expire_off || self.stream_is_held() || self.cx.hub.is_paused(now.mono, true);
         // A deletion that cannot be committed would make later reads and messages wait.
         let cannot_write = self.lacks_lease(now.mono) || !self.commits.can_commit();
         if self.replication.is_replica() || is_suspended || cannot_write {
@@ -30,38 +30,39 @@ impl Server {
         }
         let clock = self.scripting.clock();
         let began = clock.map(|clock| clock());
-        let (expired, is_cut_short) = self.keyspace.expire_some(now.wall.as_millis(), ROUND_ENTRIES);
+        let (expired, is_cut_short) = self.cx.keyspace.expire_some(now.wall.as_millis(), ROUND_ENTRIES);
         for (db, key) in expired {
-            self.stats.expired_keys += 1;
+            self.cx.metrics.stats.expired_keys += 1;
             self.feed(db, &[b"DEL", &key]);
             self.touch(db, &key);
             self.notify(notify::EXPIRED, "expired", db, &key);
         }
-        let (hashes, has_more_fields) = self.keyspace.expire_some_fields(now.wall.as_millis(), ROUND_ENTRIES);
+        let (hashes, has_more_fields) =
+            self.cx.keyspace.expire_some_fields(now.wall.as_millis(), ROUND_ENTRIES);
         for expired in &hashes {
-            self.stats.actively_expired_fields += expired.names.len() as u64;
+            self.cx.metrics.stats.actively_expired_fields += expired.names.len() as u64;
             self.report_expired_fields(expired);
         }
         if is_cut_short || has_more_fields {
-            self.stats.expiry_cut_short += 1;
-            self.next_expiry = Some(now.mono + cycle_pause(self.config.stock.expire_effort));
+            self.cx.metrics.stats.expiry_cut_short += 1;
+            self.memory.next_expiry = Some(now.mono + cycle_pause(self.cx.config.stock.expire_effort));
         }
         if let (Some(clock), Some(began)) = (clock, began) {
             let took = clock().since(began);
-            self.stats.expiry_took += took;
-            self.note_if_slow(now, "expire-cycle", took);
+            self.cx.metrics.stats.expiry_took += took;
+            self.cx.note_if_slow(now, "expire-cycle", took);
         }
     }
 
     /// Runs the next cycle if the previous one left expired keys and the pause has elapsed.
     pub(crate) fn continue_expiry(&mut self, now: Now) {
-        if self.next_expiry.is_some_and(|at| now.mono >= at) {
+        if self.memory.next_expiry.is_some_and(|at| now.mono >= at) {
             self.expire_actively(now);
         }
     }
 
     pub(crate) fn expiry_wakeup(&self) -> Option<Instant> {
-        self.next_expiry
+        self.memory.next_expiry
     }
 }
 
@@ -84,16 +85,20 @@ mod tests {
         let mut server = Server::new(ServerConfig::default(), 1, start);
         for number in 0..KEYS {
             let (key, end) = (format!("key:{number}"), start.wall.as_millis() + 5);
-            server.keyspace.insert_loaded(0, key.as_bytes(), Value::Str(Str::new(b"v")), Some(end), None);
+            server.cx.keyspace.insert_loaded(0, key.as_bytes(), Value::Str(Str::new(b"v")), Some(end), None);
         }
         let (mut now, mut rounds) = (start, 0);
-        while server.keyspace.total_len() > 0 {
+        while server.cx.keyspace.total_len() > 0 {
             let wakeup = server.next_wakeup(now).unwrap();
             let passed = wakeup.since(start.mono).max(Duration::from_millis(10));
             now = Now::at_millis(1_000_001 + passed.as_millis() as u64);
             server.handle(now, Input::Tick, &mut Vec::new());
             rounds += 1;
-            assert!(rounds < 1000 && passed < Duration::from_secs(1), "{} left", server.keyspace.total_len());
+            assert!(
+                rounds < 1000 && passed < Duration::from_secs(1),
+                "{} left",
+                server.cx.keyspace.total_len()
+            );
         }
     }
 
@@ -104,7 +109,7 @@ mod tests {
         let mut server = Server::new(ServerConfig::default(), 1, start);
         for number in 0..100_000 {
             let end = (number % 20 == 0).then(|| start.wall.as_millis() + 5);
-            server.keyspace.insert_loaded(
+            server.cx.keyspace.insert_loaded(
                 0,
                 format!("key:{number}").as_bytes(),
                 Value::Str(Str::new(b"v")),
@@ -113,14 +118,14 @@ mod tests {
             );
         }
         let mut passed = Duration::from_millis(10);
-        while server.keyspace.total_len() > 95_000 {
+        while server.cx.keyspace.total_len() > 95_000 {
             server.handle(
                 Now::at_millis(1_000_000 + passed.as_millis() as u64),
                 Input::Tick,
                 &mut Vec::new(),
             );
             passed += Duration::from_millis(10);
-            assert!(passed < Duration::from_secs(1), "{} left", server.keyspace.total_len());
+            assert!(passed < Duration::from_secs(1), "{} left", server.cx.keyspace.total_len());
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Records executed commands in the statistics, the latency monitor and the command logs. A command that blocks
 //! is counted at once, but it is logged, and its error is counted, when it gets its reply.
 
+use super::Recorder;
 use super::slowlog::{Entry, shortened};
 use crate::model::cluster::{Slot, key_slot};
 use crate::resp::spec::{FAST, RUNS_SCRIPT, SKIP_SLOWLOG};
-use crate::server::Server;
 use crate::server::shared::table::CommandId;
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Now, Wall};
@@ -46,7 +46,7 @@ impl PendingCalls {
     }
 }
 
-impl Server {
+impl Recorder<'_> {
     /// Records a command of a script or of the master, which has no request or reply on a client connection.
     pub(crate) fn record_call(
         &mut self,
@@ -59,7 +59,7 @@ impl Server {
         let took = self.count_call(now, command, took, argv);
         if self.is_slow(took) && !self.table.entry(command).spec.has(SKIP_SLOWLOG) {
             let entry = Entry::new(now.wall, session, took, shortened(argv, self.config.commandlog.entry));
-            self.admin.slowlog.push(entry, self.config.slowlog_len_max);
+            self.metrics.slowlog.push(entry, self.config.slowlog_len_max);
         }
     }
 
@@ -68,7 +68,7 @@ impl Server {
     pub(crate) fn record_client_call(&mut self, now: Now, session: &Session, mut call: Call, argv: &[&[u8]]) {
         call.took = self.count_call(now, call.command, call.took, argv);
         if let Some(slot) = self.counted_slot(call.command, argv) {
-            self.stats.slots.add(slot, call);
+            self.metrics.stats.slots.add(slot, call);
         }
         if self.is_logged(call) {
             let entry =
@@ -77,7 +77,7 @@ impl Server {
         }
     }
 
-    /// Records a client's command whose reply is deferred. [`Server::record_deferred_reply`] completes it.
+    /// Records a client's command whose reply is deferred. [`Self::record_deferred_reply`] completes it.
     pub(crate) fn record_blocked_call(&mut self, now: Now, id: SessionId, mut call: Call, argv: &[&[u8]]) {
         call.took = self.count_call(now, call.command, call.took, argv);
         let blocked = BlockedCall {
@@ -87,26 +87,26 @@ impl Server {
             slot: self.counted_slot(call.command, argv),
             words: shortened(argv, self.config.commandlog.entry),
         };
-        self.pending_calls.blocked.insert(id, blocked);
+        self.metrics.pending_calls.blocked.insert(id, blocked);
     }
 
     pub(crate) fn record_deferred_reply(&mut self, id: SessionId, reply: &[u8]) {
-        let Some(blocked) = self.pending_calls.blocked.remove(&id) else { return };
+        let Some(blocked) = self.metrics.pending_calls.blocked.remove(&id) else { return };
         let call = Call { reply_bytes: reply.len(), ..blocked.call };
         if let Some(error) = reply.strip_prefix(b"-") {
-            self.stats.calls[blocked.stats_index].failed += 1;
+            self.metrics.stats.calls[blocked.stats_index].failed += 1;
             // A script has already counted its error.
             if !self.table.entry(call.command).spec.has(RUNS_SCRIPT) {
-                self.stats.error(String::from_utf8_lossy(error).trim_end());
+                self.metrics.stats.error(String::from_utf8_lossy(error).trim_end());
             }
         }
         if let Some(slot) = blocked.slot {
-            self.stats.slots.add(slot, call);
+            self.metrics.stats.slots.add(slot, call);
         }
         if self.is_logged(call)
             && let Some(session) = self.hub.session(id)
         {
-            let at = Wall(self.wall_micros(blocked.began) / 1000);
+            let at = Wall(self.metrics.wall_micros(blocked.began) / 1000);
             let entry = Entry::new(at, session, call.took, blocked.words);
             self.log_call(call, &entry);
         }
@@ -115,13 +115,13 @@ impl Server {
     /// Updates the command statistics and the latency monitor. Returns the duration, including any stall.
     #[inline]
     fn count_call(&mut self, now: Now, command: CommandId, mut took: Duration, argv: &[&[u8]]) -> Duration {
-        if !self.pending_calls.stall.is_zero() {
-            took += std::mem::take(&mut self.pending_calls.stall);
+        if !self.metrics.pending_calls.stall.is_zero() {
+            took += std::mem::take(&mut self.metrics.pending_calls.stall);
         }
         let stats_index = self.table.slot(command, argv);
-        self.stats.called(stats_index, took);
+        self.metrics.stats.called(stats_index, took);
         if self.config.latency.tracking {
-            self.latency.histogram(stats_index).add(took);
+            self.metrics.latency.histogram(stats_index).add(took);
         }
         if self.config.latency.threshold_ms > 0 {
             let is_fast = self.table.entry(command).spec.has(FAST);
@@ -158,11 +158,11 @@ impl Server {
     #[cold]
     fn log_call(&mut self, call: Call, entry: &Entry) {
         if self.is_slow(call.took) {
-            self.admin.slowlog.push(entry.clone(), self.config.slowlog_len_max);
+            self.metrics.slowlog.push(entry.clone(), self.config.slowlog_len_max);
         }
         for (log, config, bytes) in [
-            (&mut self.size_logs.requests, self.config.commandlog.requests, call.request_bytes),
-            (&mut self.size_logs.replies, self.config.commandlog.replies, call.reply_bytes),
+            (&mut self.metrics.large_requests, self.config.commandlog.requests, call.request_bytes),
+            (&mut self.metrics.large_replies, self.config.commandlog.replies, call.reply_bytes),
         ] {
             if config.records(bytes) {
                 log.push_with_size(entry.clone(), bytes, config.len_max);

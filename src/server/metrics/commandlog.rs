@@ -1,50 +1,32 @@
 //! COMMANDLOG: reads and resets the slow log and the logs of large requests and large replies.
 
+use super::Metrics;
 use super::slowlog::{Slowlog, parse_count};
 use crate::commands::CommandError;
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::server::{Server, ServerRow};
-use crate::session::Session;
 use crate::session::client::unknown_subcommand;
-use crate::stdx::time::Now;
 
 type Done = Result<(), CommandError>;
 
-/// The logs of large requests and large replies.
-#[derive(Debug, Default)]
-pub(crate) struct SizeLogs {
-    pub(super) requests: Slowlog,
-    pub(super) replies: Slowlog,
-}
-
-impl Server {
-    /// Applies lower length limits after a configuration change.
-    pub(crate) fn trim_command_logs(&mut self) {
-        self.admin.slowlog.entries.truncate(self.config.slowlog_len_max);
-        self.size_logs.requests.entries.truncate(self.config.commandlog.requests.len_max);
-        self.size_logs.replies.entries.truncate(self.config.commandlog.replies.len_max);
-    }
-}
-
-fn log_named<'a>(server: &'a mut Server, name: &[u8]) -> Result<&'a mut Slowlog, CommandError> {
+fn log_named<'a>(metrics: &'a mut Metrics, name: &[u8]) -> Result<&'a mut Slowlog, CommandError> {
     match name.to_ascii_lowercase().as_slice() {
-        b"slow" => Ok(&mut server.admin.slowlog),
-        b"large-request" => Ok(&mut server.size_logs.requests),
-        b"large-reply" => Ok(&mut server.size_logs.replies),
+        b"slow" => Ok(&mut metrics.slowlog),
+        b"large-request" => Ok(&mut metrics.large_requests),
+        b"large-reply" => Ok(&mut metrics.large_replies),
         _ => Err("ERR type should be one of the following: slow, large-request, large-reply".into()),
     }
 }
 
-fn commandlog(server: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+pub(crate) fn commandlog(metrics: &mut Metrics, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     match (argv[1].to_ascii_lowercase().as_slice(), &argv[2..]) {
         (b"get", [count, name]) => {
             let count = parse_count(count)?;
-            log_named(server, name)?.write(count, out);
+            log_named(metrics, name)?.write(count, out);
         }
-        (b"len", [name]) => out.integer(log_named(server, name)?.entries.len() as i64),
+        (b"len", [name]) => out.integer(log_named(metrics, name)?.entries.len() as i64),
         (b"reset", [name]) => {
-            log_named(server, name)?.entries.clear();
+            log_named(metrics, name)?.entries.clear();
             out.ok();
         }
         (b"help", []) => help::write(out, "commandlog", SUBCOMMANDS),
@@ -70,9 +52,8 @@ const SUBCOMMANDS: &[Command] = &[
 ];
 
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const COMMANDLOG: Command =
     Command::new("commandlog", AtLeast(2), ADMIN | LOADING | STALE,
         "Reads or resets the logs of slow commands, large requests and large replies.")
         .docs(DocGroup::Server, "8.1.0", "Depends on the subcommand.")
-        .subcommands(SUBCOMMANDS).run(commandlog),
-];
+        .subcommands(SUBCOMMANDS);

@@ -1,9 +1,9 @@
 //! Latency statistics: a histogram per command, and a history of events that reached
 //! `latency-monitor-threshold`. They are used only for reporting.
 
+use super::{Metrics, Recorder};
 use crate::model::info::InfoWriter;
-use crate::server::Server;
-use crate::server::shared::table::CommandId;
+use crate::server::shared::table::{CommandId, Table};
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -130,68 +130,42 @@ impl Latency {
     }
 }
 
-impl Server {
+impl Recorder<'_> {
     /// Records background work if it was slow. `since` is the start time from
-    /// [`Server::start_latency_timer`].
+    /// [`Self::start_latency_timer`].
     pub(crate) fn note_cycle(&mut self, now: Now, event: &'static str, since: Option<Instant>) {
-        if let (Some(since), Some(clock)) = (since, self.scripting.clock()) {
+        if let (Some(since), Some(clock)) = (since, self.metrics.clock) {
             self.note_if_slow(now, event, clock().since(since));
         }
     }
 
     /// The current time, if the latency monitor is enabled.
     pub(crate) fn start_latency_timer(&self) -> Option<Instant> {
-        if self.config.latency.threshold_ms == 0 { None } else { self.scripting.clock().map(|clock| clock()) }
+        if self.config.latency.threshold_ms == 0 { None } else { self.metrics.clock.map(|clock| clock()) }
     }
 
     pub(crate) fn note_if_slow(&mut self, now: Now, event: &'static str, took: Duration) {
         let threshold_ms = self.config.latency.threshold_ms;
         if threshold_ms > 0 && took.as_millis() as u64 >= threshold_ms {
-            self.latency.note(now, event, took);
+            self.metrics.latency.note(now, event, took);
         }
     }
 }
 
 /// INFO latencystats.
-pub(crate) fn info(server: &Server, _: Now, out: &mut InfoWriter) {
+pub(crate) fn info(metrics: &Metrics, percentiles: &[f64], table: &Table, out: &mut InfoWriter) {
     out.section("Latencystats");
-    let percentiles = &server.config.latency.percentiles;
-    for slot in 0..server.table.slots() {
-        let Some(histogram) = server.latency.histogram_of(slot) else { continue };
+    for slot in 0..table.slots() {
+        let Some(histogram) = metrics.latency.histogram_of(slot) else { continue };
         let shown: Vec<String> =
             percentiles.iter().map(|p| format!("p{p}={:.3}", histogram.percentile_us(*p))).collect();
-        out.field(&format!("latency_percentiles_usec_{}", server.table.name_of(slot)), shown.join(","));
+        out.field(&format!("latency_percentiles_usec_{}", table.name_of(slot)), shown.join(","));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// A clock that advances 10 ms on each read.
-    fn slow_clock() -> Instant {
-        thread_local!(static LOOKS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) });
-        LOOKS.with(|looks| looks.set(looks.get() + 1));
-        Instant::from_millis(LOOKS.with(|looks| looks.get()) * 10)
-    }
-
-    #[test]
-    fn only_slow_cycles_are_recorded() {
-        let cycles = |clock: fn() -> Instant, threshold_ms: u64| {
-            let mut config = crate::config::server::ServerConfig::default();
-            config.latency.threshold_ms = threshold_ms;
-            let now = Now::at_millis(1_700_000_000_000);
-            let mut server = Server::new(config, 1, now);
-            server.set_script_clock(clock);
-            server.handle(now, crate::server::Input::Tick, &mut Vec::new());
-            let events = server.latency.events.iter();
-            events.map(|(name, series)| (*name, series.max_ms)).collect::<Vec<_>>()
-        };
-        assert_eq!(cycles(slow_clock, 10), [("eviction-cycle", 10), ("expire-cycle", 10)]);
-        assert_eq!(cycles(slow_clock, 11), []);
-        assert_eq!(cycles(slow_clock, 0), []);
-        assert_eq!(cycles(|| Instant::ZERO, 1), []);
-    }
 
     #[test]
     fn percentiles_are_accurate_and_bounds_double() {

@@ -1,12 +1,10 @@
 //! LATENCY: reports latency spikes as samples, graphs, histograms and advice.
 
-use super::super::Server;
+use super::Recorder;
 use super::latency::Series;
 use crate::commands::CommandError;
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::server::ServerRow;
-use crate::session::Session;
 use crate::session::client::unknown_subcommand;
 use crate::stdx::time::Now;
 use std::fmt::Write;
@@ -20,11 +18,11 @@ const NO_SPIKES: &str =
 const GRAPH_COLUMNS: usize = 80;
 const GRAPH_ROWS: u64 = 4;
 
-fn latency(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+pub(crate) fn latency(recorder: &mut Recorder<'_>, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     match argv[1].to_ascii_lowercase().as_slice() {
         b"latest" => {
-            out.array(server.latency.events.len());
-            for (name, series) in &server.latency.events {
+            out.array(recorder.metrics.latency.events.len());
+            for (name, series) in &recorder.metrics.latency.events {
                 let (second, ms) = series.samples.back().copied().unwrap_or_default();
                 out.array(4);
                 out.bulk(name.as_bytes());
@@ -32,7 +30,7 @@ fn latency(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out: 
             }
         }
         b"history" => {
-            let samples = find(server, argv[2]).map(|(_, series)| &series.samples);
+            let samples = find(recorder, argv[2]).map(|(_, series)| &series.samples);
             out.array(samples.map_or(0, |samples| samples.len()));
             for (second, ms) in samples.into_iter().flatten() {
                 out.array(2);
@@ -41,7 +39,7 @@ fn latency(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out: 
             }
         }
         b"graph" => {
-            let (name, series) = find(server, argv[2]).ok_or_else(|| {
+            let (name, series) = find(recorder, argv[2]).ok_or_else(|| {
                 CommandError::Text(format!(
                     "ERR No samples available for event '{}'",
                     String::from_utf8_lossy(argv[2])
@@ -50,49 +48,50 @@ fn latency(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out: 
             out.verbatim("txt", graph(name, series, now));
         }
         b"doctor" => {
-            let text = if server.config.latency.threshold_ms == 0 {
+            let text = if recorder.config.latency.threshold_ms == 0 {
                 OFF.to_owned()
-            } else if server.latency.events.is_empty() {
+            } else if recorder.metrics.latency.events.is_empty() {
                 NO_SPIKES.to_owned()
             } else {
-                diagnosis(server)
+                diagnosis(recorder)
             };
             out.verbatim("txt", text);
         }
         b"reset" => {
-            let before = server.latency.events.len();
+            let before = recorder.metrics.latency.events.len();
             if argv.len() == 2 {
-                server.latency.events.clear();
+                recorder.metrics.latency.events.clear();
             } else {
                 let named =
                     |name: &str| argv[2..].iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
-                server.latency.events.retain(|name, _| !named(name));
+                recorder.metrics.latency.events.retain(|name, _| !named(name));
             }
-            out.integer((before - server.latency.events.len()) as i64);
+            out.integer((before - recorder.metrics.latency.events.len()) as i64);
         }
-        b"histogram" => histogram(server, &argv[2..], out),
+        b"histogram" => histogram(recorder, &argv[2..], out),
         b"help" => help::write(out, "latency", SUBCOMMANDS),
         _ => return Err(unknown_subcommand("latency", argv).into()),
     }
     Ok(())
 }
 
-fn find<'a>(server: &'a Server, name: &[u8]) -> Option<(&'static str, &'a Series)> {
-    let found = server.latency.events.iter().find(|(known, _)| known.as_bytes().eq_ignore_ascii_case(name));
+fn find<'a>(recorder: &'a Recorder<'_>, name: &[u8]) -> Option<(&'static str, &'a Series)> {
+    let found =
+        recorder.metrics.latency.events.iter().find(|(known, _)| known.as_bytes().eq_ignore_ascii_case(name));
     found.map(|(name, series)| (*name, series))
 }
 
-fn histogram(server: &Server, names: &[&[u8]], out: &mut Writer<'_>) {
+fn histogram(recorder: &Recorder<'_>, names: &[&[u8]], out: &mut Writer<'_>) {
     let ids: Vec<usize> = if names.is_empty() {
-        (0..server.table.slots()).collect()
+        (0..recorder.table.slots()).collect()
     } else {
-        names.iter().flat_map(|name| server.table.slots_named(&String::from_utf8_lossy(name))).collect()
+        names.iter().flat_map(|name| recorder.table.slots_named(&String::from_utf8_lossy(name))).collect()
     };
     let shown: Vec<_> =
-        ids.into_iter().filter_map(|id| Some((id, server.latency.histogram_of(id)?))).collect();
+        ids.into_iter().filter_map(|id| Some((id, recorder.metrics.latency.histogram_of(id)?))).collect();
     out.map(shown.len());
     for (id, histogram) in shown {
-        out.bulk(server.table.name_of(id).as_bytes());
+        out.bulk(recorder.table.name_of(id).as_bytes());
         out.map(2);
         out.bulk(b"calls");
         out.integer(histogram.total as i64);
@@ -159,9 +158,9 @@ fn graph(name: &str, series: &Series, now: Now) -> String {
     text
 }
 
-fn diagnosis(server: &Server) -> String {
+fn diagnosis(recorder: &Recorder<'_>) -> String {
     let mut text = "These events reached latency-monitor-threshold:\n\n".to_owned();
-    for (index, (name, series)) in server.latency.events.iter().enumerate() {
+    for (index, (name, series)) in recorder.metrics.latency.events.iter().enumerate() {
         let count = series.samples.len() as u64;
         let sum: u64 = series.samples.iter().map(|(_, ms)| ms).sum();
         let mean = sum / count.max(1);
@@ -217,8 +216,7 @@ const SUBCOMMANDS: &[Command] = &[
 ];
 
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const LATENCY: Command =
     Command::new("latency", AtLeast(2), ADMIN | NO_SCRIPT | LOADING | STALE, "Reports latency spikes.")
         .docs(DocGroup::Server, "2.8.13", "Depends on the subcommand.")
-        .subcommands(SUBCOMMANDS).run(latency),
-];
+        .subcommands(SUBCOMMANDS);

@@ -8,3 +8,115 @@ pub mod monitor;
 pub(crate) mod slots;
 pub mod slowlog;
 pub mod stats;
+
+use crate::config::server::ServerConfig;
+use crate::server::shared::table::Table;
+use crate::session::{Hub, SessionId};
+use crate::stdx::time::{Duration, Instant, Now};
+
+/// What the server measures about itself.
+pub(crate) struct Metrics {
+    /// Plain counters, which every component increments.
+    pub stats: stats::Stats,
+    latency: latency::Latency,
+    monitors: monitor::Monitors,
+    slowlog: slowlog::Slowlog,
+    large_requests: slowlog::Slowlog,
+    large_replies: slowlog::Slowlog,
+    pending_calls: calls::PendingCalls,
+    /// Measures the duration of background work.
+    clock: Option<fn() -> Instant>,
+    /// Microsecond clock, for display only. Decisions use the millisecond time in `Now`.
+    wall_clock: Option<fn() -> u64>,
+}
+
+/// The metrics, with what they read to record a command.
+pub(crate) struct Recorder<'a> {
+    metrics: &'a mut Metrics,
+    config: &'a ServerConfig,
+    table: &'a Table,
+    hub: &'a Hub,
+}
+
+impl Metrics {
+    pub fn new(table: &Table) -> Self {
+        Metrics {
+            stats: stats::Stats::new(table.slots()),
+            latency: latency::Latency::new(table.slots()),
+            monitors: Default::default(),
+            slowlog: Default::default(),
+            large_requests: Default::default(),
+            large_replies: Default::default(),
+            pending_calls: Default::default(),
+            clock: None,
+            wall_clock: None,
+        }
+    }
+
+    #[inline]
+    pub fn recorder<'a>(
+        &'a mut self,
+        config: &'a ServerConfig,
+        table: &'a Table,
+        hub: &'a Hub,
+    ) -> Recorder<'a> {
+        Recorder { metrics: self, config, table, hub }
+    }
+
+    pub fn set_clock(&mut self, clock: fn() -> Instant) {
+        self.clock = Some(clock);
+    }
+
+    pub fn clock(&self) -> Option<fn() -> Instant> {
+        self.clock
+    }
+
+    pub fn set_wall_clock(&mut self, clock: fn() -> u64) {
+        self.wall_clock = Some(clock);
+    }
+
+    /// Microseconds since the Unix epoch.
+    pub fn wall_micros(&self, now: Now) -> u64 {
+        self.wall_clock.map_or_else(|| now.wall.as_millis() * 1000, |clock| clock())
+    }
+
+    #[inline]
+    pub fn has_monitors(&self) -> bool {
+        !self.monitors.is_empty()
+    }
+
+    #[cfg(test)]
+    pub fn latency(&self) -> &latency::Latency {
+        &self.latency
+    }
+
+    /// Records a latency spike, whatever `latency-monitor-threshold` is.
+    pub fn note_spike(&mut self, now: Now, event: &'static str, took: Duration) {
+        self.latency.note(now, event, took);
+    }
+
+    pub fn drop_histograms(&mut self) {
+        self.latency.drop_histograms();
+    }
+
+    /// Adds time that the running command spends outside its handler.
+    pub fn add_stall(&mut self, duration: Duration) {
+        self.pending_calls.add_stall(duration);
+    }
+
+    /// Applies lower length limits after a configuration change.
+    pub fn trim_command_logs(&mut self, config: &ServerConfig) {
+        self.slowlog.entries.truncate(config.slowlog_len_max);
+        self.large_requests.entries.truncate(config.commandlog.requests.len_max);
+        self.large_replies.entries.truncate(config.commandlog.replies.len_max);
+    }
+
+    pub fn stop_monitoring(&mut self, id: SessionId) {
+        self.monitors.forget(id);
+    }
+
+    pub fn session_closed(&mut self, id: SessionId) {
+        self.monitors.forget(id);
+        self.pending_calls.forget(id);
+    }
+}

@@ -2,11 +2,10 @@
 //! not shown. A monitor that does not read is disconnected like a slow subscriber. Without monitors the cost
 //! is one branch.
 
+use super::{Metrics, Recorder};
 use crate::commands::CommandError;
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::server::Server;
-use crate::server::ServerRow;
 use crate::server::shared::table::CommandId;
 use crate::session::acl::catalogue;
 use crate::session::{Class, Outbox, Session, SessionId};
@@ -32,17 +31,16 @@ impl Monitors {
     }
 }
 
-fn monitor(
-    server: &mut Server,
+pub(crate) fn monitor(
+    metrics: &mut Metrics,
     session: &mut Session,
-    _: Now,
-    _: &[&[u8]],
+    in_exec: bool,
     out: &mut Writer<'_>,
 ) -> Result<(), CommandError> {
-    if server.propagation.in_exec {
+    if in_exec {
         return Err("ERR MONITOR isn't allowed for DENY BLOCKING client".into());
     }
-    server.monitors.by_session.insert(session.id, session.outbox.clone());
+    metrics.monitors.by_session.insert(session.id, session.outbox.clone());
     session.monitors = true;
     out.ok();
     Ok(())
@@ -53,7 +51,7 @@ fn client_address(session: &Session) -> String {
     session.unix.as_ref().map_or_else(|| session.peer.to_string(), |path| format!("unix:{path}"))
 }
 
-impl Server {
+impl Recorder<'_> {
     /// Shows a script call before the commands it runs. All other commands are shown after they have run.
     pub(crate) fn show_script(&self, now: Now, session: &Session, id: CommandId, argv: &[&[u8]]) {
         if self.table.entry(id).spec.has(RUNS_SCRIPT) {
@@ -74,7 +72,7 @@ impl Server {
 
     /// Sends one line to all monitors. `source` is a client address or `lua`.
     pub(crate) fn show(&self, now: Now, db: usize, source: &str, argv: &[&[u8]]) {
-        let us = self.wall_micros(now);
+        let us = self.metrics.wall_micros(now);
         let mut line = format!("+{}.{:06} [{db} {source}]", us / 1_000_000, us % 1_000_000);
         for (at, arg) in argv.iter().enumerate() {
             line.push(' ');
@@ -87,7 +85,7 @@ impl Server {
         line.push_str("\r\n");
         let line = Bytes::from(line);
         let bytes_max = self.hub.settings.output_bytes_max(Class::PubSub);
-        self.monitors.by_session.values().for_each(|outbox| outbox.push(line.clone(), bytes_max));
+        self.metrics.monitors.by_session.values().for_each(|outbox| outbox.push(line.clone(), bytes_max));
     }
 }
 
@@ -124,8 +122,6 @@ fn quote(arg: &[u8], line: &mut String) {
 }
 
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const MONITOR: Command =
     Command::new("monitor", Exactly(1), ADMIN | NO_SCRIPT | LOADING | STALE, "Shows every command.")
-        .docs(DocGroup::Server, "1.0.0", "")
-        .run(monitor),
-];
+        .docs(DocGroup::Server, "1.0.0", "");

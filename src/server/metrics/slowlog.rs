@@ -1,15 +1,14 @@
 //! SLOWLOG, and the log type that COMMANDLOG shares. Arguments are truncated and passwords are never stored.
 
+use super::Metrics;
 use crate::commands::CommandError;
 use crate::config::server::commandlog::EntryLimits;
 use crate::config::server::directives;
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::server::Server;
-use crate::server::ServerRow;
 use crate::session::Session;
 use crate::stdx::number::parse_i64;
-use crate::stdx::time::{Duration, Now, Wall};
+use crate::stdx::time::{Duration, Wall};
 use std::collections::VecDeque;
 
 #[derive(Debug, Default)]
@@ -120,20 +119,18 @@ pub(super) fn parse_count(arg: &[u8]) -> Result<usize, CommandError> {
     }
 }
 
-fn slowlog(
-    s: &mut Server,
-    _: &mut Session,
-    _: Now,
+pub(crate) fn slowlog(
+    metrics: &mut Metrics,
     argv: &[&[u8]],
     out: &mut Writer<'_>,
 ) -> Result<(), CommandError> {
     match argv[1].to_ascii_lowercase().as_slice() {
         b"get" if argv.len() <= 3 => {
-            s.admin.slowlog.write(argv.get(2).map_or(Ok(10), |arg| parse_count(arg))?, out);
+            metrics.slowlog.write(argv.get(2).map_or(Ok(10), |arg| parse_count(arg))?, out);
         }
-        b"len" => out.integer(s.admin.slowlog.entries.len() as i64),
+        b"len" => out.integer(metrics.slowlog.entries.len() as i64),
         b"reset" => {
-            s.admin.slowlog.entries.clear();
+            metrics.slowlog.entries.clear();
             out.ok();
         }
         b"help" => help::write(out, "slowlog", SUBCOMMANDS),
@@ -166,11 +163,10 @@ const SUBCOMMANDS: &[Command] = &[
 ];
 
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const SLOWLOG: Command =
     Command::new("slowlog", AtLeast(2), ADMIN | LOADING | STALE, "Reads or resets the slow log.")
         .docs(DocGroup::Server, "2.2.12", "Depends on the subcommand.")
-        .subcommands(SUBCOMMANDS).run(slowlog),
-];
+        .subcommands(SUBCOMMANDS);
 
 #[cfg(test)]
 mod tests {

@@ -44,18 +44,22 @@ impl ShutdownPosition {
 impl Server {
     /// Call it after the last fsync before exit. `None` if the content of the files is not certain.
     pub fn shutdown_position(&self) -> Option<ShutdownPosition> {
-        if !self.is_supervised() || self.loading {
+        if !self.is_supervised() || self.persistence.loading {
             return None;
         }
-        let is_aof = self.config.aof.enabled;
+        let is_aof = self.cx.config.aof.enabled;
         let (replid, offset) = if self.replication.holds_modified_data() {
             // No file reaches this offset, so the decision is still open after the restart.
             (self.replication.stream.replid().clone(), Offset::MAX)
         } else if is_aof {
-            self.aof.final_position(self.gate.durable())?
+            self.persistence.aof.final_position(self.cx.gate.durable())?
         } else {
-            let saved =
-                self.admin.snapshot.position.as_ref().filter(|_| !self.admin.snapshot.is_running())?;
+            let saved = self
+                .persistence
+                .snapshot
+                .position
+                .as_ref()
+                .filter(|_| !self.persistence.snapshot.is_running())?;
             (ReplId::parse(&saved.replid)?, saved.offset)
         };
         Some(ShutdownPosition { epoch: self.replication.supervision.epoch, is_aof, replid, offset })
@@ -69,10 +73,10 @@ impl Server {
         loaded: Option<&Position>,
     ) -> bool {
         let supervision = &self.replication.supervision;
-        let applies = recorded.epoch == supervision.epoch && recorded.is_aof == self.config.aof.enabled;
+        let applies = recorded.epoch == supervision.epoch && recorded.is_aof == self.cx.config.aof.enabled;
         let differs = match loaded {
             Some(loaded) => loaded.replid != recorded.replid.as_str() || loaded.offset < recorded.offset,
-            None => self.keyspace.total_len() > 0,
+            None => self.cx.keyspace.total_len() > 0,
         };
         if applies && differs {
             self.replication.modified_files = Some(ModifiedFiles::Loaded);
@@ -86,14 +90,14 @@ impl Server {
         if !self.replication.holds_modified_data() {
             return loaded;
         }
-        self.log(
+        self.cx.log(
             Level::Warning,
             "the data files changed while the server was stopped; it takes a new replication ID, because its data \
              may differ from that of other servers",
         );
         // Offset 0 means that a server holds nothing, and then its files would not be kept at a full sync.
         let offset = loaded.map_or(0, |position| position.offset).max(1);
-        Some(Position { replid: ReplId::random(&mut self.rng).to_string(), offset, stream_db: 0 })
+        Some(Position { replid: ReplId::random(&mut self.cx.rng).to_string(), offset, stream_db: 0 })
     }
 
     /// Starts the replication history of a new master.
@@ -106,7 +110,7 @@ impl Server {
         self.replication.stream.adopt(replid, offset);
         self.replication.modified_files = Some(ModifiedFiles::Accepted);
         // The files must name the new history before the next restart, even without a write.
-        self.aof.is_position_due = true;
-        self.admin.snapshot.scheduled |= !self.config.aof.enabled && !self.config.save.is_empty();
+        self.persistence.aof.is_position_due = true;
+        self.persistence.snapshot.scheduled |= !self.cx.config.aof.enabled && !self.cx.config.save.is_empty();
     }
 }

@@ -39,20 +39,20 @@ impl Server {
     /// Enters the loading phase. Call it before accepting connections.
     pub fn loading_begins(&mut self, now: Now) -> Arc<Progress> {
         let progress = Arc::<Progress>::default();
-        self.loading = true;
-        self.load_state = Some(Loading { progress: progress.clone(), began: now });
+        self.persistence.loading = true;
+        self.persistence.load_state = Some(Loading { progress: progress.clone(), began: now });
         // A configured replica must not report itself as a master while it loads.
-        if self.config.replicaof.is_some() && matches!(self.replication.role, Role::Master) {
+        if self.cx.config.replicaof.is_some() && matches!(self.replication.role, Role::Master) {
             self.replication.role = Role::Awaiting;
-            self.hub.role = "replica";
+            self.cx.hub.role = "replica";
         }
         progress
     }
 
     /// Leaves the loading phase once the data set and the role are in place.
     pub fn loading_ends(&mut self, now: Now) {
-        self.loading = false;
-        self.load_state = None;
+        self.persistence.loading = false;
+        self.persistence.load_state = None;
         self.next_cron = now.mono;
         self.blocking.stirred = true;
         // Apply any AOF change that CONFIG SET made during loading.
@@ -61,7 +61,7 @@ impl Server {
     }
 
     pub(crate) fn tick_loading(&mut self, now: Now) {
-        self.hub.end_pause(Some(now.mono));
+        self.cx.hub.end_pause(Some(now.mono));
         self.next_cron = now.mono + TICK_INTERVAL;
     }
 
@@ -70,7 +70,7 @@ impl Server {
     }
 
     pub(crate) fn loading_info(&self, now: Now, out: &mut InfoWriter) {
-        let Some(loading) = &self.load_state else { return };
+        let Some(loading) = &self.persistence.load_state else { return };
         let total = loading.progress.total.load(Ordering::Relaxed);
         let done = loading.progress.done.load(Ordering::Relaxed);
         let part = if total == 0 { 0.0 } else { (done as f64 / total as f64).min(1.0) };
@@ -104,7 +104,7 @@ mod tests {
         let progress = server.loading_begins(at(1));
         progress.expect(200);
         progress.advance(50);
-        server.stats.dirty = 1_000_000;
+        server.cx.metrics.stats.dirty = 1_000_000;
         let mut actions = Vec::new();
         for ms in (100..100_000).step_by(100) {
             server.handle(at(ms), Input::Tick, &mut actions);

@@ -86,13 +86,13 @@ impl Server {
         session: &mut Session,
         argv: &[&[u8]],
     ) -> Result<CommandId, Rejection> {
-        let id = self.table.find(argv[0]).ok_or_else(|| unknown(argv))?;
-        self.table.takes(id, argv).map_err(|error| self.lookup_error(error, id, argv))?;
+        let id = self.cx.table.find(argv[0]).ok_or_else(|| unknown(argv))?;
+        self.cx.table.takes(id, argv).map_err(|error| self.lookup_error(error, id, argv))?;
         // Set even if the command is rejected, because ACL LOG reports it.
-        session.last_command = self.table.name_of(self.table.slot(id, argv));
+        session.last_command = self.cx.table.name_of(self.cx.table.slot(id, argv));
         if let Err(refusal) = self.check_admission(Origin::Client, now, session, id, argv) {
             if !matches!(refusal, Rejection::Held) {
-                self.stats.calls[self.table.slot(id, argv)].rejected += 1;
+                self.cx.metrics.stats.calls[self.cx.table.slot(id, argv)].rejected += 1;
                 self.cluster.holds.forget(session.id);
             }
             return Err(refusal);
@@ -111,7 +111,7 @@ impl Server {
         id: CommandId,
         argv: &[&[u8]],
     ) -> Result<(), Rejection> {
-        let entry = self.table.entry(id);
+        let entry = self.cx.table.entry(id);
         let mut candidate = Candidate {
             origin,
             command: entry.command,
@@ -135,11 +135,11 @@ impl Server {
             if session.authenticated && !entry.spec.has(NO_AUTH) {
                 self.check_permissions(now, session, candidate)?;
             }
-            if self.config.memory.max_bytes > 0 {
+            if self.cx.config.memory.max_bytes > 0 {
                 self.evict(now);
             }
             refuse_if(!session.authenticated && !candidate.has(NO_AUTH), "NOAUTH Authentication required.")?;
-            if self.config.cluster.enabled {
+            if self.cx.config.cluster.enabled {
                 self.route(now, session, id, argv)?;
             } else if session.follows_redirects {
                 self.check_redirect(session, candidate)?;
@@ -167,10 +167,10 @@ impl Server {
             self.check_permissions(now, session, candidate)?;
         }
         // Current servers accept BLOCK in a script and return at once.
-        if matches!(origin, Origin::Script(_)) && !self.config.compatibility.has_latest_forms() {
+        if matches!(origin, Origin::Script(_)) && !self.cx.config.compatibility.has_latest_forms() {
             check_does_not_block(candidate)?;
         }
-        if matches!(origin, Origin::Exec) && self.config.cluster.enabled {
+        if matches!(origin, Origin::Exec) && self.cx.config.cluster.enabled {
             self.check_cluster_rules(id, argv)?;
         }
         Ok(())
@@ -181,15 +181,15 @@ impl Server {
         let keys = || candidate.command.key_positions(candidate.argv);
         // For the context that ACL LOG reports.
         session.in_exec = matches!(candidate.origin, Origin::Exec);
-        let denied = self.hub.check(session, now, candidate.argv, keys);
+        let denied = self.cx.hub.check(session, now, candidate.argv, keys);
         session.in_exec = false;
         if let Some(denied) = denied {
-            return Err(permission_error(&self.hub, session, denied, candidate));
+            return Err(permission_error(&self.cx.hub, session, denied, candidate));
         }
         // A queued command is checked for key patterns when EXEC runs it.
         if candidate.has(KEY_PATTERNS) && session.multi.is_none() {
             return refuse_with(
-                self.hub.check_key_patterns(session, candidate.argv, keys).map(CommandError::Text),
+                self.cx.hub.check_key_patterns(session, candidate.argv, keys).map(CommandError::Text),
             );
         }
         Ok(())
@@ -209,8 +209,9 @@ impl Server {
     fn check_not_busy(&self, session: &Session, candidate: &Candidate<'_>) -> Verdict {
         let Candidate { command, name, argv, flags, .. } = *candidate;
         if !self.scripting.is_busy() {
-            let is_refused =
-                self.loading && !candidate.has(LOADING) && !(name == "vedette" && is_map_command(argv));
+            let is_refused = self.persistence.loading
+                && !candidate.has(LOADING)
+                && !(name == "vedette" && is_map_command(argv));
             return refuse_if(is_refused, "LOADING Redis is loading the dataset in memory");
         }
         let is_allowed =
@@ -261,7 +262,7 @@ impl Server {
 
     #[inline]
     fn check_memory(&self, session: &Session, candidate: &Candidate<'_>) -> Verdict {
-        if self.config.memory.max_bytes == 0 {
+        if self.cx.config.memory.max_bytes == 0 {
             return Ok(());
         }
         let needs_memory = match candidate.origin {
@@ -278,9 +279,11 @@ impl Server {
     #[cold]
     fn lookup_error(&mut self, error: LookupError, id: CommandId, argv: &[&[u8]]) -> CommandError {
         match error {
-            LookupError::UnknownSubcommand => unknown_subcommand(self.table.entry(id).spec.name, argv).into(),
+            LookupError::UnknownSubcommand => {
+                unknown_subcommand(self.cx.table.entry(id).spec.name, argv).into()
+            }
             LookupError::Arity(slot, name) => {
-                self.stats.calls[slot].rejected += 1;
+                self.cx.metrics.stats.calls[slot].rejected += 1;
                 CommandError::Arity(name.to_owned())
             }
         }
@@ -289,18 +292,18 @@ impl Server {
     /// The MISCONF error for writes while persistence is failing.
     pub(crate) fn disk_write_refusal(&self) -> Option<CommandError> {
         if !self.replication.is_replica()
-            && let Some(refusal) = self.aof.refuse_write()
+            && let Some(refusal) = self.persistence.aof.refuse_write()
         {
             return Some(refusal);
         }
-        let failing = self.admin.snapshot.failing && self.config.stop_writes_on_bgsave_error;
-        (failing && !self.config.save.is_empty()).then(|| {
+        let failing = self.persistence.snapshot.failing && self.cx.config.stop_writes_on_bgsave_error;
+        (failing && !self.cx.config.save.is_empty()).then(|| {
             "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that may modify the data set are disabled, because this instance is configured to report errors during writes if RDB snapshotting fails (stop-writes-on-bgsave-error option). Please check the Redis logs for details about the RDB error.".into()
         })
     }
 
     pub(crate) fn is_out_of_memory(&self) -> bool {
-        self.config.memory.max_bytes > 0 && self.refuse_for_memory().is_some()
+        self.cx.config.memory.max_bytes > 0 && self.refuse_for_memory().is_some()
     }
 }
 

@@ -33,7 +33,7 @@ impl Server {
         stopwatch: &dyn Fn() -> Instant,
         out: &mut Vec<u8>,
     ) -> Turn {
-        let Some(mut session) = self.hub.take(id) else {
+        let Some(mut session) = self.cx.hub.take(id) else {
             let stop = Stop::Close;
             return Turn { executed: 0, stop, gated: None, authenticated: false };
         };
@@ -58,7 +58,7 @@ impl Server {
                 continue;
             }
             let request_bytes = batch.bytes_of(executed) - batch.bytes_of(executed - 1);
-            if self.config.clients_bytes_max() > 0 {
+            if self.cx.config.clients_bytes_max() > 0 {
                 // A reused buffer may have far more capacity than this client needs.
                 let output_bytes = out.capacity().min(2 * out.len());
                 let unreported = output_bytes.saturating_sub(session.outbox.output_buffer_bytes())
@@ -71,7 +71,7 @@ impl Server {
             }
             let admission = match self.renames.translate(&mut argv) {
                 false => Some(Err(unknown(&argv).into())),
-                true if self.hub.is_leaving() && self.must_wait_for_master(&session, &argv) => None,
+                true if self.cx.hub.is_leaving() && self.must_wait_for_master(&session, &argv) => None,
                 true => Some(self.admit(now, &mut session, &argv)),
             };
             // Admission may evict keys, and their invalidations precede a reply that shows them as missing.
@@ -83,7 +83,7 @@ impl Server {
             let (mark, is_replica) = (out.len(), session.class == Class::Replica);
             let room_bytes = self.reply_bytes_max(session.class);
             let mut writer = Writer::with_room(out, session.protocol, room_bytes);
-            writer.set_latest_forms(self.config.compatibility.has_latest_forms());
+            writer.set_latest_forms(self.cx.config.compatibility.has_latest_forms());
             let ran = match admission {
                 Some(Ok(command)) => self.request(now, &mut session, command, &argv, &mut writer),
                 Some(Err(Rejection::Error(refusal))) => {
@@ -101,8 +101,8 @@ impl Server {
                     let call =
                         Call { command, took: end.since(lap), request_bytes, reply_bytes: out.len() - mark };
                     match session.blocked {
-                        true => self.record_blocked_call(now, id, call, &argv),
-                        false => self.record_client_call(now, &session, call, &argv),
+                        true => self.cx.recorder().record_blocked_call(now, id, call, &argv),
+                        false => self.cx.recorder().record_client_call(now, &session, call, &argv),
                     }
                     lap = end;
                 }
@@ -110,7 +110,7 @@ impl Server {
                 RequestOutcome::Paused | RequestOutcome::Held => {
                     executed -= 1;
                     if matches!(ran, RequestOutcome::Paused) {
-                        self.hub.wait_for_end_of_pause(id);
+                        self.cx.hub.wait_for_end_of_pause(id);
                     }
                     stop = Stop::Blocked;
                     break;
@@ -127,7 +127,7 @@ impl Server {
                 out.truncate(mark);
                 session.close = true;
                 let peer = session.peer_text();
-                self.log(
+                self.cx.log(
                     Level::Warning,
                     format!("closed {peer}: one reply is larger than client-output-buffer-limit allows"),
                 );
@@ -152,13 +152,13 @@ impl Server {
                 Stop::No
             };
         }
-        self.stats.input_bytes += batch.bytes_of(executed) as u64;
-        self.stats.output_bytes += (out.len() - out_before) as u64;
+        self.cx.metrics.stats.input_bytes += batch.bytes_of(executed) as u64;
+        self.cx.metrics.stats.output_bytes += (out.len() - out_before) as u64;
         if gated.is_some_and(|hold| !self.commits.is_committed(hold.batch)) {
             self.commits.count_held_bytes(out.len() - out_before);
         }
         let authenticated = session.authenticated;
-        self.hub.put_back(session);
+        self.cx.hub.put_back(session);
         self.end_of_turn(now);
         Turn { executed, stop, gated, authenticated }
     }
@@ -166,11 +166,11 @@ impl Server {
     /// Caps a reply at half of the machine's memory even without a configured limit, because a tiny request
     /// can ask for any number of random members.
     fn reply_bytes_max(&self, class: Class) -> usize {
-        let half = match self.eviction.machine_bytes {
+        let half = match self.memory.eviction.machine_bytes {
             0 => usize::MAX,
             bytes => usize::try_from(bytes / 2).unwrap_or(usize::MAX),
         };
-        self.hub.settings.output_bytes_max(class).min(half)
+        self.cx.hub.settings.output_bytes_max(class).min(half)
     }
 
     /// Queues, postpones or runs an admitted request.
@@ -182,20 +182,20 @@ impl Server {
         argv: &[&[u8]],
         out: &mut Writer<'_>,
     ) -> RequestOutcome {
-        let spec = self.table.entry(id).spec;
+        let spec = self.cx.table.entry(id).spec;
         if session.multi.is_some() && !super::transaction::bypasses_queue(spec.name) {
             // The command statistics count it when `EXEC` runs it.
             self.queue(session, id, argv, out);
             return RequestOutcome::Queued;
         }
-        if self.hub.pause.is_some() {
+        if self.cx.hub.pause.is_some() {
             let flags = self.transactions.flags(session.id) | self.flags_of_request(&spec, argv);
             let exempt = session.class == Class::Replica
                 || spec.name == "client"
                 || self.is_bus_request(session, spec.name, argv)
                 || self.is_exempt_from_pause(session, spec.name, argv);
             let writes = flags & (WRITE | MAY_REPLICATE) != 0 || self.is_read_paused(now, session, id, argv);
-            if !exempt && self.hub.is_paused(now.mono, writes) {
+            if !exempt && self.cx.hub.is_paused(now.mono, writes) {
                 return RequestOutcome::Paused;
             }
         }
@@ -212,7 +212,7 @@ impl Server {
         // Scripts pass admission and hit READONLY only when they write.
         session.leaves |= out.since(mark).starts_with(b"-READONLY") && self.is_misdirected(session);
         if session.tracks && session.multi.is_none() && spec.name != "client" {
-            self.hub.tracking.command_ended(session.id);
+            self.cx.hub.tracking.command_ended(session.id);
         }
         // Before blocked clients are served: their writes must not delay the reply to a lease or an acknowledgement.
         let (changed, batch) = (self.propagation.writes != wrote_before, self.batch_of_request());
@@ -244,11 +244,11 @@ impl Server {
             self.note_access(session, id, argv);
         }
         let mark = out.len();
-        let shows = !self.monitors.is_empty();
+        let shows = self.cx.metrics.has_monitors();
         if shows {
-            self.show_script(now, session, id, argv);
+            self.cx.recorder().show_script(now, session, id, argv);
         }
-        let result = match self.table.entry(id).run {
+        let result = match self.cx.table.entry(id).run {
             Run::Data(handler) => self.call_data(now, session.db, handler, argv, out),
             // The only CLIENT subcommand that needs server state.
             Run::Session(_) if is_unblock(argv) => self.client_unblock(argv, out),
@@ -256,7 +256,7 @@ impl Server {
                 if argv[0].eq_ignore_ascii_case(b"client") {
                     self.describe_master_link();
                 }
-                let result = handler(&mut self.hub, session, now, argv, out);
+                let result = handler(&mut self.cx.hub, session, now, argv, out);
                 if result.is_ok() {
                     self.after_session_command(now, session, argv);
                 }
@@ -269,16 +269,16 @@ impl Server {
             out.truncate(mark);
             let text = error.to_string();
             out.error(&text);
-            self.stats.error(&text);
-            self.stats.calls[self.table.slot(id, argv)].failed += 1;
+            self.cx.metrics.stats.error(&text);
+            self.cx.metrics.stats.calls[self.cx.table.slot(id, argv)].failed += 1;
         }
         // A script writes its own error reply, which still counts as a failed call.
-        let script = || self.table.entry(id).spec.has(RUNS_SCRIPT);
+        let script = || self.cx.table.entry(id).spec.has(RUNS_SCRIPT);
         if out.since(mark).first() == Some(&b'-') && !failed && script() {
-            self.stats.calls[self.table.slot(id, argv)].failed += 1;
+            self.cx.metrics.stats.calls[self.cx.table.slot(id, argv)].failed += 1;
         }
         if shows {
-            self.show_command(now, session, id, argv);
+            self.cx.recorder().show_command(now, session, id, argv);
         }
         if session.tracks {
             self.track_read_keys(session, id, argv);
@@ -294,7 +294,8 @@ impl Server {
         argv: &[&[u8]],
         out: &mut Writer<'_>,
     ) -> Result<(), CommandError> {
-        let is_frozen = self.loading || self.stream_is_held() || self.hub.is_paused(now.mono, true);
+        let is_frozen =
+            self.persistence.loading || self.stream_is_held() || self.cx.hub.is_paused(now.mono, true);
         // A transaction or script that has begun may write, and a write has to delete an expired key first.
         let cannot_write = self.lacks_lease(now.mono) || self.commits.is_refusing();
         let only_reads = cannot_write && !self.propagation.in_exec && self.propagation.capture.is_none();
@@ -302,15 +303,15 @@ impl Server {
         let string_bytes_max = match keep_expired {
             // Accept any size that the master or the AOF accepted.
             true => usize::MAX,
-            false => usize::try_from(self.config.proto_max_bulk_bytes).unwrap_or(usize::MAX),
+            false => usize::try_from(self.cx.config.proto_max_bulk_bytes).unwrap_or(usize::MAX),
         };
         self.effects.noting = self.tracks_key_changes();
-        out.set_latest_forms(self.config.compatibility.has_latest_forms());
+        out.set_latest_forms(self.cx.config.compatibility.has_latest_forms());
         let mut context = CommandContext {
             now,
-            keyspace: &mut self.keyspace,
+            keyspace: &mut self.cx.keyspace,
             db,
-            rng: &mut self.rng,
+            rng: &mut self.cx.rng,
             effects: &mut self.effects,
             keep_expired,
             obeys: self.propagation.obeys,
@@ -331,7 +332,7 @@ impl Server {
         out: &mut Writer<'_>,
     ) {
         let text = refusal.to_string();
-        self.stats.error(&text);
+        self.cx.metrics.stats.error(&text);
         session.leaves |= text.starts_with("READONLY") && self.is_misdirected(session);
         let is_exec = argv[0].eq_ignore_ascii_case(b"exec");
         if session.multi.is_some() {
@@ -352,9 +353,9 @@ impl Server {
     }
 
     fn after_session_command(&mut self, now: Now, session: &mut Session, argv: &[&[u8]]) {
-        if let Some(order) = self.hub.auth.acl.order.take() {
-            self.block(session);
-            self.actions.push(Action::AclFile { session: session.id, order });
+        if let Some(order) = self.cx.hub.auth.acl.order.take() {
+            self.cx.block(session);
+            self.cx.actions.push(Action::AclFile { session: session.id, order });
         } else if argv[0].eq_ignore_ascii_case(b"publish") || argv[0].eq_ignore_ascii_case(b"spublish") {
             if self.publish_to_cluster(now, session, argv) {
                 self.feed_replicas(session.db, argv);
@@ -364,14 +365,14 @@ impl Server {
             && pause.eq_ignore_ascii_case(b"pause")
         {
             if self.is_late_switchover_pause(session) {
-                return self.hub.end_pause(None);
+                return self.cx.hub.end_pause(None);
             }
             if !self.replication.supervision.supervisors.contains(&session.id) {
                 return self.pause_stream();
             }
             // A sentinel pauses writes only for a planned switchover.
             let ms = crate::stdx::number::parse_i64(ms).and_then(|ms| u64::try_from(ms).ok());
-            self.hub.announce_failover(ms.unwrap_or(0).div_ceil(1000));
+            self.cx.hub.announce_failover(ms.unwrap_or(0).div_ceil(1000));
         } else if argv[0].eq_ignore_ascii_case(b"client") {
             self.keep_final_pause(now);
             self.reconnect_if_link_killed(now);
@@ -379,21 +380,21 @@ impl Server {
             self.forget_transaction(session.id);
             session.multi = None;
             session.watching = 0;
-            self.monitors.forget(session.id);
+            self.cx.metrics.stop_monitoring(session.id);
         }
     }
 
     /// CLIENT TRACKING: records the keys of a read, which the client may now cache.
     fn track_read_keys(&mut self, session: &Session, id: CommandId, argv: &[&[u8]]) {
-        let spec = self.table.entry(id).spec;
+        let spec = self.cx.table.entry(id).spec;
         // As in Redis 7.0, a script that read anything counts as having read all its declared keys.
         let reads = match spec.has(RUNS_SCRIPT) {
             true => self.scripting.has_read,
             false => spec.has(READONLY),
         };
-        if reads && self.hub.tracking.remembers(session.id) {
-            let keys = self.table.entry(id).command.key_positions(argv);
-            self.hub.keys_were_read(session.id, keys.map(|at| argv[at]));
+        if reads && self.cx.hub.tracking.remembers(session.id) {
+            let keys = self.cx.table.entry(id).command.key_positions(argv);
+            self.cx.hub.keys_were_read(session.id, keys.map(|at| argv[at]));
         }
     }
 }

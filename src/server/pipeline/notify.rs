@@ -12,27 +12,27 @@ impl Server {
     /// Whether any feature needs to know which keys change.
     #[inline]
     pub(crate) fn tracks_key_changes(&self) -> bool {
-        self.config.notify_events != 0
+        self.cx.config.notify_events != 0
             || !self.transactions.nothing_watched()
             || !self.blocking.is_empty()
-            || self.hub.tracking.is_on()
+            || self.cx.hub.tracking.is_on()
     }
 
     /// Publishes a keyspace event if its class is enabled.
     pub(crate) fn notify(&self, class: Classes, event: &str, db: usize, key: &[u8]) {
-        let enabled = self.config.notify_events;
+        let enabled = self.cx.config.notify_events;
         if enabled & class == 0 {
             return;
         }
-        let bytes_max = self.hub.settings.output_bytes_max(Class::PubSub);
+        let bytes_max = self.cx.hub.settings.output_bytes_max(Class::PubSub);
         if enabled & KEYSPACE != 0 {
             let mut channel = format!("__keyspace@{db}__:").into_bytes();
             channel.extend_from_slice(key);
-            self.hub.pubsub.publish(&channel, event.as_bytes(), bytes_max);
+            self.cx.hub.pubsub.publish(&channel, event.as_bytes(), bytes_max);
         }
         if enabled & KEYEVENT != 0 {
             let channel = format!("__keyevent@{db}__:{event}");
-            self.hub.pubsub.publish(channel.as_bytes(), key, bytes_max);
+            self.cx.hub.pubsub.publish(channel.as_bytes(), key, bytes_max);
         }
     }
 
@@ -50,10 +50,10 @@ impl Server {
             self.touch_databases(&effects.replaced);
             return;
         }
-        let Some(entry) = self.table.find(argv[0]).map(|id| self.table.entry(id)) else { return };
+        let Some(entry) = self.cx.table.find(argv[0]).map(|id| self.cx.table.entry(id)) else { return };
         let (command, rule) = (entry.command, entry.notify);
         let mut events = Vec::new();
-        let keyspace = &self.keyspace;
+        let keyspace = &self.cx.keyspace;
         let exists = |db: usize, key: &[u8]| keyspace.entry(db, key).is_some();
         let write = ExecutedWrite { name: command.spec.name, db, argv, effects };
         let has_rule =

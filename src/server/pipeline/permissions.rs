@@ -31,18 +31,18 @@ impl Server {
     /// After an ACL change, fails the blocked clients that may no longer access their keys, before they are
     /// served.
     pub(crate) fn end_forbidden_waits(&mut self) {
-        let version = self.hub.auth.acl.version();
+        let version = self.cx.hub.auth.acl.version();
         if std::mem::replace(&mut self.blocking.allowed_at, version) == version {
             return;
         }
         let refusal = |(id, argv): (SessionId, &[Box<[u8]>])| {
             let argv: Vec<&[u8]> = argv.iter().map(|word| &**word).collect();
-            let session = self.hub.session(id)?;
-            let user = self.hub.auth.acl.user(&session.user)?;
-            let keys = self.table.command(argv[0])?.key_positions(&argv);
+            let session = self.cx.hub.session(id)?;
+            let user = self.cx.hub.auth.acl.user(&session.user)?;
+            let keys = self.cx.table.command(argv[0])?.key_positions(&argv);
             let denied =
-                user.check(catalogue::of_request(&argv), &argv, keys, self.hub.db_context(session))?;
-            Some((id, self.hub.permission_error(session, Some(denied), &argv)))
+                user.check(catalogue::of_request(&argv), &argv, keys, self.cx.hub.db_context(session))?;
+            Some((id, self.cx.hub.permission_error(session, Some(denied), &argv)))
         };
         let refusals: Vec<(SessionId, String)> = self.blocking.asked().filter_map(refusal).collect();
         for (id, refusal) in refusals {
@@ -52,22 +52,22 @@ impl Server {
 
     /// Sets the entropy source for ACL GENPASS.
     pub fn set_entropy(&mut self, fill: fn(&mut [u8]) -> bool) {
-        self.hub.settings.port.entropy = Some(fill);
+        self.cx.hub.settings.port.entropy = Some(fill);
     }
 
     /// Defines the initial users from `user` directives.
     pub fn define_users<'a>(&mut self, lines: impl IntoIterator<Item = &'a str>) -> Result<(), String> {
-        self.hub.auth.acl.define(lines)
+        self.cx.hub.auth.acl.define(lines)
     }
 
     pub fn load_users(&mut self, text: &str, file: &str) -> Result<(), String> {
-        self.hub.auth.acl.has_file = true;
-        self.hub.auth.acl.load(text, file)
+        self.cx.hub.auth.acl.has_file = true;
+        self.cx.hub.auth.acl.load(text, file)
     }
 
     /// Completes an ACL LOAD or ACL SAVE after the I/O layer has accessed the file.
     pub fn acl_file_done(&mut self, session: SessionId, order: &Order, result: Result<String, String>) {
-        let reply = match self.hub.acl_file_done(order, result) {
+        let reply = match self.cx.hub.acl_file_done(order, result) {
             Ok(()) => Bytes::from_static(b"+OK\r\n"),
             Err(reason) => Bytes::from(format!("-{}\r\n", reason.replace(['\r', '\n'], " "))),
         };

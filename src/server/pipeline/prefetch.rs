@@ -25,14 +25,14 @@ impl Server {
         let left = batch.len() - next;
         if next.is_multiple_of(AHEAD_MAX) && left >= PIPELINE_MIN {
             let word = |request, word| batch.word(next + request, word, buffer);
-            self.keyspace.look_ahead(db, left.min(AHEAD_MAX), word);
+            self.cx.keyspace.look_ahead(db, left.min(AHEAD_MAX), word);
         }
     }
 
     /// Prefetches the memory that the first request in each of `inputs` is likely to need. The inputs may be
     /// arbitrary bytes. All are assumed to use the database of session `first`.
     pub fn look_ahead(&self, first: SessionId, inputs: &[&[u8]]) {
-        let Some(session) = self.hub.session(first) else { return };
+        let Some(session) = self.cx.hub.session(first) else { return };
         let mut requests = [[None; PREFETCH_ARGS]; AHEAD_MAX];
         let mut count = 0;
         for input in inputs.iter().take(AHEAD_MAX) {
@@ -44,6 +44,6 @@ impl Server {
                 count += 1;
             }
         }
-        self.keyspace.look_ahead(session.db, count, |request, word| *requests.get(request)?.get(word)?);
+        self.cx.keyspace.look_ahead(session.db, count, |request, word| *requests.get(request)?.get(word)?);
     }
 }

@@ -29,8 +29,8 @@ pub struct Propagation {
 impl Server {
     /// Applies the effects of the command `argv` that just ran in `db`.
     pub(crate) fn apply_effects(&mut self, db: usize, argv: &[&[u8]]) {
-        self.stats.keyspace_hits += self.effects.keyspace_hits;
-        self.stats.keyspace_misses += self.effects.keyspace_misses;
+        self.cx.metrics.stats.keyspace_hits += self.effects.keyspace_hits;
+        self.cx.metrics.stats.keyspace_misses += self.effects.keyspace_misses;
         let has_expired = !self.effects.expired.is_empty() || !self.effects.expired_fields.is_empty();
         if self.effects.dirty == 0 && !has_expired && self.effects.notes.is_empty() {
             self.effects.clear();
@@ -38,7 +38,7 @@ impl Server {
         }
         let mut effects = std::mem::take(&mut self.effects);
         for (db, key) in &effects.expired {
-            self.stats.expired_keys += 1;
+            self.cx.metrics.stats.expired_keys += 1;
             self.feed(*db, &[b"DEL", key]);
             self.touch(*db, key);
             self.notify(notify::EXPIRED, "expired", *db, key);
@@ -46,7 +46,7 @@ impl Server {
         effects.expired_fields.iter().for_each(|expired| self.report_expired_fields(expired));
         if effects.dirty > 0 {
             self.propagation.writes += 1;
-            self.stats.dirty += effects.dirty;
+            self.cx.metrics.stats.dirty += effects.dirty;
             self.feed_effects(db, argv, &effects);
         }
         if effects.flushed {
@@ -62,7 +62,7 @@ impl Server {
     /// Counts, propagates and signals the removal of expired hash fields.
     pub(crate) fn report_expired_fields(&mut self, expired: &ExpiredFields) {
         let (db, key) = (expired.db, &*expired.key);
-        self.stats.expired_fields += expired.names.len() as u64;
+        self.cx.metrics.stats.expired_fields += expired.names.len() as u64;
         let names = expired.names.iter().map(|name| name.as_slice());
         let argv: Argv<'_> = [b"HDEL".as_slice(), key].into_iter().chain(names).collect();
         self.feed(db, &argv);
@@ -98,20 +98,20 @@ impl Server {
     pub(crate) fn touch(&mut self, db: usize, key: &[u8]) {
         self.transactions.touch(db, key);
         self.blocking.signal(db, key);
-        if self.hub.tracking.is_on() {
-            self.hub.key_changed(key);
+        if self.cx.hub.tracking.is_on() {
+            self.cx.hub.key_changed(key);
         }
     }
 
     /// Signals that these databases were replaced entirely (FLUSHALL, SWAPDB or a full resync).
     pub(crate) fn touch_databases(&mut self, databases: &[usize]) {
-        let keyspace = &self.keyspace;
+        let keyspace = &self.cx.keyspace;
         self.transactions.touch_replaced(databases, |db, key, at_ms| {
             keyspace.entry(db, key).is_some_and(|entry| !entry.is_expired(at_ms))
         });
         self.blocking.signal_all();
-        if self.hub.tracking.is_on() {
-            self.hub.all_keys_changed();
+        if self.cx.hub.tracking.is_on() {
+            self.cx.hub.all_keys_changed();
         }
     }
 
@@ -133,7 +133,7 @@ impl Server {
     }
 
     pub(crate) fn feed_log(&mut self, db: usize, argv: &[&[u8]]) {
-        self.aof.feed(db, argv, self.propagation.in_exec);
+        self.persistence.aof.feed(db, argv, self.propagation.in_exec);
     }
 
     /// Propagates one command to replicas only, such as a command that changes no data.
@@ -163,7 +163,7 @@ impl Server {
 
     pub(crate) fn end_exec(&mut self, db: usize) {
         self.propagation.in_exec = false;
-        self.aof.end_exec();
+        self.persistence.aof.end_exec();
         if std::mem::take(&mut self.propagation.multi_written) {
             self.replication.feed(db, &[b"EXEC"]);
         }

@@ -50,14 +50,14 @@ impl Server {
     pub(crate) fn original_command_name(&self, given: &str) -> Option<String> {
         let (container, form) =
             given.split_once('|').map_or((given, None), |(name, form)| (name, Some(form)));
-        let own = self.renames.resolve(&self.table, container.as_bytes())?;
+        let own = self.renames.resolve(&self.cx.table, container.as_bytes())?;
         Some(form.map_or_else(|| own.to_owned(), |form| format!("{own}|{form}")))
     }
 
     /// Applies the `rename-command` directives in order. Call it once, before serving clients.
     pub fn rename_commands(&mut self) -> Result<(), String> {
-        for (old, new) in &self.config.stock.renames {
-            self.renames.add(&self.table, old, new).map_err(|why| format!("rename-command: {why}"))?;
+        for (old, new) in &self.cx.config.stock.renames {
+            self.renames.add(&self.cx.table, old, new).map_err(|why| format!("rename-command: {why}"))?;
         }
         Ok(())
     }

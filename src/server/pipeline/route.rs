@@ -70,7 +70,7 @@ impl Server {
         id: CommandId,
         argv: &[&[u8]],
     ) -> Result<(), Rejection> {
-        let entry = self.table.entry(id);
+        let entry = self.cx.table.entry(id);
         let has_one_key =
             entry.spec.keys == KEY_1 && entry.command.key_specs.len() == 1 && entry.spec.name != "move";
         if !(has_one_key && self.serves_slot_fully(key_slot(argv[1]))) {
@@ -98,14 +98,14 @@ impl Server {
         id: CommandId,
         argv: &[&[u8]],
     ) -> Result<bool, CommandError> {
-        let entry = self.table.entry(id);
+        let entry = self.cx.table.entry(id);
         let name = entry.spec.name;
         let mut demand = Demand::default();
         let is_exec = session.multi.is_some() && name == "exec";
         if is_exec {
             for (command, args) in self.transactions.queued(session.id) {
                 let argv: Argv<'_> = args.iter().map(|arg| &**arg).collect();
-                demand.add(self.table.entry(command), &argv)?;
+                demand.add(self.cx.table.entry(command), &argv)?;
             }
         } else {
             demand.add(entry, argv)?;
@@ -156,7 +156,7 @@ impl Server {
         has_written: bool,
     ) -> Result<Option<Slot>, CommandError> {
         let mut demand = Demand::default();
-        demand.add(self.table.entry(id), argv).map_err(|_| NON_LOCAL_KEY)?;
+        demand.add(self.cx.table.entry(id), argv).map_err(|_| NON_LOCAL_KEY)?;
         // A script that has written must finish even if the role has changed meanwhile.
         let is_served = |slot| match has_written {
             true => self.is_local_slot(slot),
@@ -176,7 +176,7 @@ impl Server {
 
     /// Runs just before a command executes. As in Redis, MULTI queues a command that fails these checks.
     pub(super) fn check_cluster_rules(&mut self, id: CommandId, argv: &[&[u8]]) -> Result<(), CommandError> {
-        let entry = self.table.entry(id);
+        let entry = self.cx.table.entry(id);
         if entry.spec.has(RUNS_SCRIPT) {
             self.cluster.script_slot = entry.command.key_positions(argv).next().map(|at| key_slot(argv[at]));
             return Ok(());

@@ -158,13 +158,13 @@ impl Server {
         argv: &[&[u8]],
         out: &mut Writer<'_>,
     ) {
-        let spec = self.table.entry(command).spec;
+        let spec = self.cx.table.entry(command).spec;
         if spec.has(NO_MULTI) {
             self.transactions.fail(session.id);
             out.error("ERR Command not allowed inside a transaction");
             return;
         }
-        let bytes_max = usize::try_from(self.config.query_buffer_bytes_max).unwrap_or(usize::MAX);
+        let bytes_max = usize::try_from(self.cx.config.query_buffer_bytes_max).unwrap_or(usize::MAX);
         let flags = self.flags_of_request(&spec, argv);
         let transaction = self.transactions.by_session.entry(session.id).or_default();
         if transaction.failed {
@@ -188,7 +188,7 @@ impl Server {
         session.multi = Some(transaction.queue.len());
         session.multi_bytes = transaction.bytes;
         if spec.name == "select" {
-            session.queued_db = self.hub.db_context(session).parse(argv[1]).or(session.queued_db);
+            session.queued_db = self.cx.hub.db_context(session).parse(argv[1]).or(session.queued_db);
         }
         out.simple("QUEUED");
     }
@@ -297,7 +297,7 @@ impl Server {
         let mut lap = clock();
         loop {
             let may_write = |queued: &Queued| {
-                self.table.entry(queued.command).spec.has(WRITE | MAY_REPLICATE | RUNS_SCRIPT)
+                self.cx.table.entry(queued.command).spec.has(WRITE | MAY_REPLICATE | RUNS_SCRIPT)
             };
             if self.has_deferred_master() && !rest.queue.iter().rev().any(may_write) {
                 self.follow_deferred_master(now);
@@ -318,7 +318,7 @@ impl Server {
             let end = clock();
             let (request_bytes, reply_bytes) = (encoded_len(&argv), out.len() - reply_start);
             let call = Call { command, took: end.since(lap), request_bytes, reply_bytes };
-            self.record_client_call(now, session, call, &argv);
+            self.cx.recorder().record_client_call(now, session, call, &argv);
             lap = end;
             if self.scripting.is_busy() {
                 rest.replies = out.since(mark).to_vec();
@@ -343,7 +343,7 @@ fn watch(server: &mut Server, session: &mut Session, now: Now, argv: &[&[u8]], o
     for &key in &argv[1..] {
         // An already expired key counts as missing, so that only a later change aborts the transaction.
         server.drop_if_expired(now, session.db, key);
-        let entry = server.keyspace.entry(session.db, key);
+        let entry = server.cx.keyspace.entry(session.db, key);
         let existed = entry.is_some_and(|entry| !entry.is_expired(now.wall.as_millis()));
         let watching =
             server.transactions.watch(session.id, (session.db, key.into()), existed, now.wall.as_millis());

@@ -80,7 +80,7 @@ impl Server {
             self.log_policy_changed();
         }
         let consumed = batch.bytes_of(progress.done);
-        self.stats.replication_input_bytes += consumed as u64;
+        self.cx.metrics.stats.replication_input_bytes += consumed as u64;
         self.replication.stream.repeat(&buffer[..consumed]);
         if self.propagation.writes != wrote_before {
             self.replication.stream.has_written();
@@ -135,7 +135,8 @@ impl Server {
                     self.resolve_replicated_command(&batch.argv(index, buffer))?;
                 }
             }
-            let (checkpoint, writes, db) = (self.aof.checkpoint(), self.propagation.writes, session.db);
+            let (checkpoint, writes, db) =
+                (self.persistence.aof.checkpoint(), self.propagation.writes, session.db);
             for index in progress.done..end {
                 self.prefetch_batch(session.db, batch, index, buffer);
                 let argv = batch.argv(index, buffer);
@@ -143,11 +144,11 @@ impl Server {
                     Ok(None) => {}
                     Ok(Some(command)) => {
                         let done_at = clock();
-                        self.record_call(now, session, command, done_at.since(lap), &argv);
+                        self.cx.recorder().record_call(now, session, command, done_at.since(lap), &argv);
                         lap = done_at;
                     }
                     Err(fault) => {
-                        self.aof.roll_back(checkpoint);
+                        self.persistence.aof.roll_back(checkpoint);
                         self.end_exec(session.db);
                         session.db = db;
                         progress.is_partial = self.propagation.writes != writes;
@@ -170,11 +171,11 @@ impl Server {
             return Ok(None);
         }
         let unknown = || LinkFault::UnknownCommand(command_name(name));
-        let id = self.table.find(name).ok_or_else(|| {
+        let id = self.cx.table.find(name).ok_or_else(|| {
             UnsupportedWrite::parse(argv)
                 .map_or_else(unknown, |write| LinkFault::UnsupportedType(write.into()))
         })?;
-        let entry = self.table.entry(id);
+        let entry = self.cx.table.entry(id);
         // Handlers rely on the arity check, and the master's commands bypass client dispatch.
         if !entry.spec.arity.accepts(argv.len()) {
             return Err(LinkFault::CommandFailed {
@@ -191,7 +192,7 @@ impl Server {
                 Err(unknown())
             }
             _ => {
-                find_databases(&self.keyspace, entry.spec.name, argv)?;
+                find_databases(&self.cx.keyspace, entry.spec.name, argv)?;
                 Ok(Some(id))
             }
         }
@@ -226,9 +227,9 @@ impl Server {
             } else if let Some(record) = ClusterRecord::parse(argv) {
                 self.apply_cluster_record(now, record);
             }
-            let id = self.table.find(name);
-            if let Some(id) = id.filter(|_| !self.monitors.is_empty()) {
-                self.show_command(now, session, id, argv);
+            let id = self.cx.table.find(name);
+            if let Some(id) = id.filter(|_| self.cx.metrics.has_monitors()) {
+                self.cx.recorder().show_command(now, session, id, argv);
             }
             return Ok(id);
         };
@@ -247,7 +248,7 @@ impl Server {
     /// Checks a command that returned an error or changed nothing. Fails unless the same outcome is expected
     /// on the master.
     fn check_outcome(&self, id: CommandId, reply: &[u8], wrote: bool) -> Result<(), LinkFault> {
-        let command = self.table.entry(id).spec.name;
+        let command = self.cx.table.entry(id).spec.name;
         let is_script = matches!(command, "eval" | "evalsha" | "fcall");
         let reason = match reply.strip_prefix(b"-") {
             // This applies even if the script caught the error with `redis.pcall`.
@@ -298,7 +299,7 @@ mod tests {
                        *2\r\n$6\r\nBF.ADD\r\n$1\r\nf\r\n*1\r\n$4\r\nEXEC\r\n";
         let fault = server.link_stream(now, generation, stream).unwrap_err();
         assert!(fault.to_string().contains("'BF.ADD', which writes a module value"), "{fault}");
-        assert_eq!(server.keyspace.total_len(), 0);
+        assert_eq!(server.cx.keyspace.total_len(), 0);
     }
 
     #[test]
@@ -310,7 +311,7 @@ mod tests {
         let mut stream = |lines: &[&str]| {
             let mut bytes = Vec::new();
             lines.iter().for_each(|line| encode::command(&mut bytes, &line.split(' ').collect::<Vec<_>>()));
-            server.link_stream(now, generation, &bytes).map(|_| server.keyspace.total_len())
+            server.link_stream(now, generation, &bytes).map(|_| server.cx.keyspace.total_len())
         };
         assert_eq!(stream(&["SELECT 19", "SET a 1", "COPY a b DB 18", "SWAPDB 18 19"]), Ok(2));
         for line in ["SELECT 20", "MOVE a 20", "SWAPDB 0 20", "COPY a c REPLACE DB 20"] {
@@ -339,6 +340,6 @@ mod tests {
             buffer.drain(..applied.consumed);
         }
         assert!(buffer.is_empty());
-        assert_eq!(server.keyspace.total_len(), 1);
+        assert_eq!(server.cx.keyspace.total_len(), 1);
     }
 }

@@ -45,7 +45,7 @@ fn exchange_groups(
     let has_same_name = own.as_ref().is_some_and(|own| own.name == theirs.name);
     // Remembered even if it conflicts, so that a PSYNC on this connection is refused too.
     replica.group = Some(theirs);
-    replica.is_self = option(b"vedette-run-id").is_some_and(|id| id == server.run_id.as_str());
+    replica.is_self = option(b"vedette-run-id").is_some_and(|id| id == server.cx.run_id.as_str());
     if let Err(refusal) = replica.check_group(own.as_ref()) {
         let address = replica.address.clone();
         if has_same_name && address.port != 0 {
@@ -108,7 +108,7 @@ fn replconf(
                     replication.replicas.synced(session.id, synced);
                 }
                 replication.refresh_gate();
-                if server.gate.is_vouched(now.mono) {
+                if server.cx.gate.is_vouched(now.mono) {
                     replication.replicas.confirm_under_lease(session.id);
                 }
                 server.update_commits(now);
@@ -221,7 +221,7 @@ fn replicaof(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out
     if argv[1].eq_ignore_ascii_case(b"no") && argv[2].eq_ignore_ascii_case(b"one") {
         server.replication.deferred_master = None;
         if server.replication.is_replica() {
-            server.actions.push(Action::ForgetReleasedRole);
+            server.cx.actions.push(Action::ForgetReleasedRole);
         }
         server.promote(now);
         out.ok();
@@ -252,7 +252,7 @@ impl Server {
     pub(crate) fn follow_deferred_master(&mut self, now: Now) {
         // Sentinels may have taken over while a script of the transaction was suspended.
         if let Some(master) = self.replication.deferred_master.take().filter(|_| !self.is_supervised()) {
-            self.actions.push(Action::ForgetReleasedRole);
+            self.cx.actions.push(Action::ForgetReleasedRole);
             self.replication.follows_configured_master = false;
             self.become_replica(now, master, false);
         }
@@ -282,7 +282,7 @@ fn wait(server: &mut Server, session: &mut Session, now: Now, argv: &[&[u8]], ou
     let deadline = (timeout > 0).then(|| now.mono + Duration::from_millis(timeout));
     server.replication.waits.add(session.id, offset, needed, deadline);
     server.replication.getack_wanted = true;
-    server.block(session);
+    server.cx.block(session);
     Ok(())
 }
 
@@ -303,7 +303,7 @@ impl Server {
         let done = waits.take_done(now.mono, |offset| self.replication.count_acknowledged(offset));
         self.replication.waits = waits;
         for (session, count) in done {
-            self.unblock(session, Bytes::from(format!(":{count}\r\n")), None);
+            self.cx.unblock(session, Bytes::from(format!(":{count}\r\n")), None);
         }
     }
 
@@ -333,7 +333,7 @@ impl Server {
         let peer = peer_address(session);
         let own_epoch = self.replication.supervision.epoch;
         self.replication.flush(now);
-        let fresh_id = ReplId::random(&mut self.rng);
+        let fresh_id = ReplId::random(&mut self.cx.rng);
         self.replication.stream.activate(|| fresh_id);
         let Settings { limit, .. } = self.replication.settings;
         let replica = self.replication.replicas.entry(session.id, &session.outbox, peer, now.mono);
@@ -376,7 +376,7 @@ impl Server {
         replica.heard_at = now.mono;
         replica.is_of_old = wanted.is_none();
         if let Some(holds) = without_keys {
-            self.stats.sync_full += 1;
+            self.cx.metrics.stats.sync_full += 1;
             self.serve_keyless_snapshot(session.id, holds, now);
             return Ok(());
         }
@@ -390,9 +390,9 @@ impl Server {
                 bytes.extend_from_slice(&missed);
                 replica.go_online(&limit);
                 replica.send(Bytes::from(bytes), &limit);
-                self.stats.sync_partial_ok += 1;
+                self.cx.metrics.stats.sync_partial_ok += 1;
                 self.repeat_slots_record();
-                self.log(
+                self.cx.log(
                     Level::Info,
                     format!("replica {address}: partial resynchronization accepted, sending {count} bytes"),
                 );
@@ -400,10 +400,11 @@ impl Server {
             Resume::Full => {
                 replica.phase = Phase::WaitingImage;
                 replica.asked_at = now.mono;
-                self.stats.sync_full += 1;
+                self.cx.metrics.stats.sync_full += 1;
                 // A first sync has no replication ID, so it is not a failed partial resync.
-                self.stats.sync_partial_err += u64::from(wanted.is_some_and(|(replid, _)| replid != "?"));
-                self.log(Level::Info, format!("replica {address}: full resynchronization requested"));
+                self.cx.metrics.stats.sync_partial_err +=
+                    u64::from(wanted.is_some_and(|(replid, _)| replid != "?"));
+                self.cx.log(Level::Info, format!("replica {address}: full resynchronization requested"));
                 self.advance_full_sync(now);
             }
         }

@@ -95,18 +95,18 @@ impl Server {
                 report.file = name("resp");
                 Content::Commands(kept)
             }
-            None if self.aof.is_on() => {
+            None if self.persistence.aof.is_on() => {
                 report.commands = None;
                 report.file = name("aof");
                 Content::Log
             }
-            None if self.stats.dirty == 0 => {
+            None if self.cx.metrics.stats.dirty == 0 => {
                 report.commands = None;
                 report.file = name("rdb");
                 Content::Snapshot
             }
             None => {
-                self.log(
+                self.cx.log(
                     Level::Error,
                     format!(
                         "{} bytes that only this server has are in neither the backlog nor a snapshot and \
@@ -118,7 +118,7 @@ impl Server {
                 return;
             }
         };
-        self.actions.push(Action::KeepDivergent { report, content });
+        self.cx.actions.push(Action::KeepDivergent { report, content });
     }
 
     /// Keeps the data files before a full sync from the given position replaces data that no sentinel has compared
@@ -131,23 +131,23 @@ impl Server {
             .diverged
             .as_ref()
             .is_some_and(|kept| kept.fork.history == *history && !kept.file.is_empty());
-        let is_at_risk = replication.follows_configured_master && self.config.require_supervision;
-        if !is_at_risk || is_behind || is_compared || self.keyspace.is_empty() {
+        let is_at_risk = replication.follows_configured_master && self.cx.config.require_supervision;
+        if !is_at_risk || is_behind || is_compared || self.cx.keyspace.is_empty() {
             return;
         }
         let (content, extension) =
-            if self.aof.is_on() { (Content::Log, "aof") } else { (Content::Snapshot, "rdb") };
+            if self.persistence.aof.is_on() { (Content::Log, "aof") } else { (Content::Snapshot, "rdb") };
         let fork = Fork { history: history.clone(), offset: 0 };
         let file = file_name(&fork, to, extension);
-        let keys = self.keyspace.total_len();
-        self.log(
+        let keys = self.cx.keyspace.total_len();
+        self.cx.log(
             Level::Warning,
             format!(
                 "a full sync replaces {keys} keys that the master may lack; keeping the saved data as {file}"
             ),
         );
         let report = Diverged { fork, to, commands: None, bytes: to, file };
-        self.actions.push(Action::KeepDivergent { report, content });
+        self.cx.actions.push(Action::KeepDivergent { report, content });
     }
 
     /// The file is on disk, or could not be written.
@@ -155,12 +155,12 @@ impl Server {
         // Data without a replication offset has no known size.
         let size = if report.bytes > 0 { format!("{} bytes of ", report.bytes) } else { String::new() };
         match result {
-            Ok(()) => self.log(
+            Ok(()) => self.cx.log(
                 Level::Warning,
                 format!("{size}writes that only this server has are kept in {}", report.file),
             ),
             Err(why) => {
-                self.log(Level::Error, format!("{size}writes that only this server has are lost: {why}"));
+                self.cx.log(Level::Error, format!("{size}writes that only this server has are lost: {why}"));
                 report.file.clear();
             }
         }

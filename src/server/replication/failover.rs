@@ -151,12 +151,12 @@ fn failover(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out:
         return Err("ERR FAILOVER is not valid when server is a replica.".into());
     }
     running.check(&server.replication.replicas)?;
-    server.hub.pause(now.mono + PAUSE_MAX, true);
+    server.cx.hub.pause(now.mono + PAUSE_MAX, true);
     server.replication.failover = Failover(Some(running));
     // This GETACK is the last addition to the stream until the failover ends.
     server.replication.want_acknowledgements();
     server.blocking.stirred = true;
-    server.log(Level::Warning, "failover: writes are paused until a replica has caught up");
+    server.cx.log(Level::Warning, "failover: writes are paused until a replica has caught up");
     out.ok();
     Ok(())
 }
@@ -164,8 +164,8 @@ fn failover(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out:
 impl Server {
     /// Whether the stream must not grow, because of a FAILOVER or a shutdown in progress.
     pub(crate) fn stream_is_held(&self) -> bool {
-        self.admin.snapshot.is_ending()
-            || self.admin.ending.is_waiting()
+        self.persistence.snapshot.is_ending()
+            || self.shutdown.is_waiting()
             || self.replication.failover.is_running()
     }
 
@@ -182,7 +182,7 @@ impl Server {
             None if !late => return,
             None => match running.target.clone().filter(|_| running.force) {
                 Some(target) => {
-                    self.log(Level::Warning, "failover: timeout expired, forcing the failover");
+                    self.cx.log(Level::Warning, "failover: timeout expired, forcing the failover");
                     target
                 }
                 None => return self.abort_failover("no replica caught up in time"),
@@ -191,32 +191,32 @@ impl Server {
         if let Some(running) = &mut self.replication.failover.0 {
             running.is_promoting = true;
         }
-        self.log(Level::Warning, format!("failover: asking {target} to take over at offset {offset}"));
+        self.cx.log(Level::Warning, format!("failover: asking {target} to take over at offset {offset}"));
         self.become_replica(now, target, false);
     }
 
     fn abort_failover(&mut self, why: &str) {
         let Some(running) = self.replication.failover.0.take() else { return };
-        self.log(Level::Warning, format!("failover aborted: {why}"));
+        self.cx.log(Level::Warning, format!("failover aborted: {why}"));
         if running.is_promoting {
             self.become_master();
         }
-        self.hub.end_pause(None);
+        self.cx.hub.end_pause(None);
     }
 
     /// Cancels a `FAILOVER` that began before supervision, because only sentinels may change the role now.
     pub(crate) fn cancel_failover(&mut self) {
         if self.replication.failover.0.take().is_some() {
-            self.log(Level::Warning, "FAILOVER is cancelled: this server is supervised now");
-            self.hub.end_pause(None);
+            self.cx.log(Level::Warning, "FAILOVER is cancelled: this server is supervised now");
+            self.cx.hub.end_pause(None);
         }
     }
 
     /// Ends a FAILOVER once the link to the new master is up, or this server no longer controls its role.
     pub(crate) fn end_failover(&mut self) {
         if self.replication.failover.0.take().is_some() {
-            self.log(Level::Warning, "failover: finished, this server is now a replica");
-            self.hub.end_pause(None);
+            self.cx.log(Level::Warning, "failover: finished, this server is now a replica");
+            self.cx.hub.end_pause(None);
         }
     }
 
@@ -244,7 +244,7 @@ impl Server {
         if replid != self.replication.stream.replid().as_str() || !self.replication.synced {
             return Err("ERR PSYNC FAILOVER replid must match my replid.".into());
         }
-        self.log(Level::Warning, "failover: this replica was asked to take over by its master");
+        self.cx.log(Level::Warning, "failover: this replica was asked to take over by its master");
         self.become_master();
         Ok(())
     }

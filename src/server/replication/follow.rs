@@ -46,12 +46,12 @@ impl Server {
     /// `None` for a server that has never been supervised.
     pub fn link_membership(&self) -> Option<Membership> {
         let group = self.replication.supervision.identity()?;
-        Some(Membership { group, run_id: self.run_id.clone() })
+        Some(Membership { group, run_id: self.cx.run_id.clone() })
     }
 
     /// Parameters for the link task's next attempt, or `None` if the task must stop.
     pub fn link_terms(&mut self, generation: u64) -> Option<HandshakeParams> {
-        let config = &self.config;
+        let config = &self.cx.config;
         let announce_port = config.announced_port();
         let (user, password) = (config.masteruser.clone(), config.masterauth.clone());
         let announce_ip = config.replica_announce_ip.clone();
@@ -104,7 +104,7 @@ impl Server {
                 LinkPhase::Sync { received, .. } => received,
                 _ => 0,
             };
-            self.stats.replication_input_bytes += received.saturating_sub(before);
+            self.cx.metrics.stats.replication_input_bytes += received.saturating_sub(before);
         }
         upstream.phase = phase;
         upstream.last_io = Some(now.mono);
@@ -149,7 +149,7 @@ impl Server {
         if !known {
             upstream.last_logged = Some((why.to_owned(), now.mono));
         }
-        self.log(if known { Level::Debug } else { Level::Warning }, message);
+        self.cx.log(if known { Level::Debug } else { Level::Warning }, message);
         Ok(())
     }
 
@@ -174,13 +174,13 @@ impl Server {
             // The data matches no offset of the master's stream. Dropping the replication ID ensures that no
             // snapshot or AOF records a position and no partial resync starts from here, even after a
             // promotion.
-            replication.stream.forget(ReplId::random(&mut self.rng));
+            replication.stream.forget(ReplId::random(&mut self.cx.rng));
             replication.synced = false;
         }
         let reason = one_line(&fault.to_string()).into_owned();
         let is_new = replication.recovery.command_failed(now.mono, reason.clone(), is_partial);
         match fault {
-            LinkFault::UnsupportedType(write) if !self.config.stock.hides_user_data => {
+            LinkFault::UnsupportedType(write) if !self.cx.config.stock.hides_user_data => {
                 self.log_apply_error(is_new, &format!("{reason}; the key is '{}'", write.key));
             }
             _ => self.log_apply_error(is_new, &reason),
@@ -190,7 +190,7 @@ impl Server {
     /// The snapshot of a full sync could not be decoded.
     pub(crate) fn link_snapshot_failed(&mut self, now: Now, generation: u64, error: &RdbError) {
         if self.replication.current(generation).is_ok() {
-            let logged = error.clone().hiding_key(self.config.stock.hides_user_data);
+            let logged = error.clone().hiding_key(self.cx.config.stock.hides_user_data);
             self.reject_snapshot(now, describe_snapshot(error), &describe_snapshot_with_key(&logged));
         }
     }
@@ -206,7 +206,7 @@ impl Server {
     fn log_apply_error(&mut self, is_new: bool, reason: &str) {
         let seconds = self.replication.recovery.backoff().as_secs();
         let message = format!("replication stopped: {reason}; the next attempt is in {seconds} s");
-        self.log(if is_new { Level::Error } else { Level::Debug }, message);
+        self.cx.log(if is_new { Level::Error } else { Level::Debug }, message);
     }
 
     /// Installs the keys and function libraries of a full sync, or nothing if any part of it cannot be used.
@@ -220,7 +220,7 @@ impl Server {
     ) -> Result<(), LinkFault> {
         self.replication.current(generation)?;
         let stream_db = snapshot.position.as_ref().map_or(0, |position| position.stream_db);
-        if let Err(missing) = self.keyspace.database(stream_db as u64) {
+        if let Err(missing) = self.cx.keyspace.database(stream_db as u64) {
             return Err(self.reject_snapshot(now, missing.to_string(), &missing.to_string()));
         }
         let functions = self.load_all_functions(&snapshot.functions).map_err(|why| {
@@ -253,7 +253,7 @@ impl Server {
             self.replication.replicas.close_where(|_| true);
         }
         self.link_is_up(now, generation)?;
-        self.log(Level::Info, "partial resynchronization accepted by the master");
+        self.cx.log(Level::Info, "partial resynchronization accepted by the master");
         Ok(())
     }
 
@@ -269,12 +269,12 @@ impl Server {
     ) -> Result<(), LinkFault> {
         let upstream = self.replication.current(generation)?;
         // The stream may continue in this database without a SELECT.
-        upstream.select(self.keyspace.database(stream_db as u64)?);
+        upstream.select(self.cx.keyspace.database(stream_db as u64)?);
         self.replication.replicas.close_where(|_| true);
         self.abort_full_sync();
         self.interrupt_verify("a full sync replaced the data set");
         self.keep_unsupervised_data(&replid, offset);
-        self.keyspace.replace_data(data);
+        self.cx.keyspace.replace_data(data);
         self.replication.stream.adopt(replid, offset);
         self.replication.synced = true;
         if self.replication.holds_modified_data() {
@@ -282,9 +282,10 @@ impl Server {
         }
         // The AOF on disk describes the old data set.
         self.invalidate_aof(now);
-        self.touch_databases(&Vec::from_iter(0..self.keyspace.databases()));
+        self.touch_databases(&Vec::from_iter(0..self.cx.keyspace.databases()));
         self.link_is_up(now, generation)?;
-        self.log(Level::Info, format!("full resynchronization done: {} keys", self.keyspace.total_len()));
+        self.cx
+            .log(Level::Info, format!("full resynchronization done: {} keys", self.cx.keyspace.total_len()));
         Ok(())
     }
 
@@ -300,7 +301,7 @@ impl Server {
         upstream.last_logged = None;
         upstream.last_io = Some(now.mono);
         let peer = upstream.session.peer;
-        self.hub.open_master_link(peer, now.mono);
+        self.cx.hub.open_master_link(peer, now.mono);
         Ok(())
     }
 

@@ -36,8 +36,8 @@ impl Server {
     fn is_urgent(&self, image: &SyncSnapshot) -> bool {
         Pacer::is_sync_urgent(&SyncProgress {
             snapshot_bytes: image.produced_bytes(),
-            keys_written: self.keyspace.snapshot_written() as u64,
-            keys_total: self.keyspace.total_len() as u64,
+            keys_written: self.cx.keyspace.snapshot_written() as u64,
+            keys_total: self.cx.keyspace.total_len() as u64,
             buffered_bytes: self.replication.stream.offset().saturating_sub(image.offset),
             buffer_limit: self.replication.settings.limit.bytes_max() as u64,
         })
@@ -55,7 +55,7 @@ impl Server {
         if !self.replication.pacer.take_sync_tick(now.mono) {
             return;
         }
-        if self.admin.snapshot.is_ending() {
+        if self.persistence.snapshot.is_ending() {
             // The server is shutting down and could not finish the sync.
             return;
         }
@@ -83,9 +83,9 @@ impl Server {
         } else if !image.is_complete() {
             self.replication.image = Some(image);
             self.abort_full_sync();
-            self.log(Level::Warning, "full sync aborted: no replica is receiving it");
+            self.cx.log(Level::Warning, "full sync aborted: no replica is receiving it");
         } else {
-            self.log(Level::Info, "full sync: snapshot sent");
+            self.cx.log(Level::Info, "full sync: snapshot sent");
         }
     }
 
@@ -105,15 +105,15 @@ impl Server {
             // A late replica waits for the next snapshot, because it would also need the stream since this
             // one started.
             Some(_) => {}
-            None if self.keyspace.is_snapshot_running() => {}
+            None if self.cx.keyspace.is_snapshot_running() => {}
             None => {
-                let needs = self.keyspace.format_needs();
+                let needs = self.cx.keyspace.format_needs();
                 let Some(dialect) = self.replication.replicas.next_dialect(needs) else { return };
                 let (position, created_s) = (self.replication.position(), now.wall.as_millis() / 1000);
                 let writer =
                     RdbWriter::with_dialect(dialect, self.sync_rdb_options(), position.as_ref(), created_s);
                 let writer = self.rdb_with_functions(writer);
-                self.keyspace.begin_snapshot(Box::new(writer));
+                self.cx.keyspace.begin_snapshot(Box::new(writer));
                 let mark = self.new_eof_mark();
                 let transit = self.replication.image_transit.clone();
                 let stream = &mut self.replication.stream;
@@ -125,7 +125,7 @@ impl Server {
                 self.replication.pacer.sync_started();
                 self.repeat_slots_record();
                 self.replication.replicas.join_snapshot(&Bytes::from(announce), &limit, needs, dialect);
-                self.log(
+                self.cx.log(
                     Level::Info,
                     format!("full sync begins at offset {}, in {dialect}", self.replication.stream.offset()),
                 );
@@ -140,12 +140,12 @@ impl Server {
         address: &Address,
         now: Now,
     ) -> Result<(), CommandError> {
-        let needs = self.keyspace.format_needs();
+        let needs = self.cx.keyspace.format_needs();
         let Err(refusal) = self.replication.replicas.check_full_sync(session, now.mono, needs) else {
             return Ok(());
         };
         if refusal.should_log {
-            self.log(Level::Warning, format!("replica {address}: full sync refused: {}", refusal.reason));
+            self.cx.log(Level::Warning, format!("replica {address}: full sync refused: {}", refusal.reason));
         }
         // Redis and Valkey log this code and retry a second later. After most others they try SYNC and then
         // reconnect without a pause.
@@ -160,7 +160,7 @@ impl Server {
 
     /// A random EOF mark for the snapshot.
     fn new_eof_mark(&mut self) -> [u8; MARK_BYTES] {
-        std::array::from_fn(|_| b"0123456789abcdef"[self.rng.usize(0..16)])
+        std::array::from_fn(|_| b"0123456789abcdef"[self.cx.rng.usize(0..16)])
     }
 
     /// A snapshot without keys needs no keyspace scan, so it is sent immediately.
@@ -189,14 +189,14 @@ impl Server {
     }
 
     fn produce_snapshot_slice(&mut self, image: &mut SyncSnapshot, size: SliceSize) {
-        let done = self.keyspace.step_snapshot(size);
-        let sink = self.keyspace.snapshot_sink().map(|sink| sink as &mut dyn Any);
+        let done = self.cx.keyspace.step_snapshot(size);
+        let sink = self.cx.keyspace.snapshot_sink().map(|sink| sink as &mut dyn Any);
         if let Some(writer) = sink.and_then(|sink| sink.downcast_mut::<RdbWriter>()) {
             image.push(writer.drain());
         }
         if done {
             let sink: Option<Box<dyn Any>> =
-                self.keyspace.take_snapshot_sink().map(|sink: Box<dyn SnapshotSink>| sink as Box<dyn Any>);
+                self.cx.keyspace.take_snapshot_sink().map(|sink: Box<dyn SnapshotSink>| sink as Box<dyn Any>);
             if let Some(writer) = sink.and_then(|sink| sink.downcast::<RdbWriter>().ok()) {
                 image.push(writer.finish());
             }
@@ -209,7 +209,7 @@ impl Server {
         if let Some(image) = self.replication.image.take()
             && !image.is_complete()
         {
-            self.keyspace.take_snapshot_sink();
+            self.cx.keyspace.take_snapshot_sink();
         }
         self.replication
             .replicas

@@ -41,8 +41,9 @@ impl Server {
                     "no write lease and no contact with {replica}, which may be the master now: disconnecting \
                      clients until the lease is renewed"
                 );
-                self.log(Level::Warning, message);
-                self.hub
+                self.cx.log(Level::Warning, message);
+                self.cx
+                    .hub
                     .close_where(|session| self.is_application(session) && self.waits_for_changes(session));
                 Isolation::Confirmed
             }
@@ -64,7 +65,7 @@ impl Server {
     fn is_application(&self, session: &Session) -> bool {
         session.class != Class::Replica
             && !self.replication.supervision.supervisors.contains(&session.id)
-            && !self.admin.ending.was_requested_by(session.id)
+            && !self.shutdown.was_requested_by(session.id)
             && !self.cluster.bus.is_link(session.id)
     }
 
@@ -72,12 +73,12 @@ impl Server {
     fn waits_for_changes(&self, session: &Session) -> bool {
         session.blocked
             || session.class == Class::PubSub
-            || (session.tracks && !self.config.allow_reads_when_down)
+            || (session.tracks && !self.cx.config.allow_reads_when_down)
     }
 
     /// Also closes the connection after the reply, because many clients look for the master only then.
     pub(crate) fn isolation_error(&self, session: &mut Session) -> CommandError {
         session.leaves |= self.is_application(session);
-        if self.config.cluster.enabled { CLUSTER_ERROR.into() } else { self.replication.lease_error() }
+        if self.cx.config.cluster.enabled { CLUSTER_ERROR.into() } else { self.replication.lease_error() }
     }
 }

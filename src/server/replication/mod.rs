@@ -476,7 +476,7 @@ impl Server {
                 replication.replicas.keep_waiting_alive(&limit);
             }
             for cut in replication.replicas.check_limits(now.mono, timeout, &limit) {
-                self.log(
+                self.cx.log(
                     super::Level::Warning,
                     format!("replica {} disconnected: it {}", cut.address, cut.why),
                 );
@@ -502,8 +502,10 @@ impl Server {
             replication.no_replicas_since = None;
         } else if now.mono.since(*replication.no_replicas_since.get_or_insert(now.mono)) >= ttl {
             replication.no_replicas_since = None;
-            replication.stream.forget(ReplId::random(&mut self.rng));
-            self.log(super::Level::Info, "replication backlog freed: no replicas for repl-backlog-ttl");
+            replication.stream.forget(ReplId::random(&mut self.cx.rng));
+            self.cx.log(super::Level::Info, "replication backlog freed: no replicas for repl-backlog-ttl");
         }
     }
 }
+
+pub(crate) type Replicator = Replication;

@@ -39,14 +39,14 @@ impl Server {
         let supervision = &self.replication.supervision;
         let mut peers = [supervision.peers.as_slice(), &supervision.known].concat();
         peers.retain(|peer| !peer.is_placeholder());
-        peers.extend(self.config.replicaof.clone().filter(|master| !peers.contains(master)));
+        peers.extend(self.cx.config.replicaof.clone().filter(|master| !peers.contains(master)));
         if peers.is_empty() || !matches!(self.replication.role, Role::Awaiting) {
             return;
         }
         self.replication.presence = Some(Presence { peers, logged: BTreeMap::new() });
         self.replication.generation += 1;
         let generation = self.replication.generation;
-        self.actions.push(Action::Follow { generation });
+        self.cx.actions.push(Action::Follow { generation });
     }
 
     /// The peers to announce this server to. Empty unless `generation` is that of the current presence link.
@@ -61,7 +61,7 @@ impl Server {
         let is_current = self.replication.generation == generation;
         let Some(presence) = self.replication.presence.as_mut().filter(|_| is_current) else { return };
         if presence.logged.insert(peer.clone(), why.to_owned()).as_deref() != Some(why) {
-            self.log(Level::Info, format!("waiting for a role; {peer} does not list this server: {why}"));
+            self.cx.log(Level::Info, format!("waiting for a role; {peer} does not list this server: {why}"));
         }
     }
 }

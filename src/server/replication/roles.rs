@@ -47,8 +47,8 @@ impl Server {
         self.replication.follows_configured_master = false;
         self.replication.synced = true;
         self.replication.recovery = Recovery::default();
-        self.hub.role = "master";
-        let replid = ReplId::random(&mut self.rng);
+        self.cx.hub.role = "master";
+        let replid = ReplId::random(&mut self.cx.rng);
         if self.replication.stream.is_active() || self.replication.holds_modified_data() {
             self.begin_history(replid);
         }
@@ -58,14 +58,14 @@ impl Server {
         self.replication.freshness.clear();
         self.replication.refresh_gate();
         let offset = self.replication.stream.offset();
-        self.log(Level::Warning, format!("this server is master now, from offset {offset} on"));
+        self.cx.log(Level::Warning, format!("this server is master now, from offset {offset} on"));
     }
 
     /// Starts replicating from `master`, reconnecting if it is already the master.
     pub(crate) fn become_replica(&mut self, now: Now, master: Address, stock: bool) {
         let supervised = self.replication.supervision.is_supervised();
         // A supervised server disconnects its clients instead, so that they ask the sentinels.
-        if !supervised && !self.config.cluster.enabled && self.replication.is_master() {
+        if !supervised && !self.cx.config.cluster.enabled && self.replication.is_master() {
             self.redirect_blocked(&master);
         }
         // Without sentinels, the new master may lack this server's last writes.
@@ -80,22 +80,22 @@ impl Server {
         if !self.replication.stream.is_active() {
             self.replication.synced = false;
         }
-        self.hub.role = "replica";
+        self.cx.hub.role = "replica";
         self.replication.recovery.follow(now.mono, &master, self.replication.supervision.epoch);
         let mut upstream = Upstream::new(master.clone(), stock, now.mono);
         // A partial resync does not repeat the SELECT.
         upstream.select(self.replication.restored_db);
         self.replication.role = Role::Replica(Box::new(upstream));
         let generation = self.replication.generation;
-        self.actions.push(Action::Follow { generation });
-        self.log(Level::Warning, format!("this server follows {master}"));
+        self.cx.actions.push(Action::Follow { generation });
+        self.cx.log(Level::Warning, format!("this server follows {master}"));
     }
 
     /// Enters the awaiting role: replicates from no master and acknowledges no writes.
     pub(crate) fn become_awaiting(&mut self, now: Now) {
         self.leave_master_role(now, true);
         self.stop_following();
-        self.hub.role = "replica";
+        self.cx.hub.role = "replica";
         self.replication.role = Role::Awaiting;
     }
 
@@ -103,12 +103,12 @@ impl Server {
         self.replication.master_durability = Durability::Async;
         if self.replication.presence.take().is_some() {
             self.replication.generation += 1;
-            self.actions.push(Action::Unfollow);
+            self.cx.actions.push(Action::Unfollow);
         }
         self.replication.generation += 1;
         if let Some(db) = self.replication.upstream().map(Upstream::db) {
             self.replication.restored_db = db;
-            self.actions.push(Action::Unfollow);
+            self.cx.actions.push(Action::Unfollow);
         }
     }
 
@@ -123,12 +123,12 @@ impl Server {
         self.end_exec_for_replicas();
         // Executed writes must reach the stream before it ends.
         self.replication.flush(now);
-        if self.config.cluster.enabled {
+        if self.cx.config.cluster.enabled {
             // Routing holds and redirects the clients from here on, so the pause of a switchover can end.
             self.cluster.demoted_at = Some(now.mono);
             self.end_acknowledgement_waits();
             if should_disconnect && !self.stream_is_held() {
-                self.hub.end_pause(None);
+                self.cx.hub.end_pause(None);
             }
         } else {
             self.unblock_all(should_disconnect);
@@ -139,7 +139,7 @@ impl Server {
         self.replication.replicas.finish();
         if should_disconnect {
             if is_planned {
-                self.gate.release_generation(self.commits.last_committed());
+                self.cx.gate.release_generation(self.commits.last_committed());
             }
             self.replication.silence();
             self.disconnect_clients(now);
@@ -159,9 +159,9 @@ impl Server {
             return;
         }
         self.replication.supervision.promoted_at = None;
-        if is_master && !self.config.cluster.enabled {
+        if is_master && !self.cx.config.cluster.enabled {
             let supervisors = &self.replication.supervision.supervisors;
-            self.hub.close_where(|session| {
+            self.cx.hub.close_where(|session| {
                 session.reads_replica && session.class == Class::Normal && !supervisors.contains(&session.id)
             });
         }
@@ -170,7 +170,7 @@ impl Server {
     /// Disconnects ordinary clients. In a planned switchover, where writes are paused, they stay until the
     /// new master is known. Cluster clients stay connected, because MOVED tells them more than a disconnect.
     pub(crate) fn disconnect_clients(&mut self, now: Now) {
-        if !self.config.cluster.enabled {
+        if !self.cx.config.cluster.enabled {
             self.close_client_connections(now.mono);
         }
     }
@@ -180,7 +180,7 @@ impl Server {
         let until = now + DISCONNECT_DELAY_MAX;
         // A client that sent SHUTDOWN stays connected, because it would interpret a disconnect as the process
         // having exited.
-        let ending = &self.admin.ending;
+        let ending = &self.shutdown;
         let is_client = |session: &Session| {
             session.class != Class::Replica
                 && !supervisors.contains(&session.id)
@@ -188,8 +188,8 @@ impl Server {
                 && !self.cluster.bus.is_link(session.id)
         };
         match self.replication.switched_over_at {
-            Some(_) => self.hub.disconnect_gracefully(until, is_client),
-            None => self.hub.send_away(until, is_client),
+            Some(_) => self.cx.hub.disconnect_gracefully(until, is_client),
+            None => self.cx.hub.send_away(until, is_client),
         }
     }
 
@@ -198,7 +198,7 @@ impl Server {
         if session.class == Class::Replica || self.replication.supervision.supervisors.contains(&session.id) {
             return false;
         }
-        let flags = self.table.find(argv[0]).map_or(0, |id| self.table.entry(id).spec.flags);
+        let flags = self.cx.table.find(argv[0]).map_or(0, |id| self.cx.table.entry(id).spec.flags);
         (flags | self.transactions.flags(session.id)) & (READONLY | WRITE | MAY_REPLICATE) != 0
     }
 
@@ -210,7 +210,7 @@ impl Server {
     /// Whether the client was probably sent here by a sentinel that did not yet know the new master. It would
     /// get READONLY errors forever.
     pub(crate) fn is_misdirected(&self, session: &Session) -> bool {
-        let demoted_at = self.replication.supervision.demoted_at.filter(|_| !self.config.cluster.enabled);
+        let demoted_at = self.replication.supervision.demoted_at.filter(|_| !self.cx.config.cluster.enabled);
         demoted_at.is_some_and(|at| session.created <= at + MISDIRECTED_CLIENT_WINDOW)
     }
 }

@@ -12,18 +12,18 @@ impl Server {
     pub(crate) fn has_pending_replies(&self, now: Instant) -> bool {
         let awaits_lease = self.lacks_lease(now) && !self.replication.write_hold.has_timed_out();
         self.replication.is_master()
-            && self.hub.is_paused(now, true)
+            && self.cx.hub.is_paused(now, true)
             && (awaits_lease
                 || self.commits.is_commit_pending()
                 || self.migrations.is_running()
-                || self.admin.snapshot.has_deferred_flush_reply())
+                || self.persistence.snapshot.has_deferred_flush_reply())
     }
 
     /// Whether giving up the master role now is a planned switchover. A master without a lease may already have
     /// been replaced, regardless of which client paused it.
     pub(super) fn is_planned_demotion(&self, now: Instant) -> bool {
         Safeguard::SwitchoverReplies.is_enabled()
-            && self.hub.is_paused(now, true)
-            && self.gate.is_vouched(now)
+            && self.cx.hub.is_paused(now, true)
+            && self.cx.gate.is_vouched(now)
     }
 }

@@ -100,7 +100,7 @@ impl Server {
     /// Whether this is a supervised master without a valid write lease.
     #[inline]
     pub(crate) fn lacks_lease(&self, now: Instant) -> bool {
-        !self.gate.is_vouched(now) && !self.replication.is_replica()
+        !self.cx.gate.is_vouched(now) && !self.replication.is_replica()
     }
 
     /// For a master without a lease: queues the session if its request may write. Returns whether it has to wait.
@@ -157,7 +157,7 @@ impl Server {
                 "no write lease for {} ms: writes are refused until it is renewed",
                 limit.as_millis()
             );
-            self.log(Level::Warning, message);
+            self.cx.log(Level::Warning, message);
             self.resume_held_writes(false);
         }
         if self.replication.write_hold.timed_out {
@@ -179,7 +179,7 @@ impl Server {
 
     fn resume_sessions(&mut self, ids: impl IntoIterator<Item = SessionId>, then_close: bool) {
         for id in ids {
-            if let Some(session) = self.hub.session_mut(id) {
+            if let Some(session) = self.cx.hub.session_mut(id) {
                 session.leaves |= then_close;
                 session.outbox.resume(Bytes::new(), None);
             }

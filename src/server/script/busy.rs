@@ -19,8 +19,8 @@ const SLICE: Duration = Duration::from_millis(2);
 
 impl Server {
     pub(super) fn suspend_script(&mut self, run: Box<Run>) {
-        let ms = self.config.scripts.busy_reply_threshold_ms;
-        self.log(
+        let ms = self.cx.config.scripts.busy_reply_threshold_ms;
+        self.cx.log(
             Level::Warning,
             format!(
                 "script {} is still running after {ms} ms; other clients get BUSY until it ends (SCRIPT \
@@ -110,15 +110,15 @@ impl Server {
         }
         self.serve_ready(now);
         let gated = (wrote || self.commits.is_active()).then(|| self.hold());
-        self.unblock(caller, Bytes::from(reply), gated);
+        self.cx.unblock(caller, Bytes::from(reply), gated);
         false
     }
 
     /// Runs the commands queued after the script, even if the client has disconnected.
     fn finish_transaction(&mut self, now: Now, caller: SessionId, rest: PendingExec, out: &mut Writer<'_>) {
-        if let Some(mut session) = self.hub.take(caller) {
+        if let Some(mut session) = self.cx.hub.take(caller) {
             self.exec_queue(&mut session, now, rest, 0, out);
-            self.hub.put_back(session);
+            self.cx.hub.put_back(session);
         } else {
             let mut detached = super::detached_session();
             if let Some(script_session) = &self.scripting.script_session {

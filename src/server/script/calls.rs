@@ -26,7 +26,7 @@ impl Server {
         if is_replayed {
             return None;
         }
-        if flags.no_cluster && self.config.cluster.enabled {
+        if flags.no_cluster && self.cx.config.cluster.enabled {
             return Some("ERR Can not run script on cluster, 'no-cluster' flag is set.".into());
         }
         if let Some(refusal) = self.replication.refuse_read().filter(|_| !flags.allow_stale) {
@@ -62,10 +62,10 @@ impl Server {
     ) -> Result<(), Cow<'static, str>> {
         let is_enabled = self.renames.translate(argv);
         let argv = argv.as_slice();
-        let Some(id) = self.table.find(argv[0]).filter(|_| is_enabled) else {
+        let Some(id) = self.cx.table.find(argv[0]).filter(|_| is_enabled) else {
             return Err("ERR Unknown Redis command called from script".into());
         };
-        match self.table.takes(id, argv) {
+        match self.cx.table.takes(id, argv) {
             Ok(()) => {}
             Err(LookupError::Arity(..)) => {
                 return Err("ERR Wrong number of args calling Redis command from script".into());
@@ -74,7 +74,7 @@ impl Server {
                 return Err("ERR Unknown Redis command called from script".into());
             }
         }
-        let spec = self.table.entry(id).spec;
+        let spec = self.cx.table.entry(id).spec;
         let script = ScriptState {
             is_read_only: run.read_only,
             allows_oom: run.allow_oom,
@@ -83,7 +83,7 @@ impl Server {
         };
         self.check_admission(Origin::Script(script), run.now, &mut run.speaker, id, argv)
             .map_err(|refusal| refusal.to_string())?;
-        if self.config.cluster.enabled && !run.obeys {
+        if self.cx.config.cluster.enabled && !run.obeys {
             let slot = self
                 .route_script_call(run.now, &run.speaker, id, argv, run.wrote)
                 .map_err(|refusal| refusal.to_string())?;
@@ -100,12 +100,12 @@ impl Server {
         let clock = self.scripting.clock().unwrap_or(|| Instant::ZERO);
         let began = clock();
         self.call(run.now, &mut run.speaker, id, argv, &mut out);
-        self.record_call(run.now, &run.speaker, id, clock().since(began), argv);
+        self.cx.recorder().record_call(run.now, &run.speaker, id, clock().since(began), argv);
         self.propagation.in_exec = in_exec;
         // The caller may cache the result even if the script did not declare the key.
-        if spec.has(READONLY) && self.hub.tracking.remembers(run.caller) {
-            let keys = self.table.entry(id).command.key_positions(argv);
-            self.hub.keys_were_read(run.caller, keys.map(|at| argv[at]));
+        if spec.has(READONLY) && self.cx.hub.tracking.remembers(run.caller) {
+            let keys = self.cx.table.entry(id).command.key_positions(argv);
+            self.cx.hub.keys_were_read(run.caller, keys.map(|at| argv[at]));
         }
         let is_truncated = out.is_full();
         if let Some(capture) = self.propagation.capture.take() {
@@ -116,9 +116,9 @@ impl Server {
 
     /// Counts a rejected script command like a rejected client command.
     pub(super) fn count_refusal(&mut self, argv: &[&[u8]], text: &str) {
-        self.stats.error(text);
-        if let Some(id) = argv.first().and_then(|name| self.table.find(name)) {
-            self.stats.calls[self.table.slot(id, argv)].rejected += 1;
+        self.cx.metrics.stats.error(text);
+        if let Some(id) = argv.first().and_then(|name| self.cx.table.find(name)) {
+            self.cx.metrics.stats.calls[self.cx.table.slot(id, argv)].rejected += 1;
         }
     }
 
@@ -126,16 +126,17 @@ impl Server {
     pub(super) fn script_acl_check(&mut self, run: &mut Run, argv: &[Vec<u8>]) -> ScriptResponse {
         let mut argv: Argv<'_> = argv.iter().map(Vec::as_slice).collect();
         let is_enabled = self.renames.translate(&mut argv);
-        let Some(id) = self.table.find(argv[0]).filter(|_| is_enabled) else {
+        let Some(id) = self.cx.table.find(argv[0]).filter(|_| is_enabled) else {
             return refused("ERR Invalid command passed to redis.acl_check_cmd()");
         };
-        if self.config.compatibility.has_latest_forms() && self.table.takes(id, &argv).is_err() {
+        if self.cx.config.compatibility.has_latest_forms() && self.cx.table.takes(id, &argv).is_err() {
             return refused("ERR Wrong number of args for redis.acl_check_cmd()");
         }
-        let keys = self.table.entry(id).command.key_positions(&argv);
+        let keys = self.cx.table.entry(id).command.key_positions(&argv);
         let index = crate::session::acl::catalogue::of_request(&argv);
-        let allowed = self.hub.auth.acl.user(&run.speaker.user).is_some_and(|user| {
-            user.is_unlimited() || user.check(index, &argv, keys, self.hub.db_context(&run.speaker)).is_none()
+        let allowed = self.cx.hub.auth.acl.user(&run.speaker.user).is_some_and(|user| {
+            user.is_unlimited()
+                || user.check(index, &argv, keys, self.cx.hub.db_context(&run.speaker)).is_none()
         });
         if allowed { ScriptResponse::Yes } else { ScriptResponse::No }
     }

@@ -65,7 +65,7 @@ impl Server {
         text: Option<&[u8]>,
     ) -> Result<(Callee, shebang::Flags), CommandError> {
         let describe = |program: &Program| (Callee::Script(program.function.id()), program.flags);
-        let machine = self.scripting.machine(self.config.compatibility)?;
+        let machine = self.scripting.machine(self.cx.config.compatibility)?;
         if let Some(program) = machine.programs.get(digest) {
             return Ok(describe(program));
         }
@@ -74,7 +74,7 @@ impl Server {
         let found = describe(&program);
         machine.source_bytes += program.text_bytes;
         machine.programs.insert(digest.into(), program);
-        if self.config.cluster.enabled {
+        if self.cx.config.cluster.enabled {
             self.cluster.moves.on_script_cached(text);
         }
         Ok(found)

@@ -148,6 +148,7 @@ impl Scripting {
 impl Server {
     /// Sets the clock that measures script run time.
     pub fn set_script_clock(&mut self, clock: fn() -> Instant) {
+        self.cx.metrics.set_clock(clock);
         self.scripting.clock = Some(clock);
     }
 }

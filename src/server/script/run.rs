@@ -81,7 +81,7 @@ impl Server {
         call: ScriptCall<'_>,
         out: &mut Writer<'_>,
     ) -> Result<(), CommandError> {
-        let is_replayed = self.loading || session.id == 0;
+        let is_replayed = self.persistence.loading || session.id == 0;
         if let Some(refusal) = self.script_start_refusal(now, is_replayed, &call) {
             self.put_machine_back(call.kind, machine);
             return Err(refusal);
@@ -127,7 +127,7 @@ impl Server {
         match self.drive(&mut run, first, None) {
             Some(outcome) => self.finish_script(run, outcome, out),
             None => {
-                self.block(session);
+                self.cx.block(session);
                 // Client tracking is not updated again when the script ends, so assume that it reads.
                 self.scripting.has_read = true;
                 self.suspend_script(Box::new(run));
@@ -174,13 +174,13 @@ impl Server {
                 }
                 ScriptRequest::Replicate { targets } => {
                     if targets & TO_AOF == 0 {
-                        self.aof.leaves_gaps();
+                        self.persistence.aof.leaves_gaps();
                     }
                     run.targets = targets;
                     ScriptResponse::Yes
                 }
                 ScriptRequest::Clock => {
-                    ScriptResponse::Seconds(self.script_time(run).since(self.started.mono).as_secs_f64())
+                    ScriptResponse::Seconds(self.script_time(run).since(self.cx.started.mono).as_secs_f64())
                 }
                 ScriptRequest::Breath if run.doomed => ScriptResponse::Die,
                 ScriptRequest::Breath => {
@@ -204,7 +204,7 @@ impl Server {
     }
 
     fn should_suspend(&self, run: &Run, slice_end: Option<Instant>) -> bool {
-        let threshold_ms = self.config.scripts.busy_reply_threshold_ms;
+        let threshold_ms = self.cx.config.scripts.busy_reply_threshold_ms;
         if run.in_one_go || threshold_ms == 0 {
             return false;
         }
@@ -219,7 +219,7 @@ impl Server {
             _ => Level::Warning,
         };
         let message = &message[..message.len().min(1024)];
-        self.log(level, format!("script: {}", String::from_utf8_lossy(message)));
+        self.cx.log(level, format!("script: {}", String::from_utf8_lossy(message)));
     }
 
     /// Writes the reply, propagates the effects, and returns the machine and the script session.
@@ -228,11 +228,11 @@ impl Server {
         match outcome {
             Outcome::Finished => {
                 let mark = out.len();
-                out.set_latest_forms(self.config.compatibility.has_latest_forms());
+                out.set_latest_forms(self.cx.config.compatibility.has_latest_forms());
                 if machine.write_result(script_session.protocol, out)
                     && let Some(text) = out.since(mark).strip_prefix(b"-")
                 {
-                    self.stats.error(String::from_utf8_lossy(text).trim_end());
+                    self.cx.metrics.stats.error(String::from_utf8_lossy(text).trim_end());
                 }
             }
             // Only the source of a library ends this way, and it is not run as a script.
@@ -244,7 +244,7 @@ impl Server {
                 };
                 out.error(&text);
                 if !is_counted {
-                    self.stats.error(&text);
+                    self.cx.metrics.stats.error(&text);
                 }
             }
         }

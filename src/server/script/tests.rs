@@ -49,7 +49,7 @@ impl Fixture {
     /// Drains a session's outbox.
     fn received(&mut self, id: SessionId) -> String {
         let mut out = Vec::new();
-        self.server.hub.session(id).unwrap().outbox.clone().drain(&mut out);
+        self.server.cx.hub.session(id).unwrap().outbox.clone().drain(&mut out);
         String::from_utf8_lossy(&out).into_owned()
     }
 }
@@ -153,7 +153,7 @@ fn forced_garbage_collection_is_safe() {
 #[test]
 fn long_script_is_suspended_and_others_get_busy() {
     let mut fixture = Fixture::new();
-    fixture.server.config.scripts.busy_reply_threshold_ms = 5;
+    fixture.server.cx.config.scripts.busy_reply_threshold_ms = 5;
     let (caller, other) = (fixture.connect(), fixture.connect());
     let script = b"local n = 0 while true do pcall(function() n = n + 1 end) end";
     let (reply, stop) = fixture.send(caller, &[b"EVAL", script, b"0"]);
@@ -183,7 +183,7 @@ fn long_script_is_suspended_and_others_get_busy() {
 fn killed_script_cannot_continue_in_new_coroutines() {
     for run in ["coroutine.resume(coroutine.create(spin))", "pcall(coroutine.wrap(spin))"] {
         let mut fixture = Fixture::new();
-        fixture.server.config.scripts.busy_reply_threshold_ms = 5;
+        fixture.server.cx.config.scripts.busy_reply_threshold_ms = 5;
         let (caller, other) = (fixture.connect(), fixture.connect());
         let script = format!("local function spin() while true do end end for i = 1, 2000 do {run} end");
         assert_eq!(fixture.send(caller, &[b"EVAL", script.as_bytes(), b"0"]).1, Stop::Blocked);
@@ -197,7 +197,7 @@ fn killed_script_cannot_continue_in_new_coroutines() {
 #[test]
 fn script_that_wrote_is_unkillable_and_completes() {
     let mut fixture = Fixture::new();
-    fixture.server.config.scripts.busy_reply_threshold_ms = 5;
+    fixture.server.cx.config.scripts.busy_reply_threshold_ms = 5;
     let (caller, other) = (fixture.connect(), fixture.connect());
     let script = b"redis.call('set', 'a', 1) for i = 1, 3e6 do end redis.call('incr', 'a') return 'done'";
     assert_eq!(fixture.send(caller, &[b"EVAL", script, b"0"]).1, Stop::Blocked);

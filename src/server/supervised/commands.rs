@@ -130,7 +130,7 @@ fn vedette(
         (b"RELEASE", 4) => return server.release(session, now, Some(epoch), out),
         (b"NOSWITCHOVER", 4) => {
             server.replication.supervision.check(&group, epoch).map_err(refused)?;
-            server.admin.ending.decline_switchover();
+            server.shutdown.decline_switchover();
             out.ok();
             return Ok(());
         }
@@ -236,7 +236,7 @@ impl Server {
         record.durability = request.durability().unwrap_or(record.durability);
         let ticket = self.write_record(record, request.group_id.clone());
         self.replication.orders.pending.insert(ticket, request);
-        self.block(session);
+        self.cx.block(session);
         Ok(())
     }
 
@@ -244,7 +244,7 @@ impl Server {
     fn write_record(&mut self, record: Record, group_id: Option<GroupId>) -> u64 {
         let ticket = self.replication.orders.new_ticket();
         self.replication.supervision.stored_durability = record.durability;
-        self.actions.push(match group_id {
+        self.cx.actions.push(match group_id {
             Some(group_id) => Action::KeepWithGroupId { ticket, record, group_id },
             None => Action::Keep { ticket, record },
         });
@@ -302,7 +302,7 @@ impl Server {
             self.retry_write_if(result.is_err(), now);
             match result {
                 Ok(()) => self.replication.supervision.is_forgetful = false,
-                Err(reason) => self.log(Level::Error, format!("cannot write the state file: {reason}")),
+                Err(reason) => self.cx.log(Level::Error, format!("cannot write the state file: {reason}")),
             }
             return;
         };
@@ -311,7 +311,7 @@ impl Server {
         let reply = match result {
             // Without a state file, a restarted server would not know that it is supervised.
             Err(reason) if is_first => {
-                self.log(Level::Error, format!("cannot write the state file: {reason}"));
+                self.cx.log(Level::Error, format!("cannot write the state file: {reason}"));
                 Err(CommandError::Text(format!("ERR cannot write the state file: {reason}")))
             }
             result => {
@@ -320,7 +320,7 @@ impl Server {
                         "cannot write the state file: {reason}; the command took effect, but will not survive a \
                          restart"
                     );
-                    self.log(Level::Error, text);
+                    self.cx.log(Level::Error, text);
                 }
                 // A newer order may have superseded this one during the write.
                 self.must_persist(&request).map(|_| {
@@ -336,7 +336,7 @@ impl Server {
             Writer::new(&mut bytes, request.protocol).error(&error.to_string());
             bytes
         });
-        self.unblock(request.session, Bytes::from(bytes), None);
+        self.cx.unblock(request.session, Bytes::from(bytes), None);
     }
 
     /// Returns whether the id is new to this server.
@@ -392,12 +392,12 @@ impl Server {
                 self.become_awaiting(now);
                 self.replication.supervision.enter(group, epoch, AssignedRole::Still);
                 self.replication.silence();
-                self.log(Level::Warning, format!("fenced at epoch {epoch} of '{group}'"));
+                self.cx.log(Level::Warning, format!("fenced at epoch {epoch} of '{group}'"));
             }
             Order::Supply if supervision.is_supplying() => {}
             Order::Supply => {
                 self.replication.supervision.supply_epoch = Some(epoch);
-                self.log(Level::Info, format!("fenced at epoch {epoch}, and serving syncs to replicas"));
+                self.cx.log(Level::Info, format!("fenced at epoch {epoch}, and serving syncs to replicas"));
             }
             Order::Promote if same => {}
             Order::Promote => {
@@ -407,7 +407,7 @@ impl Server {
                 self.replication.supervision.promoted_at = Some(now.mono);
                 self.enter_master(group, epoch);
                 self.update_commits(now);
-                self.log(Level::Warning, format!("promoted: master of '{group}' at epoch {epoch}"));
+                self.cx.log(Level::Warning, format!("promoted: master of '{group}' at epoch {epoch}"));
             }
             Order::Follow { master, stock, fork } => {
                 let upstream = self.replication.upstream();
@@ -426,7 +426,7 @@ impl Server {
                 self.become_replica(now, master.clone(), *stock);
                 if std::mem::take(&mut self.replication.supervision.is_sought) {
                     self.replication.supervision.demoted_at = Some(now.mono);
-                    self.hub.end_pause(None);
+                    self.cx.hub.end_pause(None);
                     self.disconnect_clients(now);
                 }
             }
@@ -494,7 +494,7 @@ impl Server {
 
     /// Starts this server's epoch as master, with no write lease yet.
     fn enter_master(&mut self, group: &str, epoch: Epoch) {
-        let fresh_id = crate::model::ReplId::random(&mut self.rng);
+        let fresh_id = crate::model::ReplId::random(&mut self.cx.rng);
         self.replication.supervision.enter(group, epoch, AssignedRole::Master);
         self.replication.stream.activate(|| fresh_id);
         self.replication.synced = true;

@@ -20,7 +20,7 @@ pub(super) fn drill(
     epoch: Epoch,
     args: &[&str],
 ) -> Result<(), CommandError> {
-    let allowed = match server.config.enable_drill_command.as_str() {
+    let allowed = match server.cx.config.enable_drill_command.as_str() {
         "yes" => true,
         "local" => session.is_loopback(),
         _ => false,
@@ -49,7 +49,7 @@ pub(super) fn drill(
         }
         _ => return Err("ERR expected CRASH or HANG <milliseconds>".into()),
     };
-    server.log(Level::Warning, format!("failover drill started: {}", args.join(" ")));
-    server.actions.push(action);
+    server.cx.log(Level::Warning, format!("failover drill started: {}", args.join(" ")));
+    server.cx.actions.push(action);
     Ok(())
 }

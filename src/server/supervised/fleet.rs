@@ -115,7 +115,7 @@ impl Server {
             // An operator knows the group by its name only.
             self.check_identity(&group, self.replication.supervision.group_id.as_ref())?;
             self.replication.fleets.take_over(now, &fleet)?;
-            self.log(Level::Warning, format!("taken over by the fleet {fleet}"));
+            self.cx.log(Level::Warning, format!("taken over by the fleet {fleet}"));
             return Ok(());
         };
         let ttl_ms: u64 = String::from_utf8_lossy(ttl).parse().map_err(|_| CommandError::NotInteger)?;

@@ -27,9 +27,9 @@ impl Server {
     }
 
     pub(crate) fn push_to_supervisors(&mut self, message: &'static [u8]) {
-        let bytes_max = self.hub.settings.output_bytes_max(Class::Normal);
+        let bytes_max = self.cx.hub.settings.output_bytes_max(Class::Normal);
         for &id in &self.replication.supervision.supervisors {
-            if let Some(session) = self.hub.session_mut(id) {
+            if let Some(session) = self.cx.hub.session_mut(id) {
                 session.outbox.push_at_once(Bytes::from_static(message), bytes_max);
             }
         }
@@ -49,14 +49,14 @@ impl Server {
         {
             return;
         }
-        let Some(session) = self.hub.session_mut(lessor) else { return };
+        let Some(session) = self.cx.hub.session_mut(lessor) else { return };
         let outbox = session.outbox.clone();
         let mut bytes = Vec::new();
         let mut out = Writer::new(&mut bytes, Protocol::Resp3);
         out.push(5);
         out.bulk(CALL.as_bytes());
         self.write_lease_status(now, &mut out);
-        outbox.push_at_once(Bytes::from(bytes), self.hub.settings.output_bytes_max(Class::Normal));
+        outbox.push_at_once(Bytes::from(bytes), self.cx.hub.settings.output_bytes_max(Class::Normal));
     }
 
     /// Writes the timestamp, the epoch, the lease state (0: none, 1: held, 2: backed by replicas) and the

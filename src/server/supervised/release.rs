@@ -88,7 +88,11 @@ impl Server {
         }
         let master = self.master_after_release();
         for id in self.replication.orders.cancel_pending() {
-            self.unblock(id, Bytes::from_static(b"-ERR this server was released from its group\r\n"), None);
+            self.cx.unblock(
+                id,
+                Bytes::from_static(b"-ERR this server was released from its group\r\n"),
+                None,
+            );
         }
         let replication = &mut self.replication;
         let node = replication.supervision.node.clone();
@@ -105,14 +109,14 @@ impl Server {
             }
         }
         self.forget_map(now);
-        self.log(
+        self.cx.log(
             Level::Warning,
             format!("released from group '{name}': this server is no longer supervised"),
         );
         let ticket = self.replication.orders.new_ticket();
         self.replication.releases.waiting.insert(ticket, session.id);
-        self.actions.push(Action::Release { ticket, master });
-        self.block(session);
+        self.cx.actions.push(Action::Release { ticket, master });
+        self.cx.block(session);
         Ok(())
     }
 
@@ -129,7 +133,7 @@ impl Server {
             None
         } else {
             let stored = supervision.peers.first().filter(|peer| !peer.is_placeholder());
-            stored.or(self.config.replicaof.as_ref()).cloned()
+            stored.or(self.cx.config.replicaof.as_ref()).cloned()
         }
     }
 
@@ -145,10 +149,10 @@ impl Server {
                     "released only until the next restart: {reason}; remove vedette-PORT.state by hand"
                 );
                 out.error(&format!("ERR {}", crate::stdx::text::one_line(&text)));
-                self.log(Level::Error, text);
+                self.cx.log(Level::Error, text);
             }
         }
-        self.unblock(session, Bytes::from(reply), None);
+        self.cx.unblock(session, Bytes::from(reply), None);
         true
     }
 }

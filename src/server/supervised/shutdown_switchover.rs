@@ -69,7 +69,7 @@ impl Server {
 
     fn has_sentinel_connection(&self) -> bool {
         let supervisors = &self.replication.supervision.supervisors;
-        self.hub.others().any(|session| {
+        self.cx.hub.others().any(|session| {
             supervisors.contains(&session.id) || session.name.starts_with(SENTINEL_NAME_PREFIX)
         })
     }
@@ -86,11 +86,11 @@ impl Server {
             if now < wait.deadline && self.may_have_unsent_replies(now) && self.await_disconnect(now, wait) {
                 return true;
             }
-            self.log(Level::Info, "another server is master now; shutting down");
+            self.cx.log(Level::Info, "another server is master now; shutting down");
             return false;
         }
         if let Some(reason) = self.switchover_abort_reason(now, wait) {
-            self.log(Level::Warning, format!("shutting down without a completed switchover: {reason}"));
+            self.cx.log(Level::Warning, format!("shutting down without a completed switchover: {reason}"));
             return false;
         }
         if now >= wait.next_request {
@@ -109,7 +109,7 @@ impl Server {
     /// Closes the client connections, because an exit would reset them. Returns whether any is still closing.
     fn await_disconnect(&mut self, now: Instant, wait: &mut SwitchoverWait) -> bool {
         match wait.disconnect {
-            Disconnect::NotScheduled if self.config.cluster.enabled => {
+            Disconnect::NotScheduled if self.cx.config.cluster.enabled => {
                 wait.disconnect = Disconnect::At(now + REDIRECT_TIME);
                 return true;
             }
@@ -120,7 +120,7 @@ impl Server {
             }
             Disconnect::Started => {}
         }
-        self.hub.others().any(|session| session.outbox.closes_gracefully())
+        self.cx.hub.others().any(|session| session.outbox.closes_gracefully())
     }
 
     fn switchover_abort_reason(&self, now: Instant, wait: &SwitchoverWait) -> Option<&'static str> {

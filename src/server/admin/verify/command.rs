@@ -31,7 +31,7 @@ impl Server {
         match (verb.to_ascii_uppercase().as_str(), args) {
             ("START", buckets) => self.start_verify(now, buckets, out)?,
             ("STATUS", [id]) => {
-                let scanned = self.keyspace.snapshot_written() as u64;
+                let scanned = self.cx.keyspace.snapshot_written() as u64;
                 let run = self.polled_run(now, id)?;
                 let keys = if run.is_scanning() { scanned } else { run.result()?.keys };
                 out.array(2);
@@ -91,16 +91,16 @@ impl Server {
             return Err("TRYAGAIN this server is not a master with replicas".into());
         }
         // A switchover needs a fixed offset, and a suspended script has writes that the stream still lacks.
-        if self.stream_is_held() || self.hub.is_paused(now.mono, true) || self.scripting.is_busy() {
+        if self.stream_is_held() || self.cx.hub.is_paused(now.mono, true) || self.scripting.is_busy() {
             return Err("TRYAGAIN writes are paused".into());
         }
         if self.verify.is_some() {
             return Err("TRYAGAIN another verification is running".into());
         }
-        if self.keyspace.is_snapshot_running() {
+        if self.cx.keyspace.is_snapshot_running() {
             return Err("TRYAGAIN a snapshot is being written".into());
         }
-        let marker = Marker { id: self.rng.u64(..) >> 1, now_ms: now.wall.as_millis(), listed };
+        let marker = Marker { id: self.cx.rng.u64(..) >> 1, now_ms: now.wall.as_millis(), listed };
         // Every Redis, Valkey and Vedette replica ignores a PING with one argument, and keeps it out of its AOF.
         self.replication.stream.control(&[b"PING", marker.to_string().as_bytes()]);
         out.array(2);
@@ -117,7 +117,7 @@ impl Server {
         let upstream =
             upstream.ok_or("TRYAGAIN this server does not follow a master with that replication ID")?;
         let (master, stock) = (upstream.master.clone(), upstream.stock);
-        self.log(Level::Warning, format!("an operator requested a full sync from {master}"));
+        self.cx.log(Level::Warning, format!("an operator requested a full sync from {master}"));
         self.follow_with_full_sync(now, master, stock);
         Ok(())
     }

@@ -53,7 +53,7 @@ impl Server {
     fn begin_verify(&mut self, now: Now, marker: Marker) {
         self.end_verify();
         let id = marker.id;
-        let state = match self.keyspace.begin_snapshot(Box::new(ChecksumSink::new(marker))) {
+        let state = match self.cx.keyspace.begin_snapshot(Box::new(ChecksumSink::new(marker))) {
             true => State::Scanning,
             false => State::Failed("a snapshot is being written"),
         };
@@ -120,10 +120,10 @@ impl Server {
             return self.interrupt_verify("the data set was replaced");
         }
         // A slot move waits until the keys of dropped slots are freed.
-        if self.keyspace.snapshot_holds_removed_keys() {
+        if self.cx.keyspace.snapshot_holds_removed_keys() {
             self.expedite_verify();
         }
-        if self.keyspace.step_snapshot(size)
+        if self.cx.keyspace.step_snapshot(size)
             && let Some(sink) = self.take_checksum_sink()
             && let Some(run) = &mut self.verify
         {
@@ -136,14 +136,14 @@ impl Server {
     }
 
     fn has_checksum_sink(&mut self) -> bool {
-        self.keyspace.snapshot_sink().is_some_and(|sink| (sink as &mut dyn Any).is::<ChecksumSink>())
+        self.cx.keyspace.snapshot_sink().is_some_and(|sink| (sink as &mut dyn Any).is::<ChecksumSink>())
     }
 
     fn take_checksum_sink(&mut self) -> Option<Box<ChecksumSink>> {
         if !self.has_checksum_sink() {
             return None;
         }
-        let sink: Box<dyn Any> = self.keyspace.take_snapshot_sink()?;
+        let sink: Box<dyn Any> = self.cx.keyspace.take_snapshot_sink()?;
         sink.downcast().ok()
     }
 }

@@ -20,7 +20,7 @@ impl Server {
     #[inline]
     pub(crate) fn release_bus_batches(&mut self, now: Now) {
         while let Some(first) = self.cluster.bus.held.front() {
-            let decision = first.hold.map_or(GateDecision::Open, |hold| self.gate.commit_decision(hold));
+            let decision = first.hold.map_or(GateDecision::Open, |hold| self.cx.gate.commit_decision(hold));
             if decision == GateDecision::Wait {
                 return;
             }

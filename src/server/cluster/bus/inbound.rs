@@ -19,7 +19,7 @@ impl Server {
     ) -> Option<Done> {
         let (option, args) = argv.get(1..)?.split_first()?;
         let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
-        if !self.config.cluster.enabled || !(is(PUBLISH) || is(SHARD_PUBLISH) || is(HANDSHAKE)) {
+        if !self.cx.config.cluster.enabled || !(is(PUBLISH) || is(SHARD_PUBLISH) || is(HANDSHAKE)) {
             return None;
         }
         // A message has no reply, which would corrupt the reply of EXEC.
@@ -37,7 +37,7 @@ impl Server {
         let is_handshake =
             argv.get(1).is_some_and(|option| option.eq_ignore_ascii_case(HANDSHAKE.as_bytes()));
         name == "replconf"
-            && self.config.cluster.enabled
+            && self.cx.config.cluster.enabled
             && (is_handshake || self.cluster.bus.is_link(session.id))
     }
 
@@ -47,7 +47,7 @@ impl Server {
         let id = id.ok_or("ERR REPLCONF vedette-bus takes a cluster ID of 32 hex digits")?;
         self.check_bus_cluster(&id)?;
         // The map may still list this server under a placeholder ID, so that it does not recognize itself.
-        let own = [b"vedette-run-id".as_slice(), self.run_id.as_str().as_bytes()];
+        let own = [b"vedette-run-id".as_slice(), self.cx.run_id.as_str().as_bytes()];
         if options.chunks(2).any(|pair| pair == own) {
             return Err("ERR this address leads to the sending server itself".into());
         }
@@ -73,10 +73,10 @@ impl Server {
         // This server may have left the cluster since the handshake.
         self.check_bus_cluster(id)?;
         self.cluster.bus.received += 1;
-        let bytes_max = self.hub.settings.output_bytes_max(Class::PubSub);
+        let bytes_max = self.cx.hub.settings.output_bytes_max(Class::PubSub);
         match is_sharded {
-            true => self.hub.pubsub.publish_shard(channel, message, bytes_max),
-            false => self.hub.pubsub.publish(channel, message, bytes_max),
+            true => self.cx.hub.pubsub.publish_shard(channel, message, bytes_max),
+            false => self.cx.hub.pubsub.publish(channel, message, bytes_max),
         };
         Ok(())
     }

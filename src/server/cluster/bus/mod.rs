@@ -126,7 +126,7 @@ impl Server {
 
     /// The ID under which the slot map lists this server. `None` outside cluster mode.
     pub(crate) fn bus_node_id(&self) -> Option<String> {
-        self.config.cluster.enabled.then(|| self.node_id())
+        self.cx.config.cluster.enabled.then(|| self.node_id())
     }
 
     /// Sends the messages of this turn.
@@ -144,7 +144,7 @@ impl Server {
         bus.batch.shrink_to(2 * BATCH_BYTES_MAX);
         bus.batch_messages = 0;
         let audience = bus.audience;
-        let hold = self.hub.open_batch.hold();
+        let hold = self.cx.hub.open_batch.hold();
         if hold.is_some() {
             self.commits.count_held_bytes(bytes.len());
         }
@@ -160,7 +160,7 @@ impl Server {
             && let Some(own_shard) = topology.own_shard()
         {
             let (map, own_id) = (topology.map(), self.bus_node_id());
-            let args = ["REPLCONF", HANDSHAKE, map.id.as_str(), "vedette-run-id", self.run_id.as_str()];
+            let args = ["REPLCONF", HANDSHAKE, map.id.as_str(), "vedette-run-id", self.cx.run_id.as_str()];
             encode::command(&mut handshake, &args);
             for shard in &map.shards {
                 let others = shard.nodes().filter(|node| Some(&node.announced.id) != own_id.as_ref());
@@ -184,11 +184,11 @@ impl Server {
     }
 
     fn outbound_bus(&mut self, now: Now) -> (&mut Outbound, Context<'_>) {
-        let link_bytes_max = match self.config.cluster.link_buffer_bytes_max {
+        let link_bytes_max = match self.cx.config.cluster.link_buffer_bytes_max {
             0 => LINK_BYTES_DEFAULT,
             bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
         };
-        let (link_ids, actions) = (&mut self.cluster.link_ids, &mut self.actions);
+        let (link_ids, actions) = (&mut self.cluster.link_ids, &mut self.cx.actions);
         (&mut self.cluster.bus.outbound, Context { now: now.mono, link_bytes_max, link_ids, actions })
     }
 }

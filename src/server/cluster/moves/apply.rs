@@ -23,11 +23,11 @@ pub(super) const FREEING_TIME_MAX: Duration = Duration::from_secs(2);
 impl Server {
     /// What must pass before this server may write, under the same rules as for a client.
     pub(super) fn import_obstacle(&self, now: Now) -> Option<&'static str> {
-        Some(if self.master_topology().is_none() || self.loading {
+        Some(if self.master_topology().is_none() || self.persistence.loading {
             "a slot map that names it as master"
         } else if self.scripting.is_busy() {
             "the end of a busy script"
-        } else if self.hub.is_paused(now.mono, true) || self.stream_is_held() {
+        } else if self.cx.hub.is_paused(now.mono, true) || self.stream_is_held() {
             "the end of a write pause"
         } else if self.lacks_lease(now.mono) {
             "its write lease"
@@ -48,12 +48,13 @@ impl Server {
         if self.replication.replicas.attached().any(|replica| replica.waiting_bytes() > bytes_max) {
             return Some("a replica to read its stream");
         }
-        (self.aof.queue.waiting_bytes() > AOF_BYTES_MAX).then_some("its append-only file to be written")
+        (self.persistence.aof.queue.waiting_bytes() > AOF_BYTES_MAX)
+            .then_some("its append-only file to be written")
     }
 
     /// Whether usage exceeds `maxmemory`, without `buffer_bytes` of the import's own buffers.
     pub(super) fn exceeds_maxmemory_without(&self, buffer_bytes: usize) -> bool {
-        let max = self.config.memory.max_bytes;
+        let max = self.cx.config.memory.max_bytes;
         max > 0 && self.used_bytes().saturating_sub(self.not_counted_bytes() + buffer_bytes as u64) > max
     }
 
@@ -63,8 +64,8 @@ impl Server {
         let counted = used.saturating_sub(self.not_counted_bytes() + buffer_bytes as u64);
         let needed = bytes.saturating_add(MEMORY_MARGIN_BYTES);
         let limits = [
-            ("maxmemory", self.config.memory.max_bytes, counted, "raise maxmemory"),
-            ("the machine's memory", self.eviction.machine_bytes, used, "add memory"),
+            ("maxmemory", self.cx.config.memory.max_bytes, counted, "raise maxmemory"),
+            ("the machine's memory", self.memory.eviction.machine_bytes, used, "add memory"),
         ];
         for (name, limit, used, remedy) in limits {
             if limit > 0 && used.saturating_add(needed) > limit {
@@ -79,11 +80,11 @@ impl Server {
 
     /// Whether deleted keys still use memory, so that a lack of memory may be temporary.
     pub(super) fn holds_deleted_keys(&self) -> bool {
-        self.is_freeing() || self.keyspace.snapshot_holds_removed_keys()
+        self.is_freeing() || self.cx.keyspace.snapshot_holds_removed_keys()
     }
 
     pub(super) fn delete_imported_keys(&mut self, now: Now, slots: &SlotSet) {
-        if count_keys(&self.keyspace, slots) > 0 {
+        if count_keys(&self.cx.keyspace, slots) > 0 {
             self.cluster.moves.freeing_until = now.mono + FREEING_TIME_MAX;
             self.trim_slots(now, slots);
         }
@@ -98,12 +99,12 @@ impl Server {
         argv: &[&[u8]],
         reply: &mut Vec<u8>,
     ) -> Result<(), Failure> {
-        let id = argv.first().and_then(|name| self.table.find(name));
+        let id = argv.first().and_then(|name| self.cx.table.find(name));
         let id = id.ok_or_else(|| Failure::transient("the target does not know a command of the import"))?;
-        let entry = self.table.entry(id);
+        let entry = self.cx.table.entry(id);
         let name = entry.spec.name;
         let failed = |reason: &str| Failure::transient(format!("{name} failed on the target: {reason}"));
-        self.table.takes(id, argv).map_err(|_| failed("wrong arguments"))?;
+        self.cx.table.takes(id, argv).map_err(|_| failed("wrong arguments"))?;
         let flags = entry.spec.flags | entry.command.subcommand(argv).map_or(0, |row| row.spec.flags);
         let handler = match entry.run {
             Run::Data(handler) if flags & (WRITE | MAY_REPLICATE) != 0 => handler,
@@ -116,9 +117,9 @@ impl Server {
         self.effects.noting = false;
         let mut context = CommandContext {
             now,
-            keyspace: &mut self.keyspace,
+            keyspace: &mut self.cx.keyspace,
             db: 0,
-            rng: &mut self.rng,
+            rng: &mut self.cx.rng,
             effects: &mut self.effects,
             keep_expired: true,
             obeys: true,
@@ -189,8 +190,8 @@ mod tests {
         let mut config = ServerConfig::default();
         config.cluster.enabled = true;
         let mut server = Server::new(config, 7, now);
-        server.keyspace.insert_loaded(0, b"key", Value::Str(Str::text(b"value")), None, None);
-        assert!(server.keyspace.begin_snapshot(Box::new(CommandSink::new())));
+        server.cx.keyspace.insert_loaded(0, b"key", Value::Str(Str::text(b"value")), None, None);
+        assert!(server.cx.keyspace.begin_snapshot(Box::new(CommandSink::new())));
         assert!(!server.holds_deleted_keys());
         server.delete_imported_keys(now, &SlotSet::all());
         assert!(server.holds_deleted_keys());

@@ -302,7 +302,7 @@ impl Export {
             State::Connecting { send_at: Some(at) } if at <= now => self.send_handshake(server, now, hold),
             State::Scripts { .. } if self.queue.has_room_for_copy() => self.queue_scripts(server),
             State::Copying if self.next_slice_at(hold).is_some_and(|at| at <= now) => {
-                self.copy.step(now, self.attempt.rate, &mut server.keyspace, &mut self.queue);
+                self.copy.step(now, self.attempt.rate, &mut server.cx.keyspace, &mut self.queue);
             }
             // MIGRATE deletes its keys when it ends, and that must still reach the target.
             State::CaughtUp if server.migrations.is_running() => self.state = State::Streaming { rounds: 0 },
@@ -356,8 +356,8 @@ impl Export {
         }
         let link = *self.link.get_or_insert_with(|| {
             let link = server.cluster.link_ids.next();
-            server.actions.push(Action::Link(LinkAction::Open { link, address: self.target.clone() }));
-            self.estimated_bytes = copy::estimate_bytes(&server.keyspace, &self.attempt.slots);
+            server.cx.actions.push(Action::Link(LinkAction::Open { link, address: self.target.clone() }));
+            self.estimated_bytes = copy::estimate_bytes(&server.cx.keyspace, &self.attempt.slots);
             link
         });
         let bytes = protocol::import_request(
@@ -366,7 +366,7 @@ impl Export {
             self.keys_total,
             self.estimated_bytes,
         );
-        server.actions.push(Action::Link(LinkAction::Send { link, bytes }));
+        server.cx.actions.push(Action::Link(LinkAction::Send { link, bytes }));
         self.state = State::Connecting { send_at: None };
         self.last_sent_at = now;
     }
@@ -405,7 +405,8 @@ impl Export {
             }
             State::Frozen if hold != Some(HoldPoint::Frozen) => {
                 self.queue_libraries(server);
-                let counts = self.attempt.slots.iter().map(|slot| server.keyspace.slot_len(slot).to_string());
+                let counts =
+                    self.attempt.slots.iter().map(|slot| server.cx.keyspace.slot_len(slot).to_string());
                 self.queue.push_command(&std::iter::once(SEAL.to_owned()).chain(counts).collect::<Vec<_>>());
             }
             _ => return,
@@ -417,6 +418,7 @@ impl Export {
         let Some(link) = self.link else { return };
         let mut send = |chunk: &[u8]| {
             server
+                .cx
                 .actions
                 .push(Action::Link(LinkAction::Send { link, bytes: protocol::data_request(chunk) }));
         };
@@ -432,10 +434,10 @@ impl Export {
 
     /// Releases the link and the keyspace's slot copy.
     pub(super) fn close(&mut self, server: &mut Server) {
-        self.copy.close(&mut server.keyspace);
+        self.copy.close(&mut server.cx.keyspace);
         self.queue.discard();
         if let Some(link) = self.link.take() {
-            server.actions.push(Action::Link(LinkAction::Close { link }));
+            server.cx.actions.push(Action::Link(LinkAction::Close { link }));
         }
     }
 

@@ -28,7 +28,7 @@ impl Server {
             return Some(Ok(()));
         }
         let is_data = option.eq_ignore_ascii_case(IMPORT_DATA.as_bytes());
-        if !self.config.cluster.enabled || !(is_data || option.eq_ignore_ascii_case(IMPORT.as_bytes())) {
+        if !self.cx.config.cluster.enabled || !(is_data || option.eq_ignore_ascii_case(IMPORT.as_bytes())) {
             return None;
         }
         Some(match args {
@@ -85,7 +85,7 @@ impl Server {
             if self.holds_deleted_keys() {
                 return Response::TryAgain("deleted keys to be freed".to_owned());
             }
-            self.log(
+            self.cx.log(
                 Level::Warning,
                 format!("slot move attempt {number}: import refused: {}", failure.reason),
             );
@@ -94,7 +94,7 @@ impl Server {
         let (slots, source) = (&attempt.slots, &attempt.source);
         let line =
             format!("slot move attempt {number}: importing slots {slots} ({keys} keys) from shard {source}");
-        self.log(Level::Info, line);
+        self.cx.log(Level::Info, line);
         self.cluster.moves.import = Some(Box::new(Import::new(cluster_id, attempt, session, keys > 0)));
         Response::Accepted
     }

@@ -165,7 +165,7 @@ impl Import {
                 self.apply_if_possible(server, now).and_then(|()| self.save.poll(server, now.mono))
             && let Some(line) = self.fail(failure)
         {
-            server.log(Level::Warning, line);
+            server.cx.log(Level::Warning, line);
         }
         if matches!(self.state, State::Failed { must_trim: true }) && server.import_obstacle(now).is_none() {
             // Safe before the map drops the attempt: without a confirmation it cannot be committed.
@@ -192,7 +192,7 @@ impl Import {
     }
 
     fn apply_if_possible(&mut self, server: &mut Server, now: Now) -> Result<(), Failure> {
-        if server.hub.session(self.session).is_none() {
+        if server.cx.hub.session(self.session).is_none() {
             return Err(Failure::transient("the source closed the connection"));
         }
         let bytes = self.received.len().min(CHUNK_BYTES);
@@ -264,7 +264,7 @@ impl Import {
             return Err(Failure::transient("invalid import stream: SEAL needs one key count for each slot"));
         }
         for (slot, count) in self.attempt.slots.iter().zip(counts) {
-            let (here, there) = (server.keyspace.slot_len(slot), parse_i64(count).unwrap_or(-1));
+            let (here, there) = (server.cx.keyspace.slot_len(slot), parse_i64(count).unwrap_or(-1));
             if here as i64 != there {
                 return Err(Failure::transient(format!(
                     "slot {slot} has {there} keys on the source, but {here} on the target"
@@ -294,8 +294,8 @@ impl Barrier {
         let offset = server.replication.stream.offset();
         server.replication.want_acknowledgements();
         server.flush_log(now);
-        if needs_fsync && server.aof.is_on() {
-            server.aof.queue.request_sync(server.aof.position());
+        if needs_fsync && server.persistence.aof.is_on() {
+            server.persistence.aof.queue.request_sync(server.persistence.aof.position());
         }
         Barrier { offset, hold: server.hold(), needs_fsync, waiting_for: None }
     }
@@ -313,13 +313,13 @@ impl Barrier {
     }
 
     fn pending_disk_write(&self, server: &Server, now: Instant) -> Option<&'static str> {
-        if !server.aof.is_on() {
+        if !server.persistence.aof.is_on() {
             None
         } else if self.needs_fsync {
-            (server.gate.durable() < self.hold.logged).then_some("the fsync of its append-only file")
+            (server.cx.gate.durable() < self.hold.logged).then_some("the fsync of its append-only file")
         } else {
             // The same condition as for the reply to a client's write.
-            let is_open = server.gate.passage(self.hold, || now) == GateDecision::Open;
+            let is_open = server.cx.gate.passage(self.hold, || now) == GateDecision::Open;
             (!is_open).then_some("its append-only file or its write lease")
         }
     }
@@ -343,7 +343,7 @@ mod tests {
             server.feed(0, &[b"DEL", b"a"]);
             let barrier = Barrier::begin(&mut server, now, needs_fsync);
             assert!(barrier.pending_disk_write(&server, now.mono).is_some());
-            assert_eq!(server.aof.queue.requested_sync() > 0, needs_fsync);
+            assert_eq!(server.persistence.aof.queue.requested_sync() > 0, needs_fsync);
         }
     }
 }

@@ -207,7 +207,7 @@ impl Server {
             return;
         };
         let Some(target) = topology.map().shard(&attempt.target) else { return };
-        let keys = copy::count_keys(&self.keyspace, &attempt.slots);
+        let keys = copy::count_keys(&self.cx.keyspace, &attempt.slots);
         let MoveAttempt { attempt: number, slots, .. } = attempt;
         let line = format!(
             "slot move attempt {number}: exporting slots {slots} ({keys} keys) to shard {}",
@@ -227,7 +227,7 @@ impl Server {
                 "the source got its first slot map after the attempt began, as after a restart",
             );
         } else {
-            self.log(Level::Info, line);
+            self.cx.log(Level::Info, line);
         }
         self.cluster.moves.export = Some(Box::new(export));
         self.cluster.moves.is_outcome_pushed = false;
@@ -247,7 +247,7 @@ impl Server {
         let line = format!(
             "slot move attempt {attempt}: export {outcome} after {keys_sent} keys, {bytes_sent} bytes"
         );
-        self.log(Level::Info, line);
+        self.cx.log(Level::Info, line);
     }
 
     /// The general rule for slots that a shard does not own deletes the keys of an aborted import.
@@ -258,7 +258,7 @@ impl Server {
             self.cluster.moves.freeing_until = now.mono + apply::FREEING_TIME_MAX;
         }
         let outcome = self.cluster.moves.stats.imports.count(is_committed);
-        self.log(Level::Info, format!("slot move attempt {}: import {outcome}", import.attempt.attempt));
+        self.cx.log(Level::Info, format!("slot move attempt {}: import {outcome}", import.attempt.attempt));
     }
 
     fn is_committed(&self, attempt: &MoveAttempt) -> bool {
@@ -313,7 +313,7 @@ impl Server {
         self.cluster.moves.is_outcome_pushed = true;
         self.push_to_supervisors(MOVE_CHANGED);
         if let Some(error) = error {
-            self.log(Level::Warning, format!("slot move attempt {attempt}: export failed: {error}"));
+            self.cx.log(Level::Warning, format!("slot move attempt {attempt}: export failed: {error}"));
         }
     }
 
@@ -329,14 +329,14 @@ impl Server {
 
     fn fail_import(&mut self, failure: Failure) {
         if let Some(line) = self.cluster.moves.import.as_mut().and_then(|import| import.fail(failure)) {
-            self.log(Level::Warning, line);
+            self.cx.log(Level::Warning, line);
         }
     }
 
     /// Call it for every effect as it happens, before a script buffers it. The target must equal this master,
     /// so it also gets the effects that `redis.set_repl` keeps from replicas.
     pub(crate) fn observe_effect(&mut self, argv: &[&[u8]]) {
-        let Some(command) = argv.first().and_then(|name| self.table.command(name)) else { return };
+        let Some(command) = argv.first().and_then(|name| self.cx.table.command(name)) else { return };
         match (command.spec.name, &mut self.cluster.moves.export) {
             ("flushall" | "flushdb", _) => self.fail_moves("was flushed"),
             (_, None) => {}

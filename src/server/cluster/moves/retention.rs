@@ -124,7 +124,7 @@ impl Server {
         for query in round.queries.iter_mut().filter(|query| query.state == QueryState::Due) {
             let mut request = Vec::new();
             encode::command(&mut request, &["REPLCONF", STORED_LAYOUT, "CLUSTER", &cluster_id]);
-            self.actions.push(Action::Link(LinkAction::Send { link: query.link, bytes: request.into() }));
+            self.cx.actions.push(Action::Link(LinkAction::Send { link: query.link, bytes: request.into() }));
             query.state = QueryState::Sent;
         }
         let retention = &mut self.cluster.moves.retention;
@@ -133,17 +133,17 @@ impl Server {
 
     fn begin_retention_round(&mut self, now: Instant) -> Option<Round> {
         self.master_topology()?;
-        let slots = self.cluster.moves.retention.slots.intersection(&self.keyspace.occupied_slots());
+        let slots = self.cluster.moves.retention.slots.intersection(&self.cx.keyspace.occupied_slots());
         self.cluster.moves.retention.slots = slots.clone();
         // Random, so that a shard that is down does not delay the others for ever.
-        let slot = slots.iter().nth(self.rng.usize(..slots.len().max(1)))?;
+        let slot = slots.iter().nth(self.cx.rng.usize(..slots.len().max(1)))?;
         let topology = self.cluster.topology.as_ref()?;
         let owner = topology.owner(slot);
         let servers = std::iter::once(&owner.master).chain(owner.replicas.iter().filter(|node| !node.failed));
         let mut queries = Vec::new();
         for address in servers.map(|node| node.address.clone()) {
             let link = self.cluster.link_ids.next();
-            self.actions.push(Action::Link(LinkAction::Open { link, address: address.clone() }));
+            self.cx.actions.push(Action::Link(LinkAction::Open { link, address: address.clone() }));
             queries.push(Query { address, link, input: Vec::new(), state: QueryState::Due });
         }
         let (slots, layout) = (slots.intersection(&owner.slots), topology.map().version.layout);
@@ -151,7 +151,8 @@ impl Server {
     }
 
     fn end_retention_round(&mut self, now: Instant, round: Round) {
-        self.actions
+        self.cx
+            .actions
             .extend(round.queries.iter().map(|query| Action::Link(LinkAction::Close { link: query.link })));
         let retention = &mut self.cluster.moves.retention;
         if let Some(master) = round.queries.first().filter(|master| master.state != QueryState::Stored) {
@@ -161,7 +162,7 @@ impl Server {
                 let line = format!(
                     "keeping the keys of {count} moved slots until {address} has stored the slot map"
                 );
-                self.log(Level::Warning, line);
+                self.cx.log(Level::Warning, line);
             }
         } else {
             retention.slots = retention.slots.difference(&round.slots);

@@ -28,14 +28,14 @@ impl Save {
         if *self == Save::NotStarted && Safeguard::SaveMovedKeys.is_enabled() {
             server.request_snapshot();
             server.replication.stream.control(&[b"REPLCONF", SAVE_OPTION, b"1"]);
-            *self = Save::Running { parts_written: server.admin.snapshot.parts_written, since: now };
+            *self = Save::Running { parts_written: server.persistence.snapshot.parts_written, since: now };
         }
     }
 
     pub(super) fn poll(&mut self, server: &Server, now: Instant) -> Result<(), Failure> {
         let Save::Running { parts_written, since } = self else { return Ok(()) };
         // An AOF holds nothing until its base file is written.
-        let lacks_base = server.config.aof.enabled && !server.aof.is_on();
+        let lacks_base = server.cx.config.aof.enabled && !server.persistence.aof.is_on();
         match server.requested_snapshot_result().filter(|_| !lacks_base) {
             Some(Ok(())) => *self = Save::Done,
             Some(Err(reason)) => {
@@ -45,10 +45,10 @@ impl Save {
                 )));
             }
             // The snapshot cannot begin during that of a full sync, which has its own timeout.
-            None if *parts_written != server.admin.snapshot.parts_written
+            None if *parts_written != server.persistence.snapshot.parts_written
                 || server.replication.image.is_some() =>
             {
-                (*parts_written, *since) = (server.admin.snapshot.parts_written, now);
+                (*parts_written, *since) = (server.persistence.snapshot.parts_written, now);
             }
             None if now.since(*since) > STALL_TIMEOUT => {
                 let seconds = STALL_TIMEOUT.as_secs();

@@ -116,7 +116,7 @@ impl Server {
     /// Hands this turn's bytes to the AOF writer.
     pub(crate) fn flush_log(&mut self, now: Now) {
         let is_supervised = self.is_supervised();
-        let aof = &mut self.aof;
+        let aof = &mut self.persistence.aof;
         // No offset describes a transaction that waits for a busy script, so the turn is flushed after EXEC.
         if aof.state == State::Off || (aof.multi_written && self.scripting.is_busy()) {
             return;
@@ -124,7 +124,7 @@ impl Server {
         let stream = &self.replication.stream;
         // Record the final offset on shutdown. Replication control commands advance the offset but are not in
         // the AOF, so a replica would otherwise appear to be ahead of the restarted master.
-        let ends = self.actions.iter().any(|action| matches!(action, Action::Exit { .. }));
+        let ends = self.cx.actions.iter().any(|action| matches!(action, Action::Exit { .. }));
         let is_position_due = std::mem::take(&mut aof.is_position_due) || ends;
         // A valid position would make modified files look unmodified after the next restart.
         let has_position =
@@ -154,7 +154,7 @@ impl Server {
                 }
             }
             let now_s = now.wall.as_millis() / 1000;
-            if self.config.aof.timestamps && now_s > aof.stamped_s {
+            if self.cx.config.aof.timestamps && now_s > aof.stamped_s {
                 aof.stamped_s = now_s;
                 aof.prepend_line(format_args!("#TS:{now_s}"));
             }

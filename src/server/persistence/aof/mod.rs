@@ -168,48 +168,48 @@ impl Aof {
 impl Server {
     /// The queue shared with the AOF writer.
     pub fn log_queue(&self) -> Arc<Queue> {
-        self.aof.queue.clone()
+        self.persistence.aof.queue.clone()
     }
 
     /// Whether the AOF is enabled and has a valid base file.
     pub fn is_log_on(&self) -> bool {
-        self.aof.is_on()
+        self.persistence.aof.is_on()
     }
 
     /// The conditions that a reply to a write made now must wait for.
     pub(crate) fn hold(&self) -> Hold {
-        let batch = self.hub.open_batch.hold().map_or(0, |hold| hold.batch);
-        Hold { generation: self.gate.generation(), logged: self.aof.fed, batch }
+        let batch = self.cx.hub.open_batch.hold().map_or(0, |hold| hold.batch);
+        Hold { generation: self.cx.gate.generation(), logged: self.persistence.aof.fed, batch }
     }
 
     /// Marks the AOF as valid, once it has been loaded or created and its writer is ready.
     pub fn log_opened(&mut self, files_bytes: u64) {
-        self.aof.state = State::On;
-        self.aof.queue.set_files_bytes(files_bytes);
-        self.aof.rewrite.base_bytes = files_bytes;
+        self.persistence.aof.state = State::On;
+        self.persistence.aof.queue.set_files_bytes(files_bytes);
+        self.persistence.aof.rewrite.base_bytes = files_bytes;
         self.log_policy_changed();
     }
 
     /// Reapplies the fsync policy after a configuration or state change.
     pub(crate) fn log_policy_changed(&mut self) {
-        let config = &self.config.aof;
-        let paused = config.no_fsync_on_rewrite && self.admin.snapshot.is_walking();
-        let slow_ms = self.config.latency.threshold_ms;
+        let config = &self.cx.config.aof;
+        let paused = config.no_fsync_on_rewrite && self.persistence.snapshot.is_walking();
+        let slow_ms = self.cx.config.latency.threshold_ms;
         let mut policy = Policy { fsync: config.fsync, paused, keeps_history: config.keep_history, slow_ms };
         if self.syncs_every_write() {
             // The gate's requirement stays, because the commit covers the fsync and a connection may opt out of it.
             (policy.fsync, policy.paused) = (Fsync::Always, false);
         }
-        self.aof.queue.set_policy(policy);
+        self.persistence.aof.queue.set_policy(policy);
         self.update_fsync_watch();
         // An AOF invalidated by a disk error must keep holding back unacknowledged replies.
-        let gates_replies =
-            self.aof.is_on() || (self.aof.state == State::Waiting && self.aof.error.is_some());
-        self.gate.require(match config.fsync {
+        let gates_replies = self.persistence.aof.is_on()
+            || (self.persistence.aof.state == State::Waiting && self.persistence.aof.error.is_some());
+        self.cx.gate.require(match config.fsync {
             _ if !gates_replies => Durability::Nothing,
             // As in Redis, `no-appendfsync-on-rewrite` trades durability for latency, but not after a disk
             // error.
-            Fsync::Always if paused && self.aof.is_on() => Durability::Written,
+            Fsync::Always if paused && self.persistence.aof.is_on() => Durability::Written,
             Fsync::Always => Durability::Synced,
             Fsync::EverySecond | Fsync::Never => Durability::Written,
         });
@@ -217,29 +217,29 @@ impl Server {
 
     /// Applies a runtime change of `appendonly`.
     pub(crate) fn log_switched(&mut self, now: Now) {
-        if self.loading {
+        if self.persistence.loading {
             // Checked again when loading ends.
             return;
         }
-        match (self.config.aof.enabled, self.aof.state) {
+        match (self.cx.config.aof.enabled, self.persistence.aof.state) {
             (true, State::Off) => {
-                self.aof.state = State::Waiting;
-                self.aof.error = None;
+                self.persistence.aof.state = State::Waiting;
+                self.persistence.aof.error = None;
                 // A manual rewrite that is already running lacks the writes made since it started.
-                self.aof.rewrite.void();
-                self.aof.rewrite.retry_at = Instant::ZERO;
-                self.log(Level::Info, "append-only file: enabled; valid once the base file is written");
+                self.persistence.aof.rewrite.void();
+                self.persistence.aof.rewrite.retry_at = Instant::ZERO;
+                self.cx.log(Level::Info, "append-only file: enabled; valid once the base file is written");
                 self.consider_rewrite(now);
             }
             (false, State::Waiting | State::On) => {
                 self.flush_log(now);
-                self.aof.state = State::Off;
-                self.aof.rewrite.void();
+                self.persistence.aof.state = State::Off;
+                self.persistence.aof.rewrite.void();
                 self.abandon_base();
-                self.aof.rewrite.scheduled = false;
-                self.aof.error = None;
-                self.aof.queue.close();
-                self.log(Level::Info, "append-only file: off");
+                self.persistence.aof.rewrite.scheduled = false;
+                self.persistence.aof.error = None;
+                self.persistence.aof.queue.close();
+                self.cx.log(Level::Info, "append-only file: off");
             }
             _ => {}
         }
@@ -248,13 +248,13 @@ impl Server {
 
     /// Starts a rewrite because the AOF on disk may no longer match the data set.
     pub(crate) fn invalidate_aof(&mut self, now: Now) {
-        if self.aof.state == State::Off {
+        if self.persistence.aof.state == State::Off {
             return;
         }
-        self.aof.state = State::Waiting;
-        self.aof.stamps.clear();
-        self.aof.synced_offset = 0;
-        self.aof.rewrite.void();
+        self.persistence.aof.state = State::Waiting;
+        self.persistence.aof.stamps.clear();
+        self.persistence.aof.synced_offset = 0;
+        self.persistence.aof.rewrite.void();
         self.log_policy_changed();
         self.consider_rewrite(now);
     }
@@ -263,42 +263,42 @@ impl Server {
         match writer_event {
             AofWriterEvent::Trouble(reason) => {
                 // The writer retries several times per second; log each error once.
-                if self.aof.error.as_ref() != Some(&reason) {
-                    self.log(
+                if self.persistence.aof.error.as_ref() != Some(&reason) {
+                    self.cx.log(
                         Level::Error,
                         format!("append-only file: {reason}; writes are refused until it works again"),
                     );
                 }
-                self.aof.error = Some(reason);
+                self.persistence.aof.error = Some(reason);
             }
             AofWriterEvent::Recovered => {
                 // If the base file is missing, only a rewrite clears the error.
-                if self.aof.is_on() && self.aof.error.take().is_some() {
-                    self.log(
+                if self.persistence.aof.is_on() && self.persistence.aof.error.take().is_some() {
+                    self.cx.log(
                         Level::Warning,
                         "append-only file: write error resolved; accepting writes again",
                     );
                 }
             }
             AofWriterEvent::Poisoned(reason) => {
-                self.log(
+                self.cx.log(
                     Level::Error,
                     format!("append-only file: {reason}; writes are refused until a new base is on the disk"),
                 );
-                if self.aof.state != State::Off {
-                    self.aof.error = Some(reason);
-                    self.aof.rewrite.retry_later(now.mono);
+                if self.persistence.aof.state != State::Off {
+                    self.persistence.aof.error = Some(reason);
+                    self.persistence.aof.rewrite.retry_later(now.mono);
                     self.invalidate_aof(now);
                 }
             }
             AofWriterEvent::RotateFailed(reason) => {
-                self.log(Level::Error, format!("append-only file: cannot start the rewrite: {reason}"));
-                self.aof.rewrite.void();
-                self.aof.rewrite.failed(now.mono);
+                self.cx.log(Level::Error, format!("append-only file: cannot start the rewrite: {reason}"));
+                self.persistence.aof.rewrite.void();
+                self.persistence.aof.rewrite.failed(now.mono);
             }
             AofWriterEvent::Rewritten(result) => self.on_base_installed(now, result),
             AofWriterEvent::Synced => {}
-            AofWriterEvent::Slow { event, took } => self.latency.note(now, event, took),
+            AofWriterEvent::Slow { event, took } => self.cx.metrics.note_spike(now, event, took),
         }
         self.log_policy_changed();
         self.end_log_waits(now);
@@ -307,31 +307,32 @@ impl Server {
 
     /// Periodic AOF work, run 10 times per second.
     pub(crate) fn log_cron(&mut self, now: Now) {
-        let policy = self.aof.queue.policy();
+        let policy = self.persistence.aof.queue.policy();
         let is_synced = policy.fsync != Fsync::Never && !policy.paused;
-        let confirmed = if is_synced { self.gate.durable() } else { self.gate.written() };
-        let handed = self.aof.fed - self.aof.pending.len() as u64;
-        let taken = handed.saturating_sub(self.aof.queue.waiting_bytes());
-        let at = Positions { handed, taken, confirmed, counts: self.aof.is_on() };
-        match self.aof.disk_monitor.check(now.mono, &at) {
-            Some(DiskTransition::Stalled) => self.log(
+        let confirmed = if is_synced { self.cx.gate.durable() } else { self.cx.gate.written() };
+        let handed = self.persistence.aof.fed - self.persistence.aof.pending.len() as u64;
+        let taken = handed.saturating_sub(self.persistence.aof.queue.waiting_bytes());
+        let at = Positions { handed, taken, confirmed, counts: self.persistence.aof.is_on() };
+        match self.persistence.aof.disk_monitor.check(now.mono, &at) {
+            Some(DiskTransition::Stalled) => self.cx.log(
                 Level::Error,
                 "append-only file: disk I/O is stalled; writes are refused until it resumes",
             ),
             Some(DiskTransition::Recovered) => {
-                self.log(Level::Warning, "append-only file: disk I/O has resumed");
+                self.cx.log(Level::Warning, "append-only file: disk I/O has resumed");
             }
             None => {}
         }
-        if self.replication.is_replica() && self.aof.is_queue_over_limit() {
-            let awaiting_retry = self.aof.state == State::Waiting && self.aof.rewrite.is_void();
+        if self.replication.is_replica() && self.persistence.aof.is_queue_over_limit() {
+            let awaiting_retry =
+                self.persistence.aof.state == State::Waiting && self.persistence.aof.rewrite.is_void();
             if !awaiting_retry {
-                self.log(
+                self.cx.log(
                     Level::Error,
                     "append-only file: the disk cannot keep up; abandoning the current file and scheduling \
                      a rewrite",
                 );
-                self.aof.rewrite.retry_later(now.mono);
+                self.persistence.aof.rewrite.retry_later(now.mono);
                 self.invalidate_aof(now);
             }
         }

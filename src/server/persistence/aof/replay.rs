@@ -196,12 +196,12 @@ fn is_torn_batch(mut bytes: &[u8]) -> bool {
 impl Server {
     /// Enters the loading state, in which nothing is propagated and no keys expire.
     pub fn replay_begins(&mut self) {
-        self.loading = true;
+        self.persistence.loading = true;
     }
 
     pub fn replay_ends(&mut self, now: Now) {
-        self.stats.dirty = 0;
-        self.admin.snapshot.last_saved = now.wall;
+        self.cx.metrics.stats.dirty = 0;
+        self.persistence.snapshot.last_saved = now.wall;
     }
 
     /// Replays the next chunk of a file.
@@ -213,11 +213,11 @@ impl Server {
         let buffer = std::mem::take(&mut replay.buffer);
         let mut parser = std::mem::take(&mut replay.parser);
         if replay.multi.is_none() {
-            replay.verifier.checksum = self.aof.checksum;
+            replay.verifier.checksum = self.persistence.aof.checksum;
         }
         let result = self.replay_buffer(replay, &mut parser, now, &buffer);
         if replay.multi.is_none() {
-            self.aof.checksum = replay.verifier.checksum;
+            self.persistence.aof.checksum = replay.verifier.checksum;
         }
         let is_modified = replay.verifier.is_modified(replay.offset_and_db.is_some(), self.is_supervised());
         self.replication.modified_files = is_modified.then_some(ModifiedFiles::Loaded);
@@ -281,7 +281,7 @@ impl Server {
                     self.replay_command(replay, now, at, &argv)?;
                     if replay.multi.as_ref().is_some_and(|multi| multi.at == at) {
                         // The file is truncated here if EXEC is missing.
-                        self.aof.checksum = replay.verifier.checksum;
+                        self.persistence.aof.checksum = replay.verifier.checksum;
                     }
                     replay.verifier.checksum.update(&rest[..used]);
                 }
@@ -325,8 +325,8 @@ impl Server {
         argv: &[&[u8]],
     ) -> Result<(), ReplayFault> {
         let name = || String::from_utf8_lossy(&argv[0][..argv[0].len().min(64)]).into_owned();
-        let id = self.table.find(argv[0]);
-        let is_hidden = self.config.stock.hides_user_data;
+        let id = self.cx.table.find(argv[0]);
+        let is_hidden = self.cx.config.stock.hides_user_data;
         let id = id.ok_or_else(|| match UnsupportedWrite::parse(argv) {
             Some(write) if is_hidden => {
                 let key = "(hidden by hide-user-data-from-log)".to_owned();
@@ -335,7 +335,7 @@ impl Server {
             Some(write) => ReplayFault::UnsupportedType { at, write: write.into() },
             None => ReplayFault::Unknown { at, name: name() },
         })?;
-        let crate::server::shared::table::Entry { spec, run, .. } = self.table.entry(id);
+        let crate::server::shared::table::Entry { spec, run, .. } = self.cx.table.entry(id);
         let (spec, run) = (*spec, *run);
         let failed = |reason: &str| ReplayFault::Failed { at, name: name(), why: reason.to_owned() };
         if !spec.arity.accepts(argv.len()) {
@@ -349,7 +349,7 @@ impl Server {
             }
             return Err(ReplayFault::Unknown { at, name: name() });
         }
-        apply::find_databases(&self.keyspace, spec.name, argv)
+        apply::find_databases(&self.cx.keyspace, spec.name, argv)
             .map_err(|missing| ReplayFault::NoDatabase { at, name: name(), missing })?;
         let mut reply = Vec::new();
         let mut out = Writer::new(&mut reply, replay.session.protocol);
@@ -370,7 +370,7 @@ impl Server {
             }
             replay.failed += 1;
             if replay.failed == 1 {
-                self.log(
+                self.cx.log(
                     Level::Warning,
                     format!(
                         "append-only file: {fault}; skipped because scripts excluded writes from this file \
@@ -455,10 +455,10 @@ mod tests {
             assert_eq!(end, End { valid_bytes: last as u64, is_torn: last < cut }, "cut at {cut}");
             let (again, _, second) = run(&bytes[..last], 1);
             assert!(!second.unwrap().is_torn);
-            assert_eq!(again.keyspace.total_len(), server.keyspace.total_len());
+            assert_eq!(again.keyspace.total_len(), server.cx.keyspace.total_len());
         }
         let (server, replay, _) = run(&bytes, bytes.len());
-        assert_eq!(server.keyspace.total_len(), 3, "expired keys are kept during replay");
+        assert_eq!(server.cx.keyspace.total_len(), 3, "expired keys are kept during replay");
         let position = replay.position().unwrap();
         assert_eq!((position.offset, position.stream_db), (512, 3));
     }
@@ -468,7 +468,7 @@ mod tests {
     fn commands_may_fail_after_a_gap_annotation() {
         let (server, replay, end) = run(&log(&["SET a 1", "#G", "RENAME nothing b", "SET c 1"]), 9);
         assert!(!end.unwrap().is_torn);
-        assert_eq!((server.keyspace.total_len(), replay.failed), (2, 1));
+        assert_eq!((server.cx.keyspace.total_len(), replay.failed), (2, 1));
     }
 
     #[test]
@@ -493,7 +493,7 @@ mod tests {
         for cut in first.len()..=bytes.len() {
             let (server, replay, end) = run(&bytes[..cut], 7);
             let position = replay.position().unwrap_or_else(|| panic!("no position after a cut at {cut}"));
-            let loaded = (server.keyspace.total_len(), position.replid.as_str(), position.offset);
+            let loaded = (server.cx.keyspace.total_len(), position.replid.as_str(), position.offset);
             let (expected, valid) =
                 if cut == bytes.len() { ((3, "bbbb", 200), cut) } else { ((1, "aaaa", 100), first.len()) };
             assert_eq!(loaded, expected, "cut at {cut}");
@@ -506,7 +506,7 @@ mod tests {
         let bytes = log(&["#B:9000", "SET a 1", "#H:aaaa", "#P:100:0", "#B:9000", "SET b 1", "#P:200:0"]);
         let (server, _, end) = run(&bytes, 7);
         assert_eq!(end.unwrap(), End { valid_bytes: bytes.len() as u64, is_torn: false });
-        assert_eq!(server.keyspace.total_len(), 2);
+        assert_eq!(server.cx.keyspace.total_len(), 2);
         let damaged = [log(&["#B:9000", "SET a 1"]), b"\0\0".to_vec(), log(&["SET b 1"])].concat();
         assert!(matches!(run(&damaged, 7).2, Err(ReplayFault::Damaged { .. })));
     }

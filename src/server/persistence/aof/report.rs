@@ -7,7 +7,7 @@ use crate::stdx::time::Now;
 
 impl Server {
     pub(crate) fn log_info(&self, now: Now, out: &mut InfoWriter) {
-        let aof = &self.aof;
+        let aof = &self.persistence.aof;
         let rewrite = &aof.rewrite;
         let status = |failing: bool| if failing { "err" } else { "ok" };
         out.field("aof_enabled", u8::from(aof.state != State::Off))
@@ -23,7 +23,7 @@ impl Server {
                 status(aof.error.is_some() || aof.disk_monitor.is_unresponsive()),
             );
         if aof.state != State::Off {
-            let pending = aof.position() > self.gate.durable();
+            let pending = aof.position() > self.cx.gate.durable();
             out.field("aof_current_size", aof.queue.files_bytes())
                 .field("aof_base_size", rewrite.base_bytes)
                 .field("aof_pending_rewrite", u8::from(aof.state == State::Waiting))

@@ -91,15 +91,18 @@ impl Aof {
 impl Server {
     /// Starts a rewrite if one is due and no other snapshot is running.
     pub(crate) fn consider_rewrite(&mut self, now: Now) {
-        let aof = &self.aof;
+        let aof = &self.persistence.aof;
         if aof.rewrite.is_running() || (aof.state == State::Off && !aof.rewrite.scheduled) {
             return;
         }
-        let config = &self.config.aof;
+        let config = &self.cx.config.aof;
         let automatic =
             aof.state == State::Waiting || aof.has_grown(config.rewrite_percentage, config.rewrite_min_bytes);
         let due = aof.rewrite.scheduled || (automatic && now.mono >= aof.rewrite.retry_at);
-        if due && !self.propagation.in_exec && !self.expedite_verify() && !self.keyspace.is_snapshot_running()
+        if due
+            && !self.propagation.in_exec
+            && !self.expedite_verify()
+            && !self.cx.keyspace.is_snapshot_running()
         {
             self.begin_rewrite(now);
         }
@@ -108,81 +111,82 @@ impl Server {
     fn begin_rewrite(&mut self, now: Now) -> bool {
         // Flush first, so that earlier writes precede the base file and the replication position it records.
         // The old files must end at that position, because they stay in use if the rewrite fails.
-        self.aof.is_position_due = true;
+        self.persistence.aof.is_position_due = true;
         self.flush_log(now);
         let position = self.replication.position();
         let seed =
             position.as_ref().filter(|_| !self.replication.holds_modified_data()).map_or(NO_BASE, seed_of);
-        let sink = if self.config.aof.rdb_preamble {
+        let sink = if self.cx.config.aof.rdb_preamble {
             let created_s = now.wall.as_millis() / 1000;
-            let dialect = Dialect::oldest_for(self.keyspace.format_needs());
+            let dialect = Dialect::oldest_for(self.cx.keyspace.format_needs());
             let image =
                 RdbWriter::base_with_dialect(dialect, self.rdb_write_options(), position.as_ref(), created_s);
             FileWriter::Image(Box::new(self.rdb_with_functions(image)))
         } else {
             let commands = CommandWriter::new(position, self.functions.texts());
-            let time_s = self.config.aof.timestamps.then(|| now.wall.as_millis() / 1000);
+            let time_s = self.cx.config.aof.timestamps.then(|| now.wall.as_millis() / 1000);
             FileWriter::Commands(Box::new(commands.with_timestamp(time_s)))
         };
         if !self.begin_base_snapshot(now, Box::new(sink)) {
             return false;
         }
-        let aof = &mut self.aof;
+        let aof = &mut self.persistence.aof;
         aof.queue.rotate(aof.state != State::On);
         aof.reset_file_state();
         aof.next_seed = Some(seed);
         aof.rewrite.running = Some(Running { began: now.mono, void: false });
         aof.rewrite.scheduled = false;
-        self.log(Level::Info, "append-only file: rewrite started");
+        self.cx.log(Level::Info, "append-only file: rewrite started");
         true
     }
 
     /// Handles the result of writing the base file under its temporary name.
     pub(crate) fn base_written(&mut self, now: Now, result: Result<(), String>) {
-        let valid = self.aof.rewrite.is_valid();
+        let valid = self.persistence.aof.rewrite.is_valid();
         match result {
             Ok(()) if valid => {
-                self.aof.queue.base_ready();
+                self.persistence.aof.queue.base_ready();
                 return;
             }
             Ok(()) => {}
             Err(why) => {
-                self.log(Level::Error, format!("append-only file: cannot write the base file: {why}"));
-                self.aof.rewrite.failed(now.mono);
+                self.cx.log(Level::Error, format!("append-only file: cannot write the base file: {why}"));
+                self.persistence.aof.rewrite.failed(now.mono);
             }
         }
-        self.aof.rewrite.running = None;
+        self.persistence.aof.rewrite.running = None;
         self.log_policy_changed();
     }
 
     pub(super) fn on_base_installed(&mut self, now: Now, result: Result<u64, String>) {
-        let Some(running) = self.aof.rewrite.running.take() else { return };
+        let Some(running) = self.persistence.aof.rewrite.running.take() else { return };
         let took = now.mono.since(running.began);
         match result {
             Ok(bytes) => {
-                let rewrites = &mut self.aof.rewrite;
+                let rewrites = &mut self.persistence.aof.rewrite;
                 rewrites.base_bytes = bytes;
                 rewrites.failing = false;
                 rewrites.failures = 0;
                 rewrites.retry_pause = None;
                 rewrites.last_took = Some(took);
                 rewrites.count += 1;
-                if self.aof.state == State::Waiting && !running.void {
-                    self.aof.state = State::On;
-                    self.aof.error = None;
+                if self.persistence.aof.state == State::Waiting && !running.void {
+                    self.persistence.aof.state = State::On;
+                    self.persistence.aof.error = None;
                 }
                 // A manual rewrite with the AOF disabled: keep the base file, but append nothing.
-                if self.aof.state == State::Off {
-                    self.aof.queue.close();
+                if self.persistence.aof.state == State::Off {
+                    self.persistence.aof.queue.close();
                 }
-                self.log(
+                self.cx.log(
                     Level::Info,
                     format!("append-only file: rewrite finished in {} ms", took.as_millis()),
                 );
             }
             Err(why) => {
-                self.log(Level::Error, format!("append-only file: cannot install the new base file: {why}"));
-                self.aof.rewrite.failed(now.mono);
+                self.cx
+                    .log(Level::Error, format!("append-only file: cannot install the new base file: {why}"));
+                self.persistence.aof.rewrite.failed(now.mono);
             }
         }
     }
@@ -195,14 +199,14 @@ fn bgrewriteaof(
     _: &[&[u8]],
     out: &mut Writer<'_>,
 ) -> Result<(), CommandError> {
-    if server.aof.rewrite.is_running() {
+    if server.persistence.aof.rewrite.is_running() {
         return Err("ERR Background append only file rewriting already in progress".into());
     }
     if let Some(applier) = &server.config_applier {
-        applier.claim_log(&server.config).map_err(|why| CommandError::Text(format!("ERR {why}")))?;
+        applier.claim_log(&server.cx.config).map_err(|why| CommandError::Text(format!("ERR {why}")))?;
     }
     if server.propagation.in_exec || !server.begin_rewrite(now) {
-        server.aof.rewrite.scheduled = true;
+        server.persistence.aof.rewrite.scheduled = true;
         out.simple("Background append only file rewriting scheduled");
     } else {
         out.simple("Background append only file rewriting started");

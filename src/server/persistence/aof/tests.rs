@@ -25,7 +25,7 @@ fn failed_fsync_blocks_writes_and_replies_until_rewrite() {
     let gate = server.gate();
     let passes = || gate.passage(hold, || Instant::ZERO) == GateDecision::Open;
     server.handle(at(2), Input::Log(AofWriterEvent::Poisoned("input/output error".into())), &mut actions);
-    assert!(server.aof.refuse_write().is_some_and(|why| why.to_string().starts_with("MISCONF")));
+    assert!(server.persistence.aof.refuse_write().is_some_and(|why| why.to_string().starts_with("MISCONF")));
     // The rewrite starts after a delay, with a new incremental file.
     let mut now = 2;
     let mut ended = false;
@@ -46,11 +46,11 @@ fn failed_fsync_blocks_writes_and_replies_until_rewrite() {
     assert_eq!(items.back(), Some(&Item::BaseReady));
     server.handle(at(now), Input::Log(AofWriterEvent::Recovered), &mut actions);
     assert!(
-        server.aof.refuse_write().is_some() && !passes(),
+        server.persistence.aof.refuse_write().is_some() && !passes(),
         "a successful write must not clear an fsync failure"
     );
     server.handle(at(now), Input::Log(AofWriterEvent::Rewritten(Ok(50))), &mut actions);
-    assert!(server.aof.is_on() && server.aof.refuse_write().is_none());
+    assert!(server.persistence.aof.is_on() && server.persistence.aof.refuse_write().is_none());
     gate.disk_reached(hold.logged);
     assert!(passes());
 }
@@ -73,14 +73,14 @@ fn queue_limit_is_lower_for_a_stalled_disk() {
     tick(&mut server, 5_000);
     server.feed(0, &[b"SET", b"a", &large]);
     tick(&mut server, 1_000);
-    assert!(server.aof.refuse_write().is_none());
+    assert!(server.persistence.aof.refuse_write().is_none());
     tick(&mut server, 3_000);
-    assert!(server.aof.refuse_write().is_some_and(|why| why.to_string().starts_with("MISCONF")));
+    assert!(server.persistence.aof.refuse_write().is_some_and(|why| why.to_string().starts_with("MISCONF")));
     let queue = server.log_queue();
     while let Some(Item::Bytes { bytes, .. }) = queue.take_bytes() {
         queue.done(bytes);
     }
-    assert!(server.aof.refuse_write().is_none());
+    assert!(server.persistence.aof.refuse_write().is_none());
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn paused_fsync_releases_replies_without_marking_them_durable() {
     let passes = || gate.passage(hold, || Instant::ZERO) == GateDecision::Open;
     gate.kernel_reached(hold.logged);
     assert!(!passes());
-    server.aof.rewrite.scheduled = true;
+    server.persistence.aof.rewrite.scheduled = true;
     server.consider_rewrite(at(2));
     assert!(queue.policy().paused && passes() && gate.durable() < hold.logged);
     let ended = Input::SnapshotEnded { result: Err("no space left on device".into()) };
@@ -110,14 +110,14 @@ fn rewrite_is_discarded_if_the_data_set_was_replaced() {
     config.aof.enabled = true;
     let mut server = Server::new(config, 7, at(1));
     server.log_opened(100);
-    server.aof.rewrite.scheduled = true;
+    server.persistence.aof.rewrite.scheduled = true;
     server.consider_rewrite(at(2));
-    assert!(server.aof.rewrite.is_valid());
+    assert!(server.persistence.aof.rewrite.is_valid());
     server.invalidate_aof(at(3));
     server.base_written(at(4), Ok(()));
     let (items, _) = server.log_queue().take(Waker::noop());
     assert!(!items.contains(&Item::BaseReady), "{items:?}");
-    assert!(!server.aof.is_on(), "another one is needed");
+    assert!(!server.persistence.aof.is_on(), "another one is needed");
 }
 
 /// Otherwise clients get no replies while the sentinels see a healthy master.
@@ -142,11 +142,13 @@ fn hung_disk_is_treated_as_failed() {
         let logged = server.hold().logged;
         gate.kernel_reached(logged);
         pass(&mut server, 3);
-        assert!(server.aof.refuse_write().is_none(), "a slow disk is tolerated");
+        assert!(server.persistence.aof.refuse_write().is_none(), "a slow disk is tolerated");
         pass(&mut server, 5);
-        assert!(server.aof.refuse_write().is_some_and(|why| why.to_string().starts_with("MISCONF")));
+        assert!(
+            server.persistence.aof.refuse_write().is_some_and(|why| why.to_string().starts_with("MISCONF"))
+        );
         gate.disk_reached(logged);
         pass(&mut server, 1);
-        assert!(server.aof.refuse_write().is_none());
+        assert!(server.persistence.aof.refuse_write().is_none());
     }
 }

@@ -55,45 +55,45 @@ impl Waits {
 
 impl Server {
     fn local_count(&self, position: u64) -> usize {
-        usize::from(self.aof.state == State::On && self.gate.durable() >= position)
+        usize::from(self.persistence.aof.state == State::On && self.cx.gate.durable() >= position)
     }
 
     /// Makes the writer report fsyncs while WAITAOF or a commit may wait for one.
     pub(super) fn update_fsync_watch(&self) {
         let commits_wait = self.commits.is_active() && self.syncs_every_write();
-        self.aof.queue.watch(commits_wait || !self.aof.waits.0.is_empty());
+        self.persistence.aof.queue.watch(commits_wait || !self.persistence.aof.waits.0.is_empty());
     }
 
     /// Replies to clients whose WAITAOF is satisfied or has timed out.
     pub(crate) fn end_log_waits(&mut self, now: Now) {
-        if self.aof.waits.0.is_empty() {
+        if self.persistence.aof.waits.0.is_empty() {
             return;
         }
-        let mut waits = std::mem::take(&mut self.aof.waits);
+        let mut waits = std::mem::take(&mut self.persistence.aof.waits);
         let mut done = Vec::new();
         waits.0.retain(|wait| {
             let have = (self.local_count(wait.position), self.replication.count_synced(wait.offset));
             let late = wait.deadline.is_some_and(|deadline| deadline <= now.mono);
             // The AOF was disabled, so the local fsync will never happen.
-            let is_unsatisfiable = wait.local > 0 && self.aof.state == State::Off;
+            let is_unsatisfiable = wait.local > 0 && self.persistence.aof.state == State::Off;
             let over = late || is_unsatisfiable || (have.0 >= wait.local && have.1 >= wait.replicas);
             if over {
                 done.push((wait.session, have));
             }
             !over
         });
-        self.aof.waits = waits;
+        self.persistence.aof.waits = waits;
         self.update_fsync_watch();
         for (session, (local, replicas)) in done {
-            self.unblock(session, Bytes::from(format!("*2\r\n:{local}\r\n:{replicas}\r\n")), None);
+            self.cx.unblock(session, Bytes::from(format!("*2\r\n:{local}\r\n:{replicas}\r\n")), None);
         }
     }
 
     /// The fsynced replication offset of this replica, for `REPLCONF ACK ... FACK`. `None` without a valid
     /// AOF.
     pub fn link_synced(&mut self) -> Option<Offset> {
-        let durable = self.gate.durable();
-        (self.aof.state == State::On).then(|| self.aof.synced_offset(durable))
+        let durable = self.cx.gate.durable();
+        (self.persistence.aof.state == State::On).then(|| self.persistence.aof.synced_offset(durable))
     }
 }
 
@@ -120,12 +120,12 @@ fn waitaof(
     if server.replication.is_replica() {
         return Err("ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just local and are not propagated.".into());
     }
-    if local > 0 && server.aof.state == State::Off {
+    if local > 0 && server.persistence.aof.state == State::Off {
         return Err("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.".into());
     }
     let local = local as usize;
     // Waits for the writes of all clients, which include this session's.
-    let (position, offset) = (server.aof.position(), server.replication.stream.offset());
+    let (position, offset) = (server.persistence.aof.position(), server.replication.stream.offset());
     let have = (server.local_count(position), server.replication.count_synced(offset));
     let cannot_block = session.multi.is_some() || server.propagation.in_exec;
     if (have.0 >= local && have.1 >= replicas) || cannot_block {
@@ -135,12 +135,19 @@ fn waitaof(
         return Ok(());
     }
     let deadline = (timeout > 0).then(|| now.mono + Duration::from_millis(timeout));
-    server.aof.waits.0.push(Wait { session: session.id, position, offset, local, replicas, deadline });
-    server.aof.queue.watch(true);
+    server.persistence.aof.waits.0.push(Wait {
+        session: session.id,
+        position,
+        offset,
+        local,
+        replicas,
+        deadline,
+    });
+    server.persistence.aof.queue.watch(true);
     if replicas > 0 {
         server.replication.want_acknowledgements();
     }
-    server.block(session);
+    server.cx.block(session);
     server.blocking.stirred = true;
     Ok(())
 }

@@ -6,7 +6,7 @@ use crate::resp::Writer;
 use crate::server::{Action, Server};
 
 pub(super) fn cancel(server: &mut Server, out: &mut Writer<'_>) -> Done {
-    let snapshot = &mut server.admin.snapshot;
+    let snapshot = &mut server.persistence.snapshot;
     let Some(running) = snapshot.running.as_mut().filter(|running| !running.is_base) else {
         if !std::mem::take(&mut snapshot.scheduled) {
             return Err("ERR Background saving is currently not in progress or scheduled".into());
@@ -26,8 +26,8 @@ pub(super) fn cancel(server: &mut Server, out: &mut Writer<'_>) -> Done {
             );
         }
         (running.is_cancelled, running.is_serialized) = (true, true);
-        server.keyspace.take_snapshot_sink();
-        server.actions.push(Action::SnapshotCancel);
+        server.cx.keyspace.take_snapshot_sink();
+        server.cx.actions.push(Action::SnapshotCancel);
     }
     out.simple("Background saving cancelled");
     Ok(())

@@ -19,17 +19,18 @@ pub struct Flushed {
 impl Server {
     /// Called after a command has emptied all databases.
     pub(crate) fn on_flushall(&mut self) {
-        self.admin.snapshot.flushed.is_due |= !self.loading && !self.config.save.is_empty();
+        self.persistence.snapshot.flushed.is_due |=
+            !self.persistence.loading && !self.cx.config.save.is_empty();
     }
 
     /// Blocks the session until the flush is persisted, and returns whether it did. Not needed when the AOF
     /// records the flush.
     pub(crate) fn defer_flush_reply(&mut self, session: &mut Session) -> bool {
-        let flushed = &mut self.admin.snapshot.flushed;
-        let later = flushed.is_due && !self.aof.is_on() && session.reply_mode == ReplyMode::On;
+        let flushed = &mut self.persistence.snapshot.flushed;
+        let later = flushed.is_due && !self.persistence.aof.is_on() && session.reply_mode == ReplyMode::On;
         if later {
             flushed.waiting.push(session.id);
-            self.block(session);
+            self.cx.block(session);
         }
         later
     }
@@ -37,27 +38,27 @@ impl Server {
     /// Starts the snapshot that is due after a flush, replacing one in progress.
     pub(crate) fn save_after_flush(&mut self, now: Now) {
         let is_in_transaction = self.propagation.in_exec || self.scripting.is_busy();
-        if !self.admin.snapshot.flushed.is_due || is_in_transaction {
+        if !self.persistence.snapshot.flushed.is_due || is_in_transaction {
             return;
         }
-        let waiting = match self.admin.snapshot.is_running() {
+        let waiting = match self.persistence.snapshot.is_running() {
             true => self.abandon_unfinished(),
             false => Vec::new(),
         };
-        if self.admin.snapshot.is_running() {
+        if self.persistence.snapshot.is_running() {
             // The old snapshot is being renamed into place. This runs again when that completes.
             return;
         }
-        self.admin.snapshot.flushed.is_due = false;
+        self.persistence.snapshot.flushed.is_due = false;
         if self.begin_save(now, None).is_ok() {
-            if let Some(running) = &mut self.admin.snapshot.running {
+            if let Some(running) = &mut self.persistence.snapshot.running {
                 running.waiting = waiting;
             }
             return;
         }
         // A full sync can take as long as its slowest replica, so reply without waiting for it.
-        self.admin.snapshot.scheduled = true;
-        let flushers = std::mem::take(&mut self.admin.snapshot.flushed.waiting);
+        self.persistence.snapshot.scheduled = true;
+        let flushers = std::mem::take(&mut self.persistence.snapshot.flushed.waiting);
         self.reply_to_flushers(flushers);
     }
 
@@ -66,7 +67,7 @@ impl Server {
     pub(super) fn reply_to_flushers(&mut self, flushers: Vec<SessionId>) {
         for id in flushers {
             let hold = self.hold();
-            self.unblock(id, Bytes::from_static(b"+OK\r\n"), Some(hold));
+            self.cx.unblock(id, Bytes::from_static(b"+OK\r\n"), Some(hold));
         }
     }
 }
@@ -146,7 +147,7 @@ mod tests {
         assert_eq!(fixture.send(&[b"FLUSHALL"]), HELD_BACK);
         assert_eq!(fixture.snapshot_steps(), ["begin", "end"]);
         assert_eq!(fixture.snapshot_ends(Ok(())), "+OK\r\n");
-        assert_eq!(fixture.server.stats.dirty, 0);
+        assert_eq!(fixture.server.cx.metrics.stats.dirty, 0);
         assert_eq!(fixture.snapshot_steps(), [""; 0], "one is enough");
         assert!(fixture.send(&[b"FLUSHALL", b"now"]).0.starts_with("-ERR syntax"));
         // A disk failure must not leave the client blocked.
@@ -170,7 +171,7 @@ mod tests {
         assert_eq!(fixture.send(&[b"FLUSHALL"]), HELD_BACK);
         assert_eq!(fixture.snapshot_steps(), [""; 0]);
         assert_eq!(fixture.snapshot_ends(Ok(())), "", "that was the old data");
-        assert_eq!(fixture.server.admin.snapshot.running.as_ref().map(|running| running.keys), Some(0));
+        assert_eq!(fixture.server.persistence.snapshot.running.as_ref().map(|running| running.keys), Some(0));
     }
 
     #[test]
@@ -187,6 +188,6 @@ mod tests {
         fixture.send(&[b"FLUSHALL"]);
         fixture.send(&[b"SET", b"a", b"1"]);
         assert_eq!(fixture.send(&[b"EXEC"]), ("*2\r\n+OK\r\n+OK\r\n".into(), Stop::No));
-        assert_eq!(fixture.server.admin.snapshot.running.as_ref().map(|running| running.keys), Some(1));
+        assert_eq!(fixture.server.persistence.snapshot.running.as_ref().map(|running| running.keys), Some(1));
     }
 }

@@ -145,7 +145,7 @@ impl Running {
 impl Server {
     /// The configured options for writing RDB files.
     pub(crate) fn rdb_write_options(&self) -> RdbWriteOptions {
-        RdbWriteOptions { compress: self.config.rdb_compression, sum: self.config.rdb_checksum }
+        RdbWriteOptions { compress: self.cx.config.rdb_compression, sum: self.cx.config.rdb_checksum }
     }
 
     /// Starts a snapshot. The `waiting` session gets its reply when the file is on disk.
@@ -153,48 +153,48 @@ impl Server {
         self.interrupt_verify("a snapshot interrupted the scan");
         let created_s = now.wall.as_millis() / 1000;
         let position = self.replication.position();
-        let dialect = Dialect::oldest_for(self.keyspace.format_needs());
+        let dialect = Dialect::oldest_for(self.cx.keyspace.format_needs());
         let image = RdbWriter::with_dialect(dialect, self.rdb_write_options(), position.as_ref(), created_s);
         let sink = Box::new(FileWriter::Image(Box::new(self.rdb_with_functions(image))));
-        if self.admin.snapshot.running.as_ref().is_some_and(|running| running.is_base) {
+        if self.persistence.snapshot.running.as_ref().is_some_and(|running| running.is_base) {
             return Err("ERR Background append only file rewriting in progress: can't save right now. Use BGSAVE SCHEDULE in order to schedule a BGSAVE whenever possible.".into());
         }
-        if self.admin.snapshot.running.is_some() || !self.keyspace.begin_snapshot(sink) {
+        if self.persistence.snapshot.running.is_some() || !self.cx.keyspace.begin_snapshot(sink) {
             return Err("ERR Background save already in progress".into());
         }
-        self.admin.snapshot.scheduled = false;
-        self.admin.snapshot.request.snapshot_began();
-        self.admin.snapshot.running = Some(Running {
+        self.persistence.snapshot.scheduled = false;
+        self.persistence.snapshot.request.snapshot_began();
+        self.persistence.snapshot.running = Some(Running {
             is_base: false,
             position,
             began: now.mono,
-            keys: self.keyspace.total_len(),
-            dirty: self.stats.dirty,
+            keys: self.cx.keyspace.total_len(),
+            dirty: self.cx.metrics.stats.dirty,
             waiting: waiting.into_iter().collect(),
-            flushers: std::mem::take(&mut self.admin.snapshot.flushed.waiting),
+            flushers: std::mem::take(&mut self.persistence.snapshot.flushed.waiting),
             ahead_bytes: 0,
             pacer: Pacer::default(),
             is_serialized: false,
             is_cancelled: false,
-            is_last: self.admin.snapshot.then_exit,
+            is_last: self.persistence.snapshot.then_exit,
             is_for_move: false,
         });
         self.log_policy_changed();
-        self.actions.push(Action::SnapshotBegin);
+        self.cx.actions.push(Action::SnapshotBegin);
         self.blocking.stirred = true;
         Ok(())
     }
 
     /// Starts serializing the keyspace for an AOF base. Returns false if another snapshot is running.
     pub(crate) fn begin_base_snapshot(&mut self, now: Now, sink: Box<FileWriter>) -> bool {
-        if self.admin.snapshot.running.is_some() || !self.keyspace.begin_snapshot(sink) {
+        if self.persistence.snapshot.running.is_some() || !self.cx.keyspace.begin_snapshot(sink) {
             return false;
         }
-        self.admin.snapshot.running = Some(Running {
+        self.persistence.snapshot.running = Some(Running {
             is_base: true,
             position: None,
             began: now.mono,
-            keys: self.keyspace.total_len(),
+            keys: self.cx.keyspace.total_len(),
             dirty: 0,
             waiting: Vec::new(),
             flushers: Vec::new(),
@@ -206,14 +206,15 @@ impl Server {
             is_for_move: false,
         });
         self.log_policy_changed();
-        self.actions.push(Action::BaseBegin);
+        self.cx.actions.push(Action::BaseBegin);
         self.blocking.stirred = true;
         true
     }
 
     /// Serializes one slice of the running snapshot, unless idle periods are already driving it.
     pub(crate) fn tick_snapshot(&mut self, now: Now) {
-        let running = self.admin.snapshot.running.as_ref().filter(|running| running.is_ready_for_slice());
+        let running =
+            self.persistence.snapshot.running.as_ref().filter(|running| running.is_ready_for_slice());
         if let Some(slice) = running.and_then(|running| running.pacer.file_tick_slice(now.mono)) {
             self.save_slice(slice, PART_BYTES);
         }
@@ -222,7 +223,8 @@ impl Server {
     /// Serializes a slice of the running snapshot or full sync if one is due, and returns whether it did.
     /// Call it when idle, after replying to all pending requests, while [`Server::is_walking`] is true.
     pub fn walk_in_lull(&mut self, now: Now) -> bool {
-        let may_walk = self.is_walking() && !self.loading && !self.admin.snapshot.is_ending();
+        let may_walk =
+            self.is_walking() && !self.persistence.loading && !self.persistence.snapshot.is_ending();
         may_walk
             && (self.save_when_idle(now)
                 || self.advance_full_sync_when_idle(now)
@@ -235,7 +237,7 @@ impl Server {
         if self.is_save_awaited() {
             return false;
         }
-        let running = self.admin.snapshot.running.as_mut().filter(|running| !running.is_serialized);
+        let running = self.persistence.snapshot.running.as_mut().filter(|running| !running.is_serialized);
         let slice = running.and_then(|running| {
             running.pacer.take_file_idle_slice(now.mono).filter(|_| running.is_ready_for_slice())
         });
@@ -246,7 +248,7 @@ impl Server {
     }
 
     fn is_save_awaited(&self) -> bool {
-        self.admin.snapshot.running.as_ref().is_some_and(|running| {
+        self.persistence.snapshot.running.as_ref().is_some_and(|running| {
             running.is_last
                 || !running.waiting.is_empty()
                 || !running.flushers.is_empty()
@@ -257,75 +259,77 @@ impl Server {
     /// Serializes one slice, and emits a part once at least `part_bytes` are buffered.
     fn save_slice(&mut self, size: SliceSize, part_bytes: usize) {
         let in_haste = self.is_save_awaited();
-        let Some(running) = &mut self.admin.snapshot.running else { return };
-        let done = self.keyspace.step_snapshot(size);
+        let Some(running) = &mut self.persistence.snapshot.running else { return };
+        let done = self.cx.keyspace.step_snapshot(size);
         let mut part = None;
         if done {
             running.is_serialized = true;
-            let sink = self.keyspace.take_snapshot_sink().map(|sink| sink as Box<dyn Any>);
+            let sink = self.cx.keyspace.take_snapshot_sink().map(|sink| sink as Box<dyn Any>);
             // The downcast succeeds because a snapshot has one owner from start to end.
             if let Some(writer) = sink.and_then(|sink| sink.downcast::<FileWriter>().ok()) {
                 part = Some(writer.take_last_part());
             }
-        } else if let Some(sink) = self.keyspace.snapshot_sink() {
+        } else if let Some(sink) = self.cx.keyspace.snapshot_sink() {
             let writer = (sink as &mut dyn Any).downcast_mut::<FileWriter>();
             part = writer.filter(|writer| writer.held_bytes() >= part_bytes).map(FileWriter::take_part);
         }
         if let Some(part) = part {
             running.ahead_bytes = part.bytes().max(1);
-            self.actions.push(Action::SnapshotPart { part, in_haste });
+            self.cx.actions.push(Action::SnapshotPart { part, in_haste });
         }
         if done {
-            self.actions.push(Action::SnapshotEnd);
+            self.cx.actions.push(Action::SnapshotEnd);
         }
     }
 
     /// Called when a part has been written.
     pub(crate) fn snapshot_part_written(&mut self) {
-        self.admin.snapshot.parts_written += 1;
-        if let Some(running) = &mut self.admin.snapshot.running {
+        self.persistence.snapshot.parts_written += 1;
+        if let Some(running) = &mut self.persistence.snapshot.running {
             running.ahead_bytes = 0;
         }
     }
 
     /// Called when the file has been renamed into place, or writing it has failed.
     pub(crate) fn snapshot_ended(&mut self, now: Now, result: Result<(), String>) {
-        let Some(running) = self.admin.snapshot.running.take() else { return };
+        let Some(running) = self.persistence.snapshot.running.take() else { return };
         self.log_policy_changed();
         if !running.is_serialized {
             // The write failed before serialization finished.
-            self.keyspace.take_snapshot_sink();
+            self.cx.keyspace.take_snapshot_sink();
         }
         if running.is_base {
             self.base_written(now, result);
             return;
         }
         if running.is_cancelled {
-            return self.log(Level::Info, "snapshot cancelled by BGSAVE CANCEL");
+            return self.cx.log(Level::Info, "snapshot cancelled by BGSAVE CANCEL");
         }
         let took = now.mono.since(running.began);
-        self.admin.snapshot.last_tried = Some(now.mono);
-        self.admin.snapshot.request.snapshot_ended(&result);
+        self.persistence.snapshot.last_tried = Some(now.mono);
+        self.persistence.snapshot.request.snapshot_ended(&result);
         // As in Redis, a failure that is reported to a waiting client has no further effect. Writes are
         // refused only after a failure that would otherwise go unnoticed.
-        let is_reported = !running.waiting.is_empty() || running.is_for_move || self.admin.snapshot.then_exit;
-        self.admin.snapshot.failing = result.is_err() && (self.admin.snapshot.failing || !is_reported);
+        let is_reported =
+            !running.waiting.is_empty() || running.is_for_move || self.persistence.snapshot.then_exit;
+        self.persistence.snapshot.failing =
+            result.is_err() && (self.persistence.snapshot.failing || !is_reported);
         // A snapshot that began before writes were paused lacks the latest writes, so the next tick starts
         // another.
-        let then_exit = self.admin.snapshot.then_exit && (running.is_last || result.is_err());
+        let then_exit = self.persistence.snapshot.then_exit && (running.is_last || result.is_err());
         // A failure may come after the rename, so it leaves the position unknown.
-        self.admin.snapshot.position = running.position.filter(|_| result.is_ok());
+        self.persistence.snapshot.position = running.position.filter(|_| result.is_ok());
         let reply = match &result {
             Ok(()) => {
-                self.stats.dirty -= running.dirty.min(self.stats.dirty);
-                self.admin.snapshot.last_saved = now.wall;
-                self.admin.snapshot.saves += 1;
-                self.admin.snapshot.last_took = Some(took);
-                self.log(Level::Info, format!("snapshot is on disk after {} ms", took.as_millis()));
+                self.cx.metrics.stats.dirty -= running.dirty.min(self.cx.metrics.stats.dirty);
+                self.persistence.snapshot.last_saved = now.wall;
+                self.persistence.snapshot.saves += 1;
+                self.persistence.snapshot.last_took = Some(took);
+                self.cx.log(Level::Info, format!("snapshot is on disk after {} ms", took.as_millis()));
                 Bytes::from_static(b"+OK\r\n")
             }
             Err(reason) => {
-                self.log(Level::Error, format!("snapshot failed: {reason}"));
+                self.cx.log(Level::Error, format!("snapshot failed: {reason}"));
                 let mut reply = Vec::new();
                 Writer::new(&mut reply, crate::resp::Protocol::Resp2).error(&format!("ERR {reason}"));
                 Bytes::from(reply)
@@ -339,19 +343,19 @@ impl Server {
             && self.commits.is_commit_pending()
             && !self.lacks_lease(now.mono);
         for id in running.waiting {
-            self.unblock(id, reply.clone(), self.hub.open_batch.hold().filter(|_| awaits_commit));
+            self.cx.unblock(id, reply.clone(), self.cx.hub.open_batch.hold().filter(|_| awaits_commit));
         }
         self.reply_to_flushers(running.flushers);
         match (then_exit, result) {
-            (true, Ok(())) => self.actions.push(Action::Exit { code: 0 }),
-            (true, Err(_)) if self.admin.ending.is_forced() => {
-                self.log(Level::Warning, "exiting without a snapshot because of SHUTDOWN FORCE");
-                self.actions.push(Action::Exit { code: 0 });
+            (true, Ok(())) => self.cx.actions.push(Action::Exit { code: 0 }),
+            (true, Err(_)) if self.shutdown.is_forced() => {
+                self.cx.log(Level::Warning, "exiting without a snapshot because of SHUTDOWN FORCE");
+                self.cx.actions.push(Action::Exit { code: 0 });
             }
             (true, Err(_)) => {
-                self.admin.snapshot.then_exit = false;
-                self.hub.end_pause(None);
-                self.log(
+                self.persistence.snapshot.then_exit = false;
+                self.cx.hub.end_pause(None);
+                self.cx.log(
                     Level::Error,
                     "not shutting down: the snapshot failed; use SHUTDOWN NOSAVE to exit without one",
                 );
@@ -363,12 +367,12 @@ impl Server {
 
     /// Begins a snapshot when a save point is reached.
     pub(crate) fn consider_save_points(&mut self, now: Now) {
-        if self.admin.snapshot.scheduled {
+        if self.persistence.snapshot.scheduled {
             self.expedite_verify();
         }
         self.begin_requested_snapshot(now);
-        let snapshot = &self.admin.snapshot;
-        if snapshot.scheduled && !self.keyspace.is_snapshot_running() {
+        let snapshot = &self.persistence.snapshot;
+        if snapshot.scheduled && !self.cx.keyspace.is_snapshot_running() {
             let _ = self.begin_save(now, None);
             return;
         }
@@ -376,44 +380,45 @@ impl Server {
             snapshot.failing && snapshot.last_tried.is_some_and(|tried| now.mono.since(tried) < RETRY);
         // After a failed snapshot, writes are refused until one succeeds. Retry without waiting for a save
         // point, which would never be reached.
-        let again = snapshot.failing && !self.config.save.is_empty();
-        if snapshot.is_walking() || backing_off || (self.stats.dirty == 0 && !again) {
+        let again = snapshot.failing && !self.cx.config.save.is_empty();
+        if snapshot.is_walking() || backing_off || (self.cx.metrics.stats.dirty == 0 && !again) {
             return;
         }
         let since_s = now.wall.as_millis().saturating_sub(snapshot.last_saved.as_millis()) / 1000;
-        let dirty = self.stats.dirty;
-        let reached = self.config.save.iter().any(|point| dirty >= point.changes && since_s >= point.seconds);
+        let dirty = self.cx.metrics.stats.dirty;
+        let reached =
+            self.cx.config.save.iter().any(|point| dirty >= point.changes && since_s >= point.seconds);
         if (again || (reached && !self.expedite_verify())) && self.begin_save(now, None).is_ok() {
             let reason = if again { "the last snapshot failed" } else { "a save point is reached" };
-            self.log(Level::Info, format!("{dirty} changes in {since_s} seconds, {reason}: saving"));
+            self.cx.log(Level::Info, format!("{dirty} changes in {since_s} seconds, {reason}: saving"));
         }
     }
 
     /// Exits the process, after a snapshot if `save` requests one. `None` saves if save points are
     /// configured.
     pub(crate) fn shut_down(&mut self, now: Now, save: Option<bool>) {
-        let save = save.unwrap_or(!self.config.save.is_empty());
+        let save = save.unwrap_or(!self.cx.config.save.is_empty());
         // A partly loaded data set must not overwrite a complete snapshot.
-        if !save || self.loading {
+        if !save || self.persistence.loading {
             // Connections are still served briefly. New writes would be neither persisted nor acknowledged,
             // but other clients could read them and then find them missing after the restart.
-            self.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);
-            self.actions.push(Action::Exit { code: 0 });
+            self.cx.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);
+            self.cx.actions.push(Action::Exit { code: 0 });
             return;
         }
-        if self.admin.snapshot.then_exit {
+        if self.persistence.snapshot.then_exit {
             return;
         }
-        self.admin.snapshot.then_exit = true;
-        self.log(Level::Info, "writes are paused; the process exits when the snapshot is on disk");
+        self.persistence.snapshot.then_exit = true;
+        self.cx.log(Level::Info, "writes are paused; the process exits when the snapshot is on disk");
         // Writes acknowledged from here on would be missing from the snapshot, and replicas would be ahead of
         // it.
-        self.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);
+        self.cx.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);
         let waiting = self.abandon_unfinished();
         self.abort_full_sync();
         // If an earlier snapshot is still being written out, the next tick retries.
         if self.begin_save(now, None).is_ok()
-            && let Some(running) = &mut self.admin.snapshot.running
+            && let Some(running) = &mut self.persistence.snapshot.running
         {
             running.waiting = waiting;
         }
@@ -422,22 +427,22 @@ impl Server {
     /// Restores the write pause during the final snapshot. Sentinels send CLIENT UNPAUSE after aborting a
     /// switchover, and that must not admit writes that the snapshot lacks.
     pub(crate) fn keep_final_pause(&mut self, now: Now) {
-        if self.admin.snapshot.is_ending() && self.hub.pause.is_none() {
-            self.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);
+        if self.persistence.snapshot.is_ending() && self.cx.hub.pause.is_none() {
+            self.cx.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);
         }
     }
 
     /// Stops serializing an AOF base that is no longer needed.
     pub(crate) fn abandon_base(&mut self) {
         if self
-            .admin
+            .persistence
             .snapshot
             .running
             .as_ref()
             .is_some_and(|running| running.is_base && !running.is_serialized)
         {
             self.abandon_unfinished();
-            self.actions.push(Action::SnapshotAbandon);
+            self.cx.actions.push(Action::SnapshotAbandon);
         }
     }
 
@@ -445,20 +450,21 @@ impl Server {
     /// snapshot lacks the latest writes. One that is fully serialized finishes soon and is kept. Returns the
     /// sessions that were waiting for it.
     fn abandon_unfinished(&mut self) -> Vec<SessionId> {
-        let Some(running) = self.admin.snapshot.running.take_if(|running| !running.is_serialized) else {
+        let Some(running) = self.persistence.snapshot.running.take_if(|running| !running.is_serialized)
+        else {
             return Vec::new();
         };
-        self.keyspace.take_snapshot_sink();
+        self.cx.keyspace.take_snapshot_sink();
         if running.is_base {
-            self.aof.rewrite_abandoned();
+            self.persistence.aof.rewrite_abandoned();
         }
-        self.admin.snapshot.flushed.waiting.extend(running.flushers);
+        self.persistence.snapshot.flushed.waiting.extend(running.flushers);
         running.waiting
     }
 
     /// Starts the final snapshot if the shutdown could not start it immediately.
     pub(crate) fn retry_shutdown(&mut self, now: Now) {
-        if self.admin.snapshot.then_exit && !self.admin.snapshot.is_running() {
+        if self.persistence.snapshot.then_exit && !self.persistence.snapshot.is_running() {
             let _ = self.begin_save(now, None);
         }
     }
@@ -466,7 +472,7 @@ impl Server {
 
 fn save(s: &mut Server, c: &mut Session, now: Now, _: &[&[u8]], _: &mut Writer<'_>) -> Done {
     s.begin_save(now, Some(c.id))?;
-    s.block(c);
+    s.cx.block(c);
     Ok(())
 }
 
@@ -477,10 +483,10 @@ fn bgsave(s: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out: &mut W
         [_, word] if word.eq_ignore_ascii_case(b"cancel") => return cancel::cancel(s, out),
         _ => return Err(CommandError::Syntax),
     };
-    let walking = s.keyspace.is_snapshot_running() || s.admin.snapshot.is_walking();
+    let walking = s.cx.keyspace.is_snapshot_running() || s.persistence.snapshot.is_walking();
     // A snapshot must not capture a partial transaction.
-    if s.propagation.in_exec || schedule && walking && !s.admin.snapshot.is_running() {
-        s.admin.snapshot.scheduled = true;
+    if s.propagation.in_exec || schedule && walking && !s.persistence.snapshot.is_running() {
+        s.persistence.snapshot.scheduled = true;
         out.simple("Background saving scheduled");
         return Ok(());
     }
@@ -490,7 +496,7 @@ fn bgsave(s: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out: &mut W
 }
 
 fn lastsave(s: &mut Server, _: &mut Session, _: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    out.integer((s.admin.snapshot.last_saved.as_millis() / 1000) as i64);
+    out.integer((s.persistence.snapshot.last_saved.as_millis() / 1000) as i64);
     Ok(())
 }
 

@@ -29,9 +29,9 @@ impl Request {
 
 impl Server {
     pub(crate) fn persistence(&self) -> Persistence {
-        if self.config.aof.enabled {
+        if self.cx.config.aof.enabled {
             Persistence::Aof
-        } else if self.config.save.is_empty() {
+        } else if self.cx.config.save.is_empty() {
             Persistence::None
         } else {
             Persistence::Snapshots
@@ -41,12 +41,12 @@ impl Server {
     /// Does nothing unless snapshots are this server's persistence.
     pub(crate) fn request_snapshot(&mut self) {
         let is_needed = self.persistence() == Persistence::Snapshots;
-        self.admin.snapshot.request = if is_needed { Request::Due } else { Request::None };
+        self.persistence.snapshot.request = if is_needed { Request::Due } else { Request::None };
     }
 
     /// `None` until the last request is satisfied or has failed.
     pub(crate) fn requested_snapshot_result(&self) -> Option<Result<(), String>> {
-        match &self.admin.snapshot.request {
+        match &self.persistence.snapshot.request {
             Request::None => Some(Ok(())),
             Request::Due | Request::Running => None,
             Request::Ended(result) => Some(result.clone()),
@@ -55,12 +55,12 @@ impl Server {
 
     /// Also starts again after a snapshot was cancelled.
     pub(super) fn begin_requested_snapshot(&mut self, now: Now) {
-        let snapshot = &self.admin.snapshot;
+        let snapshot = &self.persistence.snapshot;
         if matches!(snapshot.request, Request::Due | Request::Running)
             && !snapshot.is_walking()
             && !snapshot.scheduled
             && self.begin_save(now, None).is_ok()
-            && let Some(running) = &mut self.admin.snapshot.running
+            && let Some(running) = &mut self.persistence.snapshot.running
         {
             running.is_for_move = true;
         }

@@ -1,8 +1,7 @@
-//! Session lifecycle: open, block, unblock with a deferred reply, and close.
+//! Session lifecycle: open and close.
 
 use crate::server::{Level, Server};
-use crate::session::outbox::Hold;
-use crate::session::{Outbox, Refusal, Session, SessionId};
+use crate::session::{Outbox, Refusal, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
 use bytes::Bytes;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -18,8 +17,8 @@ impl Server {
         local: SocketAddr,
         outbox: Arc<Outbox>,
     ) -> Result<(SessionId, bool), Refusal> {
-        match self.hub.open(now, peer, local, outbox) {
-            Ok(id) => Ok((id, !self.hub.auth.is_required())),
+        match self.cx.hub.open(now, peer, local, outbox) {
+            Ok(id) => Ok((id, !self.cx.hub.auth.is_required())),
             Err(refusal) => {
                 self.log_refusal(now, peer, refusal);
                 Err(refusal)
@@ -35,7 +34,7 @@ impl Server {
         local: SocketAddr,
         outbox: Arc<Outbox>,
     ) -> Result<(SessionId, bool), Refusal> {
-        self.open(now, peer, local, outbox).inspect(|&(id, _)| self.hub.note_plaintext(id))
+        self.open(now, peer, local, outbox).inspect(|&(id, _)| self.cx.hub.note_plaintext(id))
     }
 
     /// Like `open`, for a connection on the Unix socket at `path`.
@@ -45,8 +44,8 @@ impl Server {
         path: &Arc<str>,
         outbox: Arc<Outbox>,
     ) -> Result<(SessionId, bool), Refusal> {
-        let opened = self.hub.open_unix(now, path, outbox);
-        opened.map(|id| (id, !self.hub.auth.is_required())).inspect_err(|&refusal| {
+        let opened = self.cx.hub.open_unix(now, path, outbox);
+        opened.map(|id| (id, !self.cx.hub.auth.is_required())).inspect_err(|&refusal| {
             self.log_refusal(now, (Ipv4Addr::LOCALHOST, 0).into(), refusal);
         })
     }
@@ -64,46 +63,25 @@ impl Server {
                 "protected mode requires a password for clients on other machines; set requirepass"
             }
         };
-        let count = self.hub.connections_rejected;
-        self.log(Level::Warning, format!("refused {peer} ({count} so far): {reason}"));
+        let count = self.cx.hub.connections_rejected;
+        self.cx.log(Level::Warning, format!("refused {peer} ({count} so far): {reason}"));
     }
 
     /// Releases all state of a closed connection.
     pub fn close(&mut self, id: SessionId) {
         self.forget_transaction(id);
-        self.monitors.forget(id);
+        self.cx.metrics.session_closed(id);
         self.cluster.bus.forget(id);
         self.blocking.forget(id);
-        self.aof.waits.forget(id);
+        self.persistence.aof.waits.forget(id);
         self.cluster.holds.forget(id);
         self.replication.session_closed(id);
-        self.pending_calls.forget(id);
-        self.admin.ending.forget(id);
-        self.hub.close(id);
-    }
-
-    /// Blocks a session until [`Server::unblock`]: it runs no further requests, and the current reply is
-    /// deferred. The calling handler must not write a reply.
-    pub(crate) fn block(&mut self, session: &mut Session) {
-        session.blocked = true;
-        session.memory.blocked_command = 0;
-    }
-
-    /// Sends the deferred reply of a blocked session. `gated` is set if the reply acknowledges a write.
-    pub(crate) fn unblock(&mut self, id: SessionId, reply: Bytes, gated: Option<Hold>) {
-        self.record_deferred_reply(id, &reply);
-        if let Some(session) = self.hub.session_mut(id) {
-            session.blocked = false;
-            let gated = gated.map(|hold| if session.skips_commit { hold.without_batch() } else { hold });
-            match std::mem::take(&mut session.answers_nobody) {
-                true => session.outbox.resume(Bytes::new(), None),
-                false => session.outbox.resume(reply, gated),
-            }
-        }
+        self.shutdown.forget(id);
+        self.cx.hub.close(id);
     }
 
     /// Sends a deferred reply on behalf of the I/O layer (`Action::Respond`).
     pub fn respond(&mut self, id: SessionId, reply: Bytes) {
-        self.unblock(id, reply, None);
+        self.cx.unblock(id, reply, None);
     }
 }

@@ -2,41 +2,50 @@
 
 use crate::commands::{self, notify::Notify};
 use crate::resp::command::Command;
+use crate::server::metrics::{commandlog, latency_command, monitor, slowlog};
 use crate::server::shared::table::{Run, Table};
-use crate::server::{
-    ServerRow, admin, blocking, cluster, durability, function, metrics, migrate, persistence, pipeline,
-    replication, script, supervised,
-};
+use crate::server::{ServerRow, admin, blocking, pipeline};
 use crate::session;
 
 /// The rows of all server-level commands, in the order of the COMMAND reply.
 static SERVER_ROWS: &[&[ServerRow]] = &[
     pipeline::transaction::ROWS,
-    blocking::ROWS,
-    script::ROWS,
-    function::ROWS,
-    migrate::ROWS,
-    persistence::aof::rewrite::ROWS,
-    persistence::aof::waits::ROWS,
+    super::blocking::ROWS,
+    super::scripts::ROWS,
+    super::scripts::FUNCTION_ROWS,
+    super::moves::MIGRATE_ROWS,
+    super::persistence::REWRITE_ROWS,
+    super::persistence::WAIT_ROWS,
     admin::info::ROWS,
     admin::config::ROWS,
     admin::command::ROWS,
     admin::time::ROWS,
     admin::debug::ROWS,
     admin::memory::ROWS,
-    cluster::commands::ROWS,
+    super::cluster::ROWS,
     admin::unsupported::ROWS,
-    metrics::slowlog::ROWS,
-    metrics::commandlog::ROWS,
-    metrics::latency_command::ROWS,
-    metrics::monitor::ROWS,
-    admin::shutdown::ROWS,
-    persistence::snapshot::ROWS,
-    replication::commands::ROWS,
-    replication::failover::ROWS,
-    supervised::commands::ROWS,
-    durability::command::ROWS,
-    crate::server::cluster::trim::ROWS,
+    SLOWLOG_ROWS,
+    COMMANDLOG_ROWS,
+    LATENCY_ROWS,
+    super::shutdown::ROWS,
+    super::persistence::SNAPSHOT_ROWS,
+    super::replication::ROWS,
+    super::replication::FAILOVER_ROWS,
+    super::supervision::ROWS,
+    super::durability::ROWS,
+    super::cluster::TRIM_ROWS,
+];
+
+pub(crate) const SLOWLOG_ROWS: &[ServerRow] =
+    &[slowlog::SLOWLOG.run(|s, _, _, argv, out| slowlog::slowlog(&mut s.cx.metrics, argv, out))];
+const COMMANDLOG_ROWS: &[ServerRow] =
+    &[commandlog::COMMANDLOG.run(|s, _, _, argv, out| commandlog::commandlog(&mut s.cx.metrics, argv, out))];
+pub(crate) const LATENCY_ROWS: &[ServerRow] = &[
+    latency_command::LATENCY
+        .run(|s, _, now, argv, out| latency_command::latency(&mut s.cx.recorder(), now, argv, out)),
+    monitor::MONITOR.run(|s, session, _, _, out| {
+        monitor::monitor(&mut s.cx.metrics, session, s.propagation.in_exec, out)
+    }),
 ];
 
 fn rows() -> impl Iterator<Item = (&'static Command, Run, Notify)> {

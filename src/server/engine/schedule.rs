@@ -6,7 +6,7 @@ use crate::stdx::time::{Duration, Instant, Now};
 impl Server {
     /// Time of the next scheduled work.
     pub fn next_wakeup(&self, now: Now) -> Option<Instant> {
-        if self.loading {
+        if self.persistence.loading {
             return self.next_wakeup_loading();
         }
         if self.scripting.is_busy() {
@@ -16,13 +16,13 @@ impl Server {
             Some(self.next_cron),
             self.expiry_wakeup(),
             self.blocking.next_deadline(),
-            self.hub.pause.as_ref().map(|pause| pause.until),
+            self.cx.hub.pause.as_ref().map(|pause| pause.until),
             self.replication.next_wakeup(),
             self.replication.write_hold.next_wakeup(),
             self.replication.failover.next_wakeup(now.mono),
-            self.admin.snapshot.next_wakeup(now.mono),
+            self.persistence.snapshot.next_wakeup(now.mono),
             self.verify_wakeup(now.mono),
-            self.aof.waits.next_deadline(),
+            self.persistence.aof.waits.next_deadline(),
             self.eviction_wakeup(now.mono),
             self.cluster.moves.next_wakeup(now.mono),
         ]
@@ -33,14 +33,14 @@ impl Server {
 
     /// Whether a snapshot is being serialized, for a file or for replicas. False while a script is busy.
     pub fn is_walking(&self) -> bool {
-        self.keyspace.is_snapshot_running() && !self.scripting.is_busy()
+        self.cx.keyspace.is_snapshot_running() && !self.scripting.is_busy()
     }
 
     pub(crate) fn tick(&mut self, now: Now) {
-        if self.config.cluster.enabled {
+        if self.cx.config.cluster.enabled {
             self.tick_holds(now);
         }
-        if self.loading {
+        if self.persistence.loading {
             self.tick_loading(now);
             return;
         }
@@ -50,7 +50,7 @@ impl Server {
         if let Some(by_interrupt) = self.terminating.take() {
             self.terminate(now, by_interrupt);
         }
-        self.hub.end_pause(Some(now.mono));
+        self.cx.hub.end_pause(Some(now.mono));
         self.expire_blocked(now);
         self.tick_replication(now);
         self.retry_state_write(now);
@@ -65,7 +65,7 @@ impl Server {
         }
         self.continue_expiry(now);
         if now.mono >= self.next_cron {
-            self.next_cron = now.mono + Duration::from_millis(u64::from(1000 / self.config.hz.max(1)));
+            self.next_cron = now.mono + Duration::from_millis(u64::from(1000 / self.cx.config.hz.max(1)));
             self.cron(now);
         }
         // Serve consumers that are blocked on streams that have just expired.
@@ -74,22 +74,22 @@ impl Server {
 
     /// Periodic work, run `hz` times per second.
     fn cron(&mut self, now: Now) {
-        self.keyspace.set_clock((now.wall.as_millis() / 1000) as u32);
+        self.cx.keyspace.set_clock((now.wall.as_millis() / 1000) as u32);
         self.count_replica_bytes();
-        self.stats.sample(now.mono);
-        self.hub.limit_tracking(1000);
+        self.cx.metrics.stats.sample(now.mono);
+        self.cx.hub.limit_tracking(1000);
         self.note_memory_peak();
         self.evict_clients(None);
-        let began = self.start_latency_timer();
+        let began = self.cx.recorder().start_latency_timer();
         self.evict(now);
-        self.note_cycle(now, "eviction-cycle", began);
+        self.cx.recorder().note_cycle(now, "eviction-cycle", began);
         self.tick_shutdown(now);
         self.retry_shutdown(now);
         self.consider_save_points(now);
         self.log_cron(now);
         self.tick_bus(now);
-        for peer in self.hub.close_over_limit(now.mono) {
-            self.log(
+        for peer in self.cx.hub.close_over_limit(now.mono) {
+            self.cx.log(
                 Level::Warning,
                 format!(
                     "closed {peer}: its output buffer stayed above the soft client-output-buffer-limit for \
@@ -98,15 +98,15 @@ impl Server {
             );
         }
         self.expire_actively(now);
-        self.keyspace.expire_some_records(now.wall.as_millis());
+        self.cx.keyspace.expire_some_records(now.wall.as_millis());
         self.signal_claimable_entries(now);
         self.disconnect_replica_readers(now);
-        let timeout = Duration::from_secs(self.config.timeout_s);
+        let timeout = Duration::from_secs(self.cx.config.timeout_s);
         if !timeout.is_zero() {
-            self.hub.close_where(|session| {
+            self.cx.hub.close_where(|session| {
                 let is_exempt = session.blocked
                     || session.monitors
-                    || self.hub.waits_for_end_of_pause(session.id)
+                    || self.cx.hub.waits_for_end_of_pause(session.id)
                     || self.replication.write_hold.contains(session.id)
                     || self.cluster.holds.contains(session.id)
                     || self.cluster.bus.is_link(session.id);
@@ -115,5 +115,35 @@ impl Server {
                     && now.mono.since(session.last_interaction) > timeout
             });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A clock that advances 10 ms on each read.
+    fn slow_clock() -> Instant {
+        thread_local!(static LOOKS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) });
+        LOOKS.with(|looks| looks.set(looks.get() + 1));
+        Instant::from_millis(LOOKS.with(|looks| looks.get()) * 10)
+    }
+
+    #[test]
+    fn only_slow_cycles_are_recorded() {
+        let cycles = |clock: fn() -> Instant, threshold_ms: u64| {
+            let mut config = crate::config::server::ServerConfig::default();
+            config.latency.threshold_ms = threshold_ms;
+            let now = Now::at_millis(1_700_000_000_000);
+            let mut server = Server::new(config, 1, now);
+            server.set_script_clock(clock);
+            server.handle(now, crate::server::Input::Tick, &mut Vec::new());
+            let events = server.cx.metrics.latency().events.iter();
+            events.map(|(name, series)| (*name, series.max_ms)).collect::<Vec<_>>()
+        };
+        assert_eq!(cycles(slow_clock, 10), [("eviction-cycle", 10), ("expire-cycle", 10)]);
+        assert_eq!(cycles(slow_clock, 11), []);
+        assert_eq!(cycles(slow_clock, 0), []);
+        assert_eq!(cycles(|| Instant::ZERO, 1), []);
     }
 }

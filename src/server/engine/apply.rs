@@ -1,0 +1,1 @@
+//! Applies the master's stream and snapshots.

@@ -1,0 +1,150 @@
+//! The engine owns the components, runs commands, and passes each component's results to the others. No other
+//! folder names [`Server`] or imports this one.
+
+mod apply;
+pub(super) mod blocking;
+pub(super) mod cluster;
+pub(super) mod commands;
+mod connections;
+pub(super) mod durability;
+pub(super) mod moves;
+pub(super) mod persistence;
+mod replay;
+pub(super) mod replication;
+mod roles;
+mod schedule;
+pub(super) mod scripts;
+pub(super) mod shutdown;
+mod startup;
+pub(super) mod supervision;
+
+use crate::commands::Effects;
+use crate::config::server::oom::OomConfig;
+use crate::config::server::shutdown::ShutdownOptions;
+use crate::server::context::Context;
+use crate::server::{self, Action, Gate, Input, Level};
+use crate::stdx::time::{Instant, Now};
+use std::sync::Arc;
+
+pub struct Server {
+    pub(crate) cx: Context,
+    pub(crate) memory: server::memory::Memory,
+
+    pub(crate) replication: server::replication::Replicator,
+
+    pub(crate) persistence: server::persistence::Persistence,
+    pub(crate) commits: server::durability::Commits,
+    pub(crate) verify: Option<server::admin::verify::VerifyRun>,
+    pub(crate) shutdown: server::admin::shutdown::ShutdownState,
+    /// A termination signal deferred by a running script; true for SIGINT.
+    pub(crate) terminating: Option<bool>,
+
+    pub(crate) cluster: server::cluster::Cluster,
+    pub(crate) migrations: server::migrate::Migrations,
+
+    pub(crate) blocking: server::blocking::Blocking,
+    pub(crate) scripting: server::script::Scripting,
+    pub(crate) functions: server::function::Functions,
+
+    pub(crate) renames: server::pipeline::renames::Renames,
+    pub(crate) transactions: server::pipeline::transaction::Transactions,
+    pub(crate) propagation: server::pipeline::propagate::Propagation,
+    /// Effects of the running command. Kept here to reuse the allocations.
+    pub(crate) effects: Effects,
+    pub(crate) process: server::admin::Process,
+    pub(crate) config_applier: Option<Arc<dyn server::admin::config::ConfigApplier>>,
+    pub(crate) next_cron: Instant,
+    refusal_logged_at: Option<Instant>,
+}
+
+impl Server {
+    /// The reply gate, which connections check before they flush.
+    pub fn gate(&self) -> Arc<Gate> {
+        self.cx.gate.clone()
+    }
+
+    /// Sets the microsecond clock for TIME and MONITOR.
+    pub fn set_wall_clock(&mut self, clock: fn() -> u64) {
+        self.cx.metrics.set_wall_clock(clock);
+    }
+
+    pub fn handle(&mut self, now: Now, input: Input, actions: &mut Vec<Action>) {
+        match input {
+            Input::Tick => self.tick(now),
+            Input::Memory { resident_bytes } => self.cx.metrics.stats.resident(resident_bytes),
+            Input::Cpu { seconds, first_thread } => {
+                (self.process.cpu_seconds, self.process.first_thread_seconds) = (seconds, first_thread);
+            }
+            Input::SnapshotPartWritten => {
+                self.snapshot_part_written();
+                self.tick_snapshot(now);
+            }
+            Input::SnapshotEnded { result } => self.snapshot_ended(now, result),
+            Input::Terminate { by_interrupt } if self.scripting.is_busy() => {
+                self.terminating = Some(by_interrupt);
+                self.kill_script_for_shutdown();
+            }
+            Input::Terminate { by_interrupt } => self.terminate(now, by_interrupt),
+            Input::Secrets(secrets) => self.apply_secrets(now, secrets),
+            Input::Migrated { session, outcome } => self.migrated(now, session, outcome),
+            Input::Log(event) => self.handle_aof_event(now, event),
+            Input::Kept { ticket, result } => self.on_state_persisted(now, ticket, result),
+            Input::DivergentKept { report, result } => self.divergent_kept(report, result),
+            Input::MapStored { cluster_id, layout } => self.cluster.stored_map = Some((cluster_id, layout)),
+            Input::Link(event) => self.on_link_event(now, &event),
+        }
+        self.end_of_turn(now);
+        actions.append(&mut self.cx.actions);
+    }
+
+    /// Takes the pending actions. For tests; the I/O layer receives them from `handle`.
+    pub fn take_actions(&mut self) -> Vec<Action> {
+        std::mem::take(&mut self.cx.actions)
+    }
+
+    /// Whether the event loop needs a wakeup: actions are pending, or a timer has moved earlier. Called once
+    /// after every batch.
+    pub fn is_stirred(&mut self) -> bool {
+        let earlier = std::mem::take(&mut self.blocking.stirred) || self.scripting.is_busy();
+        earlier
+            || !self.cx.actions.is_empty()
+            || self.is_evicting()
+            || self.may_end_write_hold()
+            || self.cluster.moves.needs_tick()
+    }
+
+    /// Inputs for the OOM score adjustment: its configuration, and whether this server is a replica.
+    pub fn oom_standing(&self) -> (OomConfig, bool) {
+        (self.cx.config.stock.oom, self.replication.is_replica())
+    }
+
+    /// Ends one engine turn: flushes the propagated commands to the AOF writer and the replicas' outboxes
+    /// together.
+    pub(crate) fn end_of_turn(&mut self, now: Now) {
+        self.start_committed_migrations(now);
+        if self.cx.hub.takes_leave() {
+            self.disconnect_clients(now);
+        }
+        if self.cx.config.cluster.enabled {
+            self.end_cluster_turn(now);
+        }
+        self.cx.hub.broadcast_changes();
+        self.flush_log(now);
+        self.replication.flush(now);
+        self.end_commit_turn(now);
+        self.save_after_flush(now);
+        if self.cx.keyspace.has_garbage() {
+            let garbage = self.cx.keyspace.take_garbage();
+            self.cx.actions.push(Action::Free(garbage));
+        }
+    }
+
+    fn terminate(&mut self, now: Now, by_interrupt: bool) {
+        self.cx.log(Level::Info, "received a shutdown signal");
+        let config = &self.cx.config.ending;
+        let options = if by_interrupt { config.on_interrupt } else { config.on_terminate };
+        // A second signal ends the wait for a switchover.
+        let skips_wait = options.now || self.shutdown.awaits_switchover();
+        self.begin_shutdown(now, ShutdownOptions { now: skips_wait, ..options });
+    }
+}

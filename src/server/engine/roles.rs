@@ -1,0 +1,1 @@
+//! Role changes, which reach every component in a fixed order.

@@ -1,0 +1,168 @@
+//! Startup: creates an empty server, installs the loaded data, and determines the initial role.
+
+use crate::config::server::ServerConfig;
+use crate::model::ReplId;
+use crate::rdb::Position;
+use crate::server::context::Context;
+use crate::server::pipeline::permissions;
+use crate::server::replication::{self, Role};
+use crate::server::supervised::Record;
+use crate::server::{Gate, Level, Server, admin, durability};
+use crate::stdx::Rng;
+use crate::stdx::time::Now;
+use crate::store::Keyspace;
+use std::sync::Arc;
+
+impl Server {
+    /// `seed` seeds all randomness. `now` is the process start time.
+    pub fn new(mut config: ServerConfig, seed: u64, now: Now) -> Self {
+        if config.cluster.enabled {
+            config.databases = 1;
+        }
+        let mut rng = Rng::with_seed(seed);
+        let keyspace = match config.cluster.enabled {
+            true => Keyspace::with_slots(rng.u64(..)),
+            false => Keyspace::with_databases(rng.u64(..), config.databases),
+        };
+        let gate = Arc::new(Gate::default());
+        let replication = replication::Replicator::new(&config, &mut rng, gate.clone());
+        let cx = Context::new(config, keyspace, gate, rng, permissions::port_callbacks(), now);
+        let mut server = Server {
+            memory: Default::default(),
+
+            replication,
+
+            persistence: crate::server::persistence::Persistence::new(now),
+            commits: durability::Commits::new(seed),
+            verify: None,
+            shutdown: Default::default(),
+            terminating: None,
+
+            cluster: Default::default(),
+            migrations: Default::default(),
+
+            blocking: Default::default(),
+            scripting: Default::default(),
+            functions: crate::server::function::Functions::new(cx.config.compatibility),
+
+            renames: Default::default(),
+            transactions: Default::default(),
+            propagation: Default::default(),
+            effects: Default::default(),
+            process: Default::default(),
+            config_applier: None,
+            next_cron: now.mono,
+            refusal_logged_at: None,
+            cx,
+        };
+        server.cx.keyspace.set_clock((now.wall.as_millis() / 1000) as u32);
+        server.memory_config_changed();
+        server
+    }
+
+    /// Installs the data set that was loaded at startup.
+    pub fn load(&mut self, now: Now, loaded: crate::rdb::Loaded) {
+        let old = std::mem::replace(&mut self.cx.keyspace, loaded.keyspace);
+        self.cx.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
+        self.take_functions(&loaded.functions);
+        self.persistence.aof.base_loaded(loaded.position.as_ref(), self.cx.keyspace.total_len());
+        self.persistence.snapshot.position = loaded.position.clone().filter(|_| !self.cx.config.aof.enabled);
+        self.persistence.snapshot.last_saved = now.wall;
+        // A snapshot with a replication ID keeps its expired keys, so that their deletion reaches the replicas.
+        let awaits_expiry = loaded.position.is_some() && self.drops_expired_at_load();
+        let kept_expired = if awaits_expiry { self.count_expired_keys(now) } else { 0 };
+        self.persistence.loaded_keys = (self.cx.keyspace.total_len() - kept_expired) as u64;
+        self.persistence.loaded_expired = loaded.expired + kept_expired as u64;
+    }
+
+    fn count_expired_keys(&self, now: Now) -> usize {
+        let databases = self.cx.keyspace.occupied().filter(|&db| self.cx.keyspace.expires_len(db) > 0);
+        let entries = databases.flat_map(|db| self.cx.keyspace.iter(db));
+        entries.filter(|entry| entry.is_expired(now.wall.as_millis())).count()
+    }
+
+    /// Options for building a keyspace outside the server: hash seed, limits and layout.
+    pub fn hash_seed(&mut self) -> crate::rdb::LoadOptions {
+        crate::rdb::LoadOptions {
+            seed: self.cx.rng.u64(..),
+            limits: self.cx.keyspace.limits(),
+            ages: self.cx.keyspace.ages_now(),
+            databases: self.cx.keyspace.layout(),
+            accepts_newer_versions: self.cx.config.rdb_version_check_relaxed,
+        }
+    }
+
+    /// Sets the ports and the process ID that INFO reports.
+    pub fn introduce(&mut self, port: u16, tls_port: u16, process_id: u32) {
+        self.cx.config.port = port;
+        self.cx.config.tls_port = tls_port;
+        self.process.process_id = process_id;
+    }
+
+    /// Sets the process details that INFO reports.
+    pub fn settle_in(&mut self, place: admin::ProcessInfo) {
+        self.process.place = place;
+    }
+
+    /// Restores the state file's record, if there is one. Call it before loading data or serving clients.
+    pub fn restore(&mut self, now: Now, record: Option<Record>) {
+        let Some(record) = record else { return };
+        let (group, epoch) = (record.group.clone(), record.epoch);
+        self.restore_supervision(now, record);
+        self.cx.log(
+            Level::Warning,
+            format!(
+                "supervised (group '{group}', epoch {epoch}): waiting for the sentinels to assign a role"
+            ),
+        );
+    }
+
+    /// For the simulator, whose checks must also see the data of a server that refuses reads.
+    pub fn keyspace(&self) -> &Keyspace {
+        &self.cx.keyspace
+    }
+
+    pub fn key_count(&self) -> usize {
+        self.cx.keyspace.total_len()
+    }
+
+    /// Whether expired keys are skipped when the data file is loaded. Only a master expires keys.
+    pub fn drops_expired_at_load(&self) -> bool {
+        matches!(self.replication.role, Role::Master) && self.cx.config.replicaof.is_none()
+    }
+
+    /// Assumes the configured role after loading, unless the sentinels assign roles. `position` is the
+    /// replication ID and offset from the data file, if any.
+    pub fn take_up_role(&mut self, now: Now, position: Option<Position>) {
+        let following = self.cx.config.replicaof.clone().filter(|_| !self.is_supervised());
+        let master = matches!(self.replication.role, Role::Master) && following.is_none();
+        let position = self.verified_position(position);
+        // A stream whose selected database no longer exists cannot be resumed.
+        let position = position.filter(|position| position.stream_db < self.cx.keyspace.databases());
+        // With a library missing, the data does not match the replication offset.
+        let position = position.filter(|_| !self.functions.is_incomplete);
+        // Without a replication ID and offset, a server that awaits its role cannot claim to be in sync.
+        self.replication.synced = master || position.is_some();
+        let position = position.and_then(|position| {
+            let replid = ReplId::parse(&position.replid)?;
+            Some((replid, position))
+        });
+        if let Some((replid, position)) = position {
+            self.replication.stream.adopt(replid, position.offset);
+            self.replication.restored_db = position.stream_db;
+            if master {
+                // Use a new replication ID: old replicas may have received different writes after the last
+                // save.
+                let fresh = ReplId::random(&mut self.cx.rng);
+                self.begin_history(fresh);
+            }
+        }
+        if let Some(address) = following {
+            self.replication.follows_configured_master = true;
+            self.become_replica(now, address, false);
+        } else if self.is_supervised() {
+            self.announce_presence();
+        }
+        self.end_of_turn(now);
+    }
+}
