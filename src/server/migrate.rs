@@ -6,17 +6,16 @@
 //! reports the error. MULTI and scripts must be atomic, so there the whole server waits for the target, as in
 //! Redis, bounded by the command's timeout.
 
-use super::shared::table::Run;
-use super::{Action, Server, ServerRow};
+use super::Action;
 use crate::commands::CommandError;
 use crate::model::Address;
-use crate::model::cluster::key_slot;
 use crate::resp::command::prelude::*;
-use crate::resp::{Protocol, Writer, encode};
+use crate::resp::encode;
 #[doc(hidden)]
 pub use crate::server::compat::in_migrate::*;
+use crate::server::context::Context;
 use crate::session::outbox::Hold;
-use crate::session::{Close, GateDecision, Session, SessionId};
+use crate::session::{Close, GateDecision, SessionId};
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Duration, Now};
 use bytes::Bytes;
@@ -24,7 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-type Done = Result<(), CommandError>;
+const CONNECT_ERROR: &str = "IOERR error or timeout connecting to the client";
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 /// Keeps deadline arithmetic from overflowing.
@@ -70,7 +69,7 @@ pub struct Migrations {
     /// Used inside MULTI and scripts, where the transfer must be synchronous.
     transport: Option<MigrateTransport>,
     /// The number of connections that the transport keeps open for reuse.
-    pub(crate) idle_connections: Arc<AtomicUsize>,
+    idle_connections: Arc<AtomicUsize>,
 }
 
 impl Migrations {
@@ -81,22 +80,97 @@ impl Migrations {
     pub(crate) fn is_running(&self) -> bool {
         !self.by_session.is_empty()
     }
+
+    pub(crate) fn idle_connections(&self) -> Arc<AtomicUsize> {
+        self.idle_connections.clone()
+    }
+
+    pub(crate) fn set_transport(&mut self, transport: MigrateTransport) {
+        self.transport = Some(transport);
+    }
+
+    pub(crate) fn transfer_synchronously(&self, request: &MigrateRequest) -> Result<Outcome, CommandError> {
+        Ok(self.transport.as_ref().ok_or(CONNECT_ERROR)?(request))
+    }
+
+    /// Pauses writes until `end`.
+    pub(crate) fn begin(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        session: SessionId,
+        mut migration: Migration,
+        timeout: Duration,
+    ) {
+        migration.paused = cx.hub.pause.is_none();
+        cx.hub.pause(now.mono + timeout * PHASES, true);
+        self.by_session.insert(session, migration);
+    }
+
+    /// Starts the transfer, or lets it wait for the commit of `hold`.
+    pub(crate) fn transfer(
+        &mut self,
+        cx: &mut Context,
+        session: SessionId,
+        request: MigrateRequest,
+        hold: Option<Hold>,
+    ) {
+        match hold {
+            Some(hold) => self.uncommitted.push((hold, session, request)),
+            None => cx.actions.push(Action::Migrate { session, errand: request }),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn awaits_commit(&self) -> bool {
+        !self.uncommitted.is_empty()
+    }
+
+    /// Starts the transfers whose values are committed. Stops at one whose values never will be, and returns its
+    /// session, which is disconnected as after any uncommitted write.
+    pub(crate) fn start_committed(&mut self, cx: &mut Context) -> Option<SessionId> {
+        loop {
+            let mut decisions =
+                self.uncommitted.iter().map(|(hold, ..)| cx.gate.commit_decision(*hold)).enumerate();
+            let (at, decision) = decisions
+                .find(|(_, decision)| matches!(decision, GateDecision::Open | GateDecision::Never))?;
+            let (_, id, request) = self.uncommitted.remove(at);
+            if decision == GateDecision::Never {
+                if let Some(session) = cx.hub.session(id) {
+                    session.outbox.close(Close::Now);
+                }
+                return Some(id);
+            }
+            self.transfer(cx, id, request, None);
+        }
+    }
+
+    pub(crate) fn end(&mut self, session: SessionId) -> Option<Migration> {
+        self.by_session.remove(&session)
+    }
 }
 
 #[derive(Debug)]
-struct Migration {
-    db: usize,
+pub(crate) struct Migration {
+    pub(crate) db: usize,
     keys: Vec<Sent>,
     copy: bool,
     /// This migration started the write pause and must end it.
-    paused: bool,
+    pub(crate) paused: bool,
 }
 
 #[derive(Debug)]
-struct Sent {
-    key: Vec<u8>,
+pub(crate) struct Sent {
+    pub(crate) key: Vec<u8>,
     /// Checksum of the DUMP payload.
     checksum: Vec<u8>,
+}
+
+impl Sent {
+    /// Whether the reply to a new DUMP shows the value that was sent. A key that no longer exists counts as unchanged.
+    pub(crate) fn is_unchanged(&self, dump_reply: &[u8]) -> bool {
+        bulk(dump_reply).is_none_or(|payload| checksum_of(payload) == self.checksum)
+    }
 }
 
 /// Returns the checksum at the end of a DUMP payload.
@@ -151,76 +225,75 @@ fn migrate_keys(argv: &[&[u8]]) -> KeyPositions {
     KeyPositions::new(None, Options::parse(argv).map_or(3..4, |options| options.keys))
 }
 
-fn migrate(
-    server: &mut Server,
-    session: &mut Session,
-    now: Now,
-    argv: &[&[u8]],
-    out: &mut Writer<'_>,
-) -> Done {
-    let options = Options::parse(argv)?;
-    let timeout = parse_i64(argv[5]).ok_or(CommandError::NotInteger)?;
-    let db = parse_i64(argv[4]).ok_or(CommandError::NotInteger)?;
-    let port = parse_i64(argv[2]).and_then(|port| u16::try_from(port).ok());
-    let port = port.ok_or("IOERR error or timeout connecting to the client")?;
-    let timeout = match u64::try_from(timeout) {
-        Ok(ms @ 1..) => Duration::from_millis(ms).min(TIMEOUT_MAX),
-        _ => TIMEOUT_DEFAULT,
-    };
-    let (mut preamble, mut preamble_answers) = (Vec::new(), 1);
-    if !options.login.is_empty() {
-        preamble_answers += 1;
-        let mut args = vec![&b"AUTH"[..]];
-        args.extend(&argv[options.login]);
-        encode::command(&mut preamble, &args);
-    }
-    encode::command(&mut preamble, &[&b"SELECT"[..], db.to_string().as_bytes()]);
-    let (mut request, mut keys) = (Vec::new(), Vec::new());
-    for at in options.keys.clone() {
-        let key = argv[at];
-        let payload = server.run_data_command(now, session.db, &[b"DUMP", key]);
-        let Some(payload) = bulk(&payload) else { continue };
-        let left = server.run_data_command(now, session.db, &[b"PTTL", key]);
-        let left =
-            std::str::from_utf8(&left).ok().and_then(|text| text.strip_prefix(':')?.trim_end().parse().ok());
-        // For RESTORE, a TTL of 0 means no expiry.
-        let ttl_ms = left.map_or(0, |left: i64| if left < 0 { 0 } else { left.max(1) }).to_string();
-        let mut args = vec![&b"RESTORE"[..], key, ttl_ms.as_bytes(), payload];
-        if options.replace {
-            args.push(b"REPLACE");
-        }
-        encode::command(&mut request, &args);
-        keys.push(Sent { key: key.to_vec(), checksum: checksum_of(payload).to_vec() });
-    }
-    if keys.is_empty() {
-        out.simple("NOKEY");
-        return Ok(());
-    }
-    let target = Address::new(String::from_utf8_lossy(argv[1]).into_owned(), port);
-    let (preamble, request) = (preamble.into(), request.into());
-    let errand = MigrateRequest { target, timeout, preamble, preamble_answers, request, keys: keys.len() };
-    let mut migration = Migration { db: session.db, keys, copy: options.copy, paused: false };
-    if server.propagation.in_exec {
-        let transport = server.migrations.transport.clone();
-        let outcome = transport.ok_or("IOERR error or timeout connecting to the client")?(&errand);
-        return match server.finish_migration(now, &migration, outcome) {
-            None => {
-                out.ok();
-                Ok(())
-            }
-            Some(reason) => Err(CommandError::Text(reason)),
+impl Migration {
+    /// Parses MIGRATE and reads its keys with `run`, which returns the reply of a data command. `None` if no key exists.
+    pub(crate) fn prepare(
+        source_db: usize,
+        argv: &[&[u8]],
+        mut run: impl FnMut(&[&[u8]]) -> Vec<u8>,
+    ) -> Result<Option<(Self, MigrateRequest)>, CommandError> {
+        let options = Options::parse(argv)?;
+        let timeout = parse_i64(argv[5]).ok_or(CommandError::NotInteger)?;
+        let db = parse_i64(argv[4]).ok_or(CommandError::NotInteger)?;
+        let port = parse_i64(argv[2]).and_then(|port| u16::try_from(port).ok());
+        let port = port.ok_or(CONNECT_ERROR)?;
+        let timeout = match u64::try_from(timeout) {
+            Ok(ms @ 1..) => Duration::from_millis(ms).min(TIMEOUT_MAX),
+            _ => TIMEOUT_DEFAULT,
         };
+        let (mut preamble, mut preamble_answers) = (Vec::new(), 1);
+        if !options.login.is_empty() {
+            preamble_answers += 1;
+            let mut args = vec![&b"AUTH"[..]];
+            args.extend(&argv[options.login]);
+            encode::command(&mut preamble, &args);
+        }
+        encode::command(&mut preamble, &[&b"SELECT"[..], db.to_string().as_bytes()]);
+        let (mut request, mut keys) = (Vec::new(), Vec::new());
+        for at in options.keys.clone() {
+            let key = argv[at];
+            let payload = run(&[b"DUMP", key]);
+            let Some(payload) = bulk(&payload) else { continue };
+            let left = run(&[b"PTTL", key]);
+            let left = std::str::from_utf8(&left)
+                .ok()
+                .and_then(|text| text.strip_prefix(':')?.trim_end().parse().ok());
+            // For RESTORE, a TTL of 0 means no expiry.
+            let ttl_ms = left.map_or(0, |left: i64| if left < 0 { 0 } else { left.max(1) }).to_string();
+            let mut args = vec![&b"RESTORE"[..], key, ttl_ms.as_bytes(), payload];
+            if options.replace {
+                args.push(b"REPLACE");
+            }
+            encode::command(&mut request, &args);
+            keys.push(Sent { key: key.to_vec(), checksum: checksum_of(payload).to_vec() });
+        }
+        if keys.is_empty() {
+            return Ok(None);
+        }
+        let target = Address::new(String::from_utf8_lossy(argv[1]).into_owned(), port);
+        let (preamble, request) = (preamble.into(), request.into());
+        let request =
+            MigrateRequest { target, timeout, preamble, preamble_answers, request, keys: keys.len() };
+        Ok(Some((Migration { db: source_db, keys, copy: options.copy, paused: false }, request)))
     }
-    migration.paused = server.cx.hub.pause.is_none();
-    server.cx.hub.pause(now.mono + timeout * PHASES, true);
-    server.migrations.by_session.insert(session.id, migration);
-    let hold = server.reply_hold(session, false, server.batch_of_request());
-    match hold.filter(|hold| !server.commits.is_committed(hold.batch)) {
-        Some(hold) => server.migrations.uncommitted.push((hold, session.id, errand)),
-        None => server.cx.actions.push(Action::Migrate { session: session.id, errand }),
+
+    /// Calls `delete` for each key that the target confirmed. Returns the first error.
+    pub(crate) fn finish(
+        &self,
+        outcome: Outcome,
+        mut delete: impl FnMut(&Sent) -> Result<(), &'static str>,
+    ) -> Result<(), String> {
+        let mut first_error = None;
+        for (sent, answer) in self.keys.iter().zip(outcome.answers) {
+            let error = match answer {
+                None if self.copy => None,
+                None => delete(sent).err().map(str::to_owned),
+                Some(reason) => Some(format!("ERR Target instance replied with error: {reason}")),
+            };
+            first_error = first_error.or(error);
+        }
+        first_error.or(outcome.failed).map_or(Ok(()), Err)
     }
-    server.cx.block(session);
-    Ok(())
 }
 
 /// The bytes of a bulk reply.
@@ -231,111 +304,8 @@ fn bulk(reply: &[u8]) -> Option<&[u8]> {
     reply.get(end + 1..end + 1 + length)
 }
 
-impl Server {
-    /// Starts the transfers whose values are committed. If they never will be, the client is disconnected, as
-    /// after any uncommitted write.
-    #[inline]
-    pub(crate) fn start_committed_migrations(&mut self, now: Now) {
-        if self.migrations.uncommitted.is_empty() || self.scripting.is_busy() {
-            return;
-        }
-        for (hold, session, errand) in std::mem::take(&mut self.migrations.uncommitted) {
-            match self.cx.gate.commit_decision(hold) {
-                GateDecision::Open => self.cx.actions.push(Action::Migrate { session, errand }),
-                GateDecision::Wait | GateDecision::Unwritten => {
-                    self.migrations.uncommitted.push((hold, session, errand))
-                }
-                GateDecision::Never => {
-                    if let Some(session) = self.cx.hub.session(session) {
-                        session.outbox.close(Close::Now);
-                    }
-                    self.migrated(now, session, Outcome::default());
-                }
-            }
-        }
-    }
-
-    /// Runs a data command synchronously and returns its reply.
-    fn run_data_command(&mut self, now: Now, db: usize, argv: &[&[u8]]) -> Vec<u8> {
-        let mut reply = Vec::new();
-        let run = self.cx.table.find(argv[0]).map(|id| self.cx.table.entry(id).run);
-        if let Some(Run::Data(handler)) = run {
-            // An error leaves the reply empty, which callers treat as a missing key.
-            let _ = self.call_data(now, db, handler, argv, &mut Writer::new(&mut reply, Protocol::Resp2));
-        }
-        reply
-    }
-
-    /// Whether the key still has the value that was sent. A key that no longer exists counts as unchanged.
-    fn is_unchanged_since_dump(&mut self, now: Now, db: usize, key: &[u8], sum: &[u8]) -> bool {
-        let reply = self.run_data_command(now, db, &[b"DUMP", key]);
-        bulk(&reply).is_none_or(|payload| checksum_of(payload) == sum)
-    }
-
-    /// Sets the synchronous transport used inside MULTI and scripts.
-    pub fn set_carrier(&mut self, transport: MigrateTransport) {
-        self.migrations.transport = Some(transport);
-    }
-
-    /// Deletes the keys that the target confirmed. Returns the first error, if any.
-    fn finish_migration(&mut self, now: Now, migration: &Migration, outcome: Outcome) -> Option<String> {
-        let Migration { db, keys, copy, .. } = migration;
-        let mut error = None;
-        let is_master = !self.replication.is_replica();
-        for (Sent { key, checksum: sum }, answer) in keys.iter().zip(outcome.answers) {
-            match answer {
-                None if *copy => {}
-                // A deletion would not reach the slot's next owner.
-                None if self.cx.config.cluster.enabled && !self.is_local_slot(key_slot(key)) => {
-                    error.get_or_insert(
-                        "ERR the slot is moving to another shard: the keys now exist on both servers"
-                            .to_owned(),
-                    );
-                }
-                // The pause may have ended early (CLIENT UNPAUSE, or a slow target). Keep a key that was
-                // modified since, because its new value exists only here.
-                None if is_master && !self.is_unchanged_since_dump(now, *db, key, sum) => {
-                    error.get_or_insert(
-                        "ERR a key was modified during migration and now exists on both servers".to_owned(),
-                    );
-                }
-                None if is_master => drop(self.run_data_command(now, *db, &[b"DEL", key])),
-                None => {
-                    error.get_or_insert(
-                        "ERR this server is no longer a master: the keys now exist on both servers"
-                            .to_owned(),
-                    );
-                }
-                Some(reason) => {
-                    error.get_or_insert(format!("ERR Target instance replied with error: {reason}"));
-                }
-            }
-        }
-        error.or(outcome.failed)
-    }
-
-    /// Handles the result of a transfer and replies to the session.
-    pub(crate) fn migrated(&mut self, now: Now, session: SessionId, outcome: Outcome) {
-        let Some(migration) = self.migrations.by_session.remove(&session) else { return };
-        let error = self.finish_migration(now, &migration, outcome);
-        let paused = migration.paused;
-        let mut reply = Vec::new();
-        let mut out = Writer::new(&mut reply, Protocol::Resp2);
-        match error {
-            None => out.ok(),
-            Some(reason) => out.error(&reason),
-        }
-        if paused && !self.stream_is_held() && !self.cx.hub.is_paused_for_switchover() {
-            self.cx.hub.end_pause(None);
-        }
-        self.serve_ready(now);
-        let hold = self.hold();
-        self.cx.unblock(session, reply.into(), Some(hold));
-    }
-}
-
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const MIGRATE: Command =
     Command::new("migrate", AtLeast(6), WRITE, "Moves keys to another server.")
         .acl(acl::KEYSPACE | acl::DANGEROUS)
         .keys(&[
@@ -353,9 +323,7 @@ pub(crate) const ROWS: &[ServerRow] = &[
             ("3.0.6", "`KEYS`."),
             ("4.0.7", "`AUTH`."),
             ("6.0.0", "`AUTH2`."),
-        ])
-        .run(migrate),
-];
+        ]);
 
 #[cfg(test)]
 mod tests {
@@ -373,8 +341,24 @@ mod tests {
     }
 
     #[test]
+    fn only_confirmed_keys_are_deleted() {
+        let argv = Vec::from_iter("MIGRATE h 1  0 9 KEYS a b c".split(' ').map(str::as_bytes));
+        let (migration, request) =
+            Migration::prepare(0, &argv, |_| b"$1\r\nv\r\n".to_vec()).unwrap().unwrap();
+        assert_eq!(request.keys, 3);
+        let outcome = Outcome { answers: vec![Some("BUSYKEY".into()), None], failed: Some("IOERR".into()) };
+        let mut deleted = Vec::new();
+        let result = migration.finish(outcome, |sent| {
+            deleted.push(sent.key.clone());
+            Ok(())
+        });
+        assert_eq!(deleted, [b"b"]);
+        assert!(result.unwrap_err().ends_with("BUSYKEY"));
+    }
+
+    #[test]
     fn debug_output_hides_password() {
-        let errand = MigrateRequest {
+        let request = MigrateRequest {
             target: Address::new("h", 1),
             timeout: TIMEOUT_DEFAULT,
             preamble: Bytes::from_static(b"AUTH secret"),
@@ -382,6 +366,6 @@ mod tests {
             request: Bytes::new(),
             keys: 1,
         };
-        assert!(!format!("{errand:?}").contains("secret"));
+        assert!(!format!("{request:?}").contains("secret"));
     }
 }

@@ -135,7 +135,7 @@ pub(super) fn start_workers(
             .map_err(cannot_start("state"))?
     };
     let (to_target, to_master) = (credentials.clone(), credentials.clone());
-    let idle_connections = engine.server.lock().migrations.idle_connections.clone();
+    let idle_connections = engine.server.lock().idle_migrate_connections();
     let carrier = migration::carrier(idle_connections, move || to_target.to_target());
     engine.server.lock().set_carrier(carrier.clone());
     let link = ReplicaLink::start(engine.clone(), move || to_master.to_master())

@@ -1,13 +1,14 @@
 //! CLUSTER, ASKING, READONLY and READWRITE. Subcommands that would change the slot map are refused, because only
 //! the sentinels' log may change it.
 
-use super::replies::ClusterView;
-use super::topology::Topology;
+use super::Cluster;
+use super::replies::{ClusterView, LocalNode};
 use crate::commands::CommandError;
+use crate::config::server::ServerConfig;
 use crate::model::cluster::{SLOT_COUNT, Slot, key_slot};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::server::{Server, ServerRow};
+use crate::server::context::Context;
 use crate::session::Session;
 use crate::stdx::number::parse_i64;
 use crate::stdx::text::one_line;
@@ -15,12 +16,8 @@ use crate::stdx::time::Now;
 
 type Done = Result<(), CommandError>;
 
-fn require_cluster_mode(server: &Server) -> Done {
-    if server.cx.config.cluster.enabled {
-        Ok(())
-    } else {
-        Err("ERR This instance has cluster support disabled".into())
-    }
+pub(crate) fn require_cluster_mode(config: &ServerConfig) -> Done {
+    if config.cluster.enabled { Ok(()) } else { Err("ERR This instance has cluster support disabled".into()) }
 }
 
 /// Whether this CLUSTER request reports the slot map.
@@ -29,65 +26,70 @@ pub(crate) fn reads_map(argv: &[&[u8]]) -> bool {
     argv.get(1).is_some_and(|arg| names.iter().any(|name| arg.eq_ignore_ascii_case(name.as_bytes())))
 }
 
-fn cluster(
-    server: &mut Server,
-    session: &mut Session,
-    now: Now,
-    argv: &[&[u8]],
-    out: &mut Writer<'_>,
-) -> Done {
-    require_cluster_mode(server)?;
-    let name = String::from_utf8_lossy(argv[1]).to_ascii_lowercase();
-    let view = || ClusterView::new(server, session, now);
-    match (name.as_str(), &argv[2..]) {
-        ("slots", []) => view().write_slots(out),
-        ("shards", []) => view().write_shards(out),
-        ("nodes", []) => out.verbatim("txt", view().nodes()),
-        ("info", []) => out.verbatim("txt", view().info()),
-        ("myid", []) => out.bulk(view().own_id().as_bytes()),
-        ("myshardid", []) => out.bulk(view().own_shard_id().as_bytes()),
-        ("replicas" | "slaves", [id]) => replicas(&view(), id, out)?,
-        ("count-failure-reports", [id]) => {
-            view().shard_of(id).ok_or_else(|| unknown_node(id))?;
-            out.integer(0);
+impl Cluster {
+    /// CLUSTER.
+    pub(crate) fn command(
+        &self,
+        cx: &mut Context,
+        local: LocalNode<'_>,
+        session: &Session,
+        now: Now,
+        argv: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) -> Done {
+        require_cluster_mode(&cx.config)?;
+        let name = String::from_utf8_lossy(argv[1]).to_ascii_lowercase();
+        let view = || ClusterView::new(self, &cx.config, local, session, now);
+        match (name.as_str(), &argv[2..]) {
+            ("slots", []) => view().write_slots(out),
+            ("shards", []) => view().write_shards(out),
+            ("nodes", []) => out.verbatim("txt", view().nodes()),
+            ("info", []) => out.verbatim("txt", view().info()),
+            ("myid", []) => out.bulk(view().own_id().as_bytes()),
+            ("myshardid", []) => out.bulk(view().own_shard_id().as_bytes()),
+            ("replicas" | "slaves", [id]) => replicas(&view(), id, out)?,
+            ("count-failure-reports", [id]) => {
+                view().shard_of(id).ok_or_else(|| unknown_node(id))?;
+                out.integer(0);
+            }
+            ("keyslot", [key]) => out.integer(i64::from(key_slot(key))),
+            ("countkeysinslot", [slot]) => {
+                let slot =
+                    to_slot(parse_i64(slot).ok_or(CommandError::NotInteger)?).ok_or("ERR Invalid slot")?;
+                out.integer(if self.is_hidden(slot) { 0 } else { cx.keyspace.slot_len(slot) as i64 });
+            }
+            ("getkeysinslot", [slot, count]) => self.keys_in_slot(cx, slot, count, out)?,
+            ("slot-stats", _) => super::slot_stats::slot_stats(cx, self.own_shard(), argv, out)?,
+            ("links", []) => out.array(0),
+            ("saveconfig", []) => {
+                self.store_map(cx);
+                out.ok();
+            }
+            ("help", []) => help::write(out, "cluster", SUBCOMMANDS),
+            _ => return Err(refusal(&local.replication.supervision.group, &name)),
         }
-        ("keyslot", [key]) => out.integer(i64::from(key_slot(key))),
-        ("countkeysinslot", [slot]) => {
-            let slot = to_slot(parse_i64(slot).ok_or(CommandError::NotInteger)?).ok_or("ERR Invalid slot")?;
-            out.integer(if is_hidden(server, slot) { 0 } else { server.cx.keyspace.slot_len(slot) as i64 });
-        }
-        ("getkeysinslot", [slot, count]) => keys_in_slot(server, slot, count, out)?,
-        ("slot-stats", _) => super::slot_stats::slot_stats(server, argv, out)?,
-        ("links", []) => out.array(0),
-        ("saveconfig", []) => {
-            server.store_map();
-            out.ok();
-        }
-        ("help", []) => help::write(out, "cluster", SUBCOMMANDS),
-        _ => return Err(refusal(server, &name)),
+        Ok(())
     }
-    Ok(())
+
+    /// Keys in another shard's slot are being imported or are about to be deleted.
+    fn is_hidden(&self, slot: Slot) -> bool {
+        self.own_shard().is_some_and(|shard| !shard.slots.contains(slot))
+    }
+
+    fn keys_in_slot(&self, cx: &Context, slot: &[u8], count: &[u8], out: &mut Writer<'_>) -> Done {
+        let (slot, count) = parse_i64(slot).zip(parse_i64(count)).ok_or(CommandError::NotInteger)?;
+        let (slot, count) =
+            to_slot(slot).zip(usize::try_from(count).ok()).ok_or("ERR Invalid slot or number of keys")?;
+        let count = if self.is_hidden(slot) { 0 } else { count.min(cx.keyspace.slot_len(slot)) };
+        let keys = cx.keyspace.slot_keys(slot, count);
+        out.array(keys.len());
+        keys.iter().for_each(|key| out.bulk(key));
+        Ok(())
+    }
 }
 
 pub(super) fn to_slot(number: i64) -> Option<Slot> {
     Slot::try_from(number).ok().filter(|&slot| usize::from(slot) < SLOT_COUNT)
-}
-
-/// Keys in another shard's slot are being imported or are about to be deleted.
-fn is_hidden(server: &Server, slot: Slot) -> bool {
-    let own = server.cluster.topology.as_ref().and_then(Topology::own_shard);
-    own.is_some_and(|shard| !shard.slots.contains(slot))
-}
-
-fn keys_in_slot(server: &Server, slot: &[u8], count: &[u8], out: &mut Writer<'_>) -> Done {
-    let (slot, count) = parse_i64(slot).zip(parse_i64(count)).ok_or(CommandError::NotInteger)?;
-    let (slot, count) =
-        to_slot(slot).zip(usize::try_from(count).ok()).ok_or("ERR Invalid slot or number of keys")?;
-    let count = if is_hidden(server, slot) { 0 } else { count.min(server.cx.keyspace.slot_len(slot)) };
-    let keys = server.cx.keyspace.slot_keys(slot, count);
-    out.array(keys.len());
-    keys.iter().for_each(|key| out.bulk(key));
-    Ok(())
 }
 
 fn unknown_node(id: &[u8]) -> CommandError {
@@ -105,8 +107,7 @@ fn replicas(view: &ClusterView<'_>, id: &[u8], out: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-fn refusal(server: &Server, subcommand: &str) -> CommandError {
-    let group = &server.replication.supervision.group;
+fn refusal(group: &str, subcommand: &str) -> CommandError {
     let group = if group.is_empty() { "GROUP" } else { group };
     let remedy = match subcommand {
         "failover" => format!("use `vedette failover {group}`"),
@@ -122,30 +123,6 @@ fn refusal(server: &Server, subcommand: &str) -> CommandError {
     CommandError::Text(format!(
         "ERR CLUSTER {name} is not supported, because the sentinels manage the cluster; {remedy}"
     ))
-}
-
-/// Has no effect, because slots move atomically and no server answers ASK.
-fn asking(server: &mut Server, _: &mut Session, _: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    require_cluster_mode(server)?;
-    out.ok();
-    Ok(())
-}
-
-/// READONLY and READWRITE.
-fn set_read_mode(
-    server: &mut Server,
-    session: &mut Session,
-    _: Now,
-    argv: &[&[u8]],
-    out: &mut Writer<'_>,
-) -> Done {
-    // Redis rejects both on a standalone server, where they matter only to a client that gets REDIRECT.
-    if !session.follows_redirects {
-        require_cluster_mode(server)?;
-    }
-    session.is_readonly = argv[0].eq_ignore_ascii_case(b"readonly");
-    out.ok();
-    Ok(())
 }
 
 #[rustfmt::skip]
@@ -247,23 +224,28 @@ const SUBCOMMANDS: &[Command] = &[
 ];
 
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const CLUSTER: Command =
     Command::new("cluster", AtLeast(2), LOADING | STALE, "Inspects the cluster.")
         .docs(DocGroup::Cluster, "3.0.0", "Depends on the subcommand.")
-        .subcommands(SUBCOMMANDS).run(cluster),
+        .subcommands(SUBCOMMANDS);
+
+#[rustfmt::skip]
+pub(crate) const ASKING: Command =
     Command::new("asking", Exactly(1), LOADING | STALE | FAST,
         "Accepted for cluster clients. Has no effect.")
         .report_without(LOADING | STALE).acl(acl::CONNECTION)
-        .docs(DocGroup::Cluster, "3.0.0", "O(1)")
-        .run(asking),
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)");
+
+#[rustfmt::skip]
+pub(crate) const READONLY: Command =
     Command::new("readonly", Exactly(1), LOADING | STALE | FAST,
         "Lets a cluster replica serve reads.")
         .acl(acl::CONNECTION)
-        .docs(DocGroup::Cluster, "3.0.0", "O(1)")
-        .run(set_read_mode),
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)");
+
+#[rustfmt::skip]
+pub(crate) const READWRITE: Command =
     Command::new("readwrite", Exactly(1), LOADING | STALE | FAST,
         "Ends READONLY.")
         .acl(acl::CONNECTION)
-        .docs(DocGroup::Cluster, "3.0.0", "O(1)")
-        .run(set_read_mode),
-];
+        .docs(DocGroup::Cluster, "3.0.0", "O(1)");

@@ -2,8 +2,8 @@
 //! it does for replication, and then only carries bytes. It never reconnects by itself.
 
 use crate::config::Secret;
+use crate::config::server::ServerConfig;
 use crate::model::Address;
-use crate::server::Server;
 use bytes::Bytes;
 use std::net::IpAddr;
 
@@ -56,12 +56,12 @@ pub(crate) struct LinkLogin {
     pub(crate) password: Option<Secret>,
 }
 
-impl Server {
-    pub(crate) fn link_login(&self) -> LinkLogin {
+impl LinkLogin {
+    pub(crate) fn new(config: &ServerConfig) -> Self {
         LinkLogin {
-            source: self.cx.config.stock.source_address,
-            user: self.cx.config.masteruser.clone(),
-            password: self.cx.config.masterauth.clone(),
+            source: config.stock.source_address,
+            user: config.masteruser.clone(),
+            password: config.masterauth.clone(),
         }
     }
 }

@@ -1,29 +1,27 @@
 //! VEDETTE MAP and GETMAP, by which sentinels send and fetch the slot map, and the map's life cycle on a server.
 
+use super::Cluster;
 use super::topology::Topology;
 use crate::commands::CommandError;
 use crate::model::GroupId;
 use crate::model::cluster::{ClusterMap, MapVersion};
-use crate::resp::Writer;
-use crate::server::{Action, Level, Server};
-use crate::session::Session;
+use crate::server::context::Context;
+use crate::server::replication::Replicator;
+use crate::server::{Action, Level};
 use crate::stdx::text::one_line;
-use crate::stdx::time::Now;
 
 /// Room for more than 10,000 shards with two replicas each.
 pub(crate) const MAP_BYTES_MAX: usize = 8 << 20;
 
-type Done = Result<(), CommandError>;
+/// `VEDETTE MAP <group> <map> [GROUPID <id>]` or `VEDETTE GETMAP <group> [GROUPID <id>]`.
+pub(crate) struct MapRequest<'a> {
+    pub(crate) group: &'a [u8],
+    pub(crate) group_id: Option<GroupId>,
+    pub(crate) map: Option<&'a [u8]>,
+}
 
-impl Server {
-    /// `VEDETTE MAP <group> <map> [GROUPID <id>]` and `VEDETTE GETMAP <group> [GROUPID <id>]`.
-    pub(crate) fn map_command(
-        &mut self,
-        session: &Session,
-        now: Now,
-        argv: &[&[u8]],
-        out: &mut Writer<'_>,
-    ) -> Done {
+impl<'a> MapRequest<'a> {
+    pub(crate) fn parse(argv: &[&'a [u8]]) -> Result<Self, CommandError> {
         let (group, map, options) = match (argv[1].eq_ignore_ascii_case(b"MAP"), &argv[2..]) {
             (true, [group, map, options @ ..]) => (group, Some(map), options),
             (false, [group, options @ ..]) => (group, None, options),
@@ -36,25 +34,23 @@ impl Server {
             ),
             _ => return Err(CommandError::Syntax),
         };
-        if !self.cx.config.cluster.enabled {
-            return Err("ERR this server is not in cluster mode; restart it with cluster-enabled yes".into());
-        }
-        self.check_identity(&String::from_utf8_lossy(group), group_id.as_ref())?;
-        match (map, &self.cluster.topology) {
-            (Some(map), _) => {
-                self.replication.fleets.check_order(now.mono, session.id)?;
-                self.accept_map(now, map)?;
-                self.replication.supervision.supervisors.insert(session.id);
-                out.ok();
-            }
-            (None, Some(topology)) => out.bulk(&topology.map().encode()),
-            (None, None) => out.null(),
-        }
-        Ok(())
+        Ok(MapRequest { group, group_id, map: map.copied() })
+    }
+}
+
+impl Cluster {
+    pub(crate) fn encoded_map(&self) -> Option<Vec<u8>> {
+        self.topology.as_ref().map(|topology| topology.map().encode())
     }
 
-    fn accept_map(&mut self, now: Now, bytes: &[u8]) -> Done {
-        if !self.is_supervised() {
+    /// Installs a sentinel's map. Returns whether the topology has changed.
+    pub(crate) fn accept_map(
+        &mut self,
+        cx: &mut Context,
+        replication: &Replicator,
+        bytes: &[u8],
+    ) -> Result<bool, CommandError> {
+        if !replication.supervision.is_supervised() {
             return Err("NOGROUP this server has no group yet; send the map after its first role".into());
         }
         if bytes.len() > MAP_BYTES_MAX {
@@ -62,8 +58,8 @@ impl Server {
         }
         let map = ClusterMap::decode(bytes)
             .map_err(|error| CommandError::Text(format!("ERR {}", one_line(&error.to_string()))))?;
-        let group = &self.replication.supervision.group;
-        let current = self.cluster.topology.as_ref();
+        let group = &replication.supervision.group;
+        let current = self.topology.as_ref();
         if let Some(current) = current.map(Topology::map) {
             if current.id != map.id {
                 return Err(CommandError::Text(format!(
@@ -80,41 +76,40 @@ impl Server {
         }
         let is_stored = current.is_some_and(|current| *current.map() == map);
         if is_stored && current.is_some_and(Topology::is_confirmed) {
-            return Ok(());
+            return Ok(false);
         }
         let is_new_layout = current.is_none_or(|current| current.map().version.layout != map.version.layout);
         let topology = Topology::new(map, group, true);
-        self.cx.log(if is_new_layout { Level::Info } else { Level::Debug }, describe(&topology));
-        self.cluster.topology = Some(topology);
+        cx.log(if is_new_layout { Level::Info } else { Level::Debug }, describe(&topology));
+        self.topology = Some(topology);
         if !is_stored {
-            self.store_map();
+            self.store_map(cx);
         }
-        self.on_topology_changed(now);
-        Ok(())
+        Ok(true)
     }
 
-    pub(super) fn store_map(&mut self) {
-        let map = self.cluster.topology.as_ref().map(|topology| topology.map().encode().into());
-        self.cx.actions.push(Action::StoreMap(map));
+    pub(super) fn store_map(&self, cx: &mut Context) {
+        cx.actions.push(Action::StoreMap(self.encoded_map().map(Into::into)));
     }
 
-    /// Installs the map from the map file. It serves nothing until a sentinel confirms it. Call it after
-    /// [`Server::restore`], because only a supervised server has a map.
-    pub fn restore_map(&mut self, now: Now, map: ClusterMap) {
-        if self.cx.config.cluster.enabled && self.is_supervised() && map.validate().is_ok() {
-            self.cluster.stored_map = Some((map.id.clone(), map.version.layout));
-            self.cluster.topology = Some(Topology::new(map, &self.replication.supervision.group, false));
-            self.on_topology_changed(now);
-        }
+    pub(crate) fn on_map_stored(&mut self, cluster_id: GroupId, layout: u64) {
+        self.stored_map = Some((cluster_id, layout));
     }
 
-    /// Leaves the cluster and keeps all keys.
-    pub(crate) fn forget_map(&mut self, now: Now) {
-        if self.cluster.topology.take().is_some() {
-            self.cluster.stored_map = None;
-            self.store_map();
-            self.on_topology_changed(now);
+    /// Installs the valid map from the map file. It serves nothing until a sentinel confirms it.
+    pub(crate) fn restore_map(&mut self, map: ClusterMap, group: &str) {
+        self.on_map_stored(map.id.clone(), map.version.layout);
+        self.topology = Some(Topology::new(map, group, false));
+    }
+
+    /// Leaves the cluster and keeps all keys. Returns whether there was a map.
+    pub(crate) fn forget_map(&mut self, cx: &mut Context) -> bool {
+        let had_map = self.topology.take().is_some();
+        if had_map {
+            self.stored_map = None;
+            self.store_map(cx);
         }
+        had_map
     }
 }
 

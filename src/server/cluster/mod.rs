@@ -7,7 +7,7 @@ pub mod link;
 mod map_commands;
 pub(crate) mod moves;
 mod ownership;
-mod replies;
+pub(crate) mod replies;
 mod report;
 pub(crate) mod routing;
 mod slot_stats;
@@ -16,11 +16,12 @@ pub(crate) mod trim;
 
 use crate::model::cluster::{Slot, SlotSet};
 use crate::model::{Epoch, GroupId};
-use crate::server::Server;
+use crate::server::context::Context;
+use crate::server::replication::Replicator;
 use crate::stdx::time::{Instant, Now};
 use holds::Holds;
 use link::{LinkEvent, LinkIds};
-pub(crate) use map_commands::MAP_BYTES_MAX;
+pub(crate) use map_commands::{MAP_BYTES_MAX, MapRequest};
 use moves::Moves;
 use ownership::Ownership;
 use topology::Topology;
@@ -45,7 +46,7 @@ pub(crate) struct Cluster {
     ownership: Ownership,
     /// The epoch under which the map names this master, and the link generation, which any change of role raises.
     named_as_master: Option<(Epoch, u64)>,
-    /// The role at the last call of `on_topology_changed`.
+    /// The role at the last call of `update_role`.
     known_role: RoleVersion,
 }
 
@@ -58,48 +59,32 @@ struct RoleVersion {
     is_loading: bool,
 }
 
-impl Server {
-    /// Applies a new map, role or epoch to everything that depends on them.
-    pub(crate) fn on_topology_changed(&mut self, now: Now) {
-        self.cluster.known_role = self.role_version();
-        let own = self.master_topology().and_then(Topology::own_shard);
-        self.cluster.named_as_master = own.map(|shard| (shard.epoch, self.replication.generation));
-        self.update_bus_peers(now);
-        self.update_owned_slots();
-        self.update_moves(now);
-        self.retry_waiting_clients(now);
-        self.propagate_ownership(now);
+impl RoleVersion {
+    fn new(replication: &Replicator, is_loading: bool) -> Self {
+        RoleVersion {
+            epoch: replication.supervision.epoch,
+            link_generation: replication.generation,
+            is_loading,
+        }
+    }
+}
+
+impl Cluster {
+    #[inline]
+    pub(crate) fn has_role_changed(&self, replication: &Replicator, is_loading: bool) -> bool {
+        self.known_role != RoleVersion::new(replication, is_loading)
+    }
+
+    /// The first step after a change of the map, the role or the epoch.
+    pub(crate) fn update_role(&mut self, replication: &Replicator, is_loading: bool) {
+        self.known_role = RoleVersion::new(replication, is_loading);
+        let own = self.master_topology(replication).and_then(Topology::own_shard);
+        self.named_as_master = own.map(|shard| (shard.epoch, self.known_role.link_generation));
     }
 
     /// Passes the event to each user of links. A user ignores the links that it did not open.
-    pub(crate) fn on_link_event(&mut self, now: Now, event: &LinkEvent) {
-        self.cluster.moves.on_link_event(now.mono, event);
-        self.on_bus_link_event(now, event);
-    }
-
-    /// Runs at the end of every turn in cluster mode. Comparing roles here covers every path that changes one.
-    pub(crate) fn end_cluster_turn(&mut self, now: Now) {
-        self.flush_bus(now);
-        if self.cluster.known_role == self.role_version() {
-            self.propagate_ownership(now);
-        } else {
-            self.on_topology_changed(now);
-        }
-    }
-
-    fn role_version(&self) -> RoleVersion {
-        RoleVersion {
-            epoch: self.replication.supervision.epoch,
-            link_generation: self.replication.generation,
-            is_loading: self.persistence.loading,
-        }
-    }
-
-    /// Replaces the slots whose commands wait, and retries the commands that waited for the previous ones.
-    pub(crate) fn set_waiting_slots(&mut self, now: Now, slots: SlotSet) {
-        if self.cluster.waiting_slots != slots {
-            self.cluster.waiting_slots = slots;
-            self.retry_waiting_clients(now);
-        }
+    pub(crate) fn on_link_event(&mut self, cx: &mut Context, now: Now, event: &LinkEvent) {
+        self.moves.on_link_event(now.mono, event);
+        self.on_bus_link_event(cx, now, event);
     }
 }

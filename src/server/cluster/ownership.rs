@@ -1,9 +1,13 @@
 //! The effects of gaining and losing slots: hidden keys, notifications to clients, the `REPLCONF vedette-slots`
 //! record for replicas, and the deletion of keys that belong to other shards.
 
+use super::Cluster;
+use super::moves::count_keys;
 use super::topology::Topology;
 use crate::model::cluster::{Slot, SlotSet, key_slot};
-use crate::server::{Level, Server};
+use crate::server::Level;
+use crate::server::context::Context;
+use crate::server::replication::Replicator;
 use crate::stdx::time::Now;
 
 const SLOTS_OPTION: &[u8] = b"vedette-slots";
@@ -27,101 +31,91 @@ impl Ownership {
     }
 }
 
-impl Server {
-    pub(super) fn update_owned_slots(&mut self) {
-        let topology = self.cluster.topology.as_ref();
+impl Cluster {
+    /// Returns the slots that clients can no longer read here.
+    pub(crate) fn update_owned_slots(&mut self, cx: &mut Context, replication: &Replicator) -> SlotSet {
+        let topology = self.topology.as_ref();
         let own = topology.and_then(Topology::own_shard).map(|shard| shard.slots.clone());
-        self.cx.keyspace.set_hidden_slots(&own.as_ref().map(SlotSet::complement).unwrap_or_default());
+        cx.keyspace.set_hidden_slots(&own.as_ref().map(SlotSet::complement).unwrap_or_default());
         let own = own.unwrap_or_default();
-        self.cx.hub.unsubscribe_shard_channels(|channel| !own.contains(key_slot(channel)));
+        cx.hub.unsubscribe_shard_channels(|channel| !own.contains(key_slot(channel)));
 
-        let ownership = &mut self.cluster.ownership;
-        if self.replication.is_master() || topology.is_none() {
+        let ownership = &mut self.ownership;
+        if replication.is_master() || topology.is_none() {
             ownership.replicated = None;
         }
-        if self.replication.is_replica() {
+        if replication.is_replica() {
             ownership.announced = None;
         }
         (ownership.is_announcement_due, ownership.is_trim_due) = (true, true);
-        self.update_readable_slots();
+        self.update_readable_slots()
     }
 
-    /// Keys of a lost slot change on another server from now on, so cached copies and watches become invalid.
-    fn update_readable_slots(&mut self) {
-        let own = self.cluster.topology.as_ref().and_then(Topology::own_shard);
-        let own = own.map(|shard| shard.slots.clone()).unwrap_or_default();
-        let ownership = &mut self.cluster.ownership;
+    fn update_readable_slots(&mut self) -> SlotSet {
+        let own = self.own_shard().map(|shard| shard.slots.clone()).unwrap_or_default();
+        let ownership = &mut self.ownership;
         let readable = ownership.replicated.as_ref().map(|slots| slots.intersection(&own)).unwrap_or(own);
         let lost = ownership.readable.difference(&readable);
         ownership.readable = readable;
-        if !lost.is_empty() {
-            let is_lost = |key: &[u8]| lost.contains(key_slot(key));
-            self.transactions.touch_matching(|_, key| is_lost(key));
-            self.cx.hub.invalidate_where(is_lost);
-        }
+        lost
     }
 
-    /// Handles a REPLCONF from the master's stream.
-    pub(crate) fn apply_slots_record(&mut self, argv: &[&[u8]]) {
-        if let [_, option, ranges] = argv
-            && self.cx.config.cluster.enabled
-            && option.eq_ignore_ascii_case(SLOTS_OPTION)
-        {
+    /// Handles a REPLCONF from the master's stream. Returns the slots that clients can no longer read here.
+    pub(crate) fn apply_slots_record(&mut self, cx: &Context, argv: &[&[u8]]) -> Option<SlotSet> {
+        let [_, option, ranges] = argv else { return None };
+        (cx.config.cluster.enabled && option.eq_ignore_ascii_case(SLOTS_OPTION)).then(|| {
             // A malformed record counts as no slots, which sends readers to the master.
             let slots = std::str::from_utf8(ranges).ok().and_then(|text| text.parse().ok());
-            self.cluster.ownership.replicated = Some(slots.unwrap_or_default());
-            self.update_readable_slots();
-        }
+            self.ownership.replicated = Some(slots.unwrap_or_default());
+            self.update_readable_slots()
+        })
     }
 
     /// Repeats the record at the end of this turn, for a replica that starts to read the stream.
     pub(crate) fn repeat_slots_record(&mut self) {
-        self.cluster.ownership.announced = None;
-        self.cluster.ownership.is_announcement_due = true;
+        self.ownership.announced = None;
+        self.ownership.is_announcement_due = true;
     }
 
-    /// Writes the record and deletes foreign keys, as soon as the stream and the data set may change. The record
-    /// comes first, so that replicas stop serving a slot before its keys disappear.
-    pub(super) fn propagate_ownership(&mut self, now: Now) {
-        let ownership = &self.cluster.ownership;
-        let is_due = ownership.is_announcement_due || ownership.is_trim_due;
-        if !is_due || self.persistence.loading || self.scripting.is_busy() || self.stream_is_held() {
-            return;
-        }
-        if std::mem::take(&mut self.cluster.ownership.is_announcement_due) {
-            self.announce_slots();
-        }
-        if !self.cx.hub.is_paused(now.mono, true) && std::mem::take(&mut self.cluster.ownership.is_trim_due) {
-            self.trim_foreign_slots(now);
-        }
+    #[inline]
+    pub(crate) fn must_propagate_ownership(&self) -> bool {
+        self.ownership.is_announcement_due || self.ownership.is_trim_due
     }
 
-    fn announce_slots(&mut self) {
-        let Some(shard) = self.master_topology().and_then(Topology::own_shard) else { return };
-        if self.cluster.ownership.announced.as_ref() != Some(&shard.slots) {
-            let slots = shard.slots.clone();
-            self.replication.stream.control(&[b"REPLCONF", SLOTS_OPTION, slots.to_string().as_bytes()]);
-            self.cluster.ownership.announced = Some(slots);
+    /// Writes the record, and returns the foreign slots whose keys must be deleted. The record comes first, so that
+    /// replicas stop serving a slot before its keys disappear. Call it only while the stream and the data set may change.
+    pub(crate) fn propagate_ownership(
+        &mut self,
+        cx: &mut Context,
+        replication: &mut Replicator,
+        now: Now,
+    ) -> Option<SlotSet> {
+        if std::mem::take(&mut self.ownership.is_announcement_due) {
+            self.announce_slots(replication);
         }
-    }
-
-    fn trim_foreign_slots(&mut self, now: Now) {
-        let Some(topology) = self.master_topology() else { return };
-        let Some(shard) = topology.own_shard() else { return };
-        let mut foreign = self
-            .cx
-            .keyspace
-            .occupied_slots()
-            .difference(&shard.slots)
-            .difference(&self.cluster.moves.retention.slots);
+        if cx.hub.is_paused(now.mono, true) || !std::mem::take(&mut self.ownership.is_trim_due) {
+            return None;
+        }
+        let topology = self.master_topology(replication)?;
+        let kept = topology.own_shard()?.slots.union(&self.moves.retention.slots);
+        let mut foreign = cx.keyspace.occupied_slots().difference(&kept);
         if let Some(attempt) = topology.own_move() {
             foreign = foreign.difference(&attempt.slots);
         }
-        if !foreign.is_empty() {
-            let keys: usize = foreign.iter().map(|slot| self.cx.keyspace.slot_len(slot)).sum();
-            let message = format!("deleting {keys} keys in {} slots of other shards", foreign.len());
-            self.cx.log(Level::Info, message);
-            self.trim_slots(now, &foreign);
+        if foreign.is_empty() {
+            return None;
+        }
+        let keys = count_keys(&cx.keyspace, &foreign);
+        cx.log(Level::Info, format!("deleting {keys} keys in {} slots of other shards", foreign.len()));
+        Some(foreign)
+    }
+
+    fn announce_slots(&mut self, replication: &mut Replicator) {
+        let Some(shard) = self.master_topology(replication).and_then(Topology::own_shard) else { return };
+        if self.ownership.announced.as_ref() != Some(&shard.slots) {
+            let slots = shard.slots.clone();
+            replication.stream.control(&[b"REPLCONF", SLOTS_OPTION, slots.to_string().as_bytes()]);
+            self.ownership.announced = Some(slots);
         }
     }
 }

@@ -1,12 +1,15 @@
 //! The slot map in the formats of CLUSTER SLOTS, SHARDS, NODES and INFO. All servers list ranges and nodes in
 //! the same order, because some clients compare the replies of several servers.
 
-use super::routing::is_listener;
+use super::Cluster;
+use super::report::announcement;
+use super::routing::{endpoint, is_listener, uses_tls};
+use crate::config::server::ServerConfig;
 use crate::config::server::cluster::EndpointType;
 use crate::model::Address;
 use crate::model::cluster::{Node, Shard, SlotSet};
 use crate::resp::Writer;
-use crate::server::Server;
+use crate::server::replication::Replicator;
 use crate::session::Session;
 use crate::stdx::sha1;
 use crate::stdx::time::Now;
@@ -15,9 +18,19 @@ use std::fmt::Write;
 /// Redis derives the default port of the cluster bus in this way.
 const BUS_PORT_OFFSET: u32 = 10_000;
 
+/// The state of this server, as far as the replies show it.
+#[derive(Clone, Copy)]
+pub(crate) struct LocalNode<'a> {
+    pub(crate) replication: &'a Replicator,
+    pub(crate) is_loading: bool,
+    pub(crate) is_isolated: bool,
+}
+
 /// The cluster as one client sees it.
 pub(super) struct ClusterView<'a> {
-    server: &'a Server,
+    cluster: &'a Cluster,
+    config: &'a ServerConfig,
+    local: LocalNode<'a>,
     /// Empty without a confirmed map: a stored one may name a master that has been replaced.
     mapped: &'a [Shard],
     /// This server as a master without slots, if the map does not list it. Clients need a `myself` line.
@@ -28,10 +41,16 @@ pub(super) struct ClusterView<'a> {
 }
 
 impl<'a> ClusterView<'a> {
-    pub(super) fn new(server: &'a Server, session: &Session, now: Now) -> Self {
-        let topology = server.confirmed_topology();
+    pub(super) fn new(
+        cluster: &'a Cluster,
+        config: &'a ServerConfig,
+        local: LocalNode<'a>,
+        session: &Session,
+        now: Now,
+    ) -> Self {
+        let topology = cluster.confirmed_topology();
         let mapped = topology.map_or(&[][..], |topology| &topology.map().shards);
-        let announced = server.announcement();
+        let announced = announcement(config, local.replication);
         let own_shard = topology.and_then(|topology| topology.own_shard());
         let own_nodes = || own_shard.into_iter().flat_map(Shard::nodes);
         let listed = own_nodes()
@@ -41,7 +60,7 @@ impl<'a> ClusterView<'a> {
         let unlisted = listed.is_none().then(|| {
             let address = Address::new(session.local.ip().to_canonical().to_string(), session.local.port());
             Shard {
-                name: server.replication.supervision.group.clone(),
+                name: local.replication.supervision.group.clone(),
                 slots: SlotSet::default(),
                 epoch: 0,
                 config_epoch: 0,
@@ -49,7 +68,16 @@ impl<'a> ClusterView<'a> {
                 replicas: Vec::new(),
             }
         });
-        ClusterView { server, mapped, unlisted, own_id, uses_tls: server.uses_tls(session), now }
+        ClusterView {
+            cluster,
+            config,
+            local,
+            mapped,
+            unlisted,
+            own_id,
+            uses_tls: uses_tls(config, session),
+            now,
+        }
     }
 
     pub(super) fn own_id(&self) -> &str {
@@ -58,8 +86,8 @@ impl<'a> ClusterView<'a> {
 
     /// Derived from the group's name, so that all servers of a shard agree on it.
     pub(super) fn own_shard_id(&self) -> String {
-        let group = &self.server.replication.supervision.group;
-        match self.server.cluster.topology.as_ref() {
+        let group = &self.local.replication.supervision.group;
+        match self.cluster.topology.as_ref() {
             Some(topology) => sha1::hex(format!("{} {group}", topology.map().id).as_bytes()),
             None => sha1::hex(self.own_id.as_bytes()),
         }
@@ -93,13 +121,13 @@ impl<'a> ClusterView<'a> {
 
     fn write_slots_node(&self, node: &Node, out: &mut Writer<'_>) {
         out.array(4);
-        match self.server.endpoint(node) {
+        match endpoint(self.config, node) {
             Some(host) => out.bulk(host.as_bytes()),
             None => out.null(),
         }
         out.integer(i64::from(node.client_port(self.uses_tls)));
         out.bulk(node.announced.id.as_bytes());
-        let preferred = self.server.cx.config.cluster.endpoint_type;
+        let preferred = self.config.cluster.endpoint_type;
         let ip = Some(node.ip()).filter(|_| preferred != EndpointType::Ip);
         let hostname = node.announced.hostname.as_deref().filter(|_| preferred != EndpointType::Hostname);
         out.map(ip.iter().chain(&hostname).count());
@@ -135,12 +163,12 @@ impl<'a> ClusterView<'a> {
             out.integer(i64::from(port));
         }
         write_text_field("ip", Some(node.ip()), out);
-        write_text_field("endpoint", Some(self.server.endpoint(node).unwrap_or_default()), out);
+        write_text_field("endpoint", Some(endpoint(self.config, node).unwrap_or_default()), out);
         write_text_field("hostname", announced.hostname.as_deref(), out);
         write_text_field("role", Some(role), out);
         out.bulk(b"replication-offset");
         out.integer(self.offset_of(node) as i64);
-        let is_loading = announced.id == self.own_id && self.server.persistence.loading;
+        let is_loading = announced.id == self.own_id && self.local.is_loading;
         let health = match (node.failed, is_loading) {
             (true, _) => "fail",
             (false, true) => "loading",
@@ -151,7 +179,7 @@ impl<'a> ClusterView<'a> {
 
     /// Without gossip, a server knows only its own offset and those of its replicas. Others are shown as 0.
     fn offset_of(&self, node: &Node) -> u64 {
-        let replication = &self.server.replication;
+        let replication = self.local.replication;
         if node.announced.id == self.own_id {
             return replication.stream.offset();
         }
@@ -201,8 +229,8 @@ impl<'a> ClusterView<'a> {
             let shards = self.mapped.iter().filter(|shard| shard.master.failed == failed);
             shards.map(|shard| shard.slots.len()).sum()
         };
-        let own_shard = self.server.confirmed_topology().and_then(|topology| topology.own_shard());
-        let bus = self.server.cluster.bus.stats();
+        let own_shard = self.cluster.confirmed_topology().and_then(|topology| topology.own_shard());
+        let bus = self.cluster.bus.stats();
         let fields = [
             ("cluster_slots_assigned", (slots(false) + slots(true)) as u64),
             ("cluster_slots_ok", slots(false) as u64),
@@ -217,7 +245,7 @@ impl<'a> ClusterView<'a> {
             ("cluster_stats_messages_dropped", bus.dropped),
             ("total_cluster_links_buffer_limit_exceeded", bus.limit_exceeded),
         ];
-        let is_down = self.mapped.is_empty() || self.server.is_isolated(self.now.mono);
+        let is_down = self.mapped.is_empty() || self.local.is_isolated;
         let mut text = format!("cluster_state:{}\r\n", if is_down { "fail" } else { "ok" });
         for (name, value) in fields {
             // Writing to a string cannot fail.

@@ -1,11 +1,13 @@
 //! Decides for one slot whether this server runs a command, redirects it or lets it wait. `pipeline::route`
 //! finds the slot of a request.
 
+use super::Cluster;
+use crate::config::server::ServerConfig;
 use crate::config::server::cluster::EndpointType;
 use crate::model::cluster::{Announcement, Node, Slot};
-use crate::server::Server;
+use crate::server::context::Context;
+use crate::server::replication::Replicator;
 use crate::session::Session;
-use crate::stdx::time::Instant;
 
 pub(crate) const CLUSTER_DOWN: &str = "CLUSTERDOWN The cluster is down";
 const SLOT_NOT_SERVED: &str = "CLUSTERDOWN Hash slot not served";
@@ -31,39 +33,51 @@ impl Access {
     }
 }
 
-impl Server {
+/// The state of a master's write lease.
+#[derive(Clone, Copy)]
+pub(crate) struct Lease {
+    pub(crate) is_missing: bool,
+    pub(crate) is_needed_for_reads: bool,
+}
+
+impl Cluster {
     /// Whether this server runs every kind of command for the slot. This is the common case on a master.
     #[inline]
-    pub(crate) fn serves_slot_fully(&self, slot: Slot) -> bool {
-        self.master_topology().is_some_and(|topology| topology.is_own(slot))
-            && !self.cluster.waiting_slots.contains(slot)
-            && !self.replication.write_hold.has_timed_out()
+    pub(crate) fn serves_slot_fully(&self, replication: &Replicator, slot: Slot) -> bool {
+        self.master_topology(replication).is_some_and(|topology| topology.is_own(slot))
+            && !self.waiting_slots.contains(slot)
+            && !replication.write_hold.has_timed_out()
     }
 
     /// Whether the confirmed map gives the slot to this server's shard, and no move makes it wait.
     pub(crate) fn is_local_slot(&self, slot: Slot) -> bool {
         self.confirmed_topology().is_some_and(|topology| topology.is_own(slot))
-            && !self.cluster.waiting_slots.contains(slot)
+            && !self.waiting_slots.contains(slot)
     }
 
-    pub(crate) fn serves_slot(&self, now: Instant, slot: Slot, access: Access) -> bool {
+    pub(crate) fn serves_slot(
+        &self,
+        replication: &Replicator,
+        lease: Lease,
+        slot: Slot,
+        access: Access,
+    ) -> bool {
         if !self.is_local_slot(slot) {
             return false;
         }
-        let replication = &self.replication;
-        let is_master = self.master_topology().is_some();
+        let is_master = self.master_topology(replication).is_some();
         // Until the write hold times out, it lets requests wait for the lease.
-        let has_lost_lease = replication.write_hold.has_timed_out() && self.lacks_lease(now);
+        let has_lost_lease = replication.write_hold.has_timed_out() && lease.is_missing;
         match access {
             Access::Write => is_master && !has_lost_lease,
-            _ if has_lost_lease && self.reads_need_lease() => false,
+            _ if has_lost_lease && lease.is_needed_for_reads => false,
             Access::MasterRead => is_master,
             Access::ReplicaRead if is_master => true,
             Access::ReplicaRead => {
                 replication.upstream().is_some()
                     && replication.synced
                     && replication.refuse_read().is_none()
-                    && self.cluster.ownership.is_replicated(slot)
+                    && self.ownership.is_replicated(slot)
             }
             Access::Channel => true,
         }
@@ -71,44 +85,31 @@ impl Server {
 
     /// The error for a command that this server does not serve. `None` if the command must wait, because no
     /// other server is known to serve it.
-    pub(crate) fn redirection(&self, session: &Session, slot: Slot) -> Option<String> {
-        let Some(topology) = &self.cluster.topology else { return Some(SLOT_NOT_SERVED.to_owned()) };
-        if !topology.is_confirmed() || self.cluster.waiting_slots.contains(slot) {
+    pub(crate) fn redirection(
+        &self,
+        cx: &Context,
+        replication: &Replicator,
+        session: &Session,
+        slot: Slot,
+    ) -> Option<String> {
+        let Some(topology) = &self.topology else { return Some(SLOT_NOT_SERVED.to_owned()) };
+        if !topology.is_confirmed() || self.waiting_slots.contains(slot) {
             return None;
         }
         let shard = topology.owner(slot);
         if topology.is_own(slot) {
-            let replication = &self.replication;
             let epoch = replication.supervision.epoch;
             // A map from before this server's last role change names the previous master.
             let is_outdated = shard.epoch < epoch || (shard.epoch == epoch && replication.is_master());
             let is_failing_over = replication.is_awaiting_role() && shard.master.failed;
-            let is_self = shard.master.announced.id == self.node_id() || is_listener(&shard.master, session);
+            let is_self =
+                shard.master.announced.id == node_id(replication) || is_listener(&shard.master, session);
             if is_outdated || is_failing_over || is_self {
                 return None;
             }
         }
-        let host = self.endpoint(&shard.master).unwrap_or_default();
-        Some(format!("MOVED {slot} {host}:{}", shard.master.client_port(self.uses_tls(session))))
-    }
-
-    pub(super) fn node_id(&self) -> String {
-        Announcement::id_of(&self.replication.supervision.node)
-    }
-
-    /// The host by which clients should reach the node. `None`: the host that they already use.
-    pub(super) fn endpoint<'a>(&self, node: &'a Node) -> Option<&'a str> {
-        match self.cx.config.cluster.endpoint_type {
-            EndpointType::Ip => Some(node.ip()),
-            EndpointType::Hostname => Some(node.announced.hostname.as_deref().unwrap_or("?")),
-            EndpointType::Unknown => None,
-        }
-    }
-
-    pub(super) fn uses_tls(&self, session: &Session) -> bool {
-        !session.is_plaintext
-            && self.cx.config.tls_port != 0
-            && session.local.port() == self.cx.config.tls_port
+        let host = endpoint(&cx.config, &shard.master).unwrap_or_default();
+        Some(format!("MOVED {slot} {host}:{}", shard.master.client_port(uses_tls(&cx.config, session))))
     }
 }
 
@@ -117,4 +118,22 @@ impl Server {
 pub(super) fn is_listener(node: &Node, session: &Session) -> bool {
     node.address.port == session.local.port()
         && node.address.host.parse() == Ok(session.local.ip().to_canonical())
+}
+
+/// The ID under which the slot map lists this server.
+pub(crate) fn node_id(replication: &Replicator) -> String {
+    Announcement::id_of(&replication.supervision.node)
+}
+
+/// The host by which clients should reach the node. `None`: the host that they already use.
+pub(super) fn endpoint<'a>(config: &ServerConfig, node: &'a Node) -> Option<&'a str> {
+    match config.cluster.endpoint_type {
+        EndpointType::Ip => Some(node.ip()),
+        EndpointType::Hostname => Some(node.announced.hostname.as_deref().unwrap_or("?")),
+        EndpointType::Unknown => None,
+    }
+}
+
+pub(super) fn uses_tls(config: &ServerConfig, session: &Session) -> bool {
+    !session.is_plaintext && config.tls_port != 0 && session.local.port() == config.tls_port
 }

@@ -1,10 +1,9 @@
 //! CLUSTER SLOT-STATS: the key count and the request counters of the slots of this server's shard.
 
-use super::topology::Topology;
 use crate::commands::CommandError;
-use crate::model::cluster::{SLOT_COUNT, Slot};
+use crate::model::cluster::{SLOT_COUNT, Shard, Slot};
 use crate::resp::Writer;
-use crate::server::Server;
+use crate::server::context::Context;
 use crate::session::client::wrong_subcommand;
 use crate::stdx::number::parse_i64;
 
@@ -13,26 +12,26 @@ const DEFAULT_LIMIT: usize = 16;
 #[derive(Clone, Copy)]
 struct Metric {
     name: &'static str,
-    read: fn(&Server, Slot) -> u64,
+    read: fn(&Context, Slot) -> u64,
 }
 
-fn enabled_metrics(server: &Server) -> Vec<Metric> {
-    let config = server.cx.config.slot_stats;
-    let mut metrics = vec![Metric { name: "key-count", read: |s, slot| s.cx.keyspace.slot_len(slot) as u64 }];
+fn enabled_metrics(cx: &Context) -> Vec<Metric> {
+    let config = cx.config.slot_stats;
+    let mut metrics = vec![Metric { name: "key-count", read: |cx, slot| cx.keyspace.slot_len(slot) as u64 }];
     if config.cpu {
         metrics.push(Metric {
             name: "cpu-usec",
-            read: |s, slot| s.cx.metrics.stats.slots.of(slot).cpu_nanos / 1000,
+            read: |cx, slot| cx.metrics.stats.slots.of(slot).cpu_nanos / 1000,
         });
     }
     if config.network {
         metrics.push(Metric {
             name: "network-bytes-in",
-            read: |s, slot| s.cx.metrics.stats.slots.of(slot).input_bytes,
+            read: |cx, slot| cx.metrics.stats.slots.of(slot).input_bytes,
         });
         metrics.push(Metric {
             name: "network-bytes-out",
-            read: |s, slot| s.cx.metrics.stats.slots.of(slot).output_bytes,
+            read: |cx, slot| cx.metrics.stats.slots.of(slot).output_bytes,
         });
     }
     metrics
@@ -42,9 +41,13 @@ fn is(arg: &[u8], name: &str) -> bool {
     arg.eq_ignore_ascii_case(name.as_bytes())
 }
 
-pub(super) fn slot_stats(server: &Server, argv: &[&[u8]], out: &mut Writer<'_>) -> Result<(), CommandError> {
-    let metrics = enabled_metrics(server);
-    let shard = server.cluster.topology.as_ref().and_then(Topology::own_shard);
+pub(super) fn slot_stats(
+    cx: &Context,
+    shard: Option<&Shard>,
+    argv: &[&[u8]],
+    out: &mut Writer<'_>,
+) -> Result<(), CommandError> {
+    let metrics = enabled_metrics(cx);
     let mut slots: Vec<Slot> = shard.iter().flat_map(|shard| shard.slots.iter()).collect();
     match &argv[2..] {
         [form, first, last] if is(form, "slotsrange") => {
@@ -62,7 +65,7 @@ pub(super) fn slot_stats(server: &Server, argv: &[&[u8]], out: &mut Writer<'_>) 
             let (limit, is_ascending) = parse_order(options)?;
             // The sort is stable, so equal values stay in slot order in both directions.
             slots.sort_by_cached_key(|&slot| {
-                let value = (metric.read)(server, slot);
+                let value = (metric.read)(cx, slot);
                 if is_ascending { value } else { u64::MAX - value }
             });
             slots.truncate(limit);
@@ -76,7 +79,7 @@ pub(super) fn slot_stats(server: &Server, argv: &[&[u8]], out: &mut Writer<'_>) 
         out.map(metrics.len());
         for metric in &metrics {
             out.bulk(metric.name.as_bytes());
-            out.integer((metric.read)(server, slot) as i64);
+            out.integer((metric.read)(cx, slot) as i64);
         }
     }
     Ok(())

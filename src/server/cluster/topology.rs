@@ -1,7 +1,8 @@
 //! A server's copy of the slot map, indexed for routing.
 
+use super::Cluster;
 use crate::model::cluster::{ClusterMap, MoveAttempt, SLOT_COUNT, Shard, Slot};
-use crate::server::Server;
+use crate::server::replication::Replicator;
 
 pub(crate) struct Topology {
     map: ClusterMap,
@@ -52,22 +53,27 @@ impl Topology {
     }
 }
 
-impl Server {
+impl Cluster {
+    /// This server's shard, even if the map is not confirmed.
+    pub(crate) fn own_shard(&self) -> Option<&Shard> {
+        self.topology.as_ref()?.own_shard()
+    }
+
     /// The topology, if a sentinel has sent it to this process.
     #[inline]
     pub(crate) fn confirmed_topology(&self) -> Option<&Topology> {
-        self.cluster.topology.as_ref().filter(|topology| topology.is_confirmed)
+        self.topology.as_ref().filter(|topology| topology.is_confirmed)
     }
 
     /// The topology, if this server is a master and the map names its epoch. Such a map includes every move
     /// that was committed before the promotion, so only then may the server serve, send or delete slots.
     /// A new epoch without a change of role is no promotion, so the master need not wait for a new map.
     #[inline]
-    pub(crate) fn master_topology(&self) -> Option<&Topology> {
+    pub(crate) fn master_topology(&self, replication: &Replicator) -> Option<&Topology> {
         let topology = self.confirmed_topology()?;
         let epoch = topology.own_shard()?.epoch;
-        let is_named = epoch == self.replication.supervision.epoch
-            || self.cluster.named_as_master == Some((epoch, self.replication.generation));
-        (is_named && !self.replication.is_replica()).then_some(topology)
+        let is_named = epoch == replication.supervision.epoch
+            || self.named_as_master == Some((epoch, replication.generation));
+        (is_named && !replication.is_replica()).then_some(topology)
     }
 }

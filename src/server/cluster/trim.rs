@@ -1,36 +1,17 @@
 //! `TRIMSLOTS`, the record that deletes all keys of some slots on replicas and in the AOF.
 
-use crate::commands::CommandError;
-use crate::model::cluster::{SLOT_COUNT, Slot, SlotSet, key_slot};
-use crate::resp::Writer;
+use crate::model::cluster::{SLOT_COUNT, Slot, SlotSet};
 use crate::resp::command::prelude::*;
-use crate::server::{Server, ServerRow};
-use crate::session::Session;
 use crate::stdx::number::parse_i64;
-use crate::stdx::time::Now;
 
-impl Server {
-    /// Deletes all keys of these slots and propagates one record for them. Returns the number of keys.
-    pub(crate) fn trim_slots(&mut self, _now: Now, slots: &SlotSet) -> usize {
-        if slots.is_empty() {
-            return 0;
-        }
-        let dropped = self.cx.keyspace.drop_slots(slots);
-        self.cx.metrics.stats.dirty += dropped as u64;
-        self.propagation.writes += 1;
-        self.transactions.touch_matching(|db, key| db == 0 && slots.contains(key_slot(key)));
-        if dropped > 0 && self.cx.hub.tracking.is_on() {
-            self.cx.hub.invalidate_where(|key| slots.contains(key_slot(key)));
-        }
-        let mut words = vec!["TRIMSLOTS".to_owned(), "RANGES".to_owned(), slots.ranges().len().to_string()];
-        words.extend(slots.ranges().flat_map(|range| [range.start().to_string(), range.end().to_string()]));
-        self.feed(0, &Vec::from_iter(words.iter().map(String::as_bytes)));
-        dropped
-    }
+pub(crate) fn record(slots: &SlotSet) -> Vec<String> {
+    let mut args = vec!["TRIMSLOTS".to_owned(), "RANGES".to_owned(), slots.ranges().len().to_string()];
+    args.extend(slots.ranges().flat_map(|range| [range.start().to_string(), range.end().to_string()]));
+    args
 }
 
 /// Parses `RANGES <count> <first> <last> ...`.
-fn parse_ranges(args: &[&[u8]]) -> Option<SlotSet> {
+pub(crate) fn parse_ranges(args: &[&[u8]]) -> Option<SlotSet> {
     let [keyword, count, bounds @ ..] = args else { return None };
     let (pairs, []) = bounds.as_chunks::<2>() else { return None };
     if !keyword.eq_ignore_ascii_case(b"ranges") || usize::try_from(parse_i64(count)?) != Ok(pairs.len()) {
@@ -42,31 +23,11 @@ fn parse_ranges(args: &[&[u8]]) -> Option<SlotSet> {
     ranges.collect::<Option<Vec<_>>>().map(SlotSet::from_ranges)
 }
 
-fn trimslots(
-    server: &mut Server,
-    _: &mut Session,
-    now: Now,
-    argv: &[&[u8]],
-    out: &mut Writer<'_>,
-) -> Result<(), CommandError> {
-    if !server.propagation.obeys {
-        return Err("ERR TRIMSLOTS is accepted only from the master or the append-only file".into());
-    }
-    let slots = parse_ranges(&argv[1..]).ok_or(
-        "ERR expected RANGES, the number of ranges, and a first and last slot (0 to 16383) for each",
-    )?;
-    server.trim_slots(now, &slots);
-    out.ok();
-    Ok(())
-}
-
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const TRIMSLOTS: Command =
     Command::new("trimslots", AtLeast(5), WRITE | ADMIN | NO_SCRIPT | NO_MULTI,
         "Deletes the keys of hash slots. Only in the replication stream and the append-only file.")
-        .extension("@dangerous")
-        .run(trimslots),
-];
+        .extension("@dangerous");
 
 #[cfg(test)]
 mod tests {

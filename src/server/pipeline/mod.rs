@@ -9,5 +9,5 @@ pub mod permissions;
 pub(crate) mod prefetch;
 pub mod propagate;
 pub mod renames;
-mod route;
+pub(crate) mod route;
 pub mod transaction;

@@ -1,20 +1,20 @@
 //! The admission checks of cluster mode: finds the slot of a request, a transaction or a script's call, and
 //! rejects commands that need several databases or unrelated keys.
 
-use super::admit::Rejection;
-use super::transaction::bypasses_queue;
+use super::transaction::{Transactions, bypasses_queue};
 use crate::commands::CommandError;
 use crate::model::cluster::{Slot, key_slot};
 use crate::resp::Argv;
 use crate::resp::command::keys::flags::NOT_KEY;
-use crate::resp::spec::{KEY_1, MAY_REPLICATE, RUNS_SCRIPT, WRITE};
-use crate::server::Server;
+use crate::resp::spec::{Flags, KEY_1, MAY_REPLICATE, RUNS_SCRIPT, WRITE};
+use crate::server::cluster::Cluster;
 use crate::server::cluster::commands::reads_map;
-use crate::server::cluster::routing::{Access, CLUSTER_DOWN};
+use crate::server::cluster::routing::{Access, Lease};
+use crate::server::context::Context;
+use crate::server::replication::Replicator;
 use crate::server::shared::table::{CommandId, Entry};
 use crate::session::Session;
 use crate::stdx::number::parse_i64;
-use crate::stdx::time::Now;
 
 const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 const NON_LOCAL_KEY: &str = "ERR Script attempted to access a non local key in a cluster node";
@@ -57,69 +57,65 @@ impl Demand {
 }
 
 /// Whether the error comes from routing. EXEC reports such an error unchanged, so that clients can follow it.
-pub(super) fn is_routing_error(text: &str) -> bool {
+pub(crate) fn is_routing_error(text: &str) -> bool {
     ["MOVED ", "CROSSSLOT ", "CLUSTERDOWN ", "REDIRECT "].iter().any(|code| text.starts_with(code))
 }
 
-impl Server {
-    /// Checks that this server may run a client's request now.
-    pub(super) fn route(
-        &mut self,
-        now: Now,
-        session: &mut Session,
-        id: CommandId,
-        argv: &[&[u8]],
-    ) -> Result<(), Rejection> {
-        let entry = self.cx.table.entry(id);
-        let has_one_key =
-            entry.spec.keys == KEY_1 && entry.command.key_specs.len() == 1 && entry.spec.name != "move";
-        if !(has_one_key && self.serves_slot_fully(key_slot(argv[1]))) {
-            if !self.may_run_now(now, session, id, argv)? {
-                if self.hold_request(now.mono, session.id) {
-                    return Err(Rejection::Held);
-                }
-                // A closed connection makes clients fetch the map from another server.
-                session.close = true;
-                return Err(CommandError::from(CLUSTER_DOWN).into());
-            }
-            if session.multi.is_none() {
-                self.check_cluster_rules(id, argv)?;
-            }
-        }
-        self.cluster.holds.forget(session.id);
-        Ok(())
+/// The slot of a command that has exactly one key and needs no further check.
+#[inline]
+pub(crate) fn single_key_slot(entry: &Entry, argv: &[&[u8]]) -> Option<Slot> {
+    let has_one_key =
+        entry.spec.keys == KEY_1 && entry.command.key_specs.len() == 1 && entry.spec.name != "move";
+    has_one_key.then(|| key_slot(argv[1]))
+}
+
+/// Decides which requests this server may run at one instant.
+pub(crate) struct Router<'a> {
+    pub(crate) cx: &'a Context,
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) replication: &'a Replicator,
+    pub(crate) lease: Lease,
+}
+
+impl Router<'_> {
+    pub(crate) fn serves_slot(&self, slot: Slot, access: Access) -> bool {
+        self.cluster.serves_slot(self.replication, self.lease, slot, access)
     }
 
-    /// `Ok(false)` if the request must wait.
-    fn may_run_now(
+    /// `Ok(false)` if the request must wait. `request_flags` adds the flags that a script declares to those of its command.
+    pub(crate) fn may_run_now(
         &self,
-        now: Now,
+        transactions: &Transactions,
         session: &Session,
         id: CommandId,
         argv: &[&[u8]],
+        request_flags: impl FnOnce() -> Flags,
     ) -> Result<bool, CommandError> {
         let entry = self.cx.table.entry(id);
         let name = entry.spec.name;
         let mut demand = Demand::default();
         let is_exec = session.multi.is_some() && name == "exec";
         if is_exec {
-            for (command, args) in self.transactions.queued(session.id) {
+            for (command, args) in transactions.queued(session.id) {
                 let argv: Argv<'_> = args.iter().map(|arg| &**arg).collect();
                 demand.add(self.cx.table.entry(command), &argv)?;
             }
         } else {
             demand.add(entry, argv)?;
         }
-        if let Some(slot) = demand.slot.filter(|&slot| !self.serves_slot_fully(slot)) {
+        if let Some(slot) =
+            demand.slot.filter(|&slot| !self.cluster.serves_slot_fully(self.replication, slot))
+        {
             // Any script that does not declare `no-writes` goes to the master, where it cannot get READONLY.
             let flags = match is_exec {
-                true => self.transactions.flags(session.id),
-                false => self.flags_of_request(&entry.spec, argv),
+                true => transactions.flags(session.id),
+                false => request_flags(),
             };
             demand.writes |= flags & RUNS_SCRIPT != 0 && flags & MAY_REPLICATE != 0;
-            if !self.serves_slot(now.mono, slot, demand.access(session)) {
+            if !self.serves_slot(slot, demand.access(session)) {
                 return self
-                    .redirection(session, slot)
+                    .cluster
+                    .redirection(self.cx, self.replication, session, slot)
                     .map_or(Ok(false), |text| Err(CommandError::Text(text)));
             }
         }
@@ -130,7 +126,7 @@ impl Server {
         // The new owner may already have changed a watched key.
         let watches_waiting_slot = is_exec
             && !waiting.is_empty()
-            && self.transactions.watched_keys(session.id).any(|key| waiting.contains(key_slot(key)));
+            && transactions.watched_keys(session.id).any(|key| waiting.contains(key_slot(key)));
         let must_wait = watches_waiting_slot
             || (demand.replaces_all_keys && self.may_have_frozen_slots())
             || (name == "cluster" && reads_map(argv) && self.has_unconfirmed_map());
@@ -148,8 +144,7 @@ impl Server {
 
     /// Checks a command that a script calls, and returns its slot. A script cannot wait or be redirected.
     pub(crate) fn route_script_call(
-        &mut self,
-        now: Now,
+        &self,
         session: &Session,
         id: CommandId,
         argv: &[&[u8]],
@@ -159,8 +154,8 @@ impl Server {
         demand.add(self.cx.table.entry(id), argv).map_err(|_| NON_LOCAL_KEY)?;
         // A script that has written must finish even if the role has changed meanwhile.
         let is_served = |slot| match has_written {
-            true => self.is_local_slot(slot),
-            false => self.serves_slot(now.mono, slot, demand.access(session)),
+            true => self.cluster.is_local_slot(slot),
+            false => self.serves_slot(slot, demand.access(session)),
         };
         if !demand.slot.is_none_or(is_served) {
             return Err(NON_LOCAL_KEY.into());
@@ -170,37 +165,36 @@ impl Server {
                 "ERR Script attempted to delete all keys while slots change their owner; try again".into()
             );
         }
-        self.check_cluster_rules(id, argv)?;
         Ok(demand.slot)
     }
+}
 
-    /// Runs just before a command executes. As in Redis, MULTI queues a command that fails these checks.
-    pub(super) fn check_cluster_rules(&mut self, id: CommandId, argv: &[&[u8]]) -> Result<(), CommandError> {
-        let entry = self.cx.table.entry(id);
-        if entry.spec.has(RUNS_SCRIPT) {
-            self.cluster.script_slot = entry.command.key_positions(argv).next().map(|at| key_slot(argv[at]));
-            return Ok(());
-        }
-        let error = match entry.spec.name {
-            "select" if is_other_database(argv[1]) => Some("ERR SELECT is not allowed in cluster mode"),
-            "move" => Some("ERR MOVE is not allowed in cluster mode"),
-            "swapdb" => Some("ERR SWAPDB is not allowed in cluster mode"),
-            "copy" => argv[3..]
-                .windows(2)
-                .any(|pair| pair[0].eq_ignore_ascii_case(b"db") && is_other_database(pair[1]))
-                .then_some("ERR Copying to another database is not allowed in cluster mode"),
-            "sort" | "sort_ro" => sort_error(&argv[2..]),
-            // Before it has a group, a server may replicate: that is how groups form and clusters are imported.
-            "replicaof" | "slaveof" if self.is_supervised() => {
-                Some("ERR REPLICAOF not allowed in cluster mode.")
-            }
-            "failover" => {
-                Some("ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead.")
-            }
-            _ => None,
-        };
-        error.map_or(Ok(()), |text| Err(text.into()))
+/// Runs just before a command executes. As in Redis, MULTI queues a command that fails these checks.
+pub(crate) fn check_rules(
+    cluster: &mut Cluster,
+    is_supervised: bool,
+    entry: &Entry,
+    argv: &[&[u8]],
+) -> Result<(), CommandError> {
+    if entry.spec.has(RUNS_SCRIPT) {
+        cluster.script_slot = entry.command.key_positions(argv).next().map(|at| key_slot(argv[at]));
+        return Ok(());
     }
+    let error = match entry.spec.name {
+        "select" if is_other_database(argv[1]) => Some("ERR SELECT is not allowed in cluster mode"),
+        "move" => Some("ERR MOVE is not allowed in cluster mode"),
+        "swapdb" => Some("ERR SWAPDB is not allowed in cluster mode"),
+        "copy" => argv[3..]
+            .windows(2)
+            .any(|pair| pair[0].eq_ignore_ascii_case(b"db") && is_other_database(pair[1]))
+            .then_some("ERR Copying to another database is not allowed in cluster mode"),
+        "sort" | "sort_ro" => sort_error(&argv[2..]),
+        // Before it has a group, a server may replicate: that is how groups form and clusters are imported.
+        "replicaof" | "slaveof" if is_supervised => Some("ERR REPLICAOF not allowed in cluster mode."),
+        "failover" => Some("ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead."),
+        _ => None,
+    };
+    error.map_or(Ok(()), |text| Err(text.into()))
 }
 
 fn is_other_database(arg: &[u8]) -> bool {

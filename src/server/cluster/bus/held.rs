@@ -1,7 +1,8 @@
 //! Messages that a synchronous master sends to other servers only once the writes before them are committed.
 
 use super::outbound::Audience;
-use crate::server::Server;
+use crate::server::cluster::Cluster;
+use crate::server::context::Context;
 use crate::session::GateDecision;
 use crate::session::outbox::Hold;
 use crate::stdx::time::Now;
@@ -15,20 +16,20 @@ pub(super) struct HeldMessages {
     pub(super) count: u64,
 }
 
-impl Server {
+impl Cluster {
     /// Sends the messages whose batch is committed, and drops those whose batch never will be.
     #[inline]
-    pub(crate) fn release_bus_batches(&mut self, now: Now) {
-        while let Some(first) = self.cluster.bus.held.front() {
-            let decision = first.hold.map_or(GateDecision::Open, |hold| self.cx.gate.commit_decision(hold));
+    pub(crate) fn release_bus_batches(&mut self, cx: &mut Context, now: Now) {
+        while let Some(first) = self.bus.held.front() {
+            let decision = first.hold.map_or(GateDecision::Open, |hold| cx.gate.commit_decision(hold));
             if decision == GateDecision::Wait {
                 return;
             }
-            let Some(HeldMessages { audience, bytes, count, .. }) = self.cluster.bus.held.pop_front() else {
+            let Some(HeldMessages { audience, bytes, count, .. }) = self.bus.held.pop_front() else {
                 return;
             };
             if decision == GateDecision::Open {
-                let (outbound, mut context) = self.outbound_bus(now);
+                let (outbound, mut context) = self.outbound_bus(cx, now);
                 outbound.send(&mut context, audience, bytes, count);
             }
         }

@@ -4,60 +4,61 @@ use super::{HANDSHAKE, PUBLISH, SHARD_PUBLISH};
 use crate::commands::CommandError;
 use crate::model::GroupId;
 use crate::resp::Writer;
-use crate::server::Server;
+use crate::server::cluster::Cluster;
+use crate::server::context::Context;
 use crate::session::{Class, Session};
 
 type Done = Result<(), CommandError>;
 
-impl Server {
+impl Cluster {
     /// Runs a `REPLCONF` of the bus. Returns `None` for any other `REPLCONF`.
     pub(crate) fn bus_command(
         &mut self,
+        cx: &mut Context,
         session: &mut Session,
+        in_exec: bool,
         argv: &[&[u8]],
         out: &mut Writer<'_>,
     ) -> Option<Done> {
         let (option, args) = argv.get(1..)?.split_first()?;
         let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
-        if !self.cx.config.cluster.enabled || !(is(PUBLISH) || is(SHARD_PUBLISH) || is(HANDSHAKE)) {
+        if !cx.config.cluster.enabled || !(is(PUBLISH) || is(SHARD_PUBLISH) || is(HANDSHAKE)) {
             return None;
         }
         // A message has no reply, which would corrupt the reply of EXEC.
-        Some(if self.propagation.in_exec {
+        Some(if in_exec {
             Err("ERR bus commands are not allowed in a transaction".into())
         } else if is(HANDSHAKE) {
-            self.accept_bus_link(session, args).map(|()| out.ok())
+            self.accept_bus_link(cx, session, args).map(|()| out.ok())
         } else {
-            self.deliver_bus_message(session, is(SHARD_PUBLISH), args)
+            self.deliver_bus_message(cx, session, is(SHARD_PUBLISH), args)
         })
     }
 
     /// Whether the request opens a link or arrives on one. Messages change no data, so no pause delays them.
-    pub(crate) fn is_bus_request(&self, session: &Session, name: &str, argv: &[&[u8]]) -> bool {
+    pub(crate) fn is_bus_request(&self, cx: &Context, session: &Session, name: &str, argv: &[&[u8]]) -> bool {
         let is_handshake =
             argv.get(1).is_some_and(|option| option.eq_ignore_ascii_case(HANDSHAKE.as_bytes()));
-        name == "replconf"
-            && self.cx.config.cluster.enabled
-            && (is_handshake || self.cluster.bus.is_link(session.id))
+        name == "replconf" && cx.config.cluster.enabled && (is_handshake || self.bus.is_link(session.id))
     }
 
-    fn accept_bus_link(&mut self, session: &mut Session, args: &[&[u8]]) -> Done {
+    fn accept_bus_link(&mut self, cx: &Context, session: &mut Session, args: &[&[u8]]) -> Done {
         let (id, options) = args.split_first().ok_or(CommandError::Syntax)?;
         let id = std::str::from_utf8(id).ok().and_then(GroupId::parse);
         let id = id.ok_or("ERR REPLCONF vedette-bus takes a cluster ID of 32 hex digits")?;
         self.check_bus_cluster(&id)?;
         // The map may still list this server under a placeholder ID, so that it does not recognize itself.
-        let own = [b"vedette-run-id".as_slice(), self.cx.run_id.as_str().as_bytes()];
+        let own = [b"vedette-run-id".as_slice(), cx.run_id.as_str().as_bytes()];
         if options.chunks(2).any(|pair| pair == own) {
             return Err("ERR this address leads to the sending server itself".into());
         }
         session.no_evict = true;
-        self.cluster.bus.inbound.insert(session.id, id);
+        self.bus.inbound.insert(session.id, id);
         Ok(())
     }
 
     fn check_bus_cluster(&self, id: &GroupId) -> Done {
-        match self.cluster.topology.as_ref().map(|topology| topology.map()) {
+        match self.topology.as_ref().map(|topology| topology.map()) {
             Some(map) if map.id == *id => Ok(()),
             Some(map) => Err(CommandError::Text(format!(
                 "WRONGCLUSTER this server is in the cluster with ID {}, not {id}",
@@ -67,16 +68,22 @@ impl Server {
         }
     }
 
-    fn deliver_bus_message(&mut self, session: &Session, is_sharded: bool, args: &[&[u8]]) -> Done {
+    fn deliver_bus_message(
+        &mut self,
+        cx: &mut Context,
+        session: &Session,
+        is_sharded: bool,
+        args: &[&[u8]],
+    ) -> Done {
         let &[channel, message] = args else { return Err(CommandError::Syntax) };
-        let id = self.cluster.bus.inbound.get(&session.id).ok_or("ERR send REPLCONF vedette-bus first")?;
+        let id = self.bus.inbound.get(&session.id).ok_or("ERR send REPLCONF vedette-bus first")?;
         // This server may have left the cluster since the handshake.
         self.check_bus_cluster(id)?;
-        self.cluster.bus.received += 1;
-        let bytes_max = self.cx.hub.settings.output_bytes_max(Class::PubSub);
+        self.bus.received += 1;
+        let bytes_max = cx.hub.settings.output_bytes_max(Class::PubSub);
         match is_sharded {
-            true => self.cx.hub.pubsub.publish_shard(channel, message, bytes_max),
-            false => self.cx.hub.pubsub.publish(channel, message, bytes_max),
+            true => cx.hub.pubsub.publish_shard(channel, message, bytes_max),
+            false => cx.hub.pubsub.publish(channel, message, bytes_max),
         };
         Ok(())
     }

@@ -8,16 +8,20 @@ mod outbound;
 #[cfg(test)]
 mod outbound_tests;
 
+use super::routing::node_id;
 use crate::model::GroupId;
 use crate::model::cluster::Shard;
 use crate::resp::encode;
-use crate::server::Server;
+use crate::server::cluster::Cluster;
 use crate::server::cluster::link::LinkEvent;
+use crate::server::context::Context;
+use crate::server::durability::Commits;
+use crate::server::replication::Replicator;
 use crate::server::shared::SENTINEL_HELLO_CHANNEL;
 use crate::session::{Session, SessionId};
 use crate::stdx::time::Now;
 use held::HeldMessages;
-use outbound::{Audience, Context, Outbound};
+use outbound::{Audience, LinkContext, Outbound};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The `REPLCONF` options of the bus.
@@ -80,11 +84,19 @@ impl Bus {
     }
 }
 
-impl Server {
+impl Cluster {
     /// Passes a PUBLISH or SPUBLISH that was delivered locally on to other servers. Returns whether it must
     /// also be put into the replication stream.
-    pub(crate) fn publish_to_cluster(&mut self, now: Now, session: &Session, argv: &[&[u8]]) -> bool {
-        let Some(shard) = self.cluster.topology.as_ref().and_then(|topology| topology.own_shard()) else {
+    pub(crate) fn publish(
+        &mut self,
+        cx: &mut Context,
+        replication: &Replicator,
+        commits: &mut Commits,
+        now: Now,
+        session: &Session,
+        argv: &[&[u8]],
+    ) -> bool {
+        let Some(shard) = self.own_shard() else {
             return true;
         };
         let &[command, channel, message] = argv else { return true };
@@ -94,101 +106,102 @@ impl Server {
             return true;
         }
         let is_sharded = command.eq_ignore_ascii_case(b"spublish");
-        let uses_stream = self.has_replica_without_bus(shard);
+        let uses_stream = has_replica_without_bus(replication, shard);
         let audience = match (is_sharded, uses_stream) {
             (true, true) => return true,
             (true, false) => Audience::OwnShard,
             (false, true) => Audience::OtherShards,
             (false, false) => Audience::All,
         };
-        if audience != self.cluster.bus.audience {
-            self.flush_bus(now);
+        if audience != self.bus.audience {
+            self.flush_bus(cx, commits, now);
         }
         let option = if is_sharded { SHARD_PUBLISH } else { PUBLISH };
-        let bus = &mut self.cluster.bus;
+        let bus = &mut self.bus;
         bus.audience = audience;
         bus.batch_messages += 1;
         encode::command(&mut bus.batch, &[b"REPLCONF".as_slice(), option.as_bytes(), channel, message]);
         if bus.batch.len() >= BATCH_BYTES_MAX {
-            self.flush_bus(now);
+            self.flush_bus(cx, commits, now);
         }
         uses_stream
     }
 
-    /// Whether this master has a replica that is not in cluster mode or not in the map yet. Only the
-    /// replication stream reaches it, and the stream reaches all other replicas too.
-    fn has_replica_without_bus(&self, shard: &Shard) -> bool {
-        let is_listed = |id: &String| shard.replicas.iter().any(|node| node.announced.id == *id);
-        let mut replicas = self.replication.replicas.attached();
-        !self.replication.is_replica()
-            && replicas.any(|replica| !replica.cluster_node_id.as_ref().is_some_and(is_listed))
-    }
-
-    /// The ID under which the slot map lists this server. `None` outside cluster mode.
-    pub(crate) fn bus_node_id(&self) -> Option<String> {
-        self.cx.config.cluster.enabled.then(|| self.node_id())
-    }
-
     /// Sends the messages of this turn.
     #[inline]
-    pub(super) fn flush_bus(&mut self, now: Now) {
-        if !self.cluster.bus.batch.is_empty() {
-            self.send_bus_batch(now);
+    pub(crate) fn flush_bus(&mut self, cx: &mut Context, commits: &mut Commits, now: Now) {
+        if !self.bus.batch.is_empty() {
+            self.send_bus_batch(cx, commits, now);
         }
     }
 
-    fn send_bus_batch(&mut self, now: Now) {
-        let bus = &mut self.cluster.bus;
+    fn send_bus_batch(&mut self, cx: &mut Context, commits: &mut Commits, now: Now) {
+        let bus = &mut self.bus;
         let (bytes, messages) = (bytes::Bytes::copy_from_slice(&bus.batch), bus.batch_messages);
         bus.batch.clear();
         bus.batch.shrink_to(2 * BATCH_BYTES_MAX);
         bus.batch_messages = 0;
         let audience = bus.audience;
-        let hold = self.cx.hub.open_batch.hold();
+        let hold = cx.hub.open_batch.hold();
         if hold.is_some() {
-            self.commits.count_held_bytes(bytes.len());
+            commits.count_held_bytes(bytes.len());
         }
-        self.cluster.bus.held.push_back(HeldMessages { hold, audience, bytes, count: messages });
-        self.release_bus_batches(now);
+        self.bus.held.push_back(HeldMessages { hold, audience, bytes, count: messages });
+        self.release_bus_batches(cx, now);
     }
 
     /// Makes the links match the slot map.
-    pub(super) fn update_bus_peers(&mut self, now: Now) {
-        self.flush_bus(now);
+    pub(crate) fn update_bus_peers(
+        &mut self,
+        cx: &mut Context,
+        replication: &Replicator,
+        commits: &mut Commits,
+        now: Now,
+    ) {
+        self.flush_bus(cx, commits, now);
         let (mut handshake, mut peers) = (Vec::new(), BTreeMap::new());
-        if let Some(topology) = &self.cluster.topology
+        if let Some(topology) = &self.topology
             && let Some(own_shard) = topology.own_shard()
         {
-            let (map, own_id) = (topology.map(), self.bus_node_id());
-            let args = ["REPLCONF", HANDSHAKE, map.id.as_str(), "vedette-run-id", self.cx.run_id.as_str()];
+            let (map, own_id) = (topology.map(), node_id(replication));
+            let args = ["REPLCONF", HANDSHAKE, map.id.as_str(), "vedette-run-id", cx.run_id.as_str()];
             encode::command(&mut handshake, &args);
             for shard in &map.shards {
-                let others = shard.nodes().filter(|node| Some(&node.announced.id) != own_id.as_ref());
+                let others = shard.nodes().filter(|node| node.announced.id != own_id);
                 let others = others.filter(|node| !node.address.is_placeholder());
                 peers.extend(others.map(|node| (node.address.clone(), shard.name == own_shard.name)));
             }
         }
-        let (outbound, mut context) = self.outbound_bus(now);
+        let (outbound, mut context) = self.outbound_bus(cx, now);
         outbound.set_peers(&mut context, handshake.into(), peers);
     }
 
     /// Opens the links that have messages waiting and whose backoff has ended.
-    pub(crate) fn tick_bus(&mut self, now: Now) {
-        let (outbound, mut context) = self.outbound_bus(now);
+    pub(crate) fn tick_bus(&mut self, cx: &mut Context, now: Now) {
+        let (outbound, mut context) = self.outbound_bus(cx, now);
         outbound.retry(&mut context);
     }
 
-    pub(super) fn on_bus_link_event(&mut self, now: Now, event: &LinkEvent) {
-        let (outbound, mut context) = self.outbound_bus(now);
+    pub(super) fn on_bus_link_event(&mut self, cx: &mut Context, now: Now, event: &LinkEvent) {
+        let (outbound, mut context) = self.outbound_bus(cx, now);
         outbound.on_event(&mut context, event);
     }
 
-    fn outbound_bus(&mut self, now: Now) -> (&mut Outbound, Context<'_>) {
-        let link_bytes_max = match self.cx.config.cluster.link_buffer_bytes_max {
+    fn outbound_bus<'a>(&'a mut self, cx: &'a mut Context, now: Now) -> (&'a mut Outbound, LinkContext<'a>) {
+        let link_bytes_max = match cx.config.cluster.link_buffer_bytes_max {
             0 => LINK_BYTES_DEFAULT,
             bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
         };
-        let (link_ids, actions) = (&mut self.cluster.link_ids, &mut self.cx.actions);
-        (&mut self.cluster.bus.outbound, Context { now: now.mono, link_bytes_max, link_ids, actions })
+        let (link_ids, actions) = (&mut self.link_ids, &mut cx.actions);
+        (&mut self.bus.outbound, LinkContext { now: now.mono, link_bytes_max, link_ids, actions })
     }
+}
+
+/// Whether this master has a replica that is not in cluster mode or not in the map yet. Only the
+/// replication stream reaches it, and the stream reaches all other replicas too.
+fn has_replica_without_bus(replication: &Replicator, shard: &Shard) -> bool {
+    let is_listed = |id: &String| shard.replicas.iter().any(|node| node.announced.id == *id);
+    let mut replicas = replication.replicas.attached();
+    !replication.is_replica()
+        && replicas.any(|replica| !replica.cluster_node_id.as_ref().is_some_and(is_listed))
 }

@@ -24,14 +24,14 @@ pub(super) enum Audience {
     OtherShards,
 }
 
-pub(super) struct Context<'a> {
+pub(super) struct LinkContext<'a> {
     pub(super) now: Instant,
     pub(super) link_bytes_max: usize,
     pub(super) link_ids: &'a mut LinkIds,
     pub(super) actions: &'a mut Vec<Action>,
 }
 
-impl Context<'_> {
+impl LinkContext<'_> {
     fn link(&mut self, action: LinkAction) {
         self.actions.push(Action::Link(action));
     }
@@ -116,7 +116,7 @@ impl Outbound {
     /// another cluster, and closes all links.
     pub(super) fn set_peers(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut LinkContext<'_>,
         handshake: Bytes,
         peers: BTreeMap<Address, bool>,
     ) {
@@ -133,7 +133,7 @@ impl Outbound {
 
     pub(super) fn send(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut LinkContext<'_>,
         audience: Audience,
         bytes: Bytes,
         messages: u64,
@@ -175,7 +175,7 @@ impl Outbound {
     }
 
     /// Closes the links with the longest queues, so that stalled servers do not cost the others any messages.
-    fn enforce_total_limit(&mut self, context: &mut Context<'_>) {
+    fn enforce_total_limit(&mut self, context: &mut LinkContext<'_>) {
         while self.buffered_bytes() >= context.link_bytes_max.saturating_mul(TOTAL_LIMIT_FACTOR) {
             let longest = self.peers.iter().max_by_key(|(_, peer)| peer.queued_bytes);
             let Some((address, _)) = longest.filter(|(_, peer)| peer.queued_bytes > 0) else { return };
@@ -193,7 +193,7 @@ impl Outbound {
 
     /// Opens a link to each server that has messages waiting, unless its backoff is still running. Closes
     /// outdated links that are idle.
-    pub(super) fn retry(&mut self, context: &mut Context<'_>) {
+    pub(super) fn retry(&mut self, context: &mut LinkContext<'_>) {
         for (address, peer) in &mut self.peers {
             if let Some(link) = peer.take_outdated_link() {
                 self.addresses.remove(&link);
@@ -217,7 +217,7 @@ impl Outbound {
         }
     }
 
-    pub(super) fn on_event(&mut self, context: &mut Context<'_>, event: &LinkEvent) {
+    pub(super) fn on_event(&mut self, context: &mut LinkContext<'_>, event: &LinkEvent) {
         let Some(address) = self.addresses.get(&event.link()) else { return };
         let Some(peer) = self.peers.get_mut(address) else { return };
         let failure = match event {
@@ -238,7 +238,7 @@ impl Outbound {
         self.fail(context, &address.clone(), &failure);
     }
 
-    fn fail(&mut self, context: &mut Context<'_>, address: &Address, reason: &str) {
+    fn fail(&mut self, context: &mut LinkContext<'_>, address: &Address, reason: &str) {
         self.close(context, address);
         let Some(peer) = self.peers.get_mut(address) else { return };
         peer.backoff = (peer.backoff * 2).clamp(BACKOFF_FIRST, BACKOFF_MAX);
@@ -247,7 +247,7 @@ impl Outbound {
     }
 
     /// Drops the queue too. Part of it may have arrived, so sending it again could deliver a message twice.
-    fn close(&mut self, context: &mut Context<'_>, address: &Address) {
+    fn close(&mut self, context: &mut LinkContext<'_>, address: &Address) {
         let Some(peer) = self.peers.get_mut(address) else { return };
         if let Some(link) = peer.link.take() {
             self.addresses.remove(&link.id);
@@ -288,7 +288,7 @@ impl Peer {
     /// The only expected reply is the `+OK` to the handshake. Any other line is returned as the error.
     fn on_received(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut LinkContext<'_>,
         address: &Address,
         bytes: &[u8],
     ) -> Result<(), String> {
@@ -313,7 +313,7 @@ impl Peer {
         Ok(())
     }
 
-    fn log_failure(&mut self, context: &mut Context<'_>, address: &Address, reason: &str) {
+    fn log_failure(&mut self, context: &mut LinkContext<'_>, address: &Address, reason: &str) {
         if self.failure.as_deref() != Some(reason) {
             self.failure = Some(reason.to_owned());
             context.log(Level::Warning, format!("pub/sub messages to {address} are dropped: {reason}"));

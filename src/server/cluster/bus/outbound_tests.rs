@@ -1,6 +1,6 @@
 //! Tests of the limits, backoff and accounting of outgoing links.
 
-use super::outbound::{Audience, Context, Counters, Outbound};
+use super::outbound::{Audience, Counters, LinkContext, Outbound};
 use crate::model::Address;
 use crate::server::Action;
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId, LinkIds};
@@ -25,12 +25,12 @@ impl Sender {
         sender
     }
 
-    fn run(&mut self, step: impl FnOnce(&mut Outbound, &mut Context<'_>)) -> Vec<LinkAction> {
+    fn run(&mut self, step: impl FnOnce(&mut Outbound, &mut LinkContext<'_>)) -> Vec<LinkAction> {
         let (now, mut actions) = (Instant::from_millis(self.now_ms), Vec::new());
         let link_ids = &mut self.link_ids;
         step(
             &mut self.outbound,
-            &mut Context { now, link_bytes_max: LINK_BYTES_MAX, link_ids, actions: &mut actions },
+            &mut LinkContext { now, link_bytes_max: LINK_BYTES_MAX, link_ids, actions: &mut actions },
         );
         let link = |action| if let Action::Link(action) = action { Some(action) } else { None };
         actions.into_iter().filter_map(link).collect()

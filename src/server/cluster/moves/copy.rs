@@ -127,7 +127,7 @@ impl SlotCopy {
     }
 }
 
-pub(super) fn count_keys(keyspace: &Keyspace, slots: &SlotSet) -> u64 {
+pub(crate) fn count_keys(keyspace: &Keyspace, slots: &SlotSet) -> u64 {
     slots.iter().map(|slot| keyspace.slot_len(slot) as u64).sum()
 }
 

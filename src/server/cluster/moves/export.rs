@@ -9,8 +9,9 @@ use super::send_queue::SendQueue;
 use crate::model::cluster::{ExportPhase, ExportReport, MoveAttempt, Slot};
 use crate::model::{Address, GroupId};
 use crate::resp::reply;
-use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId};
-use crate::server::{Action, Server};
+use crate::server::Action;
+use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId, LinkIds};
+use crate::server::context::Context;
 use crate::stdx::time::{Duration, Instant};
 
 const HANDSHAKE_RETRY_PERIOD: Duration = Duration::from_millis(10);
@@ -38,6 +39,14 @@ pub(super) enum HoldPoint {
     Frozen,
     /// Confirmed by the target, but still reported as frozen.
     Sealed,
+}
+
+/// What an export needs from the components above the cluster.
+pub(crate) struct ExportInput<'a, 'b> {
+    /// The digests and sources of the cached scripts after `Cluster::last_exported_script`.
+    pub(crate) scripts: &'a mut dyn Iterator<Item = (&'b str, &'b [u8])>,
+    pub(crate) libraries: &'a mut dyn Iterator<Item = &'b [u8]>,
+    pub(crate) is_migrate_running: bool,
 }
 
 enum State {
@@ -212,6 +221,10 @@ impl Export {
         }
     }
 
+    pub(super) fn last_script(&self) -> &str {
+        if let State::Scripts { after } = &self.state { after } else { "" }
+    }
+
     pub(super) fn libraries_changed(&mut self) {
         self.must_send_libraries = true;
     }
@@ -296,16 +309,25 @@ impl Export {
     }
 
     /// Does the work that is due. Call it only between commands, and not while a script is suspended.
-    pub(super) fn step(&mut self, server: &mut Server, now: Instant, hold: Option<HoldPoint>) {
+    pub(super) fn step(
+        &mut self,
+        cx: &mut Context,
+        link_ids: &mut LinkIds,
+        input: &mut ExportInput<'_, '_>,
+        now: Instant,
+        hold: Option<HoldPoint>,
+    ) {
         self.check_timeout(now);
         match self.state {
-            State::Connecting { send_at: Some(at) } if at <= now => self.send_handshake(server, now, hold),
-            State::Scripts { .. } if self.queue.has_room_for_copy() => self.queue_scripts(server),
+            State::Connecting { send_at: Some(at) } if at <= now => {
+                self.send_handshake(cx, link_ids, now, hold)
+            }
+            State::Scripts { .. } if self.queue.has_room_for_copy() => self.queue_scripts(input),
             State::Copying if self.next_slice_at(hold).is_some_and(|at| at <= now) => {
-                self.copy.step(now, self.attempt.rate, &mut server.cx.keyspace, &mut self.queue);
+                self.copy.step(now, self.attempt.rate, &mut cx.keyspace, &mut self.queue);
             }
             // MIGRATE deletes its keys when it ends, and that must still reach the target.
-            State::CaughtUp if server.migrations.is_running() => self.state = State::Streaming { rounds: 0 },
+            State::CaughtUp if input.is_migrate_running => self.state = State::Streaming { rounds: 0 },
             State::CaughtUp if hold == Some(HoldPoint::Streaming) => {
                 self.state = State::Streaming { rounds: 0 }
             }
@@ -320,11 +342,11 @@ impl Export {
         {
             self.state = State::Streaming { rounds: 0 };
         }
-        self.queue_barrier(server, hold);
+        self.queue_barrier(cx, input, hold);
         if !self.is_transferring() {
-            self.close(server);
+            self.close(cx);
         } else if !matches!(self.state, State::Connecting { .. }) {
-            self.send_chunks(server, now);
+            self.send_chunks(cx, now);
         }
         self.is_throttled = self.queue.must_throttle();
     }
@@ -348,16 +370,22 @@ impl Export {
         }
     }
 
-    fn send_handshake(&mut self, server: &mut Server, now: Instant, hold: Option<HoldPoint>) {
+    fn send_handshake(
+        &mut self,
+        cx: &mut Context,
+        link_ids: &mut LinkIds,
+        now: Instant,
+        hold: Option<HoldPoint>,
+    ) {
         if hold == Some(HoldPoint::Connecting) {
             self.state = State::Connecting { send_at: Some(now + HEARTBEAT_PERIOD) };
             self.last_progress_at = now;
             return;
         }
         let link = *self.link.get_or_insert_with(|| {
-            let link = server.cluster.link_ids.next();
-            server.cx.actions.push(Action::Link(LinkAction::Open { link, address: self.target.clone() }));
-            self.estimated_bytes = copy::estimate_bytes(&server.cx.keyspace, &self.attempt.slots);
+            let link = link_ids.next();
+            cx.actions.push(Action::Link(LinkAction::Open { link, address: self.target.clone() }));
+            self.estimated_bytes = copy::estimate_bytes(&cx.keyspace, &self.attempt.slots);
             link
         });
         let bytes = protocol::import_request(
@@ -366,17 +394,16 @@ impl Export {
             self.keys_total,
             self.estimated_bytes,
         );
-        server.cx.actions.push(Action::Link(LinkAction::Send { link, bytes }));
+        cx.actions.push(Action::Link(LinkAction::Send { link, bytes }));
         self.state = State::Connecting { send_at: None };
         self.last_sent_at = now;
     }
 
     /// Libraries go first, so that a conflict ends the attempt before any key is copied.
-    fn queue_scripts(&mut self, server: &Server) {
-        self.queue_libraries(server);
-        let State::Scripts { after } = &self.state else { return };
+    fn queue_scripts(&mut self, input: &mut ExportInput<'_, '_>) {
+        self.queue_libraries(input);
         let (mut bytes, mut next) = (0, State::Copying);
-        for (digest, text) in server.scripting.sources_after(after) {
+        for (digest, text) in &mut input.scripts {
             bytes += self.queue.push_command(&[&b"SCRIPT"[..], b"LOAD", text]);
             if bytes >= CHUNK_BYTES {
                 next = State::Scripts { after: digest.to_owned() };
@@ -386,27 +413,24 @@ impl Export {
         self.state = next;
     }
 
-    fn queue_libraries(&mut self, server: &Server) {
+    fn queue_libraries(&mut self, input: &mut ExportInput<'_, '_>) {
         if std::mem::take(&mut self.must_send_libraries) {
-            for text in server.functions.texts() {
+            for text in &mut input.libraries {
                 self.queue.push_command(&[&b"FUNCTION"[..], b"LOAD", text]);
             }
         }
     }
 
-    fn queue_barrier(&mut self, server: &Server, hold: Option<HoldPoint>) {
+    fn queue_barrier(&mut self, cx: &Context, input: &mut ExportInput<'_, '_>, hold: Option<HoldPoint>) {
         match self.state {
             _ if self.barrier.is_some() => return,
-            State::Streaming { .. }
-                if hold != Some(HoldPoint::Streaming) && !server.migrations.is_running() =>
-            {
-                self.queue_libraries(server);
+            State::Streaming { .. } if hold != Some(HoldPoint::Streaming) && !input.is_migrate_running => {
+                self.queue_libraries(input);
                 self.queue.push_command(&[BARRIER]);
             }
             State::Frozen if hold != Some(HoldPoint::Frozen) => {
-                self.queue_libraries(server);
-                let counts =
-                    self.attempt.slots.iter().map(|slot| server.cx.keyspace.slot_len(slot).to_string());
+                self.queue_libraries(input);
+                let counts = self.attempt.slots.iter().map(|slot| cx.keyspace.slot_len(slot).to_string());
                 self.queue.push_command(&std::iter::once(SEAL.to_owned()).chain(counts).collect::<Vec<_>>());
             }
             _ => return,
@@ -414,13 +438,10 @@ impl Export {
         self.barrier = Some(self.queue.end());
     }
 
-    fn send_chunks(&mut self, server: &mut Server, now: Instant) {
+    fn send_chunks(&mut self, cx: &mut Context, now: Instant) {
         let Some(link) = self.link else { return };
         let mut send = |chunk: &[u8]| {
-            server
-                .cx
-                .actions
-                .push(Action::Link(LinkAction::Send { link, bytes: protocol::data_request(chunk) }));
+            cx.actions.push(Action::Link(LinkAction::Send { link, bytes: protocol::data_request(chunk) }));
         };
         while let Some(chunk) = self.queue.pop_chunk() {
             send(&chunk);
@@ -433,11 +454,11 @@ impl Export {
     }
 
     /// Releases the link and the keyspace's slot copy.
-    pub(super) fn close(&mut self, server: &mut Server) {
-        self.copy.close(&mut server.cx.keyspace);
+    pub(super) fn close(&mut self, cx: &mut Context) {
+        self.copy.close(&mut cx.keyspace);
         self.queue.discard();
         if let Some(link) = self.link.take() {
-            server.cx.actions.push(Action::Link(LinkAction::Close { link }));
+            cx.actions.push(Action::Link(LinkAction::Close { link }));
         }
     }
 

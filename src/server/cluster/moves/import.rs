@@ -1,16 +1,21 @@
 //! The target of a move attempt. It buffers the source's stream, applies it in slices whenever this server may
 //! write, and confirms a barrier once its replicas and its disk have everything before it.
 
+use super::apply::{ImportMemory, ImportedCommand};
 use super::protocol::{BARRIER, CHUNK_BYTES, Failure, KEEPALIVE, Response, SAVING, SEAL, WINDOW_BYTES};
-use super::save::Save;
-use crate::model::cluster::MoveAttempt;
+use super::save::{Save, SaveProgress};
+use crate::model::cluster::{MoveAttempt, SlotSet};
 use crate::model::{GroupId, Offset};
 use crate::resp::{Batch, Limits, Parser};
-use crate::server::{Level, Server};
+use crate::server::Gate;
+use crate::server::context::Context;
+use crate::server::durability::Commits;
+use crate::server::persistence::Persistence;
+use crate::server::replication::Replicator;
 use crate::session::outbox::Hold;
 use crate::session::{GateDecision, Outbox, Session, SessionId};
 use crate::stdx::number::parse_i64;
-use crate::stdx::time::{Duration, Instant, Now};
+use crate::stdx::time::{Duration, Instant};
 use bytes::{Buf, BytesMut};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,7 +46,23 @@ struct Barrier {
     waiting_for: Option<&'static str>,
 }
 
-pub(super) struct Import {
+/// What the engine must do for a command of the stream.
+pub(crate) enum Record<'a> {
+    Keepalive,
+    Barrier { needs_snapshot: bool },
+    Script(&'a [u8]),
+    Library(&'a [u8]),
+    Command(ImportedCommand),
+}
+
+/// The complete commands in the next part of the stream.
+pub(crate) struct Chunk {
+    pub(crate) batch: Batch,
+    pub(crate) buffer: Vec<u8>,
+    pub(crate) stream_bytes: usize,
+}
+
+pub(crate) struct Import {
     pub(super) attempt: MoveAttempt,
     pub(super) cluster_id: GroupId,
     session: SessionId,
@@ -89,7 +110,7 @@ impl Import {
         self.session == session
     }
 
-    pub(super) fn is_transferring(&self) -> bool {
+    pub(crate) fn is_transferring(&self) -> bool {
         matches!(self.state, State::Receiving | State::Sealing)
     }
 
@@ -101,7 +122,7 @@ impl Import {
         self.has_keys && (self.is_transferring() || matches!(self.state, State::Failed { must_trim: true }))
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.received.capacity() + self.partial.capacity()
     }
 
@@ -112,7 +133,7 @@ impl Import {
 
     /// Tells the source, and returns the line to log. Does nothing after a failure or the confirmation. The
     /// source closes the connection, because closing it here with unread input could discard the reason.
-    pub(super) fn fail(&mut self, failure: Failure) -> Option<String> {
+    pub(crate) fn fail(&mut self, failure: Failure) -> Option<String> {
         if !self.is_transferring() {
             return None;
         }
@@ -132,7 +153,7 @@ impl Import {
         self.outbox.push_at_once(response.encode(), OUTPUT_BYTES_MAX);
     }
 
-    fn send_progress(&self) {
+    pub(crate) fn send_progress(&self) {
         let barrier = self.barrier.as_ref().and_then(|barrier| barrier.waiting_for);
         let waiting_for = self
             .waiting_for
@@ -157,114 +178,144 @@ impl Import {
         Ok(())
     }
 
-    /// Does the work that is due. Call it only between commands, and not while a script is suspended. Returns
-    /// true if the import has just been confirmed: hold commands for its slots, then call `send_confirmation`.
-    pub(super) fn step(&mut self, server: &mut Server, now: Now) -> bool {
-        if self.is_transferring()
-            && let Err(failure) =
-                self.apply_if_possible(server, now).and_then(|()| self.save.poll(server, now.mono))
-            && let Some(line) = self.fail(failure)
-        {
-            server.cx.log(Level::Warning, line);
+    /// Returns the slots of a failed import once, so that its keys are deleted. That is safe before the map drops the
+    /// attempt: without a confirmation it cannot be committed.
+    pub(crate) fn take_slots_to_trim(&mut self) -> Option<&SlotSet> {
+        let State::Failed { must_trim } = &mut self.state else { return None };
+        std::mem::take(must_trim).then_some(&self.attempt.slots)
+    }
+
+    /// Answers the pending barrier if it is reached.
+    pub(crate) fn poll_barrier(
+        &mut self,
+        gate: &Gate,
+        replication: &Replicator,
+        persistence: &Persistence,
+        commits: &Commits,
+        now: Instant,
+    ) {
+        let Some(barrier) = self.barrier.as_mut().filter(|_| !self.save.is_running()) else { return };
+        barrier.waiting_for = if replication.count_acknowledged(barrier.offset) < self.attempt.acks {
+            Some("acknowledgements from its replicas")
+        } else if !commits.is_committed(barrier.hold.batch) {
+            Some("the commit of the imported keys")
+        } else {
+            barrier.pending_disk_write(gate, now).filter(|_| persistence.aof.is_on())
+        };
+        if barrier.waiting_for.is_some() {
+            return;
         }
-        if matches!(self.state, State::Failed { must_trim: true }) && server.import_obstacle(now).is_none() {
-            // Safe before the map drops the attempt: without a confirmation it cannot be committed.
-            self.state = State::Failed { must_trim: false };
-            server.delete_imported_keys(now, &self.attempt.slots);
-        }
-        let acks = self.attempt.acks;
-        if self.save.is_running()
-            || self.barrier.take_if(|barrier| barrier.check(server, now.mono, acks)).is_none()
-        {
-            return false;
-        }
+        self.barrier = None;
         if matches!(self.state, State::Sealing) {
             self.state = State::Confirmed;
             self.free_buffers();
+            self.send(&Response::Sealed);
         } else {
             self.send(&Response::Synced);
         }
-        self.is_confirmed()
     }
 
-    pub(super) fn send_confirmation(&self) {
-        self.send(&Response::Sealed);
-    }
-
-    fn apply_if_possible(&mut self, server: &mut Server, now: Now) -> Result<(), Failure> {
-        if server.cx.hub.session(self.session).is_none() {
+    /// Consumes a part of the stream, unless there is an `obstacle`. Pass each of its commands to `read_record`, and
+    /// then call `end_chunk`.
+    pub(crate) fn next_chunk(
+        &mut self,
+        cx: &Context,
+        mut obstacle: Option<&'static str>,
+        memory: &ImportMemory,
+    ) -> Result<Option<Chunk>, Failure> {
+        if cx.hub.session(self.session).is_none() {
             return Err(Failure::transient("the source closed the connection"));
         }
         let bytes = self.received.len().min(CHUNK_BYTES);
-        let mut obstacle = server.import_obstacle(now).or_else(|| server.import_backpressure());
         // Also checked while no data arrives, because eviction is suspended during the import.
         if self.has_keys
-            && let Err(failure) =
-                server.check_import_memory((self.partial.len() + bytes) as u64, self.memory_bytes())
+            && let Err(failure) = memory.check((self.partial.len() + bytes) as u64)
         {
-            if !server.holds_deleted_keys() || server.exceeds_maxmemory_without(self.memory_bytes()) {
+            if !memory.holds_deleted_keys || memory.exceeds_maxmemory() {
                 return Err(failure);
             }
             obstacle = obstacle.or(Some("deleted keys to be freed"));
         }
         self.waiting_for = obstacle.filter(|_| bytes > 0);
         if bytes == 0 || obstacle.is_some() {
-            return Ok(());
+            return Ok(None);
         }
         self.partial.extend_from_slice(&self.received[..bytes]);
         self.received.advance(bytes);
         self.consumed += bytes as u64;
-        let (mut batch, mut buffer) = (std::mem::take(&mut self.batch), std::mem::take(&mut self.partial));
-        let invalid =
-            |reason: &dyn std::fmt::Display| Failure::transient(format!("invalid import stream: {reason}"));
-        batch
-            .fill(&mut self.parser, &buffer, &Limits::TRUSTED, usize::MAX)
-            .map_err(|error| invalid(&error))?;
-        let mut reply = Vec::new();
-        for index in 0..batch.len() {
-            server.prefetch_batch(0, &batch, index, &buffer);
-            match &batch.argv(index, &buffer)[..] {
-                _ if !matches!(self.state, State::Receiving) => return Err(invalid(&"data after SEAL")),
-                [name, ..] if self.barrier.is_some() && [BARRIER, SEAL].map(str::as_bytes).contains(name) => {
-                    return Err(invalid(&"a barrier is already pending"));
-                }
-                [name] if *name == KEEPALIVE.as_bytes() => {}
-                [name] if *name == BARRIER.as_bytes() => {
-                    if self.has_keys {
-                        self.save.begin(server, now.mono);
-                    }
-                    self.begin_barrier(server, now);
-                }
-                [name, counts @ ..] if *name == SEAL.as_bytes() => {
-                    self.compare_counts(server, counts)?;
-                    self.state = State::Sealing;
-                    self.begin_barrier(server, now);
-                }
-                [b"SCRIPT", b"LOAD", text] => server.import_script(text)?,
-                [b"FUNCTION", b"LOAD", text] => server.import_library(text, &mut self.libraries)?,
-                argv => {
-                    self.has_keys = true;
-                    server.import_command(now, &self.attempt.slots, argv, &mut reply)?;
-                }
+        let (mut batch, buffer) = (std::mem::take(&mut self.batch), std::mem::take(&mut self.partial));
+        batch.fill(&mut self.parser, &buffer, &Limits::TRUSTED, usize::MAX).map_err(invalid_stream)?;
+        Ok(Some(Chunk { batch, buffer, stream_bytes: bytes }))
+    }
+
+    pub(crate) fn read_record<'a>(&mut self, cx: &Context, argv: &[&'a [u8]]) -> Result<Record<'a>, Failure> {
+        Ok(match argv {
+            _ if !matches!(self.state, State::Receiving) => return Err(invalid_stream("data after SEAL")),
+            [name, ..] if self.barrier.is_some() && [BARRIER, SEAL].map(str::as_bytes).contains(name) => {
+                return Err(invalid_stream("a barrier is already pending"));
             }
-        }
+            [name] if *name == KEEPALIVE.as_bytes() => Record::Keepalive,
+            [name] if *name == BARRIER.as_bytes() => {
+                Record::Barrier { needs_snapshot: self.has_keys && self.save.is_due() }
+            }
+            [name, counts @ ..] if *name == SEAL.as_bytes() => {
+                self.compare_counts(cx, counts)?;
+                self.state = State::Sealing;
+                Record::Barrier { needs_snapshot: false }
+            }
+            [b"SCRIPT", b"LOAD", text] => Record::Script(text),
+            [b"FUNCTION", b"LOAD", text] => Record::Library(text),
+            _ => {
+                self.has_keys = true;
+                Record::Command(ImportedCommand::find(&cx.table, &self.attempt.slots, argv)?)
+            }
+        })
+    }
+
+    pub(crate) fn end_chunk(&mut self, Chunk { batch, mut buffer, .. }: Chunk) {
         buffer.drain(..batch.bytes_of(batch.len()));
         if !batch.is_empty() {
             buffer.shrink_to(4 * CHUNK_BYTES);
         }
         (self.batch, self.partial) = (batch, buffer);
-        self.save.poll(server, now.mono)?;
-        server.cluster.moves.stats.bytes_received += bytes as u64;
-        self.send_progress();
-        Ok(())
     }
 
-    fn compare_counts(&self, server: &Server, counts: &[&[u8]]) -> Result<(), Failure> {
+    /// Returns whether the library must be loaded. `existing`: the name and source of the target's library of that name.
+    pub(crate) fn accept_library(
+        &mut self,
+        text: &[u8],
+        existing: Option<(&str, &[u8])>,
+    ) -> Result<bool, Failure> {
+        if let Some((name, existing)) = existing {
+            if existing == text {
+                return Ok(false);
+            }
+            if !self.libraries.remove(existing) {
+                return Err(Failure::permanent(format!(
+                    "function library '{name}' has different code on the source and the target; load the same \
+                     code on both with FUNCTION LOAD REPLACE"
+                )));
+            }
+        }
+        self.libraries.insert(text.to_vec());
+        Ok(true)
+    }
+
+    /// Call it after requesting the snapshot.
+    pub(crate) fn begin_save(&mut self, replication: &mut Replicator, now: Instant, progress: &SaveProgress) {
+        self.save = Save::begin(replication, now, progress.parts_written);
+    }
+
+    pub(crate) fn poll_save(&mut self, progress: SaveProgress, now: Instant) -> Result<(), Failure> {
+        self.save.poll(progress, now)
+    }
+
+    fn compare_counts(&self, cx: &Context, counts: &[&[u8]]) -> Result<(), Failure> {
         if counts.len() != self.attempt.slots.len() {
-            return Err(Failure::transient("invalid import stream: SEAL needs one key count for each slot"));
+            return Err(invalid_stream("SEAL needs one key count for each slot"));
         }
         for (slot, count) in self.attempt.slots.iter().zip(counts) {
-            let (here, there) = (server.cx.keyspace.slot_len(slot), parse_i64(count).unwrap_or(-1));
+            let (here, there) = (cx.keyspace.slot_len(slot), parse_i64(count).unwrap_or(-1));
             if here as i64 != there {
                 return Err(Failure::transient(format!(
                     "slot {slot} has {there} keys on the source, but {here} on the target"
@@ -274,11 +325,15 @@ impl Import {
         Ok(())
     }
 
-    fn begin_barrier(&mut self, server: &mut Server, now: Now) {
+    /// Call it after flushing the append-only file.
+    pub(crate) fn begin_barrier(&mut self, persistence: &Persistence, offset: Offset, hold: Hold) {
         // The source deletes keys that may have been on its disk for a long time, so the copy is always fsynced.
         // Clients wait during the seal, so with replicas its few recent writes only follow `appendfsync`.
         let needs_fsync = self.attempt.acks == 0 || !matches!(self.state, State::Sealing);
-        self.barrier = Some(Barrier::begin(server, now, needs_fsync));
+        if needs_fsync && persistence.aof.is_on() {
+            persistence.aof.queue.request_sync(persistence.aof.position());
+        }
+        self.barrier = Some(Barrier { offset, hold, needs_fsync, waiting_for: None });
     }
 
     pub(super) fn next_wakeup(&self, now: Instant) -> Option<Instant> {
@@ -289,37 +344,17 @@ impl Import {
     }
 }
 
+fn invalid_stream(reason: impl std::fmt::Display) -> Failure {
+    Failure::transient(format!("invalid import stream: {reason}"))
+}
+
 impl Barrier {
-    fn begin(server: &mut Server, now: Now, needs_fsync: bool) -> Self {
-        let offset = server.replication.stream.offset();
-        server.replication.want_acknowledgements();
-        server.flush_log(now);
-        if needs_fsync && server.persistence.aof.is_on() {
-            server.persistence.aof.queue.request_sync(server.persistence.aof.position());
-        }
-        Barrier { offset, hold: server.hold(), needs_fsync, waiting_for: None }
-    }
-
-    /// Returns whether the barrier is reached, and otherwise records what it waits for.
-    fn check(&mut self, server: &Server, now: Instant, acks: usize) -> bool {
-        self.waiting_for = if server.replication.count_acknowledged(self.offset) < acks {
-            Some("acknowledgements from its replicas")
-        } else if !server.commits.is_committed(self.hold.batch) {
-            Some("the commit of the imported keys")
-        } else {
-            self.pending_disk_write(server, now)
-        };
-        self.waiting_for.is_none()
-    }
-
-    fn pending_disk_write(&self, server: &Server, now: Instant) -> Option<&'static str> {
-        if !server.persistence.aof.is_on() {
-            None
-        } else if self.needs_fsync {
-            (server.cx.gate.durable() < self.hold.logged).then_some("the fsync of its append-only file")
+    fn pending_disk_write(&self, gate: &Gate, now: Instant) -> Option<&'static str> {
+        if self.needs_fsync {
+            (gate.durable() < self.hold.logged).then_some("the fsync of its append-only file")
         } else {
             // The same condition as for the reply to a client's write.
-            let is_open = server.cx.gate.passage(self.hold, || now) == GateDecision::Open;
+            let is_open = gate.passage(self.hold, || now) == GateDecision::Open;
             (!is_open).then_some("its append-only file or its write lease")
         }
     }
@@ -328,22 +363,18 @@ impl Barrier {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::server::ServerConfig;
-    use crate::stdx::time::Wall;
 
     #[test]
     fn barriers_wait_for_the_append_only_file() {
-        let now = Now { mono: Instant::from_millis(1), wall: Wall(1_700_000_000_000) };
+        let gate = Gate::default();
+        gate.require(crate::server::shared::gate::Durability::Written);
         for needs_fsync in [true, false] {
-            let mut config = ServerConfig::default();
-            config.aof.enabled = true;
-            let mut server = Server::new(config, 7, now);
-            server.log_opened(100);
-            // No AOF writer runs, so this record never reaches the file.
-            server.feed(0, &[b"DEL", b"a"]);
-            let barrier = Barrier::begin(&mut server, now, needs_fsync);
-            assert!(barrier.pending_disk_write(&server, now.mono).is_some());
-            assert_eq!(server.persistence.aof.queue.requested_sync() > 0, needs_fsync);
+            let waits = |logged| {
+                let hold = Hold { generation: gate.generation(), logged, batch: 0 };
+                let barrier = Barrier { offset: 0, hold, needs_fsync, waiting_for: None };
+                barrier.pending_disk_write(&gate, Instant::ZERO).is_some()
+            };
+            assert_eq!([0, 1].map(waits), [false, true]);
         }
     }
 }

@@ -1,14 +1,14 @@
 //! Atomic slot moves. The slot map starts and ends every attempt; a server never changes a slot's owner itself.
 //!
 //! `export` is the source: `copy` reads the slots and `send_queue` holds the stream. `import` is the
-//! target: `handshake` accepts the attempt and `apply` runs its commands. `protocol` defines the messages.
+//! target: `handshake` accepts the attempt and `apply` checks its commands. `protocol` defines the messages.
 //! `save` puts the keys on the target's disk, and `retention` delays their deletion on the source.
 //! This file connects them to the rest of the server.
 //!
-//! Commands, link events and maps only record what happened. The work is done in `Server::tick_moves`, which
+//! Commands, link events and maps only record what happened. The work is done in the engine's tick, which
 //! never runs inside a transaction or a script, so a slot copy or a freeze cannot split either.
 
-mod apply;
+pub(crate) mod apply;
 mod copy;
 mod export;
 mod handshake;
@@ -23,13 +23,21 @@ use crate::commands::CommandError;
 use crate::model::GroupId;
 use crate::model::cluster::{ExportPhase, ExportReport, MoveAttempt, SlotSet, key_slot};
 use crate::model::info::InfoWriter;
-use crate::server::{Level, Server};
+use crate::server::Level;
+use crate::server::cluster::Cluster;
+use crate::server::context::Context;
+use crate::server::replication::Replicator;
 use crate::stdx::time::{Instant, Now};
+pub(crate) use copy::count_keys;
+pub(crate) use export::ExportInput;
 use export::{Export, HoldPoint};
-use import::Import;
-use protocol::Failure;
+pub(crate) use handshake::{Handshake, MoveRequest};
+pub(crate) use import::{Import, Record};
+pub(crate) use protocol::{Failure, Response};
+pub(crate) use save::{SaveProgress, is_save_record};
 
-const MOVE_CHANGED: &[u8] = b">1\r\n$20\r\nvedette-move-changed\r\n";
+/// Tells the sentinels to read the outcome of an export.
+pub(crate) const MOVE_CHANGED: &[u8] = b">1\r\n$20\r\nvedette-move-changed\r\n";
 
 #[derive(Default)]
 pub(crate) struct Moves {
@@ -82,7 +90,7 @@ impl Moves {
         self.export.is_some() || self.import.is_some()
     }
 
-    /// Whether the last batch left work for `Server::tick_moves`.
+    /// Whether the last batch left work for the next tick.
     #[inline]
     pub(crate) fn needs_tick(&self) -> bool {
         self.is_step_due
@@ -150,19 +158,20 @@ impl Moves {
     }
 }
 
-impl Server {
+impl Cluster {
     /// The progress of the attempt of which this master is the source.
-    pub(crate) fn export_report(&self) -> Option<ExportReport> {
-        self.master_topology()?;
-        self.cluster.moves.export.as_ref().map(|export| export.report())
+    pub(crate) fn export_report(&self, replication: &Replicator) -> Option<ExportReport> {
+        self.master_topology(replication)?;
+        self.moves.export.as_ref().map(|export| export.report())
     }
 
-    /// Starts and ends attempts after a change of the map, the role or the epoch.
-    pub(super) fn update_moves(&mut self, now: Now) {
-        self.cluster.moves.retention.update(now.mono, self.cluster.topology.as_ref());
-        self.cluster.moves.is_step_due |= self.cluster.moves.retention.due.is_some();
-        let topology = self.cluster.topology.as_ref().filter(|topology| topology.is_confirmed());
-        let had_map = std::mem::replace(&mut self.cluster.moves.had_confirmed_map, topology.is_some());
+    /// Starts and ends attempts after a change of the map, the role or the epoch. Returns whether the waiting slots
+    /// have changed.
+    pub(crate) fn update_moves(&mut self, cx: &mut Context, replication: &Replicator, now: Now) -> bool {
+        self.moves.retention.update(now.mono, self.topology.as_ref());
+        self.moves.is_step_due |= self.moves.retention.due.is_some();
+        let topology = self.topology.as_ref().filter(|topology| topology.is_confirmed());
+        let had_map = std::mem::replace(&mut self.moves.had_confirmed_map, topology.is_some());
         let listed = topology.and_then(|topology| Some((&topology.map().id, topology.own_move()?)));
         // Takes over a new rate or quorum, and returns whether the attempt has ended.
         let refresh = |cluster_id: &GroupId, own: &mut MoveAttempt| {
@@ -172,33 +181,32 @@ impl Server {
             });
             same.map(|(_, listed)| (own.rate, own.acks) = (listed.rate, listed.acks)).is_none()
         };
-        let moves = &mut self.cluster.moves;
+        let moves = &mut self.moves;
         let ended_export = moves.export.take_if(|export| refresh(&export.cluster_id, &mut export.attempt));
         let ended_import = moves.import.take_if(|import| refresh(&import.cluster_id, &mut import.attempt));
         let has_ended = ended_export.is_some() || ended_import.is_some();
         if let Some(export) = ended_export {
-            self.end_export(*export);
+            self.end_export(cx, replication, *export);
         }
         if let Some(import) = ended_import {
-            self.end_import(now, *import);
+            self.end_import(cx, now, *import);
         }
-        if self.master_topology().is_none() {
-            self.fail_moves("lost the master role");
+        if self.master_topology(replication).is_none() {
+            self.fail_moves(cx, "lost the master role");
         }
-        if self.cluster.moves.export.is_none() {
-            self.begin_export(now, had_map);
+        if self.moves.export.is_none() {
+            self.begin_export(cx, replication, now, had_map);
         }
-        if let Some(mut export) = self.cluster.moves.export.take() {
-            if matches!(export.phase(), ExportPhase::Failed) {
-                export.close(self);
-            }
-            self.cluster.moves.export = Some(export);
+        if let Some(export) =
+            self.moves.export.as_mut().filter(|export| matches!(export.phase(), ExportPhase::Failed))
+        {
+            export.close(cx);
         }
-        self.cluster.moves.is_step_due |= self.cluster.moves.is_active();
-        self.update_waiting_slots(now, has_ended);
+        self.moves.is_step_due |= self.moves.is_active();
+        self.update_waiting_slots(replication, has_ended)
     }
 
-    fn begin_export(&mut self, now: Now, had_map: bool) {
+    fn begin_export(&mut self, cx: &mut Context, replication: &Replicator, now: Now, had_map: bool) {
         let Some(topology) = self.confirmed_topology() else {
             return;
         };
@@ -207,7 +215,7 @@ impl Server {
             return;
         };
         let Some(target) = topology.map().shard(&attempt.target) else { return };
-        let keys = copy::count_keys(&self.cx.keyspace, &attempt.slots);
+        let keys = count_keys(&cx.keyspace, &attempt.slots);
         let MoveAttempt { attempt: number, slots, .. } = attempt;
         let line = format!(
             "slot move attempt {number}: exporting slots {slots} ({keys} keys) to shard {}",
@@ -220,125 +228,146 @@ impl Server {
             target.master.address.clone(),
             keys,
         );
-        if self.master_topology().is_none() {
+        if self.master_topology(replication).is_none() {
             export.freeze_and_fail("the source was not master when the attempt began");
         } else if !had_map {
             export.freeze_and_fail(
                 "the source got its first slot map after the attempt began, as after a restart",
             );
         } else {
-            self.cx.log(Level::Info, line);
+            cx.log(Level::Info, line);
         }
-        self.cluster.moves.export = Some(Box::new(export));
-        self.cluster.moves.is_outcome_pushed = false;
+        self.moves.export = Some(Box::new(export));
+        self.moves.is_outcome_pushed = false;
     }
 
-    fn end_export(&mut self, mut export: Export) {
-        export.close(self);
+    fn end_export(&mut self, cx: &mut Context, replication: &Replicator, mut export: Export) {
+        export.close(cx);
         let report = export.report();
-        self.cluster.moves.stats.bytes_sent += report.bytes_sent;
+        self.moves.stats.bytes_sent += report.bytes_sent;
         // A replica tracks the attempt only in case it is promoted.
-        if self.replication.is_replica() && report.bytes_sent == 0 {
+        if replication.is_replica() && report.bytes_sent == 0 {
             return;
         }
         let is_committed = self.is_committed(&export.attempt);
-        let outcome = self.cluster.moves.stats.exports.count(is_committed);
+        let outcome = self.moves.stats.exports.count(is_committed);
         let ExportReport { attempt, keys_sent, bytes_sent, .. } = report;
         let line = format!(
             "slot move attempt {attempt}: export {outcome} after {keys_sent} keys, {bytes_sent} bytes"
         );
-        self.cx.log(Level::Info, line);
+        cx.log(Level::Info, line);
     }
 
     /// The general rule for slots that a shard does not own deletes the keys of an aborted import.
-    fn end_import(&mut self, now: Now, mut import: Import) {
+    fn end_import(&mut self, cx: &mut Context, now: Now, mut import: Import) {
         import.fail(Failure::transient("the target's slot map no longer lists this attempt"));
         let is_committed = self.is_committed(&import.attempt);
         if !is_committed {
-            self.cluster.moves.freeing_until = now.mono + apply::FREEING_TIME_MAX;
+            self.on_imported_keys_deleted(now.mono);
         }
-        let outcome = self.cluster.moves.stats.imports.count(is_committed);
-        self.cx.log(Level::Info, format!("slot move attempt {}: import {outcome}", import.attempt.attempt));
+        let outcome = self.moves.stats.imports.count(is_committed);
+        cx.log(Level::Info, format!("slot move attempt {}: import {outcome}", import.attempt.attempt));
     }
 
     fn is_committed(&self, attempt: &MoveAttempt) -> bool {
-        let target =
-            self.cluster.topology.as_ref().and_then(|topology| topology.map().shard(&attempt.target));
+        let target = self.topology.as_ref().and_then(|topology| topology.map().shard(&attempt.target));
         target.is_some_and(|target| attempt.slots.is_subset(&target.slots))
     }
 
-    /// `is_new_attempt`: the slots may differ from those that are waiting now.
-    fn update_waiting_slots(&mut self, now: Now, is_new_attempt: bool) {
-        let moves = &mut self.cluster.moves;
+    /// `is_new_attempt`: the slots may differ from those that are waiting now. Returns whether they have changed.
+    fn update_waiting_slots(&mut self, replication: &Replicator, is_new_attempt: bool) -> bool {
+        let moves = &mut self.moves;
         let exported =
             moves.export.as_ref().filter(|export| export.holds_commands()).map(|export| &export.attempt);
         let imported =
             moves.import.as_ref().filter(|import| import.is_confirmed()).map(|import| &import.attempt);
-        let attempt = exported.or(imported).filter(|_| !self.replication.is_replica());
+        let attempt = exported.or(imported).filter(|_| !replication.is_replica());
         if std::mem::replace(&mut moves.holds_commands, attempt.is_some()) != attempt.is_some()
             || is_new_attempt
         {
             let slots = attempt.map_or_else(SlotSet::default, |attempt| attempt.slots.clone());
-            self.set_waiting_slots(now, slots);
+            return std::mem::replace(&mut self.waiting_slots, slots) != self.waiting_slots;
         }
+        false
     }
 
-    pub(crate) fn tick_moves(&mut self, now: Now) {
-        self.cluster.moves.is_step_due = false;
-        self.tick_retention(now.mono);
-        if let Some(mut export) = self.cluster.moves.export.take() {
-            let hold_point = self.cluster.moves.hold_point;
-            export.step(self, now.mono, hold_point);
-            let has_outcome =
-                matches!(export.phase(), ExportPhase::Sealed | ExportPhase::Failed | ExportPhase::Refused);
-            self.cluster.moves.export = Some(export);
-            self.update_waiting_slots(now, false);
-            if has_outcome && !self.cluster.moves.is_outcome_pushed {
-                self.push_export_outcome();
-            }
-        }
-        if let Some(mut import) = self.cluster.moves.import.take() {
-            let is_confirmed = import.step(self, now);
-            self.cluster.moves.import = Some(import);
-            if is_confirmed {
-                // From the confirmation on, clients may be sent here before this server has the new map.
-                self.update_waiting_slots(now, false);
-                self.cluster.moves.import.iter().for_each(|import| import.send_confirmation());
-            }
-        }
+    /// The digest after which the export continues to send the script cache.
+    pub(crate) fn last_exported_script(&self) -> &str {
+        self.moves.export.as_ref().map_or("", |export| export.last_script())
     }
 
-    fn push_export_outcome(&mut self) {
-        let Some(ExportReport { attempt, error, .. }) = self.export_report() else { return };
-        self.cluster.moves.is_outcome_pushed = true;
-        self.push_to_supervisors(MOVE_CHANGED);
+    /// Does the source's work that is due. Returns whether the waiting slots have changed.
+    pub(crate) fn step_export(
+        &mut self,
+        cx: &mut Context,
+        replication: &Replicator,
+        now: Instant,
+        mut input: ExportInput<'_, '_>,
+    ) -> bool {
+        self.moves.is_step_due = false;
+        self.tick_retention(cx, replication, now);
+        let Some(export) = &mut self.moves.export else { return false };
+        export.step(cx, &mut self.link_ids, &mut input, now, self.moves.hold_point);
+        self.update_waiting_slots(replication, false)
+    }
+
+    /// Returns true once for each export, when the sentinels must learn that it is sealed or has failed.
+    pub(crate) fn take_export_outcome(&mut self, cx: &mut Context, replication: &Replicator) -> bool {
+        let Some(ExportReport { attempt, phase, error, .. }) = self.export_report(replication) else {
+            return false;
+        };
+        let has_outcome = matches!(phase, ExportPhase::Sealed | ExportPhase::Failed | ExportPhase::Refused);
+        if !has_outcome || std::mem::replace(&mut self.moves.is_outcome_pushed, true) {
+            return false;
+        }
         if let Some(error) = error {
-            self.cx.log(Level::Warning, format!("slot move attempt {attempt}: export failed: {error}"));
+            cx.log(Level::Warning, format!("slot move attempt {attempt}: export failed: {error}"));
         }
+        true
+    }
+
+    /// The engine holds the import while it runs the imported commands, because they reach the cluster too.
+    /// `end_import_step` must follow.
+    pub(crate) fn begin_import_step(&mut self) -> Option<Box<Import>> {
+        self.moves.import.take_if(|import| !import.is_confirmed())
+    }
+
+    /// Returns whether the waiting slots have changed.
+    pub(crate) fn end_import_step(&mut self, replication: &Replicator, import: Box<Import>) -> bool {
+        // From the confirmation on, clients may be sent here before this server has the new map.
+        self.moves.import.insert(import).is_confirmed() && self.update_waiting_slots(replication, false)
+    }
+
+    pub(crate) fn count_imported_bytes(&mut self, bytes: usize) {
+        self.moves.stats.bytes_received += bytes as u64;
+    }
+
+    pub(crate) fn on_imported_keys_deleted(&mut self, now: Instant) {
+        self.moves.freeing_until = now + apply::FREEING_TIME_MAX;
     }
 
     /// Fails a running attempt on either side, unless the target has confirmed it. `event` continues the
     /// sentence "the source ...".
-    pub(crate) fn fail_moves(&mut self, event: &str) {
-        if let Some(export) = &mut self.cluster.moves.export {
+    pub(crate) fn fail_moves(&mut self, cx: &mut Context, event: &str) {
+        if let Some(export) = &mut self.moves.export {
             export.fail(Failure::transient(format!("the source {event}")));
         }
-        self.fail_import(Failure::transient(format!("the target {event}")));
-        self.cluster.moves.is_step_due |= self.cluster.moves.is_active();
+        self.fail_import(cx, Failure::transient(format!("the target {event}")));
+        self.moves.is_step_due |= self.moves.is_active();
     }
 
-    fn fail_import(&mut self, failure: Failure) {
-        if let Some(line) = self.cluster.moves.import.as_mut().and_then(|import| import.fail(failure)) {
-            self.cx.log(Level::Warning, line);
+    fn fail_import(&mut self, cx: &mut Context, failure: Failure) {
+        if let Some(line) = self.moves.import.as_mut().and_then(|import| import.fail(failure)) {
+            cx.log(Level::Warning, line);
         }
     }
 
     /// Call it for every effect as it happens, before a script buffers it. The target must equal this master,
     /// so it also gets the effects that `redis.set_repl` keeps from replicas.
-    pub(crate) fn observe_effect(&mut self, argv: &[&[u8]]) {
-        let Some(command) = argv.first().and_then(|name| self.cx.table.command(name)) else { return };
-        match (command.spec.name, &mut self.cluster.moves.export) {
-            ("flushall" | "flushdb", _) => self.fail_moves("was flushed"),
+    pub(crate) fn observe_effect(&mut self, cx: &mut Context, argv: &[&[u8]]) {
+        let Some(command) = argv.first().and_then(|name| cx.table.command(name)) else { return };
+        match (command.spec.name, &mut self.moves.export) {
+            ("flushall" | "flushdb", _) => self.fail_moves(cx, "was flushed"),
             (_, None) => {}
             ("function", Some(export)) => export.libraries_changed(),
             (_, Some(export)) => {
@@ -350,10 +379,10 @@ impl Server {
 
     /// Whether eviction must wait. An import that runs out of memory is refused instead, so that it never
     /// displaces the target's own keys.
-    pub(crate) fn import_suspends_eviction(&self, now: Instant) -> bool {
-        let moves = &self.cluster.moves;
+    pub(crate) fn import_suspends_eviction(&self, now: Instant, is_freeing: bool) -> bool {
+        let moves = &self.moves;
         moves.import.as_ref().is_some_and(|import| import.needs_memory())
-            || (now < moves.freeing_until && self.is_freeing())
+            || (now < moves.freeing_until && is_freeing)
     }
 }
 

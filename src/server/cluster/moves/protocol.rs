@@ -48,18 +48,18 @@ pub(super) fn data_request(chunk: &[u8]) -> Bytes {
 
 /// Why an attempt cannot finish.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Failure {
+pub(crate) struct Failure {
     pub(super) reason: String,
     /// Another attempt would fail too.
     pub(super) is_permanent: bool,
 }
 
 impl Failure {
-    pub(super) fn transient(reason: impl AsRef<str>) -> Self {
+    pub(crate) fn transient(reason: impl AsRef<str>) -> Self {
         Failure { reason: printable(reason.as_ref()), is_permanent: false }
     }
 
-    pub(super) fn permanent(reason: impl AsRef<str>) -> Self {
+    pub(crate) fn permanent(reason: impl AsRef<str>) -> Self {
         Failure { reason: printable(reason.as_ref()), is_permanent: true }
     }
 }
@@ -70,7 +70,7 @@ fn printable(text: &str) -> String {
 
 /// A message from the target.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Response {
+pub(crate) enum Response {
     Accepted,
     /// The handshake may succeed in a moment.
     TryAgain(String),
@@ -85,7 +85,7 @@ pub(super) enum Response {
 }
 
 impl Response {
-    pub(super) fn write(&self, out: &mut Writer<'_>) {
+    pub(crate) fn write(&self, out: &mut Writer<'_>) {
         match self {
             Response::Accepted => out.ok(),
             Response::TryAgain(reason) => out.error(&format!("TRYAGAIN {reason}")),

@@ -8,9 +8,12 @@ use super::protocol::{RESPONSE_BYTES_MAX, STORED_LAYOUT};
 use crate::model::Address;
 use crate::model::cluster::SlotSet;
 use crate::resp::{Reply, encode, reply};
+use crate::server::cluster::Cluster;
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId};
 use crate::server::cluster::topology::Topology;
-use crate::server::{Action, Level, Server};
+use crate::server::context::Context;
+use crate::server::replication::Replicator;
+use crate::server::{Action, Level};
 use crate::stdx::time::{Duration, Instant};
 
 const POLL_PERIOD: Duration = Duration::from_millis(5);
@@ -107,54 +110,60 @@ impl Query {
     }
 }
 
-impl Server {
-    pub(super) fn tick_retention(&mut self, now: Instant) {
-        let retention = &mut self.cluster.moves.retention;
+impl Cluster {
+    pub(super) fn tick_retention(&mut self, cx: &mut Context, replication: &Replicator, now: Instant) {
+        let retention = &mut self.moves.retention;
         if retention.due.take_if(|due| *due <= now).is_none() {
             return;
         }
-        let Some(mut round) = retention.round.take().or_else(|| self.begin_retention_round(now)) else {
+        let Some(mut round) =
+            retention.round.take().or_else(|| self.begin_retention_round(cx, replication, now))
+        else {
             return;
         };
-        let cluster_id = self.master_topology().map(|topology| topology.map().id.to_string());
+        let cluster_id = self.master_topology(replication).map(|topology| topology.map().id.to_string());
         let is_open = now < round.deadline && round.queries.iter().any(Query::is_open);
         let Some(cluster_id) = cluster_id.filter(|_| is_open) else {
-            return self.end_retention_round(now, round);
+            return self.end_retention_round(cx, now, round);
         };
         for query in round.queries.iter_mut().filter(|query| query.state == QueryState::Due) {
             let mut request = Vec::new();
             encode::command(&mut request, &["REPLCONF", STORED_LAYOUT, "CLUSTER", &cluster_id]);
-            self.cx.actions.push(Action::Link(LinkAction::Send { link: query.link, bytes: request.into() }));
+            cx.actions.push(Action::Link(LinkAction::Send { link: query.link, bytes: request.into() }));
             query.state = QueryState::Sent;
         }
-        let retention = &mut self.cluster.moves.retention;
+        let retention = &mut self.moves.retention;
         (retention.round, retention.due) = (Some(round), Some(now + POLL_PERIOD));
     }
 
-    fn begin_retention_round(&mut self, now: Instant) -> Option<Round> {
-        self.master_topology()?;
-        let slots = self.cluster.moves.retention.slots.intersection(&self.cx.keyspace.occupied_slots());
-        self.cluster.moves.retention.slots = slots.clone();
+    fn begin_retention_round(
+        &mut self,
+        cx: &mut Context,
+        replication: &Replicator,
+        now: Instant,
+    ) -> Option<Round> {
+        self.master_topology(replication)?;
+        let slots = self.moves.retention.slots.intersection(&cx.keyspace.occupied_slots());
+        self.moves.retention.slots = slots.clone();
         // Random, so that a shard that is down does not delay the others for ever.
-        let slot = slots.iter().nth(self.cx.rng.usize(..slots.len().max(1)))?;
-        let topology = self.cluster.topology.as_ref()?;
+        let slot = slots.iter().nth(cx.rng.usize(..slots.len().max(1)))?;
+        let topology = self.topology.as_ref()?;
         let owner = topology.owner(slot);
         let servers = std::iter::once(&owner.master).chain(owner.replicas.iter().filter(|node| !node.failed));
         let mut queries = Vec::new();
         for address in servers.map(|node| node.address.clone()) {
-            let link = self.cluster.link_ids.next();
-            self.cx.actions.push(Action::Link(LinkAction::Open { link, address: address.clone() }));
+            let link = self.link_ids.next();
+            cx.actions.push(Action::Link(LinkAction::Open { link, address: address.clone() }));
             queries.push(Query { address, link, input: Vec::new(), state: QueryState::Due });
         }
         let (slots, layout) = (slots.intersection(&owner.slots), topology.map().version.layout);
         Some(Round { slots, layout, deadline: now + QUERY_TIMEOUT, queries })
     }
 
-    fn end_retention_round(&mut self, now: Instant, round: Round) {
-        self.cx
-            .actions
+    fn end_retention_round(&mut self, cx: &mut Context, now: Instant, round: Round) {
+        cx.actions
             .extend(round.queries.iter().map(|query| Action::Link(LinkAction::Close { link: query.link })));
-        let retention = &mut self.cluster.moves.retention;
+        let retention = &mut self.moves.retention;
         if let Some(master) = round.queries.first().filter(|master| master.state != QueryState::Stored) {
             retention.due = Some(now + RETRY_PERIOD);
             if !std::mem::replace(&mut retention.is_delay_logged, true) {
@@ -162,12 +171,12 @@ impl Server {
                 let line = format!(
                     "keeping the keys of {count} moved slots until {address} has stored the slot map"
                 );
-                self.cx.log(Level::Warning, line);
+                cx.log(Level::Warning, line);
             }
         } else {
             retention.slots = retention.slots.difference(&round.slots);
             (retention.due, retention.is_delay_logged) = (Some(now + POLL_PERIOD), false);
-            self.cluster.ownership.is_trim_due = true;
+            self.ownership.is_trim_due = true;
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::protocol::Failure;
 use crate::model::safeguard::Safeguard;
-use crate::server::Server;
+use crate::server::replication::Replicator;
 use crate::stdx::time::{Duration, Instant};
 
 /// `REPLCONF vedette-save 1` in the replication stream. Earlier releases ignore it.
@@ -18,25 +18,32 @@ pub(super) enum Save {
     Done,
 }
 
+/// The state of the snapshot that the import has requested.
+pub(crate) struct SaveProgress {
+    /// `None` until the keys are on disk or the snapshot has failed.
+    pub(crate) result: Option<Result<(), String>>,
+    pub(crate) parts_written: u64,
+    pub(crate) is_full_sync_running: bool,
+}
+
 impl Save {
     pub(super) fn is_running(self) -> bool {
         matches!(self, Save::Running { .. })
     }
 
-    /// Only the first call has an effect, because later barriers cover only recent writes.
-    pub(super) fn begin(&mut self, server: &mut Server, now: Instant) {
-        if *self == Save::NotStarted && Safeguard::SaveMovedKeys.is_enabled() {
-            server.request_snapshot();
-            server.replication.stream.control(&[b"REPLCONF", SAVE_OPTION, b"1"]);
-            *self = Save::Running { parts_written: server.persistence.snapshot.parts_written, since: now };
-        }
+    /// Only the first barrier needs a snapshot, because later ones cover only recent writes.
+    pub(super) fn is_due(self) -> bool {
+        self == Save::NotStarted && Safeguard::SaveMovedKeys.is_enabled()
     }
 
-    pub(super) fn poll(&mut self, server: &Server, now: Instant) -> Result<(), Failure> {
+    pub(super) fn begin(replication: &mut Replicator, now: Instant, parts_written: u64) -> Self {
+        replication.stream.control(&[b"REPLCONF", SAVE_OPTION, b"1"]);
+        Save::Running { parts_written, since: now }
+    }
+
+    pub(super) fn poll(&mut self, progress: SaveProgress, now: Instant) -> Result<(), Failure> {
         let Save::Running { parts_written, since } = self else { return Ok(()) };
-        // An AOF holds nothing until its base file is written.
-        let lacks_base = server.cx.config.aof.enabled && !server.persistence.aof.is_on();
-        match server.requested_snapshot_result().filter(|_| !lacks_base) {
+        match progress.result {
             Some(Ok(())) => *self = Save::Done,
             Some(Err(reason)) => {
                 return Err(Failure::permanent(format!(
@@ -45,10 +52,8 @@ impl Save {
                 )));
             }
             // The snapshot cannot begin during that of a full sync, which has its own timeout.
-            None if *parts_written != server.persistence.snapshot.parts_written
-                || server.replication.image.is_some() =>
-            {
-                (*parts_written, *since) = (server.persistence.snapshot.parts_written, now);
+            None if *parts_written != progress.parts_written || progress.is_full_sync_running => {
+                (*parts_written, *since) = (progress.parts_written, now);
             }
             None if now.since(*since) > STALL_TIMEOUT => {
                 let seconds = STALL_TIMEOUT.as_secs();
@@ -62,11 +67,7 @@ impl Save {
     }
 }
 
-impl Server {
-    /// Handles a REPLCONF from the master's stream.
-    pub(crate) fn apply_save_record(&mut self, argv: &[&[u8]]) {
-        if argv.get(1).is_some_and(|option| option.eq_ignore_ascii_case(SAVE_OPTION)) {
-            self.request_snapshot();
-        }
-    }
+/// Whether this REPLCONF from the master's stream asks for a snapshot.
+pub(crate) fn is_save_record(argv: &[&[u8]]) -> bool {
+    argv.get(1).is_some_and(|option| option.eq_ignore_ascii_case(SAVE_OPTION))
 }
