@@ -95,7 +95,7 @@ pub mod evict {
     pub use crate::server::memory::evict::{Eviction, Meter};
 }
 
-#[deprecated = "moved to `server::pipeline::execute`"]
+#[deprecated = "`Server::execute_batch` needs no import"]
 pub mod execute {}
 
 #[deprecated = "moved to `server::shared::gate`"]
@@ -149,7 +149,7 @@ pub mod transaction {
     pub use crate::server::pipeline::transaction::{PendingExec as Rest, Transactions};
 
     #[deprecated = "the server builds its table from the command rows"]
-    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(pipeline::transaction::ROWS);
+    pub const COMMANDS: &[crate::server::ServerCommand] = commands!(engine::transaction::ROWS);
 }
 
 pub(super) mod in_admin {
@@ -170,13 +170,8 @@ pub(super) mod in_admin {
 
     #[deprecated = "the server builds its table from the command rows"]
     pub const COMMANDS: &[&[crate::server::ServerCommand]] = &[commands!(
-        admin::info::ROWS,
-        admin::config::ROWS,
-        admin::command::ROWS,
-        admin::time::ROWS,
-        admin::debug::ROWS,
-        admin::memory::ROWS,
-        admin::unsupported::ROWS,
+        engine::admin::ROWS,
+        engine::admin::UNSUPPORTED_ROWS,
         engine::commands::SLOWLOG_ROWS,
         engine::commands::LATENCY_ROWS,
         engine::shutdown::ROWS,
@@ -259,6 +254,11 @@ pub mod notify {
             Events { write: self, exists, sink: emit }.apply(row.notify)
         }
     }
+}
+
+pub(super) mod in_pipeline {
+    #[deprecated = "`Server::execute_batch` needs no import"]
+    pub mod execute {}
 }
 
 pub(super) mod in_replication {

@@ -117,6 +117,11 @@ impl Keyspace {
         !self.garbage.is_empty()
     }
 
+    /// Whether removed values still count as used memory.
+    pub(crate) fn is_freeing(&self) -> bool {
+        self.has_garbage() || self.garbage_counters().pending() > 0
+    }
+
     /// Takes the data that is waiting to be freed.
     pub fn take_garbage(&mut self) -> Vec<Garbage> {
         std::mem::take(&mut self.garbage)

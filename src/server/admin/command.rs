@@ -5,70 +5,68 @@ use crate::commands::CommandError;
 use crate::resp::Writer;
 use crate::resp::command::keys;
 use crate::resp::command::prelude::*;
-use crate::server::Server;
-use crate::server::ServerRow;
-use crate::session::Session;
+use crate::server::pipeline::renames::Renames;
+use crate::server::shared::table::Table;
 use crate::session::client::unknown_subcommand;
 use crate::stdx::glob;
-use crate::stdx::time::Now;
 
 type Done = Result<(), CommandError>;
 
-fn command(server: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+pub(crate) fn command(table: &Table, renames: &Renames, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let Some(subcommand) = argv.get(1) else {
-        write_all_commands(server, out);
+        write_all_commands(table, out);
         return Ok(());
     };
     let args = &argv[2..];
     match subcommand.to_ascii_lowercase().as_slice() {
-        b"count" => out.integer(server.cx.table.len() as i64),
-        b"info" if args.is_empty() => write_all_commands(server, out),
+        b"count" => out.integer(table.len() as i64),
+        b"info" if args.is_empty() => write_all_commands(table, out),
         b"info" => {
             out.array(args.len());
             for name in args {
-                match find_command(server, name) {
+                match find_command(table, renames, name) {
                     Some(command) => command_reply::info(command, out),
                     None => out.null(),
                 }
             }
         }
-        b"list" => list(server, args, out)?,
+        b"list" => list(table, args, out)?,
         b"docs" => {
             let commands: Vec<&Command> = match args {
-                [] => server.cx.table.iter().map(|entry| entry.command).collect(),
-                names => names.iter().filter_map(|name| find_command(server, name)).collect(),
+                [] => table.iter().map(|entry| entry.command).collect(),
+                names => names.iter().filter_map(|name| find_command(table, renames, name)).collect(),
             };
             out.map(commands.len());
             commands.into_iter().for_each(|command| command_reply::docs(command, out));
         }
         b"getkeys" => {
-            let (_, positions) = keys_of(server, args)?;
+            let (_, positions) = keys_of(table, args)?;
             out.array(positions.len());
             positions.into_iter().for_each(|position| out.bulk(args[position]));
         }
-        b"getkeysandflags" => keys_and_flags(server, args, out)?,
+        b"getkeysandflags" => keys_and_flags(table, args, out)?,
         b"help" => help::write(out, "command", SUBCOMMANDS),
         _ => return Err(unknown_subcommand("command", argv).into()),
     }
     Ok(())
 }
 
-fn write_all_commands(server: &Server, out: &mut Writer<'_>) {
-    out.array(server.cx.table.len());
-    server.cx.table.iter().for_each(|entry| command_reply::info(entry.command, out));
+fn write_all_commands(table: &Table, out: &mut Writer<'_>) {
+    out.array(table.len());
+    table.iter().for_each(|entry| command_reply::info(entry.command, out));
 }
 
 /// The command, or the subcommand such as `config|get`, that clients know by this name.
-fn find_command(server: &Server, name: &[u8]) -> Option<&'static Command> {
-    let name = server.original_command_name(&String::from_utf8_lossy(name).to_lowercase())?;
-    let Some((container, _)) = name.split_once('|') else { return server.cx.table.command(name.as_bytes()) };
-    server.cx.table.command(container.as_bytes())?.documented_subcommands().find(|row| row.spec.name == name)
+fn find_command(table: &Table, renames: &Renames, name: &[u8]) -> Option<&'static Command> {
+    let name = renames.original_name(table, &String::from_utf8_lossy(name).to_lowercase())?;
+    let Some((container, _)) = name.split_once('|') else { return table.command(name.as_bytes()) };
+    table.command(container.as_bytes())?.documented_subcommands().find(|row| row.spec.name == name)
 }
 
 /// Returns a request's row and key positions. A container command resolves to its subcommand.
-fn keys_of(server: &Server, argv: &[&[u8]]) -> Result<(&'static Command, Vec<usize>), CommandError> {
+fn keys_of(table: &Table, argv: &[&[u8]]) -> Result<(&'static Command, Vec<usize>), CommandError> {
     let unknown = || CommandError::from("ERR Invalid command specified");
-    let mut command = server.cx.table.command(argv[0]).ok_or_else(unknown)?;
+    let mut command = table.command(argv[0]).ok_or_else(unknown)?;
     if command.documented_subcommands().next().is_some() {
         command = command.subcommand(argv).filter(|row| row.is_documented()).ok_or_else(unknown)?;
     }
@@ -103,8 +101,8 @@ fn has_malformed_count(command: &Command, argv: &[&[u8]]) -> bool {
     command.key_specs.iter().any(|spec| spec.has_malformed_count(argv))
 }
 
-fn keys_and_flags(server: &Server, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    let (command, positions) = keys_of(server, argv)?;
+fn keys_and_flags(table: &Table, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+    let (command, positions) = keys_of(table, argv)?;
     out.array(positions.len());
     for position in positions {
         let flags = match command.variable_flags(argv) {
@@ -125,9 +123,9 @@ fn keys_and_flags(server: &Server, argv: &[&[u8]], out: &mut Writer<'_>) -> Done
     Ok(())
 }
 
-fn list(server: &Server, filter: &[&[u8]], out: &mut Writer<'_>) -> Done {
+fn list(table: &Table, filter: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let mut commands: Vec<&Command> = Vec::new();
-    for entry in server.cx.table.iter() {
+    for entry in table.iter() {
         commands.push(entry.command);
         commands.extend(entry.command.documented_subcommands());
     }
@@ -186,9 +184,8 @@ const SUBCOMMANDS: &[Command] = &[
 ];
 
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const COMMAND: Command =
     Command::new("command", AtLeast(1), LOADING | STALE, "Returns details about commands.")
         .acl(acl::CONNECTION)
         .docs(DocGroup::Server, "2.8.13", "O(N)").tips("nondeterministic_output_order")
-        .subcommands(SUBCOMMANDS).run(command),
-];
+        .subcommands(SUBCOMMANDS);

@@ -1,21 +1,15 @@
 //! CONFIG: reads and changes the entries of `config::server::DIRECTIVES`. A change to several directives is
 //! atomic.
 
-use super::super::{NewSecrets, Server};
 use crate::commands::CommandError;
 use crate::config::server::{DIRECTIVES, Reader, ServerConfig, directives};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
+use crate::server::Level;
 #[doc(hidden)]
 pub use crate::server::compat::in_admin_config::*;
-use crate::server::{Level, ServerRow};
-use crate::session::Session;
-use crate::session::client::unknown_subcommand;
-use crate::stdx::time::Now;
+use crate::server::context::Context;
 use crate::stdx::{byte_text, glob};
-use std::sync::Arc;
-
-type Done = Result<(), CommandError>;
 
 /// The current configuration and its proposed replacement.
 #[derive(Clone, Copy, Debug)]
@@ -43,52 +37,16 @@ pub trait ConfigApplier: Send + Sync {
     fn edit_file(&self, edit: &Edit<'_>) -> Result<(), String>;
 }
 
-fn config(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    match argv[1].to_ascii_lowercase().as_slice() {
-        b"get" => {
-            get(server, &argv[2..], out);
-            Ok(())
-        }
-        b"set" if argv.len() % 2 == 1 => Err(CommandError::Syntax),
-        b"set" => {
-            set(server, now, &argv[2..])?;
-            out.ok();
-            Ok(())
-        }
-        b"resetstat" => {
-            server.count_replica_bytes();
-            server.cx.metrics.stats.reset();
-            server.cx.metrics.drop_histograms();
-            server.memory.eviction.reset_stats();
-            server.cx.keyspace.garbage_counters().reset_freed();
-            out.ok();
-            Ok(())
-        }
-        b"rewrite" => {
-            let applier = server.config_applier.clone().filter(|_| server.cx.config.file.is_some());
-            let applier = applier.ok_or("ERR The server is running without a config file")?;
-            server.rewrite_config(&*applier)?;
-            out.ok();
-            Ok(())
-        }
-        b"help" => {
-            help::write(out, "config", SUBCOMMANDS);
-            Ok(())
-        }
-        _ => Err(unknown_subcommand("config", argv).into()),
-    }
-}
-
 /// Directives without a value to show.
 const NOT_SHOWN: [&str; 3] = ["user", "rename-command", "loadmodule"];
 
-fn get(server: &Server, patterns: &[&[u8]], out: &mut Writer<'_>) {
+pub(crate) fn get(config: &ServerConfig, patterns: &[&[u8]], out: &mut Writer<'_>) {
     let patterns: Vec<Vec<u8>> = patterns.iter().map(|pattern| pattern.to_ascii_lowercase()).collect();
     let matches = |name: &str| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes()));
     let is_named = |name: &str| patterns.iter().any(|pattern| pattern == name.as_bytes());
     // Exporters redact the output of `CONFIG GET *` by name, and older ones know only `masterauth`.
     let is_unlisted = |name: &str| {
-        matches!(name, "primaryauth" | "primaryuser") && !server.cx.config.compatibility.has_latest_forms()
+        matches!(name, "primaryauth" | "primaryuser") && !config.compatibility.has_latest_forms()
     };
     let mut found = Vec::new();
     for row in DIRECTIVES.iter().filter(|row| !NOT_SHOWN.contains(&row.name)) {
@@ -98,20 +56,26 @@ fn get(server: &Server, patterns: &[&[u8]], out: &mut Writer<'_>) {
         found.extend(names.into_iter().flatten().filter(|name| is_shown(name)).map(|name| (name, row)));
     }
     out.map(found.len());
-    let config = server.effective_config();
     for (name, row) in found {
         out.bulk(name.as_bytes());
-        out.bulk(&byte_text::decode(&(row.get)(&config)));
+        out.bulk(&byte_text::decode(&(row.get)(config)));
     }
 }
 
-fn set(server: &mut Server, now: Now, pairs: &[&[u8]]) -> Done {
+/// Checks a CONFIG SET, applies its external part, and returns the configuration to install.
+pub(crate) fn prepare(
+    cx: &mut Context,
+    applier: Option<&dyn ConfigApplier>,
+    is_replica: bool,
+    needs_aof: bool,
+    pairs: &[&[u8]],
+) -> Result<ServerConfig, CommandError> {
     let failed = |name: &str, reason: &str| {
         CommandError::Text(format!(
             "ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"
         ))
     };
-    let mut next = server.cx.config.clone();
+    let mut next = cx.config.clone();
     let mut seen: Vec<&str> = Vec::new();
     for pair in pairs.chunks_exact(2) {
         let name = String::from_utf8_lossy(pair[0]);
@@ -139,83 +103,49 @@ fn set(server: &mut Server, now: Now, pairs: &[&[u8]]) -> Done {
         row.apply(&mut next, &values).map_err(|reason| fail(&reason))?;
     }
     next.check_cluster_mode().map_err(|(name, reason)| failed(name, reason))?;
-    if server.cx.config.aof.enabled && !next.aof.enabled && server.syncs_every_write() {
+    if cx.config.aof.enabled && !next.aof.enabled && needs_aof {
         let reason =
             "the group's durability is sync-disk; lower it first with SENTINEL SET NAME durability sync";
         return Err(failed("appendonly", reason));
     }
-    if let Some(applier) = &server.config_applier {
-        let is_replica = server.replication.is_replica();
-        let change = Change { old: &server.cx.config, new: &next, is_replica };
+    if let Some(applier) = applier {
+        let change = Change { old: &cx.config, new: &next, is_replica };
         applier.adjust(&change).map_err(|(name, reason)| failed(name, &reason))?;
     }
-    let known = server.cx.config.warnings();
+    let known = cx.config.warnings();
     for warning in next.warnings().into_iter().filter(|warning| !known.contains(warning)) {
-        server.cx.log(Level::Warning, warning);
+        cx.log(Level::Warning, warning);
     }
-    server.apply_config(now, next);
-    Ok(())
+    Ok(next)
 }
 
-impl Server {
-    /// Sets the `ConfigApplier`. Without one, a configuration change affects only the server core.
-    pub fn set_surroundings(&mut self, applier: Arc<dyn ConfigApplier>) {
-        self.config_applier = Some(applier);
+/// Installs a configuration in the context, and returns the old one.
+pub(crate) fn install(cx: &mut Context, next: ServerConfig) -> ServerConfig {
+    let old = std::mem::replace(&mut cx.config, next);
+    let config = &cx.config;
+    // Only on a change: an ACL file or ACL SETUSER may have changed or removed the default user's
+    // password.
+    if config.requirepass != old.requirepass {
+        let password = config.requirepass.as_ref().map(|secret| secret.expose_bytes());
+        cx.hub.auth.set_password(password.as_deref());
     }
-
-    pub(crate) fn apply_secrets(&mut self, now: Now, secrets: NewSecrets) {
-        let mut next = self.cx.config.clone();
-        if secrets.requirepass.is_some() {
-            next.requirepass = secrets.requirepass;
-        }
-        if secrets.masterauth.is_some() {
-            next.masterauth = secrets.masterauth;
-        }
-        if let Some(passwords) = secrets.requirepass_extra {
-            self.cx.hub.auth.set_extra_passwords(&passwords);
-            next.requirepass_extra = passwords;
-        }
-        self.apply_config(now, next);
+    cx.hub.availability_zone.clone_from(&config.stock.availability_zone);
+    cx.hub.settings.protected_mode = config.protected_mode;
+    cx.hub.settings.clients_max = config.clients_max;
+    cx.hub.settings.output_bytes_max = config.output_bytes_max();
+    cx.hub.settings.output_soft = config.output_soft();
+    cx.hub.auth.acl.channels_open = config.stock.channels_open;
+    cx.hub.auth.acl.log.entries_max = config.stock.acl_log_max;
+    cx.hub.auth.acl.log.entries.truncate(config.stock.acl_log_max);
+    cx.hub.tracking.keys_max = config.tracking_keys_max;
+    if !config.latency.tracking {
+        cx.metrics.drop_histograms();
     }
-
-    /// Installs a configuration and updates the components that keep copies of its values.
-    fn apply_config(&mut self, now: Now, next: ServerConfig) {
-        let old = std::mem::replace(&mut self.cx.config, next);
-        let config = &self.cx.config;
-        // Only on a change: an ACL file or ACL SETUSER may have changed or removed the default user's
-        // password.
-        if config.requirepass != old.requirepass {
-            let password = config.requirepass.as_ref().map(|secret| secret.expose_bytes());
-            self.cx.hub.auth.set_password(password.as_deref());
-        }
-        self.cx.hub.availability_zone.clone_from(&config.stock.availability_zone);
-        self.cx.hub.settings.protected_mode = config.protected_mode;
-        self.cx.hub.settings.clients_max = config.clients_max;
-        self.cx.hub.settings.output_bytes_max = config.output_bytes_max();
-        self.cx.hub.settings.output_soft = config.output_soft();
-        self.cx.hub.auth.acl.channels_open = config.stock.channels_open;
-        self.cx.hub.auth.acl.log.entries_max = config.stock.acl_log_max;
-        self.cx.hub.auth.acl.log.entries.truncate(config.stock.acl_log_max);
-        self.cx.hub.tracking.keys_max = config.tracking_keys_max;
-        if !config.latency.tracking {
-            self.cx.metrics.drop_histograms();
-        }
-        self.replication.config_changed(config);
-        // Only while the port serves both transports: with separate ports, as in Redis, the master's address
-        // has to change too.
-        if config.tls.allow_plaintext && config.tls_replication != old.tls_replication {
-            self.reconnect_to_master(now, "tls-replication has changed");
-            self.cluster.bus.reconnect();
-        }
-        self.cx.metrics.trim_command_logs(&self.cx.config);
-        self.log_switched(now);
-        self.memory_config_changed();
-        self.evict(now);
-    }
+    old
 }
 
 #[rustfmt::skip]
-const SUBCOMMANDS: &[Command] = &[
+pub(crate) const SUBCOMMANDS: &[Command] = &[
     Command::new("config|get", AtLeast(3), ADMIN | NO_SCRIPT | LOADING | STALE,
         "Returns the directives that match the glob patterns, with their values.")
         .docs(DocGroup::Server, "2.0.0", "O(N)").args("parameter(parameter)...")
@@ -236,8 +166,7 @@ const SUBCOMMANDS: &[Command] = &[
 ];
 
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const CONFIG: Command =
     Command::new("config", AtLeast(2), ADMIN | NO_SCRIPT | LOADING | STALE, "Reads and changes directives.")
         .docs(DocGroup::Server, "2.0.0", "Depends on the subcommand.")
-        .subcommands(SUBCOMMANDS).run(config),
-];
+        .subcommands(SUBCOMMANDS);

@@ -1,12 +1,12 @@
 //! DEBUG: the subcommands that client test suites use. Those that depend on Redis internals are rejected.
 
-use super::super::{Action, Level, Server};
+use super::super::{Action, Level};
 use super::digest;
 use crate::commands::CommandError;
 use crate::rdb;
 use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer};
-use crate::server::ServerRow;
+use crate::server::context::Context;
 use crate::session::Session;
 use crate::stdx::number::{parse_f64, parse_i64};
 use crate::stdx::time::{Duration, Now};
@@ -18,8 +18,22 @@ type Done = Result<(), CommandError>;
 /// Upper limit for DEBUG SLEEP, so that a typo cannot hang the server indefinitely.
 const SLEEP_MAX_S: f64 = 3600.0;
 
-fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    let allowed = match s.cx.config.enable_debug_command.as_str() {
+/// A subcommand that another component carries out.
+pub(crate) enum Request<'a> {
+    HoldMove(&'a [u8]),
+    Reload,
+    ActiveExpiry(bool),
+}
+
+pub(crate) fn debug<'a>(
+    cx: &mut Context,
+    c: &mut Session,
+    now: Now,
+    in_exec: bool,
+    argv: &[&'a [u8]],
+    out: &mut Writer<'_>,
+) -> Result<Option<Request<'a>>, CommandError> {
+    let allowed = match cx.config.enable_debug_command.as_str() {
         "yes" => true,
         "local" => c.is_loopback(),
         _ => false,
@@ -32,46 +46,37 @@ fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Wr
             let seconds = parse_f64(seconds).filter(|s| (0.0..=SLEEP_MAX_S).contains(s));
             let duration = Duration::from_secs_f64(seconds.ok_or(CommandError::NotFloat)?);
             // Block the engine itself to simulate a hung server. The reply is sent afterwards.
-            s.cx.metrics.add_stall(duration);
-            s.cx.actions.push(Action::Stall { duration });
-            if s.propagation.in_exec {
+            cx.metrics.add_stall(duration);
+            cx.actions.push(Action::Stall { duration });
+            if in_exec {
                 // A transaction has a single reply, so the sleep happens after EXEC completes.
                 out.ok();
             } else {
-                s.cx.block(c);
+                cx.block(c);
                 let reply = bytes::Bytes::from_static(b"+OK\r\n");
-                s.cx.actions.push(Action::Respond { session: c.id, reply });
+                cx.actions.push(Action::Respond { session: c.id, reply });
             }
         }
-        (b"object", [key, ..]) => out.simple(&object(s, now, c.db, key)?),
-        (b"cluster-hold-move", [point]) => {
-            s.cluster.moves.set_hold_point(point)?;
-            out.ok();
-        }
-        (b"digest", []) => out.simple(&digest::of_keyspace(&s.cx.keyspace).hex()),
+        (b"object", [key, ..]) => out.simple(&object(cx, now, c.db, key)?),
+        (b"cluster-hold-move", [point]) => return Ok(Some(Request::HoldMove(point))),
+        (b"digest", []) => out.simple(&digest::of_keyspace(&cx.keyspace).hex()),
         (b"digest-value", keys) => {
             out.array(keys.len());
-            keys.iter().for_each(|key| out.simple(&digest::of_entry(s.cx.keyspace.entry(c.db, key)).hex()));
+            keys.iter().for_each(|key| out.simple(&digest::of_entry(cx.keyspace.entry(c.db, key)).hex()));
         }
         (b"error", [text]) => {
             out.error(&String::from_utf8_lossy(text).replace(['\r', '\n'], " "));
         }
         (b"log", [text]) => {
-            s.cx.log(Level::Warning, format!("DEBUG LOG: {}", text.escape_ascii()));
+            cx.log(Level::Warning, format!("DEBUG LOG: {}", text.escape_ascii()));
             out.ok();
         }
         #[expect(clippy::panic, reason = "DEBUG PANIC must panic")]
         (b"panic", []) => panic!("DEBUG PANIC was sent"),
-        (b"populate", [count, rest @ ..]) if rest.len() <= 2 => populate(s, c.db, count, rest, out)?,
+        (b"populate", [count, rest @ ..]) if rest.len() <= 2 => populate(cx, c.db, count, rest, out)?,
         (b"protocol", [name]) => protocol(name, out)?,
-        (b"reload", []) => {
-            reload(s, now)?;
-            out.ok();
-        }
-        (b"set-active-expire", [arg]) => {
-            s.memory.active_expire_off = arg == b"0";
-            out.ok();
-        }
+        (b"reload", []) => return Ok(Some(Request::Reload)),
+        (b"set-active-expire", [arg]) => return Ok(Some(Request::ActiveExpiry(arg != b"0"))),
         (b"help", []) => help::write(out, "debug", SUBCOMMANDS),
         _ => {
             let name = String::from_utf8_lossy(&argv[1][..argv[1].len().min(128)]);
@@ -80,14 +85,14 @@ fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Wr
             )));
         }
     }
-    Ok(())
+    Ok(None)
 }
 
-fn object(s: &Server, now: Now, db: usize, key: &[u8]) -> Result<String, CommandError> {
-    let place = s.cx.keyspace.locate(db, key);
-    let entry = s.cx.keyspace.at(place).ok_or(CommandError::NoSuchKey)?;
+fn object(cx: &Context, now: Now, db: usize, key: &[u8]) -> Result<String, CommandError> {
+    let place = cx.keyspace.locate(db, key);
+    let entry = cx.keyspace.at(place).ok_or(CommandError::NoSuchKey)?;
     let now_s = (now.wall.as_millis() / 1000) as u32;
-    let idle_s = match s.cx.keyspace.used(place, now_s) {
+    let idle_s = match cx.keyspace.used(place, now_s) {
         Some(KeyUsage::IdleS(idle_s)) => idle_s,
         _ => 0,
     };
@@ -109,7 +114,7 @@ fn object(s: &Server, now: Now, db: usize, key: &[u8]) -> Result<String, Command
 }
 
 /// DEBUG POPULATE. As in Redis, the keys are not propagated and existing keys are left unchanged.
-fn populate(s: &mut Server, db: usize, count: &[u8], rest: &[&[u8]], out: &mut Writer<'_>) -> Done {
+fn populate(cx: &mut Context, db: usize, count: &[u8], rest: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let positive = |arg: &[u8]| {
         let value = parse_i64(arg).and_then(|value| u32::try_from(value).ok());
         value.ok_or(CommandError::from("ERR value is out of range, must be positive"))
@@ -117,17 +122,17 @@ fn populate(s: &mut Server, db: usize, count: &[u8], rest: &[&[u8]], out: &mut W
     let count = positive(count)?;
     let prefix = rest.first().copied().unwrap_or(b"key");
     let size = rest.get(1).map(|arg| positive(arg)).transpose()?;
-    if u64::from(size.unwrap_or(0)) > s.cx.config.proto_max_bulk_bytes {
+    if u64::from(size.unwrap_or(0)) > cx.config.proto_max_bulk_bytes {
         return Err("ERR string exceeds maximum allowed size (proto-max-bulk-len)".into());
     }
     for number in 0..count {
         let key = [prefix, format!(":{number}").as_bytes()].concat();
-        if s.cx.keyspace.entry(db, &key).is_none() {
+        if cx.keyspace.entry(db, &key).is_none() {
             let mut value = format!("value:{number}").into_bytes();
             if let Some(size) = size {
                 value.resize(size as usize, 0);
             }
-            s.cx.keyspace.insert(db, &key, Value::Str(Str::new(&value)), None);
+            cx.keyspace.insert(db, &key, Value::Str(Str::new(&value)), None);
         }
     }
     out.ok();
@@ -188,14 +193,11 @@ fn protocol(name: &[u8], out: &mut Writer<'_>) -> Done {
 }
 
 /// DEBUG RELOAD: round-trips every value through the RDB encoding.
-fn reload(s: &mut Server, now: Now) -> Done {
-    if s.persistence.snapshot.is_walking() || s.cx.keyspace.is_snapshot_running() {
-        return Err("ERR a snapshot is being written, try again when it is done".into());
-    }
-    let mut fresh = Keyspace::with_layout(s.hash_seed().seed, s.cx.keyspace.layout());
-    fresh.set_limits(s.cx.keyspace.limits());
-    for db in s.cx.keyspace.occupied() {
-        for entry in s.cx.keyspace.iter(db) {
+pub(crate) fn reloaded(cx: &mut Context) -> Result<Keyspace, CommandError> {
+    let mut fresh = Keyspace::with_layout(cx.rng.u64(..), cx.keyspace.layout());
+    fresh.set_limits(cx.keyspace.limits());
+    for db in cx.keyspace.occupied() {
+        for entry in cx.keyspace.iter(db) {
             let read = rdb::restore(&rdb::dump(entry.value()), fresh.seed());
             let value = read.map_err(|error| {
                 let key = entry.key().escape_ascii();
@@ -204,11 +206,7 @@ fn reload(s: &mut Server, now: Now) -> Done {
             fresh.insert_loaded(db, entry.key(), value, entry.expire_at_ms(), Some(entry.access()));
         }
     }
-    s.fail_moves("ran DEBUG RELOAD");
-    fresh.inherit_slot_copy(&mut s.cx.keyspace);
-    let old = std::mem::replace(&mut s.cx.keyspace, fresh);
-    s.cx.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
-    Ok(())
+    Ok(fresh)
 }
 
 /// Only for HELP. As in Redis, COMMAND and ACL rules treat DEBUG as a command without subcommands.
@@ -246,8 +244,6 @@ const SUBCOMMANDS: &[Command] = &[
 ];
 
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const DEBUG: Command =
     Command::new("debug", AtLeast(2), ADMIN | NO_SCRIPT | LOADING | STALE, "Debugging and test commands.")
-        .docs(DocGroup::Server, "1.0.0", "Depends on the subcommand.").internal()
-        .run(debug),
-];
+        .docs(DocGroup::Server, "1.0.0", "Depends on the subcommand.").internal();

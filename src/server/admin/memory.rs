@@ -1,11 +1,12 @@
 //! MEMORY and the Memory section of INFO: memory usage, broken down into data set and overhead.
 
-use super::super::{Action, Server};
+use super::super::Action;
 use crate::commands::CommandError;
 use crate::model::info::InfoWriter;
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::server::ServerRow;
+use crate::server::context::Context;
+use crate::server::memory::Memory;
 use crate::session::client::unknown_subcommand;
 use crate::session::{Class, Session};
 use crate::stdx::number::parse_i64;
@@ -18,6 +19,20 @@ type Done = Result<(), CommandError>;
 const SAMPLES: usize = 5;
 /// MEMORY DOCTOR gives no diagnosis below this usage, as in Redis.
 const DOCTOR_BYTES_MIN: u64 = 5 << 20;
+
+/// What the components hold besides keys. Sizes are in bytes.
+pub(crate) struct Overhead {
+    pub backlog: u64,
+    pub aof_buffer: u64,
+    pub cluster_links: u64,
+    pub not_counted: u64,
+    /// Number of scripts, size of their texts, and size of their Lua state.
+    pub scripts: (usize, usize, usize),
+    /// Size of the libraries' texts, and of their Lua state.
+    pub functions: (usize, usize),
+    pub function_count: usize,
+    pub library_count: usize,
+}
 
 /// Memory usage by component, in bytes.
 struct MemoryUsage {
@@ -35,12 +50,10 @@ struct MemoryUsage {
 }
 
 impl MemoryUsage {
-    fn of(server: &Server) -> Self {
-        let used = server.used_bytes();
+    fn of(cx: &Context, memory: &Memory, overhead: &Overhead) -> Self {
+        let used = memory.used_bytes(cx);
         let waiting = |class: fn(Class) -> bool| {
-            server
-                .cx
-                .hub
+            cx.hub
                 .others()
                 .filter(|s| class(s.class))
                 .map(|s| (s.memory_bytes() - size_of::<Session>()) as u64)
@@ -48,20 +61,15 @@ impl MemoryUsage {
         };
         MemoryUsage {
             used,
-            peak: server.memory.eviction.peak_bytes.max(used),
-            startup: server.memory.eviction.startup_bytes,
-            resident: server.cx.metrics.stats.resident_bytes,
-            backlog: server.replication.stream.backlog_used() as u64,
+            peak: memory.eviction().peak_bytes.max(used),
+            startup: memory.eviction().startup_bytes,
+            resident: cx.metrics.stats.resident_bytes,
+            backlog: overhead.backlog,
             replicas: waiting(|class| class == Class::Replica),
             clients: waiting(|class| class != Class::Replica),
-            log: server.persistence.aof.waiting_bytes(),
-            tables: server
-                .cx
-                .keyspace
-                .occupied()
-                .map(|db| (db, server.cx.keyspace.table_bytes(db) as u64))
-                .collect(),
-            keys: server.cx.keyspace.total_len() as u64,
+            log: overhead.aof_buffer,
+            tables: cx.keyspace.occupied().map(|db| (db, cx.keyspace.table_bytes(db) as u64)).collect(),
+            keys: cx.keyspace.total_len() as u64,
         }
     }
 
@@ -103,13 +111,13 @@ fn human(bytes: u64) -> String {
     format!("{:.2}{}", bytes as f64 / unit, UNITS[power - 1])
 }
 
-pub(super) fn info(server: &Server, _: Now, out: &mut InfoWriter) {
-    let account = MemoryUsage::of(server);
-    let machine = server.memory.eviction.machine_bytes;
-    let max = server.cx.config.memory.max_bytes;
-    let garbage = server.cx.keyspace.garbage_counters();
-    let (scripts, texts, lua) = server.scripting.sizes();
-    let (libraries, functions_lua) = server.functions.sizes();
+pub(crate) fn info(cx: &Context, memory: &Memory, overhead: &Overhead, out: &mut InfoWriter) {
+    let account = MemoryUsage::of(cx, memory, overhead);
+    let machine = memory.eviction().machine_bytes;
+    let max = cx.config.memory.max_bytes;
+    let garbage = cx.keyspace.garbage_counters();
+    let (scripts, texts, lua) = overhead.scripts;
+    let (libraries, functions_lua) = overhead.functions;
     out.section("Memory")
         .field("used_memory", account.used)
         .field("used_memory_human", human(account.used))
@@ -138,8 +146,8 @@ pub(super) fn info(server: &Server, _: Now, out: &mut InfoWriter) {
         .field("used_memory_lua_human", human(lua as u64))
         .field("used_memory_scripts_eval", texts)
         .field("number_of_cached_scripts", scripts)
-        .field("number_of_functions", server.functions.function_count())
-        .field("number_of_libraries", server.functions.library_count())
+        .field("number_of_functions", overhead.function_count)
+        .field("number_of_libraries", overhead.library_count)
         .field("used_memory_vm_functions", functions_lua)
         .field("used_memory_vm_total", lua + functions_lua)
         .field("used_memory_vm_total_human", human((lua + functions_lua) as u64))
@@ -148,15 +156,15 @@ pub(super) fn info(server: &Server, _: Now, out: &mut InfoWriter) {
         .field("used_memory_scripts_human", human(texts as u64))
         .field("maxmemory", max)
         .field("maxmemory_human", human(max))
-        .field("maxmemory_policy", server.cx.config.memory.policy)
+        .field("maxmemory_policy", cx.config.memory.policy)
         .field("mem_fragmentation_ratio", format_args!("{:.2}", account.fragmentation()))
         .field("mem_fragmentation_bytes", account.fragmentation_bytes())
-        .field("mem_not_counted_for_evict", server.not_counted_bytes())
+        .field("mem_not_counted_for_evict", overhead.not_counted)
         .field("mem_replication_backlog", account.backlog)
         .field("mem_total_replication_buffers", account.backlog + account.replicas)
         .field("mem_clients_slaves", account.replicas)
         .field("mem_clients_normal", account.clients)
-        .field("mem_cluster_links", server.cluster.bus.stats().buffered_bytes)
+        .field("mem_cluster_links", overhead.cluster_links)
         .field("mem_aof_buffer", account.log)
         .field("mem_allocator", "mimalloc")
         .field("active_defrag_running", 0)
@@ -164,13 +172,21 @@ pub(super) fn info(server: &Server, _: Now, out: &mut InfoWriter) {
         .field("lazyfreed_objects", garbage.freed());
 }
 
-fn memory(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+pub(crate) fn memory(
+    cx: &mut Context,
+    memory: &Memory,
+    overhead: &Overhead,
+    c: &mut Session,
+    now: Now,
+    argv: &[&[u8]],
+    out: &mut Writer<'_>,
+) -> Done {
     match argv[1].to_ascii_lowercase().as_slice() {
-        b"usage" => return usage(s, c, now, argv, out),
-        b"stats" => stats(s, out),
-        b"doctor" => out.verbatim("txt", doctor(&MemoryUsage::of(s))),
+        b"usage" => return usage(cx, c, now, argv, out),
+        b"stats" => stats(cx, memory, overhead, out),
+        b"doctor" => out.verbatim("txt", doctor(&MemoryUsage::of(cx, memory, overhead))),
         b"malloc-stats" => {
-            let account = MemoryUsage::of(s);
+            let account = MemoryUsage::of(cx, memory, overhead);
             let text = format!(
                 "mimalloc\nallocated bytes: {}\nallocated at the start: {}\npeak of allocated bytes: {}\nresident bytes: {}\n",
                 account.used, account.startup, account.peak, account.resident
@@ -178,7 +194,7 @@ fn memory(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut W
             out.verbatim("txt", text);
         }
         b"purge" => {
-            s.cx.actions.push(Action::PurgeMemory);
+            cx.actions.push(Action::PurgeMemory);
             out.ok();
         }
         b"help" => help::write(out, "memory", SUBCOMMANDS),
@@ -187,7 +203,7 @@ fn memory(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut W
     Ok(())
 }
 
-fn usage(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+fn usage(cx: &Context, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let mut samples = SAMPLES;
     for pair in argv[3..].chunks(2) {
         let &[name, count] = pair else { return Err(CommandError::Syntax) };
@@ -201,7 +217,7 @@ fn usage(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Wr
             Err(_) => return Err(CommandError::Syntax),
         };
     }
-    let entry = s.cx.keyspace.entry(c.db, argv[2]).filter(|entry| !entry.is_expired(now.wall.as_millis()));
+    let entry = cx.keyspace.entry(c.db, argv[2]).filter(|entry| !entry.is_expired(now.wall.as_millis()));
     match entry {
         Some(entry) => out.integer(footprint::of_entry(entry, samples) as i64),
         None => out.null(),
@@ -209,11 +225,11 @@ fn usage(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Wr
     Ok(())
 }
 
-fn stats(s: &Server, out: &mut Writer<'_>) {
-    let account = MemoryUsage::of(s);
+fn stats(cx: &Context, memory: &Memory, overhead: &Overhead, out: &mut Writer<'_>) {
+    let account = MemoryUsage::of(cx, memory, overhead);
     let per_key = account.used.saturating_sub(account.startup) / account.keys.max(1);
-    let (_, texts, lua) = s.scripting.sizes();
-    let (_, functions_lua) = s.functions.sizes();
+    let (_, texts, lua) = overhead.scripts;
+    let (_, functions_lua) = overhead.functions;
     let counts = [
         ("peak.allocated", account.peak),
         ("total.allocated", account.used),
@@ -221,7 +237,7 @@ fn stats(s: &Server, out: &mut Writer<'_>) {
         ("replication.backlog", account.backlog),
         ("clients.slaves", account.replicas),
         ("clients.normal", account.clients),
-        ("cluster.links", s.cluster.bus.stats().buffered_bytes as u64),
+        ("cluster.links", overhead.cluster_links),
         ("aof.buffer", account.log),
         ("lua.caches", (lua + texts) as u64),
         ("functions.caches", functions_lua as u64),
@@ -331,11 +347,10 @@ const SUBCOMMANDS: &[Command] = &[
 ];
 
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const MEMORY: Command =
     Command::new("memory", AtLeast(2), READONLY, "Reports memory usage.")
         .docs(DocGroup::Server, "4.0.0", "Depends on the subcommand.")
-        .subcommands(SUBCOMMANDS).run(memory),
-];
+        .subcommands(SUBCOMMANDS);
 
 #[cfg(test)]
 mod tests {

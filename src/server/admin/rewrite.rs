@@ -5,8 +5,9 @@ use super::config::ConfigApplier;
 use crate::commands::CommandError;
 use crate::config::server::rewrite::quote_argument;
 use crate::config::server::{Reader, ServerConfig};
+use crate::server::Level;
+use crate::server::context::Context;
 use crate::server::replication::Role;
-use crate::server::{Level, Server};
 use crate::session::acl::Acl;
 use std::borrow::Cow;
 
@@ -23,72 +24,72 @@ fn acl_texts(config: &ServerConfig) -> Result<(String, String), String> {
     Ok((acl.text(), plain))
 }
 
-impl Server {
-    /// The effective configuration: `replicaof` reflects the current role, which can change at run time.
-    pub(crate) fn effective_config(&self) -> Cow<'_, ServerConfig> {
-        let replicaof = match &self.replication.role {
-            Role::Master => None,
-            Role::Replica(upstream) => Some(&upstream.master),
-            Role::Awaiting => return Cow::Borrowed(&self.cx.config),
-        };
-        if self.cx.config.replicaof.as_ref() == replicaof {
-            return Cow::Borrowed(&self.cx.config);
-        }
-        Cow::Owned(ServerConfig { replicaof: replicaof.cloned(), ..self.cx.config.clone() })
+/// The effective configuration: `replicaof` reflects the current role, which can change at run time.
+pub(crate) fn effective_config<'a>(cx: &'a Context, role: &Role) -> Cow<'a, ServerConfig> {
+    let replicaof = match role {
+        Role::Master => None,
+        Role::Replica(upstream) => Some(&upstream.master),
+        Role::Awaiting => return Cow::Borrowed(&cx.config),
+    };
+    if cx.config.replicaof.as_ref() == replicaof {
+        return Cow::Borrowed(&cx.config);
     }
+    Cow::Owned(ServerConfig { replicaof: replicaof.cloned(), ..cx.config.clone() })
+}
 
-    fn rewritten_text(&self, text: &str, read: &Reader<'_>) -> Result<String, String> {
-        let config = self.effective_config();
-        // Use the effective password, wherever it was set.
-        let mut from_file = ServerConfig::said_by(text, read);
-        from_file.requirepass.clone_from(&config.requirepass);
-        from_file.compatibility = config.compatibility;
-        if config.environment.has_users() {
-            from_file.users.clone_from(&config.users);
-        }
-        let acl = &self.cx.hub.auth.acl;
-        let effective_acl = acl.text();
-        let users: Option<Vec<String>> = match acl_texts(&from_file) {
-            _ if config.aclfile.is_some() => None,
-            Ok((text, _)) if text == effective_acl => None,
-            _ if config.environment.has_users() => {
-                return Err(
-                    "the users have changed, but VEDETTE_SERVER_USER would replace them at the next start; \
+fn rewritten_text(cx: &Context, role: &Role, text: &str, read: &Reader<'_>) -> Result<String, String> {
+    let config = effective_config(cx, role);
+    // Use the effective password, wherever it was set.
+    let mut from_file = ServerConfig::said_by(text, read);
+    from_file.requirepass.clone_from(&config.requirepass);
+    from_file.compatibility = config.compatibility;
+    if config.environment.has_users() {
+        from_file.users.clone_from(&config.users);
+    }
+    let acl = &cx.hub.auth.acl;
+    let effective_acl = acl.text();
+    let users: Option<Vec<String>> = match acl_texts(&from_file) {
+        _ if config.aclfile.is_some() => None,
+        Ok((text, _)) if text == effective_acl => None,
+        _ if config.environment.has_users() => {
+            return Err(
+                "the users have changed, but VEDETTE_SERVER_USER would replace them at the next start; \
                             change that variable, or use an aclfile"
-                        .to_owned(),
-                );
-            }
-            known => {
-                let plain = known.map_or_else(|_| String::new(), |(_, plain)| plain);
-                let lines = effective_acl.lines().filter(|line| !plain.lines().any(|known| known == *line));
-                Some(
-                    lines
-                        .map(|line| line.split(' ').map(quote_argument).collect::<Vec<_>>().join(" "))
-                        .collect(),
-                )
-            }
-        };
-        let new = config.rewrite(text, read, users.as_deref())?;
-        // Check the result, because a user from an included file would now be defined twice.
-        match acl_texts(&ServerConfig::said_by(&new, read)) {
-            Err(reason) if users.is_some() => Err(format!("{reason}; keep users in one file")),
-            _ => Ok(new),
+                    .to_owned(),
+            );
         }
+        known => {
+            let plain = known.map_or_else(|_| String::new(), |(_, plain)| plain);
+            let lines = effective_acl.lines().filter(|line| !plain.lines().any(|known| known == *line));
+            Some(
+                lines.map(|line| line.split(' ').map(quote_argument).collect::<Vec<_>>().join(" ")).collect(),
+            )
+        }
+    };
+    let new = config.rewrite(text, read, users.as_deref())?;
+    // Check the result, because a user from an included file would now be defined twice.
+    match acl_texts(&ServerConfig::said_by(&new, read)) {
+        Err(reason) if users.is_some() => Err(format!("{reason}; keep users in one file")),
+        _ => Ok(new),
     }
+}
 
-    pub(super) fn rewrite_config(&mut self, applier: &dyn ConfigApplier) -> Result<(), CommandError> {
-        let edited = applier.edit_file(&|text: &str, read: &Reader<'_>| self.rewritten_text(text, read));
-        match edited {
-            Ok(()) => {
-                self.cx.log(Level::Info, "CONFIG REWRITE: the configuration file was updated");
-                let replicaof = self.effective_config().replicaof.clone();
-                self.cx.actions.push(crate::server::Action::RoleConfigured(replicaof));
-                Ok(())
-            }
-            Err(reason) => {
-                self.cx.log(Level::Warning, format!("CONFIG REWRITE failed: {reason}"));
-                Err(CommandError::Text(format!("ERR Rewriting config file: {reason}")))
-            }
+pub(crate) fn rewrite_config(
+    cx: &mut Context,
+    role: &Role,
+    applier: &dyn ConfigApplier,
+) -> Result<(), CommandError> {
+    let edited = applier.edit_file(&|text: &str, read: &Reader<'_>| rewritten_text(cx, role, text, read));
+    match edited {
+        Ok(()) => {
+            cx.log(Level::Info, "CONFIG REWRITE: the configuration file was updated");
+            let replicaof = effective_config(cx, role).replicaof.clone();
+            cx.actions.push(crate::server::Action::RoleConfigured(replicaof));
+            Ok(())
+        }
+        Err(reason) => {
+            cx.log(Level::Warning, format!("CONFIG REWRITE failed: {reason}"));
+            Err(CommandError::Text(format!("ERR Rewriting config file: {reason}")))
         }
     }
 }

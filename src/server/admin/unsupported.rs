@@ -1,17 +1,13 @@
 //! MODULE, which replies as Redis does with no modules loaded, and LOLWUT. The subcommands of MODULE have rows so
 //! that existing ACL rules parse.
 
-use super::super::Server;
 use crate::commands::CommandError;
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::server::ServerRow;
-use crate::session::Session;
-use crate::stdx::time::Now;
 
 type Done = Result<(), CommandError>;
 
-fn module(_: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+pub(crate) fn module(argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     match argv[1].to_ascii_lowercase().as_slice() {
         b"list" => out.array(0),
         b"help" => help::write(out, "module", MODULE_SUBCOMMANDS),
@@ -20,10 +16,9 @@ fn module(_: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Wri
     Ok(())
 }
 
-fn lolwut(server: &mut Server, _: &mut Session, _: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
+pub(crate) fn lolwut(version: &str, out: &mut Writer<'_>) -> Done {
     // A watchtower. Clients look for the version line below it.
     let tower = "    |>\n    |\n   _|_\n  |o o|\n  |___|\n  |   |\n__|___|__\n";
-    let version = server.cx.config.compatibility.redis_version();
     out.verbatim("txt", format!("{tower}Redis ver. {version}\n"));
     Ok(())
 }
@@ -49,11 +44,12 @@ const MODULE_SUBCOMMANDS: &[Command] = &[
 ];
 
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const MODULE: Command =
     Command::new("module", AtLeast(2), LOADING | STALE, "Modules are not supported.")
         .docs(DocGroup::Server, "4.0.0", "Depends on the subcommand.")
-        .subcommands(MODULE_SUBCOMMANDS).run(module),
+        .subcommands(MODULE_SUBCOMMANDS);
+
+#[rustfmt::skip]
+pub(crate) const LOLWUT: Command =
     Command::new("lolwut", AtLeast(1), READONLY | FAST, "Shows art and the version.")
-        .docs(DocGroup::Server, "5.0.0", "").args("[VERSION=version:int]")
-        .run(lolwut),
-];
+        .docs(DocGroup::Server, "5.0.0", "").args("[VERSION=version:int]");

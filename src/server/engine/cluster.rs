@@ -195,8 +195,8 @@ impl Server {
     }
 
     pub(crate) fn cluster_report(&self) -> ServerReport {
-        let used_bytes = self.used_bytes().saturating_sub(self.not_counted_bytes());
-        self.cluster.report(&self.cx, &self.replication, used_bytes, self.memory.eviction.startup_bytes)
+        let used_bytes = self.memory.used_bytes(&self.cx).saturating_sub(self.not_counted_bytes());
+        self.cluster.report(&self.cx, &self.replication, used_bytes, self.memory.eviction().startup_bytes)
     }
 
     /// The ID under which the slot map lists this server. `None` outside cluster mode.
@@ -224,7 +224,7 @@ impl Server {
     pub(crate) fn is_bus_request(&self, session: &Session, name: &str, argv: &[&[u8]]) -> bool { self.cluster.is_bus_request(&self.cx, session, name, argv) }
     pub(crate) fn fail_moves(&mut self, event: &str) { self.cluster.fail_moves(&mut self.cx, event) }
     pub(crate) fn observe_effect(&mut self, argv: &[&[u8]]) { self.cluster.observe_effect(&mut self.cx, argv) }
-    pub(crate) fn import_suspends_eviction(&self, now: Instant) -> bool { self.cluster.import_suspends_eviction(now, self.is_freeing()) }
+    pub(crate) fn import_suspends_eviction(&self, now: Instant) -> bool { self.cluster.import_suspends_eviction(now, self.cx.keyspace.is_freeing()) }
 }
 
 fn cluster(

@@ -4,26 +4,21 @@ use crate::commands::{self, notify::Notify};
 use crate::resp::command::Command;
 use crate::server::metrics::{commandlog, latency_command, monitor, slowlog};
 use crate::server::shared::table::{Run, Table};
-use crate::server::{ServerRow, admin, blocking, pipeline};
+use crate::server::{ServerRow, blocking};
 use crate::session;
 
 /// The rows of all server-level commands, in the order of the COMMAND reply.
 static SERVER_ROWS: &[&[ServerRow]] = &[
-    pipeline::transaction::ROWS,
+    super::transaction::ROWS,
     super::blocking::ROWS,
     super::scripts::ROWS,
     super::scripts::FUNCTION_ROWS,
     super::moves::MIGRATE_ROWS,
     super::persistence::REWRITE_ROWS,
     super::persistence::WAIT_ROWS,
-    admin::info::ROWS,
-    admin::config::ROWS,
-    admin::command::ROWS,
-    admin::time::ROWS,
-    admin::debug::ROWS,
-    admin::memory::ROWS,
+    super::admin::ROWS,
     super::cluster::ROWS,
-    admin::unsupported::ROWS,
+    super::admin::UNSUPPORTED_ROWS,
     SLOWLOG_ROWS,
     COMMANDLOG_ROWS,
     LATENCY_ROWS,

@@ -1,14 +1,20 @@
 //! The engine owns the components, runs commands, and passes each component's results to the others. No other
 //! folder names [`Server`] or imports this one.
 
+pub(super) mod admin;
+mod admit;
 mod apply;
 pub(super) mod blocking;
 pub(super) mod cluster;
 pub(super) mod commands;
 mod connections;
 pub(super) mod durability;
+mod execute;
+mod info;
+mod memory;
 pub(super) mod moves;
 pub(super) mod persistence;
+mod propagate;
 mod replay;
 pub(super) mod replication;
 mod roles;
@@ -17,6 +23,7 @@ pub(super) mod scripts;
 pub(super) mod shutdown;
 mod startup;
 pub(super) mod supervision;
+pub(super) mod transaction;
 
 use crate::commands::Effects;
 use crate::config::server::oom::OomConfig;
@@ -108,7 +115,7 @@ impl Server {
         let earlier = std::mem::take(&mut self.blocking.stirred) || self.scripting.is_busy();
         earlier
             || !self.cx.actions.is_empty()
-            || self.is_evicting()
+            || self.memory.is_evicting()
             || self.may_end_write_hold()
             || self.cluster.moves.needs_tick()
     }

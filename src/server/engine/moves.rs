@@ -114,13 +114,14 @@ impl Server {
 
     /// `buffer_bytes`: the import's own buffers, which the cluster cannot report during a step.
     fn import_memory(&self, buffer_bytes: usize) -> ImportMemory {
-        let used = self.used_bytes();
+        let used = self.memory.used_bytes(&self.cx);
         ImportMemory {
             used,
             counted: used.saturating_sub(self.not_counted_bytes() + buffer_bytes as u64),
             maxmemory: self.cx.config.memory.max_bytes,
-            machine: self.memory.eviction.machine_bytes,
-            holds_deleted_keys: self.is_freeing() || self.cx.keyspace.snapshot_holds_removed_keys(),
+            machine: self.memory.machine_bytes(),
+            holds_deleted_keys: self.cx.keyspace.is_freeing()
+                || self.cx.keyspace.snapshot_holds_removed_keys(),
         }
     }
 

@@ -14,7 +14,7 @@ impl Server {
         }
         [
             Some(self.next_cron),
-            self.expiry_wakeup(),
+            self.memory.expiry_wakeup(),
             self.blocking.next_deadline(),
             self.cx.hub.pause.as_ref().map(|pause| pause.until),
             self.replication.next_wakeup(),
@@ -23,7 +23,7 @@ impl Server {
             self.persistence.snapshot.next_wakeup(now.mono),
             self.verify_wakeup(now.mono),
             self.persistence.aof.waits.next_deadline(),
-            self.eviction_wakeup(now.mono),
+            self.memory.eviction_wakeup(&self.cx, now.mono),
             self.cluster.moves.next_wakeup(now.mono),
         ]
         .into_iter()
@@ -60,10 +60,12 @@ impl Server {
         self.tick_verify(now);
         self.tick_moves(now);
         self.end_log_waits(now);
-        if self.is_evicting() {
+        if self.memory.is_evicting() {
             self.evict(now);
         }
-        self.continue_expiry(now);
+        if self.memory.expiry_wakeup().is_some_and(|at| now.mono >= at) {
+            self.expire_actively(now);
+        }
         if now.mono >= self.next_cron {
             self.next_cron = now.mono + Duration::from_millis(u64::from(1000 / self.cx.config.hz.max(1)));
             self.cron(now);
@@ -78,7 +80,7 @@ impl Server {
         self.count_replica_bytes();
         self.cx.metrics.stats.sample(now.mono);
         self.cx.hub.limit_tracking(1000);
-        self.note_memory_peak();
+        self.memory.note_peak(&mut self.cx);
         self.evict_clients(None);
         let began = self.cx.recorder().start_latency_timer();
         self.evict(now);

@@ -56,7 +56,7 @@ impl Server {
             cx,
         };
         server.cx.keyspace.set_clock((now.wall.as_millis() / 1000) as u32);
-        server.memory_config_changed();
+        server.memory.config_changed(&mut server.cx);
         server
     }
 
@@ -90,6 +90,14 @@ impl Server {
             databases: self.cx.keyspace.layout(),
             accepts_newer_versions: self.cx.config.rdb_version_check_relaxed,
         }
+    }
+
+    /// Applies the `rename-command` directives in order. Call it once, before serving clients.
+    pub fn rename_commands(&mut self) -> Result<(), String> {
+        for (old, new) in &self.cx.config.stock.renames {
+            self.renames.add(&self.cx.table, old, new).map_err(|why| format!("rename-command: {why}"))?;
+        }
+        Ok(())
     }
 
     /// Sets the ports and the process ID that INFO reports.

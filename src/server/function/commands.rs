@@ -33,7 +33,7 @@ impl Server {
         let refusal = self.disk_write_refusal().or_else(|| self.refuse_write(now));
         match refusal {
             Some(refusal) => Err(refusal),
-            None if grows && self.is_out_of_memory() => {
+            None if grows && self.memory.is_out_of_memory(&self.cx.config) => {
                 Err("OOM command not allowed when used memory > 'maxmemory'.".into())
             }
             None => Ok(()),

@@ -1,35 +1,26 @@
 //! Enforces `maxmemory-clients`. It runs before each request and before keys are evicted, so that a client that
 //! uses too much memory loses its connection instead of costing other clients their keys.
 
-use crate::server::{Level, Server};
-use crate::session::Session;
+use crate::server::Level;
+use crate::server::context::Context;
+use crate::session::{Session, SessionId};
 
 /// As in Redis. A lower limit would close even the connection that tries to raise it.
 const LIMIT_BYTES_MIN: u64 = 128 << 10;
 
-impl Server {
-    /// Closes the clients that use the most memory if the limit is exceeded. `running` is the session whose
-    /// requests are being run, with the size of the buffers that its connection has not reported yet.
-    #[inline]
-    pub(crate) fn evict_clients(&mut self, running: Option<(&mut Session, usize)>) {
-        match self.cx.config.clients_bytes_max() {
-            0 => {}
-            limit => self.evict_clients_above(limit.max(LIMIT_BYTES_MIN), running),
-        }
-    }
-
-    fn evict_clients_above(&mut self, limit: u64, running: Option<(&mut Session, usize)>) {
-        // Closing these connections would interrupt a failover, a slot move or cluster pub/sub.
-        let is_internal = |id| {
-            self.replication.supervision.supervisors.contains(&id)
-                || self.cluster.bus.is_link(id)
-                || self.cluster.moves.is_import_session(id)
-        };
-        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        for peer in self.cx.hub.enforce_memory_limit(limit, running, is_internal) {
-            self.cx.metrics.stats.evicted_clients += 1;
-            self.cx
-                .log(Level::Warning, format!("closed {peer}: total client memory exceeds maxmemory-clients"));
-        }
+/// Closes the clients that use the most memory if the limit is exceeded. `running` is the session whose
+/// requests are being run, with the size of the buffers that its connection has not reported yet.
+pub(crate) fn evict(
+    cx: &mut Context,
+    running: Option<(&mut Session, usize)>,
+    is_exempt: impl Fn(SessionId) -> bool,
+) {
+    let limit = match cx.config.clients_bytes_max() {
+        0 => return,
+        limit => usize::try_from(limit.max(LIMIT_BYTES_MIN)).unwrap_or(usize::MAX),
+    };
+    for peer in cx.hub.enforce_memory_limit(limit, running, is_exempt) {
+        cx.metrics.stats.evicted_clients += 1;
+        cx.log(Level::Warning, format!("closed {peer}: total client memory exceeds maxmemory-clients"));
     }
 }

@@ -5,15 +5,18 @@
 //! gets OOM only when nothing can be evicted. A master without a write lease does not evict, nor does a
 //! replica that ignores `maxmemory`. Slices are measured in keys, so no clock is read.
 
+use super::Memory;
 use crate::commands::CommandError;
+use crate::config::server::ServerConfig;
 use crate::config::server::memory::MemoryConfig;
-use crate::server::{Action, Level, Server};
+use crate::server::context::Context;
+use crate::server::{Action, Level};
 use crate::stdx::time::{Duration, Instant, Now};
 use crate::store::access::{Lfu, Tracking};
 use crate::store::eviction::{Policy, Pool};
 use crate::store::stream_idempotence::IdempotenceSettings;
 use crate::store::stream_node::NodeLimits;
-use crate::store::{Lazy, Limits};
+use crate::store::{Lazy, Limits, SmallBytes};
 
 /// Evictions per slice for each step of tenacity. At Redis's default of 10, a slice takes about 0.5 ms.
 const KEYS_PER_STEP: usize = 20;
@@ -90,7 +93,7 @@ pub(crate) fn policy_of(config: &MemoryConfig) -> Policy {
 }
 
 /// Maximum number of keys evicted per slice.
-fn slice_keys(tenacity: u32) -> usize {
+pub(crate) fn slice_keys(tenacity: u32) -> usize {
     match tenacity {
         0..=10 => KEYS_PER_STEP * tenacity as usize,
         11..=99 => (KEYS_PER_STEP as f64 * 10.0 * 1.15f64.powi(tenacity as i32 - 10)) as usize,
@@ -98,174 +101,115 @@ fn slice_keys(tenacity: u32) -> usize {
     }
 }
 
-impl Server {
+/// Why an eviction slice ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SliceEnd {
+    /// Usage is within the limit, or this server may not evict now.
+    Done,
+    Unfinished,
+    NoVictim,
+}
+
+impl Memory {
     /// Sets the allocation meter and the machine's total memory. Called once at startup.
     pub fn set_meter(&mut self, meter: Meter, machine_bytes: u64) {
-        self.memory.eviction.meter = Some(meter);
-        self.memory.eviction.startup_bytes = (meter.used)();
-        self.memory.eviction.machine_bytes = machine_bytes;
+        self.eviction.meter = Some(meter);
+        self.eviction.startup_bytes = (meter.used)();
+        self.eviction.machine_bytes = machine_bytes;
     }
 
     /// Allocated bytes, or the resident size if there is no meter.
-    pub(crate) fn used_bytes(&self) -> u64 {
-        self.memory.eviction.meter.map_or(self.cx.metrics.stats.resident_bytes, |meter| (meter.used)())
+    pub(crate) fn used_bytes(&self, cx: &Context) -> u64 {
+        self.eviction.meter.map_or(cx.metrics.stats.resident_bytes, |meter| (meter.used)())
     }
 
-    pub(crate) fn note_memory_peak(&mut self) {
-        let used = self.used_bytes();
+    pub(crate) fn note_peak(&mut self, cx: &mut Context) {
+        let used = self.used_bytes(cx);
         // Usage may have risen and fallen between two samples.
-        let peak = self.memory.eviction.meter.map_or(used, |meter| (meter.peak)().max(used));
-        self.memory.eviction.peak_bytes = self.memory.eviction.peak_bytes.max(peak);
-        let high = self.memory.eviction.high_bytes.max(peak);
+        let peak = self.eviction.meter.map_or(used, |meter| (meter.peak)().max(used));
+        self.eviction.peak_bytes = self.eviction.peak_bytes.max(peak);
+        let high = self.eviction.high_bytes.max(peak);
         // Small values are freed by the threads that held them, and the allocator keeps their pages until a
         // purge. The cost of a purge grows with the memory still in use, so require a proportional gain.
         let should_purge = high - used >= PURGE_BYTES_MIN.max(used / 8);
-        self.memory.eviction.high_bytes = if should_purge { used } else { high };
+        self.eviction.high_bytes = if should_purge { used } else { high };
         if should_purge {
-            self.cx.actions.push(Action::PurgeMemory);
+            cx.actions.push(Action::PurgeMemory);
         }
     }
 
-    /// Bytes buffered for replicas and the disk. They are excluded from the limit, because evicting would
-    /// only grow them.
-    pub(crate) fn not_counted_bytes(&self) -> u64 {
-        let replication = &self.replication;
-        let waiting = replication.replicas.attached().map(|replica| replica.waiting_bytes()).max();
-        let stream = waiting.unwrap_or(0).max(replication.stream.transit_bytes());
-        // Snapshot buffers: serialized data, the part being compressed, and data not yet sent to replicas.
-        let snapshots = self.cx.keyspace.snapshot_bytes()
-            + self.verify_result_bytes()
-            + self.persistence.snapshot.ahead_bytes()
-            + replication.image_transit.bytes();
-        self.persistence.aof.waiting_bytes() + (stream + snapshots + self.cluster.moves.buffer_bytes()) as u64
+    /// The next key to evict under the configured policy.
+    pub(crate) fn choose_victim(&mut self, cx: &mut Context, now: Now) -> Option<(usize, SmallBytes)> {
+        let (policy, samples) = (policy_of(&cx.config.memory), cx.config.memory.samples as usize);
+        cx.keyspace.choose_victim(policy, samples, now.wall.as_millis(), &mut self.eviction.pool, &mut cx.rng)
     }
 
-    /// Whether usage exceeds `maxmemory`.
-    fn exceeds_maxmemory(&self) -> bool {
-        let max = self.cx.config.memory.max_bytes;
-        if max == 0 {
-            return false;
+    /// Removes a key, and returns the name of the command that propagates the removal.
+    pub(crate) fn evict(&mut self, cx: &mut Context, db: usize, key: &[u8]) -> Option<&'static [u8]> {
+        let value = cx.keyspace.remove(db, key)?;
+        self.eviction.evicted_keys += 1;
+        if !cx.config.memory.lazy.eviction {
+            return Some(b"DEL");
         }
-        let used = self.used_bytes();
-        used > max
-            && used.saturating_sub(self.not_counted_bytes() + self.cx.hub.evicted_client_bytes() as u64) > max
+        cx.keyspace.discard_value(value);
+        Some(b"UNLINK")
     }
 
-    /// Evicts keys until usage is within the limit or the slice is used up. Cheap when already within the
-    /// limit.
-    pub(crate) fn evict(&mut self, now: Now) {
-        self.evict_slice(now);
-        self.memory.eviction.update_exceeded_time(now.mono);
-    }
-
-    fn evict_slice(&mut self, now: Now) {
-        self.memory.eviction.is_running = false;
-        if !self.exceeds_maxmemory() || !self.may_evict(now) {
-            self.memory.eviction.is_out_of_memory = false;
-            return;
+    #[inline]
+    pub(crate) fn end_slice(&mut self, cx: &mut Context, now: Instant, end: SliceEnd) {
+        // Memory awaiting a lazy free still counts as used, so wait for the free before refusing commands.
+        let is_stuck = end == SliceEnd::NoVictim && !cx.keyspace.is_freeing();
+        self.eviction.is_out_of_memory = is_stuck;
+        self.eviction.is_running = end != SliceEnd::Done && !is_stuck;
+        if is_stuck {
+            self.log_out_of_memory(cx);
         }
-        let policy = policy_of(&self.cx.config.memory);
-        let (samples, lazy) = (self.cx.config.memory.samples as usize, self.cx.config.memory.lazy.eviction);
-        for _ in 0..slice_keys(self.cx.config.memory.eviction_tenacity) {
-            let mut pool = std::mem::take(&mut self.memory.eviction.pool);
-            let victim = self.cx.keyspace.choose_victim(
-                policy,
-                samples,
-                now.wall.as_millis(),
-                &mut pool,
-                &mut self.cx.rng,
-            );
-            self.memory.eviction.pool = pool;
-            let Some((db, key)) = victim else {
-                // Memory awaiting a lazy free still counts as used, so wait for the free to finish before
-                // refusing commands.
-                self.memory.eviction.is_running = self.is_freeing();
-                self.memory.eviction.is_out_of_memory = !self.memory.eviction.is_running;
-                self.log_out_of_memory();
-                return;
-            };
-            if let Some(value) = self.cx.keyspace.remove(db, &key) {
-                if lazy {
-                    self.cx.keyspace.discard_value(value);
-                } else {
-                    drop(value);
-                }
-                self.memory.eviction.evicted_keys += 1;
-                let command: &[u8] = if lazy { b"UNLINK" } else { b"DEL" };
-                self.feed(db, &[command, &key]);
-                self.touch(db, &key);
-                self.notify(crate::config::server::notify::EVICTED, "evicted", db, &key);
-            }
-            if self.is_freeing() {
-                // The amount reclaimed is known only after the lazy free completes.
-                break;
-            }
-            if !self.exceeds_maxmemory() {
-                self.memory.eviction.is_out_of_memory = false;
-                return;
-            }
-        }
-        self.memory.eviction.is_running = true;
-        self.memory.eviction.is_out_of_memory = false;
+        self.eviction.update_exceeded_time(now);
     }
 
-    pub(crate) fn is_freeing(&self) -> bool {
-        self.cx.keyspace.has_garbage() || self.cx.keyspace.garbage_counters().pending() > 0
-    }
-
-    fn may_evict(&self, now: Now) -> bool {
-        // A suspended script's writes are not yet propagated, so an eviction would be propagated ahead of
-        // them.
-        if self.persistence.loading || self.cx.hub.pause.is_some() || self.scripting.is_busy() {
-            return false;
-        }
-        match self.replication.is_replica() {
-            true => !self.cx.config.memory.replica_ignores_max,
-            false => self.cx.gate.is_vouched(now.mono) && !self.import_suspends_eviction(now.mono),
-        }
-    }
-
-    fn log_out_of_memory(&mut self) {
-        if self.memory.eviction.is_out_of_memory
-            && !std::mem::replace(&mut self.memory.eviction.oom_logged, true)
-        {
+    #[cold]
+    fn log_out_of_memory(&mut self, cx: &mut Context) {
+        if !std::mem::replace(&mut self.eviction.oom_logged, true) {
             let text = format!(
                 "used memory exceeds maxmemory ({} bytes) and maxmemory-policy {} can evict no key: \
                  commands that need memory are refused; raise maxmemory, choose a policy that evicts, or \
                  delete keys",
-                self.cx.config.memory.max_bytes, self.cx.config.memory.policy
+                cx.config.memory.max_bytes, cx.config.memory.policy
             );
-            self.cx.log(Level::Warning, text);
+            cx.log(Level::Warning, text);
         }
     }
 
     /// The OOM error for commands that need memory, if it applies.
     pub(crate) fn refuse_for_memory(&self) -> Option<CommandError> {
-        self.memory
-            .eviction
+        self.eviction
             .is_out_of_memory
             .then(|| "OOM command not allowed when used memory > 'maxmemory'.".into())
     }
 
-    /// Whether another eviction slice is due.
-    pub(crate) fn is_evicting(&self) -> bool {
-        self.memory.eviction.is_running
+    pub(crate) fn is_out_of_memory(&self, config: &ServerConfig) -> bool {
+        config.memory.max_bytes > 0 && self.eviction.is_out_of_memory
     }
 
-    pub(crate) fn eviction_wakeup(&self, now: Instant) -> Option<Instant> {
+    /// Whether another eviction slice is due.
+    pub(crate) fn is_evicting(&self) -> bool {
+        self.eviction.is_running
+    }
+
+    pub(crate) fn eviction_wakeup(&self, cx: &Context, now: Instant) -> Option<Instant> {
         // While a lazy free is in progress, only poll for its completion.
-        let pause = if self.is_freeing() { FREEING_PERIOD } else { Duration::ZERO };
+        let pause = if cx.keyspace.is_freeing() { FREEING_PERIOD } else { Duration::ZERO };
         self.is_evicting().then(|| now + pause)
     }
 
-    /// Updates the components that keep copies of the memory settings.
-    pub(crate) fn memory_config_changed(&mut self) {
-        let config = &self.cx.config.memory;
+    /// Updates the keyspace's copies of the memory settings.
+    pub(crate) fn config_changed(&mut self, cx: &mut Context) {
+        let config = &cx.config.memory;
         let lfu = Lfu { log_factor: config.lfu_log_factor, decay_minutes: config.lfu_decay_minutes };
         let tracking = if policy_of(config).is_lfu() { Tracking::Frequency(lfu) } else { Tracking::Recency };
         let small = |limit: u64| u32::try_from(limit).unwrap_or(u32::MAX);
         let encodings = &config.encodings;
-        self.cx.keyspace.set_limits(Limits {
+        cx.keyspace.set_limits(Limits {
             hash_entries: small(encodings.hash_entries),
             hash_bytes: small(encodings.hash_bytes),
             set_ints: small(encodings.set_ints),
@@ -286,19 +230,19 @@ impl Server {
             .unwrap_or(IdempotenceSettings::DEFAULT),
         });
         let lazy = &config.lazy;
-        self.cx.keyspace.lazy = Lazy {
+        cx.keyspace.lazy = Lazy {
             deleted: lazy.user_del,
             replaced: lazy.server_del,
             expired: lazy.expire,
             flushed: lazy.user_flush,
             resynced: lazy.replica_flush,
         };
-        if self.cx.keyspace.tracking() != tracking {
-            self.cx.keyspace.track(tracking);
+        if cx.keyspace.tracking() != tracking {
+            cx.keyspace.track(tracking);
         }
-        self.cx.keyspace.tells_uses = policy_of(config).is_by_use();
-        self.memory.eviction.pool.forget();
-        self.memory.eviction.oom_logged = false;
+        cx.keyspace.tells_uses = policy_of(config).is_by_use();
+        self.eviction.pool.forget();
+        self.eviction.oom_logged = false;
     }
 }
 
@@ -311,6 +255,21 @@ mod tests {
         assert_eq!([0, 1, 10].map(slice_keys), [0, 20, 200]);
         assert!(slice_keys(50) > 10_000 && slice_keys(99) > slice_keys(98));
         assert_eq!(slice_keys(100), usize::MAX);
+    }
+
+    #[test]
+    fn commands_are_refused_only_when_no_key_can_be_evicted() {
+        let (mut memory, mut cx) = (Memory::default(), Context::for_test());
+        let now = cx.started;
+        cx.config.memory.policy = "allkeys-random";
+        cx.keyspace.insert(0, b"key", crate::store::Value::Str(crate::store::Str::new(b"v")), None);
+        let (db, key) = memory.choose_victim(&mut cx, now).unwrap();
+        assert_eq!(memory.evict(&mut cx, db, &key), Some(b"DEL".as_slice()));
+        memory.end_slice(&mut cx, now.mono, SliceEnd::Unfinished);
+        assert!(memory.is_evicting() && memory.refuse_for_memory().is_none());
+        assert!(memory.choose_victim(&mut cx, now).is_none());
+        memory.end_slice(&mut cx, now.mono, SliceEnd::NoVictim);
+        assert!(!memory.is_evicting() && memory.refuse_for_memory().is_some());
     }
 
     #[test]

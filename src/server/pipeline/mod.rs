@@ -1,9 +1,9 @@
-//! The path of a command: admission, execution, propagation and notification.
+//! The rules and state on the path of a command, which the engine runs: admission, transactions, propagation and
+//! notification.
 
 pub mod admit;
 pub mod capture;
-pub mod execute;
-mod notify;
+pub(crate) mod notify;
 pub(crate) mod packed_args;
 pub mod permissions;
 pub(crate) mod prefetch;
@@ -11,3 +11,6 @@ pub mod propagate;
 pub mod renames;
 pub(crate) mod route;
 pub mod transaction;
+
+#[doc(hidden)]
+pub use crate::server::compat::in_pipeline::*;

@@ -3,7 +3,7 @@
 
 use crate::resp::Batch;
 use crate::resp::peek::first_args;
-use crate::server::Server;
+use crate::server::context::Context;
 use crate::session::SessionId;
 use crate::store::AHEAD_MAX;
 
@@ -18,32 +18,30 @@ fn prefetches_own_keys(name: &[u8]) -> bool {
     name.eq_ignore_ascii_case(b"mset") || name.eq_ignore_ascii_case(b"mget")
 }
 
-impl Server {
-    /// Call before each request of a batch. Every `AHEAD_MAX` requests, it prefetches for the next ones.
-    #[inline]
-    pub(crate) fn prefetch_batch(&self, db: usize, batch: &Batch, next: usize, buffer: &[u8]) {
-        let left = batch.len() - next;
-        if next.is_multiple_of(AHEAD_MAX) && left >= PIPELINE_MIN {
-            let word = |request, word| batch.word(next + request, word, buffer);
-            self.cx.keyspace.look_ahead(db, left.min(AHEAD_MAX), word);
-        }
+/// Call before each request of a batch. Every `AHEAD_MAX` requests, it prefetches for the next ones.
+#[inline]
+pub(crate) fn prefetch_batch(cx: &Context, db: usize, batch: &Batch, next: usize, buffer: &[u8]) {
+    let left = batch.len() - next;
+    if next.is_multiple_of(AHEAD_MAX) && left >= PIPELINE_MIN {
+        let word = |request, word| batch.word(next + request, word, buffer);
+        cx.keyspace.look_ahead(db, left.min(AHEAD_MAX), word);
     }
+}
 
-    /// Prefetches the memory that the first request in each of `inputs` is likely to need. The inputs may be
-    /// arbitrary bytes. All are assumed to use the database of session `first`.
-    pub fn look_ahead(&self, first: SessionId, inputs: &[&[u8]]) {
-        let Some(session) = self.cx.hub.session(first) else { return };
-        let mut requests = [[None; PREFETCH_ARGS]; AHEAD_MAX];
-        let mut count = 0;
-        for input in inputs.iter().take(AHEAD_MAX) {
-            let mut words = first_args(input);
-            if words.next().is_some_and(|name| !prefetches_own_keys(name)) {
-                for (place, word) in requests[count][1..].iter_mut().zip(words) {
-                    *place = Some(word);
-                }
-                count += 1;
+/// Prefetches the memory that the first request in each of `inputs` is likely to need. The inputs may be
+/// arbitrary bytes. All are assumed to use the database of session `first`.
+pub(crate) fn look_ahead(cx: &Context, first: SessionId, inputs: &[&[u8]]) {
+    let Some(session) = cx.hub.session(first) else { return };
+    let mut requests = [[None; PREFETCH_ARGS]; AHEAD_MAX];
+    let mut count = 0;
+    for input in inputs.iter().take(AHEAD_MAX) {
+        let mut words = first_args(input);
+        if words.next().is_some_and(|name| !prefetches_own_keys(name)) {
+            for (place, word) in requests[count][1..].iter_mut().zip(words) {
+                *place = Some(word);
             }
+            count += 1;
         }
-        self.cx.keyspace.look_ahead(session.db, count, |request, word| *requests.get(request)?.get(word)?);
     }
+    cx.keyspace.look_ahead(session.db, count, |request, word| *requests.get(request)?.get(word)?);
 }

@@ -1,7 +1,6 @@
 //! `rename-command`: aliases that clients and scripts use instead of a command's original name. The original
 //! name is restored before admission, so ACL rules, replicas and the AOF never see an alias.
 
-use crate::server::Server;
 use crate::server::shared::table::Table;
 use std::collections::BTreeMap;
 
@@ -18,7 +17,7 @@ impl Renames {
     }
 
     /// An empty new name disables the command.
-    fn add(&mut self, table: &Table, old: &str, new: &str) -> Result<(), String> {
+    pub(crate) fn add(&mut self, table: &Table, old: &str, new: &str) -> Result<(), String> {
         let own = self.resolve(table, old.as_bytes()).ok_or_else(|| format!("unknown command '{old}'"))?;
         if !new.is_empty() {
             if self.resolve(table, new.as_bytes()).is_some() {
@@ -43,23 +42,13 @@ impl Renames {
         }
         true
     }
-}
 
-impl Server {
     /// Resolves a client-facing name to the original name of a command or subcommand (`config|get`).
-    pub(crate) fn original_command_name(&self, given: &str) -> Option<String> {
+    pub(crate) fn original_name(&self, table: &Table, given: &str) -> Option<String> {
         let (container, form) =
             given.split_once('|').map_or((given, None), |(name, form)| (name, Some(form)));
-        let own = self.renames.resolve(&self.cx.table, container.as_bytes())?;
+        let own = self.resolve(table, container.as_bytes())?;
         Some(form.map_or_else(|| own.to_owned(), |form| format!("{own}|{form}")))
-    }
-
-    /// Applies the `rename-command` directives in order. Call it once, before serving clients.
-    pub fn rename_commands(&mut self) -> Result<(), String> {
-        for (old, new) in &self.cx.config.stock.renames {
-            self.renames.add(&self.cx.table, old, new).map_err(|why| format!("rename-command: {why}"))?;
-        }
-        Ok(())
     }
 }
 

@@ -49,7 +49,7 @@ impl Server {
                 return Some(refusal);
             }
         }
-        if flags.allow_oom || flags.no_writes { None } else { self.refuse_for_memory() }
+        if flags.allow_oom || flags.no_writes { None } else { self.memory.refuse_for_memory() }
     }
 
     /// Runs one command for a script and appends its reply to `reply`. An error means that the command was

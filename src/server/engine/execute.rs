@@ -1,11 +1,13 @@
 //! The hot path: a batch of requests of one session, run in one call under the engine's lock.
 
-use super::admit::{Rejection, unknown};
-use super::route::is_routing_error;
 use crate::commands::{CommandContext, CommandError};
 use crate::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, WRITE};
 use crate::resp::{Batch, Writer};
 use crate::server::metrics::calls::Call;
+use crate::server::pipeline::admit::{Rejection, unknown};
+use crate::server::pipeline::prefetch;
+use crate::server::pipeline::route::is_routing_error;
+use crate::server::pipeline::transaction::bypasses_queue;
 use crate::server::shared::table::{CommandId, Run};
 use crate::server::{Action, Level, Server};
 use crate::session::open_batch::BatchNumber;
@@ -163,10 +165,20 @@ impl Server {
         Turn { executed, stop, gated, authenticated }
     }
 
+    /// Prefetches the memory that the first request in each of `inputs` is likely to need.
+    pub fn look_ahead(&self, first: SessionId, inputs: &[&[u8]]) {
+        prefetch::look_ahead(&self.cx, first, inputs);
+    }
+
+    #[inline]
+    pub(crate) fn prefetch_batch(&self, db: usize, batch: &Batch, next: usize, buffer: &[u8]) {
+        prefetch::prefetch_batch(&self.cx, db, batch, next, buffer);
+    }
+
     /// Caps a reply at half of the machine's memory even without a configured limit, because a tiny request
     /// can ask for any number of random members.
     fn reply_bytes_max(&self, class: Class) -> usize {
-        let half = match self.memory.eviction.machine_bytes {
+        let half = match self.memory.machine_bytes() {
             0 => usize::MAX,
             bytes => usize::try_from(bytes / 2).unwrap_or(usize::MAX),
         };
@@ -183,9 +195,10 @@ impl Server {
         out: &mut Writer<'_>,
     ) -> RequestOutcome {
         let spec = self.cx.table.entry(id).spec;
-        if session.multi.is_some() && !super::transaction::bypasses_queue(spec.name) {
+        if session.multi.is_some() && !bypasses_queue(spec.name) {
             // The command statistics count it when `EXEC` runs it.
-            self.queue(session, id, argv, out);
+            let flags = self.flags_of_request(&spec, argv);
+            self.transactions.queue(&self.cx, session, id, flags, argv, out);
             return RequestOutcome::Queued;
         }
         if self.cx.hub.pause.is_some() {
@@ -337,7 +350,7 @@ impl Server {
         let is_exec = argv[0].eq_ignore_ascii_case(b"exec");
         if session.multi.is_some() {
             if is_exec {
-                self.forget_transaction(session.id);
+                self.transactions.forget(session.id);
                 session.multi = None;
                 session.watching = 0;
             } else {
@@ -377,7 +390,7 @@ impl Server {
             self.keep_final_pause(now);
             self.reconnect_if_link_killed(now);
         } else if argv[0].eq_ignore_ascii_case(b"reset") {
-            self.forget_transaction(session.id);
+            self.transactions.forget(session.id);
             session.multi = None;
             session.watching = 0;
             self.cx.metrics.stop_monitoring(session.id);

@@ -1,0 +1,134 @@
+//! The administrative commands, and the configuration changes that reach several components.
+
+use crate::commands::CommandError;
+use crate::config::server::ServerConfig;
+use crate::resp::Writer;
+use crate::resp::command::prelude::help;
+use crate::server::admin::config::{self, ConfigApplier};
+use crate::server::admin::{command, debug, info, memory, rewrite, time, unsupported};
+use crate::server::{NewSecrets, Server, ServerRow};
+use crate::session::Session;
+use crate::session::client::unknown_subcommand;
+use crate::stdx::time::Now;
+use std::sync::Arc;
+
+type Done = Result<(), CommandError>;
+
+pub(crate) const ROWS: &[ServerRow] = &[
+    info::INFO.run(super::info::info),
+    config::CONFIG.run(Server::config_command),
+    command::COMMAND.run(|s, _, _, argv, out| command::command(&s.cx.table, &s.renames, argv, out)),
+    time::TIME.run(|s, _, now, _, out| time::time(s.cx.wall_micros(now), out)),
+    debug::DEBUG.run(Server::debug_command),
+    memory::MEMORY.run(|s, session, now, argv, out| {
+        let overhead = s.overhead();
+        memory::memory(&mut s.cx, &s.memory, &overhead, session, now, argv, out)
+    }),
+];
+
+pub(crate) const UNSUPPORTED_ROWS: &[ServerRow] = &[
+    unsupported::MODULE.run(|_, _, _, argv, out| unsupported::module(argv, out)),
+    unsupported::LOLWUT
+        .run(|s, _, _, _, out| unsupported::lolwut(s.cx.config.compatibility.redis_version(), out)),
+];
+
+impl Server {
+    fn config_command(&mut self, _: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+        let applier = self.config_applier.as_deref();
+        match argv[1].to_ascii_lowercase().as_slice() {
+            b"get" => {
+                config::get(&rewrite::effective_config(&self.cx, &self.replication.role), &argv[2..], out)
+            }
+            b"set" if argv.len() % 2 == 1 => return Err(CommandError::Syntax),
+            b"set" => {
+                let (is_replica, needs_aof) = (self.replication.is_replica(), self.syncs_every_write());
+                let next = config::prepare(&mut self.cx, applier, is_replica, needs_aof, &argv[2..])?;
+                self.apply_config(now, next);
+                out.ok();
+            }
+            b"resetstat" => {
+                self.count_replica_bytes();
+                self.cx.metrics.stats.reset();
+                self.cx.metrics.drop_histograms();
+                self.memory.reset_stats();
+                self.cx.keyspace.garbage_counters().reset_freed();
+                out.ok();
+            }
+            b"rewrite" => {
+                let applier = applier.filter(|_| self.cx.config.file.is_some());
+                let applier = applier.ok_or("ERR The server is running without a config file")?;
+                rewrite::rewrite_config(&mut self.cx, &self.replication.role, applier)?;
+                out.ok();
+            }
+            b"help" => help::write(out, "config", config::SUBCOMMANDS),
+            _ => return Err(unknown_subcommand("config", argv).into()),
+        }
+        Ok(())
+    }
+
+    /// Sets the `ConfigApplier`. Without one, a configuration change affects only the server core.
+    pub fn set_surroundings(&mut self, applier: Arc<dyn ConfigApplier>) {
+        self.config_applier = Some(applier);
+    }
+
+    pub(crate) fn apply_secrets(&mut self, now: Now, secrets: NewSecrets) {
+        let mut next = self.cx.config.clone();
+        if secrets.requirepass.is_some() {
+            next.requirepass = secrets.requirepass;
+        }
+        if secrets.masterauth.is_some() {
+            next.masterauth = secrets.masterauth;
+        }
+        if let Some(passwords) = secrets.requirepass_extra {
+            self.cx.hub.auth.set_extra_passwords(&passwords);
+            next.requirepass_extra = passwords;
+        }
+        self.apply_config(now, next);
+    }
+
+    /// Installs a configuration and updates the components that keep copies of its values.
+    fn apply_config(&mut self, now: Now, next: ServerConfig) {
+        let old = config::install(&mut self.cx, next);
+        let config = &self.cx.config;
+        self.replication.config_changed(config);
+        // Only while the port serves both transports: with separate ports, as in Redis, the master's address
+        // has to change too.
+        if config.tls.allow_plaintext && config.tls_replication != old.tls_replication {
+            self.reconnect_to_master(now, "tls-replication has changed");
+            self.cluster.bus.reconnect();
+        }
+        self.cx.metrics.trim_command_logs(&self.cx.config);
+        self.log_switched(now);
+        self.memory.config_changed(&mut self.cx);
+        self.evict(now);
+    }
+
+    fn debug_command(
+        &mut self,
+        session: &mut Session,
+        now: Now,
+        argv: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) -> Done {
+        match debug::debug(&mut self.cx, session, now, self.propagation.in_exec, argv, out)? {
+            None => return Ok(()),
+            Some(debug::Request::HoldMove(point)) => self.cluster.moves.set_hold_point(point)?,
+            Some(debug::Request::ActiveExpiry(is_on)) => self.memory.set_active_expiry(is_on),
+            Some(debug::Request::Reload) => self.reload(now)?,
+        }
+        out.ok();
+        Ok(())
+    }
+
+    fn reload(&mut self, now: Now) -> Done {
+        if self.persistence.snapshot.is_walking() || self.cx.keyspace.is_snapshot_running() {
+            return Err("ERR a snapshot is being written, try again when it is done".into());
+        }
+        let mut fresh = debug::reloaded(&mut self.cx)?;
+        self.fail_moves("ran DEBUG RELOAD");
+        fresh.inherit_slot_copy(&mut self.cx.keyspace);
+        let old = std::mem::replace(&mut self.cx.keyspace, fresh);
+        self.cx.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
+        Ok(())
+    }
+}

@@ -1,0 +1,152 @@
+//! The order of the admission checks. The first failing check determines the error.
+
+use super::Server;
+use crate::commands::CommandError;
+use crate::resp::spec::{ALLOW_BUSY, LOADING, NO_AUTH, WRITE};
+use crate::server::pipeline::admit::{self, Candidate, Origin, Rejection, Verdict, refuse_if, refuse_with};
+use crate::server::replication::READ_ONLY;
+use crate::server::shared::table::CommandId;
+use crate::server::supervised::commands::is_map_command;
+use crate::session::Session;
+use crate::stdx::time::Now;
+
+impl Server {
+    /// Returns the ID of a client's command, or the error that rejects it. Queueing in MULTI happens afterwards.
+    pub(crate) fn admit(
+        &mut self,
+        now: Now,
+        session: &mut Session,
+        argv: &[&[u8]],
+    ) -> Result<CommandId, Rejection> {
+        let id = self.cx.table.find(argv[0]).ok_or_else(|| admit::unknown(argv))?;
+        self.cx.table.takes(id, argv).map_err(|error| admit::lookup_error(&mut self.cx, error, id, argv))?;
+        // Set even if the command is rejected, because ACL LOG reports it.
+        session.last_command = self.cx.table.name_of(self.cx.table.slot(id, argv));
+        if let Err(refusal) = self.check_admission(Origin::Client, now, session, id, argv) {
+            if !matches!(refusal, Rejection::Held) {
+                self.cx.metrics.stats.calls[self.cx.table.slot(id, argv)].rejected += 1;
+                self.cluster.holds.forget(session.id);
+            }
+            return Err(refusal);
+        }
+        Ok(id)
+    }
+
+    /// Runs the admission checks in the same order as Redis, which checks permissions first for a client, and
+    /// last for EXEC and scripts. Inlining removes the checks of the other origins from each caller.
+    #[inline(always)]
+    pub(crate) fn check_admission(
+        &mut self,
+        origin: Origin,
+        now: Now,
+        session: &mut Session,
+        id: CommandId,
+        argv: &[&[u8]],
+    ) -> Result<(), Rejection> {
+        let entry = self.cx.table.entry(id);
+        let mut candidate = Candidate {
+            origin,
+            command: entry.command,
+            name: entry.spec.name,
+            argv,
+            flags: entry.spec.flags,
+        };
+        let is_client = matches!(origin, Origin::Client);
+        if is_client && session.multi.is_some() && candidate.name == "exec" {
+            // One queued command that may run beside a busy script does not admit the whole transaction.
+            candidate.flags |= self.transactions.flags(session.id) & !ALLOW_BUSY;
+        }
+        let candidate = &candidate;
+        // A script that has written must be allowed to finish, or it would not be atomic.
+        let (may_refuse_write, is_replayed) = match origin {
+            Origin::Script(script) => (!script.is_replayed && !script.has_written, script.is_replayed),
+            _ => (true, false),
+        };
+
+        if is_client {
+            if session.authenticated && !entry.spec.has(NO_AUTH) {
+                admit::check_permissions(&mut self.cx, now, session, candidate)?;
+            }
+            if self.cx.config.memory.max_bytes > 0 {
+                self.evict(now);
+            }
+            refuse_if(!session.authenticated && !candidate.has(NO_AUTH), "NOAUTH Authentication required.")?;
+            if self.cx.config.cluster.enabled {
+                self.route(now, session, id, argv)?;
+            } else if session.follows_redirects {
+                admit::check_redirect(&self.replication, session, candidate)?;
+            }
+            self.check_not_busy(session, candidate)?;
+        }
+        if let Origin::Script(script) = origin {
+            admit::check_script_may_call(&self.replication, script, candidate)?;
+        }
+        if !is_client && may_refuse_write {
+            refuse_if(candidate.has(WRITE) && self.replication.is_replica(), READ_ONLY)?;
+        }
+        if !matches!(origin, Origin::Exec) && may_refuse_write {
+            self.check_persistence(candidate)?;
+            self.check_writable(now, candidate)?;
+            if is_client {
+                admit::check_not_stale(&self.replication, candidate)?;
+                refuse_with(self.refuse_unsafe_read(now, session, id, argv))?;
+            }
+            admit::check_memory(&self.cx, &self.memory, session, candidate)?;
+        }
+        if is_client {
+            admit::check_subscribe_mode(session, candidate)?;
+        } else if !is_replayed {
+            admit::check_permissions(&mut self.cx, now, session, candidate)?;
+        }
+        // Current servers accept BLOCK in a script and return at once.
+        if matches!(origin, Origin::Script(_)) && !self.cx.config.compatibility.has_latest_forms() {
+            admit::check_does_not_block(candidate)?;
+        }
+        if matches!(origin, Origin::Exec) && self.cx.config.cluster.enabled {
+            self.check_cluster_rules(id, argv)?;
+        }
+        Ok(())
+    }
+
+    /// Rejects requests while the data set is loading or a long script is running.
+    #[inline]
+    fn check_not_busy(&self, session: &Session, candidate: &Candidate<'_>) -> Verdict {
+        let Candidate { command, name, argv, flags, .. } = *candidate;
+        if !self.scripting.is_busy() {
+            let is_refused = self.persistence.loading
+                && !candidate.has(LOADING)
+                && !(name == "vedette" && is_map_command(argv));
+            return refuse_if(is_refused, "LOADING Redis is loading the dataset in memory");
+        }
+        let is_allowed = self.is_supervision_command(session, name, argv)
+            || admit::is_allowed_while_busy(command, flags, argv);
+        if is_allowed { Ok(()) } else { Err(self.busy_error()) }
+    }
+
+    /// Also rejects a client's PING, as in Redis, so that sentinels notice that this master cannot write and
+    /// replace it.
+    #[inline]
+    fn check_persistence(&self, candidate: &Candidate<'_>) -> Verdict {
+        let is_probe = matches!(candidate.origin, Origin::Client) && candidate.name == "ping";
+        if candidate.has(WRITE) || is_probe { refuse_with(self.disk_write_refusal()) } else { Ok(()) }
+    }
+
+    /// Checks the role, the write lease and the replica count, in that order.
+    #[inline]
+    fn check_writable(&self, now: Now, candidate: &Candidate<'_>) -> Verdict {
+        if candidate.has(WRITE) { refuse_with(self.refuse_write(now)) } else { Ok(()) }
+    }
+
+    /// The MISCONF error for writes while persistence is failing.
+    pub(crate) fn disk_write_refusal(&self) -> Option<CommandError> {
+        if !self.replication.is_replica()
+            && let Some(refusal) = self.persistence.aof.refuse_write()
+        {
+            return Some(refusal);
+        }
+        let failing = self.persistence.snapshot.failing && self.cx.config.stop_writes_on_bgsave_error;
+        (failing && !self.cx.config.save.is_empty()).then(|| {
+            "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that may modify the data set are disabled, because this instance is configured to report errors during writes if RDB snapshotting fails (stop-writes-on-bgsave-error option). Please check the Redis logs for details about the RDB error.".into()
+        })
+    }
+}
