@@ -43,7 +43,7 @@ const INNER_LAYERS: &[(&str, &str)] = &[
     ),
     (
         "server",
-        "injected_bugs shared metrics context memory supervised replication persistence durability cluster pipeline blocking migrate script function admin engine",
+        "injected_bugs shared metrics context memory supervised replication supervisor persistence durability cluster pipeline blocking migrate script function admin engine",
     ),
     ("daemon", "process secrets delivery data_client verify drill agent proxy server sentinel"),
 ];

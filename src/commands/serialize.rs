@@ -61,12 +61,14 @@ impl Options {
 fn payload_error(error: &RdbError, payload: &[u8], obeys: bool) -> CommandError {
     const BAD_FOOTER: &str = "ERR DUMP payload version or checksum are wrong";
     match error {
-        _ if error.is_newer_version() && obeys => CommandError::Text(format!("ERR {}", rdb::NEWER_PAYLOAD)),
+        _ if error.is_newer_version() && obeys => {
+            CommandError::Text(rdb::PayloadRefusal::NewerVersion.to_string())
+        }
         _ if error.is_newer_version() || payload.len() < rdb::DUMP_FOOT_BYTES => BAD_FOOTER.into(),
         RdbError::Checksum { .. } => BAD_FOOTER.into(),
         // Redis 7.0 has no reply to match for a payload of a later version.
         _ if error.is_unsupported_type() && (obeys || !rdb::has_portable_version(payload)) => {
-            CommandError::Text(format!("ERR Bad data format: {error}"))
+            CommandError::Text(rdb::PayloadRefusal::UnsupportedType(error.to_string()).to_string())
         }
         _ => "ERR Bad data format".into(),
     }

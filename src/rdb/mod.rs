@@ -41,7 +41,7 @@ pub use functions::{dump_functions, restore_functions};
 pub use load::{LoadOptions, Loaded, load, load_front, restore};
 pub(crate) use load::{restore_with, to_store};
 pub use payload::DUMP_FOOT_BYTES;
-pub(crate) use payload::{NEWER_PAYLOAD, VersionCheck, has_portable_version};
+pub(crate) use payload::{PayloadRefusal, VersionCheck, has_portable_version};
 pub use read::{Entry, Item, Reader};
 pub use value::Decoded;
 pub use write::{PART_BYTES, Part, PartEncoder, Position, RdbWriteOptions, RdbWriter};

@@ -9,8 +9,42 @@ use crc_fast::CrcAlgorithm;
 pub const DUMP_FOOT_BYTES: usize = 10;
 
 /// The error text, after `ERR`, for a newer payload that a relaxed check could not read.
-pub(crate) const NEWER_PAYLOAD: &str =
+pub(super) const NEWER_PAYLOAD: &str =
     "the payload has a newer RDB version than this server reads; upgrade Vedette";
+
+const UNSUPPORTED_TYPE: &str = "Bad data format: ";
+
+/// Why an undamaged payload is refused. A command's result reaches the replica and the AOF loader only as its reply,
+/// so this type both writes and parses that reply.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum PayloadRefusal {
+    #[error("ERR {NEWER_PAYLOAD}")]
+    NewerVersion,
+    /// The text may name the key.
+    #[error("ERR {UNSUPPORTED_TYPE}{0}")]
+    UnsupportedType(String),
+}
+
+impl PayloadRefusal {
+    /// `error` is an error reply without its leading `-`.
+    pub(crate) fn parse(error: &[u8]) -> Option<Self> {
+        let text = String::from_utf8_lossy(error.strip_prefix(b"ERR ")?.trim_ascii_end());
+        match text.strip_prefix(UNSUPPORTED_TYPE) {
+            Some(cause) => Some(Self::UnsupportedType(cause.to_owned())),
+            None => text.starts_with(NEWER_PAYLOAD).then_some(Self::NewerVersion),
+        }
+    }
+
+    pub(crate) fn describe_without_key(self) -> &'static str {
+        match self {
+            Self::NewerVersion => NEWER_PAYLOAD,
+            Self::UnsupportedType(_) => {
+                "the payload holds a module value, a vector set or an array, which this server does not support; \
+                 delete that key on the master"
+            }
+        }
+    }
+}
 
 /// What to do with data whose version is newer than this server knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

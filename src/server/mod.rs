@@ -28,6 +28,7 @@ pub mod replication;
 pub mod script;
 pub mod shared;
 pub mod supervised;
+mod supervisor;
 
 use crate::commands::CommandError;
 use crate::config::Secret;

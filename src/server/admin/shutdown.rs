@@ -13,7 +13,7 @@ use crate::server::cluster::topology::Topology;
 #[doc(hidden)]
 pub use crate::server::compat::in_admin_shutdown::*;
 use crate::server::replication::Role;
-use crate::server::supervised::shutdown_switchover::SwitchoverWait;
+use crate::server::supervisor::SwitchoverWait;
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
 use bytes::Bytes;

@@ -95,7 +95,7 @@ impl Server {
         }
         self.check_identity(&String::from_utf8_lossy(group), group_id.as_ref())?;
         if let Some(map) = map {
-            self.replication.fleets.check_order(now.mono, session.id)?;
+            self.supervisor.admit_map(now.mono, session.id)?;
             if self.cluster.accept_map(&mut self.cx, &self.replication, map)? {
                 self.on_topology_changed(now);
             }

@@ -77,6 +77,7 @@ impl Server {
         self.persistence.aof.waits.forget(id);
         self.cluster.holds.forget(id);
         self.replication.session_closed(id);
+        self.supervisor.session_closed(id);
         self.shutdown.forget(id);
         self.cx.hub.close(id);
     }

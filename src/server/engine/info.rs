@@ -131,7 +131,7 @@ fn persistence(server: &Server, now: Now, out: &mut InfoWriter) {
 }
 
 fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
-    server.replication.info(now, out);
+    server.replication.write_info(now, server.supervisor.fleet(now.mono), out);
     if server.has_pending_replies(now.mono) {
         out.field("vedette_replies_pending", 1);
     }

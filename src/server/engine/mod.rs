@@ -38,6 +38,7 @@ pub struct Server {
     pub(crate) memory: server::memory::Memory,
 
     pub(crate) replication: server::replication::Replicator,
+    pub(crate) supervisor: server::supervisor::Supervisor,
 
     pub(crate) persistence: server::persistence::Persistence,
     pub(crate) commits: server::durability::Commits,

@@ -1,5 +1,326 @@
-//! Connects replication to the other components.
+//! The replication commands, and the steps of replication that involve other components.
 
-pub(crate) const ROWS: &[crate::server::ServerRow] = crate::server::replication::commands::ROWS;
+use super::Server;
+use super::roles::stays_connected;
+use crate::commands::{CommandError, CommandResult};
+use crate::model::GroupId;
+use crate::resp::Writer;
+use crate::resp::spec::{CommandSpec, MAY_REPLICATE, RUNS_SCRIPT, WRITE};
+use crate::server::ServerRow;
+use crate::server::replication::commands::{
+    PSYNC, REPLCONF, REPLICAOF, ROLE, ReplicaOf, Resync, SLAVEOF, SYNC, WAIT,
+};
+use crate::server::replication::divergent::Diverged;
+use crate::server::replication::failover::{FAILOVER, FailoverStep};
+use crate::session::Session;
+use crate::stdx::number::parse_i64;
+use crate::stdx::time::{Instant, Now};
 
-pub(crate) const FAILOVER_ROWS: &[crate::server::ServerRow] = crate::server::replication::failover::ROWS;
+impl Server {
+    pub(crate) fn tick_replication(&mut self, now: Now) {
+        self.advance_full_sync(now);
+        match self.replication.tick_failover(&mut self.cx, now) {
+            FailoverStep::Wait => {}
+            FailoverStep::Follow(target) => self.become_replica(now, target, false),
+            FailoverStep::TimedOut => self.abort_failover("no replica caught up in time"),
+        }
+        let is_held = self.stream_is_held();
+        self.replication.tick(&mut self.cx, now, is_held);
+    }
+
+    fn serve_sync(&mut self, session: &mut Session, now: Now, wanted: Option<(&str, u64)>) -> CommandResult {
+        match self.replication.attach_replica(&mut self.cx, session, now, wanted)? {
+            Resync::Partial => self.repeat_slots_record(),
+            Resync::Full => self.advance_full_sync(now),
+            Resync::WithoutKeys(holds) => {
+                self.replication.serve_keyless_snapshot(
+                    &mut self.cx,
+                    session.id,
+                    holds,
+                    now,
+                    self.functions.texts(),
+                );
+                return Ok(());
+            }
+            Resync::Ignored => return Ok(()),
+        }
+        if self.commits.is_active() {
+            // The request tells the new replica how to acknowledge.
+            self.replication.ask_for_acknowledgements_soon(now.mono);
+        }
+        self.blocking.stirred = true;
+        Ok(())
+    }
+
+    /// Starts, advances and finishes the full sync at the pace of its replicas.
+    fn advance_full_sync(&mut self, now: Now) {
+        // A server that is shutting down could not finish the sync.
+        if !self.replication.take_sync_tick(now) || self.persistence.snapshot.is_ending() {
+            return;
+        }
+        if self.replication.is_full_sync_due(now) {
+            self.interrupt_verify("a full sync interrupted the scan");
+            if self.replication.start_full_sync(&mut self.cx, now, self.functions.texts()) {
+                self.repeat_slots_record();
+            }
+        }
+        self.replication.continue_full_sync(&mut self.cx, now);
+    }
+
+    /// Whether the stream must not grow, because of a FAILOVER or a shutdown in progress.
+    pub(crate) fn stream_is_held(&self) -> bool {
+        self.persistence.snapshot.is_ending()
+            || self.shutdown.is_waiting()
+            || self.replication.failover.is_running()
+    }
+
+    /// For a master without a lease: queues the session if its request may write. Returns whether it has to wait.
+    #[cold]
+    pub(crate) fn hold_write(&mut self, session: &Session, spec: &CommandSpec, argv: &[&[u8]]) -> bool {
+        let holds = !self.replication.write_hold.has_timed_out() && self.may_write_data(session, spec, argv);
+        if holds {
+            self.replication.hold_request(session, spec, true);
+        }
+        holds
+    }
+
+    /// Queues the session of a request that a synchronous master cannot run now.
+    #[cold]
+    pub(crate) fn hold_request_until_retry(&mut self, now: Instant, session: &Session, spec: &CommandSpec) {
+        let lacks_lease = self.replication.lacks_lease(now);
+        self.replication.hold_request(session, spec, lacks_lease);
+    }
+
+    /// PUBLISH is not held: sentinels publish on the connection that also carries the lease.
+    pub(crate) fn may_write_data(&self, session: &Session, spec: &CommandSpec, argv: &[&[u8]]) -> bool {
+        match spec.name {
+            "exec" => self.transactions.flags(session.id) & (WRITE | MAY_REPLICATE) != 0,
+            "function" => argv.get(1).is_some_and(|arg| {
+                ["load", "delete", "flush", "restore"]
+                    .iter()
+                    .any(|name| arg.eq_ignore_ascii_case(name.as_bytes()))
+            }),
+            _ if spec.has(RUNS_SCRIPT) => self.flags_of_request(spec, argv) & MAY_REPLICATE != 0,
+            _ => spec.has(WRITE),
+        }
+    }
+
+    pub(crate) fn may_end_write_hold(&self) -> bool {
+        self.replication.may_end_write_hold(self.blocking.has_ready())
+    }
+
+    pub(crate) fn tick_write_hold(&mut self, now: Instant) {
+        let (awaits_commits, reads_need_lease) = (self.commits.holds_writes(), self.reads_need_lease());
+        self.replication.tick_write_hold(
+            &mut self.cx,
+            now,
+            awaits_commits,
+            reads_need_lease,
+            stays_connected(&self.shutdown, &self.cluster),
+        );
+    }
+
+    pub(crate) fn isolation_error(&self, session: &mut Session) -> CommandError {
+        self.replication.isolation_error(
+            &self.cx.config,
+            session,
+            stays_connected(&self.shutdown, &self.cluster),
+        )
+    }
+
+    pub(crate) fn describe_master_link(&mut self) {
+        self.replication.describe_master_link(&mut self.cx);
+    }
+
+    pub(crate) fn reconnect_if_link_killed(&mut self, now: Now) {
+        self.replication.reconnect_if_link_killed(&mut self.cx, now);
+    }
+
+    pub(crate) fn reconnect_to_master(&mut self, now: Now, reason: &str) {
+        self.replication.reconnect_to_master(&mut self.cx, now, reason);
+    }
+
+    pub(crate) fn pause_stream(&mut self) {
+        self.replication.pause_stream(&self.cx);
+    }
+
+    pub(crate) fn has_deferred_master(&self) -> bool {
+        self.replication.has_deferred_master()
+    }
+
+    pub(crate) fn divergent_kept(&mut self, report: Diverged, result: Result<(), String>) {
+        self.replication.divergent_kept(&mut self.cx, report, result);
+    }
+
+    pub(crate) fn advance_full_sync_when_idle(&mut self, now: Now) -> bool {
+        self.replication.advance_full_sync_when_idle(&mut self.cx, now)
+    }
+
+    pub(crate) fn abort_full_sync(&mut self) {
+        self.replication.abort_full_sync(&mut self.cx);
+    }
+
+    pub(crate) fn is_isolated(&self, now: Instant) -> bool {
+        self.replication.is_isolated(now)
+    }
+
+    pub(crate) fn announce_presence(&mut self) {
+        self.replication.announce_presence(&mut self.cx);
+    }
+
+    pub(crate) fn disconnect_replica_readers(&mut self, now: Now) {
+        self.replication.disconnect_replica_readers(&mut self.cx, now);
+    }
+
+    pub(crate) fn is_misdirected(&self, session: &Session) -> bool {
+        self.replication.is_misdirected(&self.cx.config, session)
+    }
+
+    pub(crate) fn lacks_lease(&self, now: Instant) -> bool {
+        self.replication.lacks_lease(now)
+    }
+
+    pub(crate) fn resume_held_writes(&mut self, then_close: bool) {
+        self.replication.resume_held_writes(&mut self.cx, then_close);
+    }
+
+    pub(crate) fn check_identity(&self, group: &str, group_id: Option<&GroupId>) -> CommandResult {
+        self.supervisor.check_identity(&self.replication, group, group_id)
+    }
+
+    pub(crate) fn retry_state_write(&mut self, now: Now) {
+        self.supervisor.retry_state_write(&mut self.cx, &mut self.replication, now);
+    }
+
+    pub(crate) fn announce_stopping(&mut self) {
+        self.replication.announce_stopping(&mut self.cx);
+    }
+
+    pub(crate) fn push_to_supervisors(&mut self, message: &'static [u8]) {
+        self.replication.push_to_supervisors(&mut self.cx, message);
+    }
+
+    pub(crate) fn is_late_switchover_pause(&self, session: &Session) -> bool {
+        self.replication.is_late_switchover_pause(session)
+    }
+
+    pub(crate) fn may_have_unsent_replies(&self, now: Instant) -> bool {
+        self.replication.may_have_unsent_replies(now)
+    }
+}
+
+fn replconf(
+    server: &mut Server,
+    session: &mut Session,
+    now: Now,
+    argv: &[&[u8]],
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    if let Some(done) = server.import_request(session, now, argv, out) {
+        return done;
+    }
+    if let Some(result) = server.bus_command(session, argv, out) {
+        return result;
+    }
+    let is_acknowledgement = server.replication.replconf(&server.cx, session, now, argv, out)?;
+    if is_acknowledgement {
+        server.update_commits(now);
+        server.replication.end_waits(&mut server.cx, now);
+        server.end_log_waits(now);
+        server.blocking.stirred |= server.replication.failover.is_running();
+    }
+    Ok(())
+}
+
+/// PSYNC replid offset: partial or full resynchronization. The reply goes through the outbox, so that it
+/// stays ordered with the stream.
+fn psync(
+    server: &mut Server,
+    session: &mut Session,
+    now: Now,
+    argv: &[&[u8]],
+    _: &mut Writer<'_>,
+) -> CommandResult {
+    let replid = String::from_utf8_lossy(argv[1]);
+    if argv.get(3).is_some_and(|word| word.eq_ignore_ascii_case(b"failover")) {
+        server.replication.accept_failover(&mut server.cx, &replid)?;
+        server.become_master();
+    }
+    let wanted = parse_i64(argv[2]).ok_or(CommandError::NotInteger)?;
+    server.serve_sync(session, now, Some((&replid, u64::try_from(wanted).unwrap_or(0))))
+}
+
+/// SYNC, the predecessor of PSYNC. `redis-cli --rdb` still uses it.
+fn sync(
+    server: &mut Server,
+    session: &mut Session,
+    now: Now,
+    _: &[&[u8]],
+    _: &mut Writer<'_>,
+) -> CommandResult {
+    server.serve_sync(session, now, None)
+}
+
+fn role(server: &mut Server, _: &mut Session, _: Now, _: &[&[u8]], out: &mut Writer<'_>) -> CommandResult {
+    server.replication.write_role(out);
+    Ok(())
+}
+
+fn replicaof(
+    server: &mut Server,
+    _: &mut Session,
+    now: Now,
+    argv: &[&[u8]],
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    match server.replication.replicaof(&mut server.cx, argv, out)? {
+        ReplicaOf::NoOne => server.promote(now),
+        ReplicaOf::NewMaster if server.propagation.in_exec && server.replication.is_master() => {}
+        ReplicaOf::NewMaster => server.follow_deferred_master(now),
+        ReplicaOf::Unchanged => {}
+    }
+    Ok(())
+}
+
+fn wait(
+    server: &mut Server,
+    session: &mut Session,
+    now: Now,
+    argv: &[&[u8]],
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    if server.predates_demotion(session) {
+        out.integer(0);
+        return Ok(());
+    }
+    server.replication.wait(&mut server.cx, session, now, argv, server.propagation.in_exec, out)
+}
+
+fn failover(
+    server: &mut Server,
+    _: &mut Session,
+    now: Now,
+    argv: &[&[u8]],
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let should_abort = server.replication.failover_command(&mut server.cx, now, argv)?;
+    if should_abort {
+        server.abort_failover("aborted by FAILOVER ABORT");
+    } else {
+        server.blocking.stirred = true;
+    }
+    out.ok();
+    Ok(())
+}
+
+pub(crate) const ROWS: &[ServerRow] = &[
+    REPLCONF.run(replconf),
+    PSYNC.run(psync),
+    SYNC.run(sync),
+    REPLICAOF.run(replicaof),
+    SLAVEOF.run(replicaof),
+    ROLE.run(role),
+    WAIT.run(wait),
+];
+
+pub(crate) const FAILOVER_ROWS: &[ServerRow] = &[FAILOVER.run(failover)];

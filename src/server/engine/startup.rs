@@ -31,6 +31,7 @@ impl Server {
             memory: Default::default(),
 
             replication,
+            supervisor: Default::default(),
 
             persistence: crate::server::persistence::Persistence::new(now),
             commits: durability::Commits::new(seed),

@@ -3,16 +3,17 @@
 use super::handshake::{CLUSTER_NODE_CAPABILITY, RDB_VERSION_CAPABILITY};
 use super::replica::{Phase, WithoutKeys};
 use super::stream::Resume;
-use super::{Role, Settings};
+use super::{Replicator, Role, Settings};
 use crate::commands::CommandError;
 use crate::model::{Address, ReplId};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 #[doc(hidden)]
 pub use crate::server::compat::in_replication_commands::*;
+use crate::server::context::Context;
 use crate::server::shared::master::master_host;
 use crate::server::supervised::{AssignedRole, GroupIdentity};
-use crate::server::{Action, Level, Server, ServerRow};
+use crate::server::{Action, Level};
 use crate::session::{Class, Session};
 use crate::stdx::number::parse_i64;
 use crate::stdx::split_args::split_words;
@@ -21,43 +22,27 @@ use bytes::Bytes;
 
 type Done = Result<(), CommandError>;
 
-fn text(word: &[u8]) -> String {
-    String::from_utf8_lossy(word).into_owned()
+const NO_MASTER_LINK: &str = "NOMASTERLINK Can't SYNC while not connected with my master";
+
+/// The role change that a REPLICAOF asks for.
+pub(crate) enum ReplicaOf {
+    NoOne,
+    Unchanged,
+    /// See [`Replicator::take_deferred_master`].
+    NewMaster,
 }
 
-/// `REPLCONF vedette-group <name> [vedette-group-id <id>] [vedette-run-id <id>]`: answers with this server's group.
-fn exchange_groups(
-    server: &mut Server,
-    session: &Session,
-    now: Now,
-    argv: &[&[u8]],
-    out: &mut Writer<'_>,
-) -> Done {
-    let option = |name: &[u8]| {
-        let pair = argv[1..].chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name));
-        pair.map(|pair| text(pair[1]))
-    };
-    let theirs = GroupIdentity::parse(&text(argv[2]), option(b"vedette-group-id").as_deref())
-        .ok_or("ERR REPLCONF vedette-group takes a group name, and vedette-group-id 32 hex digits")?;
-    let own = server.replication.supervision.identity();
-    let replica =
-        server.replication.replicas.entry(session.id, &session.outbox, peer_address(session), now.mono);
-    let has_same_name = own.as_ref().is_some_and(|own| own.name == theirs.name);
-    // Remembered even if it conflicts, so that a PSYNC on this connection is refused too.
-    replica.group = Some(theirs);
-    replica.is_self = option(b"vedette-run-id").is_some_and(|id| id == server.cx.run_id.as_str());
-    if let Err(refusal) = replica.check_group(own.as_ref()) {
-        let address = replica.address.clone();
-        if has_same_name && address.port != 0 {
-            server.replication.replicas.note_other_group_id(address, now.mono);
-        }
-        return Err(refusal);
-    }
-    match own {
-        Some(own) => out.simple(&own.to_reply()),
-        None => out.ok(),
-    }
-    Ok(())
+/// What an accepted SYNC or PSYNC gets.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Resync {
+    Partial,
+    Full,
+    WithoutKeys(WithoutKeys),
+    Ignored,
+}
+
+fn text(word: &[u8]) -> String {
+    String::from_utf8_lossy(word).into_owned()
 }
 
 /// A replica's address until it announces one. The port is 0, as in Redis, so that sentinels do not discover a
@@ -66,244 +51,241 @@ fn peer_address(session: &Session) -> Address {
     Address::new(session.peer.ip().to_canonical().to_string(), 0)
 }
 
-/// REPLCONF: replica options and acknowledgements. Acknowledgements get no reply.
-fn replconf(
-    server: &mut Server,
-    session: &mut Session,
-    now: Now,
-    argv: &[&[u8]],
-    out: &mut Writer<'_>,
-) -> Done {
-    if let Some(done) = server.import_request(session, now, argv, out) {
-        return done;
-    }
-    if let Some(result) = server.bus_command(session, argv, out) {
-        return result;
-    }
-    if argv.len().is_multiple_of(2) {
-        return Err(CommandError::Syntax);
-    }
-    if argv.get(1).is_some_and(|option| option.eq_ignore_ascii_case(b"vedette-group")) {
-        return exchange_groups(server, session, now, argv, out);
-    }
-    let own_epoch = server.replication.supervision.epoch;
-    for pair in argv[1..].chunks_exact(2) {
-        let (option, value) = (pair[0].to_ascii_lowercase(), pair[1]);
-        match option.as_slice() {
-            b"ack" => {
-                let offset = parse_i64(value).and_then(|offset| u64::try_from(offset).ok()).unwrap_or(0);
-                let replication = &mut server.replication;
-                let limit = replication.settings.limit;
-                replication.replicas.acknowledge(
-                    session.id,
-                    now.mono,
-                    offset,
-                    &replication.freshness,
-                    &limit,
-                );
-                if let [fack, synced] = argv.get(3..5).unwrap_or_default()
-                    && fack.eq_ignore_ascii_case(b"fack")
-                    && let Some(synced) = parse_i64(synced).and_then(|synced| u64::try_from(synced).ok())
-                {
-                    replication.replicas.synced(session.id, synced);
-                }
-                replication.refresh_gate();
-                if server.cx.gate.is_vouched(now.mono) {
-                    replication.replicas.confirm_under_lease(session.id);
-                }
-                server.update_commits(now);
-                server.end_waits(now);
-                server.end_log_waits(now);
-                server.blocking.stirred |= server.replication.failover.is_running();
-                return Ok(());
+impl Replicator {
+    /// `REPLCONF vedette-group <name> [vedette-group-id <id>] [vedette-run-id <id>]`: answers with this server's group.
+    fn exchange_groups(
+        &mut self,
+        cx: &Context,
+        session: &Session,
+        now: Now,
+        argv: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) -> Done {
+        let option = |name: &[u8]| {
+            let pair = argv[1..].chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name));
+            pair.map(|pair| text(pair[1]))
+        };
+        let theirs = GroupIdentity::parse(&text(argv[2]), option(b"vedette-group-id").as_deref())
+            .ok_or("ERR REPLCONF vedette-group takes a group name, and vedette-group-id 32 hex digits")?;
+        let own = self.supervision.identity();
+        let replica = self.replicas.entry(session.id, &session.outbox, peer_address(session), now.mono);
+        let has_same_name = own.as_ref().is_some_and(|own| own.name == theirs.name);
+        // Remembered even if it conflicts, so that a PSYNC on this connection is refused too.
+        replica.group = Some(theirs);
+        replica.is_self = option(b"vedette-run-id").is_some_and(|id| id == cx.run_id.as_str());
+        if let Err(refusal) = replica.check_group(own.as_ref()) {
+            let address = replica.address.clone();
+            if has_same_name && address.port != 0 {
+                self.replicas.note_other_group_id(address, now.mono);
             }
-            b"getack" => return Ok(()),
-            _ => {}
+            return Err(refusal);
         }
-        let replica =
-            server.replication.replicas.entry(session.id, &session.outbox, peer_address(session), now.mono);
-        match option.as_slice() {
-            b"listening-port" => {
-                let port = parse_i64(value).and_then(|port| u16::try_from(port).ok());
-                replica.address.port = port.ok_or(CommandError::NotInteger)?;
-            }
-            b"ip-address" => {
-                // The value is shown in the replica's line of INFO.
-                if !Address::is_valid_host(&text(value)) {
-                    return Err("ERR REPLCONF ip-address is not a valid IP address or host name".into());
+        match own {
+            Some(own) => out.simple(&own.to_reply()),
+            None => out.ok(),
+        }
+        Ok(())
+    }
+
+    /// REPLCONF: replica options and acknowledgements. Acknowledgements get no reply. Returns whether it was one.
+    pub(crate) fn replconf(
+        &mut self,
+        cx: &Context,
+        session: &Session,
+        now: Now,
+        argv: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) -> Result<bool, CommandError> {
+        if argv.len().is_multiple_of(2) {
+            return Err(CommandError::Syntax);
+        }
+        if argv.get(1).is_some_and(|option| option.eq_ignore_ascii_case(b"vedette-group")) {
+            return self.exchange_groups(cx, session, now, argv, out).map(|()| false);
+        }
+        let own_epoch = self.supervision.epoch;
+        for pair in argv[1..].chunks_exact(2) {
+            let (option, value) = (pair[0].to_ascii_lowercase(), pair[1]);
+            match option.as_slice() {
+                b"ack" => {
+                    let offset = parse_i64(value).and_then(|offset| u64::try_from(offset).ok()).unwrap_or(0);
+                    let limit = self.settings.limit;
+                    self.replicas.acknowledge(session.id, now.mono, offset, &self.freshness, &limit);
+                    if let [fack, synced] = argv.get(3..5).unwrap_or_default()
+                        && fack.eq_ignore_ascii_case(b"fack")
+                        && let Some(synced) = parse_i64(synced).and_then(|synced| u64::try_from(synced).ok())
+                    {
+                        self.replicas.synced(session.id, synced);
+                    }
+                    self.refresh_gate();
+                    if cx.gate.is_vouched(now.mono) {
+                        self.replicas.confirm_under_lease(session.id);
+                    }
+                    return Ok(true);
                 }
-                replica.address.host = text(value);
+                b"getack" => return Ok(false),
+                _ => {}
             }
-            b"capa" => {
-                replica.takes_eof_mark |= value.eq_ignore_ascii_case(b"eof");
-                replica.takes_new_id |= value.eq_ignore_ascii_case(b"psync2");
-                if let Some(id) = value.strip_prefix(CLUSTER_NODE_CAPABILITY.as_bytes()) {
-                    replica.cluster_node_id = Some(text(id));
+            let replica = self.replicas.entry(session.id, &session.outbox, peer_address(session), now.mono);
+            match option.as_slice() {
+                b"listening-port" => {
+                    let port = parse_i64(value).and_then(|port| u16::try_from(port).ok());
+                    replica.address.port = port.ok_or(CommandError::NotInteger)?;
                 }
-                if let Some(version) = value.strip_prefix(RDB_VERSION_CAPABILITY.as_bytes()) {
-                    replica.rdb_version_max = text(version).parse().ok();
+                b"ip-address" => {
+                    // The value is shown in the replica's line of INFO.
+                    if !Address::is_valid_host(&text(value)) {
+                        return Err("ERR REPLCONF ip-address is not a valid IP address or host name".into());
+                    }
+                    replica.address.host = text(value);
                 }
-            }
-            b"version" => replica.version = text(value),
-            b"vedette-epoch" => {
-                let epoch = parse_i64(value).and_then(|epoch| u64::try_from(epoch).ok());
-                replica.epoch = Some(epoch.ok_or(CommandError::NotInteger)?);
-                out.integer(i64::try_from(own_epoch).unwrap_or(i64::MAX));
-                return Ok(());
-            }
-            b"vedette-awaits" => {
-                // Older versions send no `vedette-group`, and name their group only here.
-                let id = replica.group.take().and_then(|group| group.id);
-                replica.group = Some(GroupIdentity { name: text(value), id });
-                replica.check_group(server.replication.supervision.identity().as_ref())?;
-                if replica.is_self {
-                    return Err("ERR this address leads to the waiting server itself".into());
+                b"capa" => {
+                    replica.takes_eof_mark |= value.eq_ignore_ascii_case(b"eof");
+                    replica.takes_new_id |= value.eq_ignore_ascii_case(b"psync2");
+                    if let Some(id) = value.strip_prefix(CLUSTER_NODE_CAPABILITY.as_bytes()) {
+                        replica.cluster_node_id = Some(text(id));
+                    }
+                    if let Some(version) = value.strip_prefix(RDB_VERSION_CAPABILITY.as_bytes()) {
+                        replica.rdb_version_max = text(version).parse().ok();
+                    }
                 }
-                replica.awaits_role = true;
-            }
-            b"rdb-only" => {
-                replica.reads_image_only = parse_i64(value).ok_or(CommandError::NotInteger)? == 1;
-            }
-            b"rdb-filter-only" => {
-                let filters = split_words(value).ok_or("ERR Missing rdb-filter-only values")?;
-                if let Some(other) = filters.iter().find(|word| !word.eq_ignore_ascii_case(b"functions")) {
-                    let other = text(other);
+                b"version" => replica.version = text(value),
+                b"vedette-epoch" => {
+                    let epoch = parse_i64(value).and_then(|epoch| u64::try_from(epoch).ok());
+                    replica.epoch = Some(epoch.ok_or(CommandError::NotInteger)?);
+                    out.integer(i64::try_from(own_epoch).unwrap_or(i64::MAX));
+                    return Ok(false);
+                }
+                b"vedette-awaits" => {
+                    // Older versions send no `vedette-group`, and name their group only here.
+                    let id = replica.group.take().and_then(|group| group.id);
+                    replica.group = Some(GroupIdentity { name: text(value), id });
+                    replica.check_group(self.supervision.identity().as_ref())?;
+                    if replica.is_self {
+                        return Err("ERR this address leads to the waiting server itself".into());
+                    }
+                    replica.awaits_role = true;
+                }
+                b"rdb-only" => {
+                    replica.reads_image_only = parse_i64(value).ok_or(CommandError::NotInteger)? == 1;
+                }
+                b"rdb-filter-only" => {
+                    let filters = split_words(value).ok_or("ERR Missing rdb-filter-only values")?;
+                    if let Some(other) = filters.iter().find(|word| !word.eq_ignore_ascii_case(b"functions"))
+                    {
+                        let other = text(other);
+                        return Err(CommandError::Text(format!(
+                            "ERR Unsupported rdb-filter-only option: {other}"
+                        )));
+                    }
+                    let functions = !filters.is_empty();
+                    replica.without_keys =
+                        Some(if functions { WithoutKeys::Functions } else { WithoutKeys::Nothing });
+                }
+                _ => {
                     return Err(CommandError::Text(format!(
-                        "ERR Unsupported rdb-filter-only option: {other}"
+                        "ERR Unrecognized REPLCONF option: {}",
+                        text(pair[0])
                     )));
                 }
-                let functions = !filters.is_empty();
-                replica.without_keys =
-                    Some(if functions { WithoutKeys::Functions } else { WithoutKeys::Nothing });
-            }
-            _ => {
-                return Err(CommandError::Text(format!(
-                    "ERR Unrecognized REPLCONF option: {}",
-                    text(pair[0])
-                )));
             }
         }
-    }
-    out.ok();
-    Ok(())
-}
-
-/// PSYNC replid offset: partial or full resynchronization. The reply goes through the outbox, so that it
-/// stays ordered with the stream.
-fn psync(server: &mut Server, session: &mut Session, now: Now, argv: &[&[u8]], _: &mut Writer<'_>) -> Done {
-    let replid = text(argv[1]);
-    if argv.get(3).is_some_and(|word| word.eq_ignore_ascii_case(b"failover")) {
-        server.take_over(&replid)?;
-    }
-    let wanted = parse_i64(argv[2]).ok_or(CommandError::NotInteger)?;
-    server.attach_replica(session, now, Some((&replid, u64::try_from(wanted).unwrap_or(0))))
-}
-
-/// SYNC, the predecessor of PSYNC. `redis-cli --rdb` still uses it.
-fn sync(server: &mut Server, session: &mut Session, now: Now, _: &[&[u8]], _: &mut Writer<'_>) -> Done {
-    server.attach_replica(session, now, None)
-}
-
-fn replicaof(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    let supervision = &server.replication.supervision;
-    if supervision.is_supervised() {
-        return Err(CommandError::Text(format!(
-            "ERR this server is supervised (group '{}', epoch {}): change its role through its sentinels, \
-             with SENTINEL FAILOVER. {}",
-            supervision.group,
-            supervision.epoch,
-            supervision.release_hint()
-        )));
-    }
-    if server.replication.failover.is_running() {
-        return Err("ERR REPLICAOF not allowed while failing over.".into());
-    }
-    if argv[1].eq_ignore_ascii_case(b"no") && argv[2].eq_ignore_ascii_case(b"one") {
-        server.replication.deferred_master = None;
-        if server.replication.is_replica() {
-            server.cx.actions.push(Action::ForgetReleasedRole);
-        }
-        server.promote(now);
         out.ok();
-        return Ok(());
-    }
-    let port = parse_i64(argv[2]).and_then(|port| u16::try_from(port).ok());
-    // Port 0 is the usual way to make a server a replica of nobody.
-    let master = Address::new(master_host(argv[1])?, port.ok_or("ERR Invalid master port")?);
-    if server.replication.upstream().is_some_and(|upstream| upstream.master == master && !upstream.stock) {
-        out.simple("OK Already connected to specified master");
-        return Ok(());
-    }
-    server.replication.deferred_master = Some(master);
-    if !(server.propagation.in_exec && server.replication.is_master()) {
-        server.follow_deferred_master(now);
-    }
-    out.ok();
-    Ok(())
-}
-
-impl Server {
-    pub(crate) fn has_deferred_master(&self) -> bool {
-        self.replication.deferred_master.is_some()
+        Ok(false)
     }
 
-    /// Executes a REPLICAOF. Inside a transaction it waits for the last write, because a replica's own writes
-    /// would be in no replication stream.
-    pub(crate) fn follow_deferred_master(&mut self, now: Now) {
-        // Sentinels may have taken over while a script of the transaction was suspended.
-        if let Some(master) = self.replication.deferred_master.take().filter(|_| !self.is_supervised()) {
-            self.cx.actions.push(Action::ForgetReleasedRole);
-            self.replication.follows_configured_master = false;
-            self.become_replica(now, master, false);
+    pub(crate) fn replicaof(
+        &mut self,
+        cx: &mut Context,
+        argv: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) -> Result<ReplicaOf, CommandError> {
+        let supervision = &self.supervision;
+        if supervision.is_supervised() {
+            return Err(CommandError::Text(format!(
+                "ERR this server is supervised (group '{}', epoch {}): change its role through its sentinels, \
+                 with SENTINEL FAILOVER. {}",
+                supervision.group,
+                supervision.epoch,
+                supervision.release_hint()
+            )));
         }
+        if self.failover.is_running() {
+            return Err("ERR REPLICAOF not allowed while failing over.".into());
+        }
+        if argv[1].eq_ignore_ascii_case(b"no") && argv[2].eq_ignore_ascii_case(b"one") {
+            self.deferred_master = None;
+            if self.is_replica() {
+                cx.actions.push(Action::ForgetReleasedRole);
+            }
+            out.ok();
+            return Ok(ReplicaOf::NoOne);
+        }
+        let port = parse_i64(argv[2]).and_then(|port| u16::try_from(port).ok());
+        // Port 0 is the usual way to make a server a replica of nobody.
+        let master = Address::new(master_host(argv[1])?, port.ok_or("ERR Invalid master port")?);
+        if self.upstream().is_some_and(|upstream| upstream.master == master && !upstream.stock) {
+            out.simple("OK Already connected to specified master");
+            return Ok(ReplicaOf::Unchanged);
+        }
+        self.deferred_master = Some(master);
+        out.ok();
+        Ok(ReplicaOf::NewMaster)
     }
-}
 
-/// WAIT numreplicas timeout.
-fn wait(server: &mut Server, session: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    if server.predates_demotion(session) {
-        out.integer(0);
-        return Ok(());
+    pub(crate) fn has_deferred_master(&self) -> bool {
+        self.deferred_master.is_some()
     }
-    if server.replication.is_replica() {
-        return Err("ERR WAIT cannot be used with replica instances. Please also note that since Redis 4.0 if a replica is configured to be writable (which is not the default) writes to replicas are just local and are not propagated.".into());
+
+    /// The master of a REPLICAOF that takes effect now.
+    pub(crate) fn take_deferred_master(&mut self, cx: &mut Context) -> Option<Address> {
+        // Sentinels may have taken over while a script of the transaction was suspended.
+        let master = self.deferred_master.take().filter(|_| !self.is_supervised())?;
+        cx.actions.push(Action::ForgetReleasedRole);
+        self.follows_configured_master = false;
+        Some(master)
     }
-    let needed = parse_i64(argv[1]).ok_or(CommandError::NotInteger)?;
-    let timeout = parse_i64(argv[2]).ok_or("ERR timeout is not an integer or out of range")?;
-    let timeout = u64::try_from(timeout).map_err(|_| "ERR timeout is negative")?;
-    let needed = usize::try_from(needed).unwrap_or(0);
-    // Waits for the writes of all clients, which include this session's.
-    let offset = server.replication.stream.offset();
-    let have = server.replication.count_acknowledged(offset);
-    if have >= needed || session.multi.is_some() || server.propagation.in_exec {
-        out.integer(have as i64);
-        return Ok(());
+
+    /// WAIT numreplicas timeout.
+    pub(crate) fn wait(
+        &mut self,
+        cx: &mut Context,
+        session: &mut Session,
+        now: Now,
+        argv: &[&[u8]],
+        in_exec: bool,
+        out: &mut Writer<'_>,
+    ) -> Done {
+        if self.is_replica() {
+            return Err("ERR WAIT cannot be used with replica instances. Please also note that since Redis 4.0 if a replica is configured to be writable (which is not the default) writes to replicas are just local and are not propagated.".into());
+        }
+        let needed = parse_i64(argv[1]).ok_or(CommandError::NotInteger)?;
+        let timeout = parse_i64(argv[2]).ok_or("ERR timeout is not an integer or out of range")?;
+        let timeout = u64::try_from(timeout).map_err(|_| "ERR timeout is negative")?;
+        let needed = usize::try_from(needed).unwrap_or(0);
+        // Waits for the writes of all clients, which include this session's.
+        let offset = self.stream.offset();
+        let have = self.count_acknowledged(offset);
+        if have >= needed || session.multi.is_some() || in_exec {
+            out.integer(have as i64);
+            return Ok(());
+        }
+        let deadline = (timeout > 0).then(|| now.mono + Duration::from_millis(timeout));
+        self.waits.add(session.id, offset, needed, deadline);
+        self.getack_wanted = true;
+        cx.block(session);
+        Ok(())
     }
-    let deadline = (timeout > 0).then(|| now.mono + Duration::from_millis(timeout));
-    server.replication.waits.add(session.id, offset, needed, deadline);
-    server.replication.getack_wanted = true;
-    server.cx.block(session);
-    Ok(())
-}
 
-fn role(server: &mut Server, _: &mut Session, _: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    server.replication.write_role(out);
-    Ok(())
-}
-
-const NO_MASTER_LINK: &str = "NOMASTERLINK Can't SYNC while not connected with my master";
-
-impl Server {
     /// Replies to clients whose WAIT is satisfied or has timed out.
-    pub(crate) fn end_waits(&mut self, now: Now) {
-        if self.replication.waits.is_empty() {
+    pub(crate) fn end_waits(&mut self, cx: &mut Context, now: Now) {
+        if self.waits.is_empty() {
             return;
         }
-        let mut waits = std::mem::take(&mut self.replication.waits);
-        let done = waits.take_done(now.mono, |offset| self.replication.count_acknowledged(offset));
-        self.replication.waits = waits;
+        let mut waits = std::mem::take(&mut self.waits);
+        let done = waits.take_done(now.mono, |offset| self.count_acknowledged(offset));
+        self.waits = waits;
         for (session, count) in done {
-            self.cx.unblock(session, Bytes::from(format!(":{count}\r\n")), None);
+            cx.unblock(session, Bytes::from(format!(":{count}\r\n")), None);
         }
     }
 
@@ -311,45 +293,49 @@ impl Server {
     /// latest writes. A replica of the same epoch, sent by the sentinels, may fetch what it lacks by partial
     /// resync; other requests are refused.
     pub(crate) fn is_fenced_with_data(&self) -> bool {
-        let replication = &self.replication;
-        let fenced = replication.supervision.told == Some(AssignedRole::Still);
-        fenced && replication.synced && replication.stream.is_active()
+        let fenced = self.supervision.told == Some(AssignedRole::Still);
+        fenced && self.synced && self.stream.is_active()
     }
 
     /// `wanted` is the replication ID and the first missing byte, counted from 1. It is `None` for SYNC.
-    fn attach_replica(&mut self, session: &mut Session, now: Now, wanted: Option<(&str, u64)>) -> Done {
-        let own_group = self.replication.supervision.identity();
-        if let Some(replica) = self.replication.replicas.get_mut(session.id) {
+    pub(crate) fn attach_replica(
+        &mut self,
+        cx: &mut Context,
+        session: &mut Session,
+        now: Now,
+        wanted: Option<(&str, u64)>,
+    ) -> Result<Resync, CommandError> {
+        let own_group = self.supervision.identity();
+        if let Some(replica) = self.replicas.get_mut(session.id) {
             replica.check_group(own_group.as_ref())?;
         }
         let is_fenced = self.is_fenced_with_data();
-        let is_supplying = self.replication.supervision.is_supplying();
-        match &self.replication.role {
+        let is_supplying = self.supervision.is_supplying();
+        match &self.role {
             Role::Master => {}
             Role::Replica(upstream) if upstream.is_up() => {}
             _ if is_fenced => {}
             _ => return Err(NO_MASTER_LINK.into()),
         }
         let peer = peer_address(session);
-        let own_epoch = self.replication.supervision.epoch;
-        self.replication.flush(now);
-        let fresh_id = ReplId::random(&mut self.cx.rng);
-        self.replication.stream.activate(|| fresh_id);
-        let Settings { limit, .. } = self.replication.settings;
-        let replica = self.replication.replicas.entry(session.id, &session.outbox, peer, now.mono);
+        let own_epoch = self.supervision.epoch;
+        self.flush(now);
+        let fresh_id = ReplId::random(&mut cx.rng);
+        self.stream.activate(|| fresh_id);
+        let Settings { limit, .. } = self.settings;
+        let replica = self.replicas.entry(session.id, &session.outbox, peer, now.mono);
         if replica.is_attached() {
             // Redis ignores a second PSYNC on one connection as well.
-            return Ok(());
+            return Ok(Resync::Ignored);
         }
         if replica.epoch.is_some_and(|epoch| epoch > own_epoch) && own_epoch > 0 {
             return Err(CommandError::Text(format!("STALEEPOCH {own_epoch}")));
         }
-        let resume =
-            wanted.map_or(Resume::Full, |(replid, wanted)| self.replication.stream.resume(replid, wanted));
+        let resume = wanted.map_or(Resume::Full, |(replid, wanted)| self.stream.resume(replid, wanted));
         // The sentinels sent this replica to a master, but this server has since been demoted and may be
         // behind it. A full sync could erase writes that only the replica and the new master have. The
         // replica will soon be given the new master.
-        let demoted = own_epoch > 0 && !matches!(self.replication.role, Role::Master);
+        let demoted = own_epoch > 0 && !matches!(self.role, Role::Master);
         let is_assigned = replica.epoch.is_some_and(|epoch| epoch > 0);
         let is_supplied = is_supplying && replica.epoch.is_none_or(|epoch| epoch == own_epoch);
         if !is_supplied && demoted && is_assigned && resume == Resume::Full {
@@ -364,90 +350,93 @@ impl Server {
             // This master may have lost its directory, and an unsupervised replica has no epoch that protects its
             // data. New replicas are served, so that a new group starts at once.
             let has_data = wanted.is_some_and(|(_, first_missing)| first_missing > 1);
-            if has_data && self.awaits_supervision() && self.replication.is_master() {
+            if has_data && cx.config.require_supervision && !self.is_supervised() && self.is_master() {
                 return Err(
                     "NOMASTERLINK This server replaces no replica's data until sentinels supervise it".into(),
                 );
             }
-            self.check_full_sync(session.id, &address, now)?;
+            self.check_full_sync(cx, session.id, &address, now)?;
         }
-        let Some(replica) = self.replication.replicas.get_mut(session.id) else { return Ok(()) };
+        let Some(replica) = self.replicas.get_mut(session.id) else { return Ok(Resync::Ignored) };
         session.class = Class::Replica;
         replica.heard_at = now.mono;
         replica.is_of_old = wanted.is_none();
         if let Some(holds) = without_keys {
-            self.cx.metrics.stats.sync_full += 1;
-            self.serve_keyless_snapshot(session.id, holds, now);
-            return Ok(());
+            cx.metrics.stats.sync_full += 1;
+            return Ok(Resync::WithoutKeys(holds));
         }
         match resume {
             Resume::Continue(missed) => {
                 let mut bytes = match replica.takes_new_id {
-                    true => format!("+CONTINUE {}\r\n", self.replication.stream.replid()).into_bytes(),
+                    true => format!("+CONTINUE {}\r\n", self.stream.replid()).into_bytes(),
                     false => b"+CONTINUE\r\n".to_vec(),
                 };
                 let count = missed.len();
                 bytes.extend_from_slice(&missed);
                 replica.go_online(&limit);
                 replica.send(Bytes::from(bytes), &limit);
-                self.cx.metrics.stats.sync_partial_ok += 1;
-                self.repeat_slots_record();
-                self.cx.log(
+                cx.metrics.stats.sync_partial_ok += 1;
+                cx.log(
                     Level::Info,
                     format!("replica {address}: partial resynchronization accepted, sending {count} bytes"),
                 );
+                Ok(Resync::Partial)
             }
             Resume::Full => {
                 replica.phase = Phase::WaitingImage;
                 replica.asked_at = now.mono;
-                self.cx.metrics.stats.sync_full += 1;
+                cx.metrics.stats.sync_full += 1;
                 // A first sync has no replication ID, so it is not a failed partial resync.
-                self.cx.metrics.stats.sync_partial_err +=
+                cx.metrics.stats.sync_partial_err +=
                     u64::from(wanted.is_some_and(|(replid, _)| replid != "?"));
-                self.cx.log(Level::Info, format!("replica {address}: full resynchronization requested"));
-                self.advance_full_sync(now);
+                cx.log(Level::Info, format!("replica {address}: full resynchronization requested"));
+                Ok(Resync::Full)
             }
         }
-        if self.commits.is_active() {
-            // The request tells the new replica how to acknowledge.
-            self.replication.ask_for_acknowledgements_soon(now.mono);
-        }
-        self.blocking.stirred = true;
-        Ok(())
     }
 }
 
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const REPLCONF: Command =
     Command::new("replconf", AtLeast(1), ADMIN | NO_SCRIPT | LOADING | STALE | ALLOW_BUSY,
         "Configures the replication link. Used by replicas.")
-        .docs(DocGroup::Server, "3.0.0", "O(1)").internal()
-        .run(replconf),
+        .docs(DocGroup::Server, "3.0.0", "O(1)").internal();
+
+#[rustfmt::skip]
+pub(crate) const PSYNC: Command =
     Command::new("psync", AtLeast(3), ADMIN | NO_SCRIPT | NO_ASYNC_LOADING | NO_MULTI,
         "Starts a partial or full resynchronization. Used by replicas.")
-        .docs(DocGroup::Server, "2.8.0", "").args("replicationid offset:int")
-        .run(psync),
+        .docs(DocGroup::Server, "2.8.0", "").args("replicationid offset:int");
+
+#[rustfmt::skip]
+pub(crate) const SYNC: Command =
     Command::new("sync", Exactly(1), ADMIN | NO_SCRIPT | NO_ASYNC_LOADING | NO_MULTI,
         "Starts a full resynchronization. The predecessor of PSYNC.")
-        .docs(DocGroup::Server, "1.0.0", "")
-        .run(sync),
+        .docs(DocGroup::Server, "1.0.0", "");
+
+#[rustfmt::skip]
+pub(crate) const REPLICAOF: Command =
     Command::new("replicaof", Exactly(3), ADMIN | NO_SCRIPT | STALE | NO_ASYNC_LOADING,
         "Makes the server a replica of another, or promotes it to master.")
-        .docs(DocGroup::Server, "5.0.0", "O(1)").args("args(host-port(host port:int)|no-one(NO ONE))")
-        .run(replicaof),
+        .docs(DocGroup::Server, "5.0.0", "O(1)").args("args(host-port(host port:int)|no-one(NO ONE))");
+
+#[rustfmt::skip]
+pub(crate) const SLAVEOF: Command =
     Command::new("slaveof", Exactly(3), ADMIN | NO_SCRIPT | STALE | NO_ASYNC_LOADING,
         "The older name of REPLICAOF.")
         .docs(DocGroup::Server, "1.0.0", "O(1)").args("args(host-port(host port:int)|no-one(NO ONE))")
-        .deprecated("5.0.0", "`REPLICAOF`")
-        .run(replicaof),
+        .deprecated("5.0.0", "`REPLICAOF`");
+
+#[rustfmt::skip]
+pub(crate) const ROLE: Command =
     Command::new("role", Exactly(1), NO_SCRIPT | LOADING | STALE | FAST,
         "Returns the replication role and the master or replicas.")
         .acl(acl::ADMIN | acl::DANGEROUS)
-        .docs(DocGroup::Server, "2.8.12", "O(1)")
-        .run(role),
+        .docs(DocGroup::Server, "2.8.12", "O(1)");
+
+#[rustfmt::skip]
+pub(crate) const WAIT: Command =
     Command::new("wait", Exactly(3), BLOCKING, "Blocks until replicas have acknowledged earlier writes.")
         .report_with(NO_SCRIPT).report_without(BLOCKING).acl(acl::CONNECTION)
         .docs(DocGroup::Generic, "3.0.0", "O(1)").args("numreplicas:int timeout:int")
-        .tips("request_policy:all_shards response_policy:agg_min")
-        .run(wait),
-];
+        .tips("request_policy:all_shards response_policy:agg_min");

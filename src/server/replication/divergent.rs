@@ -5,10 +5,12 @@
 //! Control commands (PING, GETACK) are not counted as writes. If the writes have left the backlog, the AOF or
 //! an up-to-date snapshot is kept instead; otherwise they are reported as lost. This module does no file I/O.
 
+use super::Replicator;
 use crate::model::{Offset, ReplId};
 use crate::resp::{Batch, Limits, Parser, encode};
+use crate::server::context::Context;
 pub use crate::server::shared::master::Fork;
-use crate::server::{Action, Level, Server};
+use crate::server::{Action, Level};
 
 /// The source of the divergent writes to save.
 #[derive(Debug)]
@@ -66,10 +68,10 @@ fn file_name(fork: &Fork, to: Offset, extension: &str) -> String {
     format!("divergent-{history}-{}-{to}.{extension}", fork.offset)
 }
 
-impl Server {
+impl Replicator {
     /// Saves the writes after `fork` to a file. Called before a new master is followed.
-    pub(crate) fn keep_divergent(&mut self, fork: &Fork) {
-        let stream = &self.replication.stream;
+    pub(crate) fn keep_divergent(&mut self, cx: &mut Context, fork: &Fork, has_aof: bool) {
+        let stream = &self.stream;
         let to = stream.offset();
         if *stream.replid() != fork.history || to <= fork.offset {
             return;
@@ -86,7 +88,7 @@ impl Server {
         let content = match tail.as_deref().and_then(writes) {
             Some((_, 0)) => {
                 report.bytes = 0;
-                self.replication.diverged = Some(report);
+                self.diverged = Some(report);
                 return;
             }
             Some((kept, count)) => {
@@ -95,18 +97,18 @@ impl Server {
                 report.file = name("resp");
                 Content::Commands(kept)
             }
-            None if self.persistence.aof.is_on() => {
+            None if has_aof => {
                 report.commands = None;
                 report.file = name("aof");
                 Content::Log
             }
-            None if self.cx.metrics.stats.dirty == 0 => {
+            None if cx.metrics.stats.dirty == 0 => {
                 report.commands = None;
                 report.file = name("rdb");
                 Content::Snapshot
             }
             None => {
-                self.cx.log(
+                cx.log(
                     Level::Error,
                     format!(
                         "{} bytes that only this server has are in neither the backlog nor a snapshot and \
@@ -114,57 +116,64 @@ impl Server {
                         report.bytes
                     ),
                 );
-                self.replication.diverged = Some(report);
+                self.diverged = Some(report);
                 return;
             }
         };
-        self.cx.actions.push(Action::KeepDivergent { report, content });
+        cx.actions.push(Action::KeepDivergent { report, content });
     }
 
     /// Keeps the data files before a full sync from the given position replaces data that no sentinel has compared
     /// with the master's. That master may have lost its directory, and this server had no epoch to detect it.
-    pub(super) fn keep_unsupervised_data(&mut self, replid: &ReplId, offset: Offset) {
-        let replication = &self.replication;
-        let (history, to) = (replication.stream.replid(), replication.stream.offset());
+    pub(super) fn keep_unsupervised_data(
+        &mut self,
+        cx: &mut Context,
+        replid: &ReplId,
+        offset: Offset,
+        has_aof: bool,
+    ) {
+        let (history, to) = (self.stream.replid(), self.stream.offset());
         let is_behind = history == replid && to <= offset;
-        let is_compared = replication
-            .diverged
-            .as_ref()
-            .is_some_and(|kept| kept.fork.history == *history && !kept.file.is_empty());
-        let is_at_risk = replication.follows_configured_master && self.cx.config.require_supervision;
-        if !is_at_risk || is_behind || is_compared || self.cx.keyspace.is_empty() {
+        let is_compared =
+            self.diverged.as_ref().is_some_and(|kept| kept.fork.history == *history && !kept.file.is_empty());
+        let is_at_risk = self.follows_configured_master && cx.config.require_supervision;
+        if !is_at_risk || is_behind || is_compared || cx.keyspace.is_empty() {
             return;
         }
-        let (content, extension) =
-            if self.persistence.aof.is_on() { (Content::Log, "aof") } else { (Content::Snapshot, "rdb") };
+        let (content, extension) = if has_aof { (Content::Log, "aof") } else { (Content::Snapshot, "rdb") };
         let fork = Fork { history: history.clone(), offset: 0 };
         let file = file_name(&fork, to, extension);
-        let keys = self.cx.keyspace.total_len();
-        self.cx.log(
+        let keys = cx.keyspace.total_len();
+        cx.log(
             Level::Warning,
             format!(
                 "a full sync replaces {keys} keys that the master may lack; keeping the saved data as {file}"
             ),
         );
         let report = Diverged { fork, to, commands: None, bytes: to, file };
-        self.cx.actions.push(Action::KeepDivergent { report, content });
+        cx.actions.push(Action::KeepDivergent { report, content });
     }
 
     /// The file is on disk, or could not be written.
-    pub(crate) fn divergent_kept(&mut self, mut report: Diverged, result: Result<(), String>) {
+    pub(crate) fn divergent_kept(
+        &mut self,
+        cx: &mut Context,
+        mut report: Diverged,
+        result: Result<(), String>,
+    ) {
         // Data without a replication offset has no known size.
         let size = if report.bytes > 0 { format!("{} bytes of ", report.bytes) } else { String::new() };
         match result {
-            Ok(()) => self.cx.log(
+            Ok(()) => cx.log(
                 Level::Warning,
                 format!("{size}writes that only this server has are kept in {}", report.file),
             ),
             Err(why) => {
-                self.cx.log(Level::Error, format!("{size}writes that only this server has are lost: {why}"));
+                cx.log(Level::Error, format!("{size}writes that only this server has are lost: {why}"));
                 report.file.clear();
             }
         }
-        self.replication.diverged = Some(report);
+        self.diverged = Some(report);
     }
 }
 

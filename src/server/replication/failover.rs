@@ -6,15 +6,14 @@
 //! their sentinels instead.
 
 use super::handshake::Fault;
-use super::{Role, replicas::Replicas};
+use super::{Replicator, Role, replicas::Replicas};
 use crate::commands::CommandError;
 use crate::model::{Address, Offset};
-use crate::resp::Writer;
 use crate::resp::command::prelude::*;
+use crate::server::Level;
 #[doc(hidden)]
 pub use crate::server::compat::in_replication_failover::*;
-use crate::server::{Level, Server, ServerRow};
-use crate::session::Session;
+use crate::server::context::Context;
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Duration, Instant, Now};
 
@@ -29,6 +28,12 @@ const IS_MASTER: &str = "PSYNC FAILOVER can't be sent to a master";
 
 #[derive(Debug, Default)]
 pub struct Failover(Option<Running>);
+
+pub(crate) enum FailoverStep {
+    Wait,
+    Follow(Address),
+    TimedOut,
+}
 
 #[derive(Debug)]
 struct Running {
@@ -124,138 +129,124 @@ fn is(word: &[u8], name: &str) -> bool {
     word.eq_ignore_ascii_case(name.as_bytes())
 }
 
-fn failover(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    let supervision = &server.replication.supervision;
-    if supervision.is_supervised() {
-        return Err(CommandError::Text(format!(
-            "ERR this server is supervised (group '{}'): ask its sentinels, with SENTINEL FAILOVER or vedette failover. {}",
-            supervision.group,
-            supervision.release_hint()
-        )));
-    }
-    if let [_, word] = argv
-        && is(word, "abort")
-    {
-        if !server.replication.failover.is_running() {
-            return Err("ERR No failover in progress.".into());
+impl Replicator {
+    /// Starts a failover, or returns true for a valid FAILOVER ABORT.
+    pub(crate) fn failover_command(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        argv: &[&[u8]],
+    ) -> Result<bool, CommandError> {
+        let supervision = &self.supervision;
+        if supervision.is_supervised() {
+            return Err(CommandError::Text(format!(
+                "ERR this server is supervised (group '{}'): ask its sentinels, with SENTINEL FAILOVER or vedette failover. {}",
+                supervision.group,
+                supervision.release_hint()
+            )));
         }
-        server.abort_failover("aborted by FAILOVER ABORT");
-        out.ok();
-        return Ok(());
-    }
-    let running = Running::parse(&argv[1..], now.mono)?;
-    if server.replication.failover.is_running() {
-        return Err("ERR FAILOVER already in progress.".into());
-    }
-    if server.replication.is_replica() {
-        return Err("ERR FAILOVER is not valid when server is a replica.".into());
-    }
-    running.check(&server.replication.replicas)?;
-    server.cx.hub.pause(now.mono + PAUSE_MAX, true);
-    server.replication.failover = Failover(Some(running));
-    // This GETACK is the last addition to the stream until the failover ends.
-    server.replication.want_acknowledgements();
-    server.blocking.stirred = true;
-    server.cx.log(Level::Warning, "failover: writes are paused until a replica has caught up");
-    out.ok();
-    Ok(())
-}
-
-impl Server {
-    /// Whether the stream must not grow, because of a FAILOVER or a shutdown in progress.
-    pub(crate) fn stream_is_held(&self) -> bool {
-        self.persistence.snapshot.is_ending()
-            || self.shutdown.is_waiting()
-            || self.replication.failover.is_running()
+        if let [_, word] = argv
+            && is(word, "abort")
+        {
+            if !self.failover.is_running() {
+                return Err("ERR No failover in progress.".into());
+            }
+            return Ok(true);
+        }
+        let running = Running::parse(&argv[1..], now.mono)?;
+        if self.failover.is_running() {
+            return Err("ERR FAILOVER already in progress.".into());
+        }
+        if self.is_replica() {
+            return Err("ERR FAILOVER is not valid when server is a replica.".into());
+        }
+        running.check(&self.replicas)?;
+        cx.hub.pause(now.mono + PAUSE_MAX, true);
+        self.failover = Failover(Some(running));
+        // This GETACK is the last addition to the stream until the failover ends.
+        self.want_acknowledgements();
+        cx.log(Level::Warning, "failover: writes are paused until a replica has caught up");
+        Ok(false)
     }
 
     /// Checks whether a replica has caught up or the timeout has expired.
-    pub(crate) fn tick_failover(&mut self, now: Now) {
-        let Some(running) = self.replication.failover.0.as_mut().filter(|running| !running.is_promoting)
-        else {
-            return;
+    pub(crate) fn tick_failover(&mut self, cx: &mut Context, now: Now) -> FailoverStep {
+        let Some(running) = self.failover.0.as_mut().filter(|running| !running.is_promoting) else {
+            return FailoverStep::Wait;
         };
-        let offset = self.replication.stream.offset();
+        let offset = self.stream.offset();
         let late = running.deadline.is_some_and(|deadline| now.mono >= deadline);
-        let target = match running.caught_up(&self.replication.replicas, offset) {
+        let target = match running.caught_up(&self.replicas, offset) {
             Some(target) => target,
-            None if !late => return,
+            None if !late => return FailoverStep::Wait,
             None => match running.target.clone().filter(|_| running.force) {
                 Some(target) => {
-                    self.cx.log(Level::Warning, "failover: timeout expired, forcing the failover");
+                    cx.log(Level::Warning, "failover: timeout expired, forcing the failover");
                     target
                 }
-                None => return self.abort_failover("no replica caught up in time"),
+                None => return FailoverStep::TimedOut,
             },
         };
-        if let Some(running) = &mut self.replication.failover.0 {
+        if let Some(running) = &mut self.failover.0 {
             running.is_promoting = true;
         }
-        self.cx.log(Level::Warning, format!("failover: asking {target} to take over at offset {offset}"));
-        self.become_replica(now, target, false);
+        cx.log(Level::Warning, format!("failover: asking {target} to take over at offset {offset}"));
+        FailoverStep::Follow(target)
     }
 
-    fn abort_failover(&mut self, why: &str) {
-        let Some(running) = self.replication.failover.0.take() else { return };
-        self.cx.log(Level::Warning, format!("failover aborted: {why}"));
-        if running.is_promoting {
-            self.become_master();
-        }
-        self.cx.hub.end_pause(None);
+    /// Returns whether this server had already given up the master role.
+    pub(crate) fn drop_failover(&mut self, cx: &mut Context, why: &str) -> bool {
+        cx.log(Level::Warning, format!("failover aborted: {why}"));
+        self.failover.0.take().is_some_and(|running| running.is_promoting)
     }
 
     /// Cancels a `FAILOVER` that began before supervision, because only sentinels may change the role now.
-    pub(crate) fn cancel_failover(&mut self) {
-        if self.replication.failover.0.take().is_some() {
-            self.cx.log(Level::Warning, "FAILOVER is cancelled: this server is supervised now");
-            self.cx.hub.end_pause(None);
+    pub(crate) fn cancel_failover(&mut self, cx: &mut Context) {
+        if self.failover.0.take().is_some() {
+            cx.log(Level::Warning, "FAILOVER is cancelled: this server is supervised now");
+            cx.hub.end_pause(None);
         }
     }
 
     /// Ends a FAILOVER once the link to the new master is up, or this server no longer controls its role.
-    pub(crate) fn end_failover(&mut self) {
-        if self.replication.failover.0.take().is_some() {
-            self.cx.log(Level::Warning, "failover: finished, this server is now a replica");
-            self.cx.hub.end_pause(None);
+    pub(crate) fn end_failover(&mut self, cx: &mut Context) {
+        if self.failover.0.take().is_some() {
+            cx.log(Level::Warning, "failover: finished, this server is now a replica");
+            cx.hub.end_pause(None);
         }
     }
 
-    /// Handles a failed handshake with the master.
-    pub fn link_refused(&mut self, generation: u64, fault: &Fault) {
-        let is_current = self.replication.generation == generation;
-        if !is_current || !self.replication.failover.is_handing() {
-            return;
+    /// Handles a failed handshake with the master. Returns whether a FAILOVER must be aborted.
+    pub(crate) fn handshake_failed(&mut self, cx: &mut Context, generation: u64, fault: &Fault) -> bool {
+        let is_handing = self.generation == generation && self.failover.is_handing();
+        // The target already took over, and only its reply was lost.
+        if is_handing && matches!(fault, Fault::Psync(why) if why.contains(IS_MASTER)) {
+            self.end_failover(cx);
+            return false;
         }
-        match fault {
-            // The target already took over, and only its reply was lost.
-            Fault::Psync(why) if why.contains(IS_MASTER) => self.end_failover(),
-            fault => self.abort_failover(&fault.to_string()),
-        }
+        is_handing
     }
 
     /// PSYNC replid offset FAILOVER: the master asks this replica to take over.
-    pub(crate) fn take_over(&mut self, replid: &str) -> Done {
-        if matches!(self.replication.role, Role::Master) {
+    pub(crate) fn accept_failover(&mut self, cx: &mut Context, replid: &str) -> Done {
+        if matches!(self.role, Role::Master) {
             return Err(CommandError::Text(format!("ERR {IS_MASTER}.")));
         }
-        if self.replication.supervision.is_supervised() {
+        if self.supervision.is_supervised() {
             return Err("ERR this server is supervised and refuses PSYNC FAILOVER: ask its sentinels, with SENTINEL FAILOVER or vedette failover".into());
         }
-        if replid != self.replication.stream.replid().as_str() || !self.replication.synced {
+        if replid != self.stream.replid().as_str() || !self.synced {
             return Err("ERR PSYNC FAILOVER replid must match my replid.".into());
         }
-        self.cx.log(Level::Warning, "failover: this replica was asked to take over by its master");
-        self.become_master();
+        cx.log(Level::Warning, "failover: this replica was asked to take over by its master");
         Ok(())
     }
 }
 
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const FAILOVER: Command =
     Command::new("failover", AtLeast(1), ADMIN | NO_SCRIPT | STALE | NO_MULTI,
         "Starts a coordinated failover to a replica.")
         .report_without(NO_MULTI)
         .docs(DocGroup::Server, "6.2.0", "O(1)")
-        .args("[TO=target(host port:int [FORCE])] [ABORT] [TIMEOUT=milliseconds:int]")
-        .run(failover),
-];
+        .args("[TO=target(host port:int [FORCE])] [ABORT] [TIMEOUT=milliseconds:int]");

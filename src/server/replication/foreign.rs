@@ -2,11 +2,9 @@
 //! to clients: the records of their slot migration, and writes to data types that are not supported.
 
 use super::apply_error::command_name;
-use crate::model::cluster::{SLOT_COUNT, Slot, SlotSet};
-use crate::rdb::{NEWER_PAYLOAD, display_key};
-use crate::server::Server;
+use crate::model::cluster::{SLOT_COUNT, Slot};
+use crate::rdb::{PayloadRefusal, display_key};
 use crate::stdx::number::parse_i64;
-use crate::stdx::time::Now;
 
 const VECTOR_SET_WRITES: &[&str] = &["vadd", "vrem", "vsetattr"];
 const ARRAY_WRITES: &[&str] = &["ardel", "ardelrange", "arinsert", "armset", "arring", "arseek", "arset"];
@@ -40,15 +38,6 @@ impl ClusterRecord {
     }
 }
 
-impl Server {
-    pub(crate) fn apply_cluster_record(&mut self, now: Now, record: ClusterRecord) {
-        match record {
-            ClusterRecord::MigrationState => {}
-            ClusterRecord::FlushSlot(slot) => _ = self.trim_slots(now, &SlotSet::from_ranges([(slot, slot)])),
-        }
-    }
-}
-
 /// A write to a key of a type that this server does not have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnsupportedWrite {
@@ -79,14 +68,7 @@ impl UnsupportedWrite {
 /// Describes an error reply, given without its leading `-`, if it refuses an undamaged payload because of its
 /// version or type. The description names no key.
 pub(crate) fn describe_unsupported_payload(error: &[u8]) -> Option<&'static str> {
-    let text = error.strip_prefix(b"ERR ")?;
-    if text.starts_with(NEWER_PAYLOAD.as_bytes()) {
-        return Some(NEWER_PAYLOAD);
-    }
-    text.starts_with(b"Bad data format: ").then_some(
-        "the payload holds a module value, a vector set or an array, which this server does not support; delete \
-         that key on the master",
-    )
+    PayloadRefusal::parse(error).map(PayloadRefusal::describe_without_key)
 }
 
 #[cfg(test)]
@@ -95,6 +77,19 @@ mod tests {
 
     fn words(line: &str) -> Vec<&[u8]> {
         line.split(' ').map(str::as_bytes).collect()
+    }
+
+    #[test]
+    fn payload_refusals_keep_their_released_replies() {
+        let newer = "ERR the payload has a newer RDB version than this server reads; upgrade Vedette";
+        for (refusal, reply) in [
+            (PayloadRefusal::NewerVersion, newer),
+            (PayloadRefusal::UnsupportedType("cause".into()), "ERR Bad data format: cause"),
+        ] {
+            assert_eq!(refusal.to_string(), reply);
+            assert_eq!(PayloadRefusal::parse(format!("{reply}\r\n").as_bytes()), Some(refusal));
+        }
+        assert_eq!(PayloadRefusal::parse(b"ERR Bad data format\r\n"), None);
     }
 
     #[test]

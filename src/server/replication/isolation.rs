@@ -4,10 +4,13 @@
 //! A lost lease alone is not enough. While every replica that could be promoted still follows this master, only
 //! the sentinels are missing and its data is current.
 
+use super::Replicator;
 use crate::commands::CommandError;
+use crate::config::server::ServerConfig;
 use crate::model::Address;
-use crate::server::{Level, Server};
-use crate::session::{Class, Session};
+use crate::server::Level;
+use crate::server::context::Context;
+use crate::session::{Class, Session, SessionId};
 use crate::stdx::time::{Duration, Instant};
 
 /// A working replica acknowledges at least once a second.
@@ -24,16 +27,21 @@ pub(super) enum Isolation {
     Confirmed,
 }
 
-impl Server {
+impl Replicator {
     #[inline]
     pub(crate) fn is_isolated(&self, now: Instant) -> bool {
-        self.replication.write_hold.isolation == Isolation::Confirmed && self.lacks_lease(now)
+        self.write_hold.isolation == Isolation::Confirmed && self.lacks_lease(now)
     }
 
     /// Called while the write hold has timed out.
-    pub(super) fn tick_isolation(&mut self, now: Instant) {
-        let state = self.replication.write_hold.isolation;
-        self.replication.write_hold.isolation = match (self.possible_successor(now), state) {
+    pub(super) fn tick_isolation(
+        &mut self,
+        cx: &mut Context,
+        now: Instant,
+        stays_connected: impl Fn(SessionId) -> bool,
+    ) {
+        let state = self.write_hold.isolation;
+        self.write_hold.isolation = match (self.possible_successor(now), state) {
             (None, _) => Isolation::None,
             (Some(_), Isolation::None) => Isolation::Suspected(now),
             (Some(replica), Isolation::Suspected(since)) if now.since(since) >= CONFIRM_AFTER => {
@@ -41,10 +49,10 @@ impl Server {
                     "no write lease and no contact with {replica}, which may be the master now: disconnecting \
                      clients until the lease is renewed"
                 );
-                self.cx.log(Level::Warning, message);
-                self.cx
-                    .hub
-                    .close_where(|session| self.is_application(session) && self.waits_for_changes(session));
+                cx.log(Level::Warning, message);
+                cx.hub.close_where(|session| {
+                    self.is_application(session, &stays_connected) && waits_for_changes(&cx.config, session)
+                });
                 Isolation::Confirmed
             }
             (Some(_), state) => state,
@@ -53,32 +61,37 @@ impl Server {
 
     /// A replica that this master had at its last lease and that no longer follows it.
     fn possible_successor(&self, now: Instant) -> Option<&Address> {
-        let supervision = &self.replication.supervision;
+        let supervision = &self.supervision;
         let limit = supervision.down_after.max(REPLICA_SILENCE_MIN);
         supervision.peers.iter().filter(|peer| !peer.is_placeholder()).find(|peer| {
-            let mut links = self.replication.replicas.attached().filter(|replica| replica.address == **peer);
+            let mut links = self.replicas.attached().filter(|replica| replica.address == **peer);
             // A replica sends nothing during a full sync.
             !links.any(|replica| !replica.is_online() || now.since(replica.heard_at) < limit)
         })
     }
 
-    fn is_application(&self, session: &Session) -> bool {
-        session.class != Class::Replica
-            && !self.replication.supervision.supervisors.contains(&session.id)
-            && !self.shutdown.was_requested_by(session.id)
-            && !self.cluster.bus.is_link(session.id)
-    }
-
-    /// Such a client sends no request that could be refused. A tracking client reads from its own cache.
-    fn waits_for_changes(&self, session: &Session) -> bool {
-        session.blocked
-            || session.class == Class::PubSub
-            || (session.tracks && !self.cx.config.allow_reads_when_down)
+    /// Whether a role change disconnects this session.
+    pub(super) fn is_application(
+        &self,
+        session: &Session,
+        stays_connected: impl Fn(SessionId) -> bool,
+    ) -> bool {
+        !self.is_replica_or_sentinel(session) && !stays_connected(session.id)
     }
 
     /// Also closes the connection after the reply, because many clients look for the master only then.
-    pub(crate) fn isolation_error(&self, session: &mut Session) -> CommandError {
-        session.leaves |= self.is_application(session);
-        if self.cx.config.cluster.enabled { CLUSTER_ERROR.into() } else { self.replication.lease_error() }
+    pub(crate) fn isolation_error(
+        &self,
+        config: &ServerConfig,
+        session: &mut Session,
+        stays_connected: impl Fn(SessionId) -> bool,
+    ) -> CommandError {
+        session.leaves |= self.is_application(session, &stays_connected);
+        if config.cluster.enabled { CLUSTER_ERROR.into() } else { self.lease_error() }
     }
+}
+
+/// Such a client sends no request that could be refused. A tracking client reads from its own cache.
+fn waits_for_changes(config: &ServerConfig, session: &Session) -> bool {
+    session.blocked || session.class == Class::PubSub || (session.tracks && !config.allow_reads_when_down)
 }

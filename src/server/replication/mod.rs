@@ -10,6 +10,7 @@
 
 pub mod apply;
 mod apply_error;
+mod assignment;
 pub mod backlog;
 mod client_control;
 pub mod commands;
@@ -22,6 +23,7 @@ pub mod freshness;
 pub mod full_sync;
 pub mod handshake;
 mod isolation;
+mod lease_request;
 pub mod presence;
 pub mod rdb_transfer;
 mod recovery;
@@ -36,15 +38,16 @@ pub mod upstream;
 pub mod waits;
 mod write_hold;
 
+use super::Gate;
 use super::memory::in_flight::Transit;
 use super::shared::pacer::Pacer;
 use super::supervised::{self, AssignedRole, Supervision};
-use super::{Gate, Server};
 use crate::commands::CommandError;
 use crate::config::server::ServerConfig;
 use crate::model::{Address, Durability, Offset, ReplId, lease};
 #[doc(hidden)]
 pub use crate::server::compat::in_replication::*;
+use crate::server::context::Context;
 use crate::session::SessionId;
 use crate::stdx::Rng;
 use crate::stdx::time::{Duration, Instant, Now};
@@ -146,10 +149,8 @@ pub struct Replication {
     pub outlives_reign: bool,
     /// Incremented whenever the link is reconfigured. Calls from older link tasks are rejected.
     pub generation: u64,
-    /// Sentinel commands that take effect once persisted.
+    /// Always empty. The server keeps its pending orders in the `Supervisor`.
     pub orders: supervised::commands::Orders,
-    pub(crate) releases: supervised::Releases,
-    pub(crate) fleets: supervised::FleetClaims,
     pub(crate) write_hold: WriteHold,
     /// Held requests may be able to run, for example because the lease was extended since the last tick.
     is_retry_due: bool,
@@ -200,8 +201,6 @@ impl Replication {
             outlives_reign: false,
             generation: 0,
             orders: supervised::commands::Orders::default(),
-            releases: supervised::Releases::default(),
-            fleets: supervised::FleetClaims::default(),
             write_hold: WriteHold::default(),
             is_retry_due: false,
             master_durability: Durability::Async,
@@ -329,7 +328,6 @@ impl Replication {
     pub fn session_closed(&mut self, id: SessionId) {
         self.waits.forget(id);
         self.write_hold.forget(id);
-        self.fleets.forget(id);
         self.supervision.supervisors.remove(&id);
         self.supervision.lessor.take_if(|lessor| *lessor == id);
         if self.replicas.remove(id).is_some() {
@@ -450,60 +448,61 @@ impl Replication {
     }
 }
 
-impl Server {
-    pub(crate) fn tick_replication(&mut self, now: Now) {
-        self.advance_full_sync(now);
-        self.tick_failover(now);
-        let is_held = self.stream_is_held();
-        let replication = &mut self.replication;
-        let supervised = replication.supervision.is_supervised();
+impl Replicator {
+    /// Whether this server is supervised, even if no sentinel is connected now.
+    pub(crate) fn is_supervised(&self) -> bool {
+        self.supervision.is_supervised()
+    }
+
+    /// With `is_held`, nothing is appended to the stream.
+    pub(crate) fn tick(&mut self, cx: &mut Context, now: Now, is_held: bool) {
+        let supervised = self.supervision.is_supervised();
         // The final snapshot records the end of the stream, so nothing may be appended.
-        let master = matches!(replication.role, Role::Master) && !is_held;
-        if supervised && master && now.mono >= replication.next_getack {
-            replication.next_getack = now.mono + lease::ack_period(replication.supervision.durability);
-            replication.ask_for_acknowledgements(now.mono);
+        let master = matches!(self.role, Role::Master) && !is_held;
+        if supervised && master && now.mono >= self.next_getack {
+            self.next_getack = now.mono + lease::ack_period(self.supervision.durability);
+            self.ask_for_acknowledgements(now.mono);
         }
-        if now.mono >= replication.next_check {
-            replication.next_check = now.mono + CHECK_PERIOD;
-            let Settings { limit, timeout, ping_period, .. } = replication.settings;
+        if now.mono >= self.next_check {
+            self.next_check = now.mono + CHECK_PERIOD;
+            let Settings { limit, timeout, ping_period, .. } = self.settings;
             // CONFIG SET may have shortened the period.
-            replication.next_ping = replication.next_ping.min(now.mono + ping_period);
-            if now.mono >= replication.next_ping {
-                replication.next_ping = now.mono + ping_period;
-                if master && !replication.replicas.is_empty() {
-                    replication.stream.control(&[b"PING"]);
+            self.next_ping = self.next_ping.min(now.mono + ping_period);
+            if now.mono >= self.next_ping {
+                self.next_ping = now.mono + ping_period;
+                if master && !self.replicas.is_empty() {
+                    self.stream.control(&[b"PING"]);
                 }
-                replication.replicas.keep_waiting_alive(&limit);
+                self.replicas.keep_waiting_alive(&limit);
             }
-            for cut in replication.replicas.check_limits(now.mono, timeout, &limit) {
-                self.cx.log(
+            for cut in self.replicas.check_limits(now.mono, timeout, &limit) {
+                cx.log(
                     super::Level::Warning,
                     format!("replica {} disconnected: it {}", cut.address, cut.why),
                 );
             }
         }
-        self.expire_unused_backlog(now);
-        self.replication.refresh_gate();
-        self.request_lease_if_due(now.mono);
-        self.end_waits(now);
+        self.expire_unused_backlog(cx, now);
+        self.refresh_gate();
+        self.request_lease_if_due(cx, now.mono);
+        self.end_waits(cx, now);
     }
 
     /// Frees the backlog of a master that has had no replicas for `repl-backlog-ttl`. Later replicas need a
     /// full sync.
-    fn expire_unused_backlog(&mut self, now: Now) {
-        let replication = &mut self.replication;
-        let ttl = replication.settings.backlog_ttl;
-        let keeps_backlog = !matches!(replication.role, Role::Master)
-            || replication.supervision.is_supervised()
-            || !replication.replicas.is_empty()
-            || !replication.stream.is_active()
+    fn expire_unused_backlog(&mut self, cx: &mut Context, now: Now) {
+        let ttl = self.settings.backlog_ttl;
+        let keeps_backlog = !matches!(self.role, Role::Master)
+            || self.supervision.is_supervised()
+            || !self.replicas.is_empty()
+            || !self.stream.is_active()
             || ttl.is_zero();
         if keeps_backlog {
-            replication.no_replicas_since = None;
-        } else if now.mono.since(*replication.no_replicas_since.get_or_insert(now.mono)) >= ttl {
-            replication.no_replicas_since = None;
-            replication.stream.forget(ReplId::random(&mut self.cx.rng));
-            self.cx.log(super::Level::Info, "replication backlog freed: no replicas for repl-backlog-ttl");
+            self.no_replicas_since = None;
+        } else if now.mono.since(*self.no_replicas_since.get_or_insert(now.mono)) >= ttl {
+            self.no_replicas_since = None;
+            self.stream.forget(ReplId::random(&mut cx.rng));
+            cx.log(super::Level::Info, "replication backlog freed: no replicas for repl-backlog-ttl");
         }
     }
 }

@@ -7,9 +7,10 @@
 //! No data is replicated from these peers: the sentinels decide which server is more up to date. The
 //! announcement ends with the first role assignment.
 
-use super::{Replication, Role};
+use super::{Replication, Replicator, Role};
 use crate::model::Address;
-use crate::server::{Action, Level, Server};
+use crate::server::context::Context;
+use crate::server::{Action, Level};
 use std::collections::BTreeMap;
 
 #[derive(Debug)]
@@ -33,35 +34,34 @@ impl Replication {
     }
 }
 
-impl Server {
+impl Replicator {
     /// Starts announcing this server to its peers, if it awaits a role after startup.
-    pub(crate) fn announce_presence(&mut self) {
-        let supervision = &self.replication.supervision;
+    pub(crate) fn announce_presence(&mut self, cx: &mut Context) {
+        let supervision = &self.supervision;
         let mut peers = [supervision.peers.as_slice(), &supervision.known].concat();
         peers.retain(|peer| !peer.is_placeholder());
-        peers.extend(self.cx.config.replicaof.clone().filter(|master| !peers.contains(master)));
-        if peers.is_empty() || !matches!(self.replication.role, Role::Awaiting) {
+        peers.extend(cx.config.replicaof.clone().filter(|master| !peers.contains(master)));
+        if peers.is_empty() || !matches!(self.role, Role::Awaiting) {
             return;
         }
-        self.replication.presence = Some(Presence { peers, logged: BTreeMap::new() });
-        self.replication.generation += 1;
-        let generation = self.replication.generation;
-        self.cx.actions.push(Action::Follow { generation });
+        self.presence = Some(Presence { peers, logged: BTreeMap::new() });
+        self.generation += 1;
+        let generation = self.generation;
+        cx.actions.push(Action::Follow { generation });
     }
 
     /// The peers to announce this server to. Empty unless `generation` is that of the current presence link.
-    pub fn presence_peers(&self, generation: u64) -> Vec<Address> {
-        let presence =
-            self.replication.presence.as_ref().filter(|_| self.replication.generation == generation);
+    pub(crate) fn presence_peers(&self, generation: u64) -> Vec<Address> {
+        let presence = self.presence.as_ref().filter(|_| self.generation == generation);
         presence.map_or_else(Vec::new, |presence| presence.peers.clone())
     }
 
     /// Each peer is retried every second, so only a changed reason is logged.
-    pub(crate) fn presence_failed(&mut self, generation: u64, peer: &Address, why: &str) {
-        let is_current = self.replication.generation == generation;
-        let Some(presence) = self.replication.presence.as_mut().filter(|_| is_current) else { return };
+    pub(crate) fn presence_failed(&mut self, cx: &mut Context, generation: u64, peer: &Address, why: &str) {
+        let is_current = self.generation == generation;
+        let Some(presence) = self.presence.as_mut().filter(|_| is_current) else { return };
         if presence.logged.insert(peer.clone(), why.to_owned()).as_deref() != Some(why) {
-            self.cx.log(Level::Info, format!("waiting for a role; {peer} does not list this server: {why}"));
+            cx.log(Level::Info, format!("waiting for a role; {peer} does not list this server: {why}"));
         }
     }
 }

@@ -15,6 +15,11 @@ const CAPABILITIES: &str =
 impl Replication {
     /// Writes the Replication and Vedette sections of INFO.
     pub fn info(&self, now: Now, out: &mut InfoWriter) {
+        self.write_info(now, None, out);
+    }
+
+    /// `fleet` is the fleet of sentinels that this server obeys.
+    pub(crate) fn write_info(&self, now: Now, fleet: Option<&str>, out: &mut InfoWriter) {
         out.section("Replication");
         match &self.role {
             Role::Master => {
@@ -34,7 +39,7 @@ impl Replication {
         }
         self.replicas_info(now.mono, out);
         self.stream_info(out);
-        self.vedette_info(now.mono, out);
+        self.vedette_info(now.mono, fleet, out);
     }
 
     fn link_info(
@@ -110,7 +115,7 @@ impl Replication {
         out.field("repl_backlog_histlen", backlog.map_or(0, |backlog| backlog.len()));
     }
 
-    fn vedette_info(&self, now: Instant, out: &mut InfoWriter) {
+    fn vedette_info(&self, now: Instant, fleet: Option<&str>, out: &mut InfoWriter) {
         let supervision = &self.supervision;
         let supervised = supervision.is_supervised();
         let vouched_by = match supervised && matches!(self.role, Role::Master) {
@@ -156,7 +161,7 @@ impl Replication {
         if supervised {
             out.field("vedette_down_after_ms", supervision.down_after.as_millis());
         }
-        if let Some(fleet) = self.fleets.owner(now) {
+        if let Some(fleet) = fleet {
             out.field("vedette_fleet", fleet);
         }
         if self.is_stopping {

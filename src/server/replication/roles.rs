@@ -1,12 +1,13 @@
-//! Role transitions between master, replica and awaiting, and the cleanup that each requires.
+//! Replication's part in a change of role. The engine calls these steps in order with those of other components.
 
 use super::recovery::Recovery;
 use super::replica::Replica;
-use super::{Role, Upstream};
+use super::{Replicator, Role, Upstream};
+use crate::config::server::ServerConfig;
 use crate::model::{Address, Durability, ReplId};
-use crate::resp::spec::{MAY_REPLICATE, READONLY, WRITE};
-use crate::server::{Action, Level, Server};
-use crate::session::{Class, Session};
+use crate::server::context::Context;
+use crate::server::{Action, Level};
+use crate::session::{Class, Session, SessionId};
 use crate::stdx::Rng;
 use crate::stdx::time::{Duration, Instant, Now};
 
@@ -23,194 +24,140 @@ pub fn new_uuid(rng: &mut Rng) -> String {
     crate::model::ids::node_uuid(rng)
 }
 
-impl Server {
-    /// Becomes master on a sentinel's order or on release. A failed transaction may be only partly applied at
-    /// that time.
-    pub(crate) fn promote(&mut self, now: Now) {
-        let has_partial_write = self.replication.recovery.has_partial_write();
-        self.become_master();
-        if has_partial_write {
-            // The AOF lacks the partly applied transaction, and later writes may depend on it.
-            self.invalidate_aof(now);
-        }
+impl Replicator {
+    pub(crate) fn has_partial_write(&self) -> bool {
+        self.recovery.has_partial_write()
     }
 
-    /// Makes this server a master if it is not one. It takes a new replication ID, and the old one stays
-    /// valid up to the current offset.
-    pub(crate) fn become_master(&mut self) {
-        let was_master = matches!(self.replication.role, Role::Master);
-        if was_master {
-            return;
-        }
-        self.stop_following();
-        self.replication.role = Role::Master;
-        self.replication.follows_configured_master = false;
-        self.replication.synced = true;
-        self.replication.recovery = Recovery::default();
-        self.cx.hub.role = "master";
-        let replid = ReplId::random(&mut self.cx.rng);
-        if self.replication.stream.is_active() || self.replication.holds_modified_data() {
-            self.begin_history(replid);
-        }
+    /// Takes the master role. Returns the ID of the new replication history, if one must begin.
+    pub(crate) fn enter_master_role(&mut self, cx: &mut Context) -> Option<ReplId> {
+        self.stop_following(cx);
+        self.role = Role::Master;
+        self.follows_configured_master = false;
+        self.synced = true;
+        self.recovery = Recovery::default();
+        cx.hub.role = "master";
+        let replid = ReplId::random(&mut cx.rng);
         // Replicas reconnect and resync partially under the new ID. Connections still in the handshake can
         // stay.
-        self.replication.replicas.close_where(Replica::is_attached);
-        self.replication.freshness.clear();
-        self.replication.refresh_gate();
-        let offset = self.replication.stream.offset();
-        self.cx.log(Level::Warning, format!("this server is master now, from offset {offset} on"));
+        self.replicas.close_where(Replica::is_attached);
+        self.freshness.clear();
+        self.refresh_gate();
+        let offset = self.stream.offset();
+        cx.log(Level::Warning, format!("this server is master now, from offset {offset} on"));
+        (self.stream.is_active() || self.holds_modified_data()).then_some(replid)
     }
 
-    /// Starts replicating from `master`, reconnecting if it is already the master.
-    pub(crate) fn become_replica(&mut self, now: Now, master: Address, stock: bool) {
-        let supervised = self.replication.supervision.is_supervised();
-        // A supervised server disconnects its clients instead, so that they ask the sentinels.
-        if !supervised && !self.cx.config.cluster.enabled && self.replication.is_master() {
-            self.redirect_blocked(&master);
-        }
-        // Without sentinels, the new master may lack this server's last writes.
-        let delivers_last_writes = !supervised && self.replication.is_master();
-        self.leave_master_role(now, supervised);
+    pub(crate) fn enter_replica_role(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        master: Address,
+        stock: bool,
+        delivers_last_writes: bool,
+    ) {
         if !delivers_last_writes {
             // Replicas that have not read the end of the old stream by now will get it from the new master.
-            self.replication.replicas.close_where(|replica| replica.is_closed);
+            self.replicas.close_where(|replica| replica.is_closed);
         }
-        self.stop_following();
+        self.stop_following(cx);
         // Data without a replication stream does not count as synced.
-        if !self.replication.stream.is_active() {
-            self.replication.synced = false;
+        if !self.stream.is_active() {
+            self.synced = false;
         }
-        self.cx.hub.role = "replica";
-        self.replication.recovery.follow(now.mono, &master, self.replication.supervision.epoch);
+        cx.hub.role = "replica";
+        self.recovery.follow(now.mono, &master, self.supervision.epoch);
         let mut upstream = Upstream::new(master.clone(), stock, now.mono);
         // A partial resync does not repeat the SELECT.
-        upstream.select(self.replication.restored_db);
-        self.replication.role = Role::Replica(Box::new(upstream));
-        let generation = self.replication.generation;
-        self.cx.actions.push(Action::Follow { generation });
-        self.cx.log(Level::Warning, format!("this server follows {master}"));
+        upstream.select(self.restored_db);
+        self.role = Role::Replica(Box::new(upstream));
+        let generation = self.generation;
+        cx.actions.push(Action::Follow { generation });
+        cx.log(Level::Warning, format!("this server follows {master}"));
     }
 
-    /// Enters the awaiting role: replicates from no master and acknowledges no writes.
-    pub(crate) fn become_awaiting(&mut self, now: Now) {
-        self.leave_master_role(now, true);
-        self.stop_following();
-        self.cx.hub.role = "replica";
-        self.replication.role = Role::Awaiting;
+    pub(crate) fn enter_awaiting_role(&mut self, cx: &mut Context) {
+        self.stop_following(cx);
+        cx.hub.role = "replica";
+        self.role = Role::Awaiting;
     }
 
-    fn stop_following(&mut self) {
-        self.replication.master_durability = Durability::Async;
-        if self.replication.presence.take().is_some() {
-            self.replication.generation += 1;
-            self.cx.actions.push(Action::Unfollow);
+    fn stop_following(&mut self, cx: &mut Context) {
+        self.master_durability = Durability::Async;
+        if self.presence.take().is_some() {
+            self.generation += 1;
+            cx.actions.push(Action::Unfollow);
         }
-        self.replication.generation += 1;
-        if let Some(db) = self.replication.upstream().map(Upstream::db) {
-            self.replication.restored_db = db;
-            self.cx.actions.push(Action::Unfollow);
+        self.generation += 1;
+        if let Some(db) = self.upstream().map(Upstream::db) {
+            self.restored_db = db;
+            cx.actions.push(Action::Unfollow);
         }
     }
 
-    /// Stops all master-only activity. Clients of a supervised master are disconnected so that they ask a
-    /// sentinel again, and unsent replies are discarded unless the switchover is planned.
-    fn leave_master_role(&mut self, now: Now, should_disconnect: bool) {
-        if !matches!(self.replication.role, Role::Master) {
-            return;
+    /// The first step of a demotion: decides whether it is a planned switchover.
+    pub(crate) fn begin_demotion(&mut self, cx: &Context, now: Instant) {
+        self.switched_over_at = self.is_planned_demotion(cx, now).then_some(now);
+    }
+
+    /// A planned switchover waits until the standby has reached the offset that this master reported, so online
+    /// replicas get the whole stream.
+    pub(crate) fn end_stream(&mut self, cx: &mut Context) {
+        self.abort_full_sync(cx);
+        self.replicas.finish();
+    }
+
+    /// Discards the replies at the gate. A planned switchover first releases those up to the batch `committed`.
+    pub(crate) fn end_replies(&mut self, committed: u64) {
+        if self.switched_over_at.is_some() {
+            self.gate.release_generation(committed);
         }
-        let is_planned = self.is_planned_demotion(now.mono);
-        self.replication.switched_over_at = is_planned.then_some(now.mono);
-        self.end_exec_for_replicas();
-        // Executed writes must reach the stream before it ends.
-        self.replication.flush(now);
-        if self.cx.config.cluster.enabled {
-            // Routing holds and redirects the clients from here on, so the pause of a switchover can end.
-            self.cluster.demoted_at = Some(now.mono);
-            self.end_acknowledgement_waits();
-            if should_disconnect && !self.stream_is_held() {
-                self.cx.hub.end_pause(None);
-            }
-        } else {
-            self.unblock_all(should_disconnect);
-            self.resume_held_writes(should_disconnect);
-        }
-        self.abort_full_sync();
-        // A planned switchover waits until the standby has reached the offset that this master reported.
-        self.replication.replicas.finish();
-        if should_disconnect {
-            if is_planned {
-                self.cx.gate.release_generation(self.commits.last_committed());
-            }
-            self.replication.silence();
-            self.disconnect_clients(now);
-            // Clients reconnect here until a new master is announced.
-            self.replication.supervision.is_sought = true;
-        }
+        self.silence();
+        // Clients reconnect here until a new master is announced.
+        self.supervision.is_sought = true;
     }
 
     /// After a promotion, disconnects clients that connected to read from a replica, so that they do not stay
     /// on the master forever. Redis Sentinel does the same, but this waits until a replica is available and
     /// spares clients that have since written.
-    pub(crate) fn disconnect_replica_readers(&mut self, now: Now) {
-        let Some(promoted_at) = self.replication.supervision.promoted_at else { return };
-        let is_master = matches!(self.replication.role, Role::Master);
-        let has_replica = self.replication.replicas.online().next().is_some();
+    pub(crate) fn disconnect_replica_readers(&mut self, cx: &mut Context, now: Now) {
+        let Some(promoted_at) = self.supervision.promoted_at else { return };
+        let is_master = matches!(self.role, Role::Master);
+        let has_replica = self.replicas.online().next().is_some();
         if is_master && (now.mono.since(promoted_at) < READER_DISCONNECT_DELAY || !has_replica) {
             return;
         }
-        self.replication.supervision.promoted_at = None;
-        if is_master && !self.cx.config.cluster.enabled {
-            let supervisors = &self.replication.supervision.supervisors;
-            self.cx.hub.close_where(|session| {
+        self.supervision.promoted_at = None;
+        if is_master && !cx.config.cluster.enabled {
+            let supervisors = &self.supervision.supervisors;
+            cx.hub.close_where(|session| {
                 session.reads_replica && session.class == Class::Normal && !supervisors.contains(&session.id)
             });
         }
     }
 
-    /// Disconnects ordinary clients. In a planned switchover, where writes are paused, they stay until the
-    /// new master is known. Cluster clients stay connected, because MOVED tells them more than a disconnect.
-    pub(crate) fn disconnect_clients(&mut self, now: Now) {
-        if !self.cx.config.cluster.enabled {
-            self.close_client_connections(now.mono);
-        }
-    }
-
-    pub(crate) fn close_client_connections(&mut self, now: Instant) {
-        let supervisors = &self.replication.supervision.supervisors;
+    pub(crate) fn close_client_connections(
+        &self,
+        cx: &mut Context,
+        now: Instant,
+        stays_connected: impl Fn(SessionId) -> bool,
+    ) {
         let until = now + DISCONNECT_DELAY_MAX;
-        // A client that sent SHUTDOWN stays connected, because it would interpret a disconnect as the process
-        // having exited.
-        let ending = &self.shutdown;
-        let is_client = |session: &Session| {
-            session.class != Class::Replica
-                && !supervisors.contains(&session.id)
-                && !ending.was_requested_by(session.id)
-                && !self.cluster.bus.is_link(session.id)
-        };
-        match self.replication.switched_over_at {
-            Some(_) => self.cx.hub.disconnect_gracefully(until, is_client),
-            None => self.cx.hub.send_away(until, is_client),
+        let is_client = |session: &Session| self.is_application(session, &stays_connected);
+        match self.switched_over_at {
+            Some(_) => cx.hub.disconnect_gracefully(until, is_client),
+            None => cx.hub.send_away(until, is_client),
         }
     }
 
-    /// Whether the command accesses data and so must wait while the new master is being chosen.
-    pub(crate) fn must_wait_for_master(&self, session: &Session, argv: &[&[u8]]) -> bool {
-        if session.class == Class::Replica || self.replication.supervision.supervisors.contains(&session.id) {
-            return false;
-        }
-        let flags = self.cx.table.find(argv[0]).map_or(0, |id| self.cx.table.entry(id).spec.flags);
-        (flags | self.transactions.flags(session.id)) & (READONLY | WRITE | MAY_REPLICATE) != 0
-    }
-
-    /// Whether a cluster client may have written here before this server was demoted. Its WAIT gets no error.
-    pub(crate) fn predates_demotion(&self, session: &Session) -> bool {
-        self.replication.is_replica() && self.cluster.demoted_at.is_some_and(|at| session.created <= at)
+    pub(crate) fn is_replica_or_sentinel(&self, session: &Session) -> bool {
+        session.class == Class::Replica || self.supervision.supervisors.contains(&session.id)
     }
 
     /// Whether the client was probably sent here by a sentinel that did not yet know the new master. It would
     /// get READONLY errors forever.
-    pub(crate) fn is_misdirected(&self, session: &Session) -> bool {
-        let demoted_at = self.replication.supervision.demoted_at.filter(|_| !self.cx.config.cluster.enabled);
+    pub(crate) fn is_misdirected(&self, config: &ServerConfig, session: &Session) -> bool {
+        let demoted_at = self.supervision.demoted_at.filter(|_| !config.cluster.enabled);
         demoted_at.is_some_and(|at| session.created <= at + MISDIRECTED_CLIENT_WINDOW)
     }
 }

@@ -3,27 +3,28 @@
 //! The paused master reports whether replies are still pending, and the leader fences it once none is. The fence
 //! then keeps the replies that clients have not received yet, and their connections close only after them.
 
+use super::Replicator;
 use crate::model::safeguard::Safeguard;
-use crate::server::Server;
+use crate::server::context::Context;
+use crate::session::outbox::GRACEFUL_CLOSE_MAX;
 use crate::stdx::time::Instant;
 
-impl Server {
+impl Replicator {
+    /// Whether clients may still be receiving replies from before a planned switchover.
+    pub(crate) fn may_have_unsent_replies(&self, now: Instant) -> bool {
+        self.upstream().is_some()
+            && self.switched_over_at.is_some_and(|at| now.since(at) < GRACEFUL_CLOSE_MAX)
+    }
+
     /// Whether a fence of this paused master would discard replies that it can still expect to send.
-    pub(crate) fn has_pending_replies(&self, now: Instant) -> bool {
-        let awaits_lease = self.lacks_lease(now) && !self.replication.write_hold.has_timed_out();
-        self.replication.is_master()
-            && self.cx.hub.is_paused(now, true)
-            && (awaits_lease
-                || self.commits.is_commit_pending()
-                || self.migrations.is_running()
-                || self.persistence.snapshot.has_deferred_flush_reply())
+    pub(crate) fn has_pending_replies(&self, cx: &Context, now: Instant, has_deferred_replies: bool) -> bool {
+        let awaits_lease = self.lacks_lease(now) && !self.write_hold.has_timed_out();
+        self.is_master() && cx.hub.is_paused(now, true) && (awaits_lease || has_deferred_replies)
     }
 
     /// Whether giving up the master role now is a planned switchover. A master without a lease may already have
     /// been replaced, regardless of which client paused it.
-    pub(super) fn is_planned_demotion(&self, now: Instant) -> bool {
-        Safeguard::SwitchoverReplies.is_enabled()
-            && self.cx.hub.is_paused(now, true)
-            && self.cx.gate.is_vouched(now)
+    pub(super) fn is_planned_demotion(&self, cx: &Context, now: Instant) -> bool {
+        Safeguard::SwitchoverReplies.is_enabled() && cx.hub.is_paused(now, true) && cx.gate.is_vouched(now)
     }
 }

@@ -5,7 +5,7 @@
 use super::foreign::UnsupportedWrite;
 use super::{Replication, Role};
 use crate::model::Address;
-use crate::resp::Parser;
+use crate::resp::{Batch, Limits, Parser};
 use crate::session::{Outbox, Session};
 use crate::stdx::time::Instant;
 use crate::store::NoDatabase;
@@ -90,6 +90,17 @@ impl Upstream {
             session,
             parser: Parser::default(),
         }
+    }
+
+    /// Adds the complete commands at the front of `buffer` to `batch`.
+    pub(crate) fn parse(&mut self, batch: &mut Batch, buffer: &[u8]) -> Result<(), LinkFault> {
+        batch
+            .fill(&mut self.parser, buffer, &Limits::TRUSTED, usize::MAX)
+            .map_err(|error| LinkFault::Protocol(error.to_string()))
+    }
+
+    pub(crate) fn session_mut(&mut self) -> &mut Session {
+        &mut self.session
     }
 
     pub fn is_up(&self) -> bool {

@@ -6,9 +6,11 @@
 //!
 //! A synchronous master also holds reads here, and writes that it could not commit now.
 
+use super::Replicator;
 use super::isolation::Isolation;
-use crate::resp::spec::{CommandSpec, MAY_REPLICATE, RUNS_SCRIPT, WRITE};
-use crate::server::{Level, Server};
+use crate::resp::spec::{CommandSpec, RUNS_SCRIPT};
+use crate::server::Level;
+use crate::server::context::Context;
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant};
 use bytes::Bytes;
@@ -47,11 +49,6 @@ impl WriteHold {
 
     pub(crate) fn contains(&self, id: SessionId) -> bool {
         self.sessions.contains_key(&id)
-    }
-
-    fn insert(&mut self, session: &Session, spec: &CommandSpec, awaits_lease: bool) {
-        self.sessions.insert(session.id, spec.has(RUNS_SCRIPT));
-        self.awaits_lease |= awaits_lease;
     }
 
     pub(crate) fn forget(&mut self, id: SessionId) {
@@ -96,93 +93,75 @@ impl WriteHold {
     }
 }
 
-impl Server {
+impl Replicator {
     /// Whether this is a supervised master without a valid write lease.
     #[inline]
     pub(crate) fn lacks_lease(&self, now: Instant) -> bool {
-        !self.cx.gate.is_vouched(now) && !self.replication.is_replica()
+        !self.gate.is_vouched(now) && !self.is_replica()
     }
 
-    /// For a master without a lease: queues the session if its request may write. Returns whether it has to wait.
-    #[cold]
-    pub(crate) fn hold_write(&mut self, session: &Session, spec: &CommandSpec, argv: &[&[u8]]) -> bool {
-        let holds = !self.replication.write_hold.timed_out && self.may_write_data(session, spec, argv);
-        if holds {
-            self.replication.write_hold.insert(session, spec, true);
-        }
-        holds
-    }
-
-    /// Queues the session of a request that a synchronous master cannot run now.
-    #[cold]
-    pub(crate) fn hold_request_until_retry(&mut self, now: Instant, session: &Session, spec: &CommandSpec) {
-        let lacks_lease = self.lacks_lease(now);
-        self.replication.write_hold.insert(session, spec, lacks_lease);
-    }
-
-    /// PUBLISH is not held: sentinels publish on the connection that also carries the lease.
-    pub(crate) fn may_write_data(&self, session: &Session, spec: &CommandSpec, argv: &[&[u8]]) -> bool {
-        match spec.name {
-            "exec" => self.transactions.flags(session.id) & (WRITE | MAY_REPLICATE) != 0,
-            "function" => argv.get(1).is_some_and(|arg| {
-                ["load", "delete", "flush", "restore"]
-                    .iter()
-                    .any(|name| arg.eq_ignore_ascii_case(name.as_bytes()))
-            }),
-            _ if spec.has(RUNS_SCRIPT) => self.flags_of_request(spec, argv) & MAY_REPLICATE != 0,
-            _ => spec.has(WRITE),
-        }
+    /// Queues the session until the lease is renewed or, without `awaits_lease`, until writes can be committed.
+    pub(crate) fn hold_request(&mut self, session: &Session, spec: &CommandSpec, awaits_lease: bool) {
+        self.write_hold.sessions.insert(session.id, spec.has(RUNS_SCRIPT));
+        self.write_hold.awaits_lease |= awaits_lease;
     }
 
     /// Whether the next tick resumes held writes or woken blocking commands.
-    pub(crate) fn may_end_write_hold(&self) -> bool {
-        let waits = self.replication.write_hold.count() > 0 || self.blocking.has_ready();
-        waits && self.replication.is_retry_due
+    pub(crate) fn may_end_write_hold(&self, has_ready_keys: bool) -> bool {
+        let waits = self.write_hold.count() > 0 || has_ready_keys;
+        waits && self.is_retry_due
     }
 
-    pub(crate) fn tick_write_hold(&mut self, now: Instant) {
-        self.replication.is_retry_due = false;
+    pub(crate) fn tick_write_hold(
+        &mut self,
+        cx: &mut Context,
+        now: Instant,
+        awaits_commits: bool,
+        reads_need_lease: bool,
+        stays_connected: impl Fn(SessionId) -> bool,
+    ) {
+        self.is_retry_due = false;
         if !self.lacks_lease(now) {
-            let hold = &mut self.replication.write_hold;
+            let hold = &mut self.write_hold;
             hold.reset_timer();
-            if self.commits.holds_writes() && !hold.awaits_lease && hold.scripts_resume_at.is_none() {
+            if awaits_commits && !hold.awaits_lease && hold.scripts_resume_at.is_none() {
                 return;
             }
             let due = hold.take_due(now);
-            return self.resume_sessions(due, false);
+            return resume_sessions(cx, due, false);
         }
-        let limit = self.replication.supervision.down_after;
-        if self.replication.write_hold.count_tick(now, limit) {
+        let limit = self.supervision.down_after;
+        if self.write_hold.count_tick(now, limit) {
             let message = format!(
                 "no write lease for {} ms: writes are refused until it is renewed",
                 limit.as_millis()
             );
-            self.cx.log(Level::Warning, message);
-            self.resume_held_writes(false);
+            cx.log(Level::Warning, message);
+            self.resume_held_writes(cx, false);
         }
-        if self.replication.write_hold.timed_out {
-            self.tick_isolation(now);
+        if self.write_hold.timed_out {
+            self.tick_isolation(cx, now, stays_connected);
         }
-        if self.replication.write_hold.timed_out && self.reads_need_lease() {
+        if self.write_hold.timed_out && reads_need_lease {
             // Reads, timeouts of blocking commands and messages wait for the lease too. Closing their connections
             // makes the clients look for the master.
-            self.replication.silence();
+            self.silence();
         }
     }
 
     /// Runs held requests again. With `then_close`, each connection is closed after its reply, so that the
     /// client looks for the new master.
-    pub(crate) fn resume_held_writes(&mut self, then_close: bool) {
-        let held = std::mem::take(&mut self.replication.write_hold.sessions);
-        self.resume_sessions(held.into_keys(), then_close);
+    pub(crate) fn resume_held_writes(&mut self, cx: &mut Context, then_close: bool) {
+        let held = std::mem::take(&mut self.write_hold.sessions);
+        resume_sessions(cx, held.into_keys(), then_close);
     }
+}
 
-    fn resume_sessions(&mut self, ids: impl IntoIterator<Item = SessionId>, then_close: bool) {
-        for id in ids {
-            if let Some(session) = self.cx.hub.session_mut(id) {
-                session.leaves |= then_close;
-                session.outbox.resume(Bytes::new(), None);
-            }
+fn resume_sessions(cx: &mut Context, ids: impl IntoIterator<Item = SessionId>, then_close: bool) {
+    for id in ids {
+        if let Some(session) = cx.hub.session_mut(id) {
+            session.leaves |= then_close;
+            session.outbox.resume(Bytes::new(), None);
         }
     }
 }

@@ -1,34 +1,26 @@
 //! Supervision state of a data server: its epoch, the role assigned by the sentinels, and its write lease.
 //! These enforce guarantees P3 (a master without a lease acknowledges no writes) and P4 (no data is taken
-//! from an older epoch). The protocol is specified in `docs/internals/formats.md` and handled in [`commands`].
+//! from an older epoch). The protocol is specified in `docs/internals/formats.md` and parsed in [`commands`].
 //!
 //! This module does no I/O: persistent state leaves as a [`Record`] in an action, and the reply is sent after
 //! it is written.
 
 pub mod commands;
-mod drill;
-mod fleet;
 pub(crate) mod identity;
-mod lease_request;
-mod options;
-mod orders;
-mod pause;
+pub(super) mod options;
+pub(super) mod orders;
 pub mod record;
-mod release;
 mod released_role;
 #[doc(hidden)]
 pub mod restore;
-pub(super) mod shutdown_switchover;
 
 use crate::model::{Address, Durability, Epoch, GroupId, ReplId, lease};
 #[doc(hidden)]
 pub use crate::server::compat::in_supervised::*;
 use crate::session::SessionId;
 use crate::stdx::time::{Duration, Instant};
-pub(crate) use fleet::FleetClaims;
 pub use identity::GroupIdentity;
 pub use record::{AssignedRole, Record};
-pub(crate) use release::Releases;
 pub use released_role::ReleasedRole;
 use std::collections::BTreeSet;
 
@@ -276,7 +268,7 @@ impl Supervision {
     }
 
     /// Like [`Supervision::renew`], and takes the commit rule that belongs to the grant's sync set.
-    fn renew_with(&mut self, now: Instant, grant: Grant, rule: CommitRule) {
+    pub(crate) fn renew_with(&mut self, now: Instant, grant: Grant, rule: CommitRule) {
         let version = grant.version;
         self.renew(now, grant);
         // Version 0 only asks for a timestamp.
@@ -322,8 +314,8 @@ pub struct Grant {
 
 /// What a master waits for before it acknowledges a write.
 #[derive(Clone, Copy, Debug, Default)]
-struct CommitRule {
-    durability: Durability,
+pub(crate) struct CommitRule {
+    pub(crate) durability: Durability,
     acks: Option<usize>,
 }
 

@@ -8,7 +8,7 @@ use crate::stdx::time::Duration;
 type Args<'a, 'b> = &'a [&'b [u8]];
 
 /// Splits a trailing `<name> <value>` off a command of at least four arguments.
-pub(super) fn split_option<'a, 'b>(argv: Args<'a, 'b>, name: &[u8]) -> (Args<'a, 'b>, Option<&'b str>) {
+pub(crate) fn split_option<'a, 'b>(argv: Args<'a, 'b>, name: &[u8]) -> (Args<'a, 'b>, Option<&'b str>) {
     // The argument before the port of FOLLOW is always a host, even if it looks like an option.
     let fixed_args = if argv[1].eq_ignore_ascii_case(b"FOLLOW") { 6 } else { 4 };
     match argv {
@@ -19,7 +19,7 @@ pub(super) fn split_option<'a, 'b>(argv: Args<'a, 'b>, name: &[u8]) -> (Args<'a,
     }
 }
 
-pub(super) fn parse_down_after(arg: &str) -> Result<Duration, CommandError> {
+pub(crate) fn parse_down_after(arg: &str) -> Result<Duration, CommandError> {
     let ms = arg
         .parse()
         .ok()
@@ -29,7 +29,7 @@ pub(super) fn parse_down_after(arg: &str) -> Result<Duration, CommandError> {
 }
 
 /// Splits `DURABILITY <mode> ACKS <count>` off a LEASE, or `DURABILITY <mode>` off a PROMOTE.
-pub(super) fn split_commit_rule<'a, 'b>(
+pub(crate) fn split_commit_rule<'a, 'b>(
     argv: Args<'a, 'b>,
 ) -> Result<(Args<'a, 'b>, CommitRule), CommandError> {
     let is_lease = argv[1].eq_ignore_ascii_case(b"LEASE");

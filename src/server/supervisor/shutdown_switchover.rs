@@ -2,8 +2,10 @@
 //! until they demote it. It exits once its clients have their replies. If a switchover becomes impossible, the
 //! shutdown continues at once.
 
-use crate::server::{Level, Server};
-use crate::session::outbox::GRACEFUL_CLOSE_MAX;
+use crate::server::Level;
+use crate::server::context::Context;
+use crate::server::replication::Replicator;
+use crate::session::SessionId;
 use crate::stdx::time::{Duration, Instant};
 
 const REQUEST: &[u8] = b">1\r\n$25\r\nvedette-switchover-wanted\r\n";
@@ -55,86 +57,81 @@ impl SwitchoverWait {
     pub(crate) fn decline(&mut self) {
         self.declined = true;
     }
-}
-
-impl Server {
-    pub(crate) fn can_ask_for_switchover(&self) -> bool {
-        let replication = &self.replication;
-        !replication.is_replica()
-            && replication.supervision.leader_can_switch_over
-            && !self.scripting.is_busy()
-            && replication.replicas.online().next().is_some()
-            && self.has_sentinel_connection()
-    }
-
-    fn has_sentinel_connection(&self) -> bool {
-        let supervisors = &self.replication.supervision.supervisors;
-        self.cx.hub.others().any(|session| {
-            supervisors.contains(&session.id) || session.name.starts_with(SENTINEL_NAME_PREFIX)
-        })
-    }
 
     /// Repeats the request when it is due. Returns whether the shutdown must keep waiting.
-    pub(crate) fn await_switchover(&mut self, now: Instant, wait: &mut SwitchoverWait) -> bool {
-        if self.replication.upstream().is_some() {
+    pub(crate) fn await_switchover(
+        &mut self,
+        cx: &mut Context,
+        replication: &Replicator,
+        now: Instant,
+        has_held_clients: bool,
+        stays_connected: impl Fn(SessionId) -> bool,
+    ) -> bool {
+        if replication.upstream().is_some() {
             // Held cluster clients get MOVED only once the map names the successor.
-            let is_leader_active =
-                now.since(self.replication.supervision.last_order_at) <= LEADER_SILENCE_MAX;
-            if self.cluster.holds.has_waiting_clients() && is_leader_active && now < wait.deadline {
+            let is_leader_active = now.since(replication.supervision.last_order_at) <= LEADER_SILENCE_MAX;
+            if has_held_clients && is_leader_active && now < self.deadline {
                 return true;
             }
-            if now < wait.deadline && self.may_have_unsent_replies(now) && self.await_disconnect(now, wait) {
+            if now < self.deadline
+                && replication.may_have_unsent_replies(now)
+                && self.await_disconnect(cx, replication, now, stays_connected)
+            {
                 return true;
             }
-            self.cx.log(Level::Info, "another server is master now; shutting down");
+            cx.log(Level::Info, "another server is master now; shutting down");
             return false;
         }
-        if let Some(reason) = self.switchover_abort_reason(now, wait) {
-            self.cx.log(Level::Warning, format!("shutting down without a completed switchover: {reason}"));
+        if let Some(reason) = self.switchover_abort_reason(cx, replication, now) {
+            cx.log(Level::Warning, format!("shutting down without a completed switchover: {reason}"));
             return false;
         }
-        if now >= wait.next_request {
-            wait.next_request = now + REQUEST_PERIOD;
-            self.push_to_supervisors(REQUEST);
+        if now >= self.next_request {
+            self.next_request = now + REQUEST_PERIOD;
+            replication.push_to_supervisors(cx, REQUEST);
         }
         true
     }
 
-    /// Whether clients may still be receiving replies from before a planned switchover.
-    pub(crate) fn may_have_unsent_replies(&self, now: Instant) -> bool {
-        self.replication.upstream().is_some()
-            && self.replication.switched_over_at.is_some_and(|at| now.since(at) < GRACEFUL_CLOSE_MAX)
-    }
-
     /// Closes the client connections, because an exit would reset them. Returns whether any is still closing.
-    fn await_disconnect(&mut self, now: Instant, wait: &mut SwitchoverWait) -> bool {
-        match wait.disconnect {
-            Disconnect::NotScheduled if self.cx.config.cluster.enabled => {
-                wait.disconnect = Disconnect::At(now + REDIRECT_TIME);
+    fn await_disconnect(
+        &mut self,
+        cx: &mut Context,
+        replication: &Replicator,
+        now: Instant,
+        stays_connected: impl Fn(SessionId) -> bool,
+    ) -> bool {
+        match self.disconnect {
+            Disconnect::NotScheduled if cx.config.cluster.enabled => {
+                self.disconnect = Disconnect::At(now + REDIRECT_TIME);
                 return true;
             }
             Disconnect::At(at) if now < at => return true,
             Disconnect::NotScheduled | Disconnect::At(_) => {
-                wait.disconnect = Disconnect::Started;
-                self.close_client_connections(now);
+                self.disconnect = Disconnect::Started;
+                replication.close_client_connections(cx, now, stays_connected);
             }
             Disconnect::Started => {}
         }
-        self.cx.hub.others().any(|session| session.outbox.closes_gracefully())
+        cx.hub.others().any(|session| session.outbox.closes_gracefully())
     }
 
-    fn switchover_abort_reason(&self, now: Instant, wait: &SwitchoverWait) -> Option<&'static str> {
-        let replication = &self.replication;
-        let last_order = replication.supervision.last_order_at.max(wait.started);
-        Some(if wait.declined {
+    fn switchover_abort_reason(
+        &self,
+        cx: &Context,
+        replication: &Replicator,
+        now: Instant,
+    ) -> Option<&'static str> {
+        let last_order = replication.supervision.last_order_at.max(self.started);
+        Some(if self.declined {
             "the sentinels declined: the group is paused, or no replica could take over"
-        } else if now >= wait.deadline {
+        } else if now >= self.deadline {
             "shutdown-timeout has passed"
-        } else if !self.is_supervised() {
+        } else if !replication.is_supervised() {
             "this server was released from its group"
         } else if !replication.is_replica() && replication.replicas.online().next().is_none() {
             "no replica is connected"
-        } else if !self.has_sentinel_connection() {
+        } else if !has_sentinel_connection(cx, replication) {
             "no sentinel is connected"
         } else if now.since(last_order) > LEADER_SILENCE_MAX {
             "the sentinel leader did not respond"
@@ -142,4 +139,18 @@ impl Server {
             return None;
         })
     }
+}
+
+pub(crate) fn can_ask_for_switchover(cx: &Context, replication: &Replicator) -> bool {
+    !replication.is_replica()
+        && replication.supervision.leader_can_switch_over
+        && replication.replicas.online().next().is_some()
+        && has_sentinel_connection(cx, replication)
+}
+
+fn has_sentinel_connection(cx: &Context, replication: &Replicator) -> bool {
+    let supervisors = &replication.supervision.supervisors;
+    cx.hub
+        .others()
+        .any(|session| supervisors.contains(&session.id) || session.name.starts_with(SENTINEL_NAME_PREFIX))
 }

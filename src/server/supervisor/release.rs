@@ -3,11 +3,14 @@
 //! Sentinels send it with the group's last epoch after `SENTINEL REMOVE`; an operator sends it without an
 //! epoch. It takes effect in memory immediately, and the reply is sent after the state file has been removed.
 
-use super::{AssignedRole, Refusal, Supervision};
+use super::{Request, Supervisor};
 use crate::commands::CommandError;
 use crate::model::{Address, Epoch, GroupId};
 use crate::resp::{Protocol, Writer};
-use crate::server::{Action, Level, Server};
+use crate::server::context::Context;
+use crate::server::replication::Replicator;
+use crate::server::supervised::{AssignedRole, Refusal, Supervision};
+use crate::server::{Action, Level};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
 use bytes::Bytes;
@@ -53,22 +56,32 @@ impl Releases {
     }
 }
 
-impl Server {
-    /// Ends supervision. `epoch` is `None` when an operator sent the command. The caller has checked the
-    /// group's identity.
-    pub(super) fn release(
+/// A release that has taken effect in memory.
+pub(crate) struct Release {
+    name: String,
+    /// The master to follow from now on, or `None` to be a master.
+    pub(crate) master: Option<Address>,
+}
+
+impl Supervisor {
+    fn newest_epoch(&self, replication: &Replicator) -> Epoch {
+        replication.supervision.epoch.max(self.orders.newest_pending_epoch())
+    }
+
+    pub(super) fn request_release(&self, replication: &Replicator, epoch: Option<Epoch>) -> Request {
+        if self.newest_epoch(replication) == 0 { Request::Done } else { Request::Release(epoch) }
+    }
+
+    /// Ends supervision in memory. `epoch` is `None` when an operator sent the command.
+    pub(crate) fn begin_release(
         &mut self,
-        session: &mut Session,
+        cx: &mut Context,
+        replication: &mut Replicator,
         now: Now,
         epoch: Option<Epoch>,
-        out: &mut Writer<'_>,
-    ) -> Result<(), CommandError> {
-        let replication = &mut self.replication;
-        let newest = replication.supervision.epoch.max(replication.orders.newest_pending_epoch());
-        if newest == 0 {
-            out.ok();
-            return Ok(());
-        }
+        is_script_busy: bool,
+    ) -> Result<Release, CommandError> {
+        let newest = self.newest_epoch(replication);
         // The group was monitored again since this release was sent.
         if epoch.is_some_and(|epoch| epoch < newest) {
             return Err(CommandError::Text(Refusal::Stale(newest).to_string()));
@@ -82,64 +95,45 @@ impl Server {
                     "NOROLE this server waits for a role; check its data, then send VEDETTE RELEASE {name}"
                 )));
             }
-            if self.scripting.is_busy() {
+            if is_script_busy {
                 return Err("BUSY a script is running; repeat VEDETTE RELEASE when it has ended".into());
             }
         }
-        let master = self.master_after_release();
-        for id in self.replication.orders.cancel_pending() {
-            self.cx.unblock(
-                id,
-                Bytes::from_static(b"-ERR this server was released from its group\r\n"),
-                None,
-            );
+        let master = master_after_release(cx, replication);
+        for id in self.orders.cancel_pending() {
+            cx.unblock(id, Bytes::from_static(b"-ERR this server was released from its group\r\n"), None);
         }
-        let replication = &mut self.replication;
         let node = replication.supervision.node.clone();
         let id = std::mem::replace(&mut replication.supervision, Supervision::new(node)).group_id;
         let until = now.mono + LATE_ORDER_WINDOW;
-        replication.releases.removed =
-            epoch.map(|epoch| RemovedGroup { name: name.clone(), id, epoch, until });
-        replication.fleets.expire_all();
+        self.releases.removed = epoch.map(|epoch| RemovedGroup { name: name.clone(), id, epoch, until });
+        self.fleets.expire_all();
         replication.open_gate();
-        if self.replication.is_awaiting_role() {
-            match &master {
-                Some(master) => self.become_replica(now, master.clone(), false),
-                None => self.promote(now),
-            }
-        }
-        self.forget_map(now);
-        self.cx.log(
-            Level::Warning,
-            format!("released from group '{name}': this server is no longer supervised"),
-        );
-        let ticket = self.replication.orders.new_ticket();
-        self.replication.releases.waiting.insert(ticket, session.id);
-        self.cx.actions.push(Action::Release { ticket, master });
-        self.cx.block(session);
-        Ok(())
+        Ok(Release { name, master })
     }
 
-    /// The master to follow after the release, or `None` to be a master. A server without a role takes the
-    /// role that it had before its restart, or else the configured one.
-    fn master_after_release(&self) -> Option<Address> {
-        if !self.replication.is_awaiting_role() {
-            return self.replication.upstream().map(|upstream| upstream.master.clone());
-        }
-        let supervision = &self.replication.supervision;
-        // After a fence, only a former master has a recorded replication ID, and a former replica's peer is its
-        // master.
-        if supervision.told_before == Some(AssignedRole::Master) || supervision.history.is_some() {
-            None
-        } else {
-            let stored = supervision.peers.first().filter(|peer| !peer.is_placeholder());
-            stored.or(self.cx.config.replicaof.as_ref()).cloned()
-        }
+    /// Blocks the session until the state file is removed.
+    pub(crate) fn persist_release(
+        &mut self,
+        cx: &mut Context,
+        session: &mut Session,
+        Release { name, master }: Release,
+    ) {
+        cx.log(Level::Warning, format!("released from group '{name}': this server is no longer supervised"));
+        let ticket = self.orders.new_ticket();
+        self.releases.waiting.insert(ticket, session.id);
+        cx.actions.push(Action::Release { ticket, master });
+        cx.block(session);
     }
 
     /// Replies to the RELEASE with this ticket. Returns false if the ticket does not belong to a release.
-    pub(super) fn complete_release(&mut self, ticket: u64, result: &Result<(), String>) -> bool {
-        let Some(session) = self.replication.releases.waiting.remove(&ticket) else { return false };
+    pub(super) fn complete_release(
+        &mut self,
+        cx: &mut Context,
+        ticket: u64,
+        result: &Result<(), String>,
+    ) -> bool {
+        let Some(session) = self.releases.waiting.remove(&ticket) else { return false };
         let mut reply = Vec::new();
         let mut out = Writer::new(&mut reply, Protocol::Resp2);
         match result {
@@ -149,10 +143,27 @@ impl Server {
                     "released only until the next restart: {reason}; remove vedette-PORT.state by hand"
                 );
                 out.error(&format!("ERR {}", crate::stdx::text::one_line(&text)));
-                self.cx.log(Level::Error, text);
+                cx.log(Level::Error, text);
             }
         }
-        self.cx.unblock(session, Bytes::from(reply), None);
+        cx.unblock(session, Bytes::from(reply), None);
         true
+    }
+}
+
+/// The master to follow after the release, or `None` to be a master. A server without a role takes the
+/// role that it had before its restart, or else the configured one.
+fn master_after_release(cx: &Context, replication: &Replicator) -> Option<Address> {
+    if !replication.is_awaiting_role() {
+        return replication.upstream().map(|upstream| upstream.master.clone());
+    }
+    let supervision = &replication.supervision;
+    // After a fence, only a former master has a recorded replication ID, and a former replica's peer is its
+    // master.
+    if supervision.told_before == Some(AssignedRole::Master) || supervision.history.is_some() {
+        None
+    } else {
+        let stored = supervision.peers.first().filter(|peer| !peer.is_placeholder());
+        stored.or(cx.config.replicaof.as_ref()).cloned()
     }
 }

@@ -6,7 +6,9 @@
 
 use crate::commands::CommandError;
 use crate::model::Epoch;
-use crate::server::{Action, Level, Server};
+use crate::server::context::Context;
+use crate::server::replication::Replicator;
+use crate::server::{Action, Level};
 use crate::session::Session;
 use crate::stdx::time::Duration;
 
@@ -14,13 +16,14 @@ use crate::stdx::time::Duration;
 const HANG_MAX_MS: u64 = 120_000;
 
 pub(super) fn drill(
-    server: &mut Server,
+    cx: &mut Context,
+    replication: &Replicator,
     session: &Session,
     group: &str,
     epoch: Epoch,
     args: &[&str],
 ) -> Result<(), CommandError> {
-    let allowed = match server.cx.config.enable_drill_command.as_str() {
+    let allowed = match cx.config.enable_drill_command.as_str() {
         "yes" => true,
         "local" => session.is_loopback(),
         _ => false,
@@ -32,9 +35,9 @@ pub(super) fn drill(
                 .into(),
         );
     }
-    let supervision = &server.replication.supervision;
+    let supervision = &replication.supervision;
     let is_current_master =
-        server.replication.is_master() && supervision.epoch == epoch && supervision.group == group;
+        replication.is_master() && supervision.epoch == epoch && supervision.group == group;
     if !is_current_master {
         return Err(CommandError::Text(format!("ERR not the master of '{group}' at epoch {epoch}")));
     }
@@ -49,7 +52,7 @@ pub(super) fn drill(
         }
         _ => return Err("ERR expected CRASH or HANG <milliseconds>".into()),
     };
-    server.cx.log(Level::Warning, format!("failover drill started: {}", args.join(" ")));
-    server.cx.actions.push(action);
+    cx.log(Level::Warning, format!("failover drill started: {}", args.join(" ")));
+    cx.actions.push(action);
     Ok(())
 }

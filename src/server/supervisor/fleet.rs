@@ -4,12 +4,15 @@
 //! when it expires or its connection closes. Nothing is stored, so reinstalled sentinels take over by themselves.
 //! A connection that names no fleet, such as that of an operator or an earlier release, is always obeyed.
 
-use super::identity::is_valid_name;
-use super::options::split_option;
+use super::Supervisor;
 use crate::commands::CommandError;
 use crate::model::GroupId;
 use crate::model::lease::FLEET_CLAIM;
-use crate::server::{Level, Server};
+use crate::server::Level;
+use crate::server::context::Context;
+use crate::server::replication::Replicator;
+use crate::server::supervised::identity::is_valid_name;
+use crate::server::supervised::options::split_option;
 use crate::session::SessionId;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
@@ -93,10 +96,12 @@ pub(super) fn is_fleet_command(argv: &[&[u8]]) -> bool {
     argv[1].eq_ignore_ascii_case(b"FLEET") || argv[1].eq_ignore_ascii_case(b"TAKEOVER")
 }
 
-impl Server {
+impl Supervisor {
     /// `VEDETTE FLEET <group> <fleet> <ttl-ms> [GROUPID <id>]` and `VEDETTE TAKEOVER <group> <fleet>`.
     pub(super) fn fleet_command(
         &mut self,
+        cx: &mut Context,
+        replication: &Replicator,
         session: SessionId,
         now: Instant,
         argv: &[&[u8]],
@@ -113,18 +118,18 @@ impl Server {
         }
         let Some(ttl) = ttl else {
             // An operator knows the group by its name only.
-            self.check_identity(&group, self.replication.supervision.group_id.as_ref())?;
-            self.replication.fleets.take_over(now, &fleet)?;
-            self.cx.log(Level::Warning, format!("taken over by the fleet {fleet}"));
+            self.check_identity(replication, &group, replication.supervision.group_id.as_ref())?;
+            self.fleets.take_over(now, &fleet)?;
+            cx.log(Level::Warning, format!("taken over by the fleet {fleet}"));
             return Ok(());
         };
         let ttl_ms: u64 = String::from_utf8_lossy(ttl).parse().map_err(|_| CommandError::NotInteger)?;
-        self.replication.fleets.identify(session, &fleet);
+        self.fleets.identify(session, &fleet);
         // Sentinels also watch unsupervised servers that turn out not to be theirs.
-        if ttl_ms == 0 || !self.is_supervised() {
+        if ttl_ms == 0 || !replication.is_supervised() {
             return Ok(());
         }
-        self.check_identity(&group, group_id.and_then(GroupId::parse).as_ref())?;
-        self.replication.fleets.renew(now, session, Duration::from_millis(ttl_ms).min(CLAIM_MAX))
+        self.check_identity(replication, &group, group_id.and_then(GroupId::parse).as_ref())?;
+        self.fleets.renew(now, session, Duration::from_millis(ttl_ms).min(CLAIM_MAX))
     }
 }
