@@ -224,7 +224,9 @@ pub(super) mod in_blocking {
     pub const COMMANDS: &[crate::server::ServerCommand] = commands!(engine::blocking::ROWS);
 
     #[deprecated = "use the name that this alias refers to"]
-    pub use crate::server::blocking::OVERRIDES as INSTEAD;
+    pub use crate::server::engine::blocking::OVERRIDES as INSTEAD;
+
+    pub use crate::server::engine::blocking::OVERRIDES;
 }
 
 pub(super) mod in_migrate {

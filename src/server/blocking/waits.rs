@@ -43,6 +43,14 @@ pub(super) struct Wait {
     pub(super) deadline: Option<Instant>,
 }
 
+/// A modified key whose blocked clients are being retried.
+pub(crate) struct ReadyKey {
+    pub db: usize,
+    pub key: Box<[u8]>,
+    pub(super) waiters: std::collections::vec_deque::IntoIter<Waiter>,
+    pub(super) is_empty: bool,
+}
+
 impl Blocking {
     pub fn is_empty(&self) -> bool {
         self.waits.is_empty()
@@ -110,10 +118,11 @@ impl Blocking {
         !self.ready.is_empty()
     }
 
-    pub(super) fn next_ready(&mut self) -> Option<Key> {
+    pub(crate) fn next_ready(&mut self) -> Option<ReadyKey> {
         let key = self.ready.pop_front()?;
         self.is_ready.remove(&key);
-        Some(key)
+        let waiters = self.by_key.get(&key).cloned().unwrap_or_default().into_iter();
+        Some(ReadyKey { db: key.0, key: key.1, waiters, is_empty: false })
     }
 
     pub fn signal_all(&mut self) {

@@ -120,7 +120,7 @@ impl Server {
         }
         let is_allowed = self.is_supervision_command(session, name, argv)
             || admit::is_allowed_while_busy(command, flags, argv);
-        if is_allowed { Ok(()) } else { Err(self.busy_error()) }
+        if is_allowed { Ok(()) } else { Err(self.scripting.busy_error()) }
     }
 
     /// Also rejects a client's PING, as in Redis, so that sentinels notice that this master cannot write and

@@ -1,3 +1,185 @@
 //! Runs blocking commands, and runs them again when their keys change.
 
-pub(crate) const ROWS: &[crate::server::ServerRow] = crate::server::blocking::ROWS;
+use super::Server;
+use crate::commands::CommandError;
+use crate::model::Address;
+use crate::model::cluster::key_slot;
+use crate::resp::Writer;
+use crate::server::blocking::{Kind, ReadyKey, Request, Retry, commands};
+use crate::server::cluster::routing::Access;
+use crate::server::{Handler, ServerRow};
+use crate::session::Session;
+use crate::stdx::time::{Instant, Now};
+use bytes::Bytes;
+
+type Done = Result<(), CommandError>;
+
+pub(crate) const ROWS: &[ServerRow] = &[
+    commands::BLPOP.run(|s, c, now, argv, out| s.pop(Kind::Pop("LPOP"), c, now, argv, out)),
+    commands::BRPOP.run(|s, c, now, argv, out| s.pop(Kind::Pop("RPOP"), c, now, argv, out)),
+    commands::BLMOVE.run(|s, c, now, argv, out| s.pop(Kind::Move, c, now, argv, out)),
+    commands::BRPOPLPUSH.run(|s, c, now, argv, out| s.pop(Kind::Move, c, now, argv, out)),
+    commands::BLMPOP.run(|s, c, now, argv, out| s.pop(Kind::Many("LMPOP"), c, now, argv, out)),
+    commands::BZPOPMIN.run(|s, c, now, argv, out| s.pop(Kind::ZPop("ZPOPMIN"), c, now, argv, out)),
+    commands::BZPOPMAX.run(|s, c, now, argv, out| s.pop(Kind::ZPop("ZPOPMAX"), c, now, argv, out)),
+    commands::BZMPOP.run(|s, c, now, argv, out| s.pop(Kind::Many("ZMPOP"), c, now, argv, out)),
+];
+
+/// Handlers that replace the non-blocking data commands of the same names.
+pub const OVERRIDES: &[(&str, Handler)] = &[
+    ("xread", |s, c, now, argv, out| s.read_streams(Kind::Read { group: false }, c, now, argv, out)),
+    ("xreadgroup", |s, c, now, argv, out| s.read_streams(Kind::Read { group: true }, c, now, argv, out)),
+];
+
+impl Server {
+    fn pop(&mut self, kind: Kind, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+        // An invalid timeout is an error even if there is data.
+        let request = Request::parse(kind, argv)?;
+        if !self.try_without_blocking(now, c.db, kind, argv, out)? {
+            self.block_on_keys(c, now, kind, request, out);
+        }
+        Ok(())
+    }
+
+    fn read_streams(
+        &mut self,
+        kind: Kind,
+        c: &mut Session,
+        now: Now,
+        argv: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) -> Done {
+        if !self.try_without_blocking(now, c.db, kind, argv, out)? {
+            self.block_on_keys(c, now, kind, Request::parse(kind, argv)?, out);
+        }
+        Ok(())
+    }
+
+    fn block_on_keys(
+        &mut self,
+        session: &mut Session,
+        now: Now,
+        kind: Kind,
+        request: Option<Request<'_>>,
+        out: &mut Writer<'_>,
+    ) {
+        match request {
+            Some(request) if !self.propagation.in_exec => {
+                self.blocking.block(&mut self.cx, session, now, request)
+            }
+            _ => kind.write_null(out),
+        }
+    }
+
+    /// Returns whether the command found data and wrote a reply.
+    fn try_without_blocking(
+        &mut self,
+        now: Now,
+        db: usize,
+        kind: Kind,
+        argv: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) -> Result<bool, CommandError> {
+        let handler = kind.handler(&self.cx.table).ok_or("ERR this command is not available")?;
+        kind.attempt(argv, out, |argv, out| {
+            let writes = self.propagation.writes;
+            self.call_data(now, db, handler, argv, out)?;
+            Ok(self.propagation.writes != writes)
+        })
+    }
+
+    /// Serves clients blocked on keys modified since the last call, in arrival order.
+    pub(crate) fn serve_ready(&mut self, now: Now) {
+        self.blocking.end_forbidden_waits(&mut self.cx);
+        // Serving a blocked client is a write, so it needs the write lease and must not be refused. The keys
+        // stay queued until the first tick at which it can run.
+        if !self.blocking.has_ready() || self.lacks_lease(now.mono) || self.commits.is_refusing() {
+            return;
+        }
+        while let Some(mut ready) = self.blocking.next_ready() {
+            while let Some(retry) = self.blocking.next_retry(&self.cx.keyspace, &mut ready) {
+                self.cx.hub.defer_invalidations(retry.id);
+                self.retry_blocked(now, &mut ready, retry);
+                self.cx.hub.send_deferred_invalidations();
+            }
+        }
+    }
+
+    fn retry_blocked(&mut self, now: Now, ready: &mut ReadyKey, Retry { id, kind, protocol, argv }: Retry) {
+        let access = if kind.writes() { Access::Write } else { Access::ReplicaRead };
+        if self.cx.config.cluster.enabled && !self.serves_slot(now.mono, key_slot(&ready.key), access) {
+            return;
+        }
+        let mut reply = Vec::new();
+        let mut out = Writer::new(&mut reply, protocol);
+        let result =
+            self.try_without_blocking(now, ready.db, kind, &kind.for_single_key(&argv, &ready.key), &mut out);
+        if ready.complete_retry(&self.cx, kind, result, &mut out) {
+            self.blocking.forget(id);
+            // A supervised replica never has a lease, so a gated reply to XREAD would never be sent.
+            let gated = (self.replication.is_master() || !self.is_supervised()).then(|| self.hold());
+            self.cx.unblock(id, Bytes::from(reply), gated);
+        }
+    }
+
+    pub(super) fn signal_claimable_entries(&mut self, now: Now) {
+        // Claiming is a write.
+        if !self.stream_is_held() && !self.cx.hub.is_paused(now.mono, true) {
+            self.blocking.signal_claimable_entries(&self.cx.keyspace, now);
+        }
+    }
+
+    pub(crate) fn redirect_blocked(&mut self, master: &Address) {
+        self.blocking.redirect(&mut self.cx, master);
+    }
+
+    /// In cluster mode, redirects the clients that this server no longer serves, and retries the others.
+    pub(crate) fn reroute_blocked(&mut self, now: Instant) {
+        let unserved = self
+            .blocking
+            .slots(&self.cx.hub)
+            .filter(|&(_, slot, access)| !self.serves_slot(now, slot, access))
+            .map(|(session, slot, _)| (session.id, self.redirection(session, slot)))
+            .collect();
+        let deadline = self.cluster.holds.blocked_deadline.unwrap_or(now + self.hold_timeout());
+        let is_waiting = self.blocking.reroute(&mut self.cx, unserved, deadline <= now);
+        self.cluster.holds.blocked_deadline = is_waiting.then_some(deadline);
+    }
+
+    /// Disconnects the clients that are blocked on keys, in WAIT or in WAITAOF, after a demotion.
+    pub(crate) fn unblock_all(&mut self, cut_off: bool) {
+        let others =
+            self.replication.waits.take_all().into_iter().chain(self.persistence.aof.waits.take_all());
+        let is_planned = self.replication.switched_over_at.is_some();
+        self.blocking.disconnect_all(&mut self.cx, others, is_planned, cut_off);
+    }
+
+    /// Answers WAIT and WAITAOF on a demoted master with no acknowledgements, which is always a safe answer. An
+    /// error would reach the application, because cluster clients cannot redirect a command without keys.
+    pub(crate) fn end_acknowledgement_waits(&mut self) {
+        for id in self.replication.waits.take_all() {
+            self.cx.unblock(id, Bytes::from_static(b":0\r\n"), None);
+        }
+        for id in self.persistence.aof.waits.take_all() {
+            self.cx.unblock(id, Bytes::from_static(b"*2\r\n:0\r\n:0\r\n"), None);
+        }
+    }
+
+    /// CLIENT UNBLOCK id [TIMEOUT|ERROR].
+    pub(crate) fn client_unblock(&mut self, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+        let (id, error) = commands::parse_unblock(argv)?;
+        let done = match error {
+            Some(error) if self.replication.waits.forget(id) || self.persistence.aof.waits.forget(id) => {
+                self.cx.unblock(id, Bytes::from(format!("-{error}\r\n")), None);
+                true
+            }
+            _ => {
+                self.blocking.end_wait(&mut self.cx, id, error)
+                    || self.replication.cancel_wait(id)
+                    || self.persistence.aof.waits.expire(id)
+            }
+        };
+        out.integer(i64::from(done));
+        Ok(())
+    }
+}

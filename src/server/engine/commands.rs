@@ -2,9 +2,9 @@
 
 use crate::commands::{self, notify::Notify};
 use crate::resp::command::Command;
+use crate::server::ServerRow;
 use crate::server::metrics::{commandlog, latency_command, monitor, slowlog};
 use crate::server::shared::table::{Run, Table};
-use crate::server::{ServerRow, blocking};
 use crate::session;
 
 /// The rows of all server-level commands, in the order of the COMMAND reply.
@@ -45,7 +45,7 @@ pub(crate) const LATENCY_ROWS: &[ServerRow] = &[
 
 fn rows() -> impl Iterator<Item = (&'static Command, Run, Notify)> {
     let data = commands::rows().map(|row| {
-        let blocking = blocking::OVERRIDES.iter().find(|(name, _)| *name == row.command.spec.name);
+        let blocking = super::blocking::OVERRIDES.iter().find(|(name, _)| *name == row.command.spec.name);
         let run = blocking.map_or(Run::Data(row.handler), |(_, handler)| Run::Server(*handler));
         (&row.command, run, row.notify)
     });

@@ -1,7 +1,7 @@
 //! Opens and closes sessions, and defines the users that they log in as.
 
 use crate::server::{Level, Server};
-use crate::session::acl::{Order, catalogue};
+use crate::session::acl::Order;
 use crate::session::{Outbox, Refusal, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
 use bytes::Bytes;
@@ -85,28 +85,6 @@ impl Server {
     /// Sends a deferred reply on behalf of the I/O layer (`Action::Respond`).
     pub fn respond(&mut self, id: SessionId, reply: Bytes) {
         self.cx.unblock(id, reply, None);
-    }
-
-    /// After an ACL change, fails the blocked clients that may no longer access their keys, before they are
-    /// served.
-    pub(crate) fn end_forbidden_waits(&mut self) {
-        let version = self.cx.hub.auth.acl.version();
-        if std::mem::replace(&mut self.blocking.allowed_at, version) == version {
-            return;
-        }
-        let refusal = |(id, argv): (SessionId, &[Box<[u8]>])| {
-            let argv: Vec<&[u8]> = argv.iter().map(|word| &**word).collect();
-            let session = self.cx.hub.session(id)?;
-            let user = self.cx.hub.auth.acl.user(&session.user)?;
-            let keys = self.cx.table.command(argv[0])?.key_positions(&argv);
-            let denied =
-                user.check(catalogue::of_request(&argv), &argv, keys, self.cx.hub.db_context(session))?;
-            Some((id, self.cx.hub.permission_error(session, Some(denied), &argv)))
-        };
-        let refusals: Vec<(SessionId, String)> = self.blocking.asked().filter_map(refusal).collect();
-        for (id, refusal) in refusals {
-            self.end_wait(id, Some(&refusal));
-        }
     }
 
     /// Sets the entropy source for ACL GENPASS.

@@ -94,10 +94,8 @@ fn clients(server: &Server, _: Now, out: &mut InfoWriter) {
         .field("maxclients", server.cx.config.clients_max)
         .field("blocked_clients", blocked + held + server.shutdown.waiting_clients())
         .field("pubsub_clients", count(Class::PubSub))
-        .field("tracking_clients", server.cx.hub.tracking.clients())
-        .field("clients_in_timeout_table", server.blocking.with_timeout())
-        .field("total_blocking_keys", server.blocking.keys())
-        .field("total_blocking_keys_on_nokey", server.blocking.keys_missed());
+        .field("tracking_clients", server.cx.hub.tracking.clients());
+    server.blocking.info(out);
 }
 
 fn persistence(server: &Server, now: Now, out: &mut InfoWriter) {

@@ -90,7 +90,7 @@ impl Server {
             Input::SnapshotEnded { result } => self.snapshot_ended(now, result),
             Input::Terminate { by_interrupt } if self.scripting.is_busy() => {
                 self.terminating = Some(by_interrupt);
-                self.kill_script_for_shutdown();
+                self.scripting.kill_for_shutdown();
             }
             Input::Terminate { by_interrupt } => self.terminate(now, by_interrupt),
             Input::Secrets(secrets) => self.apply_secrets(now, secrets),

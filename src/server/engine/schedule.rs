@@ -51,7 +51,7 @@ impl Server {
             self.terminate(now, by_interrupt);
         }
         self.cx.hub.end_pause(Some(now.mono));
-        self.expire_blocked(now);
+        self.blocking.expire(&mut self.cx, now);
         self.tick_replication(now);
         self.retry_state_write(now);
         self.tick_commits(now);

@@ -149,7 +149,7 @@ impl Server {
         // A stream whose selected database no longer exists cannot be resumed.
         let position = position.filter(|position| position.stream_db < self.cx.keyspace.databases());
         // With a library missing, the data does not match the replication offset.
-        let position = position.filter(|_| !self.functions.is_incomplete);
+        let position = position.filter(|_| !self.functions.is_incomplete());
         // Without a replication ID and offset, a server that awaits its role cannot claim to be in sync.
         self.replication.synced = master || position.is_some();
         let position = position.and_then(|position| {

@@ -1,16 +1,16 @@
 //! FUNCTION LIST and FUNCTION STATS.
 
+use super::Functions;
 use super::library::{Library, flag_names};
 use crate::commands::CommandError;
 use crate::resp::Writer;
-use crate::server::Server;
-use crate::server::script::Kind;
+use crate::server::script::{Kind, Scripting};
 use crate::stdx::glob;
 
 type Done = Result<(), CommandError>;
 
-impl Server {
-    pub(super) fn list_functions(&self, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+impl Functions {
+    pub(super) fn list(&self, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
         let (mut pattern, mut with_code) = (None, false);
         let mut args = argv.iter().skip(2);
         while let Some(arg) = args.next() {
@@ -29,7 +29,7 @@ impl Server {
                 .as_ref()
                 .is_none_or(|pattern| glob::matches(pattern, library.name.to_ascii_lowercase().as_bytes()))
         };
-        let wanted: Vec<&Library> = self.functions.libraries.values().filter(is_wanted).collect();
+        let wanted: Vec<&Library> = self.libraries.values().filter(is_wanted).collect();
         out.array(wanted.len());
         for library in wanted {
             put_library(library, with_code, out);
@@ -38,13 +38,10 @@ impl Server {
     }
 
     /// FUNCTION STATS: the running function, and library and function counts.
-    pub(super) fn function_stats(&self, out: &mut Writer<'_>) -> Done {
-        let running = self.scripting.standing();
+    pub(super) fn stats(&self, scripting: &Scripting, out: &mut Writer<'_>) -> Done {
+        let running = scripting.standing();
         if let Some((Kind::Eval, ..)) = running {
-            return Err(
-                "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
-                    .into(),
-            );
+            return Err(scripting.busy_error());
         }
         out.map(2);
         out.bulk(b"running_script");
@@ -55,8 +52,8 @@ impl Server {
                 out.bulk(b"name");
                 out.bulk(name.as_bytes());
                 out.bulk(b"command");
-                out.array(self.functions.request.len());
-                for arg in &self.functions.request {
+                out.array(self.request.len());
+                for arg in &self.request {
                     out.bulk(arg);
                 }
                 out.bulk(b"duration_ms");
@@ -68,9 +65,9 @@ impl Server {
         out.bulk(b"LUA");
         out.map(2);
         out.bulk(b"libraries_count");
-        out.integer(self.functions.library_count() as i64);
+        out.integer(self.library_count() as i64);
         out.bulk(b"functions_count");
-        out.integer(self.functions.function_count() as i64);
+        out.integer(self.function_count() as i64);
         Ok(())
     }
 }

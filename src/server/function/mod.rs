@@ -6,15 +6,13 @@
 //! functions, and `commands` implements FUNCTION and FCALL. This module performs no I/O and reads no system
 //! clock.
 
-mod commands;
+pub(crate) mod commands;
 mod library;
 mod list;
 mod load;
 mod metadata;
 mod persist;
 mod register;
-
-pub(crate) use commands::ROWS;
 
 use super::script::{Flags, Machine};
 use crate::config::server::compatibility::Compatibility;
@@ -33,13 +31,17 @@ pub struct Functions {
     /// Arguments of the suspended function's request, for FUNCTION STATS.
     request: Vec<Box<[u8]>>,
     /// A library from the startup snapshot failed to load.
-    pub(crate) is_incomplete: bool,
+    is_incomplete: bool,
     compatibility: Compatibility,
 }
 
 impl Functions {
     pub(crate) fn new(compatibility: Compatibility) -> Self {
         Functions { compatibility, ..Functions::default() }
+    }
+
+    pub(crate) fn is_incomplete(&self) -> bool {
+        self.is_incomplete
     }
 
     pub fn library_count(&self) -> usize {

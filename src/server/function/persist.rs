@@ -1,9 +1,9 @@
 //! Persistence and replication of libraries, which are stored as source text.
 
-use super::load::LoadBudget;
+use super::load::{LoadBudget, LogLines};
 use super::{Functions, metadata};
-use crate::rdb::RdbWriter;
-use crate::server::{Level, Server};
+use crate::server::context::Context;
+use crate::server::{Level, script};
 
 impl Functions {
     /// Library sources, ordered by library name.
@@ -16,38 +16,27 @@ impl Functions {
         let library = self.libraries.get(&metadata::parse(text).ok()?.0)?;
         Some((&library.name, &library.text))
     }
-}
 
-impl Server {
-    /// Loads a library that another shard has accepted, and propagates it.
-    pub(crate) fn replace_library(&mut self, text: &[u8]) -> Result<(), String> {
-        let mut log_lines = Vec::new();
-        let result = self.functions.load(text, true, LoadBudget::unlimited(), &mut log_lines);
-        self.emit_library_logs(log_lines);
-        result?;
-        self.cx.metrics.stats.dirty += 1;
-        self.feed(0, &[b"FUNCTION", b"LOAD", b"REPLACE", text]);
-        Ok(())
+    /// Loads a library that was accepted elsewhere, and so has no time limit.
+    pub(crate) fn load_accepted(
+        &mut self,
+        cx: &mut Context,
+        text: &[u8],
+        replace: bool,
+    ) -> Result<(), String> {
+        with_log(cx, |log| self.load(text, replace, LoadBudget::unlimited(), log)).map(drop)
     }
 
-    /// Writes the libraries ahead of the keys in an RDB snapshot.
-    pub(crate) fn rdb_with_functions(&self, image: RdbWriter) -> RdbWriter {
-        image.with_functions(self.functions.texts())
-    }
-
-    /// Replaces the current libraries with those of an RDB snapshot. A library that fails to load is skipped
+    /// Replaces the current libraries with those of an RDB file. A library that fails to load is skipped
     /// and logged, because the data does not depend on it.
-    pub fn take_functions(&mut self, texts: &[Vec<u8>]) {
-        self.functions = Functions::new(self.cx.config.compatibility);
+    pub(crate) fn replace_all(&mut self, cx: &mut Context, texts: &[Vec<u8>]) {
+        *self = Functions::new(cx.config.compatibility);
         for text in texts {
-            let mut log_lines = Vec::new();
-            let result = self.functions.load(text, false, LoadBudget::unlimited(), &mut log_lines);
-            self.emit_library_logs(log_lines);
-            if let Err(reason) = result {
-                self.functions.is_incomplete = true;
+            if let Err(reason) = self.load_accepted(cx, text, false) {
+                self.is_incomplete = true;
                 let first = text.split(|&byte| byte == b'\n').next().unwrap_or_default();
                 let first = String::from_utf8_lossy(&first[..first.len().min(100)]).into_owned();
-                self.cx.log(
+                cx.log(
                     Level::Error,
                     format!("skipped a function library ({first}): {reason}; fix it and reload it with FUNCTION LOAD"),
                 );
@@ -55,27 +44,35 @@ impl Server {
         }
     }
 
-    /// Loads the libraries of a master's snapshot without replacing the current ones. Fails if any library
-    /// fails to load, because a replica that acknowledges the snapshot's offset must have all of its
-    /// contents.
-    pub(crate) fn load_all_functions(&mut self, texts: &[Vec<u8>]) -> Result<Functions, String> {
-        let (mut functions, mut log_lines) = (Functions::new(self.cx.config.compatibility), Vec::new());
-        let result = texts.iter().try_for_each(|text| {
-            functions.load(text, false, LoadBudget::unlimited(), &mut log_lines).map(drop)
-        });
-        self.emit_library_logs(log_lines);
-        result.map(|()| functions)
+    /// Loads the libraries of a master's snapshot. Fails if any library fails to load, because a replica that
+    /// acknowledges the snapshot's offset must have all of its contents.
+    pub(crate) fn from_master(cx: &mut Context, texts: &[Vec<u8>]) -> Result<Functions, String> {
+        let mut functions = Functions::new(cx.config.compatibility);
+        texts.iter().try_for_each(|text| functions.load_accepted(cx, text, false))?;
+        Ok(functions)
     }
+}
 
-    pub(super) fn emit_library_logs(&mut self, log_lines: super::load::LogLines) {
-        for (level, message) in log_lines {
-            let level = match level {
-                0 | 1 => Level::Debug,
-                2 => Level::Info,
-                _ => Level::Warning,
-            };
-            let message = &message[..message.len().min(1024)];
-            self.cx.log(level, format!("function: {}", String::from_utf8_lossy(message)));
-        }
+/// Runs `load`, and logs the messages of the libraries even if it fails.
+pub(super) fn with_log<T>(cx: &mut Context, load: impl FnOnce(&mut LogLines) -> T) -> T {
+    let mut lines = Vec::new();
+    let result = load(&mut lines);
+    lines.iter().for_each(|(level, message)| script::log(cx, "function", *level, message));
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_library_is_skipped_in_a_file_but_fails_a_full_sync() {
+        let mut cx = Context::for_test();
+        let valid = "#!lua name=b\nredis.register_function('f', function() end)";
+        let texts = ["#!lua name=a\n(", valid].map(Vec::from);
+        assert!(Functions::from_master(&mut cx, &texts).is_err());
+        let mut functions = Functions::default();
+        functions.replace_all(&mut cx, &texts);
+        assert!(functions.is_incomplete() && functions.texts().eq([valid.as_bytes()]));
     }
 }

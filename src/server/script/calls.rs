@@ -1,165 +1,88 @@
-//! Commands called by scripts: their lookup and execution, and the propagation of their effects.
+//! Commands called by scripts: their lookup, and the checks and bookkeeping around their execution.
 
 use super::channel::ScriptResponse;
-use super::run::{Run, ScriptCall};
 use super::sandbox::MEMORY_BYTES_MAX;
-use crate::commands::CommandError;
-use crate::resp::spec::{READONLY, WRITE};
+use super::{Exchange, Run};
+use crate::model::cluster::Slot;
 use crate::resp::{Argv, Writer};
-use crate::server::Server;
+use crate::server::context::Context;
 use crate::server::pipeline::admit::{Origin, ScriptState};
-use crate::server::pipeline::capture::{Capture, Captured, TO_AOF, TO_REPLICAS};
-use crate::server::replication::READ_ONLY;
-use crate::server::shared::table::LookupError;
-use crate::stdx::time::{Instant, Now};
-use std::borrow::Cow;
+use crate::server::pipeline::renames::Renames;
+use crate::server::shared::table::{CommandId, LookupError, Table};
 
-impl Server {
-    /// The error that prevents a script from starting, if any.
-    pub(super) fn script_start_refusal(
-        &self,
-        now: Now,
-        is_replayed: bool,
-        call: &ScriptCall<'_>,
-    ) -> Option<CommandError> {
-        let flags = call.flags;
-        if is_replayed {
-            return None;
-        }
-        if flags.no_cluster && self.cx.config.cluster.enabled {
-            return Some("ERR Can not run script on cluster, 'no-cluster' flag is set.".into());
-        }
-        if let Some(refusal) = self.replication.refuse_read().filter(|_| !flags.allow_stale) {
-            return Some(refusal);
-        }
-        if flags.compatible {
-            return None;
-        }
-        if !flags.no_writes {
-            if self.replication.is_replica() {
-                return Some(READ_ONLY.into());
-            }
-            if let Some(refusal) = self.disk_write_refusal() {
-                return Some(refusal);
-            }
-            if call.read_only {
-                return Some("ERR Can not execute a script with write flag using *_ro command.".into());
-            }
-            if let Some(refusal) = self.refuse_write(now) {
-                return Some(refusal);
-            }
-        }
-        if flags.allow_oom || flags.no_writes { None } else { self.memory.refuse_for_memory() }
+/// Reply buffer capacity retained between calls.
+const REPLY_BYTES_KEPT: usize = 16 << 10;
+
+/// Finds a script's command, restores its original name in `argv`, and checks its arity.
+#[inline]
+pub(crate) fn find_command(
+    table: &Table,
+    renames: &Renames,
+    argv: &mut [&[u8]],
+) -> Result<CommandId, &'static str> {
+    const UNKNOWN: &str = "ERR Unknown Redis command called from script";
+    let is_enabled = renames.translate(argv);
+    let id = table.find(argv[0]).filter(|_| is_enabled).ok_or(UNKNOWN)?;
+    match table.takes(id, argv) {
+        Ok(()) => Ok(id),
+        Err(LookupError::Arity(..)) => Err("ERR Wrong number of args calling Redis command from script"),
+        Err(LookupError::UnknownSubcommand) => Err(UNKNOWN),
+    }
+}
+
+impl Run {
+    pub(crate) fn origin(&self) -> Origin {
+        Origin::Script(ScriptState {
+            is_read_only: self.read_only,
+            allows_oom: self.allow_oom,
+            is_replayed: self.obeys,
+            has_written: self.wrote,
+        })
     }
 
-    /// Runs one command for a script and appends its reply to `reply`. An error means that the command was
-    /// rejected or its reply was too large.
-    pub(super) fn script_call(
-        &mut self,
-        run: &mut Run,
-        argv: &mut Argv<'_>,
-        reply: &mut Vec<u8>,
-    ) -> Result<(), Cow<'static, str>> {
-        let is_enabled = self.renames.translate(argv);
-        let argv = argv.as_slice();
-        let Some(id) = self.cx.table.find(argv[0]).filter(|_| is_enabled) else {
-            return Err("ERR Unknown Redis command called from script".into());
-        };
-        match self.cx.table.takes(id, argv) {
-            Ok(()) => {}
-            Err(LookupError::Arity(..)) => {
-                return Err("ERR Wrong number of args calling Redis command from script".into());
-            }
-            Err(LookupError::UnknownSubcommand) => {
-                return Err("ERR Unknown Redis command called from script".into());
-            }
+    /// Checks the slot of a command against the slots that the script has used.
+    pub(crate) fn check_slot(&mut self, slot: Option<Slot>) -> Result<(), &'static str> {
+        if self.is_single_slot && slot.is_some_and(|slot| *self.slot.get_or_insert(slot) != slot) {
+            return Err("ERR Script attempted to access keys that do not hash to the same slot");
         }
-        let spec = self.cx.table.entry(id).spec;
-        let script = ScriptState {
-            is_read_only: run.read_only,
-            allows_oom: run.allow_oom,
-            is_replayed: run.obeys,
-            has_written: run.wrote,
-        };
-        self.check_admission(Origin::Script(script), run.now, &mut run.speaker, id, argv)
-            .map_err(|refusal| refusal.to_string())?;
-        if self.cx.config.cluster.enabled && !run.obeys {
-            let slot = self
-                .route_script_call(run.now, &run.speaker, id, argv, run.wrote)
-                .map_err(|refusal| refusal.to_string())?;
-            if run.is_single_slot && slot.is_some_and(|slot| *run.slot.get_or_insert(slot) != slot) {
-                return Err("ERR Script attempted to access keys that do not hash to the same slot".into());
-            }
-        }
-        run.wrote |= spec.has(WRITE);
-        self.scripting.has_read |= spec.has(READONLY);
-        let effects = std::mem::take(&mut run.effects);
-        self.propagation.capture = Some(Capture { effects, targets: run.targets });
-        let in_exec = std::mem::replace(&mut self.propagation.in_exec, true);
-        let mut out = Writer::with_room(reply, run.speaker.protocol, MEMORY_BYTES_MAX);
-        let clock = self.scripting.clock().unwrap_or(|| Instant::ZERO);
-        let began = clock();
-        self.call(run.now, &mut run.speaker, id, argv, &mut out);
-        self.cx.recorder().record_call(run.now, &run.speaker, id, clock().since(began), argv);
-        self.propagation.in_exec = in_exec;
-        // The caller may cache the result even if the script did not declare the key.
-        if spec.has(READONLY) && self.cx.hub.tracking.remembers(run.caller) {
-            let keys = self.cx.table.entry(id).command.key_positions(argv);
-            self.cx.hub.keys_were_read(run.caller, keys.map(|at| argv[at]));
-        }
-        let is_truncated = out.is_full();
-        if let Some(capture) = self.propagation.capture.take() {
-            run.effects = capture.effects;
-        }
-        if is_truncated { Err("ERR the reply exceeds the memory limit for scripts".into()) } else { Ok(()) }
+        Ok(())
     }
 
-    /// Counts a rejected script command like a rejected client command.
-    pub(super) fn count_refusal(&mut self, argv: &[&[u8]], text: &str) {
-        self.cx.metrics.stats.error(text);
-        if let Some(id) = argv.first().and_then(|name| self.cx.table.find(name)) {
-            self.cx.metrics.stats.calls[self.cx.table.slot(id, argv)].rejected += 1;
-        }
+    /// Reuses `reply` for the reply to the next command.
+    #[inline]
+    pub(crate) fn reply_writer<'a>(&self, reply: &'a mut Vec<u8>) -> Writer<'a> {
+        reply.clear();
+        reply.shrink_to(REPLY_BYTES_KEPT);
+        Writer::with_room(reply, self.speaker.protocol, MEMORY_BYTES_MAX)
     }
 
     /// `redis.acl_check_cmd`: checks permissions without writing to the ACL log.
-    pub(super) fn script_acl_check(&mut self, run: &mut Run, argv: &[Vec<u8>]) -> ScriptResponse {
+    pub(crate) fn check_acl(&self, cx: &Context, renames: &Renames, argv: &[Vec<u8>]) -> ScriptResponse {
         let mut argv: Argv<'_> = argv.iter().map(Vec::as_slice).collect();
-        let is_enabled = self.renames.translate(&mut argv);
-        let Some(id) = self.cx.table.find(argv[0]).filter(|_| is_enabled) else {
+        let is_enabled = renames.translate(&mut argv);
+        let Some(id) = cx.table.find(argv[0]).filter(|_| is_enabled) else {
             return refused("ERR Invalid command passed to redis.acl_check_cmd()");
         };
-        if self.cx.config.compatibility.has_latest_forms() && self.cx.table.takes(id, &argv).is_err() {
+        if cx.config.compatibility.has_latest_forms() && cx.table.takes(id, &argv).is_err() {
             return refused("ERR Wrong number of args for redis.acl_check_cmd()");
         }
-        let keys = self.cx.table.entry(id).command.key_positions(&argv);
+        let keys = cx.table.entry(id).command.key_positions(&argv);
         let index = crate::session::acl::catalogue::of_request(&argv);
-        let allowed = self.cx.hub.auth.acl.user(&run.speaker.user).is_some_and(|user| {
-            user.is_unlimited()
-                || user.check(index, &argv, keys, self.cx.hub.db_context(&run.speaker)).is_none()
+        let allowed = cx.hub.auth.acl.user(&self.speaker.user).is_some_and(|user| {
+            user.is_unlimited() || user.check(index, &argv, keys, cx.hub.db_context(&self.speaker)).is_none()
         });
         if allowed { ScriptResponse::Yes } else { ScriptResponse::No }
     }
+}
 
-    /// Propagates a script's effects atomically.
-    pub(super) fn propagate_script_effects(&mut self, effects: &[Captured]) {
-        let Some(last) = effects.last() else { return };
-        let db = last.db;
-        let needs_multi = effects.len() > 1 && !self.propagation.in_exec;
-        if needs_multi {
-            self.begin_exec();
-        }
-        for Captured { db, args: packed_args, targets } in effects {
-            let argv = packed_args.argv();
-            if targets & TO_REPLICAS != 0 {
-                self.feed_replicas(*db, &argv);
-            }
-            if targets & TO_AOF != 0 {
-                self.feed_log(*db, &argv);
-            }
-        }
-        if needs_multi {
-            self.end_exec(db);
+impl Exchange {
+    /// Replies with an error, and counts the command like a rejected client command.
+    pub(crate) fn reject(&mut self, cx: &mut Context, text: &str) {
+        self.refuse(text);
+        cx.metrics.stats.error(text);
+        let argv = self.words.argv();
+        if let Some(id) = argv.first().and_then(|name| cx.table.find(name)) {
+            cx.metrics.stats.calls[cx.table.slot(id, &argv)].rejected += 1;
         }
     }
 }

@@ -6,18 +6,14 @@ use super::run::{Kind, ScriptCall};
 use super::sandbox::MEMORY_BYTES_MAX;
 use super::{Scripting, lua, shebang};
 use crate::commands::CommandError;
+use crate::config::server::compatibility::Compatibility;
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::server::{Server, ServerRow};
-use crate::session::Session;
 use crate::session::client::unknown_subcommand;
 use crate::stdx::number::parse_i64;
 use crate::stdx::sha1;
-use crate::stdx::time::Now;
 use mlua::RegistryKey;
 use std::ops::Bound;
-
-type Done = Result<(), CommandError>;
 
 /// A compiled script in the cache.
 pub struct Program {
@@ -50,70 +46,61 @@ impl Machine {
     }
 }
 
-impl Server {
-    /// Compiles and caches a script, and returns its digest.
-    pub(crate) fn load_script(&mut self, text: &[u8]) -> Result<String, CommandError> {
-        let digest = sha1::hex(text);
-        self.cached_program(&digest, Some(text))?;
-        Ok(digest)
+impl Scripting {
+    /// Compiles and caches a script. Returns its digest, and whether it is new to the cache.
+    pub(crate) fn load(
+        &mut self,
+        compatibility: Compatibility,
+        text: &[u8],
+    ) -> Result<(String, bool), CommandError> {
+        let (machine, digest) = (self.machine(compatibility)?, sha1::hex(text));
+        let is_new = !machine.programs.contains_key(digest.as_str());
+        if is_new {
+            let program = machine.compile_program(text)?;
+            machine.source_bytes += program.text_bytes;
+            machine.programs.insert(digest.as_str().into(), program);
+        }
+        Ok((digest, is_new))
     }
 
-    /// Returns the cached script with this digest, or compiles and caches `text`.
-    fn cached_program(
+    /// Prepares EVAL or EVAL_RO. Also returns whether the script is new to the cache.
+    pub(crate) fn eval<'a>(
         &mut self,
-        digest: &str,
-        text: Option<&[u8]>,
-    ) -> Result<(Callee, shebang::Flags), CommandError> {
-        let describe = |program: &Program| (Callee::Script(program.function.id()), program.flags);
-        let machine = self.scripting.machine(self.cx.config.compatibility)?;
-        if let Some(program) = machine.programs.get(digest) {
-            return Ok(describe(program));
-        }
-        let text = text.ok_or(NO_SCRIPT_TEXT)?;
-        let program = machine.compile_program(text)?;
-        let found = describe(&program);
-        machine.source_bytes += program.text_bytes;
-        machine.programs.insert(digest.into(), program);
-        if self.cx.config.cluster.enabled {
-            self.cluster.moves.on_script_cached(text);
-        }
-        Ok(found)
-    }
-
-    fn eval_program(
-        &mut self,
-        session: &mut Session,
-        now: Now,
-        argv: &[&[u8]],
-        (digest, text): (&str, Option<&[u8]>),
+        compatibility: Compatibility,
+        argv: Args<'a>,
         read_only: bool,
-        out: &mut Writer<'_>,
-    ) -> Done {
-        let (keys, args) = split_keys(argv)?;
-        let (callee, flags) = self.cached_program(digest, text)?;
-        let (name, invocation) = (self.scripting.call_name(digest), Invocation { callee, keys, args });
-        let call = ScriptCall { kind: Kind::Eval, name, invocation, flags, read_only };
-        let machine = self.scripting.machine.take().ok_or("ERR a script is already running")?;
-        self.run_script(session, now, machine, call, out)
+    ) -> Result<(ScriptCall<'a>, bool), CommandError> {
+        split_keys(argv)?;
+        let (digest, is_new) = self.load(compatibility, argv[1])?;
+        Ok((self.cached_call(compatibility, &digest, argv, read_only)?, is_new))
     }
-}
 
-impl Server {
-    /// The command's flags, without `MAY_REPLICATE` if the script or function declares `no-writes`.
-    pub(crate) fn flags_of_request(&self, spec: &CommandSpec, argv: &[&[u8]]) -> Flags {
-        let arg = argv.get(1).copied().unwrap_or_default();
-        let declared = match spec.name {
-            "eval" => shebang::parse(arg).ok().map(|(flags, _)| flags),
-            "evalsha" => self.scripting.program(arg).map(|program| program.flags),
-            "fcall" => self.functions.flags_of(arg),
-            _ => None,
-        };
-        match declared {
-            Some(flags) if flags.no_writes => spec.flags & !MAY_REPLICATE,
-            // A script with a `#!lua` line is refused where it could not write, and so is its transaction.
-            Some(flags) if !flags.compatible => spec.flags | crate::resp::spec::WRITE,
-            _ => spec.flags,
-        }
+    /// Prepares EVALSHA or EVALSHA_RO.
+    pub(crate) fn evalsha<'a>(
+        &mut self,
+        compatibility: Compatibility,
+        argv: Args<'a>,
+        read_only: bool,
+    ) -> Result<ScriptCall<'a>, CommandError> {
+        let mut digest: [u8; DIGEST_BYTES] = argv[1].try_into().map_err(|_| NO_SCRIPT_TEXT)?;
+        digest.make_ascii_lowercase();
+        // Other bytes match no script, but the errors for the number of keys come first.
+        self.cached_call(compatibility, std::str::from_utf8(&digest).unwrap_or_default(), argv, read_only)
+    }
+
+    fn cached_call<'a>(
+        &mut self,
+        compatibility: Compatibility,
+        digest: &str,
+        argv: Args<'a>,
+        read_only: bool,
+    ) -> Result<ScriptCall<'a>, CommandError> {
+        let (keys, args) = split_keys(argv)?;
+        let program = self.machine(compatibility)?.programs.get(digest).ok_or(NO_SCRIPT_TEXT)?;
+        let (callee, flags) = (Callee::Script(program.function.id()), program.flags);
+        let (name, invocation) = (self.call_name(digest), Invocation { callee, keys, args });
+        let machine = self.machine.take().ok_or("ERR a script is already running")?;
+        Ok(ScriptCall { kind: Kind::Eval, name, invocation, flags, read_only, machine })
     }
 }
 
@@ -130,89 +117,62 @@ pub fn split_keys<'a>(argv: &'a [&'a [u8]]) -> Result<(Args<'a>, Args<'a>), Comm
     Ok(argv[3..].split_at(count))
 }
 
-fn eval_text(
-    s: &mut Server,
-    c: &mut Session,
-    now: Now,
-    argv: &[&[u8]],
-    read_only: bool,
-    out: &mut Writer<'_>,
-) -> Done {
-    split_keys(argv)?;
-    s.eval_program(c, now, argv, (&sha1::hex(argv[1]), Some(argv[1])), read_only, out)
-}
-
-fn eval_digest(
-    s: &mut Server,
-    c: &mut Session,
-    now: Now,
-    argv: &[&[u8]],
-    read_only: bool,
-    out: &mut Writer<'_>,
-) -> Done {
-    let mut digest: [u8; DIGEST_BYTES] = argv[1].try_into().map_err(|_| NO_SCRIPT_TEXT)?;
-    digest.make_ascii_lowercase();
-    // Other bytes match no script, but the errors for the number of keys come first.
-    let digest = std::str::from_utf8(&digest).unwrap_or_default();
-    s.eval_program(c, now, argv, (digest, None), read_only, out)
-}
-
-fn eval(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    eval_text(s, c, now, argv, false, out)
-}
-
-fn eval_ro(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    eval_text(s, c, now, argv, true, out)
-}
-
-fn evalsha(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    eval_digest(s, c, now, argv, false, out)
-}
-
-fn evalsha_ro(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    eval_digest(s, c, now, argv, true, out)
-}
-
-fn script(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    let arity = |name: &str| Err(CommandError::Arity(format!("script|{name}")));
-    match argv[1].to_ascii_lowercase().as_slice() {
-        b"load" if argv.len() != 3 => return arity("load"),
-        b"load" => out.bulk(s.load_script(argv[2])?.as_bytes()),
-        b"exists" if argv.len() < 3 => return arity("exists"),
-        b"exists" => {
-            out.array(argv.len() - 2);
-            for digest in &argv[2..] {
-                out.integer(i64::from(s.scripting.program(digest).is_some()));
-            }
-        }
-        b"flush" => {
-            // Both modes flush synchronously, because the cache is small compared with a data set.
-            let how = argv
-                .get(2)
-                .is_none_or(|how| how.eq_ignore_ascii_case(b"sync") || how.eq_ignore_ascii_case(b"async"));
-            if argv.len() > 3 || !how {
-                return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
-            }
-            s.scripting.flush_cache();
-            out.ok();
-        }
-        b"show" if argv.len() != 3 => return arity("show"),
-        b"show" => out.bulk(&s.scripting.program(argv[2]).ok_or("NOSCRIPT No matching script.")?.source),
-        b"kill" if argv.len() != 2 => return arity("kill"),
-        b"kill" => s.kill_script(Kind::Eval, out)?,
-        b"debug" if argv.len() != 3 => return arity("debug"),
-        b"debug" => {
-            return Err("ERR SCRIPT DEBUG is not supported; debug scripts on a separate redis-server with \
-                 redis-cli --ldb"
-                .into());
-        }
-        b"help" if argv.len() == 2 => help::write(out, "script", SUBCOMMANDS),
-        _ => return Err(unknown_subcommand("script", argv).into()),
-    }
-    Ok(())
-}
-
 impl Scripting {
+    /// SCRIPT. Returns whether the last argument is a script that is new to the cache.
+    pub(crate) fn command(
+        &mut self,
+        compatibility: Compatibility,
+        argv: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) -> Result<bool, CommandError> {
+        let arity = |name: &str| Err(CommandError::Arity(format!("script|{name}")));
+        match argv[1].to_ascii_lowercase().as_slice() {
+            b"load" if argv.len() != 3 => return arity("load"),
+            b"load" => {
+                let (digest, is_new) = self.load(compatibility, argv[2])?;
+                out.bulk(digest.as_bytes());
+                return Ok(is_new);
+            }
+            b"exists" if argv.len() < 3 => return arity("exists"),
+            b"exists" => {
+                out.array(argv.len() - 2);
+                for digest in &argv[2..] {
+                    out.integer(i64::from(self.program(digest).is_some()));
+                }
+            }
+            b"flush" => {
+                // Both modes flush synchronously, because the cache is small compared with a data set.
+                let how = argv.get(2).is_none_or(|how| {
+                    how.eq_ignore_ascii_case(b"sync") || how.eq_ignore_ascii_case(b"async")
+                });
+                if argv.len() > 3 || !how {
+                    return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
+                }
+                self.flush_cache();
+                out.ok();
+            }
+            b"show" if argv.len() != 3 => return arity("show"),
+            b"show" => out.bulk(&self.program(argv[2]).ok_or("NOSCRIPT No matching script.")?.source),
+            b"kill" if argv.len() != 2 => return arity("kill"),
+            b"kill" => self.kill(Kind::Eval, out)?,
+            b"debug" if argv.len() != 3 => return arity("debug"),
+            b"debug" => {
+                return Err(
+                    "ERR SCRIPT DEBUG is not supported; debug scripts on a separate redis-server with \
+                 redis-cli --ldb"
+                        .into(),
+                );
+            }
+            b"help" if argv.len() == 2 => help::write(out, "script", SUBCOMMANDS),
+            _ => return Err(unknown_subcommand("script", argv).into()),
+        }
+        Ok(false)
+    }
+
+    pub(crate) fn flags_of(&self, digest: &[u8]) -> Option<shebang::Flags> {
+        self.program(digest).map(|program| program.flags)
+    }
+
     /// The cached script with this digest, in either case.
     fn program(&self, digest: &[u8]) -> Option<&Program> {
         let mut digest: [u8; DIGEST_BYTES] = digest.try_into().ok()?;
@@ -270,31 +230,38 @@ const SUBCOMMANDS: &[Command] = &[
 ];
 
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const EVAL: Command =
     Command::new("eval", AtLeast(3), NO_SCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS | MAY_REPLICATE
         | RUNS_SCRIPT, "Runs a script.")
         .acl(acl::SCRIPTING).keys(&[KeySpec::counted(2, RW | ACCESS | UPDATE)])
         .docs(DocGroup::Scripting, "2.6.0", "As the script.")
-        .args("script numkeys:int [key:key...] [arg...]")
-        .run(eval),
+        .args("script numkeys:int [key:key...] [arg...]");
+
+#[rustfmt::skip]
+pub(crate) const EVALSHA: Command =
     Command::new("evalsha", AtLeast(3), NO_SCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS
         | MAY_REPLICATE | RUNS_SCRIPT, "Runs a cached script.")
         .acl(acl::SCRIPTING).keys(&[KeySpec::counted(2, RW | ACCESS | UPDATE)])
-        .docs(DocGroup::Scripting, "2.6.0", "As the script.").args("sha1 numkeys:int [key:key...] [arg...]")
-        .run(evalsha),
+        .docs(DocGroup::Scripting, "2.6.0", "As the script.").args("sha1 numkeys:int [key:key...] [arg...]");
+
+#[rustfmt::skip]
+pub(crate) const EVAL_RO: Command =
     Command::new("eval_ro", AtLeast(3), READONLY | NO_SCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS
         | RUNS_SCRIPT, "Runs a script that may not write.")
         .acl(acl::SCRIPTING).keys(&[KeySpec::counted(2, RO | ACCESS)])
         .docs(DocGroup::Scripting, "7.0.0", "As the script.")
-        .args("script numkeys:int [key:key...] [arg...]")
-        .run(eval_ro),
+        .args("script numkeys:int [key:key...] [arg...]");
+
+#[rustfmt::skip]
+pub(crate) const EVALSHA_RO: Command =
     Command::new("evalsha_ro", AtLeast(3), READONLY | NO_SCRIPT | STALE | SKIP_MONITOR
         | NO_MANDATORY_KEYS | RUNS_SCRIPT, "Runs a cached script that may not write.")
         .acl(acl::SCRIPTING).keys(&[KeySpec::counted(2, RO | ACCESS)])
-        .docs(DocGroup::Scripting, "7.0.0", "As the script.").args("sha1 numkeys:int [key:key...] [arg...]")
-        .run(evalsha_ro),
+        .docs(DocGroup::Scripting, "7.0.0", "As the script.").args("sha1 numkeys:int [key:key...] [arg...]");
+
+#[rustfmt::skip]
+pub(crate) const SCRIPT: Command =
     Command::new("script", AtLeast(2), NO_SCRIPT | ALLOW_BUSY,
         "Manages the script cache, or kills the running script.")
         .docs(DocGroup::Scripting, "2.6.0", "Depends on the subcommand.")
-        .subcommands(SUBCOMMANDS).run(script),
-];
+        .subcommands(SUBCOMMANDS);

@@ -1,18 +1,18 @@
-//! Scripting: the EVAL commands, and the engine that functions also use.
+//! Scripting: the EVAL commands, and the interpreter that functions also use.
 //!
 //! A script is a resumable coroutine (`machine`). It requests commands one at a time (`calls`) and yields
 //! periodically from an instruction hook. One that exceeds `busy-reply-threshold` is suspended at such a
 //! yield, so that other clients can get BUSY (`busy`). Its effects are propagated to replicas and the AOF
 //! atomically when it ends.
 //!
-//! The entry point is `Server::run_script` with a `ScriptCall`.
+//! The engine starts a `ScriptCall` with `Scripting::start`, and runs the commands that the script requests.
 
 mod api;
 mod busy;
 mod calls;
 pub mod channel;
 mod convert;
-mod eval;
+pub(crate) mod eval;
 mod exchange;
 mod invoke;
 pub mod lua;
@@ -25,16 +25,16 @@ pub mod shebang;
 mod tests;
 
 pub(crate) use api::set_constants;
-pub(crate) use eval::ROWS;
+pub(crate) use calls::find_command;
+use exchange::Exchange;
 pub(crate) use invoke::{CALLBACKS, Callee, Invocation};
 pub use machine::Machine;
-pub(crate) use run::ScriptCall;
 pub use run::{Kind, Run};
+pub(crate) use run::{ScriptCall, log};
 pub(crate) use sandbox::build_for;
 pub use sandbox::{Sandbox, build};
 pub use shebang::Flags;
 
-use super::Server;
 use super::pipeline::capture;
 use super::pipeline::transaction::PendingExec;
 use crate::commands::CommandError;
@@ -97,6 +97,10 @@ impl Scripting {
         self.suspended.is_some()
     }
 
+    pub(crate) fn set_clock(&mut self, clock: fn() -> Instant) {
+        self.clock = Some(clock);
+    }
+
     pub fn clock(&self) -> Option<fn() -> Instant> {
         self.clock
     }
@@ -142,13 +146,5 @@ impl Scripting {
             self.machine = Some(Box::new(machine));
         }
         self.machine.as_deref_mut().ok_or_else(|| "ERR cannot initialize Lua for scripts".into())
-    }
-}
-
-impl Server {
-    /// Sets the clock that measures script run time.
-    pub fn set_script_clock(&mut self, clock: fn() -> Instant) {
-        self.cx.metrics.set_clock(clock);
-        self.scripting.clock = Some(clock);
     }
 }

@@ -1,20 +1,19 @@
 //! Runs one script, from its first instruction to its reply.
 
-use super::Flags;
-use super::channel::{ScriptRequest, ScriptResponse};
+use super::channel::ScriptResponse;
 use super::invoke::Invocation;
 use super::machine::{Failure, Machine, Outcome, Step};
-use crate::commands::CommandError;
+use super::{Flags, Scripting};
+use crate::config::server::ServerConfig;
 use crate::model::cluster::Slot;
 use crate::resp::{Protocol, Writer};
+use crate::server::Level;
+use crate::server::context::Context;
 use crate::server::pipeline::capture::{Captured, TO_AOF, TO_REPLICAS};
 use crate::server::pipeline::transaction::PendingExec;
-use crate::server::{Level, Server};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
 
-/// Reply buffer capacity retained between calls.
-const REPLY_BYTES_KEPT: usize = 16 << 10;
 /// Capacity of the list of effects that is retained between scripts.
 const EFFECTS_KEPT: usize = 64;
 
@@ -34,6 +33,8 @@ pub(crate) struct ScriptCall<'a> {
     pub flags: Flags,
     /// Invoked with a read-only command such as `EVAL_RO`.
     pub read_only: bool,
+    /// Taken from its owner until the script ends.
+    pub machine: Box<Machine>,
 }
 
 /// State of a running script.
@@ -70,27 +71,10 @@ pub struct Run {
     pub machine: Box<Machine>,
 }
 
-impl Server {
-    /// Runs a script on `machine` and writes its reply, or suspends it and blocks its caller. The machine is
-    /// returned to its owner when the script ends.
-    pub(crate) fn run_script(
-        &mut self,
-        session: &mut Session,
-        now: Now,
-        mut machine: Box<Machine>,
-        call: ScriptCall<'_>,
-        out: &mut Writer<'_>,
-    ) -> Result<(), CommandError> {
-        let is_replayed = self.persistence.loading || session.id == 0;
-        if let Some(refusal) = self.script_start_refusal(now, is_replayed, &call) {
-            self.put_machine_back(call.kind, machine);
-            return Err(refusal);
-        }
-        let Some(mut script_session) = self.scripting.script_session.take() else {
-            self.put_machine_back(call.kind, machine);
-            return Err("ERR a script is already running".into());
-        };
-        self.scripting.has_read = false;
+impl Scripting {
+    /// The session for the commands of a script that `session` calls. `None` while a script runs.
+    pub(crate) fn take_session(&mut self, session: &Session) -> Option<Box<Session>> {
+        let mut script_session = self.script_session.take()?;
         script_session.id = session.id;
         script_session.peer = session.peer;
         script_session.local = session.local;
@@ -100,139 +84,101 @@ impl Server {
         script_session.db = session.db;
         script_session.is_readonly = session.is_readonly;
         script_session.protocol = Protocol::Resp2;
-        let ScriptCall { kind, name, invocation, flags, read_only } = call;
+        Some(script_session)
+    }
+
+    /// Runs a script until its first request.
+    #[inline]
+    pub(crate) fn start(
+        &mut self,
+        now: Now,
+        script_session: Box<Session>,
+        call: ScriptCall<'_>,
+        protocol: Protocol,
+        slot: Option<Slot>,
+        is_replayed: bool,
+    ) -> (Run, Step) {
+        let ScriptCall { kind, name, invocation, flags, read_only, mut machine } = call;
+        self.has_read = false;
         let first = machine.invoke(&invocation);
-        let mut run = Run {
+        let run = Run {
             kind,
             name,
-            caller: session.id,
-            protocol: out.protocol(),
+            caller: script_session.id,
+            protocol,
             now,
-            began: self.scripting.clock.map_or(now.mono, |clock| clock()),
+            began: self.clock.map_or(now.mono, |clock| clock()),
             breaths: 0,
             read_only: read_only || flags.no_writes,
             allow_oom: flags.allow_oom,
             is_single_slot: !flags.compatible && !flags.allow_cross_slot_keys,
-            slot: self.cluster.script_slot.take(),
+            slot,
             obeys: is_replayed,
             wrote: false,
             doomed: false,
             targets: TO_AOF | TO_REPLICAS,
-            effects: std::mem::take(&mut self.scripting.spare_effects),
+            effects: std::mem::take(&mut self.spare_effects),
             in_one_go: is_replayed,
             rest: None,
             speaker: script_session,
             machine,
         };
-        match self.drive(&mut run, first, None) {
-            Some(outcome) => self.finish_script(run, outcome, out),
-            None => {
-                self.cx.block(session);
-                // Client tracking is not updated again when the script ends, so assume that it reads.
-                self.scripting.has_read = true;
-                self.suspend_script(Box::new(run));
-            }
-        }
-        Ok(())
-    }
-
-    /// Serves the script's requests until it ends (`Some`) or must be suspended (`None`). It may run until
-    /// `slice_end`, or for the whole busy threshold if it has just started.
-    pub(super) fn drive(
-        &mut self,
-        run: &mut Run,
-        first: Step,
-        slice_end: Option<Instant>,
-    ) -> Option<Outcome> {
-        let mut step = first;
-        loop {
-            let request = match step {
-                Step::Ends(outcome) => return Some(outcome),
-                Step::Asks(request) => request,
-            };
-            let response = match request {
-                ScriptRequest::Call(mut exchange) => {
-                    exchange.reply.clear();
-                    exchange.reply.shrink_to(REPLY_BYTES_KEPT);
-                    let refusal =
-                        self.script_call(run, &mut exchange.words.argv(), &mut exchange.reply).err();
-                    if let Some(text) = refusal {
-                        self.count_refusal(&exchange.words.argv(), &text);
-                        exchange.refuse(&text);
-                    }
-                    self.propagation.script_call_failed |= exchange.reply.first() == Some(&b'-');
-                    ScriptResponse::Called(exchange)
-                }
-                ScriptRequest::Permitted { argv } => self.script_acl_check(run, &argv),
-                ScriptRequest::Log { level, message } => {
-                    self.log_from_script(level, &message);
-                    ScriptResponse::Yes
-                }
-                ScriptRequest::Protocol { version } => {
-                    run.speaker.protocol = if version == 3 { Protocol::Resp3 } else { Protocol::Resp2 };
-                    ScriptResponse::Yes
-                }
-                ScriptRequest::Replicate { targets } => {
-                    if targets & TO_AOF == 0 {
-                        self.persistence.aof.leaves_gaps();
-                    }
-                    run.targets = targets;
-                    ScriptResponse::Yes
-                }
-                ScriptRequest::Clock => {
-                    ScriptResponse::Seconds(self.script_time(run).since(self.cx.started.mono).as_secs_f64())
-                }
-                ScriptRequest::Breath if run.doomed => ScriptResponse::Die,
-                ScriptRequest::Breath => {
-                    run.breaths += 1;
-                    if self.should_suspend(run, slice_end) {
-                        return None;
-                    }
-                    ScriptResponse::Yes
-                }
-            };
-            step = run.machine.resume(response);
-        }
+        (run, first)
     }
 
     /// The current time, estimated from the yield count if there is no clock.
-    pub(super) fn script_time(&self, run: &Run) -> Instant {
-        match self.scripting.clock {
+    pub(crate) fn script_time(&self, run: &Run) -> Instant {
+        match self.clock {
             Some(clock) => clock(),
             None => run.began + Duration::from_millis(u64::from(run.breaths)),
         }
     }
 
-    fn should_suspend(&self, run: &Run, slice_end: Option<Instant>) -> bool {
-        let threshold_ms = self.cx.config.scripts.busy_reply_threshold_ms;
-        if run.in_one_go || threshold_ms == 0 {
-            return false;
+    /// Responds to the instruction hook, or returns `None` if the script must be suspended. It may run until
+    /// `slice_end`, or for the whole busy threshold if it has just started.
+    pub(crate) fn on_hook(
+        &self,
+        config: &ServerConfig,
+        run: &mut Run,
+        slice_end: Option<Instant>,
+    ) -> Option<ScriptResponse> {
+        if run.doomed {
+            return Some(ScriptResponse::Die);
         }
-        let end = slice_end.unwrap_or_else(|| run.began + Duration::from_millis(threshold_ms));
-        self.script_time(run) >= end
+        run.breaths += 1;
+        let threshold = Duration::from_millis(config.scripts.busy_reply_threshold_ms);
+        let may_continue = run.in_one_go
+            || threshold.is_zero()
+            || self.script_time(run) < slice_end.unwrap_or_else(|| run.began + threshold);
+        may_continue.then_some(ScriptResponse::Yes)
     }
 
-    fn log_from_script(&mut self, level: u8, message: &[u8]) {
-        let level = match level {
-            0 | 1 => Level::Debug,
-            2 => Level::Info,
-            _ => Level::Warning,
-        };
-        let message = &message[..message.len().min(1024)];
-        self.cx.log(level, format!("script: {}", String::from_utf8_lossy(message)));
+    /// Keeps the session and the allocations of a script that has ended, and returns its machine.
+    pub(crate) fn finish(&mut self, mut run: Run) -> Box<Machine> {
+        run.effects.clear();
+        run.effects.shrink_to(EFFECTS_KEPT);
+        self.spare_effects = run.effects;
+        self.spare_name = run.name;
+        self.script_session = Some(run.speaker);
+        run.machine
     }
 
-    /// Writes the reply, propagates the effects, and returns the machine and the script session.
-    pub(super) fn finish_script(&mut self, run: Run, outcome: Outcome, out: &mut Writer<'_>) {
-        let Run { kind, name, mut effects, speaker: script_session, machine, .. } = run;
+    pub(crate) fn put_machine_back(&mut self, machine: Box<Machine>) {
+        self.machine = Some(machine);
+    }
+}
+
+impl Run {
+    pub(crate) fn write_reply(&self, cx: &mut Context, outcome: Outcome, out: &mut Writer<'_>) {
+        let Run { name, speaker: script_session, machine, .. } = self;
         match outcome {
             Outcome::Finished => {
                 let mark = out.len();
-                out.set_latest_forms(self.cx.config.compatibility.has_latest_forms());
+                out.set_latest_forms(cx.config.compatibility.has_latest_forms());
                 if machine.write_result(script_session.protocol, out)
                     && let Some(text) = out.since(mark).strip_prefix(b"-")
                 {
-                    self.cx.metrics.stats.error(String::from_utf8_lossy(text).trim_end());
+                    cx.metrics.stats.error(String::from_utf8_lossy(text).trim_end());
                 }
             }
             // Only the source of a library ends this way, and it is not run as a script.
@@ -244,24 +190,20 @@ impl Server {
                 };
                 out.error(&text);
                 if !is_counted {
-                    self.cx.metrics.stats.error(&text);
+                    cx.metrics.stats.error(&text);
                 }
             }
         }
-        self.propagate_script_effects(&effects);
-        effects.clear();
-        effects.shrink_to(EFFECTS_KEPT);
-        self.scripting.spare_effects = effects;
-        self.scripting.spare_name = name;
-        self.scripting.script_session = Some(script_session);
-        self.put_machine_back(kind, machine);
     }
+}
 
-    fn put_machine_back(&mut self, kind: Kind, machine: Box<Machine>) {
-        machine.tidy();
-        match kind {
-            Kind::Eval => self.scripting.machine = Some(machine),
-            Kind::Function => self.functions.put_machine_back(machine),
-        }
-    }
+/// Logs a message of `redis.log`.
+pub(crate) fn log(cx: &mut Context, prefix: &str, level: u8, message: &[u8]) {
+    let level = match level {
+        0 | 1 => Level::Debug,
+        2 => Level::Info,
+        _ => Level::Warning,
+    };
+    let message = &message[..message.len().min(1024)];
+    cx.log(level, format!("{prefix}: {}", String::from_utf8_lossy(message)));
 }

@@ -1,0 +1,43 @@
+//! Tests of the component alone.
+
+use super::*;
+use crate::stdx::time::Duration;
+use std::net::{Ipv4Addr, SocketAddr};
+
+const POP: Kind = Kind::Pop("RPOP");
+const READ: Kind = Kind::Read { group: false };
+
+fn block(blocking: &mut Blocking, cx: &mut Context, kind: Kind, line: &str) -> SessionId {
+    let (now, address) = (cx.started, SocketAddr::from((Ipv4Addr::LOCALHOST, 5)));
+    let id = cx.hub.open(now, address, address, Arc::default()).unwrap();
+    let mut session = cx.hub.take(id).unwrap();
+    let argv: Vec<_> = line.split(' ').map(str::as_bytes).collect();
+    blocking.block(cx, &mut session, now, Request::parse(kind, &argv).unwrap().unwrap());
+    cx.hub.put_back(session);
+    id
+}
+
+#[test]
+fn timeout_releases_only_the_keys_of_its_client() {
+    let (mut blocking, mut cx) = (Blocking::default(), Context::for_test());
+    let ids = ["BRPOP a b a 1", "BRPOP b 2"].map(|line| block(&mut blocking, &mut cx, POP, line));
+    let later = Now { mono: cx.started.mono + Duration::from_secs(1), ..cx.started };
+    blocking.expire(&mut cx, later);
+    assert_eq!(ids.map(|id| cx.hub.session(id).unwrap().outbox.take().0), ["*-1\r\n", ""]);
+    assert_eq!((blocking.len(), blocking.keys(), blocking.with_timeout()), (1, 1, 1));
+}
+
+#[test]
+fn missing_key_retries_only_stream_readers() {
+    let (mut blocking, mut cx) = (Blocking::default(), Context::for_test());
+    let first = block(&mut blocking, &mut cx, READ, "XREAD BLOCK 0 STREAMS a $");
+    block(&mut blocking, &mut cx, POP, "BRPOP a 0");
+    let second = block(&mut blocking, &mut cx, READ, "XREAD BLOCK 0 STREAMS a a $ $");
+    for db in [0, 0, 1] {
+        blocking.signal(db, b"a");
+    }
+    let mut ready = blocking.next_ready().unwrap();
+    let retries = std::iter::from_fn(|| blocking.next_retry(&cx.keyspace, &mut ready));
+    assert_eq!(retries.map(|retry| retry.id).collect::<Vec<_>>(), [first, second]);
+    assert!(!blocking.has_ready());
+}
