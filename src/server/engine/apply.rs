@@ -6,6 +6,7 @@ use crate::model::{Address, Offset, ReplId};
 use crate::rdb::{Loaded, RdbError};
 use crate::resp::{Argv, Batch, Writer};
 use crate::server::Level;
+use crate::server::function::Functions;
 use crate::server::replication::apply::{Applied, Progress, check_outcome, resolve_replicated_command};
 use crate::server::replication::foreign::ClusterRecord;
 use crate::server::replication::handshake::{Fault, HandshakeParams, Membership};
@@ -170,7 +171,7 @@ impl Server {
                 &missing.to_string(),
             ));
         }
-        let functions = self.load_all_functions(&snapshot.functions).map_err(|why| {
+        let functions = Functions::from_master(&mut self.cx, &snapshot.functions).map_err(|why| {
             let reason = "one of its function libraries does not load on this server";
             self.replication.reject_snapshot(
                 &mut self.cx,

@@ -2,7 +2,6 @@
 
 use super::Server;
 use crate::commands::CommandError;
-use crate::model::Address;
 use crate::model::cluster::key_slot;
 use crate::resp::Writer;
 use crate::server::blocking::{Kind, ReadyKey, Request, Retry, commands};
@@ -127,10 +126,6 @@ impl Server {
         if !self.stream_is_held() && !self.cx.hub.is_paused(now.mono, true) {
             self.blocking.signal_claimable_entries(&self.cx.keyspace, now);
         }
-    }
-
-    pub(crate) fn redirect_blocked(&mut self, master: &Address) {
-        self.blocking.redirect(&mut self.cx, master);
     }
 
     /// In cluster mode, redirects the clients that this server no longer serves, and retries the others.

@@ -52,7 +52,7 @@ impl Server {
         let supervised = self.replication.is_supervised();
         // A supervised server disconnects its clients instead, so that they ask the sentinels.
         if !supervised && !self.cx.config.cluster.enabled && self.replication.is_master() {
-            self.redirect_blocked(&master);
+            self.blocking.redirect(&mut self.cx, &master);
         }
         // Without sentinels, the new master may lack this server's last writes.
         let delivers_last_writes = !supervised && self.replication.is_master();

@@ -6,7 +6,6 @@ use crate::rdb::{RdbWriter, VersionCheck};
 use crate::resp::spec::{CommandSpec, Flags, MAY_REPLICATE, READONLY, WRITE};
 use crate::resp::{Argv, Protocol, Writer};
 use crate::server::ServerRow;
-use crate::server::function::Functions;
 use crate::server::function::commands::{Caller, FCALL, FCALL_RO, FUNCTION};
 use crate::server::pipeline::capture::{Capture, Captured, TO_AOF, TO_REPLICAS};
 use crate::server::pipeline::transaction::PendingExec;
@@ -105,10 +104,6 @@ impl Server {
     /// Replaces the current libraries with those of an RDB snapshot, and skips any that fails to load.
     pub fn take_functions(&mut self, texts: &[Vec<u8>]) {
         self.functions.replace_all(&mut self.cx, texts);
-    }
-
-    pub(crate) fn load_all_functions(&mut self, texts: &[Vec<u8>]) -> Result<Functions, String> {
-        Functions::from_master(&mut self.cx, texts)
     }
 
     pub(crate) fn rdb_with_functions(&self, writer: RdbWriter) -> RdbWriter {
