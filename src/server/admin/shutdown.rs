@@ -3,24 +3,19 @@
 //!
 //! Invariant: every client that requested a shutdown gets an error if the process does not exit.
 
-use super::super::{Level, Server};
 use crate::commands::CommandError;
-use crate::config::server::shutdown::ShutdownOptions;
+use crate::config::server::shutdown::{ShutdownConfig, ShutdownOptions};
 use crate::resp::command::prelude::*;
-use crate::resp::{Protocol, Writer};
-use crate::server::ServerRow;
-use crate::server::cluster::topology::Topology;
+use crate::server::Level;
 #[doc(hidden)]
 pub use crate::server::compat::in_admin_shutdown::*;
-use crate::server::replication::Role;
+use crate::server::context::Context;
 use crate::server::supervisor::SwitchoverWait;
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
 use bytes::Bytes;
 
-type Done = Result<(), CommandError>;
-
-const FAILED: &str = "ERR Errors trying to SHUTDOWN. Check logs.";
+pub(crate) const FAILED: &str = "ERR Errors trying to SHUTDOWN. Check logs.";
 
 /// State of a pending shutdown.
 #[derive(Debug, Default)]
@@ -30,11 +25,13 @@ pub struct ShutdownState {
     /// While waiting for a switchover: the wait state, and whether to save afterwards.
     switchover: Option<(SwitchoverWait, Option<bool>)>,
     /// FORCE: exit even if the final snapshot fails.
-    pub(crate) force: bool,
+    force: bool,
     /// SAFE without FORCE: give up if the switchover leaves this server a master with slots.
     is_safe_only: bool,
     /// Sessions that sent SHUTDOWN.
     requesters: Vec<SessionId>,
+    /// A termination signal deferred by a running script; true for SIGINT.
+    deferred_signal: Option<bool>,
 }
 
 impl ShutdownState {
@@ -77,7 +74,7 @@ impl ShutdownState {
 }
 
 /// Parses the arguments of SHUTDOWN. `None` is SHUTDOWN ABORT.
-fn parse_options(args: &[&[u8]]) -> Result<Option<ShutdownOptions>, CommandError> {
+pub(crate) fn parse_options(args: &[&[u8]]) -> Result<Option<ShutdownOptions>, CommandError> {
     let (mut all, mut abort) = (ShutdownOptions::default(), false);
     for arg in args {
         match arg.to_ascii_lowercase().as_slice() {
@@ -97,218 +94,175 @@ fn parse_options(args: &[&[u8]]) -> Result<Option<ShutdownOptions>, CommandError
     Ok((!abort).then_some(all))
 }
 
-fn shutdown(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    let Some(options) = parse_options(&argv[1..])? else {
-        if !s.is_ending() {
-            return Err("ERR No shutdown in progress.".into());
-        }
-        s.cx.log(Level::Info, format!("shutdown aborted by {}", c.peer_text()));
-        s.abort_shutdown(now);
-        out.ok();
-        return Ok(());
-    };
-    // Sentinels can replace any supervised master, not only one in a cluster.
-    if options.failover && !s.cx.config.cluster.enabled && !s.is_supervised() {
-        return Err("ERR SHUTDOWN FAILOVER is only supported in cluster mode.".into());
-    }
-    s.cx.log(Level::Info, format!("SHUTDOWN requested by {}", c.peer_text()));
-    if !s.begin_shutdown(now, options) {
-        return Err(FAILED.into());
-    }
-    // No reply: the connection closes when the process exits.
-    s.cx.block(c);
-    s.shutdown.requesters.push(c.id);
-    Ok(())
+/// The facts about the other components on which a shutdown depends.
+#[derive(Default)]
+pub(crate) struct Status {
+    pub is_loading: bool,
+    pub is_script_busy: bool,
+    pub is_saving_for_exit: bool,
+    pub can_switch_over: bool,
+    pub may_have_unsent_replies: bool,
+    pub is_master_of_slots: bool,
+    pub has_replicas_behind: bool,
 }
 
-impl Server {
-    /// Whether a shutdown is in progress.
-    pub fn is_ending(&self) -> bool {
-        self.shutdown.is_waiting()
-            || self.shutdown.awaits_switchover()
-            || self.persistence.snapshot.is_ending()
-    }
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Wait,
+    /// SAFE forbids the shutdown.
+    Refuse,
+    /// Without a value, `save` depends on whether save points are configured.
+    Exit {
+        save: Option<bool>,
+    },
+}
 
-    /// Starts a shutdown. Returns false if SAFE forbids it.
-    pub(crate) fn begin_shutdown(&mut self, now: Now, options: ShutdownOptions) -> bool {
-        let is_first = !self.is_ending();
-        let asks_for_switchover = is_first
-            && (options.failover || !options.now)
-            && self.may_delay_shutdown()
-            && self.can_ask_for_switchover();
+impl ShutdownState {
+    pub(crate) fn begin(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        options: ShutdownOptions,
+        status: &Status,
+    ) -> Step {
+        let is_first = !self.is_waiting() && !self.awaits_switchover() && !status.is_saving_for_exit;
+        let timeout_s = cx.config.ending.timeout_s;
+        let may_delay = !status.is_loading && timeout_s > 0;
+        let asks_for_switchover =
+            is_first && (options.failover || !options.now) && may_delay && status.can_switch_over;
         let is_safe_only = options.safe && !options.force;
-        if is_safe_only && !asks_for_switchover && self.refuse_unsafe_shutdown() {
-            return false;
+        if is_safe_only && !asks_for_switchover && status.is_master_of_slots {
+            return refuse_unsafe(cx);
         }
-        self.shutdown.force |= options.force;
-        self.shutdown.is_safe_only = is_safe_only;
-        if is_first {
-            self.announce_stopping();
+        self.force |= options.force;
+        self.is_safe_only = is_safe_only;
+        let (save, timeout) = (options.save, Duration::from_secs(timeout_s));
+        let may_wait = !options.now && may_delay;
+        if asks_for_switchover || (may_wait && is_first && status.may_have_unsent_replies) {
+            self.switchover = Some((SwitchoverWait::new(now.mono, timeout), save));
         }
-        self.replication.is_stopping = true;
-        self.wait_or_shut_down(now, options, asks_for_switchover);
-        true
-    }
-
-    fn may_delay_shutdown(&self) -> bool {
-        !self.persistence.loading && self.cx.config.ending.timeout_s > 0
-    }
-
-    /// Whether exiting would leave slots without a master. Logs the reason if so.
-    fn refuse_unsafe_shutdown(&mut self) -> bool {
-        let shard = self.cluster.topology.as_ref().and_then(Topology::own_shard);
-        let is_unsafe = self.replication.is_master() && shard.is_some_and(|shard| !shard.slots.is_empty());
-        if is_unsafe {
-            self.cx.log(
-                Level::Warning,
-                "not shutting down: SAFE was given and this master owns slots; run `vedette failover` first, or \
-                 add FORCE",
-            );
-        }
-        is_unsafe
-    }
-
-    fn wait_or_shut_down(&mut self, now: Now, options: ShutdownOptions, asks_for_switchover: bool) {
-        let save = options.save;
-        let timeout = Duration::from_secs(self.cx.config.ending.timeout_s);
-        let may_wait = !options.now && self.may_delay_shutdown();
         if asks_for_switchover {
-            self.shutdown.switchover = Some((SwitchoverWait::new(now.mono, timeout), save));
             let message = format!(
-                "asking the sentinels for a switchover, for up to {} s (SHUTDOWN NOW skips this)",
-                timeout.as_secs()
+                "asking the sentinels for a switchover, for up to {timeout_s} s (SHUTDOWN NOW skips this)"
             );
-            return self.cx.log(Level::Info, message);
-        }
-        if may_wait && !self.is_ending() && self.may_have_unsent_replies(now.mono) {
-            self.shutdown.switchover = Some((SwitchoverWait::new(now.mono, timeout), save));
+            cx.log(Level::Info, message);
+            return Step::Wait;
         }
         // A running script stops the tick that would end the wait.
         if may_wait
-            && !self.scripting.is_busy()
-            && let Some((_, earlier)) = &mut self.shutdown.switchover
+            && !status.is_script_busy
+            && let Some((_, earlier)) = &mut self.switchover
         {
             *earlier = save.or(*earlier);
-            return;
+            return Step::Wait;
         }
-        self.shutdown.switchover = None;
-        let waits = may_wait && self.has_replicas_behind();
-        if !waits || self.persistence.snapshot.is_ending() {
-            self.shutdown.replica_wait = None;
-            return self.shut_down(now, save);
+        self.switchover = None;
+        if !may_wait || !status.has_replicas_behind || status.is_saving_for_exit {
+            self.replica_wait = None;
+            return Step::Exit { save };
         }
-        if self.shutdown.is_waiting() {
-            return;
+        if !self.is_waiting() {
+            let until = now.mono + timeout;
+            self.replica_wait = Some((until, save));
+            // Pause slightly past the deadline, so that there is no gap before the next step pauses writes again.
+            cx.hub.pause(until + Duration::from_secs(1), true);
+            cx.log(
+                Level::Info,
+                format!("waiting up to {timeout_s} s for replicas (SHUTDOWN NOW skips this)"),
+            );
         }
-        let until = now.mono + timeout;
-        self.shutdown.replica_wait = Some((until, save));
-        // Pause slightly past the deadline, so that there is no gap before the next step pauses writes again.
-        self.cx.hub.pause(until + Duration::from_secs(1), true);
-        self.cx.log(
-            Level::Info,
-            format!("waiting up to {} s for replicas (SHUTDOWN NOW skips this)", timeout.as_secs()),
-        );
+        Step::Wait
     }
 
-    fn has_replicas_behind(&self) -> bool {
-        let replication = &self.replication;
-        let offset = replication.stream.offset();
-        matches!(replication.role, Role::Master)
-            && !self.is_supervised()
-            && replication.replicas.online().any(|replica| replica.acked < offset)
+    /// The session gets no reply: its connection closes when the process exits.
+    pub(crate) fn add_requester(&mut self, cx: &mut Context, session: &mut Session) {
+        cx.block(session);
+        self.requesters.push(session.id);
     }
 
-    /// Advances a pending shutdown. Call it several times per second.
-    pub(crate) fn tick_shutdown(&mut self, now: Now) {
-        if let Some((mut wait, save)) = self.shutdown.switchover.take() {
-            match self.await_switchover(now.mono, &mut wait) {
-                true => self.shutdown.switchover = Some((wait, save)),
-                false if self.shutdown.is_safe_only && self.refuse_unsafe_shutdown() => {
-                    self.shutdown_failed()
-                }
-                false => self.shut_down(now, save),
-            }
-        }
-        let Some((until, save)) = self.shutdown.replica_wait else { return };
-        let behind = self.has_replicas_behind();
-        if behind && now.mono < until {
-            return;
-        }
-        if behind {
-            self.cx.log(Level::Warning, "a replica has not caught up; shutting down anyway");
-        }
-        self.shutdown.replica_wait = None;
-        self.shut_down(now, save);
+    pub(crate) fn defer_signal(&mut self, by_interrupt: bool) {
+        self.deferred_signal = Some(by_interrupt);
     }
 
-    fn abort_shutdown(&mut self, now: Now) {
-        self.shutdown.replica_wait = None;
-        self.persistence.snapshot.forget_ending();
-        // During a switchover the sentinels own the pause.
-        if !self.shutdown.awaits_switchover() {
-            self.cx.hub.end_pause(None);
+    pub(crate) fn take_deferred_signal(&mut self) -> Option<bool> {
+        self.deferred_signal.take()
+    }
+
+    pub(crate) fn signal_options(&self, config: &ShutdownConfig, by_interrupt: bool) -> ShutdownOptions {
+        let options = if by_interrupt { config.on_interrupt } else { config.on_terminate };
+        // A second signal ends the wait for a switchover.
+        ShutdownOptions { now: options.now || self.awaits_switchover(), ..options }
+    }
+
+    /// Takes the wait so that the engine can advance it, and then either keep or end it.
+    pub(crate) fn take_switchover(&mut self) -> Option<(SwitchoverWait, Option<bool>)> {
+        self.switchover.take()
+    }
+
+    pub(crate) fn keep_switchover(&mut self, wait: SwitchoverWait, save: Option<bool>) -> Step {
+        self.switchover = Some((wait, save));
+        Step::Wait
+    }
+
+    pub(crate) fn end_switchover(
+        &self,
+        cx: &mut Context,
+        save: Option<bool>,
+        is_master_of_slots: bool,
+    ) -> Step {
+        if self.is_safe_only && is_master_of_slots { refuse_unsafe(cx) } else { Step::Exit { save } }
+    }
+
+    pub(crate) fn check_replicas(&mut self, cx: &mut Context, now: Now, is_any_behind: bool) -> Step {
+        let ended = self.replica_wait.take_if(|(until, _)| !is_any_behind || now.mono >= *until);
+        let Some((_, save)) = ended else { return Step::Wait };
+        if is_any_behind {
+            cx.log(Level::Warning, "a replica has not caught up; shutting down anyway");
         }
-        self.shutdown_failed();
-        self.serve_ready(now);
+        Step::Exit { save }
     }
 
     /// Cancels the shutdown and sends an error to the sessions that requested it.
-    pub(crate) fn shutdown_failed(&mut self) {
-        let mut reply = Vec::new();
-        Writer::new(&mut reply, Protocol::Resp2).error(FAILED);
-        let reply = Bytes::from(reply);
-        self.replication.is_stopping = false;
-        let ending = std::mem::take(&mut self.shutdown);
-        for id in ending.requesters {
-            self.cx.unblock(id, reply.clone(), None);
+    pub(crate) fn cancel(&mut self, cx: &mut Context) {
+        let reply = Bytes::from(format!("-{FAILED}\r\n"));
+        let cancelled = std::mem::take(self);
+        self.deferred_signal = cancelled.deferred_signal;
+        for id in cancelled.requesters {
+            cx.unblock(id, reply.clone(), None);
         }
     }
 }
 
+fn refuse_unsafe(cx: &mut Context) -> Step {
+    cx.log(
+        Level::Warning,
+        "not shutting down: SAFE was given and this master owns slots; run `vedette failover` first, or add FORCE",
+    );
+    Step::Refuse
+}
+
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const SHUTDOWN: Command =
     Command::new("shutdown", AtLeast(1), ADMIN | NO_SCRIPT | LOADING | STALE | NO_MULTI | ALLOW_BUSY,
         "Stops the server.")
         .docs(DocGroup::Server, "1.0.0", "O(N)")
         .args("[nosave_save(NOSAVE|SAVE)] [NOW@7.0.0] [FORCE@7.0.0] [ABORT@7.0.0] [SAFE@9.0.0] \
                [FAILOVER@9.0.0]")
-        .history(&[("7.0.0", "`NOW`, `FORCE`, `ABORT`.")])
-        .run(shutdown),
-];
+        .history(&[("7.0.0", "`NOW`, `FORCE`, `ABORT`.")]);
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::server::ServerConfig;
-    use crate::resp::{Batch, Limits, Parser, encode};
-    use crate::server::{Action, Input};
-    use crate::session::{Outbox, Stop};
-    use std::net::{Ipv4Addr, SocketAddr};
-    use std::sync::Arc;
 
     #[test]
-    fn writes_block_once_exit_is_decided() {
-        let now = Now::at_millis(1_000_000);
-        let config = ServerConfig { save: Vec::new(), ..ServerConfig::default() };
-        let mut server = Server::new(config, 1, now);
-        let at = SocketAddr::from((Ipv4Addr::LOCALHOST, 5));
-        let (id, _) = server.open(now, at, at, Arc::new(Outbox::default())).unwrap();
-        let send = |server: &mut Server, args: &[&[u8]]| {
-            let mut request = Vec::new();
-            encode::command(&mut request, args);
-            let mut batch = Batch::default();
-            batch.fill(&mut Parser::default(), &request, &Limits::AFTER_AUTH, usize::MAX).unwrap();
-            let mut out = Vec::new();
-            let turn = server.execute_batch(now, id, &batch, &request, &|| now.mono, &mut out);
-            (String::from_utf8(out).unwrap(), turn.stop)
-        };
-        send(&mut server, &[b"SET", b"a", b"1"]);
-        let mut actions = Vec::new();
-        server.handle(now, Input::Terminate { by_interrupt: false }, &mut actions);
-        assert!(actions.iter().any(|action| matches!(action, Action::Exit { code: 0 })), "{actions:?}");
-        assert_eq!(send(&mut server, &[b"GET", b"a"]), ("$1\r\n1\r\n".into(), Stop::No));
-        // The file is closed, so clients must not see writes that a restart would lose.
-        assert_eq!(send(&mut server, &[b"SET", b"a", b"2"]), (String::new(), Stop::Blocked));
+    fn master_waits_for_replicas_until_the_timeout() {
+        let (mut shutdown, mut cx) = (ShutdownState::default(), Context::for_test());
+        let (now, status) = (cx.started, Status { has_replicas_behind: true, ..Status::default() });
+        assert_eq!(shutdown.begin(&mut cx, now, ShutdownOptions::default(), &status), Step::Wait);
+        assert!(cx.hub.is_paused(now.mono, true));
+        assert_eq!(shutdown.check_replicas(&mut cx, now, true), Step::Wait);
+        let later = Now { mono: now.mono + Duration::from_secs(cx.config.ending.timeout_s), ..now };
+        assert_eq!(shutdown.check_replicas(&mut cx, later, true), Step::Exit { save: None });
     }
 
     #[test]

@@ -1,10 +1,13 @@
 //! Decides what a request waits for in a synchronous group or under `read-consistency`: before it runs, and before its
 //! reply is sent.
 
+use super::Commits;
 use crate::commands::CommandError;
 use crate::config::server::read_consistency::ReadConsistency;
 use crate::resp::spec::{KEY_PATTERNS, READONLY, RUNS_SCRIPT, WRITE};
-use crate::server::Server;
+use crate::server::context::Context;
+use crate::server::persistence::Persistence;
+use crate::server::replication::Replicator;
 use crate::server::shared::SENTINEL_HELLO_CHANNEL;
 use crate::server::shared::table::{CommandId, Entry};
 use crate::session::Session;
@@ -62,12 +65,90 @@ fn shows(entry: &Entry, session: &Session, argv: &[&[u8]]) -> Shows {
     }
 }
 
-impl Server {
+/// A read-only view that decides whether a request may run.
+pub(crate) struct Access<'a> {
+    commits: &'a Commits,
+    cx: &'a Context,
+    replication: &'a Replicator,
+}
+
+pub(crate) enum ReadRefusal {
+    Error(CommandError),
+    /// This master may have been replaced. Whether the connection closes depends on the kind of client.
+    Isolated,
+}
+
+impl Commits {
+    #[inline]
+    pub(crate) fn access<'a>(&'a self, cx: &'a Context, replication: &'a Replicator) -> Access<'a> {
+        Access { commits: self, cx, replication }
+    }
+
+    /// Call before a client's request runs.
+    #[inline]
+    pub(crate) fn begin_request(&mut self) {
+        self.needed = None;
+    }
+
+    /// Call before each command of a request runs, including nested ones, if reads need the lease. Returns
+    /// whether the reply needs a new acknowledgement from the replicas.
+    #[inline]
+    pub(crate) fn note_access(
+        &mut self,
+        cx: &Context,
+        replication: &Replicator,
+        session: &Session,
+        id: CommandId,
+        argv: &[&[u8]],
+    ) -> bool {
+        let access = self.access(cx, replication);
+        let needs_confirmation = access.needs_confirmation(session, id, argv);
+        self.needed = self.needed.max(access.batch_shown(session, id, argv));
+        if needs_confirmation {
+            // A replica that acknowledges a byte produced after the read was still following at that time.
+            self.batches.require_offset(replication.stream.offset() + 1);
+            self.needed = Some(self.batches.open_number());
+        }
+        needs_confirmation
+    }
+
+    /// The newest batch that the reply of the running request depends on. `None` if it shows no data.
+    #[inline]
+    pub(crate) fn batch_of_request(&self) -> Option<BatchNumber> {
+        self.needed
+    }
+
+    /// What the reply of the request that has just run must wait for.
+    #[inline]
+    pub(crate) fn reply_hold(
+        &self,
+        cx: &Context,
+        persistence: &Persistence,
+        session: &Session,
+        wrote: bool,
+        batch: Option<BatchNumber>,
+    ) -> Option<Hold> {
+        if wrote {
+            let hold = persistence.hold(cx);
+            let skips_commit = session.skips_commit || self.bugs.reply_released_early;
+            return Some(if skips_commit { hold.without_batch() } else { hold });
+        }
+        let needed = batch.filter(|_| !session.skips_commit)?;
+        let batch = if self.bugs.dirty_reads { 0 } else { needed };
+        if self.bugs.reads_without_lease && self.is_committed(batch) {
+            return None;
+        }
+        // Even committed data needs the lease, because a successor may have changed it.
+        Some(Hold { generation: cx.gate.generation(), logged: 0, batch })
+    }
+}
+
+impl Access<'_> {
     /// Whether this is a master whose reads need the lease.
     #[inline]
     pub(crate) fn reads_need_lease(&self) -> bool {
         self.commits.is_active()
-            || (self.has_strict_reads() && self.replication.is_master() && self.is_supervised())
+            || (self.has_strict_reads() && self.replication.is_master() && self.replication.is_supervised())
     }
 
     #[inline]
@@ -99,7 +180,14 @@ impl Server {
 
     /// Whether a write pause also holds this read, because it needs a commit of its own.
     #[cold]
-    pub(crate) fn is_read_paused(&self, now: Now, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
+    pub(crate) fn is_read_paused(
+        &self,
+        now: Now,
+        is_internal_pause: bool,
+        session: &Session,
+        id: CommandId,
+        argv: &[&[u8]],
+    ) -> bool {
         if !self.commits.is_active() || !self.needs_lease(session, id, argv) {
             return false;
         }
@@ -109,8 +197,8 @@ impl Server {
             return true;
         }
         // A tool that pauses writes in order to read the data would wait for its own pause.
-        let is_internal_pause = is_switchover || self.stream_is_held() || self.migrations.is_running();
-        (is_internal_pause || self.has_strict_reads()) && self.reads_expired_data(now, session, id, argv)
+        (is_switchover || is_internal_pause || self.has_strict_reads())
+            && self.reads_expired_data(now, session, id, argv)
     }
 
     /// The batch that the reply depends on, not counting nested commands. `None` if it shows no data.
@@ -139,54 +227,6 @@ impl Server {
             || (!session.skips_commit && batch.is_some_and(|batch| !self.commits.is_committed(batch)))
     }
 
-    /// Call before a client's request runs.
-    #[inline]
-    pub(crate) fn begin_request(&mut self) {
-        self.commits.needed = None;
-    }
-
-    /// Call before each command of a request runs, including nested ones, if reads need the lease.
-    #[inline]
-    pub(crate) fn note_access(&mut self, session: &Session, id: CommandId, argv: &[&[u8]]) {
-        self.commits.needed = self.commits.needed.max(self.batch_shown(session, id, argv));
-        if self.needs_confirmation(session, id, argv) {
-            // A replica that acknowledges a byte produced after the read was still following at that time.
-            self.commits.batches.require_offset(self.replication.stream.offset() + 1);
-            self.commits.needed = Some(self.commits.batches.open_number());
-            if !self.stream_is_held() {
-                self.replication.want_acknowledgements();
-            }
-        }
-    }
-
-    /// The newest batch that the reply of the running request depends on. `None` if it shows no data.
-    #[inline]
-    pub(crate) fn batch_of_request(&self) -> Option<BatchNumber> {
-        self.commits.needed
-    }
-
-    /// What the reply of the request that has just run must wait for.
-    #[inline]
-    pub(crate) fn reply_hold(
-        &self,
-        session: &Session,
-        wrote: bool,
-        batch: Option<BatchNumber>,
-    ) -> Option<Hold> {
-        if wrote {
-            let hold = self.hold();
-            let skips_commit = session.skips_commit || self.commits.bugs.reply_released_early;
-            return Some(if skips_commit { hold.without_batch() } else { hold });
-        }
-        let needed = batch.filter(|_| !session.skips_commit)?;
-        let batch = if self.commits.bugs.dirty_reads { 0 } else { needed };
-        if self.commits.bugs.reads_without_lease && self.commits.is_committed(batch) {
-            return None;
-        }
-        // Even committed data needs the lease, because a successor may have changed it.
-        Some(Hold { generation: self.cx.gate.generation(), logged: 0, batch })
-    }
-
     /// Whether the request must wait unexecuted where reads need the lease: for the lease, for members of the sync
     /// set, or for room for its reply.
     #[inline]
@@ -196,13 +236,13 @@ impl Server {
         session: &Session,
         id: CommandId,
         argv: &[&[u8]],
+        may_write: impl FnOnce() -> bool,
     ) -> bool {
-        if self.lacks_lease(now) && self.needs_lease(session, id, argv) {
+        if self.replication.lacks_lease(now) && self.needs_lease(session, id, argv) {
             return !self.replication.write_hold.has_timed_out();
         }
         self.commits.holds_writes()
-            && (self.may_write_data(session, &self.cx.table.entry(id).spec, argv)
-                || (self.commits.is_full() && self.may_show_uncommitted(session, id, argv)))
+            && (may_write() || (self.commits.is_full() && self.may_show_uncommitted(session, id, argv)))
     }
 
     fn needs_lease(&self, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
@@ -213,7 +253,7 @@ impl Server {
 
     #[inline]
     pub(crate) fn awaits_supervision(&self) -> bool {
-        self.cx.config.require_supervision && !self.is_supervised()
+        self.cx.config.require_supervision && !self.replication.is_supervised()
     }
 
     /// The error for a write that this server must not execute, because of its role, its lease or its replicas.
@@ -235,10 +275,10 @@ impl Server {
         session: &mut Session,
         id: CommandId,
         argv: &[&[u8]],
-    ) -> Option<CommandError> {
-        let replication = &self.replication;
+    ) -> Option<ReadRefusal> {
+        let replication = self.replication;
         if self.awaits_supervision() && self.needs_lease(session, id, argv) {
-            return Some(UNSUPERVISED.into());
+            return Some(ReadRefusal::Error(UNSUPERVISED.into()));
         }
         if !replication.settings.serve_stale_data
             && replication.is_awaiting_role()
@@ -247,27 +287,28 @@ impl Server {
         {
             return self
                 .refuse_read_on_former_master(session, id, argv)
-                .or_else(|| Some(STALE_WITHOUT_ROLE.into()));
+                .or_else(|| Some(STALE_WITHOUT_ROLE.into()))
+                .map(ReadRefusal::Error);
         }
-        if self.is_isolated(now.mono) && self.is_refused_in_isolation(session, id, argv) {
-            return Some(self.isolation_error(session));
+        if self.replication.is_isolated(now.mono) && self.is_refused_in_isolation(session, id, argv) {
+            return Some(ReadRefusal::Isolated);
         }
         if replication.supervision.durability.is_async() && !self.has_strict_reads() {
             return None;
         }
         if !replication.is_master() {
-            return self.refuse_read_on_former_master(session, id, argv);
+            return self.refuse_read_on_former_master(session, id, argv).map(ReadRefusal::Error);
         }
         if replication.write_hold.has_timed_out()
-            && self.lacks_lease(now.mono)
+            && self.replication.lacks_lease(now.mono)
             && self.needs_lease(session, id, argv)
         {
-            return Some(replication.lease_error());
+            return Some(ReadRefusal::Error(replication.lease_error()));
         }
         let needs_deletion =
             || self.needs_lease(session, id, argv) && self.reads_expired_data(now, session, id, argv);
         (self.commits.is_refusing() && (self.may_show_uncommitted(session, id, argv) || needs_deletion()))
-            .then(|| READ_REFUSED.into())
+            .then(|| ReadRefusal::Error(READ_REFUSED.into()))
     }
 
     #[cold]
@@ -288,7 +329,9 @@ impl Server {
         argv: &[&[u8]],
     ) -> Option<CommandError> {
         let is_sought = self.replication.is_awaiting_role() && self.replication.supervision.is_sought;
-        if !(is_sought || self.is_misdirected(session)) || !self.needs_lease(session, id, argv) {
+        if !(is_sought || self.replication.is_misdirected(&self.cx.config, session))
+            || !self.needs_lease(session, id, argv)
+        {
             return None;
         }
         if self.cx.config.cluster.enabled {

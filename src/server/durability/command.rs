@@ -1,23 +1,21 @@
 //! DURABILITY: lets a connection opt out of its group's synchronous mode.
 
+use super::Commits;
 use crate::commands::CommandError;
 use crate::model::Durability;
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::server::{Server, ServerRow};
 use crate::session::Session;
-use crate::stdx::time::Now;
 
-fn durability(
-    server: &mut Server,
+pub(crate) fn durability(
+    commits: &Commits,
     session: &mut Session,
-    _: Now,
     argv: &[&[u8]],
     out: &mut Writer<'_>,
 ) -> Result<(), CommandError> {
     match argv {
         [_] => {
-            let mode = if session.skips_commit { Durability::Async } else { server.commits.mode };
+            let mode = if session.skips_commit { Durability::Async } else { commits.mode };
             out.bulk(mode.name().as_bytes());
             return Ok(());
         }
@@ -36,9 +34,7 @@ fn durability(
 }
 
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const DURABILITY: Command =
     Command::new("durability", AtLeast(1), NO_SCRIPT | LOADING | STALE | FAST | NO_MULTI,
         "Returns the connection's durability mode, or opts out of a synchronous one.")
-        .acl(acl::CONNECTION).extension("@connection")
-        .run(durability),
-];
+        .acl(acl::CONNECTION).extension("@connection");

@@ -15,10 +15,14 @@ mod latency;
 mod report;
 mod written_keys;
 
-use super::{InjectedBugs, Level, Server};
+use super::{InjectedBugs, Level};
 use crate::model::{Durability, Offset, lease};
+use crate::server::context::Context;
+use crate::server::persistence::aof::Aof;
+use crate::server::replication::Replicator;
 use crate::session::open_batch::BatchNumber;
 use crate::stdx::time::{Duration, Instant, Now};
+pub(crate) use access::{Access, ReadRefusal};
 use batches::{Batches, Position};
 
 /// Limit for held replies and unacknowledged stream bytes together. Beyond it, requests wait unexecuted.
@@ -39,6 +43,14 @@ enum State {
     Waiting,
     /// Nothing was committed for the commit timeout, so writes get an error.
     Refusing,
+}
+
+/// The state that [`Commits::advance`] has found. It is applied after the committed output has been released,
+/// because leaving `Refusing` changes which output the gate drops.
+#[derive(Clone, Copy)]
+pub(crate) struct Transition {
+    state: State,
+    held_writes: bool,
 }
 
 #[derive(Debug)]
@@ -120,103 +132,98 @@ impl Commits {
     fn is_full(&self) -> bool {
         self.batches.held_bytes() >= HELD_BYTES_MAX
     }
-}
 
-impl Server {
-    /// For tests of the simulator's checkers.
-    pub fn inject_bugs(&mut self, bugs: InjectedBugs) {
-        self.commits.bugs = bugs;
+    pub(crate) fn inject_bugs(&mut self, bugs: InjectedBugs) {
+        self.bugs = bugs;
     }
 
     /// Whether every write must be fsynced at once, as a master or a replica of a `sync-disk` group.
-    pub(crate) fn syncs_every_write(&self) -> bool {
-        self.commits.mode == Durability::SyncDisk
-            || self.replication.master_durability == Durability::SyncDisk
+    pub(crate) fn syncs_every_write(&self, replication: &Replicator) -> bool {
+        self.mode == Durability::SyncDisk || replication.master_durability == Durability::SyncDisk
     }
 
     /// Records that `argv` changed data, so that reads of its keys wait for the open batch.
-    pub(crate) fn note_write(&mut self, argv: &[&[u8]]) {
-        let command = self.cx.table.command(argv[0]);
+    pub(crate) fn note_write(&mut self, cx: &Context, argv: &[&[u8]]) {
+        let command = cx.table.command(argv[0]);
         let keys = command.into_iter().flat_map(|command| command.key_positions(argv));
-        self.commits.batches.note_write(keys.filter_map(|at| argv.get(at).copied()));
-        self.commits.needed = Some(self.commits.batches.open_number());
+        self.batches.note_write(keys.filter_map(|at| argv.get(at).copied()));
+        self.needed = Some(self.batches.open_number());
     }
 
-    /// Closes the batch of this turn. Runs after its writes are in the replication stream and the AOF.
-    #[inline]
-    pub(crate) fn end_commit_turn(&mut self, now: Now) {
-        if self.commits.is_active() || !self.replication.supervision.durability.is_async() {
-            self.follow_mode(now);
-            self.close_batch(now);
-        }
-    }
-
-    /// Starts or stops tracking commits when the role or the group's mode has changed.
-    fn follow_mode(&mut self, now: Now) {
-        let is_master = self.replication.is_master();
-        let mode = if is_master { self.replication.supervision.durability } else { Durability::Async };
+    /// Starts or stops tracking commits when the role or the group's mode has changed. Returns the new mode.
+    pub(crate) fn follow_mode(
+        &mut self,
+        cx: &mut Context,
+        replication: &mut Replicator,
+        is_script_busy: bool,
+    ) -> Option<Durability> {
+        let is_master = replication.is_master();
+        let mode = if is_master { replication.supervision.durability } else { Durability::Async };
         // The writes and messages of a suspended script belong to the open batch.
-        if mode == self.commits.mode || (mode.is_async() && self.scripting.is_busy()) {
-            return;
+        if mode == self.mode || (mode.is_async() && is_script_busy) {
+            return None;
         }
-        let previous = std::mem::replace(&mut self.commits.mode, mode);
+        let previous = std::mem::replace(&mut self.mode, mode);
         if mode.is_async() {
-            if !is_master && self.is_supervised() {
+            if !is_master && replication.is_supervised() {
                 // A script may have produced its reply after the fence.
-                self.replication.silence();
+                replication.silence();
             }
-            self.commits.batches.commit_all();
-            (self.commits.state, self.commits.last_tick) = (State::default(), None);
-            self.commits.stalled_for = Duration::ZERO;
-            self.publish_commits(now);
-            self.replication.retry_held_requests();
+            self.batches.commit_all();
+            (self.state, self.last_tick) = (State::default(), None);
+            self.stalled_for = Duration::ZERO;
+            cx.gate.commit(self.batches.committed());
+            replication.retry_held_requests();
         } else if mode > previous {
             // Existing data must meet the stronger condition before it is read.
-            self.commits.batches.note_write(std::iter::empty());
-            self.commits.turn_end = self.replication.stream.offset();
+            self.batches.note_write(std::iter::empty());
+            self.turn_end = replication.stream.offset();
         }
-        self.open_batch();
-        self.log_policy_changed();
-        if is_master {
-            self.cx.log(Level::Info, format!("durability is now {mode}"));
-            // The request also tells the replicas how to acknowledge.
-            self.replication.ask_for_acknowledgements_soon(now.mono);
-        }
-        self.update_commits(now);
+        self.open_batch(cx);
+        Some(mode)
     }
 
-    fn open_batch(&mut self) {
-        let number = if self.commits.is_active() { self.commits.batches.open_number() } else { 0 };
-        self.cx.hub.open_batch.open(self.cx.gate.generation(), number);
+    fn open_batch(&mut self, cx: &mut Context) {
+        let number = if self.is_active() { self.batches.open_number() } else { 0 };
+        cx.hub.open_batch.open(cx.gate.generation(), number);
     }
 
-    fn close_batch(&mut self, now: Now) {
-        if !self.commits.is_active() || self.scripting.is_busy() {
-            return;
-        }
-        let stream = &self.replication.stream;
-        let appended = stream.offset().saturating_sub(self.commits.turn_end);
-        self.commits.turn_end = stream.offset();
-        if self.commits.batches.is_used() || self.cx.hub.open_batch.is_awaited() {
+    /// Returns whether the batch was in use.
+    pub(crate) fn close_batch(
+        &mut self,
+        cx: &mut Context,
+        replication: &Replicator,
+        aof: &Aof,
+        now: Now,
+    ) -> bool {
+        let stream = &replication.stream;
+        let appended = stream.offset().saturating_sub(self.turn_end);
+        self.turn_end = stream.offset();
+        let is_used = self.batches.is_used() || cx.hub.open_batch.is_awaited();
+        if is_used {
             // The first batch after a promotion covers the inherited data, whose last writes may be uncommitted.
             let offset = stream.wrote().max(stream.received());
-            let batches = &mut self.commits.batches;
+            let batches = &mut self.batches;
             batches.count_held_bytes(usize::try_from(appended).unwrap_or(usize::MAX));
-            batches.close(now.mono, Position { offset, logged: self.persistence.aof.position() });
-            self.commit(now);
+            batches.close(now.mono, Position { offset, logged: aof.position() });
+            self.commit(cx, aof, now);
         }
-        self.open_batch();
+        self.open_batch(cx);
+        is_used
     }
 
-    /// Recomputes what is committed. Call it when acknowledgements, the sync set or the AOF have changed.
-    pub(crate) fn update_commits(&mut self, now: Now) {
-        if !self.commits.is_active() {
-            return;
-        }
-        let held_writes = self.commits.holds_writes();
-        let on_disk = self.commits.mode == Durability::SyncDisk;
-        let offsets = self.replication.member_offsets(on_disk);
-        let acks = self.required_acks(now.mono);
+    /// Recomputes what is committed.
+    pub(crate) fn advance(
+        &mut self,
+        cx: &Context,
+        replication: &Replicator,
+        aof: &Aof,
+        now: Now,
+    ) -> Transition {
+        let held_writes = self.holds_writes();
+        let on_disk = self.mode == Durability::SyncDisk;
+        let offsets = replication.member_offsets(on_disk);
+        let acks = self.required_acks(replication, now.mono);
         let replicated = acks.and_then(|acks| match acks.checked_sub(1) {
             Some(last) => offsets.get(last).copied(),
             None => Some(Offset::MAX),
@@ -224,106 +231,120 @@ impl Server {
         // What a promoted replica received was on two servers, like a write with one acknowledgement. So a group
         // with one replica stays readable after a failover. Whether the old master had fsynced it is unknown.
         let needs_two_copies = !on_disk && acks == Some(1);
-        let inherited = if needs_two_copies { self.replication.stream.received() } else { 0 };
-        self.commits.replicated = replicated.unwrap_or(0).max(inherited);
-        self.commit(now);
-        let is_possible = replicated.is_some() && (!on_disk || self.persistence.aof.is_on());
-        if is_possible && self.commits.batches.is_empty() {
-            self.commits.stalled_for = Duration::ZERO;
+        let inherited = if needs_two_copies { replication.stream.received() } else { 0 };
+        self.replicated = replicated.unwrap_or(0).max(inherited);
+        self.commit(cx, aof, now);
+        let is_possible = replicated.is_some() && (!on_disk || aof.is_on());
+        if is_possible && self.batches.is_empty() {
+            self.stalled_for = Duration::ZERO;
         }
-        let state = if self.commits.stalled_for >= self.commit_timeout() {
+        let state = if self.stalled_for >= Self::timeout(replication) {
             State::Refusing
         } else if !is_possible {
             State::Waiting
-        } else if acks.is_some_and(|acks| acks < self.replication.supervision.quorum) {
+        } else if acks.is_some_and(|acks| acks < replication.supervision.quorum) {
             State::Degraded
         } else {
             State::Protected
         };
-        self.enter_commit_state(state);
-        if held_writes && !self.commits.holds_writes() {
-            self.replication.retry_held_requests();
+        Transition { state, held_writes }
+    }
+
+    pub(crate) fn apply(&mut self, cx: &mut Context, replication: &mut Replicator, transition: Transition) {
+        self.enter_commit_state(cx, replication, transition.state);
+        if transition.held_writes && !self.holds_writes() {
+            replication.retry_held_requests();
         }
     }
 
     /// `None` until a sentinel has sent the sync set of this epoch.
-    fn required_acks(&self, now: Instant) -> Option<usize> {
-        let supervision = &self.replication.supervision;
-        let acks = supervision.acks.filter(|_| self.replication.is_master())?;
-        if self.commits.bugs.degrades_without_commit {
-            let validity = lease::ack_validity_in(self.commits.mode, supervision.ttl);
-            let members = self.replication.fresh_members();
+    fn required_acks(&self, replication: &Replicator, now: Instant) -> Option<usize> {
+        let supervision = &replication.supervision;
+        let acks = supervision.acks.filter(|_| replication.is_master())?;
+        if self.bugs.degrades_without_commit {
+            let validity = lease::ack_validity_in(self.mode, supervision.ttl);
+            let members = replication.fresh_members();
             return Some(acks.min(members.into_iter().filter(|&at| now.since(at) < validity).count()));
         }
         Some(acks)
     }
 
-    fn commit(&mut self, now: Now) {
-        let logged = match self.commits.mode {
-            Durability::SyncDisk if self.persistence.aof.is_on() => Some(self.cx.gate.durable()),
+    fn commit(&mut self, cx: &Context, aof: &Aof, now: Now) {
+        let logged = match self.mode {
+            Durability::SyncDisk if aof.is_on() => Some(cx.gate.durable()),
             // Without a valid AOF, its positions say nothing about the disk.
             Durability::SyncDisk => None,
             Durability::Async | Durability::Sync => Some(u64::MAX),
         };
-        let reached = logged.map(|logged| Position { offset: self.commits.replicated, logged });
-        if reached.is_some_and(|reached| self.commits.batches.commit_up_to(now.mono, reached)) {
-            self.commits.stalled_for = Duration::ZERO;
+        let reached = logged.map(|logged| Position { offset: self.replicated, logged });
+        if reached.is_some_and(|reached| self.batches.commit_up_to(now.mono, reached)) {
+            self.stalled_for = Duration::ZERO;
         }
-        self.publish_commits(now);
+        cx.gate.commit(self.batches.committed());
     }
 
-    fn publish_commits(&mut self, now: Now) {
-        self.cx.gate.commit(self.commits.batches.committed());
-        self.release_bus_batches(now);
-    }
-
-    fn enter_commit_state(&mut self, state: State) {
-        let previous = std::mem::replace(&mut self.commits.state, state);
+    fn enter_commit_state(&mut self, cx: &mut Context, replication: &Replicator, state: State) {
+        let previous = std::mem::replace(&mut self.state, state);
         if state == previous {
             return;
         }
         if previous == State::Refusing {
             // Commits have resumed, so new replies may wait for the remaining old batches.
-            self.cx.gate.abandon(0);
+            cx.gate.abandon(0);
         }
         let message = match state {
             State::Refusing => {
-                self.commits.timeouts += 1;
+                self.timeouts += 1;
                 format!(
                     "no write was committed for {} ms: writes are refused, and waiting clients are disconnected",
-                    self.commit_timeout().as_millis()
+                    Self::timeout(replication).as_millis()
                 )
             }
             State::Degraded => "degraded: writes are acknowledged without the full sync quorum".to_owned(),
             State::Protected if previous != State::Waiting => "writes reach the sync quorum again".to_owned(),
             State::Protected | State::Waiting => return,
         };
-        self.cx.log(Level::Warning, message);
+        cx.log(Level::Warning, message);
     }
 
     /// Outlasts the slowest degradation: a replica drops a silent link after down-after, and the sentinels wait
     /// another down-after for it to return.
-    fn commit_timeout(&self) -> Duration {
-        self.replication.supervision.down_after.saturating_mul(2).saturating_add(COMMIT_TIMEOUT_MARGIN)
+    fn timeout(replication: &Replicator) -> Duration {
+        replication.supervision.down_after.saturating_mul(2).saturating_add(COMMIT_TIMEOUT_MARGIN)
     }
 
-    pub(crate) fn tick_commits(&mut self, now: Now) {
-        if !self.commits.is_active() {
-            return;
+    pub(crate) fn tick(&mut self, now: Now) {
+        let gap = self.last_tick.replace(now.mono).map_or(Duration::ZERO, |last| now.mono.since(last));
+        if self.state != State::Protected {
+            self.degraded_for += gap;
         }
-        let commits = &mut self.commits;
-        let gap = commits.last_tick.replace(now.mono).map_or(Duration::ZERO, |last| now.mono.since(last));
-        if commits.state != State::Protected {
-            commits.degraded_for += gap;
+        if gap <= TICK_GAP_MAX && (!self.can_commit() || !self.batches.is_empty()) {
+            self.stalled_for += gap;
         }
-        if gap <= TICK_GAP_MAX && (!commits.can_commit() || !commits.batches.is_empty()) {
-            commits.stalled_for += gap;
-        }
-        self.update_commits(now);
-        if self.commits.is_refusing() {
-            // The writes stay in the data set and may still be committed, so an error reply would be false.
-            self.cx.gate.abandon(self.commits.batches.open_number() - 1);
-            self.release_bus_batches(now);
-        }
+    }
+
+    /// Gives up the replies that wait. Their writes stay in the data set and may still be committed, so an error
+    /// reply would be false.
+    pub(crate) fn abandon_replies(&self, cx: &Context) {
+        cx.gate.abandon(self.batches.open_number() - 1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sync_disk_commits_only_what_a_valid_aof_has_fsynced() {
+        let (cx, mut aof) = (Context::for_test(), Aof::default());
+        let mut commits = Commits { mode: Durability::SyncDisk, replicated: 10, ..Commits::new(1) };
+        commits.note_write(&cx, &[b"SET", b"a", b"1"]);
+        commits.batches.close(cx.started.mono, Position { offset: 10, logged: 7 });
+        cx.gate.disk_reached(7);
+        commits.commit(&cx, &aof, cx.started);
+        assert!(commits.is_commit_pending());
+        aof.opened(0);
+        commits.commit(&cx, &aof, cx.started);
+        assert!(commits.is_committed(1) && !commits.is_commit_pending());
     }
 }

@@ -1,23 +1,24 @@
 //! The durability fields in the Vedette section of INFO.
 
-use super::State;
+use super::{Commits, State};
+use crate::config::server::ServerConfig;
 use crate::model::info::InfoWriter;
-use crate::server::Server;
+use crate::server::persistence::configured_kind;
+use crate::server::replication::Replicator;
 
-impl Server {
-    pub(crate) fn durability_info(&self, out: &mut InfoWriter) {
-        let (commits, replication) = (&self.commits, &self.replication);
+impl Commits {
+    pub(crate) fn info(&self, config: &ServerConfig, replication: &Replicator, out: &mut InfoWriter) {
         let mode = match replication.upstream() {
             Some(_) => replication.master_durability,
             None => replication.supervision.durability,
         };
         out.field("vedette_durability", mode);
-        out.field("vedette_persistence", self.persistence().name());
-        out.field("vedette_require_supervision", u8::from(self.cx.config.require_supervision));
-        if !commits.is_active() {
+        out.field("vedette_persistence", configured_kind(config).name());
+        out.field("vedette_require_supervision", u8::from(config.require_supervision));
+        if !self.is_active() {
             return;
         }
-        let state = match commits.state {
+        let state = match self.state {
             State::Protected => "protected",
             State::Degraded => "degraded",
             State::Waiting => "waiting",
@@ -25,11 +26,11 @@ impl Server {
         };
         out.field("vedette_commit_state", state);
         out.field("vedette_commit_acks", replication.supervision.acks.unwrap_or(0));
-        out.field("vedette_commit_offset", commits.batches.committed_offset());
-        out.field("vedette_commit_pending", u8::from(!commits.batches.is_empty()));
-        out.field("vedette_commit_pending_bytes", commits.batches.held_bytes());
-        out.field("vedette_commit_timeouts", commits.timeouts);
-        out.field("vedette_degraded_ms", commits.degraded_for.as_millis());
-        commits.batches.latency().info(out);
+        out.field("vedette_commit_offset", self.batches.committed_offset());
+        out.field("vedette_commit_pending", u8::from(!self.batches.is_empty()));
+        out.field("vedette_commit_pending_bytes", self.batches.held_bytes());
+        out.field("vedette_commit_timeouts", self.timeouts);
+        out.field("vedette_degraded_ms", self.degraded_for.as_millis());
+        self.batches.latency().info(out);
     }
 }

@@ -41,7 +41,8 @@ impl Server {
             }
             b"set" if argv.len() % 2 == 1 => return Err(CommandError::Syntax),
             b"set" => {
-                let (is_replica, needs_aof) = (self.replication.is_replica(), self.syncs_every_write());
+                let (is_replica, needs_aof) =
+                    (self.replication.is_replica(), self.commits.syncs_every_write(&self.replication));
                 let next = config::prepare(&mut self.cx, applier, is_replica, needs_aof, &argv[2..])?;
                 self.apply_config(now, next);
                 out.ok();
@@ -121,7 +122,7 @@ impl Server {
     }
 
     fn reload(&mut self, now: Now) -> Done {
-        if self.persistence.snapshot.is_walking() || self.cx.keyspace.is_snapshot_running() {
+        if self.persistence.snapshot().is_walking() || self.cx.keyspace.is_snapshot_running() {
             return Err("ERR a snapshot is being written, try again when it is done".into());
         }
         let mut fresh = debug::reloaded(&mut self.cx)?;

@@ -113,7 +113,7 @@ impl Server {
     fn check_not_busy(&self, session: &Session, candidate: &Candidate<'_>) -> Verdict {
         let Candidate { command, name, argv, flags, .. } = *candidate;
         if !self.scripting.is_busy() {
-            let is_refused = self.persistence.loading
+            let is_refused = self.persistence.is_loading()
                 && !candidate.has(LOADING)
                 && !(name == "vedette" && is_map_command(argv));
             return refuse_if(is_refused, "LOADING Redis is loading the dataset in memory");
@@ -134,19 +134,10 @@ impl Server {
     /// Checks the role, the write lease and the replica count, in that order.
     #[inline]
     fn check_writable(&self, now: Now, candidate: &Candidate<'_>) -> Verdict {
-        if candidate.has(WRITE) { refuse_with(self.refuse_write(now)) } else { Ok(()) }
+        if candidate.has(WRITE) { refuse_with(self.access().refuse_write(now)) } else { Ok(()) }
     }
 
-    /// The MISCONF error for writes while persistence is failing.
     pub(crate) fn disk_write_refusal(&self) -> Option<CommandError> {
-        if !self.replication.is_replica()
-            && let Some(refusal) = self.persistence.aof.refuse_write()
-        {
-            return Some(refusal);
-        }
-        let failing = self.persistence.snapshot.failing && self.cx.config.stop_writes_on_bgsave_error;
-        (failing && !self.cx.config.save.is_empty()).then(|| {
-            "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that may modify the data set are disabled, because this instance is configured to report errors during writes if RDB snapshotting fails (stop-writes-on-bgsave-error option). Please check the Redis logs for details about the RDB error.".into()
-        })
+        self.persistence.disk_write_refusal(&self.cx.config, self.replication.is_replica())
     }
 }

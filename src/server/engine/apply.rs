@@ -59,7 +59,7 @@ impl Server {
         let mut lap = clock();
         while let Some(end) = progress.next_unit(&self.cx, batch, buffer)? {
             let (checkpoint, writes, db) =
-                (self.persistence.aof.checkpoint(), self.propagation.writes, session.db);
+                (self.persistence.aof().checkpoint(), self.propagation.writes, session.db);
             for index in progress.done..end {
                 self.prefetch_batch(session.db, batch, index, buffer);
                 let argv = batch.argv(index, buffer);
@@ -71,7 +71,7 @@ impl Server {
                         lap = done_at;
                     }
                     Err(fault) => {
-                        self.persistence.aof.roll_back(checkpoint);
+                        self.persistence.aof_mut().roll_back(checkpoint);
                         self.end_exec(session.db);
                         session.db = db;
                         progress.is_partial = self.propagation.writes != writes;
@@ -195,8 +195,8 @@ impl Server {
         offset: Offset,
     ) -> Result<(), LinkFault> {
         self.replication.select_stream_db(&self.cx, generation, stream_db)?;
-        self.interrupt_verify("a full sync replaced the data set");
-        self.replication.replace_data(&mut self.cx, data, replid, offset, self.persistence.aof.is_on());
+        self.verification.interrupt(&mut self.cx.keyspace, "a full sync replaced the data set");
+        self.replication.replace_data(&mut self.cx, data, replid, offset, self.persistence.aof().is_on());
         // The AOF on disk describes the old data set.
         self.invalidate_aof(now);
         self.touch_databases(&Vec::from_iter(0..self.cx.keyspace.databases()));

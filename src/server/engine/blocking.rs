@@ -116,7 +116,8 @@ impl Server {
         if ready.complete_retry(&self.cx, kind, result, &mut out) {
             self.blocking.forget(id);
             // A supervised replica never has a lease, so a gated reply to XREAD would never be sent.
-            let gated = (self.replication.is_master() || !self.is_supervised()).then(|| self.hold());
+            let gated = (self.replication.is_master() || !self.is_supervised())
+                .then(|| self.persistence.hold(&self.cx));
             self.cx.unblock(id, Bytes::from(reply), gated);
         }
     }
@@ -144,7 +145,7 @@ impl Server {
     /// Disconnects the clients that are blocked on keys, in WAIT or in WAITAOF, after a demotion.
     pub(crate) fn unblock_all(&mut self, cut_off: bool) {
         let others =
-            self.replication.waits.take_all().into_iter().chain(self.persistence.aof.waits.take_all());
+            self.replication.waits.take_all().into_iter().chain(self.persistence.aof_mut().waits.take_all());
         let is_planned = self.replication.switched_over_at.is_some();
         self.blocking.disconnect_all(&mut self.cx, others, is_planned, cut_off);
     }
@@ -155,7 +156,7 @@ impl Server {
         for id in self.replication.waits.take_all() {
             self.cx.unblock(id, Bytes::from_static(b":0\r\n"), None);
         }
-        for id in self.persistence.aof.waits.take_all() {
+        for id in self.persistence.aof_mut().waits.take_all() {
             self.cx.unblock(id, Bytes::from_static(b"*2\r\n:0\r\n:0\r\n"), None);
         }
     }
@@ -164,14 +165,16 @@ impl Server {
     pub(crate) fn client_unblock(&mut self, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
         let (id, error) = commands::parse_unblock(argv)?;
         let done = match error {
-            Some(error) if self.replication.waits.forget(id) || self.persistence.aof.waits.forget(id) => {
+            Some(error)
+                if self.replication.waits.forget(id) || self.persistence.aof_mut().waits.forget(id) =>
+            {
                 self.cx.unblock(id, Bytes::from(format!("-{error}\r\n")), None);
                 true
             }
             _ => {
                 self.blocking.end_wait(&mut self.cx, id, error)
                     || self.replication.cancel_wait(id)
-                    || self.persistence.aof.waits.expire(id)
+                    || self.persistence.aof_mut().waits.expire(id)
             }
         };
         out.integer(i64::from(done));

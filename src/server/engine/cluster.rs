@@ -20,7 +20,7 @@ type Done = Result<(), CommandError>;
 impl Server {
     /// Applies a new map, role or epoch to everything that depends on them.
     fn on_topology_changed(&mut self, now: Now) {
-        self.cluster.update_role(&self.replication, self.persistence.loading);
+        self.cluster.update_role(&self.replication, self.persistence.is_loading());
         self.cluster.update_bus_peers(&mut self.cx, &self.replication, &mut self.commits, now);
         let lost = self.cluster.update_owned_slots(&mut self.cx, &self.replication);
         self.invalidate_slots(&lost);
@@ -34,7 +34,7 @@ impl Server {
     /// Runs at the end of every turn in cluster mode. Comparing roles here covers every path that changes one.
     pub(crate) fn end_cluster_turn(&mut self, now: Now) {
         self.cluster.flush_bus(&mut self.cx, &mut self.commits, now);
-        if self.cluster.has_role_changed(&self.replication, self.persistence.loading) {
+        if self.cluster.has_role_changed(&self.replication, self.persistence.is_loading()) {
             self.on_topology_changed(now);
         } else {
             self.propagate_ownership(now);
@@ -43,7 +43,7 @@ impl Server {
 
     fn propagate_ownership(&mut self, now: Now) {
         if self.cluster.must_propagate_ownership()
-            && !(self.persistence.loading || self.scripting.is_busy() || self.stream_is_held())
+            && !(self.persistence.is_loading() || self.scripting.is_busy() || self.stream_is_held())
             && let Some(foreign) = self.cluster.propagate_ownership(&mut self.cx, &mut self.replication, now)
         {
             self.trim_slots(now, &foreign);
@@ -145,7 +145,10 @@ impl Server {
     }
 
     pub(crate) fn router(&self, now: Instant) -> Router<'_> {
-        let lease = Lease { is_missing: self.lacks_lease(now), is_needed_for_reads: self.reads_need_lease() };
+        let lease = Lease {
+            is_missing: self.lacks_lease(now),
+            is_needed_for_reads: self.access().reads_need_lease(),
+        };
         Router { cx: &self.cx, cluster: &self.cluster, replication: &self.replication, lease }
     }
 
@@ -236,7 +239,7 @@ fn cluster(
 ) -> Done {
     let local = LocalNode {
         replication: &server.replication,
-        is_loading: server.persistence.loading,
+        is_loading: server.persistence.is_loading(),
         is_isolated: server.is_isolated(now.mono),
     };
     server.cluster.command(&mut server.cx, local, session, now, argv, out)

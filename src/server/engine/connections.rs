@@ -74,7 +74,7 @@ impl Server {
         self.cx.metrics.session_closed(id);
         self.cluster.bus.forget(id);
         self.blocking.forget(id);
-        self.persistence.aof.waits.forget(id);
+        self.persistence.aof_mut().waits.forget(id);
         self.cluster.holds.forget(id);
         self.replication.session_closed(id);
         self.supervisor.session_closed(id);

@@ -98,7 +98,10 @@ impl Server {
             let is_truncated = writer.is_full();
             match ran {
                 RequestOutcome::Done { command, wrote, batch: shown } => {
-                    gated = Hold::join(gated, self.reply_hold(&session, wrote, shown));
+                    gated = Hold::join(
+                        gated,
+                        self.commits.reply_hold(&self.cx, &self.persistence, &session, wrote, shown),
+                    );
                     let end = stopwatch();
                     let call =
                         Call { command, took: end.since(lap), request_bytes, reply_bytes: out.len() - mark };
@@ -215,11 +218,11 @@ impl Server {
         if self.lacks_lease(now.mono) && self.hold_write(session, &spec, argv) {
             return RequestOutcome::Held;
         }
-        if self.reads_need_lease() && self.must_wait_for_commits(now.mono, session, id, argv) {
+        if self.access().reads_need_lease() && self.must_wait_for_commits(now.mono, session, id, argv) {
             self.hold_request_until_retry(now.mono, session, &spec);
             return RequestOutcome::Held;
         }
-        self.begin_request();
+        self.commits.begin_request();
         let (mark, wrote_before) = (out.len(), self.propagation.writes);
         self.call(now, session, id, argv, out);
         // Scripts pass admission and hit READONLY only when they write.
@@ -228,9 +231,9 @@ impl Server {
             self.cx.hub.tracking.command_ended(session.id);
         }
         // Before blocked clients are served: their writes must not delay the reply to a lease or an acknowledgement.
-        let (changed, batch) = (self.propagation.writes != wrote_before, self.batch_of_request());
+        let (changed, batch) = (self.propagation.writes != wrote_before, self.commits.batch_of_request());
         self.serve_ready(now);
-        if changed && spec.name == "flushall" && self.defer_flush_reply(session) {
+        if changed && spec.name == "flushall" && self.persistence.defer_flush_reply(&mut self.cx, session) {
             out.truncate(mark);
         }
         let wrote = spec.has(WRITE) || changed;
@@ -253,7 +256,7 @@ impl Server {
     ) {
         self.propagation.obeys = session.id == 0;
         self.propagation.no_touch = session.no_touch;
-        if self.reads_need_lease() {
+        if self.access().reads_need_lease() {
             self.note_access(session, id, argv);
         }
         let mark = out.len();
@@ -308,7 +311,7 @@ impl Server {
         out: &mut Writer<'_>,
     ) -> Result<(), CommandError> {
         let is_frozen =
-            self.persistence.loading || self.stream_is_held() || self.cx.hub.is_paused(now.mono, true);
+            self.persistence.is_loading() || self.stream_is_held() || self.cx.hub.is_paused(now.mono, true);
         // A transaction or script that has begun may write, and a write has to delete an expired key first.
         let cannot_write = self.lacks_lease(now.mono) || self.commits.is_refusing();
         let only_reads = cannot_write && !self.propagation.in_exec && self.propagation.capture.is_none();

@@ -18,7 +18,7 @@ const SECTIONS: &[(&str, Section)] = &[
     ("server", |s, now, out| info::server(&s.cx, &s.process, s.shutdown.left_ms(now.mono), now, out)),
     ("clients", clients),
     ("memory", |s, _, out| memory::info(&s.cx, &s.memory, &s.overhead(), out)),
-    ("persistence", persistence),
+    ("persistence", |server, now, out| server.persistence.info(&server.cx, now, out)),
     ("stats", |s, now, out| info::stats(&s.cx, &s.memory, s.migrations.idle_connection_count(), now, out)),
     ("replication", replication),
     ("cpu", |s, _, out| info::cpu(&s.process, out)),
@@ -71,7 +71,7 @@ impl Server {
     pub(super) fn overhead(&self) -> Overhead {
         Overhead {
             backlog: self.replication.stream.backlog_used() as u64,
-            aof_buffer: self.persistence.aof.waiting_bytes(),
+            aof_buffer: self.persistence.aof().waiting_bytes(),
             cluster_links: self.cluster.bus.stats().buffered_bytes as u64,
             not_counted: self.not_counted_bytes(),
             scripts: self.scripting.sizes(),
@@ -86,7 +86,7 @@ fn clients(server: &Server, _: Now, out: &mut InfoWriter) {
     let count = |class| server.cx.hub.others().filter(|session| session.class == class).count();
     // Clients blocked on keys, in WAIT, or in WAITAOF.
     let blocked =
-        server.blocking.len() + server.replication.waits.len() + server.persistence.aof.waits.count();
+        server.blocking.len() + server.replication.waits.len() + server.persistence.aof().waits.count();
     let held = server.cx.hub.paused() + server.replication.write_hold.count() + server.cluster.holds.count();
     out.section("Clients")
         .field("connected_clients", server.cx.hub.len() - count(Class::Replica))
@@ -96,36 +96,6 @@ fn clients(server: &Server, _: Now, out: &mut InfoWriter) {
         .field("pubsub_clients", count(Class::PubSub))
         .field("tracking_clients", server.cx.hub.tracking.clients());
     server.blocking.info(out);
-}
-
-fn persistence(server: &Server, now: Now, out: &mut InfoWriter) {
-    let snapshot = &server.persistence.snapshot;
-    out.section("Persistence")
-        .field("loading", u8::from(server.persistence.loading))
-        .field("async_loading", 0);
-    server.loading_info(now, out);
-    let [processed, total] = snapshot.progress(server.cx.keyspace.snapshot_written());
-    // The server never forks, so the copy-on-write figures are zero.
-    out.field("current_cow_peak", 0)
-        .field("current_cow_size", 0)
-        .field("current_cow_size_age", 0)
-        .field("current_fork_perc", "0.00")
-        .field("current_save_keys_processed", processed)
-        .field("current_save_keys_total", total)
-        .field("rdb_changes_since_last_save", server.cx.metrics.stats.dirty)
-        .field("rdb_bgsave_in_progress", u8::from(snapshot.is_running()))
-        .field("rdb_last_save_time", snapshot.last_saved.as_millis() / 1000)
-        .field("rdb_last_bgsave_status", if snapshot.failing { "err" } else { "ok" })
-        .field("rdb_last_bgsave_time_sec", snapshot.last_took_s())
-        .field("rdb_current_bgsave_time_sec", snapshot.running_for_s(now.mono))
-        .field("rdb_saves", snapshot.saves)
-        .field("rdb_last_cow_size", 0)
-        .field("rdb_last_load_keys_expired", server.persistence.loaded_expired)
-        .field("rdb_last_load_keys_loaded", server.persistence.loaded_keys);
-    server.log_info(now, out);
-    out.field("aof_last_cow_size", 0)
-        .field("module_fork_in_progress", 0)
-        .field("module_fork_last_cow_size", 0);
 }
 
 fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
@@ -144,7 +114,7 @@ fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
     if !refused.is_empty() {
         out.field("vedette_refused_replicas", refused.join(","));
     }
-    server.durability_info(out);
+    server.commits.info(&server.cx.config, &server.replication, out);
     if server.cx.config.cluster.enabled {
         out.field("vedette_cluster", server.cluster_report().encode());
     }

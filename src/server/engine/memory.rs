@@ -23,10 +23,11 @@ impl Server {
         let stream = waiting.unwrap_or(0).max(replication.stream.transit_bytes());
         // Snapshot buffers: serialized data, the part being compressed, and data not yet sent to replicas.
         let snapshots = self.cx.keyspace.snapshot_bytes()
-            + self.verify_result_bytes()
-            + self.persistence.snapshot.ahead_bytes()
+            + self.verification.result_bytes()
+            + self.persistence.snapshot().ahead_bytes()
             + replication.image_transit.bytes();
-        self.persistence.aof.waiting_bytes() + (stream + snapshots + self.cluster.moves.buffer_bytes()) as u64
+        self.persistence.aof().waiting_bytes()
+            + (stream + snapshots + self.cluster.moves.buffer_bytes()) as u64
     }
 
     /// Whether usage exceeds `maxmemory`.
@@ -43,7 +44,7 @@ impl Server {
     fn may_evict(&self, now: Now) -> bool {
         // A suspended script's writes are not yet propagated, so an eviction would be propagated ahead of
         // them.
-        if self.persistence.loading || self.cx.hub.pause.is_some() || self.scripting.is_busy() {
+        if self.persistence.is_loading() || self.cx.hub.pause.is_some() || self.scripting.is_busy() {
             return false;
         }
         match self.replication.is_replica() {

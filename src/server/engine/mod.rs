@@ -27,9 +27,8 @@ pub(super) mod transaction;
 
 use crate::commands::Effects;
 use crate::config::server::oom::OomConfig;
-use crate::config::server::shutdown::ShutdownOptions;
 use crate::server::context::Context;
-use crate::server::{self, Action, Gate, Input, Level};
+use crate::server::{self, Action, Gate, Input};
 use crate::stdx::time::{Instant, Now};
 use std::sync::Arc;
 
@@ -42,10 +41,8 @@ pub struct Server {
 
     pub(crate) persistence: server::persistence::Persistence,
     pub(crate) commits: server::durability::Commits,
-    pub(crate) verify: Option<server::admin::verify::VerifyRun>,
+    pub(crate) verification: server::admin::verify::Verification,
     pub(crate) shutdown: server::admin::shutdown::ShutdownState,
-    /// A termination signal deferred by a running script; true for SIGINT.
-    pub(crate) terminating: Option<bool>,
 
     pub(crate) cluster: server::cluster::Cluster,
     pub(crate) migrations: server::migrate::Migrations,
@@ -84,12 +81,12 @@ impl Server {
                 (self.process.cpu_seconds, self.process.first_thread_seconds) = (seconds, first_thread);
             }
             Input::SnapshotPartWritten => {
-                self.snapshot_part_written();
-                self.tick_snapshot(now);
+                self.persistence.snapshot_part_written();
+                self.persistence.tick_snapshot(&mut self.cx, &self.replication, now);
             }
             Input::SnapshotEnded { result } => self.snapshot_ended(now, result),
             Input::Terminate { by_interrupt } if self.scripting.is_busy() => {
-                self.terminating = Some(by_interrupt);
+                self.shutdown.defer_signal(by_interrupt);
                 self.scripting.kill_for_shutdown();
             }
             Input::Terminate { by_interrupt } => self.terminate(now, by_interrupt),
@@ -145,14 +142,5 @@ impl Server {
             let garbage = self.cx.keyspace.take_garbage();
             self.cx.actions.push(Action::Free(garbage));
         }
-    }
-
-    fn terminate(&mut self, now: Now, by_interrupt: bool) {
-        self.cx.log(Level::Info, "received a shutdown signal");
-        let config = &self.cx.config.ending;
-        let options = if by_interrupt { config.on_interrupt } else { config.on_terminate };
-        // A second signal ends the wait for a switchover.
-        let skips_wait = options.now || self.shutdown.awaits_switchover();
-        self.begin_shutdown(now, ShutdownOptions { now: skips_wait, ..options });
     }
 }

@@ -95,7 +95,7 @@ impl Server {
 
     /// What must pass before this server may write, under the same rules as for a client.
     fn import_obstacle(&self, now: Now) -> Option<&'static str> {
-        Some(if self.cluster.master_topology(&self.replication).is_none() || self.persistence.loading {
+        Some(if self.cluster.master_topology(&self.replication).is_none() || self.persistence.is_loading() {
             "a slot map that names it as master"
         } else if self.scripting.is_busy() {
             "the end of a busy script"
@@ -164,22 +164,22 @@ impl Server {
 
     fn begin_import_barrier(&mut self, import: &mut Import, now: Now, needs_snapshot: bool) {
         if needs_snapshot {
-            self.request_snapshot();
+            self.persistence.request_snapshot(&self.cx.config);
             let progress = self.save_progress();
             import.begin_save(&mut self.replication, now.mono, &progress);
         }
         let offset = self.replication.stream.offset();
         self.replication.want_acknowledgements();
         self.flush_log(now);
-        import.begin_barrier(&self.persistence, offset, self.hold());
+        import.begin_barrier(&self.persistence, offset, self.persistence.hold(&self.cx));
     }
 
     fn save_progress(&self) -> SaveProgress {
         // An AOF holds nothing until its base file is written.
-        let lacks_base = self.cx.config.aof.enabled && !self.persistence.aof.is_on();
+        let lacks_base = self.cx.config.aof.enabled && !self.persistence.aof().is_on();
         SaveProgress {
-            result: self.requested_snapshot_result().filter(|_| !lacks_base),
-            parts_written: self.persistence.snapshot.parts_written,
+            result: self.persistence.requested_snapshot_result().filter(|_| !lacks_base),
+            parts_written: self.persistence.snapshot().parts_written,
             is_full_sync_running: self.replication.image.is_some(),
         }
     }
@@ -187,7 +187,7 @@ impl Server {
     /// Handles a REPLCONF from the master's stream.
     pub(crate) fn apply_save_record(&mut self, argv: &[&[u8]]) {
         if is_save_record(argv) {
-            self.request_snapshot();
+            self.persistence.request_snapshot(&self.cx.config);
         }
     }
 
@@ -295,7 +295,7 @@ impl Server {
             self.cx.hub.end_pause(None);
         }
         self.serve_ready(now);
-        let hold = self.hold();
+        let hold = self.persistence.hold(&self.cx);
         self.cx.unblock(session, reply.into(), Some(hold));
     }
 }
@@ -316,7 +316,13 @@ fn migrate(
         }
         Some((migration, request)) => {
             server.migrations.begin(&mut server.cx, now, session.id, migration, request.timeout);
-            let hold = server.reply_hold(session, false, server.batch_of_request());
+            let hold = server.commits.reply_hold(
+                &server.cx,
+                &server.persistence,
+                session,
+                false,
+                server.commits.batch_of_request(),
+            );
             let hold = hold.filter(|hold| !server.commits.is_committed(hold.batch));
             server.migrations.transfer(&mut server.cx, session.id, request, hold);
             server.cx.block(session);

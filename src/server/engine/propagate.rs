@@ -30,7 +30,7 @@ impl Server {
             self.feed_effects(db, argv, &effects);
         }
         if effects.flushed {
-            self.on_flushall();
+            self.persistence.on_flushall(&self.cx.config);
         }
         if effects.noting {
             self.notify_changes(db, argv, &effects);
@@ -108,7 +108,7 @@ impl Server {
             self.observe_effect(argv);
         }
         if self.commits.is_active() {
-            self.note_write(argv);
+            self.commits.note_write(&self.cx, argv);
         }
         if let Some(capture) = &mut self.propagation.capture {
             // A synchronous master overrides `redis.set_repl`, because every acknowledged write must survive.
@@ -120,7 +120,7 @@ impl Server {
     }
 
     pub(crate) fn feed_log(&mut self, db: usize, argv: &[&[u8]]) {
-        self.persistence.aof.feed(db, argv, self.propagation.in_exec);
+        self.persistence.aof_mut().feed(db, argv, self.propagation.in_exec);
     }
 
     pub(crate) fn feed_replicas(&mut self, db: usize, argv: &[&[u8]]) {
@@ -141,7 +141,7 @@ impl Server {
 
     pub(crate) fn end_exec(&mut self, db: usize) {
         self.propagation.in_exec = false;
-        self.persistence.aof.end_exec();
+        self.persistence.aof_mut().end_exec();
         if self.propagation.take_open_multi() {
             self.replication.feed(db, &[b"EXEC"]);
         }

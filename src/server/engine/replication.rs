@@ -55,11 +55,11 @@ impl Server {
     /// Starts, advances and finishes the full sync at the pace of its replicas.
     fn advance_full_sync(&mut self, now: Now) {
         // A server that is shutting down could not finish the sync.
-        if !self.replication.take_sync_tick(now) || self.persistence.snapshot.is_ending() {
+        if !self.replication.take_sync_tick(now) || self.persistence.snapshot().is_ending() {
             return;
         }
         if self.replication.is_full_sync_due(now) {
-            self.interrupt_verify("a full sync interrupted the scan");
+            self.verification.interrupt(&mut self.cx.keyspace, "a full sync interrupted the scan");
             if self.replication.start_full_sync(&mut self.cx, now, self.functions.texts()) {
                 self.repeat_slots_record();
             }
@@ -69,7 +69,7 @@ impl Server {
 
     /// Whether the stream must not grow, because of a FAILOVER or a shutdown in progress.
     pub(crate) fn stream_is_held(&self) -> bool {
-        self.persistence.snapshot.is_ending()
+        self.persistence.snapshot().is_ending()
             || self.shutdown.is_waiting()
             || self.replication.failover.is_running()
     }
@@ -110,7 +110,8 @@ impl Server {
     }
 
     pub(crate) fn tick_write_hold(&mut self, now: Instant) {
-        let (awaits_commits, reads_need_lease) = (self.commits.holds_writes(), self.reads_need_lease());
+        let (awaits_commits, reads_need_lease) =
+            (self.commits.holds_writes(), self.access().reads_need_lease());
         self.replication.tick_write_hold(
             &mut self.cx,
             now,

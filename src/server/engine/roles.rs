@@ -43,7 +43,7 @@ impl Server {
         if self.replication.is_replica()
             && let Some(replid) = self.replication.enter_master_role(&mut self.cx)
         {
-            self.begin_history(replid);
+            self.persistence.begin_history(&self.cx, &mut self.replication, replid);
         }
     }
 
@@ -167,7 +167,7 @@ impl Server {
             }
             Order::Follow { master, stock, fork } => {
                 if let Some(fork) = fork {
-                    self.replication.keep_divergent(&mut self.cx, fork, self.persistence.aof.is_on());
+                    self.replication.keep_divergent(&mut self.cx, fork, self.persistence.aof().is_on());
                 }
                 // Leave the current role under the old epoch, and start the link under the new one.
                 self.become_awaiting(now);

@@ -6,8 +6,8 @@ use crate::stdx::time::{Duration, Instant, Now};
 impl Server {
     /// Time of the next scheduled work.
     pub fn next_wakeup(&self, now: Now) -> Option<Instant> {
-        if self.persistence.loading {
-            return self.next_wakeup_loading();
+        if self.persistence.is_loading() {
+            return Some(self.next_cron);
         }
         if self.scripting.is_busy() {
             return Some(now.mono);
@@ -20,9 +20,9 @@ impl Server {
             self.replication.next_wakeup(),
             self.replication.write_hold.next_wakeup(),
             self.replication.failover.next_wakeup(now.mono),
-            self.persistence.snapshot.next_wakeup(now.mono),
-            self.verify_wakeup(now.mono),
-            self.persistence.aof.waits.next_deadline(),
+            self.persistence.snapshot().next_wakeup(now.mono),
+            self.verification.next_wakeup(now.mono),
+            self.persistence.aof().waits.next_deadline(),
             self.memory.eviction_wakeup(&self.cx, now.mono),
             self.cluster.moves.next_wakeup(now.mono),
         ]
@@ -40,14 +40,14 @@ impl Server {
         if self.cx.config.cluster.enabled {
             self.tick_holds(now);
         }
-        if self.persistence.loading {
+        if self.persistence.is_loading() {
             self.tick_loading(now);
             return;
         }
         if self.scripting.is_busy() && self.resume_script(now) {
             return;
         }
-        if let Some(by_interrupt) = self.terminating.take() {
+        if let Some(by_interrupt) = self.shutdown.take_deferred_signal() {
             self.terminate(now, by_interrupt);
         }
         self.cx.hub.end_pause(Some(now.mono));
@@ -56,7 +56,7 @@ impl Server {
         self.retry_state_write(now);
         self.tick_commits(now);
         self.tick_write_hold(now.mono);
-        self.tick_snapshot(now);
+        self.persistence.tick_snapshot(&mut self.cx, &self.replication, now);
         self.tick_verify(now);
         self.tick_moves(now);
         self.end_log_waits(now);
@@ -86,7 +86,6 @@ impl Server {
         self.evict(now);
         self.cx.recorder().note_cycle(now, "eviction-cycle", began);
         self.tick_shutdown(now);
-        self.retry_shutdown(now);
         self.consider_save_points(now);
         self.log_cron(now);
         self.tick_bus(now);

@@ -83,7 +83,7 @@ fn function(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut
     let caller = Caller {
         is_replayed: s.is_replayed(c),
         version_check: VersionCheck::relaxed_if(s.propagation.obeys),
-        write_refusal: s.disk_write_refusal().or_else(|| s.refuse_write(now)),
+        write_refusal: s.disk_write_refusal().or_else(|| s.access().refuse_write(now)),
         is_out_of_memory: s.memory.is_out_of_memory(&s.cx.config),
     };
     if let Some(change) = s.functions.command(&mut s.cx, &mut s.scripting, caller, argv, out)? {
@@ -157,7 +157,7 @@ impl Server {
 
     /// Whether the command comes from the master or the AOF, and so was already admitted at its origin.
     fn is_replayed(&self, session: &Session) -> bool {
-        self.persistence.loading || session.id == 0
+        self.persistence.is_loading() || session.id == 0
     }
 
     /// Runs a script and writes its reply, or suspends it and blocks its caller.
@@ -217,7 +217,7 @@ impl Server {
             if call.read_only {
                 return Some("ERR Can not execute a script with write flag using *_ro command.".into());
             }
-            if let Some(refusal) = self.refuse_write(now) {
+            if let Some(refusal) = self.access().refuse_write(now) {
                 return Some(refusal);
             }
         }
@@ -252,7 +252,7 @@ impl Server {
                 }
                 ScriptRequest::Replicate { targets } => {
                     if targets & TO_AOF == 0 {
-                        self.persistence.aof.leaves_gaps();
+                        self.persistence.aof_mut().leaves_gaps();
                     }
                     run.targets = targets;
                     ScriptResponse::Yes
@@ -374,7 +374,7 @@ impl Server {
             }
         }
         self.serve_ready(now);
-        let gated = (wrote || self.commits.is_active()).then(|| self.hold());
+        let gated = (wrote || self.commits.is_active()).then(|| self.persistence.hold(&self.cx));
         self.cx.unblock(caller, Bytes::from(reply), gated);
         false
     }

@@ -4,6 +4,7 @@ use crate::config::server::ServerConfig;
 use crate::model::ReplId;
 use crate::rdb::Position;
 use crate::server::context::Context;
+use crate::server::persistence::integrity::verified_position;
 use crate::server::pipeline::permissions;
 use crate::server::replication::{self, Role};
 use crate::server::supervised::Record;
@@ -35,9 +36,8 @@ impl Server {
 
             persistence: crate::server::persistence::Persistence::new(now),
             commits: durability::Commits::new(seed),
-            verify: None,
+            verification: Default::default(),
             shutdown: Default::default(),
-            terminating: None,
 
             cluster: Default::default(),
             migrations: Default::default(),
@@ -66,20 +66,8 @@ impl Server {
         let old = std::mem::replace(&mut self.cx.keyspace, loaded.keyspace);
         self.cx.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
         self.take_functions(&loaded.functions);
-        self.persistence.aof.base_loaded(loaded.position.as_ref(), self.cx.keyspace.total_len());
-        self.persistence.snapshot.position = loaded.position.clone().filter(|_| !self.cx.config.aof.enabled);
-        self.persistence.snapshot.last_saved = now.wall;
-        // A snapshot with a replication ID keeps its expired keys, so that their deletion reaches the replicas.
-        let awaits_expiry = loaded.position.is_some() && self.drops_expired_at_load();
-        let kept_expired = if awaits_expiry { self.count_expired_keys(now) } else { 0 };
-        self.persistence.loaded_keys = (self.cx.keyspace.total_len() - kept_expired) as u64;
-        self.persistence.loaded_expired = loaded.expired + kept_expired as u64;
-    }
-
-    fn count_expired_keys(&self, now: Now) -> usize {
-        let databases = self.cx.keyspace.occupied().filter(|&db| self.cx.keyspace.expires_len(db) > 0);
-        let entries = databases.flat_map(|db| self.cx.keyspace.iter(db));
-        entries.filter(|entry| entry.is_expired(now.wall.as_millis())).count()
+        let is_master = self.drops_expired_at_load();
+        self.persistence.rdb_loaded(&self.cx, now, loaded.position, loaded.expired, is_master);
     }
 
     /// Options for building a keyspace outside the server: hash seed, limits and layout.
@@ -145,7 +133,7 @@ impl Server {
     pub fn take_up_role(&mut self, now: Now, position: Option<Position>) {
         let following = self.cx.config.replicaof.clone().filter(|_| !self.is_supervised());
         let master = matches!(self.replication.role, Role::Master) && following.is_none();
-        let position = self.verified_position(position);
+        let position = verified_position(&mut self.cx, &mut self.replication, position);
         // A stream whose selected database no longer exists cannot be resumed.
         let position = position.filter(|position| position.stream_db < self.cx.keyspace.databases());
         // With a library missing, the data does not match the replication offset.
@@ -163,7 +151,7 @@ impl Server {
                 // Use a new replication ID: old replicas may have received different writes after the last
                 // save.
                 let fresh = ReplId::random(&mut self.cx.rng);
-                self.begin_history(fresh);
+                self.persistence.begin_history(&self.cx, &mut self.replication, fresh);
             }
         }
         if let Some(address) = following {

@@ -61,7 +61,7 @@ impl Server {
     pub(crate) fn has_pending_replies(&self, now: Instant) -> bool {
         let has_deferred_replies = self.commits.is_commit_pending()
             || self.migrations.is_running()
-            || self.persistence.snapshot.has_deferred_flush_reply();
+            || self.persistence.snapshot().has_deferred_flush_reply();
         self.replication.has_pending_replies(&self.cx, now, has_deferred_replies)
     }
 

@@ -4,12 +4,14 @@
 //! Checksums reveal changes inside the files. Files that were cut at a batch boundary or replaced as a whole are valid
 //! in themselves, and only the [`ShutdownPosition`] reveals them.
 
+use super::Persistence;
 use crate::model::safeguard::Safeguard;
 use crate::model::{Epoch, Offset, ReplId};
 use crate::rdb::Position;
-use crate::server::replication::ModifiedFiles;
+use crate::server::Level;
+use crate::server::context::Context;
+use crate::server::replication::{ModifiedFiles, Replicator};
 use crate::server::supervised::AssignedRole;
-use crate::server::{Level, Server};
 
 const HEAD: &str = "vedette-position 1\n";
 
@@ -29,6 +31,26 @@ impl ShutdownPosition {
         format!("{HEAD}{} {kind} {} {}\n", self.epoch, self.replid, self.offset)
     }
 
+    /// Returns whether the record must be kept: a master that awaits a
+    /// decision needs it after a crash, and every decision ends the record's epoch.
+    pub(crate) fn check(
+        &self,
+        cx: &Context,
+        replication: &mut Replicator,
+        loaded: Option<&Position>,
+    ) -> bool {
+        let supervision = &replication.supervision;
+        let applies = self.epoch == supervision.epoch && self.is_aof == cx.config.aof.enabled;
+        let differs = match loaded {
+            Some(loaded) => loaded.replid != self.replid.as_str() || loaded.offset < self.offset,
+            None => cx.keyspace.total_len() > 0,
+        };
+        if applies && differs {
+            replication.modified_files = Some(ModifiedFiles::Loaded);
+        }
+        applies && differs && supervision.told_before == Some(AssignedRole::Master)
+    }
+
     pub fn decode(text: &str) -> Option<Self> {
         let words: Vec<&str> = text.strip_prefix(HEAD)?.strip_suffix('\n')?.splitn(4, ' ').collect();
         let [epoch, kind @ ("aof" | "rdb"), replid, offset] = words[..] else { return None };
@@ -41,76 +63,60 @@ impl ShutdownPosition {
     }
 }
 
-impl Server {
-    /// Call it after the last fsync before exit. `None` if the content of the files is not certain.
-    pub fn shutdown_position(&self) -> Option<ShutdownPosition> {
-        if !self.is_supervised() || self.persistence.loading {
+impl Persistence {
+    /// `None` if the content of the files is not certain.
+    pub(crate) fn shutdown_position(
+        &self,
+        cx: &Context,
+        replication: &Replicator,
+    ) -> Option<ShutdownPosition> {
+        if !replication.is_supervised() || self.loading {
             return None;
         }
-        let is_aof = self.cx.config.aof.enabled;
-        let (replid, offset) = if self.replication.holds_modified_data() {
+        let is_aof = cx.config.aof.enabled;
+        let (replid, offset) = if replication.holds_modified_data() {
             // No file reaches this offset, so the decision is still open after the restart.
-            (self.replication.stream.replid().clone(), Offset::MAX)
+            (replication.stream.replid().clone(), Offset::MAX)
         } else if is_aof {
-            self.persistence.aof.final_position(self.cx.gate.durable())?
+            self.aof.final_position(cx.gate.durable())?
         } else {
-            let saved = self
-                .persistence
-                .snapshot
-                .position
-                .as_ref()
-                .filter(|_| !self.persistence.snapshot.is_running())?;
+            let saved = self.snapshot.position.as_ref().filter(|_| !self.snapshot.is_running())?;
             (ReplId::parse(&saved.replid)?, saved.offset)
         };
-        Some(ShutdownPosition { epoch: self.replication.supervision.epoch, is_aof, replid, offset })
+        Some(ShutdownPosition { epoch: replication.supervision.epoch, is_aof, replid, offset })
     }
 
-    /// Call it before [`Server::take_up_role`]. Returns whether the record must be kept: a master that awaits a
-    /// decision needs it after a crash, and every decision ends the record's epoch.
-    pub fn check_shutdown_position(
-        &mut self,
-        recorded: &ShutdownPosition,
-        loaded: Option<&Position>,
-    ) -> bool {
-        let supervision = &self.replication.supervision;
-        let applies = recorded.epoch == supervision.epoch && recorded.is_aof == self.cx.config.aof.enabled;
-        let differs = match loaded {
-            Some(loaded) => loaded.replid != recorded.replid.as_str() || loaded.offset < recorded.offset,
-            None => self.cx.keyspace.total_len() > 0,
-        };
-        if applies && differs {
-            self.replication.modified_files = Some(ModifiedFiles::Loaded);
+    /// Starts the replication history of a new master.
+    pub(crate) fn begin_history(&mut self, cx: &Context, replication: &mut Replicator, replid: ReplId) {
+        if !replication.holds_modified_data() {
+            return replication.stream.fork(replid);
         }
-        applies && differs && supervision.told_before == Some(AssignedRole::Master)
+        // With a previous ID, the sentinels would count the other copies as a prefix of this one.
+        let offset = replication.stream.offset();
+        replication.stream.adopt(replid, offset);
+        replication.modified_files = Some(ModifiedFiles::Accepted);
+        // The files must name the new history before the next restart, even without a write.
+        self.aof.is_position_due = true;
+        self.snapshot.scheduled |= !cx.config.aof.enabled && !cx.config.save.is_empty();
     }
+}
 
-    /// The position that the loaded data may claim.
-    pub(crate) fn verified_position(&mut self, loaded: Option<Position>) -> Option<Position> {
-        self.replication.modified_files.take_if(|_| !Safeguard::VerifiedPosition.is_enabled());
-        if !self.replication.holds_modified_data() {
-            return loaded;
-        }
-        self.cx.log(
+/// The position that the loaded data may claim.
+pub(crate) fn verified_position(
+    cx: &mut Context,
+    replication: &mut Replicator,
+    loaded: Option<Position>,
+) -> Option<Position> {
+    replication.modified_files.take_if(|_| !Safeguard::VerifiedPosition.is_enabled());
+    if !replication.holds_modified_data() {
+        return loaded;
+    }
+    cx.log(
             Level::Warning,
             "the data files changed while the server was stopped; it takes a new replication ID, because its data \
              may differ from that of other servers",
         );
-        // Offset 0 means that a server holds nothing, and then its files would not be kept at a full sync.
-        let offset = loaded.map_or(0, |position| position.offset).max(1);
-        Some(Position { replid: ReplId::random(&mut self.cx.rng).to_string(), offset, stream_db: 0 })
-    }
-
-    /// Starts the replication history of a new master.
-    pub(crate) fn begin_history(&mut self, replid: ReplId) {
-        if !self.replication.holds_modified_data() {
-            return self.replication.stream.fork(replid);
-        }
-        // With a previous ID, the sentinels would count the other copies as a prefix of this one.
-        let offset = self.replication.stream.offset();
-        self.replication.stream.adopt(replid, offset);
-        self.replication.modified_files = Some(ModifiedFiles::Accepted);
-        // The files must name the new history before the next restart, even without a write.
-        self.persistence.aof.is_position_due = true;
-        self.persistence.snapshot.scheduled |= !self.cx.config.aof.enabled && !self.cx.config.save.is_empty();
-    }
+    // Offset 0 means that a server holds nothing, and then its files would not be kept at a full sync.
+    let offset = loaded.map_or(0, |position| position.offset).max(1);
+    Some(Position { replid: ReplId::random(&mut cx.rng).to_string(), offset, stream_db: 0 })
 }

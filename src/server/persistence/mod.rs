@@ -4,24 +4,72 @@ pub mod aof;
 #[doc(hidden)]
 pub mod integrity;
 pub mod loading;
+mod report;
 pub mod snapshot;
+
+use crate::commands::CommandError;
+use crate::config::server::ServerConfig;
+use crate::model::persistence::Persistence as Kind;
+use crate::rdb::RdbWriteOptions;
+use crate::stdx::time::Now;
+use aof::Aof;
+use snapshot::Snapshot;
 
 #[derive(Default)]
 pub(crate) struct Persistence {
-    pub aof: aof::Aof,
-    pub snapshot: snapshot::Snapshot,
-    pub loading: bool,
-    pub load_state: Option<loading::Loading>,
+    aof: Aof,
+    snapshot: Snapshot,
+    loading: bool,
+    load_state: Option<loading::Loading>,
     /// Keys read by the last load. `loaded_expired` counts the keys that had expired.
-    pub loaded_keys: u64,
-    pub loaded_expired: u64,
+    loaded_keys: u64,
+    loaded_expired: u64,
 }
 
 impl Persistence {
-    pub fn new(now: crate::stdx::time::Now) -> Self {
+    pub(crate) fn new(now: Now) -> Self {
         let mut persistence = Persistence::default();
         // Save points count from the start, not from 1970.
         persistence.snapshot.last_saved = now.wall;
         persistence
     }
+
+    #[inline]
+    pub(crate) fn aof(&self) -> &Aof {
+        &self.aof
+    }
+
+    #[inline]
+    pub(crate) fn aof_mut(&mut self) -> &mut Aof {
+        &mut self.aof
+    }
+
+    #[inline]
+    pub(crate) fn snapshot(&self) -> &Snapshot {
+        &self.snapshot
+    }
+
+    /// The MISCONF error for writes while persistence is failing.
+    pub(crate) fn disk_write_refusal(&self, config: &ServerConfig, is_replica: bool) -> Option<CommandError> {
+        if !is_replica && let Some(refusal) = self.aof.refuse_write() {
+            return Some(refusal);
+        }
+        (self.snapshot.failing && config.stop_writes_on_bgsave_error && !config.save.is_empty()).then(|| {
+            "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that may modify the data set are disabled, because this instance is configured to report errors during writes if RDB snapshotting fails (stop-writes-on-bgsave-error option). Please check the Redis logs for details about the RDB error.".into()
+        })
+    }
+}
+
+pub(crate) fn configured_kind(config: &ServerConfig) -> Kind {
+    if config.aof.enabled {
+        Kind::Aof
+    } else if config.save.is_empty() {
+        Kind::None
+    } else {
+        Kind::Snapshots
+    }
+}
+
+pub(crate) fn rdb_write_options(config: &ServerConfig) -> RdbWriteOptions {
+    RdbWriteOptions { compress: config.rdb_compression, sum: config.rdb_checksum }
 }

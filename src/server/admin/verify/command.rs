@@ -1,14 +1,23 @@
 //! `VEDETTE VERIFY`, as specified in `docs/internals/verify.md`.
 
 use super::sink::ChecksumSink;
-use super::{State, VerifyRun};
+use super::{State, Verification, VerifyRun};
 use crate::commands::CommandError;
+use crate::model::Address;
 use crate::model::verify::{BUCKETS, LISTED_BUCKETS_MAX, Marker, parse_buckets};
 use crate::resp::Writer;
-use crate::server::{Level, Server};
+use crate::server::context::Context;
+use crate::server::replication::Replicator;
 use crate::stdx::time::Now;
 
-type Done = Result<(), CommandError>;
+/// What the engine must start for a command.
+pub(crate) enum Request<'a> {
+    Scan(Marker),
+    /// The data and the offset stay until the master's snapshot has loaded, so a failover can still use them.
+    FullSync {
+        replid: &'a str,
+    },
+}
 
 const PAGE_KEYS: usize = 256;
 
@@ -22,16 +31,33 @@ impl VerifyRun {
     }
 }
 
-impl Server {
+impl Verification {
     /// `args` follow `VEDETTE VERIFY`.
-    pub(crate) fn verify_command(&mut self, now: Now, args: &[&[u8]], out: &mut Writer<'_>) -> Done {
+    pub(crate) fn command<'a>(
+        &mut self,
+        cx: &mut Context,
+        replication: &mut Replicator,
+        now: Now,
+        is_paused: bool,
+        args: &[&'a [u8]],
+        out: &mut Writer<'_>,
+    ) -> Result<Option<Request<'a>>, CommandError> {
         let args: Result<Vec<&str>, _> = args.iter().map(|word| std::str::from_utf8(word)).collect();
         let args = args.map_err(|_| CommandError::Syntax)?;
         let (verb, args) = args.split_first().ok_or(CommandError::Syntax)?;
         match (verb.to_ascii_uppercase().as_str(), args) {
-            ("START", buckets) => self.start_verify(now, buckets, out)?,
+            ("START", buckets) => {
+                return Ok(Some(Request::Scan(self.send_marker(
+                    cx,
+                    replication,
+                    now,
+                    is_paused,
+                    buckets,
+                    out,
+                )?)));
+            }
             ("STATUS", [id]) => {
-                let scanned = self.cx.keyspace.snapshot_written() as u64;
+                let scanned = cx.keyspace.snapshot_written() as u64;
                 let run = self.polled_run(now, id)?;
                 let keys = if run.is_scanning() { scanned } else { run.result()?.keys };
                 out.array(2);
@@ -61,64 +87,68 @@ impl Server {
             }
             ("STOP", [id]) => {
                 self.polled_run(now, id)?;
-                self.end_verify();
+                self.end(&mut cx.keyspace);
                 out.ok();
             }
-            ("RESYNC", [replid]) => {
-                self.force_full_sync(now, replid)?;
-                out.ok();
-            }
+            ("RESYNC", &[replid]) => return Ok(Some(Request::FullSync { replid })),
             _ => return Err(CommandError::Syntax),
         }
-        Ok(())
+        Ok(None)
     }
 
     fn polled_run(&mut self, now: Now, id: &str) -> Result<&VerifyRun, CommandError> {
         let id: u64 = id.parse().map_err(|_| CommandError::NotInteger)?;
-        let run = self.verify.as_mut().filter(|run| run.id == id);
+        let run = self.run.as_mut().filter(|run| run.id == id);
         let run = run.ok_or("TRYAGAIN this server has no scan with that id")?;
         run.polled_at = now.mono;
         Ok(run)
     }
 
-    fn start_verify(&mut self, now: Now, buckets: &[&str], out: &mut Writer<'_>) -> Done {
+    fn send_marker(
+        &self,
+        cx: &mut Context,
+        replication: &mut Replicator,
+        now: Now,
+        is_paused: bool,
+        buckets: &[&str],
+        out: &mut Writer<'_>,
+    ) -> Result<Marker, CommandError> {
         let listed = parse_buckets(buckets.iter().copied()).ok_or_else(|| {
             CommandError::Text(format!(
                 "ERR expected at most {LISTED_BUCKETS_MAX} bucket numbers below {BUCKETS}"
             ))
         })?;
-        if !self.replication.is_master() || !self.replication.stream.is_active() {
+        if !replication.is_master() || !replication.stream.is_active() {
             return Err("TRYAGAIN this server is not a master with replicas".into());
         }
-        // A switchover needs a fixed offset, and a suspended script has writes that the stream still lacks.
-        if self.stream_is_held() || self.cx.hub.is_paused(now.mono, true) || self.scripting.is_busy() {
+        if is_paused {
             return Err("TRYAGAIN writes are paused".into());
         }
-        if self.verify.is_some() {
+        if self.run.is_some() {
             return Err("TRYAGAIN another verification is running".into());
         }
-        if self.cx.keyspace.is_snapshot_running() {
+        if cx.keyspace.is_snapshot_running() {
             return Err("TRYAGAIN a snapshot is being written".into());
         }
-        let marker = Marker { id: self.cx.rng.u64(..) >> 1, now_ms: now.wall.as_millis(), listed };
+        let marker = Marker { id: cx.rng.u64(..) >> 1, now_ms: now.wall.as_millis(), listed };
         // Every Redis, Valkey and Vedette replica ignores a PING with one argument, and keeps it out of its AOF.
-        self.replication.stream.control(&[b"PING", marker.to_string().as_bytes()]);
+        replication.stream.control(&[b"PING", marker.to_string().as_bytes()]);
         out.array(2);
         out.integer(marker.id as i64);
-        out.integer(self.replication.stream.offset() as i64);
-        self.begin_verify(now, marker);
-        Ok(())
+        out.integer(replication.stream.offset() as i64);
+        Ok(marker)
     }
+}
 
-    /// The data and the offset stay until the master's snapshot has loaded, so a failover can still use them.
-    fn force_full_sync(&mut self, now: Now, replid: &str) -> Done {
-        let is_current = self.replication.stream.replid().as_str() == replid && !self.scripting.is_busy();
-        let upstream = self.replication.upstream().filter(|_| is_current);
-        let upstream =
-            upstream.ok_or("TRYAGAIN this server does not follow a master with that replication ID")?;
-        let (master, stock) = (upstream.master.clone(), upstream.stock);
-        self.cx.log(Level::Warning, format!("an operator requested a full sync from {master}"));
-        self.follow_with_full_sync(now, master, stock);
-        Ok(())
-    }
+/// The master for [`Request::FullSync`], and whether it is a stock server.
+pub(crate) fn full_sync_source(
+    replication: &Replicator,
+    replid: &str,
+    is_script_busy: bool,
+) -> Result<(Address, bool), CommandError> {
+    let is_current = replication.stream.replid().as_str() == replid && !is_script_busy;
+    let upstream = replication.upstream().filter(|_| is_current);
+    let upstream =
+        upstream.ok_or("TRYAGAIN this server does not follow a master with that replication ID")?;
+    Ok((upstream.master.clone(), upstream.stock))
 }

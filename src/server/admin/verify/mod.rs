@@ -8,18 +8,23 @@ mod command;
 mod sink;
 
 use crate::model::verify::Marker;
-use crate::server::Server;
 use crate::server::shared::pacer::ScanPacer;
 use crate::stdx::time::{Duration, Instant, Now};
-use crate::store::SliceSize;
 use crate::store::checksum::hash;
+use crate::store::{Keyspace, SliceSize};
+pub(crate) use command::{Request, full_sync_source};
 use sink::ChecksumSink;
 use std::any::Any;
 
 /// A run is dropped when its client has not asked about it for this long.
 const IDLE_MAX: Duration = Duration::from_secs(15);
 
-pub(crate) struct VerifyRun {
+#[derive(Default)]
+pub(crate) struct Verification {
+    run: Option<VerifyRun>,
+}
+
+struct VerifyRun {
     id: u64,
     state: State,
     /// The checksum of the function libraries at the marker.
@@ -40,110 +45,119 @@ impl VerifyRun {
     }
 }
 
-impl Server {
-    /// Handles a PING from the master's stream.
-    pub(crate) fn apply_verify_marker(&mut self, now: Now, argv: &[&[u8]]) {
-        if let [_, argument] = argv
-            && let Some(marker) = Marker::parse(argument)
-        {
-            self.begin_verify(now, marker);
-        }
-    }
-
-    fn begin_verify(&mut self, now: Now, marker: Marker) {
-        self.end_verify();
+impl Verification {
+    pub(crate) fn begin<'a>(
+        &mut self,
+        keyspace: &mut Keyspace,
+        now: Now,
+        marker: Marker,
+        libraries: impl Iterator<Item = &'a [u8]>,
+    ) {
+        self.end(keyspace);
         let id = marker.id;
-        let state = match self.cx.keyspace.begin_snapshot(Box::new(ChecksumSink::new(marker))) {
+        let state = match keyspace.begin_snapshot(Box::new(ChecksumSink::new(marker))) {
             true => State::Scanning,
             false => State::Failed("a snapshot is being written"),
         };
-        let functions = self.functions.texts().fold(0, hash);
-        self.verify =
-            Some(VerifyRun { id, state, functions, polled_at: now.mono, pacer: ScanPacer::default() });
-        self.blocking.stirred = true;
+        let functions = libraries.fold(0, hash);
+        self.run = Some(VerifyRun { id, state, functions, polled_at: now.mono, pacer: ScanPacer::default() });
     }
 
-    fn end_verify(&mut self) {
-        self.take_checksum_sink();
-        self.verify = None;
+    fn end(&mut self, keyspace: &mut Keyspace) {
+        take_checksum_sink(keyspace);
+        self.run = None;
     }
 
     /// Stops a running scan, so that another snapshot can start.
-    pub(crate) fn interrupt_verify(&mut self, reason: &'static str) {
-        self.take_checksum_sink();
-        if let Some(run) = self.verify.as_mut().filter(|run| run.is_scanning()) {
+    pub(crate) fn interrupt(&mut self, keyspace: &mut Keyspace, reason: &'static str) {
+        take_checksum_sink(keyspace);
+        if let Some(run) = self.scanning() {
             run.state = State::Failed(reason);
         }
     }
 
     /// Makes a running scan finish at the speed of a snapshot, and returns whether there is one. Periodic saves
     /// and rewrites wait for it, because a scan that they interrupted might never finish.
-    pub(crate) fn expedite_verify(&mut self) -> bool {
-        let Some(run) = self.verify.as_mut().filter(|run| run.is_scanning()) else { return false };
+    pub(crate) fn expedite(&mut self) -> bool {
+        let Some(run) = self.scanning() else { return false };
         run.pacer.is_urgent = true;
         true
     }
 
-    pub(crate) fn verify_wakeup(&self, now: Instant) -> Option<Instant> {
-        self.verify.as_ref().filter(|run| run.is_scanning()).map(|run| run.pacer.next_tick().max(now))
+    pub(crate) fn next_wakeup(&self, now: Instant) -> Option<Instant> {
+        self.run.as_ref().filter(|run| run.is_scanning()).map(|run| run.pacer.next_tick().max(now))
     }
 
     /// Memory held by the result of a finished scan.
-    pub(crate) fn verify_result_bytes(&self) -> usize {
-        match self.verify.as_ref().map(|run| &run.state) {
+    pub(crate) fn result_bytes(&self) -> usize {
+        match self.run.as_ref().map(|run| &run.state) {
             Some(State::Done(sink)) => crate::store::SnapshotSink::allocated_bytes(&**sink),
             _ => 0,
         }
     }
 
-    pub(crate) fn tick_verify(&mut self, now: Now) {
-        let Some(run) = &mut self.verify else { return };
-        if now.mono.since(run.polled_at) > IDLE_MAX {
-            self.end_verify();
-        } else if run.is_scanning()
-            && let Some(size) = run.pacer.take_tick_slice(now.mono)
-        {
-            self.verify_slice(now, size);
+    /// Drops an abandoned run. Returns the size of the slice that is due.
+    pub(crate) fn tick(&mut self, keyspace: &mut Keyspace, now: Now) -> Option<SliceSize> {
+        if now.mono.since(self.run.as_ref()?.polled_at) > IDLE_MAX {
+            self.end(keyspace);
         }
+        self.scanning()?.pacer.take_tick_slice(now.mono)
     }
 
-    /// Scans a slice during an idle period, and returns whether it did.
-    pub(crate) fn verify_when_idle(&mut self, now: Now) -> bool {
-        let run = self.verify.as_mut().filter(|run| run.is_scanning());
-        let Some(size) = run.and_then(|run| run.pacer.take_idle_slice(now.mono)) else { return false };
-        self.verify_slice(now, size);
-        true
+    pub(crate) fn take_idle_slice(&mut self, now: Now) -> Option<SliceSize> {
+        self.scanning()?.pacer.take_idle_slice(now.mono)
     }
 
-    fn verify_slice(&mut self, now: Now, size: SliceSize) {
-        if !self.has_checksum_sink() {
-            return self.interrupt_verify("the data set was replaced");
+    /// Scans one slice. Returns whether that finished a scan for which other work waits.
+    pub(crate) fn scan(&mut self, keyspace: &mut Keyspace, size: SliceSize) -> bool {
+        if !has_checksum_sink(keyspace) {
+            self.interrupt(keyspace, "the data set was replaced");
+            return false;
         }
         // A slot move waits until the keys of dropped slots are freed.
-        if self.cx.keyspace.snapshot_holds_removed_keys() {
-            self.expedite_verify();
+        if keyspace.snapshot_holds_removed_keys() {
+            self.expedite();
         }
-        if self.cx.keyspace.step_snapshot(size)
-            && let Some(sink) = self.take_checksum_sink()
-            && let Some(run) = &mut self.verify
+        if keyspace.step_snapshot(size)
+            && let Some(sink) = take_checksum_sink(keyspace)
+            && let Some(run) = &mut self.run
         {
             run.state = State::Done(sink);
-            if run.pacer.is_urgent {
-                // The work that waited starts before the next scan can.
-                self.next_cron = now.mono;
-            }
+            return run.pacer.is_urgent;
         }
+        false
     }
 
-    fn has_checksum_sink(&mut self) -> bool {
-        self.cx.keyspace.snapshot_sink().is_some_and(|sink| (sink as &mut dyn Any).is::<ChecksumSink>())
+    fn scanning(&mut self) -> Option<&mut VerifyRun> {
+        self.run.as_mut().filter(|run| run.is_scanning())
     }
+}
 
-    fn take_checksum_sink(&mut self) -> Option<Box<ChecksumSink>> {
-        if !self.has_checksum_sink() {
-            return None;
-        }
-        let sink: Box<dyn Any> = self.cx.keyspace.take_snapshot_sink()?;
-        sink.downcast().ok()
+fn has_checksum_sink(keyspace: &mut Keyspace) -> bool {
+    keyspace.snapshot_sink().is_some_and(|sink| (sink as &mut dyn Any).is::<ChecksumSink>())
+}
+
+fn take_checksum_sink(keyspace: &mut Keyspace) -> Option<Box<ChecksumSink>> {
+    if !has_checksum_sink(keyspace) {
+        return None;
+    }
+    let sink: Box<dyn Any> = keyspace.take_snapshot_sink()?;
+    sink.downcast().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::context::Context;
+
+    #[test]
+    fn abandoned_run_releases_the_snapshot() {
+        let Context { mut keyspace, started: now, .. } = Context::for_test();
+        let mut verification = Verification::default();
+        let marker = Marker { id: 1, now_ms: 0, listed: Default::default() };
+        verification.begin(&mut keyspace, now, marker, std::iter::empty());
+        assert!(verification.expedite() && keyspace.is_snapshot_running());
+        assert!(verification.tick(&mut keyspace, Now { mono: now.mono + IDLE_MAX * 2, ..now }).is_none());
+        assert!(!verification.expedite() && !keyspace.is_snapshot_running());
     }
 }

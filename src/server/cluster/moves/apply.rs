@@ -26,7 +26,7 @@ pub(crate) fn backpressure(replication: &Replicator, persistence: &Persistence) 
     if replication.replicas.attached().any(|replica| replica.waiting_bytes() > bytes_max) {
         return Some("a replica to read its stream");
     }
-    (persistence.aof.queue.waiting_bytes() > AOF_BYTES_MAX).then_some("its append-only file to be written")
+    (persistence.aof().queue.waiting_bytes() > AOF_BYTES_MAX).then_some("its append-only file to be written")
 }
 
 /// The target's memory, in bytes. A limit of 0 is no limit.

@@ -200,7 +200,7 @@ impl Import {
         } else if !commits.is_committed(barrier.hold.batch) {
             Some("the commit of the imported keys")
         } else {
-            barrier.pending_disk_write(gate, now).filter(|_| persistence.aof.is_on())
+            barrier.pending_disk_write(gate, now).filter(|_| persistence.aof().is_on())
         };
         if barrier.waiting_for.is_some() {
             return;
@@ -330,8 +330,8 @@ impl Import {
         // The source deletes keys that may have been on its disk for a long time, so the copy is always fsynced.
         // Clients wait during the seal, so with replicas its few recent writes only follow `appendfsync`.
         let needs_fsync = self.attempt.acks == 0 || !matches!(self.state, State::Sealing);
-        if needs_fsync && persistence.aof.is_on() {
-            persistence.aof.queue.request_sync(persistence.aof.position());
+        if needs_fsync && persistence.aof().is_on() {
+            persistence.aof().queue.request_sync(persistence.aof().position());
         }
         self.barrier = Some(Barrier { offset, hold, needs_fsync, waiting_for: None });
     }

@@ -15,7 +15,7 @@ use crc_fast::{CrcAlgorithm, Digest};
 pub(super) const NO_BASE: u32 = 0;
 
 #[derive(Clone, Copy)]
-pub(super) struct Checksum(Digest);
+pub(crate) struct Checksum(Digest);
 
 impl Default for Checksum {
     fn default() -> Self {

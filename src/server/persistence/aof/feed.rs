@@ -14,7 +14,9 @@ use super::checksum::{Checksum, NO_BASE};
 use super::{Aof, State};
 use crate::model::Offset;
 use crate::resp::encode;
-use crate::server::{Action, Server};
+use crate::server::Action;
+use crate::server::context::Context;
+use crate::server::replication::Replicator;
 use crate::stdx::time::Now;
 
 /// Maximum number of (AOF position, replication offset) pairs. At the limit the newest pair is overwritten.
@@ -110,60 +112,55 @@ impl Aof {
             _ => self.stamps.push_back((self.fed, offset)),
         }
     }
-}
 
-impl Server {
     /// Hands this turn's bytes to the AOF writer.
-    pub(crate) fn flush_log(&mut self, now: Now) {
-        let is_supervised = self.is_supervised();
-        let aof = &mut self.persistence.aof;
+    pub(crate) fn flush(&mut self, cx: &Context, replication: &Replicator, now: Now, is_script_busy: bool) {
         // No offset describes a transaction that waits for a busy script, so the turn is flushed after EXEC.
-        if aof.state == State::Off || (aof.multi_written && self.scripting.is_busy()) {
+        if self.state == State::Off || (self.multi_written && is_script_busy) {
             return;
         }
-        let stream = &self.replication.stream;
+        let stream = &replication.stream;
         // Record the final offset on shutdown. Replication control commands advance the offset but are not in
         // the AOF, so a replica would otherwise appear to be ahead of the restarted master.
-        let ends = self.cx.actions.iter().any(|action| matches!(action, Action::Exit { .. }));
-        let is_position_due = std::mem::take(&mut aof.is_position_due) || ends;
+        let ends = cx.actions.iter().any(|action| matches!(action, Action::Exit { .. }));
+        let is_position_due = std::mem::take(&mut self.is_position_due) || ends;
         // A valid position would make modified files look unmodified after the next restart.
-        let has_position =
-            stream.is_active() && !aof.multi_written && !self.replication.holds_modified_data();
-        if !aof.pending.is_empty() || (is_position_due && has_position && aof.is_appending()) {
+        let has_position = stream.is_active() && !self.multi_written && !replication.holds_modified_data();
+        if !self.pending.is_empty() || (is_position_due && has_position && self.is_appending()) {
             // The files of a server that does not replicate stay free of annotations.
-            let seed = aof.next_seed.take_if(|seed| has_position || *seed != NO_BASE);
+            let seed = self.next_seed.take_if(|seed| has_position || *seed != NO_BASE);
             if let Some(seed) = seed {
-                aof.checksum = Checksum::seeded(seed);
+                self.checksum = Checksum::seeded(seed);
             }
-            aof.checksum.update(&aof.pending);
+            self.checksum.update(&self.pending);
             if let Some(seed) = seed {
-                aof.prepend_line(format_args!("#S:{seed:x}"));
+                self.prepend_line(format_args!("#S:{seed:x}"));
             }
             if has_position {
-                if aof.replid.as_ref() != Some(stream.replid()) {
-                    aof.replid = Some(stream.replid().clone());
-                    aof.line(format_args!("#H:{}", stream.replid()));
+                if self.replid.as_ref() != Some(stream.replid()) {
+                    self.replid = Some(stream.replid().clone());
+                    self.line(format_args!("#H:{}", stream.replid()));
                 }
-                let db = self.replication.stream_db();
-                let (offset, checksum) = (stream.offset(), aof.checksum.at(stream.offset()));
-                aof.line(format_args!("#C:{checksum:x}\r\n#P:{offset}:{db}"));
-                aof.offset = offset;
-                if is_supervised {
-                    let bytes = aof.pending.len();
-                    aof.prepend_line(format_args!("#B:{bytes}"));
+                let db = replication.stream_db();
+                let (offset, checksum) = (stream.offset(), self.checksum.at(stream.offset()));
+                self.line(format_args!("#C:{checksum:x}\r\n#P:{offset}:{db}"));
+                self.offset = offset;
+                if replication.is_supervised() {
+                    let bytes = self.pending.len();
+                    self.prepend_line(format_args!("#B:{bytes}"));
                 }
             }
             let now_s = now.wall.as_millis() / 1000;
-            if self.cx.config.aof.timestamps && now_s > aof.stamped_s {
-                aof.stamped_s = now_s;
-                aof.prepend_line(format_args!("#TS:{now_s}"));
+            if cx.config.aof.timestamps && now_s > self.stamped_s {
+                self.stamped_s = now_s;
+                self.prepend_line(format_args!("#TS:{now_s}"));
             }
-            aof.queue.push(&aof.pending);
-            aof.pending.clear();
-            aof.pending.shrink_to(IDLE_BYTES_MAX);
+            self.queue.push(&self.pending);
+            self.pending.clear();
+            self.pending.shrink_to(IDLE_BYTES_MAX);
         }
-        if stream.is_active() && aof.is_appending() {
-            aof.stamp(stream.offset());
+        if stream.is_active() && self.is_appending() {
+            self.stamp(stream.offset());
         }
     }
 }

@@ -18,12 +18,15 @@ pub mod rewrite;
 mod stall;
 pub mod waits;
 
+use super::Persistence;
 use crate::commands::CommandError;
 use crate::config::server::aof::Fsync;
 use crate::model::{Offset, ReplId};
 use crate::rdb::Position;
+use crate::server::Level;
+use crate::server::context::Context;
+use crate::server::replication::Replicator;
 use crate::server::shared::gate::Durability;
-use crate::server::{Level, Server};
 use crate::session::outbox::Hold;
 use crate::stdx::time::{Duration, Instant, Now};
 use checksum::Checksum;
@@ -92,6 +95,8 @@ pub struct Aof {
     /// The error for which writes are refused.
     error: Option<String>,
     disk_monitor: DiskMonitor,
+    /// This is a master whose commits wait for fsyncs.
+    commits_await_fsync: bool,
     pub waits: waits::Waits,
 }
 
@@ -116,6 +121,7 @@ impl Default for Aof {
             rewrite: rewrite::Rewrites::default(),
             error: None,
             disk_monitor: DiskMonitor::default(),
+            commits_await_fsync: false,
             waits: waits::Waits::default(),
         }
     }
@@ -163,181 +169,165 @@ impl Aof {
     fn is_queue_over_limit(&self) -> bool {
         self.disk_monitor.exceeds_queue_limit(self.queue.waiting_bytes())
     }
-}
-
-impl Server {
-    /// The queue shared with the AOF writer.
-    pub fn log_queue(&self) -> Arc<Queue> {
-        self.persistence.aof.queue.clone()
-    }
-
-    /// Whether the AOF is enabled and has a valid base file.
-    pub fn is_log_on(&self) -> bool {
-        self.persistence.aof.is_on()
-    }
-
-    /// The conditions that a reply to a write made now must wait for.
-    pub(crate) fn hold(&self) -> Hold {
-        let batch = self.cx.hub.open_batch.hold().map_or(0, |hold| hold.batch);
-        Hold { generation: self.cx.gate.generation(), logged: self.persistence.aof.fed, batch }
-    }
 
     /// Marks the AOF as valid, once it has been loaded or created and its writer is ready.
-    pub fn log_opened(&mut self, files_bytes: u64) {
-        self.persistence.aof.state = State::On;
-        self.persistence.aof.queue.set_files_bytes(files_bytes);
-        self.persistence.aof.rewrite.base_bytes = files_bytes;
-        self.log_policy_changed();
+    pub(crate) fn opened(&mut self, files_bytes: u64) {
+        self.state = State::On;
+        self.queue.set_files_bytes(files_bytes);
+        self.rewrite.base_bytes = files_bytes;
+    }
+
+    /// Records that the AOF on disk may no longer match the data set. Returns whether it needs a rewrite.
+    pub(crate) fn invalidate(&mut self) -> bool {
+        if self.state == State::Off {
+            return false;
+        }
+        self.state = State::Waiting;
+        self.stamps.clear();
+        self.synced_offset = 0;
+        self.rewrite.void();
+        true
+    }
+
+    /// Returns whether the event has invalidated the AOF.
+    pub(crate) fn handle_event(&mut self, cx: &mut Context, now: Now, writer_event: AofWriterEvent) -> bool {
+        match writer_event {
+            AofWriterEvent::Trouble(reason) => {
+                // The writer retries several times per second; log each error once.
+                if self.error.as_ref() != Some(&reason) {
+                    cx.log(
+                        Level::Error,
+                        format!("append-only file: {reason}; writes are refused until it works again"),
+                    );
+                }
+                self.error = Some(reason);
+            }
+            AofWriterEvent::Recovered => {
+                // If the base file is missing, only a rewrite clears the error.
+                if self.is_on() && self.error.take().is_some() {
+                    cx.log(Level::Warning, "append-only file: write error resolved; accepting writes again");
+                }
+            }
+            AofWriterEvent::Poisoned(reason) => {
+                cx.log(
+                    Level::Error,
+                    format!("append-only file: {reason}; writes are refused until a new base is on the disk"),
+                );
+                if self.state != State::Off {
+                    self.error = Some(reason);
+                    self.rewrite.retry_later(now.mono);
+                    return self.invalidate();
+                }
+            }
+            AofWriterEvent::RotateFailed(reason) => {
+                cx.log(Level::Error, format!("append-only file: cannot start the rewrite: {reason}"));
+                self.rewrite.void();
+                self.rewrite.failed(now.mono);
+            }
+            AofWriterEvent::Rewritten(result) => self.on_base_installed(cx, now, result),
+            AofWriterEvent::Synced => {}
+            AofWriterEvent::Slow { event, took } => cx.metrics.note_spike(now, event, took),
+        }
+        false
+    }
+
+    /// Detects a disk that is stalled or too slow. Called several times per second.
+    pub(crate) fn check_disk(&mut self, cx: &mut Context, now: Now, is_replica: bool) {
+        let policy = self.queue.policy();
+        let is_synced = policy.fsync != Fsync::Never && !policy.paused;
+        let confirmed = if is_synced { cx.gate.durable() } else { cx.gate.written() };
+        let handed = self.fed - self.pending.len() as u64;
+        let taken = handed.saturating_sub(self.queue.waiting_bytes());
+        let at = Positions { handed, taken, confirmed, counts: self.is_on() };
+        match self.disk_monitor.check(now.mono, &at) {
+            Some(DiskTransition::Stalled) => cx.log(
+                Level::Error,
+                "append-only file: disk I/O is stalled; writes are refused until it resumes",
+            ),
+            Some(DiskTransition::Recovered) => {
+                cx.log(Level::Warning, "append-only file: disk I/O has resumed");
+            }
+            None => {}
+        }
+        if is_replica && self.is_queue_over_limit() {
+            let awaiting_retry = self.state == State::Waiting && self.rewrite.is_void();
+            if !awaiting_retry {
+                cx.log(
+                    Level::Error,
+                    "append-only file: the disk cannot keep up; abandoning the current file and scheduling \
+                     a rewrite",
+                );
+                self.rewrite.retry_later(now.mono);
+                self.invalidate();
+            }
+        }
+    }
+}
+
+impl Persistence {
+    /// The conditions that a reply to a write made now must wait for.
+    pub(crate) fn hold(&self, cx: &Context) -> Hold {
+        let batch = cx.hub.open_batch.hold().map_or(0, |hold| hold.batch);
+        Hold { generation: cx.gate.generation(), logged: self.aof.fed, batch }
     }
 
     /// Reapplies the fsync policy after a configuration or state change.
-    pub(crate) fn log_policy_changed(&mut self) {
-        let config = &self.cx.config.aof;
-        let paused = config.no_fsync_on_rewrite && self.persistence.snapshot.is_walking();
-        let slow_ms = self.cx.config.latency.threshold_ms;
+    pub(crate) fn apply_fsync_policy(&mut self, cx: &Context, syncs_every_write: bool, has_commits: bool) {
+        let config = &cx.config.aof;
+        let paused = config.no_fsync_on_rewrite && self.snapshot.is_walking();
+        let slow_ms = cx.config.latency.threshold_ms;
         let mut policy = Policy { fsync: config.fsync, paused, keeps_history: config.keep_history, slow_ms };
-        if self.syncs_every_write() {
+        if syncs_every_write {
             // The gate's requirement stays, because the commit covers the fsync and a connection may opt out of it.
             (policy.fsync, policy.paused) = (Fsync::Always, false);
         }
-        self.persistence.aof.queue.set_policy(policy);
-        self.update_fsync_watch();
+        self.aof.queue.set_policy(policy);
+        self.aof.commits_await_fsync = has_commits && syncs_every_write;
+        self.aof.update_fsync_watch();
         // An AOF invalidated by a disk error must keep holding back unacknowledged replies.
-        let gates_replies = self.persistence.aof.is_on()
-            || (self.persistence.aof.state == State::Waiting && self.persistence.aof.error.is_some());
-        self.cx.gate.require(match config.fsync {
+        let gates_replies =
+            self.aof.is_on() || (self.aof.state == State::Waiting && self.aof.error.is_some());
+        cx.gate.require(match config.fsync {
             _ if !gates_replies => Durability::Nothing,
             // As in Redis, `no-appendfsync-on-rewrite` trades durability for latency, but not after a disk
             // error.
-            Fsync::Always if paused && self.persistence.aof.is_on() => Durability::Written,
+            Fsync::Always if paused && self.aof.is_on() => Durability::Written,
             Fsync::Always => Durability::Synced,
             Fsync::EverySecond | Fsync::Never => Durability::Written,
         });
     }
 
-    /// Applies a runtime change of `appendonly`.
-    pub(crate) fn log_switched(&mut self, now: Now) {
-        if self.persistence.loading {
-            // Checked again when loading ends.
-            return;
-        }
-        match (self.cx.config.aof.enabled, self.persistence.aof.state) {
+    /// Applies a runtime change of `appendonly`. Returns whether it has enabled the AOF.
+    pub(crate) fn switch_aof(
+        &mut self,
+        cx: &mut Context,
+        replication: &Replicator,
+        now: Now,
+        is_script_busy: bool,
+    ) -> bool {
+        match (cx.config.aof.enabled, self.aof.state) {
             (true, State::Off) => {
-                self.persistence.aof.state = State::Waiting;
-                self.persistence.aof.error = None;
+                self.aof.state = State::Waiting;
+                self.aof.error = None;
                 // A manual rewrite that is already running lacks the writes made since it started.
-                self.persistence.aof.rewrite.void();
-                self.persistence.aof.rewrite.retry_at = Instant::ZERO;
-                self.cx.log(Level::Info, "append-only file: enabled; valid once the base file is written");
-                self.consider_rewrite(now);
+                self.aof.rewrite.void();
+                self.aof.rewrite.retry_at = Instant::ZERO;
+                cx.log(Level::Info, "append-only file: enabled; valid once the base file is written");
+                return true;
             }
             (false, State::Waiting | State::On) => {
-                self.flush_log(now);
-                self.persistence.aof.state = State::Off;
-                self.persistence.aof.rewrite.void();
-                self.abandon_base();
-                self.persistence.aof.rewrite.scheduled = false;
-                self.persistence.aof.error = None;
-                self.persistence.aof.queue.close();
-                self.cx.log(Level::Info, "append-only file: off");
+                self.aof.flush(cx, replication, now, is_script_busy);
+                self.aof.state = State::Off;
+                self.aof.rewrite.void();
+                self.abandon_base(cx);
+                self.aof.rewrite.scheduled = false;
+                self.aof.error = None;
+                self.aof.queue.close();
+                cx.log(Level::Info, "append-only file: off");
             }
             _ => {}
         }
-        self.log_policy_changed();
-    }
-
-    /// Starts a rewrite because the AOF on disk may no longer match the data set.
-    pub(crate) fn invalidate_aof(&mut self, now: Now) {
-        if self.persistence.aof.state == State::Off {
-            return;
-        }
-        self.persistence.aof.state = State::Waiting;
-        self.persistence.aof.stamps.clear();
-        self.persistence.aof.synced_offset = 0;
-        self.persistence.aof.rewrite.void();
-        self.log_policy_changed();
-        self.consider_rewrite(now);
-    }
-
-    pub(crate) fn handle_aof_event(&mut self, now: Now, writer_event: AofWriterEvent) {
-        match writer_event {
-            AofWriterEvent::Trouble(reason) => {
-                // The writer retries several times per second; log each error once.
-                if self.persistence.aof.error.as_ref() != Some(&reason) {
-                    self.cx.log(
-                        Level::Error,
-                        format!("append-only file: {reason}; writes are refused until it works again"),
-                    );
-                }
-                self.persistence.aof.error = Some(reason);
-            }
-            AofWriterEvent::Recovered => {
-                // If the base file is missing, only a rewrite clears the error.
-                if self.persistence.aof.is_on() && self.persistence.aof.error.take().is_some() {
-                    self.cx.log(
-                        Level::Warning,
-                        "append-only file: write error resolved; accepting writes again",
-                    );
-                }
-            }
-            AofWriterEvent::Poisoned(reason) => {
-                self.cx.log(
-                    Level::Error,
-                    format!("append-only file: {reason}; writes are refused until a new base is on the disk"),
-                );
-                if self.persistence.aof.state != State::Off {
-                    self.persistence.aof.error = Some(reason);
-                    self.persistence.aof.rewrite.retry_later(now.mono);
-                    self.invalidate_aof(now);
-                }
-            }
-            AofWriterEvent::RotateFailed(reason) => {
-                self.cx.log(Level::Error, format!("append-only file: cannot start the rewrite: {reason}"));
-                self.persistence.aof.rewrite.void();
-                self.persistence.aof.rewrite.failed(now.mono);
-            }
-            AofWriterEvent::Rewritten(result) => self.on_base_installed(now, result),
-            AofWriterEvent::Synced => {}
-            AofWriterEvent::Slow { event, took } => self.cx.metrics.note_spike(now, event, took),
-        }
-        self.log_policy_changed();
-        self.end_log_waits(now);
-        self.update_commits(now);
-    }
-
-    /// Periodic AOF work, run 10 times per second.
-    pub(crate) fn log_cron(&mut self, now: Now) {
-        let policy = self.persistence.aof.queue.policy();
-        let is_synced = policy.fsync != Fsync::Never && !policy.paused;
-        let confirmed = if is_synced { self.cx.gate.durable() } else { self.cx.gate.written() };
-        let handed = self.persistence.aof.fed - self.persistence.aof.pending.len() as u64;
-        let taken = handed.saturating_sub(self.persistence.aof.queue.waiting_bytes());
-        let at = Positions { handed, taken, confirmed, counts: self.persistence.aof.is_on() };
-        match self.persistence.aof.disk_monitor.check(now.mono, &at) {
-            Some(DiskTransition::Stalled) => self.cx.log(
-                Level::Error,
-                "append-only file: disk I/O is stalled; writes are refused until it resumes",
-            ),
-            Some(DiskTransition::Recovered) => {
-                self.cx.log(Level::Warning, "append-only file: disk I/O has resumed");
-            }
-            None => {}
-        }
-        if self.replication.is_replica() && self.persistence.aof.is_queue_over_limit() {
-            let awaiting_retry =
-                self.persistence.aof.state == State::Waiting && self.persistence.aof.rewrite.is_void();
-            if !awaiting_retry {
-                self.cx.log(
-                    Level::Error,
-                    "append-only file: the disk cannot keep up; abandoning the current file and scheduling \
-                     a rewrite",
-                );
-                self.persistence.aof.rewrite.retry_later(now.mono);
-                self.invalidate_aof(now);
-            }
-        }
-        self.consider_rewrite(now);
-        self.log_policy_changed();
+        false
     }
 }
 
@@ -345,6 +335,3 @@ impl Server {
 fn seconds(duration: Option<Duration>) -> i64 {
     duration.map_or(-1, |duration| duration.as_secs() as i64)
 }
-
-#[cfg(test)]
-mod tests;

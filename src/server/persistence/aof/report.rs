@@ -1,16 +1,15 @@
 //! The AOF fields of INFO, named as in Redis.
 
-use super::{State, seconds};
+use super::{Aof, State, seconds};
 use crate::model::info::InfoWriter;
-use crate::server::Server;
+use crate::server::context::Context;
 use crate::stdx::time::Now;
 
-impl Server {
-    pub(crate) fn log_info(&self, now: Now, out: &mut InfoWriter) {
-        let aof = &self.persistence.aof;
-        let rewrite = &aof.rewrite;
+impl Aof {
+    pub(crate) fn info(&self, cx: &Context, now: Now, out: &mut InfoWriter) {
+        let rewrite = &self.rewrite;
         let status = |failing: bool| if failing { "err" } else { "ok" };
-        out.field("aof_enabled", u8::from(aof.state != State::Off))
+        out.field("aof_enabled", u8::from(self.state != State::Off))
             .field("aof_rewrite_in_progress", u8::from(rewrite.is_running()))
             .field("aof_rewrite_scheduled", u8::from(rewrite.scheduled))
             .field("aof_last_rewrite_time_sec", seconds(rewrite.last_took))
@@ -20,17 +19,17 @@ impl Server {
             .field("aof_rewrites_consecutive_failures", rewrite.failures)
             .field(
                 "aof_last_write_status",
-                status(aof.error.is_some() || aof.disk_monitor.is_unresponsive()),
+                status(self.error.is_some() || self.disk_monitor.is_unresponsive()),
             );
-        if aof.state != State::Off {
-            let pending = aof.position() > self.cx.gate.durable();
-            out.field("aof_current_size", aof.queue.files_bytes())
+        if self.state != State::Off {
+            let pending = self.position() > cx.gate.durable();
+            out.field("aof_current_size", self.queue.files_bytes())
                 .field("aof_base_size", rewrite.base_bytes)
-                .field("aof_pending_rewrite", u8::from(aof.state == State::Waiting))
-                .field("aof_buffer_length", aof.queue.waiting_bytes())
+                .field("aof_pending_rewrite", u8::from(self.state == State::Waiting))
+                .field("aof_buffer_length", self.queue.waiting_bytes())
                 .field("aof_pending_bio_fsync", u8::from(pending))
-                .field("aof_delayed_fsync", aof.disk_monitor.delays);
-            aof.queue.fsyncs().write(out);
+                .field("aof_delayed_fsync", self.disk_monitor.delays);
+            self.queue.fsyncs().write(out);
         }
     }
 }

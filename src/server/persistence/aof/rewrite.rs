@@ -7,12 +7,13 @@
 use super::base::{CommandWriter, FileWriter};
 use super::checksum::{NO_BASE, seed_of};
 use super::{Aof, State};
-use crate::commands::CommandError;
+use crate::config::server::aof::AofConfig;
 use crate::rdb::{Dialect, RdbWriter};
-use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::server::{Level, Server, ServerRow};
-use crate::session::Session;
+use crate::server::Level;
+use crate::server::context::Context;
+use crate::server::persistence::{Persistence, rdb_write_options};
+use crate::server::replication::Replicator;
 use crate::stdx::time::{Duration, Instant, Now};
 
 const RETRY_FIRST: Duration = Duration::from_secs(1);
@@ -86,141 +87,121 @@ impl Aof {
         let (bytes, base) = (self.queue.files_bytes(), self.rewrite.base_bytes.max(1));
         percentage > 0 && bytes > min_bytes && bytes.saturating_sub(base) / base.div_ceil(100) >= percentage
     }
-}
 
-impl Server {
-    /// Starts a rewrite if one is due and no other snapshot is running.
-    pub(crate) fn consider_rewrite(&mut self, now: Now) {
-        let aof = &self.persistence.aof;
-        if aof.rewrite.is_running() || (aof.state == State::Off && !aof.rewrite.scheduled) {
-            return;
-        }
-        let config = &self.cx.config.aof;
-        let automatic =
-            aof.state == State::Waiting || aof.has_grown(config.rewrite_percentage, config.rewrite_min_bytes);
-        let due = aof.rewrite.scheduled || (automatic && now.mono >= aof.rewrite.retry_at);
-        if due
-            && !self.propagation.in_exec
-            && !self.expedite_verify()
-            && !self.cx.keyspace.is_snapshot_running()
-        {
-            self.begin_rewrite(now);
-        }
-    }
-
-    fn begin_rewrite(&mut self, now: Now) -> bool {
-        // Flush first, so that earlier writes precede the base file and the replication position it records.
-        // The old files must end at that position, because they stay in use if the rewrite fails.
-        self.persistence.aof.is_position_due = true;
-        self.flush_log(now);
-        let position = self.replication.position();
-        let seed =
-            position.as_ref().filter(|_| !self.replication.holds_modified_data()).map_or(NO_BASE, seed_of);
-        let sink = if self.cx.config.aof.rdb_preamble {
-            let created_s = now.wall.as_millis() / 1000;
-            let dialect = Dialect::oldest_for(self.cx.keyspace.format_needs());
-            let image =
-                RdbWriter::base_with_dialect(dialect, self.rdb_write_options(), position.as_ref(), created_s);
-            FileWriter::Image(Box::new(self.rdb_with_functions(image)))
-        } else {
-            let commands = CommandWriter::new(position, self.functions.texts());
-            let time_s = self.cx.config.aof.timestamps.then(|| now.wall.as_millis() / 1000);
-            FileWriter::Commands(Box::new(commands.with_timestamp(time_s)))
-        };
-        if !self.begin_base_snapshot(now, Box::new(sink)) {
+    pub(crate) fn is_rewrite_due(&self, config: &AofConfig, now: Now) -> bool {
+        if self.rewrite.is_running() || (self.state == State::Off && !self.rewrite.scheduled) {
             return false;
         }
-        let aof = &mut self.persistence.aof;
-        aof.queue.rotate(aof.state != State::On);
-        aof.reset_file_state();
-        aof.next_seed = Some(seed);
-        aof.rewrite.running = Some(Running { began: now.mono, void: false });
-        aof.rewrite.scheduled = false;
-        self.cx.log(Level::Info, "append-only file: rewrite started");
-        true
+        let automatic = self.state == State::Waiting
+            || self.has_grown(config.rewrite_percentage, config.rewrite_min_bytes);
+        self.rewrite.scheduled || (automatic && now.mono >= self.rewrite.retry_at)
+    }
+
+    pub(crate) fn is_rewriting(&self) -> bool {
+        self.rewrite.is_running()
+    }
+
+    pub(crate) fn schedule_rewrite(&mut self) {
+        self.rewrite.scheduled = true;
     }
 
     /// Handles the result of writing the base file under its temporary name.
-    pub(crate) fn base_written(&mut self, now: Now, result: Result<(), String>) {
-        let valid = self.persistence.aof.rewrite.is_valid();
+    pub(crate) fn base_written(&mut self, cx: &mut Context, now: Now, result: Result<(), String>) {
+        let valid = self.rewrite.is_valid();
         match result {
             Ok(()) if valid => {
-                self.persistence.aof.queue.base_ready();
+                self.queue.base_ready();
                 return;
             }
             Ok(()) => {}
             Err(why) => {
-                self.cx.log(Level::Error, format!("append-only file: cannot write the base file: {why}"));
-                self.persistence.aof.rewrite.failed(now.mono);
+                cx.log(Level::Error, format!("append-only file: cannot write the base file: {why}"));
+                self.rewrite.failed(now.mono);
             }
         }
-        self.persistence.aof.rewrite.running = None;
-        self.log_policy_changed();
+        self.rewrite.running = None;
     }
 
-    pub(super) fn on_base_installed(&mut self, now: Now, result: Result<u64, String>) {
-        let Some(running) = self.persistence.aof.rewrite.running.take() else { return };
+    pub(super) fn on_base_installed(&mut self, cx: &mut Context, now: Now, result: Result<u64, String>) {
+        let Some(running) = self.rewrite.running.take() else { return };
         let took = now.mono.since(running.began);
         match result {
             Ok(bytes) => {
-                let rewrites = &mut self.persistence.aof.rewrite;
+                let rewrites = &mut self.rewrite;
                 rewrites.base_bytes = bytes;
                 rewrites.failing = false;
                 rewrites.failures = 0;
                 rewrites.retry_pause = None;
                 rewrites.last_took = Some(took);
                 rewrites.count += 1;
-                if self.persistence.aof.state == State::Waiting && !running.void {
-                    self.persistence.aof.state = State::On;
-                    self.persistence.aof.error = None;
+                if self.state == State::Waiting && !running.void {
+                    self.state = State::On;
+                    self.error = None;
                 }
                 // A manual rewrite with the AOF disabled: keep the base file, but append nothing.
-                if self.persistence.aof.state == State::Off {
-                    self.persistence.aof.queue.close();
+                if self.state == State::Off {
+                    self.queue.close();
                 }
-                self.cx.log(
-                    Level::Info,
-                    format!("append-only file: rewrite finished in {} ms", took.as_millis()),
-                );
+                cx.log(Level::Info, format!("append-only file: rewrite finished in {} ms", took.as_millis()));
             }
             Err(why) => {
-                self.cx
-                    .log(Level::Error, format!("append-only file: cannot install the new base file: {why}"));
-                self.persistence.aof.rewrite.failed(now.mono);
+                cx.log(Level::Error, format!("append-only file: cannot install the new base file: {why}"));
+                self.rewrite.failed(now.mono);
             }
         }
     }
 }
 
-fn bgrewriteaof(
-    server: &mut Server,
-    _: &mut Session,
-    now: Now,
-    _: &[&[u8]],
-    out: &mut Writer<'_>,
-) -> Result<(), CommandError> {
-    if server.persistence.aof.rewrite.is_running() {
-        return Err("ERR Background append only file rewriting already in progress".into());
+impl Persistence {
+    /// Returns false if another snapshot is running.
+    pub(crate) fn begin_rewrite<'a>(
+        &mut self,
+        cx: &mut Context,
+        replication: &Replicator,
+        now: Now,
+        libraries: impl Iterator<Item = &'a [u8]>,
+        is_script_busy: bool,
+    ) -> bool {
+        // Flush first, so that earlier writes precede the base file and the replication position it records.
+        // The old files must end at that position, because they stay in use if the rewrite fails.
+        self.aof.is_position_due = true;
+        self.aof.flush(cx, replication, now, is_script_busy);
+        let position = replication.position();
+        let seed = position.as_ref().filter(|_| !replication.holds_modified_data()).map_or(NO_BASE, seed_of);
+        let sink = if cx.config.aof.rdb_preamble {
+            let created_s = now.wall.as_millis() / 1000;
+            let dialect = Dialect::oldest_for(cx.keyspace.format_needs());
+            let writer = RdbWriter::base_with_dialect(
+                dialect,
+                rdb_write_options(&cx.config),
+                position.as_ref(),
+                created_s,
+            );
+            FileWriter::Image(Box::new(writer.with_functions(libraries)))
+        } else {
+            let commands = CommandWriter::new(position, libraries);
+            let time_s = cx.config.aof.timestamps.then(|| now.wall.as_millis() / 1000);
+            FileWriter::Commands(Box::new(commands.with_timestamp(time_s)))
+        };
+        if !self.begin_base_snapshot(cx, now, Box::new(sink)) {
+            return false;
+        }
+        let aof = &mut self.aof;
+        aof.queue.rotate(aof.state != State::On);
+        aof.reset_file_state();
+        aof.next_seed = Some(seed);
+        aof.rewrite.running = Some(Running { began: now.mono, void: false });
+        aof.rewrite.scheduled = false;
+        cx.log(Level::Info, "append-only file: rewrite started");
+        true
     }
-    if let Some(applier) = &server.config_applier {
-        applier.claim_log(&server.cx.config).map_err(|why| CommandError::Text(format!("ERR {why}")))?;
-    }
-    if server.propagation.in_exec || !server.begin_rewrite(now) {
-        server.persistence.aof.rewrite.scheduled = true;
-        out.simple("Background append only file rewriting scheduled");
-    } else {
-        out.simple("Background append only file rewriting started");
-    }
-    Ok(())
 }
 
 #[rustfmt::skip]
-pub(crate) const ROWS: &[ServerRow] = &[
+pub(crate) const BGREWRITEAOF: Command =
     Command::new("bgrewriteaof", Exactly(1), ADMIN | NO_SCRIPT | NO_ASYNC_LOADING,
         "Rewrites the append-only file in the background.")
-        .docs(DocGroup::Server, "1.0.0", "O(1)")
-        .run(bgrewriteaof),
-];
+        .docs(DocGroup::Server, "1.0.0", "O(1)");
 
 #[cfg(test)]
 mod tests {

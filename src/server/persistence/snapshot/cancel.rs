@@ -1,12 +1,12 @@
 //! BGSAVE CANCEL. The snapshot counts as running until the I/O layer has removed its temporary file, so that
 //! late results are not attributed to the next snapshot.
 
-use super::Done;
+use super::{Done, Snapshot};
 use crate::resp::Writer;
-use crate::server::{Action, Server};
+use crate::server::Action;
+use crate::server::context::Context;
 
-pub(super) fn cancel(server: &mut Server, out: &mut Writer<'_>) -> Done {
-    let snapshot = &mut server.persistence.snapshot;
+pub(super) fn cancel(snapshot: &mut Snapshot, cx: &mut Context, out: &mut Writer<'_>) -> Done {
     let Some(running) = snapshot.running.as_mut().filter(|running| !running.is_base) else {
         if !std::mem::take(&mut snapshot.scheduled) {
             return Err("ERR Background saving is currently not in progress or scheduled".into());
@@ -26,8 +26,8 @@ pub(super) fn cancel(server: &mut Server, out: &mut Writer<'_>) -> Done {
             );
         }
         (running.is_cancelled, running.is_serialized) = (true, true);
-        server.cx.keyspace.take_snapshot_sink();
-        server.cx.actions.push(Action::SnapshotCancel);
+        cx.keyspace.take_snapshot_sink();
+        cx.actions.push(Action::SnapshotCancel);
     }
     out.simple("Background saving cancelled");
     Ok(())

@@ -1,8 +1,8 @@
 //! A snapshot that a slot move asks for. Any snapshot that begins after the request satisfies it.
 
-use crate::model::persistence::Persistence;
-use crate::server::Server;
-use crate::stdx::time::Now;
+use crate::config::server::ServerConfig;
+use crate::model::persistence::Persistence as Kind;
+use crate::server::persistence::{Persistence, configured_kind};
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) enum Request {
@@ -27,42 +27,27 @@ impl Request {
     }
 }
 
-impl Server {
-    pub(crate) fn persistence(&self) -> Persistence {
-        if self.cx.config.aof.enabled {
-            Persistence::Aof
-        } else if self.cx.config.save.is_empty() {
-            Persistence::None
-        } else {
-            Persistence::Snapshots
-        }
-    }
-
+impl Persistence {
     /// Does nothing unless snapshots are this server's persistence.
-    pub(crate) fn request_snapshot(&mut self) {
-        let is_needed = self.persistence() == Persistence::Snapshots;
-        self.persistence.snapshot.request = if is_needed { Request::Due } else { Request::None };
+    pub(crate) fn request_snapshot(&mut self, config: &ServerConfig) {
+        let is_needed = configured_kind(config) == Kind::Snapshots;
+        self.snapshot.request = if is_needed { Request::Due } else { Request::None };
     }
 
     /// `None` until the last request is satisfied or has failed.
     pub(crate) fn requested_snapshot_result(&self) -> Option<Result<(), String>> {
-        match &self.persistence.snapshot.request {
+        match &self.snapshot.request {
             Request::None => Some(Ok(())),
             Request::Due | Request::Running => None,
             Request::Ended(result) => Some(result.clone()),
         }
     }
 
-    /// Also starts again after a snapshot was cancelled.
-    pub(super) fn begin_requested_snapshot(&mut self, now: Now) {
-        let snapshot = &self.persistence.snapshot;
-        if matches!(snapshot.request, Request::Due | Request::Running)
+    /// Also true after the snapshot was cancelled.
+    pub(crate) fn is_requested_snapshot_due(&self) -> bool {
+        let snapshot = &self.snapshot;
+        matches!(snapshot.request, Request::Due | Request::Running)
             && !snapshot.is_walking()
             && !snapshot.scheduled
-            && self.begin_save(now, None).is_ok()
-            && let Some(running) = &mut self.persistence.snapshot.running
-        {
-            running.is_for_move = true;
-        }
     }
 }
