@@ -106,10 +106,6 @@ impl Server {
         self.functions.replace_all(&mut self.cx, texts);
     }
 
-    pub(crate) fn rdb_with_functions(&self, writer: RdbWriter) -> RdbWriter {
-        writer.with_functions(self.functions.texts())
-    }
-
     /// Caches a script from another shard.
     pub(crate) fn load_script(&mut self, text: &[u8]) -> Done {
         let (_, is_new) = self.scripting.load(self.cx.config.compatibility, text)?;
