@@ -2,7 +2,7 @@
 
 use super::Server;
 use crate::commands::CommandError;
-use crate::rdb::{RdbWriter, VersionCheck};
+use crate::rdb::VersionCheck;
 use crate::resp::spec::{CommandSpec, Flags, MAY_REPLICATE, READONLY, WRITE};
 use crate::resp::{Argv, Protocol, Writer};
 use crate::server::ServerRow;
