@@ -18,7 +18,7 @@ pub(crate) struct Holds {
     /// An entry survives retries of its request, so that they do not extend the deadline.
     requests: BTreeMap<SessionId, HeldRequest>,
     /// Set while clients are blocked on keys that this server can neither serve nor redirect.
-    pub(crate) blocked_deadline: Option<Instant>,
+    blocked_deadline: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -39,13 +39,6 @@ impl Holds {
     pub(crate) fn contains(&self, id: SessionId) -> bool {
         self.requests.contains_key(&id)
     }
-
-    #[inline]
-    pub(crate) fn forget(&mut self, id: SessionId) {
-        if !self.requests.is_empty() {
-            self.requests.remove(&id);
-        }
-    }
 }
 
 impl Cluster {
@@ -55,6 +48,22 @@ impl Cluster {
         let request = self.holds.requests.entry(id).or_insert(new);
         request.is_resumed = false;
         now < request.deadline
+    }
+
+    #[inline]
+    pub(crate) fn end_hold(&mut self, id: SessionId) {
+        if !self.holds.requests.is_empty() {
+            self.holds.requests.remove(&id);
+        }
+    }
+
+    /// Until when blocked clients may wait for a redirection.
+    pub(crate) fn blocked_deadline(&self, replication: &Replicator, now: Instant) -> Instant {
+        self.holds.blocked_deadline.unwrap_or(now + hold_timeout(replication))
+    }
+
+    pub(crate) fn set_blocked_deadline(&mut self, deadline: Option<Instant>) {
+        self.holds.blocked_deadline = deadline;
     }
 
     pub(crate) fn have_blocked_clients_timed_out(&self, now: Instant) -> bool {
@@ -76,6 +85,24 @@ impl Cluster {
 }
 
 /// Long enough for a failover to be detected and completed.
-pub(crate) fn hold_timeout(replication: &Replicator) -> Duration {
+fn hold_timeout(replication: &Replicator) -> Duration {
     replication.supervision.down_after.saturating_mul(2).max(HOLD_TIMEOUT_MIN)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retries_do_not_extend_a_hold() {
+        let mut cx = Context::for_test();
+        let replication = Replicator::new(&cx.config, &mut cx.rng, cx.gate.clone());
+        let (mut cluster, start) = (Cluster::default(), cx.started.mono);
+        let timeout = hold_timeout(&replication);
+        let is_held = [start, start + timeout / 2, start + timeout]
+            .map(|now| cluster.hold_request(&replication, now, 7));
+        assert_eq!(is_held, [true, true, false]);
+        cluster.end_hold(7);
+        assert!(cluster.hold_request(&replication, start + timeout, 7));
+    }
 }

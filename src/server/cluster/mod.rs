@@ -11,13 +11,15 @@ pub(crate) mod replies;
 mod report;
 pub(crate) mod routing;
 mod slot_stats;
-pub(crate) mod topology;
+mod topology;
 pub(crate) mod trim;
 
 use crate::model::cluster::{Slot, SlotSet};
+use crate::model::info::InfoWriter;
 use crate::model::{Epoch, GroupId};
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
+use crate::session::SessionId;
 use crate::stdx::time::{Instant, Now};
 use holds::Holds;
 use link::{LinkEvent, LinkIds};
@@ -30,19 +32,19 @@ use topology::Topology;
 #[derive(Default)]
 pub(crate) struct Cluster {
     /// `None` until the server has a slot map.
-    pub(crate) topology: Option<Topology>,
+    topology: Option<Topology>,
     /// The cluster id and layout version in the slot map file.
-    pub(crate) stored_map: Option<(GroupId, u64)>,
-    pub(crate) link_ids: LinkIds,
-    pub(crate) bus: bus::Bus,
+    stored_map: Option<(GroupId, u64)>,
+    link_ids: LinkIds,
+    bus: bus::Bus,
     /// Slots whose commands wait for the end of a move: frozen on the source, sealed on the target.
-    pub(crate) waiting_slots: SlotSet,
-    pub(crate) holds: Holds,
-    pub(crate) moves: Moves,
+    waiting_slots: SlotSet,
+    holds: Holds,
+    moves: Moves,
     /// The slot of the declared keys of the script that is about to start.
-    pub(crate) script_slot: Option<Slot>,
+    script_slot: Option<Slot>,
     /// When this server last stopped being a master.
-    pub(crate) demoted_at: Option<Instant>,
+    demoted_at: Option<Instant>,
     ownership: Ownership,
     /// The epoch under which the map names this master, and the link generation, which any change of role raises.
     named_as_master: Option<(Epoch, u64)>,
@@ -70,6 +72,54 @@ impl RoleVersion {
 }
 
 impl Cluster {
+    #[inline]
+    pub(crate) fn bus(&self) -> &bus::Bus {
+        &self.bus
+    }
+
+    #[inline]
+    pub(crate) fn holds(&self) -> &Holds {
+        &self.holds
+    }
+
+    #[inline]
+    pub(crate) fn moves(&self) -> &Moves {
+        &self.moves
+    }
+
+    #[inline]
+    pub(crate) fn waiting_slots(&self) -> &SlotSet {
+        &self.waiting_slots
+    }
+
+    pub(crate) fn set_script_slot(&mut self, slot: Option<Slot>) {
+        self.script_slot = slot;
+    }
+
+    pub(crate) fn take_script_slot(&mut self) -> Option<Slot> {
+        self.script_slot.take()
+    }
+
+    pub(crate) fn on_demoted(&mut self, now: Instant) {
+        self.demoted_at = Some(now);
+    }
+
+    pub(crate) fn demoted_at(&self) -> Option<Instant> {
+        self.demoted_at
+    }
+
+    pub(crate) fn forget_session(&mut self, id: SessionId) {
+        self.bus.forget(id);
+        self.end_hold(id);
+    }
+
+    pub(crate) fn write_info(&self, cx: &Context, out: &mut InfoWriter) {
+        out.section("Cluster").field("cluster_enabled", u8::from(cx.config.cluster.enabled));
+        if cx.config.cluster.enabled {
+            self.moves.write_info(out);
+        }
+    }
+
     #[inline]
     pub(crate) fn has_role_changed(&self, replication: &Replicator, is_loading: bool) -> bool {
         self.known_role != RoleVersion::new(replication, is_loading)

@@ -59,6 +59,10 @@ impl Cluster {
         self.topology.as_ref()?.own_shard()
     }
 
+    pub(crate) fn has_unconfirmed_map(&self) -> bool {
+        self.topology.as_ref().is_some_and(|topology| !topology.is_confirmed())
+    }
+
     /// The topology, if a sentinel has sent it to this process.
     #[inline]
     pub(crate) fn confirmed_topology(&self) -> Option<&Topology> {

@@ -96,7 +96,7 @@ impl Server {
         // has to change too.
         if config.tls.allow_plaintext && config.tls_replication != old.tls_replication {
             self.reconnect_to_master(now, "tls-replication has changed");
-            self.cluster.bus.reconnect();
+            self.cluster.reconnect_bus();
         }
         self.cx.metrics.trim_command_logs(&self.cx.config);
         self.log_switched(now);
@@ -113,7 +113,7 @@ impl Server {
     ) -> Done {
         match debug::debug(&mut self.cx, session, now, self.propagation.in_exec, argv, out)? {
             None => return Ok(()),
-            Some(debug::Request::HoldMove(point)) => self.cluster.moves.set_hold_point(point)?,
+            Some(debug::Request::HoldMove(point)) => self.cluster.set_hold_point(point)?,
             Some(debug::Request::ActiveExpiry(is_on)) => self.memory.set_active_expiry(is_on),
             Some(debug::Request::Reload) => self.reload(now)?,
         }
@@ -126,7 +126,7 @@ impl Server {
             return Err("ERR a snapshot is being written, try again when it is done".into());
         }
         let mut fresh = debug::reloaded(&mut self.cx)?;
-        self.fail_moves("ran DEBUG RELOAD");
+        self.cluster.fail_moves(&mut self.cx, "ran DEBUG RELOAD");
         fresh.inherit_slot_copy(&mut self.cx.keyspace);
         let old = std::mem::replace(&mut self.cx.keyspace, fresh);
         self.cx.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);

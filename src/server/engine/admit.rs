@@ -25,7 +25,7 @@ impl Server {
         if let Err(refusal) = self.check_admission(Origin::Client, now, session, id, argv) {
             if !matches!(refusal, Rejection::Held) {
                 self.cx.metrics.stats.calls[self.cx.table.slot(id, argv)].rejected += 1;
-                self.cluster.holds.forget(session.id);
+                self.cluster.end_hold(session.id);
             }
             return Err(refusal);
         }

@@ -103,12 +103,11 @@ impl Server {
                 self.end_exec(session.db);
             } else if name.eq_ignore_ascii_case(b"replconf") {
                 progress.note_replconf(argv);
-                self.apply_slots_record(argv);
-                self.apply_save_record(argv);
+                self.apply_cluster_replconf(argv);
             } else if name.eq_ignore_ascii_case(b"ping") {
                 self.apply_verify_marker(now, argv);
             } else if let Some(record) = ClusterRecord::parse(argv) {
-                self.apply_cluster_record(now, record);
+                self.apply_cluster_record(record);
             }
             let id = self.cx.table.find(name);
             if let Some(id) = id.filter(|_| self.cx.metrics.has_monitors()) {
@@ -133,10 +132,10 @@ impl Server {
         Ok(Some(id))
     }
 
-    pub(crate) fn apply_cluster_record(&mut self, now: Now, record: ClusterRecord) {
+    pub(crate) fn apply_cluster_record(&mut self, record: ClusterRecord) {
         match record {
             ClusterRecord::MigrationState => {}
-            ClusterRecord::FlushSlot(slot) => _ = self.trim_slots(now, &SlotSet::from_ranges([(slot, slot)])),
+            ClusterRecord::FlushSlot(slot) => self.trim_slots(&SlotSet::from_ranges([(slot, slot)])),
         }
     }
 

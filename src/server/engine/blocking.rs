@@ -106,7 +106,8 @@ impl Server {
 
     fn retry_blocked(&mut self, now: Now, ready: &mut ReadyKey, Retry { id, kind, protocol, argv }: Retry) {
         let access = if kind.writes() { Access::Write } else { Access::ReplicaRead };
-        if self.cx.config.cluster.enabled && !self.serves_slot(now.mono, key_slot(&ready.key), access) {
+        if self.cx.config.cluster.enabled && !self.router(now.mono).serves_slot(key_slot(&ready.key), access)
+        {
             return;
         }
         let mut reply = Vec::new();
@@ -134,12 +135,14 @@ impl Server {
         let unserved = self
             .blocking
             .slots(&self.cx.hub)
-            .filter(|&(_, slot, access)| !self.serves_slot(now, slot, access))
-            .map(|(session, slot, _)| (session.id, self.redirection(session, slot)))
+            .filter(|&(_, slot, access)| !self.router(now).serves_slot(slot, access))
+            .map(|(session, slot, _)| {
+                (session.id, self.cluster.redirection(&self.cx, &self.replication, session, slot))
+            })
             .collect();
-        let deadline = self.cluster.holds.blocked_deadline.unwrap_or(now + self.hold_timeout());
+        let deadline = self.cluster.blocked_deadline(&self.replication, now);
         let is_waiting = self.blocking.reroute(&mut self.cx, unserved, deadline <= now);
-        self.cluster.holds.blocked_deadline = is_waiting.then_some(deadline);
+        self.cluster.set_blocked_deadline(is_waiting.then_some(deadline));
     }
 
     /// Disconnects the clients that are blocked on keys, in WAIT or in WAITAOF, after a demotion.

@@ -5,8 +5,9 @@ use crate::model::cluster::{ClusterMap, ServerReport, Slot, SlotSet, key_slot};
 use crate::resp::Writer;
 use crate::server::cluster::commands::{self, require_cluster_mode};
 use crate::server::cluster::link::LinkLogin;
+use crate::server::cluster::moves::is_save_record;
 use crate::server::cluster::replies::LocalNode;
-use crate::server::cluster::routing::{Access, CLUSTER_DOWN, Lease, node_id};
+use crate::server::cluster::routing::{CLUSTER_DOWN, Lease, node_id};
 use crate::server::cluster::{MapRequest, trim};
 use crate::server::pipeline::admit::Rejection;
 use crate::server::pipeline::route::{self, Router};
@@ -46,7 +47,7 @@ impl Server {
             && !(self.persistence.is_loading() || self.scripting.is_busy() || self.stream_is_held())
             && let Some(foreign) = self.cluster.propagate_ownership(&mut self.cx, &mut self.replication, now)
         {
-            self.trim_slots(now, &foreign);
+            self.trim_slots(&foreign);
         }
     }
 
@@ -60,14 +61,17 @@ impl Server {
     }
 
     /// Handles a REPLCONF from the master's stream.
-    pub(crate) fn apply_slots_record(&mut self, argv: &[&[u8]]) {
+    pub(crate) fn apply_cluster_replconf(&mut self, argv: &[&[u8]]) {
         if let Some(lost) = self.cluster.apply_slots_record(&self.cx, argv) {
             self.invalidate_slots(&lost);
+        }
+        if is_save_record(argv) {
+            self.persistence.request_snapshot(&self.cx.config);
         }
     }
 
     /// Deletes all keys of these slots and propagates one record for them.
-    pub(crate) fn trim_slots(&mut self, _now: Now, slots: &SlotSet) {
+    pub(crate) fn trim_slots(&mut self, slots: &SlotSet) {
         if slots.is_empty() {
             return;
         }
@@ -176,7 +180,7 @@ impl Server {
                 self.check_cluster_rules(id, argv)?;
             }
         }
-        self.cluster.holds.forget(session.id);
+        self.cluster.end_hold(session.id);
         Ok(())
     }
 
@@ -210,24 +214,6 @@ impl Server {
     pub(crate) fn link_login(&self) -> LinkLogin {
         LinkLogin::new(&self.cx.config)
     }
-}
-
-// Forwarders for folders that are not components yet.
-#[rustfmt::skip]
-impl Server {
-    pub(crate) fn serves_slot(&self, now: Instant, slot: Slot, access: Access) -> bool { self.router(now).serves_slot(slot, access) }
-    pub(crate) fn redirection(&self, session: &Session, slot: Slot) -> Option<String> { self.cluster.redirection(&self.cx, &self.replication, session, slot) }
-    pub(crate) fn hold_timeout(&self) -> std::time::Duration { crate::server::cluster::holds::hold_timeout(&self.replication) }
-    pub(crate) fn repeat_slots_record(&mut self) { self.cluster.repeat_slots_record() }
-    pub(crate) fn on_link_event(&mut self, now: Now, event: &crate::server::cluster::link::LinkEvent) { self.cluster.on_link_event(&mut self.cx, now, event) }
-    pub(crate) fn publish_to_cluster(&mut self, now: Now, session: &Session, argv: &[&[u8]]) -> bool { self.cluster.publish(&mut self.cx, &self.replication, &mut self.commits, now, session, argv) }
-    pub(crate) fn tick_bus(&mut self, now: Now) { self.cluster.tick_bus(&mut self.cx, now) }
-    pub(crate) fn release_bus_batches(&mut self, now: Now) { self.cluster.release_bus_batches(&mut self.cx, now) }
-    pub(crate) fn bus_command(&mut self, session: &mut Session, argv: &[&[u8]], out: &mut Writer<'_>) -> Option<Done> { self.cluster.bus_command(&mut self.cx, session, self.propagation.in_exec, argv, out) }
-    pub(crate) fn is_bus_request(&self, session: &Session, name: &str, argv: &[&[u8]]) -> bool { self.cluster.is_bus_request(&self.cx, session, name, argv) }
-    pub(crate) fn fail_moves(&mut self, event: &str) { self.cluster.fail_moves(&mut self.cx, event) }
-    pub(crate) fn observe_effect(&mut self, argv: &[&[u8]]) { self.cluster.observe_effect(&mut self.cx, argv) }
-    pub(crate) fn import_suspends_eviction(&self, now: Instant) -> bool { self.cluster.import_suspends_eviction(now, self.cx.keyspace.is_freeing()) }
 }
 
 fn cluster(
@@ -276,7 +262,7 @@ fn trimslots(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out
     let slots = trim::parse_ranges(&argv[1..]).ok_or(
         "ERR expected RANGES, the number of ranges, and a first and last slot (0 to 16383) for each",
     )?;
-    server.trim_slots(now, &slots);
+    server.trim_slots(&slots);
     out.ok();
     Ok(())
 }

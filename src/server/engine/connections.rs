@@ -72,10 +72,9 @@ impl Server {
     pub fn close(&mut self, id: SessionId) {
         self.transactions.forget(id);
         self.cx.metrics.session_closed(id);
-        self.cluster.bus.forget(id);
+        self.cluster.forget_session(id);
         self.blocking.forget(id);
         self.persistence.aof_mut().waits.forget(id);
-        self.cluster.holds.forget(id);
         self.replication.session_closed(id);
         self.supervisor.session_closed(id);
         self.shutdown.forget(id);

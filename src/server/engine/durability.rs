@@ -29,7 +29,7 @@ impl Server {
             && !self.scripting.is_busy()
             && self.commits.close_batch(&mut self.cx, &self.replication, self.persistence.aof(), now)
         {
-            self.release_bus_batches(now);
+            self.cluster.release_bus_batches(&mut self.cx, now);
         }
     }
 
@@ -37,7 +37,7 @@ impl Server {
         let changed = self.commits.follow_mode(&mut self.cx, &mut self.replication, self.scripting.is_busy());
         let Some(mode) = changed else { return };
         if mode.is_async() {
-            self.release_bus_batches(now);
+            self.cluster.release_bus_batches(&mut self.cx, now);
         }
         self.log_policy_changed();
         if self.replication.is_master() {
@@ -52,7 +52,7 @@ impl Server {
     pub(crate) fn update_commits(&mut self, now: Now) {
         if self.commits.is_active() {
             let transition = self.commits.advance(&self.cx, &self.replication, self.persistence.aof(), now);
-            self.release_bus_batches(now);
+            self.cluster.release_bus_batches(&mut self.cx, now);
             self.commits.apply(&mut self.cx, &mut self.replication, transition);
         }
     }
@@ -65,7 +65,7 @@ impl Server {
         self.update_commits(now);
         if self.commits.is_refusing() {
             self.commits.abandon_replies(&self.cx);
-            self.release_bus_batches(now);
+            self.cluster.release_bus_batches(&mut self.cx, now);
         }
     }
 

@@ -208,7 +208,7 @@ impl Server {
             let flags = self.transactions.flags(session.id) | self.flags_of_request(&spec, argv);
             let exempt = session.class == Class::Replica
                 || spec.name == "client"
-                || self.is_bus_request(session, spec.name, argv)
+                || self.cluster.is_bus_request(&self.cx, session, spec.name, argv)
                 || self.is_exempt_from_pause(session, spec.name, argv);
             let writes = flags & (WRITE | MAY_REPLICATE) != 0 || self.is_read_paused(now, session, id, argv);
             if !exempt && self.cx.hub.is_paused(now.mono, writes) {
@@ -373,7 +373,7 @@ impl Server {
             self.cx.block(session);
             self.cx.actions.push(Action::AclFile { session: session.id, order });
         } else if argv[0].eq_ignore_ascii_case(b"publish") || argv[0].eq_ignore_ascii_case(b"spublish") {
-            if self.publish_to_cluster(now, session, argv) {
+            if self.cluster.publish(&mut self.cx, &self.replication, &mut self.commits, now, session, argv) {
                 self.feed_replicas(session.db, argv);
             }
         } else if let [client, pause, ms, ..] = argv

@@ -24,7 +24,7 @@ const SECTIONS: &[(&str, Section)] = &[
     ("cpu", |s, _, out| info::cpu(&s.process, out)),
     ("modules", |_, _, out| _ = out.section("Modules")),
     ("errorstats", |s, _, out| info::errorstats(&s.cx, out)),
-    ("cluster", cluster),
+    ("cluster", |s, _, out| s.cluster.write_info(&s.cx, out)),
     ("keyspace", |s, now, out| info::keyspace(&s.cx, now, out)),
     ("commandstats", |s, _, out| info::commandstats(&s.cx, out)),
     ("latencystats", |s, _, out| {
@@ -72,7 +72,7 @@ impl Server {
         Overhead {
             backlog: self.replication.stream.backlog_used() as u64,
             aof_buffer: self.persistence.aof().waiting_bytes(),
-            cluster_links: self.cluster.bus.stats().buffered_bytes as u64,
+            cluster_links: self.cluster.bus().stats().buffered_bytes as u64,
             not_counted: self.not_counted_bytes(),
             scripts: self.scripting.sizes(),
             functions: self.functions.sizes(),
@@ -87,10 +87,11 @@ fn clients(server: &Server, _: Now, out: &mut InfoWriter) {
     // Clients blocked on keys, in WAIT, or in WAITAOF.
     let blocked =
         server.blocking.len() + server.replication.waits.len() + server.persistence.aof().waits.count();
-    let held = server.cx.hub.paused() + server.replication.write_hold.count() + server.cluster.holds.count();
+    let held =
+        server.cx.hub.paused() + server.replication.write_hold.count() + server.cluster.holds().count();
     out.section("Clients")
         .field("connected_clients", server.cx.hub.len() - count(Class::Replica))
-        .field("cluster_connections", server.cluster.bus.stats().connections)
+        .field("cluster_connections", server.cluster.bus().stats().connections)
         .field("maxclients", server.cx.config.clients_max)
         .field("blocked_clients", blocked + held + server.shutdown.waiting_clients())
         .field("pubsub_clients", count(Class::PubSub))
@@ -118,7 +119,7 @@ fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
     if server.cx.config.cluster.enabled {
         out.field("vedette_cluster", server.cluster_report().encode());
     }
-    if let Some(attempt) = server.cluster.moves.confirmed_import() {
+    if let Some(attempt) = server.cluster.moves().confirmed_import() {
         out.field("vedette_confirmed_import", attempt);
     }
 }
@@ -135,12 +136,5 @@ fn write_refusal(server: &Server, now: Now) -> Option<&'static str> {
         Some("max-clients")
     } else {
         server.replication.lacks_min_replicas(now).then_some("min-replicas")
-    }
-}
-
-fn cluster(server: &Server, _: Now, out: &mut InfoWriter) {
-    out.section("Cluster").field("cluster_enabled", u8::from(server.cx.config.cluster.enabled));
-    if server.cx.config.cluster.enabled {
-        server.cluster.moves.write_info(out);
     }
 }

@@ -27,7 +27,7 @@ impl Server {
             + self.persistence.snapshot().ahead_bytes()
             + replication.image_transit.bytes();
         self.persistence.aof().waiting_bytes()
-            + (stream + snapshots + self.cluster.moves.buffer_bytes()) as u64
+            + (stream + snapshots + self.cluster.moves().buffer_bytes()) as u64
     }
 
     /// Whether usage exceeds `maxmemory`.
@@ -49,7 +49,10 @@ impl Server {
         }
         match self.replication.is_replica() {
             true => !self.cx.config.memory.replica_ignores_max,
-            false => self.cx.gate.is_vouched(now.mono) && !self.import_suspends_eviction(now.mono),
+            false => {
+                self.cx.gate.is_vouched(now.mono)
+                    && !self.cluster.import_suspends_eviction(&self.cx, now.mono)
+            }
         }
     }
 
@@ -86,8 +89,8 @@ impl Server {
         // Closing these connections would interrupt a failover, a slot move or cluster pub/sub.
         clients::evict(&mut self.cx, running, |id| {
             self.replication.supervision.supervisors.contains(&id)
-                || self.cluster.bus.is_link(id)
-                || self.cluster.moves.is_import_session(id)
+                || self.cluster.bus().is_link(id)
+                || self.cluster.moves().is_import_session(id)
         });
     }
 

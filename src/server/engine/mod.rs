@@ -95,8 +95,8 @@ impl Server {
             Input::Log(event) => self.handle_aof_event(now, event),
             Input::Kept { ticket, result } => self.on_state_persisted(now, ticket, result),
             Input::DivergentKept { report, result } => self.divergent_kept(report, result),
-            Input::MapStored { cluster_id, layout } => self.cluster.stored_map = Some((cluster_id, layout)),
-            Input::Link(event) => self.on_link_event(now, &event),
+            Input::MapStored { cluster_id, layout } => self.cluster.on_map_stored(cluster_id, layout),
+            Input::Link(event) => self.cluster.on_link_event(&mut self.cx, now, &event),
         }
         self.end_of_turn(now);
         actions.append(&mut self.cx.actions);
@@ -115,7 +115,7 @@ impl Server {
             || !self.cx.actions.is_empty()
             || self.memory.is_evicting()
             || self.may_end_write_hold()
-            || self.cluster.moves.needs_tick()
+            || self.cluster.moves().needs_tick()
     }
 
     /// Inputs for the OOM score adjustment: its configuration, and whether this server is a replica.

@@ -6,7 +6,7 @@ use crate::resp::{Protocol, Writer};
 use crate::server::cluster::moves::apply::{self, ImportMemory, ImportedCommand};
 use crate::server::cluster::moves::{
     ExportInput, Failure, Handshake, Import, MOVE_CHANGED, MoveRequest, Record, Response, SaveProgress,
-    count_keys, is_save_record,
+    count_keys,
 };
 use crate::server::migrate::{self, MigrateTransport, Migration, Outcome};
 use crate::server::shared::table::Run;
@@ -128,7 +128,7 @@ impl Server {
     fn delete_imported_keys(&mut self, now: Now, slots: &SlotSet) {
         if count_keys(&self.cx.keyspace, slots) > 0 {
             self.cluster.on_imported_keys_deleted(now.mono);
-            self.trim_slots(now, slots);
+            self.trim_slots(slots);
         }
     }
 
@@ -181,13 +181,6 @@ impl Server {
             result: self.persistence.requested_snapshot_result().filter(|_| !lacks_base),
             parts_written: self.persistence.snapshot().parts_written,
             is_full_sync_running: self.replication.image.is_some(),
-        }
-    }
-
-    /// Handles a REPLCONF from the master's stream.
-    pub(crate) fn apply_save_record(&mut self, argv: &[&[u8]]) {
-        if is_save_record(argv) {
-            self.persistence.request_snapshot(&self.cx.config);
         }
     }
 

@@ -104,8 +104,8 @@ impl Server {
 
     /// Propagates one command to replicas and the AOF.
     pub(crate) fn feed(&mut self, db: usize, argv: &[&[u8]]) {
-        if self.cluster.moves.is_active() {
-            self.observe_effect(argv);
+        if self.cluster.moves().is_active() {
+            self.cluster.observe_effect(&mut self.cx, argv);
         }
         if self.commits.is_active() {
             self.commits.note_write(&self.cx, argv);

@@ -84,7 +84,7 @@ impl Server {
         argv: &[&[u8]],
     ) -> Result<(), ReplayFault> {
         match resolve(&self.cx, at, argv)? {
-            Resolved::Cluster(record) => self.apply_cluster_record(now, record),
+            Resolved::Cluster(record) => self.apply_cluster_record(record),
             Resolved::Command(id) => {
                 let (session, mut reply) = (replay.session(), Vec::new());
                 let mut out = Writer::new(&mut reply, session.protocol);

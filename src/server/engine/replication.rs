@@ -30,7 +30,7 @@ impl Server {
 
     fn serve_sync(&mut self, session: &mut Session, now: Now, wanted: Option<(&str, u64)>) -> CommandResult {
         match self.replication.attach_replica(&mut self.cx, session, now, wanted)? {
-            Resync::Partial => self.repeat_slots_record(),
+            Resync::Partial => self.cluster.repeat_slots_record(),
             Resync::Full => self.advance_full_sync(now),
             Resync::WithoutKeys(holds) => {
                 self.replication.serve_keyless_snapshot(
@@ -61,7 +61,7 @@ impl Server {
         if self.replication.is_full_sync_due(now) {
             self.verification.interrupt(&mut self.cx.keyspace, "a full sync interrupted the scan");
             if self.replication.start_full_sync(&mut self.cx, now, self.functions.texts()) {
-                self.repeat_slots_record();
+                self.cluster.repeat_slots_record();
             }
         }
         self.replication.continue_full_sync(&mut self.cx, now);
@@ -220,7 +220,9 @@ fn replconf(
     if let Some(done) = server.import_request(session, now, argv, out) {
         return done;
     }
-    if let Some(result) = server.bus_command(session, argv, out) {
+    if let Some(result) =
+        server.cluster.bus_command(&mut server.cx, session, server.propagation.in_exec, argv, out)
+    {
         return result;
     }
     let is_acknowledgement = server.replication.replconf(&server.cx, session, now, argv, out)?;

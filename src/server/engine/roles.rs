@@ -78,7 +78,7 @@ impl Server {
         self.replication.flush(now);
         if self.cx.config.cluster.enabled {
             // Routing holds and redirects the clients from here on, so the pause of a switchover can end.
-            self.cluster.demoted_at = Some(now.mono);
+            self.cluster.on_demoted(now.mono);
             self.end_acknowledgement_waits();
             if should_disconnect && !self.stream_is_held() {
                 self.cx.hub.end_pause(None);
@@ -138,7 +138,7 @@ impl Server {
 
     /// Whether a cluster client may have written here before this server was demoted. Its WAIT gets no error.
     pub(crate) fn predates_demotion(&self, session: &Session) -> bool {
-        self.replication.is_replica() && self.cluster.demoted_at.is_some_and(|at| session.created <= at)
+        self.replication.is_replica() && self.cluster.demoted_at().is_some_and(|at| session.created <= at)
     }
 
     /// Executes a sentinel's order, which is on disk if it has to be.
@@ -211,5 +211,5 @@ impl Server {
 /// The connections that outlast a role change, besides replicas and sentinels: cluster links, and a client that sent
 /// SHUTDOWN, which would interpret a disconnect as the process having exited.
 pub(super) fn stays_connected(shutdown: &ShutdownState, cluster: &Cluster) -> impl Fn(SessionId) -> bool {
-    |id| shutdown.was_requested_by(id) || cluster.bus.is_link(id)
+    |id| shutdown.was_requested_by(id) || cluster.bus().is_link(id)
 }

@@ -24,7 +24,7 @@ impl Server {
             self.verification.next_wakeup(now.mono),
             self.persistence.aof().waits.next_deadline(),
             self.memory.eviction_wakeup(&self.cx, now.mono),
-            self.cluster.moves.next_wakeup(now.mono),
+            self.cluster.moves().next_wakeup(now.mono),
         ]
         .into_iter()
         .flatten()
@@ -88,7 +88,7 @@ impl Server {
         self.tick_shutdown(now);
         self.consider_save_points(now);
         self.log_cron(now);
-        self.tick_bus(now);
+        self.cluster.tick_bus(&mut self.cx, now);
         for peer in self.cx.hub.close_over_limit(now.mono) {
             self.cx.log(
                 Level::Warning,
@@ -109,8 +109,8 @@ impl Server {
                     || session.monitors
                     || self.cx.hub.waits_for_end_of_pause(session.id)
                     || self.replication.write_hold.contains(session.id)
-                    || self.cluster.holds.contains(session.id)
-                    || self.cluster.bus.is_link(session.id);
+                    || self.cluster.holds().contains(session.id)
+                    || self.cluster.bus().is_link(session.id);
                 session.class == crate::session::Class::Normal
                     && !is_exempt
                     && now.mono.since(session.last_interaction) > timeout

@@ -41,7 +41,7 @@ fn eval<const IS_READ_ONLY: bool>(
 ) -> Done {
     let (call, is_new) = s.scripting.eval(s.cx.config.compatibility, argv, IS_READ_ONLY)?;
     if is_new {
-        s.cluster.moves.on_script_cached(argv[1]);
+        s.cluster.on_script_cached(argv[1]);
     }
     s.run_script(c, now, call, out)
 }
@@ -59,7 +59,7 @@ fn evalsha<const IS_READ_ONLY: bool>(
 
 fn script(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     if s.scripting.command(s.cx.config.compatibility, argv, out)? {
-        s.cluster.moves.on_script_cached(argv[2]);
+        s.cluster.on_script_cached(argv[2]);
     }
     Ok(())
 }
@@ -110,7 +110,7 @@ impl Server {
     pub(crate) fn load_script(&mut self, text: &[u8]) -> Done {
         let (_, is_new) = self.scripting.load(self.cx.config.compatibility, text)?;
         if is_new {
-            self.cluster.moves.on_script_cached(text);
+            self.cluster.on_script_cached(text);
         }
         Ok(())
     }
@@ -173,7 +173,7 @@ impl Server {
             self.put_machine_back(call.kind, call.machine);
             return Err("ERR a script is already running".into());
         };
-        let slot = self.cluster.script_slot.take();
+        let slot = self.cluster.take_script_slot();
         let (mut run, first) =
             self.scripting.start(now, script_session, call, out.protocol(), slot, is_replayed);
         match self.drive_script(&mut run, first, None) {

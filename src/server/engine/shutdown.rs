@@ -3,7 +3,6 @@
 use super::Server;
 use crate::config::server::shutdown::ShutdownOptions;
 use crate::server::admin::shutdown::{FAILED, SHUTDOWN, Status, Step, parse_options};
-use crate::server::cluster::topology::Topology;
 use crate::server::persistence::integrity::ShutdownPosition;
 use crate::server::persistence::snapshot::{FinalSnapshot, Requester};
 use crate::server::{Action, Level, ServerRow};
@@ -77,7 +76,7 @@ impl Server {
     }
 
     fn is_master_of_slots(&self) -> bool {
-        let shard = self.cluster.topology.as_ref().and_then(Topology::own_shard);
+        let shard = self.cluster.own_shard();
         self.replication.is_master() && shard.is_some_and(|shard| !shard.slots.is_empty())
     }
 

@@ -48,7 +48,7 @@ impl Server {
     }
 
     pub(crate) fn await_switchover(&mut self, now: Instant, wait: &mut SwitchoverWait) -> bool {
-        let has_held_clients = self.cluster.holds.has_waiting_clients();
+        let has_held_clients = self.cluster.holds().has_waiting_clients();
         wait.await_switchover(
             &mut self.cx,
             &self.replication,

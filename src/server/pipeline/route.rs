@@ -122,24 +122,21 @@ impl Router<'_> {
         if session.multi.is_some() && !bypasses_queue(name) {
             return Ok(true);
         }
-        let waiting = &self.cluster.waiting_slots;
+        let waiting = self.cluster.waiting_slots();
         // The new owner may already have changed a watched key.
         let watches_waiting_slot = is_exec
             && !waiting.is_empty()
             && transactions.watched_keys(session.id).any(|key| waiting.contains(key_slot(key)));
         let must_wait = watches_waiting_slot
             || (demand.replaces_all_keys && self.may_have_frozen_slots())
-            || (name == "cluster" && reads_map(argv) && self.has_unconfirmed_map());
+            || (name == "cluster" && reads_map(argv) && self.cluster.has_unconfirmed_map());
         Ok(!must_wait)
-    }
-
-    fn has_unconfirmed_map(&self) -> bool {
-        self.cluster.topology.as_ref().is_some_and(|topology| !topology.is_confirmed())
     }
 
     /// A restarted master does not know whether it was frozen until it has a sentinel's map.
     fn may_have_frozen_slots(&self) -> bool {
-        !self.cluster.waiting_slots.is_empty() || (self.has_unconfirmed_map() && self.replication.is_master())
+        !self.cluster.waiting_slots().is_empty()
+            || (self.cluster.has_unconfirmed_map() && self.replication.is_master())
     }
 
     /// Checks a command that a script calls, and returns its slot. A script cannot wait or be redirected.
@@ -177,7 +174,7 @@ pub(crate) fn check_rules(
     argv: &[&[u8]],
 ) -> Result<(), CommandError> {
     if entry.spec.has(RUNS_SCRIPT) {
-        cluster.script_slot = entry.command.key_positions(argv).next().map(|at| key_slot(argv[at]));
+        cluster.set_script_slot(entry.command.key_positions(argv).next().map(|at| key_slot(argv[at])));
         return Ok(());
     }
     let error = match entry.spec.name {

@@ -70,11 +70,6 @@ impl Bus {
         }
     }
 
-    /// Replaces the outgoing links without dropping a message.
-    pub(crate) fn reconnect(&mut self) {
-        self.outbound.mark_links_outdated();
-    }
-
     pub(crate) fn is_link(&self, session: SessionId) -> bool {
         self.inbound.contains_key(&session)
     }
@@ -85,6 +80,11 @@ impl Bus {
 }
 
 impl Cluster {
+    /// Replaces the outgoing links without dropping a message.
+    pub(crate) fn reconnect_bus(&mut self) {
+        self.bus.outbound.mark_links_outdated();
+    }
+
     /// Passes a PUBLISH or SPUBLISH that was delivered locally on to other servers. Returns whether it must
     /// also be put into the replication stream.
     pub(crate) fn publish(

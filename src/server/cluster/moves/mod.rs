@@ -123,28 +123,6 @@ impl Moves {
         }
     }
 
-    /// Call it when a script enters the cache.
-    pub(crate) fn on_script_cached(&mut self, text: &[u8]) {
-        if let Some(export) = &mut self.export {
-            export.forward_script(text);
-        }
-    }
-
-    /// `DEBUG CLUSTER-HOLD-MOVE`.
-    pub(crate) fn set_hold_point(&mut self, name: &[u8]) -> Result<(), CommandError> {
-        self.hold_point = match name.to_ascii_lowercase().as_slice() {
-            b"connecting" => Some(HoldPoint::Connecting),
-            b"copying" => Some(HoldPoint::Copying),
-            b"streaming" => Some(HoldPoint::Streaming),
-            b"frozen" => Some(HoldPoint::Frozen),
-            b"sealed" => Some(HoldPoint::Sealed),
-            b"off" => None,
-            _ => return Err("ERR expected connecting, copying, streaming, frozen, sealed or off".into()),
-        };
-        self.is_step_due = true;
-        Ok(())
-    }
-
     pub(crate) fn write_info(&self, out: &mut InfoWriter) {
         let Stats { exports, imports, bytes_sent, bytes_received } = &self.stats;
         let running_bytes = self.export.as_ref().map_or(0, |export| export.report().bytes_sent);
@@ -159,6 +137,28 @@ impl Moves {
 }
 
 impl Cluster {
+    /// Call it when a script enters the cache.
+    pub(crate) fn on_script_cached(&mut self, text: &[u8]) {
+        if let Some(export) = &mut self.moves.export {
+            export.forward_script(text);
+        }
+    }
+
+    /// `DEBUG CLUSTER-HOLD-MOVE`.
+    pub(crate) fn set_hold_point(&mut self, name: &[u8]) -> Result<(), CommandError> {
+        self.moves.hold_point = match name.to_ascii_lowercase().as_slice() {
+            b"connecting" => Some(HoldPoint::Connecting),
+            b"copying" => Some(HoldPoint::Copying),
+            b"streaming" => Some(HoldPoint::Streaming),
+            b"frozen" => Some(HoldPoint::Frozen),
+            b"sealed" => Some(HoldPoint::Sealed),
+            b"off" => None,
+            _ => return Err("ERR expected connecting, copying, streaming, frozen, sealed or off".into()),
+        };
+        self.moves.is_step_due = true;
+        Ok(())
+    }
+
     /// The progress of the attempt of which this master is the source.
     pub(crate) fn export_report(&self, replication: &Replicator) -> Option<ExportReport> {
         self.master_topology(replication)?;
@@ -379,10 +379,10 @@ impl Cluster {
 
     /// Whether eviction must wait. An import that runs out of memory is refused instead, so that it never
     /// displaces the target's own keys.
-    pub(crate) fn import_suspends_eviction(&self, now: Instant, is_freeing: bool) -> bool {
+    pub(crate) fn import_suspends_eviction(&self, cx: &Context, now: Instant) -> bool {
         let moves = &self.moves;
         moves.import.as_ref().is_some_and(|import| import.needs_memory())
-            || (now < moves.freeing_until && is_freeing)
+            || (now < moves.freeing_until && cx.keyspace.is_freeing())
     }
 }
 
