@@ -255,7 +255,7 @@ fn set_read_mode(
     Ok(())
 }
 
-fn trimslots(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+fn trimslots(server: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     if !server.propagation.obeys {
         return Err("ERR TRIMSLOTS is accepted only from the master or the append-only file".into());
     }
