@@ -66,7 +66,7 @@ impl Cluster {
                 out.ok();
             }
             ("help", []) => help::write(out, "cluster", SUBCOMMANDS),
-            _ => return Err(refusal(&local.replication.supervision.group, &name)),
+            _ => return Err(refusal(&local.replication.supervision().group, &name)),
         }
         Ok(())
     }

@@ -86,7 +86,7 @@ impl Cluster {
 
 /// Long enough for a failover to be detected and completed.
 fn hold_timeout(replication: &Replicator) -> Duration {
-    replication.supervision.down_after.saturating_mul(2).max(HOLD_TIMEOUT_MIN)
+    replication.supervision().down_after.saturating_mul(2).max(HOLD_TIMEOUT_MIN)
 }
 
 #[cfg(test)]

@@ -50,7 +50,7 @@ impl Cluster {
         replication: &Replicator,
         bytes: &[u8],
     ) -> Result<bool, CommandError> {
-        if !replication.supervision.is_supervised() {
+        if !replication.supervision().is_supervised() {
             return Err("NOGROUP this server has no group yet; send the map after its first role".into());
         }
         if bytes.len() > MAP_BYTES_MAX {
@@ -58,7 +58,7 @@ impl Cluster {
         }
         let map = ClusterMap::decode(bytes)
             .map_err(|error| CommandError::Text(format!("ERR {}", one_line(&error.to_string()))))?;
-        let group = &replication.supervision.group;
+        let group = &replication.supervision().group;
         let current = self.topology.as_ref();
         if let Some(current) = current.map(Topology::map) {
             if current.id != map.id {

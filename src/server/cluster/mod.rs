@@ -64,8 +64,8 @@ struct RoleVersion {
 impl RoleVersion {
     fn new(replication: &Replicator, is_loading: bool) -> Self {
         RoleVersion {
-            epoch: replication.supervision.epoch,
-            link_generation: replication.generation,
+            epoch: replication.supervision().epoch,
+            link_generation: replication.generation(),
             is_loading,
         }
     }

@@ -114,7 +114,7 @@ impl Cluster {
         let Some(shard) = self.master_topology(replication).and_then(Topology::own_shard) else { return };
         if self.ownership.announced.as_ref() != Some(&shard.slots) {
             let slots = shard.slots.clone();
-            replication.stream.control(&[b"REPLCONF", SLOTS_OPTION, slots.to_string().as_bytes()]);
+            replication.feed_control(&[b"REPLCONF", SLOTS_OPTION, slots.to_string().as_bytes()]);
             self.ownership.announced = Some(slots);
         }
     }

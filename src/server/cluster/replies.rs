@@ -60,7 +60,7 @@ impl<'a> ClusterView<'a> {
         let unlisted = listed.is_none().then(|| {
             let address = Address::new(session.local.ip().to_canonical().to_string(), session.local.port());
             Shard {
-                name: local.replication.supervision.group.clone(),
+                name: local.replication.supervision().group.clone(),
                 slots: SlotSet::default(),
                 epoch: 0,
                 config_epoch: 0,
@@ -86,7 +86,7 @@ impl<'a> ClusterView<'a> {
 
     /// Derived from the group's name, so that all servers of a shard agree on it.
     pub(super) fn own_shard_id(&self) -> String {
-        let group = &self.local.replication.supervision.group;
+        let group = &self.local.replication.supervision().group;
         match self.cluster.topology.as_ref() {
             Some(topology) => sha1::hex(format!("{} {group}", topology.map().id).as_bytes()),
             None => sha1::hex(self.own_id.as_bytes()),
@@ -181,9 +181,9 @@ impl<'a> ClusterView<'a> {
     fn offset_of(&self, node: &Node) -> u64 {
         let replication = self.local.replication;
         if node.announced.id == self.own_id {
-            return replication.stream.offset();
+            return replication.stream().offset();
         }
-        let replica = replication.replicas.online().find(|replica| replica.address == node.address);
+        let replica = replication.replicas().online().find(|replica| replica.address == node.address);
         replica.map_or(0, |replica| replica.acked)
     }
 

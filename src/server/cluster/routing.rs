@@ -46,7 +46,7 @@ impl Cluster {
     pub(crate) fn serves_slot_fully(&self, replication: &Replicator, slot: Slot) -> bool {
         self.master_topology(replication).is_some_and(|topology| topology.is_own(slot))
             && !self.waiting_slots.contains(slot)
-            && !replication.write_hold.has_timed_out()
+            && !replication.write_hold().has_timed_out()
     }
 
     /// Whether the confirmed map gives the slot to this server's shard, and no move makes it wait.
@@ -67,7 +67,7 @@ impl Cluster {
         }
         let is_master = self.master_topology(replication).is_some();
         // Until the write hold times out, it lets requests wait for the lease.
-        let has_lost_lease = replication.write_hold.has_timed_out() && lease.is_missing;
+        let has_lost_lease = replication.write_hold().has_timed_out() && lease.is_missing;
         match access {
             Access::Write => is_master && !has_lost_lease,
             _ if has_lost_lease && lease.is_needed_for_reads => false,
@@ -75,7 +75,7 @@ impl Cluster {
             Access::ReplicaRead if is_master => true,
             Access::ReplicaRead => {
                 replication.upstream().is_some()
-                    && replication.synced
+                    && replication.is_synced()
                     && replication.refuse_read().is_none()
                     && self.ownership.is_replicated(slot)
             }
@@ -98,7 +98,7 @@ impl Cluster {
         }
         let shard = topology.owner(slot);
         if topology.is_own(slot) {
-            let epoch = replication.supervision.epoch;
+            let epoch = replication.supervision().epoch;
             // A map from before this server's last role change names the previous master.
             let is_outdated = shard.epoch < epoch || (shard.epoch == epoch && replication.is_master());
             let is_failing_over = replication.is_awaiting_role() && shard.master.failed;
@@ -122,7 +122,7 @@ pub(super) fn is_listener(node: &Node, session: &Session) -> bool {
 
 /// The ID under which the slot map lists this server.
 pub(crate) fn node_id(replication: &Replicator) -> String {
-    Announcement::id_of(&replication.supervision.node)
+    Announcement::id_of(&replication.supervision().node)
 }
 
 /// The host by which clients should reach the node. `None`: the host that they already use.

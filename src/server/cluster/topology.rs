@@ -76,8 +76,8 @@ impl Cluster {
     pub(crate) fn master_topology(&self, replication: &Replicator) -> Option<&Topology> {
         let topology = self.confirmed_topology()?;
         let epoch = topology.own_shard()?.epoch;
-        let is_named = epoch == replication.supervision.epoch
-            || self.named_as_master == Some((epoch, replication.generation));
+        let is_named = epoch == replication.supervision().epoch
+            || self.named_as_master == Some((epoch, replication.generation()));
         (is_named && !replication.is_replica()).then_some(topology)
     }
 }

@@ -106,7 +106,7 @@ impl Commits {
         self.needed = self.needed.max(access.batch_shown(session, id, argv));
         if needs_confirmation {
             // A replica that acknowledges a byte produced after the read was still following at that time.
-            self.batches.require_offset(replication.stream.offset() + 1);
+            self.batches.require_offset(replication.stream().offset() + 1);
             self.needed = Some(self.batches.open_number());
         }
         needs_confirmation
@@ -239,7 +239,7 @@ impl Access<'_> {
         may_write: impl FnOnce() -> bool,
     ) -> bool {
         if self.replication.lacks_lease(now) && self.needs_lease(session, id, argv) {
-            return !self.replication.write_hold.has_timed_out();
+            return !self.replication.write_hold().has_timed_out();
         }
         self.commits.holds_writes()
             && (may_write() || (self.commits.is_full() && self.may_show_uncommitted(session, id, argv)))
@@ -280,7 +280,7 @@ impl Access<'_> {
         if self.awaits_supervision() && self.needs_lease(session, id, argv) {
             return Some(ReadRefusal::Error(UNSUPERVISED.into()));
         }
-        if !replication.settings.serve_stale_data
+        if !replication.settings().serve_stale_data
             && replication.is_awaiting_role()
             && self.needs_lease(session, id, argv)
             && shows(self.cx.table.entry(id), session, argv) != Shows::Message
@@ -293,13 +293,13 @@ impl Access<'_> {
         if self.replication.is_isolated(now.mono) && self.is_refused_in_isolation(session, id, argv) {
             return Some(ReadRefusal::Isolated);
         }
-        if replication.supervision.durability.is_async() && !self.has_strict_reads() {
+        if replication.supervision().durability.is_async() && !self.has_strict_reads() {
             return None;
         }
         if !replication.is_master() {
             return self.refuse_read_on_former_master(session, id, argv).map(ReadRefusal::Error);
         }
-        if replication.write_hold.has_timed_out()
+        if replication.write_hold().has_timed_out()
             && self.replication.lacks_lease(now.mono)
             && self.needs_lease(session, id, argv)
         {
@@ -328,7 +328,7 @@ impl Access<'_> {
         id: CommandId,
         argv: &[&[u8]],
     ) -> Option<CommandError> {
-        let is_sought = self.replication.is_awaiting_role() && self.replication.supervision.is_sought;
+        let is_sought = self.replication.is_awaiting_role() && self.replication.supervision().is_sought;
         if !(is_sought || self.replication.is_misdirected(&self.cx.config, session))
             || !self.needs_lease(session, id, argv)
         {

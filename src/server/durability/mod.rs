@@ -139,7 +139,7 @@ impl Commits {
 
     /// Whether every write must be fsynced at once, as a master or a replica of a `sync-disk` group.
     pub(crate) fn syncs_every_write(&self, replication: &Replicator) -> bool {
-        self.mode == Durability::SyncDisk || replication.master_durability == Durability::SyncDisk
+        self.mode == Durability::SyncDisk || replication.master_durability() == Durability::SyncDisk
     }
 
     /// Records that `argv` changed data, so that reads of its keys wait for the open batch.
@@ -158,7 +158,7 @@ impl Commits {
         is_script_busy: bool,
     ) -> Option<Durability> {
         let is_master = replication.is_master();
-        let mode = if is_master { replication.supervision.durability } else { Durability::Async };
+        let mode = if is_master { replication.supervision().durability } else { Durability::Async };
         // The writes and messages of a suspended script belong to the open batch.
         if mode == self.mode || (mode.is_async() && is_script_busy) {
             return None;
@@ -177,7 +177,7 @@ impl Commits {
         } else if mode > previous {
             // Existing data must meet the stronger condition before it is read.
             self.batches.note_write(std::iter::empty());
-            self.turn_end = replication.stream.offset();
+            self.turn_end = replication.stream().offset();
         }
         self.open_batch(cx);
         Some(mode)
@@ -196,7 +196,7 @@ impl Commits {
         aof: &Aof,
         now: Now,
     ) -> bool {
-        let stream = &replication.stream;
+        let stream = replication.stream();
         let appended = stream.offset().saturating_sub(self.turn_end);
         self.turn_end = stream.offset();
         let is_used = self.batches.is_used() || cx.hub.open_batch.is_awaited();
@@ -231,7 +231,7 @@ impl Commits {
         // What a promoted replica received was on two servers, like a write with one acknowledgement. So a group
         // with one replica stays readable after a failover. Whether the old master had fsynced it is unknown.
         let needs_two_copies = !on_disk && acks == Some(1);
-        let inherited = if needs_two_copies { replication.stream.received() } else { 0 };
+        let inherited = if needs_two_copies { replication.stream().received() } else { 0 };
         self.replicated = replicated.unwrap_or(0).max(inherited);
         self.commit(cx, aof, now);
         let is_possible = replicated.is_some() && (!on_disk || aof.is_on());
@@ -242,7 +242,7 @@ impl Commits {
             State::Refusing
         } else if !is_possible {
             State::Waiting
-        } else if acks.is_some_and(|acks| acks < replication.supervision.quorum) {
+        } else if acks.is_some_and(|acks| acks < replication.supervision().quorum) {
             State::Degraded
         } else {
             State::Protected
@@ -259,7 +259,7 @@ impl Commits {
 
     /// `None` until a sentinel has sent the sync set of this epoch.
     fn required_acks(&self, replication: &Replicator, now: Instant) -> Option<usize> {
-        let supervision = &replication.supervision;
+        let supervision = replication.supervision();
         let acks = supervision.acks.filter(|_| replication.is_master())?;
         if self.bugs.degrades_without_commit {
             let validity = lease::ack_validity_in(self.mode, supervision.ttl);
@@ -310,7 +310,7 @@ impl Commits {
     /// Outlasts the slowest degradation: a replica drops a silent link after down-after, and the sentinels wait
     /// another down-after for it to return.
     fn timeout(replication: &Replicator) -> Duration {
-        replication.supervision.down_after.saturating_mul(2).saturating_add(COMMIT_TIMEOUT_MARGIN)
+        replication.supervision().down_after.saturating_mul(2).saturating_add(COMMIT_TIMEOUT_MARGIN)
     }
 
     pub(crate) fn tick(&mut self, now: Now) {

@@ -9,8 +9,8 @@ use crate::server::replication::Replicator;
 impl Commits {
     pub(crate) fn info(&self, config: &ServerConfig, replication: &Replicator, out: &mut InfoWriter) {
         let mode = match replication.upstream() {
-            Some(_) => replication.master_durability,
-            None => replication.supervision.durability,
+            Some(_) => replication.master_durability(),
+            None => replication.supervision().durability,
         };
         out.field("vedette_durability", mode);
         out.field("vedette_persistence", configured_kind(config).name());
@@ -25,7 +25,7 @@ impl Commits {
             State::Refusing => "refusing",
         };
         out.field("vedette_commit_state", state);
-        out.field("vedette_commit_acks", replication.supervision.acks.unwrap_or(0));
+        out.field("vedette_commit_acks", replication.supervision().acks.unwrap_or(0));
         out.field("vedette_commit_offset", self.batches.committed_offset());
         out.field("vedette_commit_pending", u8::from(!self.batches.is_empty()));
         out.field("vedette_commit_pending_bytes", self.batches.held_bytes());

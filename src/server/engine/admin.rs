@@ -37,7 +37,7 @@ impl Server {
         let applier = self.config_applier.as_deref();
         match argv[1].to_ascii_lowercase().as_slice() {
             b"get" => {
-                config::get(&rewrite::effective_config(&self.cx, &self.replication.role), &argv[2..], out)
+                config::get(&rewrite::effective_config(&self.cx, self.replication.role()), &argv[2..], out)
             }
             b"set" if argv.len() % 2 == 1 => return Err(CommandError::Syntax),
             b"set" => {
@@ -58,7 +58,7 @@ impl Server {
             b"rewrite" => {
                 let applier = applier.filter(|_| self.cx.config.file.is_some());
                 let applier = applier.ok_or("ERR The server is running without a config file")?;
-                rewrite::rewrite_config(&mut self.cx, &self.replication.role, applier)?;
+                rewrite::rewrite_config(&mut self.cx, self.replication.role(), applier)?;
                 out.ok();
             }
             b"help" => help::write(out, "config", config::SUBCOMMANDS),
@@ -95,7 +95,7 @@ impl Server {
         // Only while the port serves both transports: with separate ports, as in Redis, the master's address
         // has to change too.
         if config.tls.allow_plaintext && config.tls_replication != old.tls_replication {
-            self.reconnect_to_master(now, "tls-replication has changed");
+            self.replication.reconnect_to_master(&mut self.cx, now, "tls-replication has changed");
             self.cluster.reconnect_bus();
         }
         self.cx.metrics.trim_command_logs(&self.cx.config);

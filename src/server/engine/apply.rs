@@ -276,7 +276,7 @@ mod tests {
         let now = Now::at_millis(1_000_000);
         let mut server = Server::new(ServerConfig::default(), 1, now);
         server.become_replica(now, Address::new("127.0.0.1", 1), false);
-        let generation = server.replication.generation;
+        let generation = server.replication.generation();
         let stream = b"*1\r\n$5\r\nMULTI\r\n*2\r\n$4\r\nINCR\r\n$1\r\nc\r\n\
                        *2\r\n$6\r\nBF.ADD\r\n$1\r\nf\r\n*1\r\n$4\r\nEXEC\r\n";
         let fault = server.link_stream(now, generation, stream).unwrap_err();
@@ -289,7 +289,7 @@ mod tests {
         let now = Now::at_millis(1_000_000);
         let mut server = Server::new(ServerConfig { databases: 20, ..ServerConfig::default() }, 1, now);
         server.become_replica(now, Address::new("127.0.0.1", 1), false);
-        let generation = server.replication.generation;
+        let generation = server.replication.generation();
         let mut stream = |lines: &[&str]| {
             let mut bytes = Vec::new();
             lines.iter().for_each(|line| encode::command(&mut bytes, &line.split(' ').collect::<Vec<_>>()));
@@ -311,7 +311,7 @@ mod tests {
         let now = Now::at_millis(1_000_000);
         let mut server = Server::new(ServerConfig::default(), 1, now);
         server.become_replica(now, Address::new("127.0.0.1", 1), false);
-        let generation = server.replication.generation;
+        let generation = server.replication.generation();
         let mut stream = format!("*{}\r\n$4\r\nSREM\r\n$1\r\na\r\n", ARG_COUNT + 2).into_bytes();
         stream.extend(b"$1\r\nx\r\n".repeat(ARG_COUNT));
         stream.extend(b"*3\r\n$3\r\nSET\r\n$1\r\nb\r\n$1\r\n1\r\n");

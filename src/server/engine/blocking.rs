@@ -92,7 +92,8 @@ impl Server {
         self.blocking.end_forbidden_waits(&mut self.cx);
         // Serving a blocked client is a write, so it needs the write lease and must not be refused. The keys
         // stay queued until the first tick at which it can run.
-        if !self.blocking.has_ready() || self.lacks_lease(now.mono) || self.commits.is_refusing() {
+        if !self.blocking.has_ready() || self.replication.lacks_lease(now.mono) || self.commits.is_refusing()
+        {
             return;
         }
         while let Some(mut ready) = self.blocking.next_ready() {
@@ -148,15 +149,15 @@ impl Server {
     /// Disconnects the clients that are blocked on keys, in WAIT or in WAITAOF, after a demotion.
     pub(crate) fn unblock_all(&mut self, cut_off: bool) {
         let others =
-            self.replication.waits.take_all().into_iter().chain(self.persistence.aof_mut().waits.take_all());
-        let is_planned = self.replication.switched_over_at.is_some();
+            self.replication.take_waits().into_iter().chain(self.persistence.aof_mut().waits.take_all());
+        let is_planned = self.replication.was_switchover_planned();
         self.blocking.disconnect_all(&mut self.cx, others, is_planned, cut_off);
     }
 
     /// Answers WAIT and WAITAOF on a demoted master with no acknowledgements, which is always a safe answer. An
     /// error would reach the application, because cluster clients cannot redirect a command without keys.
     pub(crate) fn end_acknowledgement_waits(&mut self) {
-        for id in self.replication.waits.take_all() {
+        for id in self.replication.take_waits() {
             self.cx.unblock(id, Bytes::from_static(b":0\r\n"), None);
         }
         for id in self.persistence.aof_mut().waits.take_all() {
@@ -169,7 +170,7 @@ impl Server {
         let (id, error) = commands::parse_unblock(argv)?;
         let done = match error {
             Some(error)
-                if self.replication.waits.forget(id) || self.persistence.aof_mut().waits.forget(id) =>
+                if self.replication.forget_wait(id) || self.persistence.aof_mut().waits.forget(id) =>
             {
                 self.cx.unblock(id, Bytes::from(format!("-{error}\r\n")), None);
                 true

@@ -97,13 +97,17 @@ impl Server {
         if !self.cx.config.cluster.enabled {
             return Err("ERR this server is not in cluster mode; restart it with cluster-enabled yes".into());
         }
-        self.check_identity(&String::from_utf8_lossy(group), group_id.as_ref())?;
+        self.supervisor.check_identity(
+            &self.replication,
+            &String::from_utf8_lossy(group),
+            group_id.as_ref(),
+        )?;
         if let Some(map) = map {
             self.supervisor.admit_map(now.mono, session.id)?;
             if self.cluster.accept_map(&mut self.cx, &self.replication, map)? {
                 self.on_topology_changed(now);
             }
-            self.replication.supervision.supervisors.insert(session.id);
+            self.replication.add_sentinel(session.id);
             out.ok();
         } else if let Some(map) = self.cluster.encoded_map() {
             out.bulk(&map);
@@ -117,7 +121,7 @@ impl Server {
     /// [`Server::restore`], because only a supervised server has a map.
     pub fn restore_map(&mut self, now: Now, map: ClusterMap) {
         if self.cx.config.cluster.enabled && self.is_supervised() && map.validate().is_ok() {
-            self.cluster.restore_map(map, &self.replication.supervision.group);
+            self.cluster.restore_map(map, &self.replication.supervision().group);
             self.on_topology_changed(now);
         }
     }
@@ -132,14 +136,14 @@ impl Server {
     pub(super) fn retry_waiting_clients(&mut self, now: Now) {
         self.cluster.resume_held_requests(&self.cx, None);
         // A master that waits for its lease may learn of its successor from the map first.
-        self.resume_held_writes(false);
+        self.replication.resume_held_writes(&mut self.cx, false);
         self.reroute_blocked(now.mono);
     }
 
     /// Ends holds that have timed out, and those that waited for the write lease. Runs before the write hold's
     /// tick, which resets its timeout.
     pub(crate) fn tick_holds(&mut self, now: Now) {
-        if self.replication.write_hold.has_timed_out() && !self.lacks_lease(now.mono) {
+        if self.replication.write_hold().has_timed_out() && !self.replication.lacks_lease(now.mono) {
             return self.retry_waiting_clients(now);
         }
         self.cluster.resume_held_requests(&self.cx, Some(now.mono));
@@ -150,7 +154,7 @@ impl Server {
 
     pub(crate) fn router(&self, now: Instant) -> Router<'_> {
         let lease = Lease {
-            is_missing: self.lacks_lease(now),
+            is_missing: self.replication.lacks_lease(now),
             is_needed_for_reads: self.access().reads_need_lease(),
         };
         Router { cx: &self.cx, cluster: &self.cluster, replication: &self.replication, lease }
@@ -226,7 +230,7 @@ fn cluster(
     let local = LocalNode {
         replication: &server.replication,
         is_loading: server.persistence.is_loading(),
-        is_isolated: server.is_isolated(now.mono),
+        is_isolated: server.replication.is_isolated(now.mono),
     };
     server.cluster.command(&mut server.cx, local, session, now, argv, out)
 }

@@ -21,7 +21,7 @@ impl Server {
     /// Closes the batch of this turn. Runs after its writes are in the replication stream and the AOF.
     #[inline]
     pub(super) fn end_commit_turn(&mut self, now: Now) {
-        if !self.commits.is_active() && self.replication.supervision.durability.is_async() {
+        if !self.commits.is_active() && self.replication.supervision().durability.is_async() {
             return;
         }
         self.follow_durability_mode(now);

@@ -215,7 +215,7 @@ impl Server {
                 return RequestOutcome::Paused;
             }
         }
-        if self.lacks_lease(now.mono) && self.hold_write(session, &spec, argv) {
+        if self.replication.lacks_lease(now.mono) && self.hold_write(session, &spec, argv) {
             return RequestOutcome::Held;
         }
         if self.access().reads_need_lease() && self.must_wait_for_commits(now.mono, session, id, argv) {
@@ -226,7 +226,8 @@ impl Server {
         let (mark, wrote_before) = (out.len(), self.propagation.writes);
         self.call(now, session, id, argv, out);
         // Scripts pass admission and hit READONLY only when they write.
-        session.leaves |= out.since(mark).starts_with(b"-READONLY") && self.is_misdirected(session);
+        session.leaves |= out.since(mark).starts_with(b"-READONLY")
+            && self.replication.is_misdirected(&self.cx.config, session);
         if session.tracks && session.multi.is_none() && spec.name != "client" {
             self.cx.hub.tracking.command_ended(session.id);
         }
@@ -270,7 +271,7 @@ impl Server {
             Run::Session(_) if is_unblock(argv) => self.client_unblock(argv, out),
             Run::Session(handler) => {
                 if argv[0].eq_ignore_ascii_case(b"client") {
-                    self.describe_master_link();
+                    self.replication.describe_master_link(&mut self.cx);
                 }
                 let result = handler(&mut self.cx.hub, session, now, argv, out);
                 if result.is_ok() {
@@ -313,7 +314,7 @@ impl Server {
         let is_frozen =
             self.persistence.is_loading() || self.stream_is_held() || self.cx.hub.is_paused(now.mono, true);
         // A transaction or script that has begun may write, and a write has to delete an expired key first.
-        let cannot_write = self.lacks_lease(now.mono) || self.commits.is_refusing();
+        let cannot_write = self.replication.lacks_lease(now.mono) || self.commits.is_refusing();
         let only_reads = cannot_write && !self.propagation.in_exec && self.propagation.capture.is_none();
         let keep_expired = self.replication.is_replica() || is_frozen || only_reads;
         let string_bytes_max = match keep_expired {
@@ -349,7 +350,8 @@ impl Server {
     ) {
         let text = refusal.to_string();
         self.cx.metrics.stats.error(&text);
-        session.leaves |= text.starts_with("READONLY") && self.is_misdirected(session);
+        session.leaves |=
+            text.starts_with("READONLY") && self.replication.is_misdirected(&self.cx.config, session);
         let is_exec = argv[0].eq_ignore_ascii_case(b"exec");
         if session.multi.is_some() {
             if is_exec {
@@ -380,18 +382,18 @@ impl Server {
             && client.eq_ignore_ascii_case(b"client")
             && pause.eq_ignore_ascii_case(b"pause")
         {
-            if self.is_late_switchover_pause(session) {
+            if self.replication.is_late_switchover_pause(session) {
                 return self.cx.hub.end_pause(None);
             }
-            if !self.replication.supervision.supervisors.contains(&session.id) {
-                return self.pause_stream();
+            if !self.replication.supervision().supervisors.contains(&session.id) {
+                return self.replication.pause_stream(&self.cx);
             }
             // A sentinel pauses writes only for a planned switchover.
             let ms = crate::stdx::number::parse_i64(ms).and_then(|ms| u64::try_from(ms).ok());
             self.cx.hub.announce_failover(ms.unwrap_or(0).div_ceil(1000));
         } else if argv[0].eq_ignore_ascii_case(b"client") {
             self.keep_final_pause(now);
-            self.reconnect_if_link_killed(now);
+            self.replication.reconnect_if_link_killed(&mut self.cx, now);
         } else if argv[0].eq_ignore_ascii_case(b"reset") {
             self.transactions.forget(session.id);
             session.multi = None;

@@ -65,12 +65,12 @@ impl Server {
     /// Adds the per-replica counters of sent bytes to the stats. Call it before reading or resetting the
     /// stats.
     pub(crate) fn count_replica_bytes(&mut self) {
-        self.cx.metrics.stats.replication_output_bytes += self.replication.replicas.take_sent_bytes();
+        self.cx.metrics.stats.replication_output_bytes += self.replication.take_sent_bytes();
     }
 
     pub(super) fn overhead(&self) -> Overhead {
         Overhead {
-            backlog: self.replication.stream.backlog_used() as u64,
+            backlog: self.replication.stream().backlog_used() as u64,
             aof_buffer: self.persistence.aof().waiting_bytes(),
             cluster_links: self.cluster.bus().stats().buffered_bytes as u64,
             not_counted: self.not_counted_bytes(),
@@ -86,9 +86,9 @@ fn clients(server: &Server, _: Now, out: &mut InfoWriter) {
     let count = |class| server.cx.hub.others().filter(|session| session.class == class).count();
     // Clients blocked on keys, in WAIT, or in WAITAOF.
     let blocked =
-        server.blocking.len() + server.replication.waits.len() + server.persistence.aof().waits.count();
+        server.blocking.len() + server.replication.waits().len() + server.persistence.aof().waits.count();
     let held =
-        server.cx.hub.paused() + server.replication.write_hold.count() + server.cluster.holds().count();
+        server.cx.hub.paused() + server.replication.write_hold().count() + server.cluster.holds().count();
     out.section("Clients")
         .field("connected_clients", server.cx.hub.len() - count(Class::Replica))
         .field("cluster_connections", server.cluster.bus().stats().connections)
@@ -100,21 +100,8 @@ fn clients(server: &Server, _: Now, out: &mut InfoWriter) {
 }
 
 fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
-    server.replication.write_info(now, server.supervisor.fleet(now.mono), out);
-    if server.has_pending_replies(now.mono) {
-        out.field("vedette_replies_pending", 1);
-    }
-    if let Some(host) = &server.cx.config.replica_announce_ip {
-        out.field("vedette_announced_host", host);
-    }
-    if let Some(reason) = write_refusal(server, now) {
-        out.field(crate::model::server_fault::INFO_FIELD, reason);
-    }
-    let refused =
-        Vec::from_iter(server.replication.replicas.with_other_group_id(now.mono).map(ToString::to_string));
-    if !refused.is_empty() {
-        out.field("vedette_refused_replicas", refused.join(","));
-    }
+    let (fleet, is_pending) = (server.supervisor.fleet(now.mono), server.has_pending_replies(now.mono));
+    server.replication.info(&server.cx.config, now, fleet, is_pending, write_refusal(server, now), out);
     server.commits.info(&server.cx.config, &server.replication, out);
     if server.cx.config.cluster.enabled {
         out.field("vedette_cluster", server.cluster_report().encode());

@@ -19,13 +19,13 @@ impl Server {
     /// only grow them.
     pub(crate) fn not_counted_bytes(&self) -> u64 {
         let replication = &self.replication;
-        let waiting = replication.replicas.attached().map(|replica| replica.waiting_bytes()).max();
-        let stream = waiting.unwrap_or(0).max(replication.stream.transit_bytes());
+        let waiting = replication.replicas().attached().map(|replica| replica.waiting_bytes()).max();
+        let stream = waiting.unwrap_or(0).max(replication.stream().transit_bytes());
         // Snapshot buffers: serialized data, the part being compressed, and data not yet sent to replicas.
         let snapshots = self.cx.keyspace.snapshot_bytes()
             + self.verification.result_bytes()
             + self.persistence.snapshot().ahead_bytes()
-            + replication.image_transit.bytes();
+            + replication.snapshot_transit_bytes();
         self.persistence.aof().waiting_bytes()
             + (stream + snapshots + self.cluster.moves().buffer_bytes()) as u64
     }
@@ -88,7 +88,7 @@ impl Server {
     pub(super) fn evict_clients(&mut self, running: Option<(&mut Session, usize)>) {
         // Closing these connections would interrupt a failover, a slot move or cluster pub/sub.
         clients::evict(&mut self.cx, running, |id| {
-            self.replication.supervision.supervisors.contains(&id)
+            self.replication.supervision().supervisors.contains(&id)
                 || self.cluster.bus().is_link(id)
                 || self.cluster.moves().is_import_session(id)
         });
@@ -99,7 +99,7 @@ impl Server {
         // The data set must not change while clients are paused, so that replicas can catch up.
         let is_suspended = self.stream_is_held() || self.cx.hub.is_paused(now.mono, true);
         // A deletion that cannot be committed would make later reads and messages wait.
-        let cannot_write = self.lacks_lease(now.mono) || !self.commits.can_commit();
+        let cannot_write = self.replication.lacks_lease(now.mono) || !self.commits.can_commit();
         if !self.memory.begin_expiry_cycle() || self.replication.is_replica() || is_suspended || cannot_write
         {
             return;

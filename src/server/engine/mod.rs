@@ -94,7 +94,9 @@ impl Server {
             Input::Migrated { session, outcome } => self.migrated(now, session, outcome),
             Input::Log(event) => self.handle_aof_event(now, event),
             Input::Kept { ticket, result } => self.on_state_persisted(now, ticket, result),
-            Input::DivergentKept { report, result } => self.divergent_kept(report, result),
+            Input::DivergentKept { report, result } => {
+                self.replication.divergent_kept(&mut self.cx, report, result)
+            }
             Input::MapStored { cluster_id, layout } => self.cluster.on_map_stored(cluster_id, layout),
             Input::Link(event) => self.cluster.on_link_event(&mut self.cx, now, &event),
         }

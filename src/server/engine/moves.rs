@@ -25,7 +25,7 @@ impl Server {
             self.retry_waiting_clients(now);
         }
         if self.cluster.take_export_outcome(&mut self.cx, &self.replication) {
-            self.push_to_supervisors(MOVE_CHANGED);
+            self.replication.push_to_supervisors(&mut self.cx, MOVE_CHANGED);
         }
         if self.step_import(now) {
             self.retry_waiting_clients(now);
@@ -101,7 +101,7 @@ impl Server {
             "the end of a busy script"
         } else if self.cx.hub.is_paused(now.mono, true) || self.stream_is_held() {
             "the end of a write pause"
-        } else if self.lacks_lease(now.mono) {
+        } else if self.replication.lacks_lease(now.mono) {
             "its write lease"
         } else if self.replication.refuse_write(now).is_some() {
             "the replicas that min-replicas-to-write requires"
@@ -168,7 +168,7 @@ impl Server {
             let progress = self.save_progress();
             import.begin_save(&mut self.replication, now.mono, &progress);
         }
-        let offset = self.replication.stream.offset();
+        let offset = self.replication.stream().offset();
         self.replication.want_acknowledgements();
         self.flush_log(now);
         import.begin_barrier(&self.persistence, offset, self.persistence.hold(&self.cx));
@@ -180,7 +180,7 @@ impl Server {
         SaveProgress {
             result: self.persistence.requested_snapshot_result().filter(|_| !lacks_base),
             parts_written: self.persistence.snapshot().parts_written,
-            is_full_sync_running: self.replication.image.is_some(),
+            is_full_sync_running: self.replication.is_sending_snapshot(),
         }
     }
 

@@ -111,7 +111,7 @@ impl Server {
             return false;
         }
         self.persistence.save_when_idle(&mut self.cx, &self.replication, now)
-            || self.advance_full_sync_when_idle(now)
+            || self.replication.advance_full_sync_when_idle(&mut self.cx, now)
             || self.verification.take_idle_slice(now).map(|size| self.verify_slice(now, size)).is_some()
     }
 

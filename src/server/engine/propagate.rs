@@ -135,7 +135,7 @@ impl Server {
     /// commands run so far form a complete transaction.
     pub(crate) fn end_exec_for_replicas(&mut self) {
         if self.propagation.take_open_multi() {
-            self.replication.stream.control(&[b"EXEC"]);
+            self.replication.feed_control(&[b"EXEC"]);
         }
     }
 

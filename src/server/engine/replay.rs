@@ -6,7 +6,6 @@ use crate::resp::Writer;
 use crate::server::persistence::aof::replay::{Replay, ReplayFault, Resolved, resolve};
 use crate::server::persistence::integrity::ShutdownPosition;
 use crate::server::persistence::loading::Progress;
-use crate::server::replication::{ModifiedFiles, Role};
 use crate::stdx::time::{Duration, Now};
 use std::sync::Arc;
 
@@ -16,11 +15,7 @@ const TICK_INTERVAL: Duration = Duration::from_millis(100);
 impl Server {
     /// Enters the loading phase. Call it before accepting connections.
     pub fn loading_begins(&mut self, now: Now) -> Arc<Progress> {
-        // A configured replica must not report itself as a master while it loads.
-        if self.cx.config.replicaof.is_some() && self.replication.is_master() {
-            self.replication.role = Role::Awaiting;
-            self.cx.hub.role = "replica";
-        }
+        self.replication.begin_startup_load(&mut self.cx);
         self.persistence.begin_loading(now)
     }
 
@@ -63,8 +58,7 @@ impl Server {
         let result =
             replay.feed(piece, &mut checksum, |replay, at, argv| self.replay_command(replay, now, at, argv));
         *self.persistence.aof_mut().checksum_mut() = checksum;
-        self.replication.modified_files =
-            replay.is_modified(self.is_supervised()).then_some(ModifiedFiles::Loaded);
+        self.replication.set_files_modified(replay.is_modified(self.is_supervised()));
         result
     }
 

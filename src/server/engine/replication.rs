@@ -3,14 +3,12 @@
 use super::Server;
 use super::roles::stays_connected;
 use crate::commands::{CommandError, CommandResult};
-use crate::model::GroupId;
 use crate::resp::Writer;
 use crate::resp::spec::{CommandSpec, MAY_REPLICATE, RUNS_SCRIPT, WRITE};
 use crate::server::ServerRow;
 use crate::server::replication::commands::{
     PSYNC, REPLCONF, REPLICAOF, ROLE, ReplicaOf, Resync, SLAVEOF, SYNC, WAIT,
 };
-use crate::server::replication::divergent::Diverged;
 use crate::server::replication::failover::{FAILOVER, FailoverStep};
 use crate::session::Session;
 use crate::stdx::number::parse_i64;
@@ -71,13 +69,14 @@ impl Server {
     pub(crate) fn stream_is_held(&self) -> bool {
         self.persistence.snapshot().is_ending()
             || self.shutdown.is_waiting()
-            || self.replication.failover.is_running()
+            || self.replication.is_failing_over()
     }
 
     /// For a master without a lease: queues the session if its request may write. Returns whether it has to wait.
     #[cold]
     pub(crate) fn hold_write(&mut self, session: &Session, spec: &CommandSpec, argv: &[&[u8]]) -> bool {
-        let holds = !self.replication.write_hold.has_timed_out() && self.may_write_data(session, spec, argv);
+        let holds =
+            !self.replication.write_hold().has_timed_out() && self.may_write_data(session, spec, argv);
         if holds {
             self.replication.hold_request(session, spec, true);
         }
@@ -128,86 +127,6 @@ impl Server {
             stays_connected(&self.shutdown, &self.cluster),
         )
     }
-
-    pub(crate) fn describe_master_link(&mut self) {
-        self.replication.describe_master_link(&mut self.cx);
-    }
-
-    pub(crate) fn reconnect_if_link_killed(&mut self, now: Now) {
-        self.replication.reconnect_if_link_killed(&mut self.cx, now);
-    }
-
-    pub(crate) fn reconnect_to_master(&mut self, now: Now, reason: &str) {
-        self.replication.reconnect_to_master(&mut self.cx, now, reason);
-    }
-
-    pub(crate) fn pause_stream(&mut self) {
-        self.replication.pause_stream(&self.cx);
-    }
-
-    pub(crate) fn has_deferred_master(&self) -> bool {
-        self.replication.has_deferred_master()
-    }
-
-    pub(crate) fn divergent_kept(&mut self, report: Diverged, result: Result<(), String>) {
-        self.replication.divergent_kept(&mut self.cx, report, result);
-    }
-
-    pub(crate) fn advance_full_sync_when_idle(&mut self, now: Now) -> bool {
-        self.replication.advance_full_sync_when_idle(&mut self.cx, now)
-    }
-
-    pub(crate) fn abort_full_sync(&mut self) {
-        self.replication.abort_full_sync(&mut self.cx);
-    }
-
-    pub(crate) fn is_isolated(&self, now: Instant) -> bool {
-        self.replication.is_isolated(now)
-    }
-
-    pub(crate) fn announce_presence(&mut self) {
-        self.replication.announce_presence(&mut self.cx);
-    }
-
-    pub(crate) fn disconnect_replica_readers(&mut self, now: Now) {
-        self.replication.disconnect_replica_readers(&mut self.cx, now);
-    }
-
-    pub(crate) fn is_misdirected(&self, session: &Session) -> bool {
-        self.replication.is_misdirected(&self.cx.config, session)
-    }
-
-    pub(crate) fn lacks_lease(&self, now: Instant) -> bool {
-        self.replication.lacks_lease(now)
-    }
-
-    pub(crate) fn resume_held_writes(&mut self, then_close: bool) {
-        self.replication.resume_held_writes(&mut self.cx, then_close);
-    }
-
-    pub(crate) fn check_identity(&self, group: &str, group_id: Option<&GroupId>) -> CommandResult {
-        self.supervisor.check_identity(&self.replication, group, group_id)
-    }
-
-    pub(crate) fn retry_state_write(&mut self, now: Now) {
-        self.supervisor.retry_state_write(&mut self.cx, &mut self.replication, now);
-    }
-
-    pub(crate) fn announce_stopping(&mut self) {
-        self.replication.announce_stopping(&mut self.cx);
-    }
-
-    pub(crate) fn push_to_supervisors(&mut self, message: &'static [u8]) {
-        self.replication.push_to_supervisors(&mut self.cx, message);
-    }
-
-    pub(crate) fn is_late_switchover_pause(&self, session: &Session) -> bool {
-        self.replication.is_late_switchover_pause(session)
-    }
-
-    pub(crate) fn may_have_unsent_replies(&self, now: Instant) -> bool {
-        self.replication.may_have_unsent_replies(now)
-    }
 }
 
 fn replconf(
@@ -230,7 +149,7 @@ fn replconf(
         server.update_commits(now);
         server.replication.end_waits(&mut server.cx, now);
         server.end_log_waits(now);
-        server.blocking.stirred |= server.replication.failover.is_running();
+        server.blocking.stirred |= server.replication.is_failing_over();
     }
     Ok(())
 }

@@ -17,9 +17,7 @@ impl Server {
             self.memory.expiry_wakeup(),
             self.blocking.next_deadline(),
             self.cx.hub.pause.as_ref().map(|pause| pause.until),
-            self.replication.next_wakeup(),
-            self.replication.write_hold.next_wakeup(),
-            self.replication.failover.next_wakeup(now.mono),
+            self.replication.next_wakeup(now.mono),
             self.persistence.snapshot().next_wakeup(now.mono),
             self.verification.next_wakeup(now.mono),
             self.persistence.aof().waits.next_deadline(),
@@ -53,7 +51,7 @@ impl Server {
         self.cx.hub.end_pause(Some(now.mono));
         self.blocking.expire(&mut self.cx, now);
         self.tick_replication(now);
-        self.retry_state_write(now);
+        self.supervisor.retry_state_write(&mut self.cx, &mut self.replication, now);
         self.tick_commits(now);
         self.tick_write_hold(now.mono);
         self.persistence.tick_snapshot(&mut self.cx, &self.replication, now);
@@ -101,14 +99,14 @@ impl Server {
         self.expire_actively(now);
         self.cx.keyspace.expire_some_records(now.wall.as_millis());
         self.signal_claimable_entries(now);
-        self.disconnect_replica_readers(now);
+        self.replication.disconnect_replica_readers(&mut self.cx, now);
         let timeout = Duration::from_secs(self.cx.config.timeout_s);
         if !timeout.is_zero() {
             self.cx.hub.close_where(|session| {
                 let is_exempt = session.blocked
                     || session.monitors
                     || self.cx.hub.waits_for_end_of_pause(session.id)
-                    || self.replication.write_hold.contains(session.id)
+                    || self.replication.write_hold().contains(session.id)
                     || self.cluster.holds().contains(session.id)
                     || self.cluster.bus().is_link(session.id);
                 session.class == crate::session::Class::Normal

@@ -146,7 +146,7 @@ impl Server {
     pub(crate) fn is_supervision_command(&self, session: &Session, name: &str, argv: &[&[u8]]) -> bool {
         match name {
             "vedette" => argv.get(1).is_some_and(|arg| !arg.eq_ignore_ascii_case(b"follow")),
-            "info" | "role" => self.replication.supervision.supervisors.contains(&session.id),
+            "info" | "role" => self.replication.supervision().supervisors.contains(&session.id),
             _ => false,
         }
     }
@@ -343,9 +343,9 @@ impl Server {
             self.scripting.suspend_again(run);
             return true;
         };
-        self.replication.outlives_reign = !run.obeys && self.replication.is_awaiting_role();
+        self.replication.set_script_finishing(!run.obeys);
         let is_suspended = self.finish_suspended_script(now, *run, outcome);
-        self.replication.outlives_reign = false;
+        self.replication.set_script_finishing(false);
         is_suspended
     }
 

@@ -70,7 +70,7 @@ impl Server {
         if is_first {
             self.replication.announce_stopping(&mut self.cx);
         }
-        self.replication.is_stopping = true;
+        self.replication.set_stopping(true);
         self.take_shutdown_step(now, &step);
         true
     }
@@ -81,10 +81,10 @@ impl Server {
     }
 
     fn has_replicas_behind(&self) -> bool {
-        let offset = self.replication.stream.offset();
+        let offset = self.replication.stream().offset();
         self.replication.is_master()
             && !self.is_supervised()
-            && self.replication.replicas.online().any(|replica| replica.acked < offset)
+            && self.replication.replicas().online().any(|replica| replica.acked < offset)
     }
 
     /// Advances a pending shutdown. Call it several times per second.
@@ -169,7 +169,7 @@ impl Server {
     }
 
     fn cancel_shutdown(&mut self) {
-        self.replication.is_stopping = false;
+        self.replication.set_stopping(false);
         self.shutdown.cancel(&mut self.cx);
     }
 }

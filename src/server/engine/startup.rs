@@ -4,9 +4,8 @@ use crate::config::server::ServerConfig;
 use crate::model::ReplId;
 use crate::rdb::Position;
 use crate::server::context::Context;
-use crate::server::persistence::integrity::verified_position;
 use crate::server::pipeline::permissions;
-use crate::server::replication::{self, Role};
+use crate::server::replication;
 use crate::server::supervised::Record;
 use crate::server::{Gate, Level, Server, admin, durability};
 use crate::stdx::Rng;
@@ -125,40 +124,27 @@ impl Server {
 
     /// Whether expired keys are skipped when the data file is loaded. Only a master expires keys.
     pub fn drops_expired_at_load(&self) -> bool {
-        matches!(self.replication.role, Role::Master) && self.cx.config.replicaof.is_none()
+        self.replication.is_master() && self.cx.config.replicaof.is_none()
     }
 
     /// Assumes the configured role after loading, unless the sentinels assign roles. `position` is the
     /// replication ID and offset from the data file, if any.
     pub fn take_up_role(&mut self, now: Now, position: Option<Position>) {
         let following = self.cx.config.replicaof.clone().filter(|_| !self.is_supervised());
-        let master = matches!(self.replication.role, Role::Master) && following.is_none();
-        let position = verified_position(&mut self.cx, &mut self.replication, position);
-        // A stream whose selected database no longer exists cannot be resumed.
-        let position = position.filter(|position| position.stream_db < self.cx.keyspace.databases());
+        let master = self.replication.is_master() && following.is_none();
         // With a library missing, the data does not match the replication offset.
-        let position = position.filter(|_| !self.functions.is_incomplete());
-        // Without a replication ID and offset, a server that awaits its role cannot claim to be in sync.
-        self.replication.synced = master || position.is_some();
-        let position = position.and_then(|position| {
-            let replid = ReplId::parse(&position.replid)?;
-            Some((replid, position))
-        });
-        if let Some((replid, position)) = position {
-            self.replication.stream.adopt(replid, position.offset);
-            self.replication.restored_db = position.stream_db;
-            if master {
-                // Use a new replication ID: old replicas may have received different writes after the last
-                // save.
-                let fresh = ReplId::random(&mut self.cx.rng);
-                self.persistence.begin_history(&self.cx, &mut self.replication, fresh);
-            }
+        let is_complete = !self.functions.is_incomplete();
+        if self.replication.restore_position(&mut self.cx, position, is_complete, master) && master {
+            // Use a new replication ID: old replicas may have received different writes after the last
+            // save.
+            let fresh = ReplId::random(&mut self.cx.rng);
+            self.persistence.begin_history(&self.cx, &mut self.replication, fresh);
         }
         if let Some(address) = following {
-            self.replication.follows_configured_master = true;
+            self.replication.follow_configured_master();
             self.become_replica(now, address, false);
         } else if self.is_supervised() {
-            self.announce_presence();
+            self.replication.announce_presence(&mut self.cx);
         }
         self.end_of_turn(now);
     }

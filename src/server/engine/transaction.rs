@@ -64,7 +64,7 @@ impl Server {
         loop {
             let may_write =
                 |command| self.cx.table.entry(command).spec.has(WRITE | MAY_REPLICATE | RUNS_SCRIPT);
-            if self.has_deferred_master() && !rest.commands().rev().any(may_write) {
+            if self.replication.has_deferred_master() && !rest.commands().rev().any(may_write) {
                 self.follow_deferred_master(now);
             }
             let Some((command, argv)) = rest.pop() else { break };

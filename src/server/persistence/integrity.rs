@@ -5,12 +5,10 @@
 //! in themselves, and only the [`ShutdownPosition`] reveals them.
 
 use super::Persistence;
-use crate::model::safeguard::Safeguard;
 use crate::model::{Epoch, Offset, ReplId};
 use crate::rdb::Position;
-use crate::server::Level;
 use crate::server::context::Context;
-use crate::server::replication::{ModifiedFiles, Replicator};
+use crate::server::replication::Replicator;
 use crate::server::supervised::AssignedRole;
 
 const HEAD: &str = "vedette-position 1\n";
@@ -39,16 +37,16 @@ impl ShutdownPosition {
         replication: &mut Replicator,
         loaded: Option<&Position>,
     ) -> bool {
-        let supervision = &replication.supervision;
+        let supervision = replication.supervision();
         let applies = self.epoch == supervision.epoch && self.is_aof == cx.config.aof.enabled;
         let differs = match loaded {
             Some(loaded) => loaded.replid != self.replid.as_str() || loaded.offset < self.offset,
             None => cx.keyspace.total_len() > 0,
         };
         if applies && differs {
-            replication.modified_files = Some(ModifiedFiles::Loaded);
+            replication.set_files_modified(true);
         }
-        applies && differs && supervision.told_before == Some(AssignedRole::Master)
+        applies && differs && replication.supervision().told_before == Some(AssignedRole::Master)
     }
 
     pub fn decode(text: &str) -> Option<Self> {
@@ -76,47 +74,23 @@ impl Persistence {
         let is_aof = cx.config.aof.enabled;
         let (replid, offset) = if replication.holds_modified_data() {
             // No file reaches this offset, so the decision is still open after the restart.
-            (replication.stream.replid().clone(), Offset::MAX)
+            (replication.stream().replid().clone(), Offset::MAX)
         } else if is_aof {
             self.aof.final_position(cx.gate.durable())?
         } else {
             let saved = self.snapshot.position.as_ref().filter(|_| !self.snapshot.is_running())?;
             (ReplId::parse(&saved.replid)?, saved.offset)
         };
-        Some(ShutdownPosition { epoch: replication.supervision.epoch, is_aof, replid, offset })
+        Some(ShutdownPosition { epoch: replication.supervision().epoch, is_aof, replid, offset })
     }
 
     /// Starts the replication history of a new master.
     pub(crate) fn begin_history(&mut self, cx: &Context, replication: &mut Replicator, replid: ReplId) {
-        if !replication.holds_modified_data() {
-            return replication.stream.fork(replid);
+        if !replication.begin_history(replid) {
+            return;
         }
-        // With a previous ID, the sentinels would count the other copies as a prefix of this one.
-        let offset = replication.stream.offset();
-        replication.stream.adopt(replid, offset);
-        replication.modified_files = Some(ModifiedFiles::Accepted);
         // The files must name the new history before the next restart, even without a write.
         self.aof.is_position_due = true;
         self.snapshot.scheduled |= !cx.config.aof.enabled && !cx.config.save.is_empty();
     }
-}
-
-/// The position that the loaded data may claim.
-pub(crate) fn verified_position(
-    cx: &mut Context,
-    replication: &mut Replicator,
-    loaded: Option<Position>,
-) -> Option<Position> {
-    replication.modified_files.take_if(|_| !Safeguard::VerifiedPosition.is_enabled());
-    if !replication.holds_modified_data() {
-        return loaded;
-    }
-    cx.log(
-            Level::Warning,
-            "the data files changed while the server was stopped; it takes a new replication ID, because its data \
-             may differ from that of other servers",
-        );
-    // Offset 0 means that a server holds nothing, and then its files would not be kept at a full sync.
-    let offset = loaded.map_or(0, |position| position.offset).max(1);
-    Some(Position { replid: ReplId::random(&mut cx.rng).to_string(), offset, stream_db: 0 })
 }

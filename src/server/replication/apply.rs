@@ -89,19 +89,19 @@ impl Replicator {
         is_script_busy: bool,
     ) -> Result<Option<(Box<Upstream>, Progress)>, LinkFault> {
         let is_paused = self.is_stream_paused(cx, now);
-        let upstream = self.current(generation)?;
+        let upstream = self.state.current(generation)?;
         if is_paused {
             return Ok(None);
         }
         upstream.last_io = Some(now.mono);
-        self.master_heard_at = Some(now.mono);
+        self.state.master_heard_at = Some(now.mono);
         if is_script_busy {
             return Ok(None);
         }
-        let Role::Replica(upstream) = std::mem::replace(&mut self.role, Role::Awaiting) else {
+        let Role::Replica(upstream) = std::mem::replace(&mut self.state.role, Role::Awaiting) else {
             return Err(LinkFault::Stale);
         };
-        Ok(Some((upstream, Progress { durability: self.master_durability, ..Progress::default() })))
+        Ok(Some((upstream, Progress { durability: self.replica.master_durability, ..Progress::default() })))
     }
 
     /// Takes the link back, and appends the applied commands to this server's stream.
@@ -118,19 +118,19 @@ impl Replicator {
         if progress.done != batch.len() {
             upstream.parser = Parser::default();
         }
-        self.role = Role::Replica(upstream);
-        self.master_durability = progress.durability;
+        self.state.role = Role::Replica(upstream);
+        self.replica.master_durability = progress.durability;
         let consumed = batch.bytes_of(progress.done);
         cx.metrics.stats.replication_input_bytes += consumed as u64;
-        self.stream.repeat(&buffer[..consumed]);
+        self.state.stream.repeat(&buffer[..consumed]);
         if wrote {
-            self.stream.has_written();
+            self.state.stream.has_written();
         }
         // A synchronous master waits for every write, and a GETACK after each would double the stream.
         let is_awaited = progress.acknowledge || (consumed > 0 && !progress.durability.is_async());
         Applied {
             consumed,
-            acknowledge: is_awaited.then(|| self.stream.offset()),
+            acknowledge: is_awaited.then(|| self.state.stream.offset()),
             awaits_exec: progress.awaits_exec,
             acknowledges_fsyncs: progress.durability == Durability::SyncDisk,
         }

@@ -35,9 +35,9 @@ impl Replicator {
     /// Replaces a replica's link to its master. The new link resumes the stream.
     pub(crate) fn reconnect_to_master(&mut self, cx: &mut Context, now: Now, reason: &str) {
         cx.hub.master_link = None;
-        if matches!(self.role, Role::Replica(_)) {
-            self.generation += 1;
-            let generation = self.generation;
+        if matches!(self.state.role, Role::Replica(_)) {
+            self.state.generation += 1;
+            let generation = self.state.generation;
             if self.link_down(cx, now, generation, reason).is_ok() {
                 cx.actions.push(Action::Follow { generation });
             }
@@ -48,12 +48,12 @@ impl Replicator {
     /// count, because it ends only after the server has followed the new master.
     pub(crate) fn pause_stream(&mut self, cx: &Context) {
         if let Some(pause) = cx.hub.pause.as_ref().filter(|_| self.upstream().is_some()) {
-            self.stream_paused_until = pause.until;
+            self.replica.stream_paused_until = pause.until;
         }
     }
 
     /// Whether the link must stop reading, because the data set must not change during a pause.
     pub(crate) fn is_stream_paused(&self, cx: &Context, now: Now) -> bool {
-        now.mono < self.stream_paused_until && cx.hub.is_paused(now.mono, true)
+        now.mono < self.replica.stream_paused_until && cx.hub.is_paused(now.mono, true)
     }
 }

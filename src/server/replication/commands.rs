@@ -67,8 +67,8 @@ impl Replicator {
         };
         let theirs = GroupIdentity::parse(&text(argv[2]), option(b"vedette-group-id").as_deref())
             .ok_or("ERR REPLCONF vedette-group takes a group name, and vedette-group-id 32 hex digits")?;
-        let own = self.supervision.identity();
-        let replica = self.replicas.entry(session.id, &session.outbox, peer_address(session), now.mono);
+        let own = self.state.supervision.identity();
+        let replica = self.state.replicas.entry(session.id, &session.outbox, peer_address(session), now.mono);
         let has_same_name = own.as_ref().is_some_and(|own| own.name == theirs.name);
         // Remembered even if it conflicts, so that a PSYNC on this connection is refused too.
         replica.group = Some(theirs);
@@ -76,7 +76,7 @@ impl Replicator {
         if let Err(refusal) = replica.check_group(own.as_ref()) {
             let address = replica.address.clone();
             if has_same_name && address.port != 0 {
-                self.replicas.note_other_group_id(address, now.mono);
+                self.state.replicas.note_other_group_id(address, now.mono);
             }
             return Err(refusal);
         }
@@ -102,30 +102,37 @@ impl Replicator {
         if argv.get(1).is_some_and(|option| option.eq_ignore_ascii_case(b"vedette-group")) {
             return self.exchange_groups(cx, session, now, argv, out).map(|()| false);
         }
-        let own_epoch = self.supervision.epoch;
+        let own_epoch = self.state.supervision.epoch;
         for pair in argv[1..].chunks_exact(2) {
             let (option, value) = (pair[0].to_ascii_lowercase(), pair[1]);
             match option.as_slice() {
                 b"ack" => {
                     let offset = parse_i64(value).and_then(|offset| u64::try_from(offset).ok()).unwrap_or(0);
-                    let limit = self.settings.limit;
-                    self.replicas.acknowledge(session.id, now.mono, offset, &self.freshness, &limit);
+                    let limit = self.state.settings.limit;
+                    self.state.replicas.acknowledge(
+                        session.id,
+                        now.mono,
+                        offset,
+                        &self.state.freshness,
+                        &limit,
+                    );
                     if let [fack, synced] = argv.get(3..5).unwrap_or_default()
                         && fack.eq_ignore_ascii_case(b"fack")
                         && let Some(synced) = parse_i64(synced).and_then(|synced| u64::try_from(synced).ok())
                     {
-                        self.replicas.synced(session.id, synced);
+                        self.state.replicas.synced(session.id, synced);
                     }
-                    self.refresh_gate();
+                    self.state.refresh_gate();
                     if cx.gate.is_vouched(now.mono) {
-                        self.replicas.confirm_under_lease(session.id);
+                        self.state.replicas.confirm_under_lease(session.id);
                     }
                     return Ok(true);
                 }
                 b"getack" => return Ok(false),
                 _ => {}
             }
-            let replica = self.replicas.entry(session.id, &session.outbox, peer_address(session), now.mono);
+            let replica =
+                self.state.replicas.entry(session.id, &session.outbox, peer_address(session), now.mono);
             match option.as_slice() {
                 b"listening-port" => {
                     let port = parse_i64(value).and_then(|port| u16::try_from(port).ok());
@@ -159,7 +166,7 @@ impl Replicator {
                     // Older versions send no `vedette-group`, and name their group only here.
                     let id = replica.group.take().and_then(|group| group.id);
                     replica.group = Some(GroupIdentity { name: text(value), id });
-                    replica.check_group(self.supervision.identity().as_ref())?;
+                    replica.check_group(self.state.supervision.identity().as_ref())?;
                     if replica.is_self {
                         return Err("ERR this address leads to the waiting server itself".into());
                     }
@@ -199,7 +206,7 @@ impl Replicator {
         argv: &[&[u8]],
         out: &mut Writer<'_>,
     ) -> Result<ReplicaOf, CommandError> {
-        let supervision = &self.supervision;
+        let supervision = &self.state.supervision;
         if supervision.is_supervised() {
             return Err(CommandError::Text(format!(
                 "ERR this server is supervised (group '{}', epoch {}): change its role through its sentinels, \
@@ -209,11 +216,11 @@ impl Replicator {
                 supervision.release_hint()
             )));
         }
-        if self.failover.is_running() {
+        if self.state.failover.is_running() {
             return Err("ERR REPLICAOF not allowed while failing over.".into());
         }
         if argv[1].eq_ignore_ascii_case(b"no") && argv[2].eq_ignore_ascii_case(b"one") {
-            self.deferred_master = None;
+            self.replica.deferred_master = None;
             if self.is_replica() {
                 cx.actions.push(Action::ForgetReleasedRole);
             }
@@ -227,21 +234,21 @@ impl Replicator {
             out.simple("OK Already connected to specified master");
             return Ok(ReplicaOf::Unchanged);
         }
-        self.deferred_master = Some(master);
+        self.replica.deferred_master = Some(master);
         out.ok();
         Ok(ReplicaOf::NewMaster)
     }
 
     pub(crate) fn has_deferred_master(&self) -> bool {
-        self.deferred_master.is_some()
+        self.replica.deferred_master.is_some()
     }
 
     /// The master of a REPLICAOF that takes effect now.
     pub(crate) fn take_deferred_master(&mut self, cx: &mut Context) -> Option<Address> {
         // Sentinels may have taken over while a script of the transaction was suspended.
-        let master = self.deferred_master.take().filter(|_| !self.is_supervised())?;
+        let master = self.replica.deferred_master.take().filter(|_| !self.is_supervised())?;
         cx.actions.push(Action::ForgetReleasedRole);
-        self.follows_configured_master = false;
+        self.replica.follows_configured_master = false;
         Some(master)
     }
 
@@ -263,27 +270,27 @@ impl Replicator {
         let timeout = u64::try_from(timeout).map_err(|_| "ERR timeout is negative")?;
         let needed = usize::try_from(needed).unwrap_or(0);
         // Waits for the writes of all clients, which include this session's.
-        let offset = self.stream.offset();
+        let offset = self.state.stream.offset();
         let have = self.count_acknowledged(offset);
         if have >= needed || session.multi.is_some() || in_exec {
             out.integer(have as i64);
             return Ok(());
         }
         let deadline = (timeout > 0).then(|| now.mono + Duration::from_millis(timeout));
-        self.waits.add(session.id, offset, needed, deadline);
-        self.getack_wanted = true;
+        self.state.waits.add(session.id, offset, needed, deadline);
+        self.state.getack_wanted = true;
         cx.block(session);
         Ok(())
     }
 
     /// Replies to clients whose WAIT is satisfied or has timed out.
     pub(crate) fn end_waits(&mut self, cx: &mut Context, now: Now) {
-        if self.waits.is_empty() {
+        if self.state.waits.is_empty() {
             return;
         }
-        let mut waits = std::mem::take(&mut self.waits);
+        let mut waits = std::mem::take(&mut self.state.waits);
         let done = waits.take_done(now.mono, |offset| self.count_acknowledged(offset));
-        self.waits = waits;
+        self.state.waits = waits;
         for (session, count) in done {
             cx.unblock(session, Bytes::from(format!(":{count}\r\n")), None);
         }
@@ -293,8 +300,8 @@ impl Replicator {
     /// latest writes. A replica of the same epoch, sent by the sentinels, may fetch what it lacks by partial
     /// resync; other requests are refused.
     pub(crate) fn is_fenced_with_data(&self) -> bool {
-        let fenced = self.supervision.told == Some(AssignedRole::Still);
-        fenced && self.synced && self.stream.is_active()
+        let fenced = self.state.supervision.told == Some(AssignedRole::Still);
+        fenced && self.state.synced && self.state.stream.is_active()
     }
 
     /// `wanted` is the replication ID and the first missing byte, counted from 1. It is `None` for SYNC.
@@ -305,25 +312,25 @@ impl Replicator {
         now: Now,
         wanted: Option<(&str, u64)>,
     ) -> Result<Resync, CommandError> {
-        let own_group = self.supervision.identity();
-        if let Some(replica) = self.replicas.get_mut(session.id) {
+        let own_group = self.state.supervision.identity();
+        if let Some(replica) = self.state.replicas.get_mut(session.id) {
             replica.check_group(own_group.as_ref())?;
         }
         let is_fenced = self.is_fenced_with_data();
-        let is_supplying = self.supervision.is_supplying();
-        match &self.role {
+        let is_supplying = self.state.supervision.is_supplying();
+        match &self.state.role {
             Role::Master => {}
             Role::Replica(upstream) if upstream.is_up() => {}
             _ if is_fenced => {}
             _ => return Err(NO_MASTER_LINK.into()),
         }
         let peer = peer_address(session);
-        let own_epoch = self.supervision.epoch;
+        let own_epoch = self.state.supervision.epoch;
         self.flush(now);
         let fresh_id = ReplId::random(&mut cx.rng);
-        self.stream.activate(|| fresh_id);
-        let Settings { limit, .. } = self.settings;
-        let replica = self.replicas.entry(session.id, &session.outbox, peer, now.mono);
+        self.state.stream.activate(|| fresh_id);
+        let Settings { limit, .. } = self.state.settings;
+        let replica = self.state.replicas.entry(session.id, &session.outbox, peer, now.mono);
         if replica.is_attached() {
             // Redis ignores a second PSYNC on one connection as well.
             return Ok(Resync::Ignored);
@@ -331,11 +338,11 @@ impl Replicator {
         if replica.epoch.is_some_and(|epoch| epoch > own_epoch) && own_epoch > 0 {
             return Err(CommandError::Text(format!("STALEEPOCH {own_epoch}")));
         }
-        let resume = wanted.map_or(Resume::Full, |(replid, wanted)| self.stream.resume(replid, wanted));
+        let resume = wanted.map_or(Resume::Full, |(replid, wanted)| self.state.stream.resume(replid, wanted));
         // The sentinels sent this replica to a master, but this server has since been demoted and may be
         // behind it. A full sync could erase writes that only the replica and the new master have. The
         // replica will soon be given the new master.
-        let demoted = own_epoch > 0 && !matches!(self.role, Role::Master);
+        let demoted = own_epoch > 0 && !matches!(self.state.role, Role::Master);
         let is_assigned = replica.epoch.is_some_and(|epoch| epoch > 0);
         let is_supplied = is_supplying && replica.epoch.is_none_or(|epoch| epoch == own_epoch);
         if !is_supplied && demoted && is_assigned && resume == Resume::Full {
@@ -357,7 +364,7 @@ impl Replicator {
             }
             self.check_full_sync(cx, session.id, &address, now)?;
         }
-        let Some(replica) = self.replicas.get_mut(session.id) else { return Ok(Resync::Ignored) };
+        let Some(replica) = self.state.replicas.get_mut(session.id) else { return Ok(Resync::Ignored) };
         session.class = Class::Replica;
         replica.heard_at = now.mono;
         replica.is_of_old = wanted.is_none();
@@ -368,7 +375,7 @@ impl Replicator {
         match resume {
             Resume::Continue(missed) => {
                 let mut bytes = match replica.takes_new_id {
-                    true => format!("+CONTINUE {}\r\n", self.stream.replid()).into_bytes(),
+                    true => format!("+CONTINUE {}\r\n", self.state.stream.replid()).into_bytes(),
                     false => b"+CONTINUE\r\n".to_vec(),
                 };
                 let count = missed.len();

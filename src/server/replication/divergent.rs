@@ -71,7 +71,7 @@ fn file_name(fork: &Fork, to: Offset, extension: &str) -> String {
 impl Replicator {
     /// Saves the writes after `fork` to a file. Called before a new master is followed.
     pub(crate) fn keep_divergent(&mut self, cx: &mut Context, fork: &Fork, has_aof: bool) {
-        let stream = &self.stream;
+        let stream = &self.state.stream;
         let to = stream.offset();
         if *stream.replid() != fork.history || to <= fork.offset {
             return;
@@ -88,7 +88,7 @@ impl Replicator {
         let content = match tail.as_deref().and_then(writes) {
             Some((_, 0)) => {
                 report.bytes = 0;
-                self.diverged = Some(report);
+                self.state.diverged = Some(report);
                 return;
             }
             Some((kept, count)) => {
@@ -116,7 +116,7 @@ impl Replicator {
                         report.bytes
                     ),
                 );
-                self.diverged = Some(report);
+                self.state.diverged = Some(report);
                 return;
             }
         };
@@ -132,11 +132,14 @@ impl Replicator {
         offset: Offset,
         has_aof: bool,
     ) {
-        let (history, to) = (self.stream.replid(), self.stream.offset());
+        let (history, to) = (self.state.stream.replid(), self.state.stream.offset());
         let is_behind = history == replid && to <= offset;
-        let is_compared =
-            self.diverged.as_ref().is_some_and(|kept| kept.fork.history == *history && !kept.file.is_empty());
-        let is_at_risk = self.follows_configured_master && cx.config.require_supervision;
+        let is_compared = self
+            .state
+            .diverged
+            .as_ref()
+            .is_some_and(|kept| kept.fork.history == *history && !kept.file.is_empty());
+        let is_at_risk = self.replica.follows_configured_master && cx.config.require_supervision;
         if !is_at_risk || is_behind || is_compared || cx.keyspace.is_empty() {
             return;
         }
@@ -173,7 +176,7 @@ impl Replicator {
                 report.file.clear();
             }
         }
-        self.diverged = Some(report);
+        self.state.diverged = Some(report);
     }
 }
 

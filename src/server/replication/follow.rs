@@ -25,7 +25,7 @@ const STREAM_SILENCE_MIN: Duration = Duration::from_secs(1);
 impl Replicator {
     /// Time without data after which the link to the master is considered down.
     pub(crate) fn link_silence_max(&self) -> Duration {
-        self.settings.timeout
+        self.state.settings.timeout
     }
 
     /// The link timeout while streaming. A supervised bundled master sends something every 100 ms, so
@@ -33,15 +33,16 @@ impl Replicator {
     /// `repl-ping-replica-period`.
     pub(crate) fn link_stream_silence_max(&self) -> Duration {
         let Some(upstream) = self.upstream().filter(|_| self.is_supervised()) else {
-            return self.settings.timeout;
+            return self.state.settings.timeout;
         };
-        let minimum = if upstream.stock { self.settings.ping_period * 3 / 2 } else { STREAM_SILENCE_MIN };
-        self.supervision.down_after.max(minimum).min(self.settings.timeout)
+        let minimum =
+            if upstream.stock { self.state.settings.ping_period * 3 / 2 } else { STREAM_SILENCE_MIN };
+        self.state.supervision.down_after.max(minimum).min(self.state.settings.timeout)
     }
 
     /// `None` for a server that has never been supervised.
     pub(crate) fn link_membership(&self, cx: &Context) -> Option<Membership> {
-        let group = self.supervision.identity()?;
+        let group = self.state.supervision.identity()?;
         Some(Membership { group, run_id: cx.run_id.clone() })
     }
 
@@ -51,11 +52,11 @@ impl Replicator {
         let (user, password) = (config.masteruser.clone(), config.masterauth.clone());
         let announce_ip = config.replica_announce_ip.clone();
         let source = config.stock.source_address;
-        let stream = &self.stream;
-        let may_resume = self.synced && !self.recovery.needs_full_sync();
+        let stream = &self.state.stream;
+        let may_resume = self.state.synced && !self.replica.recovery.needs_full_sync();
         let position = (stream.is_active() && may_resume).then(|| (stream.replid().clone(), stream.offset()));
-        let epoch = self.supervision.epoch;
-        let hands_over = self.failover.is_handing();
+        let epoch = self.state.supervision.epoch;
+        let hands_over = self.state.failover.is_handing();
         let common = HandshakeParams {
             master: Address::new("", 0),
             source,
@@ -70,13 +71,13 @@ impl Replicator {
             hands_over,
             position,
         };
-        if self.is_presence_link(generation) {
-            let presence_in = Some(self.supervision.group.clone());
-            let master = self.presence.as_ref()?.at()?.clone();
+        if self.state.is_presence_link(generation) {
+            let presence_in = Some(self.state.supervision.group.clone());
+            let master = self.state.presence.as_ref()?.at()?.clone();
             return Some(HandshakeParams { master, presence_in, ..common });
         }
-        let group = self.supervision.group.clone();
-        let upstream = self.current(generation).ok()?;
+        let group = self.state.supervision.group.clone();
+        let upstream = self.state.current(generation).ok()?;
         upstream.phase = LinkPhase::Connecting;
         upstream.parser = Parser::default();
         // The master was demoted, and the sentinels that know this may not know about this replica. Ask the
@@ -95,10 +96,10 @@ impl Replicator {
         generation: u64,
         phase: LinkPhase,
     ) -> Result<(), LinkFault> {
-        if self.is_presence_link(generation) {
+        if self.state.is_presence_link(generation) {
             return Ok(());
         }
-        let upstream = self.current(generation)?;
+        let upstream = self.state.current(generation)?;
         // Count the snapshot bytes received since the last progress report.
         if let LinkPhase::Sync { received, .. } = phase {
             let before = match upstream.phase {
@@ -110,7 +111,7 @@ impl Replicator {
         upstream.phase = phase;
         upstream.last_io = Some(now.mono);
         if matches!(phase, LinkPhase::Sync { .. }) {
-            self.master_heard_at = Some(now.mono);
+            self.state.master_heard_at = Some(now.mono);
         }
         Ok(())
     }
@@ -123,14 +124,14 @@ impl Replicator {
         generation: u64,
         why: &str,
     ) -> Result<(), LinkFault> {
-        if self.is_presence_link(generation) {
+        if self.state.is_presence_link(generation) {
             if let Some(peer) = self.presence_peers(generation).first() {
                 self.presence_failed(cx, generation, peer, why);
             }
             return Ok(());
         }
-        let was_syncing = matches!(self.current(generation)?.phase, LinkPhase::Sync { .. });
-        let recovery = &mut self.recovery;
+        let was_syncing = matches!(self.state.current(generation)?.phase, LinkPhase::Sync { .. });
+        let recovery = &mut self.replica.recovery;
         // No attempt runs during a retry delay, so a pending delay means that this attempt's failure is
         // already recorded and logged.
         let is_recorded = !recovery.delay(now.mono).is_zero();
@@ -140,7 +141,7 @@ impl Replicator {
             // it holds data that the RDB version for this replica cannot represent.
             recovery.back_off(now.mono);
         }
-        let upstream = self.current(generation)?;
+        let upstream = self.state.current(generation)?;
         upstream.phase = LinkPhase::Down;
         upstream.down_since.get_or_insert(now.mono);
         if std::mem::take(&mut upstream.is_announcing) || is_recorded {
@@ -161,28 +162,28 @@ impl Replicator {
     }
 
     pub(crate) fn require_full_sync(&mut self) {
-        self.recovery.require_full_sync();
+        self.replica.recovery.require_full_sync();
     }
 
     /// How long the link must wait before its next attempt.
     pub(crate) fn link_retry_delay(&self, now: Now) -> Duration {
-        self.recovery.delay(now.mono)
+        self.replica.recovery.delay(now.mono)
     }
 
     /// Handles a command from the master that could not be applied. `is_partial` is set if its transaction or
     /// script had already changed data.
     pub(crate) fn stream_failed(&mut self, cx: &mut Context, now: Now, fault: &LinkFault, is_partial: bool) {
         // Replicas receive what was applied in full, and can reconnect once this server has recovered.
-        self.replicas.finish();
+        self.state.replicas.finish();
         if is_partial {
             // The data matches no offset of the master's stream. Dropping the replication ID ensures that no
             // snapshot or AOF records a position and no partial resync starts from here, even after a
             // promotion.
-            self.stream.forget(ReplId::random(&mut cx.rng));
-            self.synced = false;
+            self.state.stream.forget(ReplId::random(&mut cx.rng));
+            self.state.synced = false;
         }
         let reason = one_line(&fault.to_string()).into_owned();
-        let is_new = self.recovery.command_failed(now.mono, reason.clone(), is_partial);
+        let is_new = self.replica.recovery.command_failed(now.mono, reason.clone(), is_partial);
         match fault {
             LinkFault::UnsupportedType(write) if !cx.config.stock.hides_user_data => {
                 self.log_apply_error(cx, is_new, &format!("{reason}; the key is '{}'", write.key));
@@ -199,7 +200,7 @@ impl Replicator {
         generation: u64,
         error: &RdbError,
     ) {
-        if self.current(generation).is_ok() {
+        if self.state.current(generation).is_ok() {
             let logged = error.clone().hiding_key(cx.config.stock.hides_user_data);
             self.reject_snapshot(cx, now, describe_snapshot(error), &describe_snapshot_with_key(&logged));
         }
@@ -214,13 +215,13 @@ impl Replicator {
         detail: &str,
     ) -> LinkFault {
         let fault = LinkFault::BadSnapshot(one_line(&reason).into_owned());
-        let is_new = self.recovery.sync_failed(now.mono, fault.to_string());
+        let is_new = self.replica.recovery.sync_failed(now.mono, fault.to_string());
         self.log_apply_error(cx, is_new, &LinkFault::BadSnapshot(detail.to_owned()).to_string());
         fault
     }
 
     fn log_apply_error(&mut self, cx: &mut Context, is_new: bool, reason: &str) {
-        let seconds = self.recovery.backoff().as_secs();
+        let seconds = self.replica.recovery.backoff().as_secs();
         let message = format!("replication stopped: {reason}; the next attempt is in {seconds} s");
         cx.log(if is_new { Level::Error } else { Level::Debug }, message);
     }
@@ -233,19 +234,19 @@ impl Replicator {
         generation: u64,
         replid: Option<ReplId>,
     ) -> Result<(), LinkFault> {
-        self.current(generation)?;
-        let recovery = &self.recovery;
+        self.state.current(generation)?;
+        let recovery = &self.replica.recovery;
         if recovery.needs_full_sync() || recovery.has_partial_write() {
             return Err(LinkFault::Protocol(
                 "the master answered a full sync request with CONTINUE".to_owned(),
             ));
         }
         if let Some(replid) = replid
-            && replid != *self.stream.replid()
+            && replid != *self.state.stream.replid()
         {
             // Disconnect replicas so that they learn the new replication ID. They can then resync partially.
-            self.stream.rename(replid);
-            self.replicas.close_where(|_| true);
+            self.state.stream.rename(replid);
+            self.state.replicas.close_where(|_| true);
         }
         self.link_is_up(cx, now, generation)?;
         cx.log(Level::Info, "partial resynchronization accepted by the master");
@@ -253,7 +254,7 @@ impl Replicator {
     }
 
     pub(crate) fn check_generation(&mut self, generation: u64) -> Result<(), LinkFault> {
-        self.current(generation).map(drop)
+        self.state.current(generation).map(drop)
     }
 
     /// After a full sync, the stream may continue in this database without a SELECT.
@@ -263,7 +264,7 @@ impl Replicator {
         generation: u64,
         db: usize,
     ) -> Result<(), LinkFault> {
-        self.current(generation)?.select(cx.keyspace.database(db as u64)?);
+        self.state.current(generation)?.select(cx.keyspace.database(db as u64)?);
         Ok(())
     }
 
@@ -275,12 +276,12 @@ impl Replicator {
         offset: Offset,
         has_aof: bool,
     ) {
-        self.replicas.close_where(|_| true);
+        self.state.replicas.close_where(|_| true);
         self.abort_full_sync(cx);
         self.keep_unsupervised_data(cx, &replid, offset, has_aof);
         cx.keyspace.replace_data(data);
-        self.stream.adopt(replid, offset);
-        self.synced = true;
+        self.state.stream.adopt(replid, offset);
+        self.state.synced = true;
         if self.holds_modified_data() {
             self.modified_files = Some(super::ModifiedFiles::Replaced);
         }
@@ -292,12 +293,12 @@ impl Replicator {
         now: Now,
         generation: u64,
     ) -> Result<(), LinkFault> {
-        self.master_heard_at = Some(now.mono);
-        self.current(generation)?;
-        self.recovery.link_up(now.mono);
-        self.follows_configured_master &= !self.is_supervised();
+        self.state.master_heard_at = Some(now.mono);
+        self.state.current(generation)?;
+        self.replica.recovery.link_up(now.mono);
+        self.replica.follows_configured_master &= !self.is_supervised();
         self.end_failover(cx);
-        let upstream = self.current(generation)?;
+        let upstream = self.state.current(generation)?;
         upstream.phase = LinkPhase::Up;
         upstream.down_since = None;
         upstream.last_logged = None;
@@ -309,7 +310,7 @@ impl Replicator {
 
     /// The replication offset to send in REPLCONF ACK.
     pub(crate) fn link_offset(&mut self, generation: u64) -> Result<Offset, LinkFault> {
-        self.current(generation)?;
-        Ok(self.stream.offset())
+        self.state.current(generation)?;
+        Ok(self.state.stream.offset())
     }
 }

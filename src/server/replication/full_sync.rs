@@ -23,8 +23,9 @@ impl Replicator {
     /// Produces a slice during an idle period and returns whether it did. The next tick is postponed even if
     /// the replicas need no more data yet, because a tick could not produce a slice either.
     pub(crate) fn advance_full_sync_when_idle(&mut self, cx: &mut Context, now: Now) -> bool {
-        let Some(mut image) = self.image.take() else { return false };
-        let slice = if self.is_urgent(cx, &image) { None } else { self.pacer.take_idle_slice(now.mono) };
+        let Some(mut image) = self.state.image.take() else { return false };
+        let slice =
+            if self.is_urgent(cx, &image) { None } else { self.state.pacer.take_idle_slice(now.mono) };
         let slice = slice.filter(|_| self.needs_more_data(&image));
         if let Some(slice) = slice {
             produce_snapshot_slice(cx, &mut image, slice);
@@ -38,23 +39,24 @@ impl Replicator {
             snapshot_bytes: image.produced_bytes(),
             keys_written: cx.keyspace.snapshot_written() as u64,
             keys_total: cx.keyspace.total_len() as u64,
-            buffered_bytes: self.stream.offset().saturating_sub(image.offset),
-            buffer_limit: self.settings.limit.bytes_max() as u64,
+            buffered_bytes: self.state.stream.offset().saturating_sub(image.offset),
+            buffer_limit: self.state.settings.limit.bytes_max() as u64,
         })
     }
 
     fn needs_more_data(&self, image: &SyncSnapshot) -> bool {
-        image.is_hungry(self.replicas.is_whole_image_needed())
+        image.is_hungry(self.state.replicas.is_whole_image_needed())
     }
 
     pub(crate) fn take_sync_tick(&mut self, now: Now) -> bool {
-        (self.image.is_some() || self.replicas.is_any_waiting()) && self.pacer.take_sync_tick(now.mono)
+        (self.state.image.is_some() || self.state.replicas.is_any_waiting())
+            && self.state.pacer.take_sync_tick(now.mono)
     }
 
     pub(crate) fn continue_full_sync(&mut self, cx: &mut Context, now: Now) {
-        let Some(mut image) = self.image.take() else { return };
+        let Some(mut image) = self.state.image.take() else { return };
         if self.needs_more_data(&image) {
-            let slice = self.pacer.take_sync_slice(now.mono);
+            let slice = self.state.pacer.take_sync_slice(now.mono);
             produce_snapshot_slice(cx, &mut image, slice);
         }
         self.send_snapshot_chunks(cx, image);
@@ -62,18 +64,18 @@ impl Replicator {
 
     /// Sends each replica as much as it can accept, and keeps the snapshot while any replica needs it.
     fn send_snapshot_chunks(&mut self, cx: &mut Context, mut image: SyncSnapshot) {
-        let limit = self.settings.limit;
+        let limit = self.state.settings.limit;
         if image.is_beyond_whole() {
-            self.replicas.close_where(|replica| {
+            self.state.replicas.close_where(|replica| {
                 matches!(replica.phase, Phase::Image { next_chunk: 0 }) && !replica.takes_eof_mark
             });
         }
-        self.replicas.serve_image(&mut image, &limit);
-        let wanted = self.replicas.is_any_reading_image();
+        self.state.replicas.serve_image(&mut image, &limit);
+        let wanted = self.state.replicas.is_any_reading_image();
         if wanted {
-            self.image = Some(image);
+            self.state.image = Some(image);
         } else if !image.is_complete() {
-            self.image = Some(image);
+            self.state.image = Some(image);
             self.abort_full_sync(cx);
             cx.log(Level::Warning, "full sync aborted: no replica is receiving it");
         } else {
@@ -82,7 +84,11 @@ impl Replicator {
     }
 
     pub(crate) fn is_full_sync_due(&self, now: Now) -> bool {
-        self.replicas.have_gathered(now.mono, self.settings.sync_delay, self.settings.sync_replicas_max)
+        self.state.replicas.have_gathered(
+            now.mono,
+            self.state.settings.sync_delay,
+            self.state.settings.sync_replicas_max,
+        )
     }
 
     /// Starts a snapshot for the waiting replicas, unless one is running. Returns whether it did.
@@ -95,27 +101,30 @@ impl Replicator {
         // Flush first: bytes already produced precede the snapshot's offset.
         self.flush(now);
         // A late replica waits for the next snapshot, because it would also need the stream since this one started.
-        if self.image.is_some() || cx.keyspace.is_snapshot_running() {
+        if self.state.image.is_some() || cx.keyspace.is_snapshot_running() {
             return false;
         }
-        let limit = self.settings.limit;
+        let limit = self.state.settings.limit;
         let needs = cx.keyspace.format_needs();
-        let Some(dialect) = self.replicas.next_dialect(needs) else { return false };
+        let Some(dialect) = self.state.replicas.next_dialect(needs) else { return false };
         let (position, created_s) = (self.position(), now.wall.as_millis() / 1000);
         let writer = RdbWriter::with_dialect(dialect, sync_rdb_options(cx), position.as_ref(), created_s);
         let writer = writer.with_functions(functions);
         cx.keyspace.begin_snapshot(Box::new(writer));
         let mark = new_eof_mark(cx);
-        let transit = self.image_transit.clone();
-        let stream = &mut self.stream;
-        if matches!(self.role, Role::Master) {
+        let transit = self.state.image_transit.clone();
+        let stream = &mut self.state.stream;
+        if matches!(self.state.role, Role::Master) {
             stream.forget_selected();
         }
         let announce = format!("+FULLRESYNC {} {}\r\n", stream.replid(), stream.offset());
-        self.image = Some(SyncSnapshot::new(stream.offset(), mark, transit));
-        self.pacer.sync_started();
-        self.replicas.join_snapshot(&Bytes::from(announce), &limit, needs, dialect);
-        cx.log(Level::Info, format!("full sync begins at offset {}, in {dialect}", self.stream.offset()));
+        self.state.image = Some(SyncSnapshot::new(stream.offset(), mark, transit));
+        self.state.pacer.sync_started();
+        self.state.replicas.join_snapshot(&Bytes::from(announce), &limit, needs, dialect);
+        cx.log(
+            Level::Info,
+            format!("full sync begins at offset {}, in {dialect}", self.state.stream.offset()),
+        );
         true
     }
 
@@ -128,7 +137,7 @@ impl Replicator {
         now: Now,
     ) -> Result<(), CommandError> {
         let needs = cx.keyspace.format_needs();
-        let Err(refusal) = self.replicas.check_full_sync(session, now.mono, needs) else {
+        let Err(refusal) = self.state.replicas.check_full_sync(session, now.mono, needs) else {
             return Ok(());
         };
         if refusal.should_log {
@@ -154,15 +163,15 @@ impl Replicator {
             WithoutKeys::Functions => writer.with_functions(functions),
             WithoutKeys::Nothing => writer,
         };
-        let transit = self.image_transit.clone();
-        let mut image = SyncSnapshot::new(self.stream.offset(), new_eof_mark(cx), transit);
+        let transit = self.state.image_transit.clone();
+        let mut image = SyncSnapshot::new(self.state.stream.offset(), new_eof_mark(cx), transit);
         image.push(writer.drain());
         image.push(writer.finish());
         image.finish();
-        let limit = self.settings.limit;
-        if let Some(replica) = self.replicas.get_mut(session) {
+        let limit = self.state.settings.limit;
+        if let Some(replica) = self.state.replicas.get_mut(session) {
             if !replica.is_of_old {
-                let stream = &self.stream;
+                let stream = &self.state.stream;
                 let announce = format!("+FULLRESYNC {} {}\r\n", stream.replid(), stream.offset());
                 replica.send(announce.into(), &limit);
             }
@@ -173,12 +182,12 @@ impl Replicator {
 
     /// Aborts the running full sync, because its data set was replaced or its replicas are gone.
     pub(crate) fn abort_full_sync(&mut self, cx: &mut Context) {
-        if let Some(image) = self.image.take()
+        if let Some(image) = self.state.image.take()
             && !image.is_complete()
         {
             cx.keyspace.take_snapshot_sink();
         }
-        self.replicas.close_where(|replica: &Replica| matches!(replica.phase, Phase::Image { .. }));
+        self.state.replicas.close_where(|replica: &Replica| matches!(replica.phase, Phase::Image { .. }));
     }
 }
 

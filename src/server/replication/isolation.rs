@@ -30,7 +30,7 @@ pub(super) enum Isolation {
 impl Replicator {
     #[inline]
     pub(crate) fn is_isolated(&self, now: Instant) -> bool {
-        self.write_hold.isolation == Isolation::Confirmed && self.lacks_lease(now)
+        self.master.write_hold.isolation == Isolation::Confirmed && self.lacks_lease(now)
     }
 
     /// Called while the write hold has timed out.
@@ -40,8 +40,8 @@ impl Replicator {
         now: Instant,
         stays_connected: impl Fn(SessionId) -> bool,
     ) {
-        let state = self.write_hold.isolation;
-        self.write_hold.isolation = match (self.possible_successor(now), state) {
+        let state = self.master.write_hold.isolation;
+        self.master.write_hold.isolation = match (self.possible_successor(now), state) {
             (None, _) => Isolation::None,
             (Some(_), Isolation::None) => Isolation::Suspected(now),
             (Some(replica), Isolation::Suspected(since)) if now.since(since) >= CONFIRM_AFTER => {
@@ -61,10 +61,10 @@ impl Replicator {
 
     /// A replica that this master had at its last lease and that no longer follows it.
     fn possible_successor(&self, now: Instant) -> Option<&Address> {
-        let supervision = &self.supervision;
+        let supervision = &self.state.supervision;
         let limit = supervision.down_after.max(REPLICA_SILENCE_MIN);
         supervision.peers.iter().filter(|peer| !peer.is_placeholder()).find(|peer| {
-            let mut links = self.replicas.attached().filter(|replica| replica.address == **peer);
+            let mut links = self.state.replicas.attached().filter(|replica| replica.address == **peer);
             // A replica sends nothing during a full sync.
             !links.any(|replica| !replica.is_online() || now.since(replica.heard_at) < limit)
         })

@@ -6,8 +6,9 @@
 //! announces a server that awaits a role. [`waits`] and [`freshness`] track acknowledgements. [`commands`]
 //! and [`report`] hold the command handlers and INFO output.
 //!
-//! Whether writes are accepted depends on the [`Role`] and on what the sentinels allow ([`Supervision`]).
+//! Whether writes are accepted depends on the [`Role`] and on what the sentinels allow.
 
+mod access;
 pub mod apply;
 mod apply_error;
 mod assignment;
@@ -22,6 +23,7 @@ pub mod foreign;
 pub mod freshness;
 pub mod full_sync;
 pub mod handshake;
+mod history;
 mod isolation;
 mod lease_request;
 pub mod presence;
@@ -32,6 +34,7 @@ pub mod replicas;
 pub mod report;
 pub mod roles;
 pub mod snapshot_receiver;
+mod state;
 pub mod stream;
 mod switchover;
 pub mod upstream;
@@ -39,9 +42,6 @@ pub mod waits;
 mod write_hold;
 
 use super::Gate;
-use super::memory::in_flight::Transit;
-use super::shared::pacer::Pacer;
-use super::supervised::{self, AssignedRole, Supervision};
 use crate::commands::CommandError;
 use crate::config::server::ServerConfig;
 use crate::model::{Address, Durability, Offset, ReplId, lease};
@@ -51,10 +51,9 @@ use crate::server::context::Context;
 use crate::session::SessionId;
 use crate::stdx::Rng;
 use crate::stdx::time::{Duration, Instant, Now};
-use replica::OutputLimit;
 use smallvec::SmallVec;
+pub use state::{Replication, Settings};
 use std::sync::Arc;
-use stream::Stream;
 pub use upstream::Upstream;
 use write_hold::WriteHold;
 
@@ -82,400 +81,135 @@ pub(crate) enum ModifiedFiles {
     Replaced,
 }
 
-/// The replication settings from the server configuration.
-#[derive(Clone, Debug)]
-pub struct Settings {
-    pub limit: OutputLimit,
-    pub timeout: Duration,
-    pub ping_period: Duration,
-    pub min_replicas: usize,
-    pub min_replicas_lag: Duration,
-    pub serve_stale_data: bool,
-    pub priority: u32,
-    pub is_announced: bool,
-    pub sync_delay: Duration,
-    pub sync_replicas_max: usize,
-    pub backlog_ttl: Duration,
+pub(crate) struct Replicator {
+    state: Replication,
+    master: MasterSide,
+    replica: ReplicaSide,
+    modified_files: Option<ModifiedFiles>,
+    /// This server is shutting down, so sentinels must not choose it in a planned switchover.
+    is_stopping: bool,
 }
 
-impl Settings {
-    fn of(config: &ServerConfig) -> Self {
-        let limit = config.output_limits[1];
-        Settings {
-            limit: OutputLimit {
-                hard_bytes: usize::try_from(limit.hard_bytes).unwrap_or(usize::MAX),
-                soft_bytes: usize::try_from(limit.soft_bytes).unwrap_or(usize::MAX),
-                soft_period: Duration::from_secs(limit.soft_s),
-            },
-            timeout: Duration::from_secs(config.repl_timeout_s),
-            ping_period: Duration::from_secs(config.repl_ping_period_s),
-            min_replicas: config.min_replicas_to_write,
-            min_replicas_lag: Duration::from_secs(config.min_replicas_max_lag_s),
-            serve_stale_data: config.replica_serve_stale_data,
-            priority: config.replica_priority,
-            is_announced: config.stock.replica_announced,
-            sync_delay: Duration::from_secs(config.sync.delay_s),
-            sync_replicas_max: config.sync.replicas_max,
-            backlog_ttl: Duration::from_secs(config.sync.backlog_ttl_s),
-        }
-    }
-}
-
-pub struct Replication {
-    pub settings: Settings,
-    pub stream: Stream,
-    pub replicas: replicas::Replicas,
-    pub role: Role,
-    pub supervision: Supervision,
-    pub image: Option<rdb_transfer::SyncSnapshot>,
-    /// Memory held by snapshot chunks, including those queued on connections.
-    pub image_transit: Transit,
-    pub waits: waits::Waits,
-    pub failover: failover::Failover,
-    pub presence: Option<presence::Presence>,
+/// State for serving replicas and clients as a master.
+#[derive(Default)]
+struct MasterSide {
+    write_hold: WriteHold,
     /// Since when this master has had no replicas.
     no_replicas_since: Option<Instant>,
-    pub freshness: freshness::Freshness,
-    /// The data set comes from a completed sync, or this server is or was its master.
-    pub synced: bool,
-    pub(crate) modified_files: Option<ModifiedFiles>,
-    /// Divergent writes found when this server was last told to follow a master.
-    pub diverged: Option<divergent::Diverged>,
-    /// When data was last received from a master.
-    pub master_heard_at: Option<Instant>,
-    /// The database selected at the current stream offset, used while there is no link.
-    pub restored_db: usize,
-    /// A script that started while this server was master is finishing after its demotion.
-    pub outlives_reign: bool,
-    /// Incremented whenever the link is reconfigured. Calls from older link tasks are rejected.
-    pub generation: u64,
-    /// Always empty. The server keeps its pending orders in the `Supervisor`.
-    pub orders: supervised::commands::Orders,
-    pub(crate) write_hold: WriteHold,
-    /// Held requests may be able to run, for example because the lease was extended since the last tick.
-    is_retry_due: bool,
-    /// On a replica: the mode that its master named in its last GETACK.
-    pub(crate) master_durability: Durability,
-    /// This server is shutting down, so sentinels must not choose it in a planned switchover.
-    pub(crate) is_stopping: bool,
-    /// When this server last gave up the master role, if that was a planned switchover.
-    pub(crate) switched_over_at: Option<Instant>,
-    recovery: recovery::Recovery,
-    gate: Arc<Gate>,
-    vouched_until: Instant,
     next_ping: Instant,
-    next_getack: Instant,
-    next_check: Instant,
-    pacer: Pacer,
-    /// Send GETACK at the end of this batch, for example after WAIT.
-    getack_wanted: bool,
+    /// When this server last gave up the master role, if that was a planned switchover.
+    switched_over_at: Option<Instant>,
+}
+
+/// State for following a master. Unlike [`Upstream`], it outlasts a change of master.
+#[derive(Default)]
+struct ReplicaSide {
+    recovery: recovery::Recovery,
+    /// On a replica: the mode that its master named in its last GETACK.
+    master_durability: Durability,
     /// The end of a CLIENT PAUSE that this server got as a replica.
     stream_paused_until: Instant,
     /// The argument of a REPLICAOF that waits for the remaining writes of its transaction.
     deferred_master: Option<Address>,
     /// It follows the master in its configuration, and has not synced under supervision yet.
-    pub(crate) follows_configured_master: bool,
+    follows_configured_master: bool,
 }
 
-impl Replication {
-    pub fn new(config: &ServerConfig, rng: &mut Rng, gate: Arc<Gate>) -> Self {
-        let backlog_bytes = usize::try_from(config.repl_backlog_bytes).unwrap_or(usize::MAX);
-        Replication {
-            settings: Settings::of(config),
-            stream: Stream::new(ReplId::random(rng), backlog_bytes),
-            replicas: replicas::Replicas::default(),
-            role: Role::Master,
-            supervision: Supervision::new(roles::new_uuid(rng)),
-            image: None,
-            image_transit: Transit::default(),
-            waits: waits::Waits::default(),
-            failover: failover::Failover::default(),
-            presence: None,
-            no_replicas_since: None,
-            freshness: freshness::Freshness::default(),
-            synced: true,
+impl Replicator {
+    pub(crate) fn new(config: &ServerConfig, rng: &mut Rng, gate: Arc<Gate>) -> Self {
+        Replicator {
+            state: Replication::new(config, rng, gate),
+            master: MasterSide::default(),
+            replica: ReplicaSide::default(),
             modified_files: None,
-            diverged: None,
-            master_heard_at: None,
-            restored_db: 0,
-            outlives_reign: false,
-            generation: 0,
-            orders: supervised::commands::Orders::default(),
-            write_hold: WriteHold::default(),
-            is_retry_due: false,
-            master_durability: Durability::Async,
             is_stopping: false,
-            switched_over_at: None,
-            recovery: recovery::Recovery::default(),
-            gate,
-            vouched_until: Instant::ZERO,
-            next_ping: Instant::ZERO,
-            next_getack: Instant::ZERO,
-            next_check: Instant::ZERO,
-            pacer: Pacer::default(),
-            getack_wanted: false,
-            stream_paused_until: Instant::ZERO,
-            deferred_master: None,
-            follows_configured_master: false,
         }
     }
 
-    /// Applies changes made by CONFIG SET.
-    pub fn config_changed(&mut self, config: &ServerConfig) {
-        self.settings = Settings::of(config);
-        let backlog_bytes = usize::try_from(config.repl_backlog_bytes).unwrap_or(usize::MAX);
-        if backlog_bytes != self.stream.backlog_bytes() {
-            self.stream.resize_backlog(backlog_bytes);
+    /// The error for a write, if writes are refused. A master refuses them after down-after without a lease.
+    #[inline]
+    pub(crate) fn refuse_write(&self, now: Now) -> Option<CommandError> {
+        if self.master.write_hold.has_timed_out() && self.lacks_lease(now.mono) {
+            return Some(self.lease_error());
         }
+        self.state.refuse_write(now)
     }
 
-    /// Whether this server is a replica or awaits a role. Such a server hides expired keys but leaves their
-    /// deletion to the master.
-    pub fn is_replica(&self) -> bool {
-        !self.is_master()
+    pub(crate) fn session_closed(&mut self, id: SessionId) {
+        self.master.write_hold.forget(id);
+        self.state.session_closed(id);
     }
 
-    pub(crate) fn is_master(&self) -> bool {
-        matches!(self.role, Role::Master)
+    pub(crate) fn next_wakeup(&self, now: Instant) -> Option<Instant> {
+        [self.state.next_wakeup(), self.master.write_hold.next_wakeup(), self.state.failover.next_wakeup(now)]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     pub(crate) fn is_awaiting_role(&self) -> bool {
-        matches!(self.role, Role::Awaiting)
+        matches!(self.state.role, Role::Awaiting)
     }
 
     pub(crate) fn holds_modified_data(&self) -> bool {
         self.modified_files == Some(ModifiedFiles::Loaded)
     }
 
-    pub fn upstream(&self) -> Option<&Upstream> {
-        match &self.role {
-            Role::Replica(upstream) => Some(upstream),
-            _ => None,
-        }
-    }
-
-    /// The error for a write, if writes are refused: READONLY on a replica, on a server that awaits a role,
-    /// or on a master that has had no write lease for down-after; NOREPLICAS below `min-replicas-to-write`.
-    pub fn refuse_write(&self, now: Now) -> Option<CommandError> {
-        if self.is_replica() {
-            return Some(READ_ONLY.into());
-        }
-        if self.write_hold.has_timed_out() && !self.gate.is_vouched(now.mono) {
-            return Some(self.lease_error());
-        }
-        self.lacks_min_replicas(now).then(|| "NOREPLICAS Not enough good replicas to write.".into())
-    }
-
-    #[inline]
-    pub(crate) fn lacks_min_replicas(&self, now: Now) -> bool {
-        let Settings { min_replicas, min_replicas_lag, .. } = self.settings;
-        min_replicas > 0
-            && !min_replicas_lag.is_zero()
-            && self.replicas.count_good(now.mono, min_replicas_lag) < min_replicas
-    }
-
     pub(crate) fn lease_error(&self) -> CommandError {
         CommandError::Text(format!(
             "READONLY This master is not vouched for by its sentinels at the moment; ask them who is master. {}",
-            self.supervision.release_hint()
+            self.state.supervision.release_hint()
         ))
-    }
-
-    /// The MASTERDOWN error, if the link to the master is down and stale reads are disabled.
-    pub fn refuse_read(&self) -> Option<CommandError> {
-        let upstream = self.upstream()?;
-        (!self.settings.serve_stale_data && !upstream.is_up()).then(|| {
-            "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.".into()
-        })
-    }
-
-    /// Appends a command that ran in `db` to the stream, in execution order. A replica forwards its master's
-    /// stream unchanged and appends nothing. The exception is a script that was running when this master was
-    /// fenced: no other server has its writes, so the offset must reflect them.
-    pub fn feed(&mut self, db: usize, argv: &[&[u8]]) {
-        if matches!(self.role, Role::Master) || self.outlives_reign {
-            self.stream.command(db, argv);
-        }
-    }
-
-    /// Sends the bytes of this batch to all replicas as one shared buffer.
-    pub fn flush(&mut self, now: Now) {
-        if std::mem::take(&mut self.getack_wanted) {
-            self.ask_for_acknowledgements(now.mono);
-        }
-        if !self.stream.has_fresh() {
-            return;
-        }
-        if self.replicas.is_empty() {
-            self.stream.drop_fresh();
-        } else {
-            let fresh = self.stream.take_fresh();
-            self.replicas.stream(&fresh, &self.settings.limit);
-        }
-    }
-
-    /// Appends GETACK and timestamps it, so that its acknowledgement proves the replica was following at
-    /// `now`. Its argument, which Redis ignores, tells bundled replicas of a synchronous mode.
-    fn ask_for_acknowledgements(&mut self, now: Instant) {
-        if matches!(self.role, Role::Master) && self.stream.is_active() {
-            let mode = self.supervision.durability;
-            let argument = if mode.is_async() { "*" } else { mode.name() };
-            self.stream.control(&[b"REPLCONF", b"GETACK", argument.as_bytes()]);
-            self.freshness.stamp(now, self.stream.offset());
-        }
-    }
-
-    pub fn session_closed(&mut self, id: SessionId) {
-        self.waits.forget(id);
-        self.write_hold.forget(id);
-        self.supervision.supervisors.remove(&id);
-        self.supervision.lessor.take_if(|lessor| *lessor == id);
-        if self.replicas.remove(id).is_some() {
-            self.refresh_gate();
-        }
-    }
-
-    /// CLIENT UNBLOCK for a session in WAIT, which gets its reply at the next tick. Returns whether it was
-    /// waiting.
-    pub fn cancel_wait(&mut self, id: SessionId) -> bool {
-        self.waits.expire(id)
-    }
-
-    /// The replication position to record in a snapshot. `None` if the stream is inactive.
-    pub fn position(&self) -> Option<crate::rdb::Position> {
-        self.stream.is_active().then(|| crate::rdb::Position {
-            replid: self.stream.replid().to_string(),
-            offset: self.stream.offset(),
-            stream_db: self.stream_db(),
-        })
-    }
-
-    /// The database selected at the current stream offset.
-    pub fn stream_db(&self) -> usize {
-        self.upstream().map(Upstream::db).or(self.stream.selected()).unwrap_or(self.restored_db)
-    }
-
-    /// Requests acknowledgements from replicas at the end of this turn.
-    pub fn want_acknowledgements(&mut self) {
-        self.getack_wanted = true;
     }
 
     /// Makes the periodic request for acknowledgements due at the next tick.
     pub(crate) fn ask_for_acknowledgements_soon(&mut self, now: Instant) {
-        self.next_getack = now;
+        self.state.next_getack = now;
     }
 
     /// The offsets that count for a commit, highest first.
     pub(crate) fn member_offsets(&self, on_disk: bool) -> SmallVec<[Offset; 4]> {
-        self.replicas.member_offsets(&self.supervision.set, self.supervision.epoch, on_disk)
-    }
-
-    /// Number of replicas that have fsynced up to `offset`. Under supervision only sync set members count.
-    pub fn count_synced(&self, offset: Offset) -> usize {
-        let supervision = &self.supervision;
-        let members = supervision.is_supervised().then_some((&supervision.set[..], supervision.epoch));
-        self.replicas.count_synced(offset, members)
-    }
-
-    pub fn next_wakeup(&self) -> Option<Instant> {
-        if self.image.is_some() || self.replicas.is_any_waiting() {
-            return Some(self.next_check.min(self.pacer.next_tick()).min(self.next_getack_due()));
-        }
-        let busy = self.stream.is_active() || self.supervision.is_supervised();
-        let mut wakeup = busy.then_some(self.next_check.min(self.next_getack_due()));
-        for deadline in [self.waits.next_deadline()].into_iter().flatten() {
-            wakeup = Some(wakeup.map_or(deadline, |other| other.min(deadline)));
-        }
-        wakeup
-    }
-
-    fn next_getack_due(&self) -> Instant {
-        let asks = self.supervision.is_supervised() && matches!(self.role, Role::Master);
-        if asks { self.next_getack } else { self.next_check }
-    }
-
-    /// Number of replicas that have acknowledged `offset`, for WAIT. Under supervision only sync set members
-    /// of the current epoch count.
-    pub fn count_acknowledged(&self, offset: Offset) -> usize {
-        let supervision = &self.supervision;
-        let members = supervision.is_supervised().then_some((&supervision.set[..], supervision.epoch));
-        self.replicas.count_acknowledged(offset, members)
-    }
-
-    pub fn fresh_members(&self) -> Vec<Instant> {
-        self.replicas.fresh_members(&self.supervision.set, self.supervision.epoch)
-    }
-
-    /// Updates the gate with the expiry of this master's write lease.
-    pub fn refresh_gate(&mut self) {
-        if !self.supervision.is_supervised() || self.supervision.told != Some(AssignedRole::Master) {
-            return;
-        }
-        let until = self.supervision.vouched_until(&self.fresh_members());
-        if until != self.vouched_until {
-            self.vouched_until = until;
-            self.gate.vouch_until(until);
-            self.is_retry_due = true;
-        }
+        self.state.replicas.member_offsets(&self.state.supervision.set, self.state.supervision.epoch, on_disk)
     }
 
     /// Makes the next tick due, which resumes held requests.
     pub(crate) fn retry_held_requests(&mut self) {
-        self.is_retry_due = true;
+        self.state.is_retry_due = true;
     }
 
     /// Opens the gate after supervision is released, because writes then need no lease.
     pub(crate) fn open_gate(&mut self) {
-        self.vouched_until = Instant::ZERO;
-        self.gate.open();
+        self.state.vouched_until = Instant::ZERO;
+        self.state.gate.open();
     }
 
-    /// Discards all replies held at the gate, and closes it until a new lease is granted.
-    pub fn silence(&mut self) {
-        self.vouched_until = Instant::ZERO;
-        self.gate.silence();
-    }
-
-    /// Closes the gate until a new lease is granted. Held replies may still be sent then.
-    pub fn close_gate(&mut self) {
-        self.write_hold.reset_timer();
-        self.vouched_until = Instant::ZERO;
-        self.gate.vouch_until(Instant::ZERO);
-    }
-
-    pub fn vouched_until(&self) -> Instant {
-        self.vouched_until
-    }
-}
-
-impl Replicator {
     /// Whether this server is supervised, even if no sentinel is connected now.
     pub(crate) fn is_supervised(&self) -> bool {
-        self.supervision.is_supervised()
+        self.state.supervision.is_supervised()
     }
 
     /// With `is_held`, nothing is appended to the stream.
     pub(crate) fn tick(&mut self, cx: &mut Context, now: Now, is_held: bool) {
-        let supervised = self.supervision.is_supervised();
+        let supervised = self.state.supervision.is_supervised();
         // The final snapshot records the end of the stream, so nothing may be appended.
-        let master = matches!(self.role, Role::Master) && !is_held;
-        if supervised && master && now.mono >= self.next_getack {
-            self.next_getack = now.mono + lease::ack_period(self.supervision.durability);
-            self.ask_for_acknowledgements(now.mono);
+        let master = matches!(self.state.role, Role::Master) && !is_held;
+        if supervised && master && now.mono >= self.state.next_getack {
+            self.state.next_getack = now.mono + lease::ack_period(self.state.supervision.durability);
+            self.state.ask_for_acknowledgements(now.mono);
         }
-        if now.mono >= self.next_check {
-            self.next_check = now.mono + CHECK_PERIOD;
-            let Settings { limit, timeout, ping_period, .. } = self.settings;
+        if now.mono >= self.state.next_check {
+            self.state.next_check = now.mono + CHECK_PERIOD;
+            let Settings { limit, timeout, ping_period, .. } = self.state.settings;
             // CONFIG SET may have shortened the period.
-            self.next_ping = self.next_ping.min(now.mono + ping_period);
-            if now.mono >= self.next_ping {
-                self.next_ping = now.mono + ping_period;
-                if master && !self.replicas.is_empty() {
-                    self.stream.control(&[b"PING"]);
+            self.master.next_ping = self.master.next_ping.min(now.mono + ping_period);
+            if now.mono >= self.master.next_ping {
+                self.master.next_ping = now.mono + ping_period;
+                if master && !self.state.replicas.is_empty() {
+                    self.state.stream.control(&[b"PING"]);
                 }
-                self.replicas.keep_waiting_alive(&limit);
+                self.state.replicas.keep_waiting_alive(&limit);
             }
-            for cut in self.replicas.check_limits(now.mono, timeout, &limit) {
+            for cut in self.state.replicas.check_limits(now.mono, timeout, &limit) {
                 cx.log(
                     super::Level::Warning,
                     format!("replica {} disconnected: it {}", cut.address, cut.why),
@@ -483,7 +217,7 @@ impl Replicator {
             }
         }
         self.expire_unused_backlog(cx, now);
-        self.refresh_gate();
+        self.state.refresh_gate();
         self.request_lease_if_due(cx, now.mono);
         self.end_waits(cx, now);
     }
@@ -491,20 +225,18 @@ impl Replicator {
     /// Frees the backlog of a master that has had no replicas for `repl-backlog-ttl`. Later replicas need a
     /// full sync.
     fn expire_unused_backlog(&mut self, cx: &mut Context, now: Now) {
-        let ttl = self.settings.backlog_ttl;
-        let keeps_backlog = !matches!(self.role, Role::Master)
-            || self.supervision.is_supervised()
-            || !self.replicas.is_empty()
-            || !self.stream.is_active()
+        let ttl = self.state.settings.backlog_ttl;
+        let keeps_backlog = !matches!(self.state.role, Role::Master)
+            || self.state.supervision.is_supervised()
+            || !self.state.replicas.is_empty()
+            || !self.state.stream.is_active()
             || ttl.is_zero();
         if keeps_backlog {
-            self.no_replicas_since = None;
-        } else if now.mono.since(*self.no_replicas_since.get_or_insert(now.mono)) >= ttl {
-            self.no_replicas_since = None;
-            self.stream.forget(ReplId::random(&mut cx.rng));
+            self.master.no_replicas_since = None;
+        } else if now.mono.since(*self.master.no_replicas_since.get_or_insert(now.mono)) >= ttl {
+            self.master.no_replicas_since = None;
+            self.state.stream.forget(ReplId::random(&mut cx.rng));
             cx.log(super::Level::Info, "replication backlog freed: no replicas for repl-backlog-ttl");
         }
     }
 }
-
-pub(crate) type Replicator = Replication;

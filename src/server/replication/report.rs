@@ -1,25 +1,66 @@
 //! Replication status: the Replication and Vedette sections of INFO, and ROLE.
 
 use super::upstream::LinkPhase;
-use super::{ModifiedFiles, Replication, Role, Settings};
+use super::{ModifiedFiles, Replication, Replicator, Role, Settings};
+use crate::config::server::ServerConfig;
 use crate::model::info::InfoWriter;
 use crate::resp::Writer;
 use crate::server::supervised::LeaseSource;
 use crate::server::supervised::record::list;
-use crate::stdx::time::{Instant, Now};
+use crate::stdx::time::{Duration, Instant, Now};
 
 /// Protocol extensions that a sentinel may use with this server.
 const CAPABILITIES: &str =
     "group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet,verify";
 
+/// What INFO shows besides the state in [`Replication`].
+#[derive(Default)]
+struct Status<'a> {
+    fleet: Option<&'a str>,
+    is_stopping: bool,
+    apply_error: Option<(&'a str, Duration)>,
+    modified_files: Option<ModifiedFiles>,
+}
+
+impl Replicator {
+    /// `fleet` is the fleet of sentinels that this server obeys.
+    pub(crate) fn info(
+        &self,
+        config: &ServerConfig,
+        now: Now,
+        fleet: Option<&str>,
+        has_pending_replies: bool,
+        write_refusal: Option<&str>,
+        out: &mut InfoWriter,
+    ) {
+        let apply_error = self.replica.recovery.error().map(|error| (error, self.replica.recovery.backoff()));
+        let status =
+            Status { fleet, is_stopping: self.is_stopping, apply_error, modified_files: self.modified_files };
+        self.state.write_info(now, &status, out);
+        if has_pending_replies {
+            out.field("vedette_replies_pending", 1);
+        }
+        if let Some(host) = &config.replica_announce_ip {
+            out.field("vedette_announced_host", host);
+        }
+        if let Some(reason) = write_refusal {
+            out.field(crate::model::server_fault::INFO_FIELD, reason);
+        }
+        let refused =
+            Vec::from_iter(self.state.replicas.with_other_group_id(now.mono).map(ToString::to_string));
+        if !refused.is_empty() {
+            out.field("vedette_refused_replicas", refused.join(","));
+        }
+    }
+}
+
 impl Replication {
     /// Writes the Replication and Vedette sections of INFO.
     pub fn info(&self, now: Now, out: &mut InfoWriter) {
-        self.write_info(now, None, out);
+        self.write_info(now, &Status::default(), out);
     }
 
-    /// `fleet` is the fleet of sentinels that this server obeys.
-    pub(crate) fn write_info(&self, now: Now, fleet: Option<&str>, out: &mut InfoWriter) {
+    fn write_info(&self, now: Now, status: &Status<'_>, out: &mut InfoWriter) {
         out.section("Replication");
         match &self.role {
             Role::Master => {
@@ -39,7 +80,7 @@ impl Replication {
         }
         self.replicas_info(now.mono, out);
         self.stream_info(out);
-        self.vedette_info(now.mono, fleet, out);
+        self.vedette_info(now.mono, status, out);
     }
 
     fn link_info(
@@ -115,7 +156,7 @@ impl Replication {
         out.field("repl_backlog_histlen", backlog.map_or(0, |backlog| backlog.len()));
     }
 
-    fn vedette_info(&self, now: Instant, fleet: Option<&str>, out: &mut InfoWriter) {
+    fn vedette_info(&self, now: Instant, status: &Status<'_>, out: &mut InfoWriter) {
         let supervision = &self.supervision;
         let supervised = supervision.is_supervised();
         let vouched_by = match supervised && matches!(self.role, Role::Master) {
@@ -161,15 +202,15 @@ impl Replication {
         if supervised {
             out.field("vedette_down_after_ms", supervision.down_after.as_millis());
         }
-        if let Some(fleet) = fleet {
+        if let Some(fleet) = status.fleet {
             out.field("vedette_fleet", fleet);
         }
-        if self.is_stopping {
+        if status.is_stopping {
             out.field("vedette_stopping", 1);
         }
-        if let Some(error) = self.recovery.error() {
+        if let Some((error, backoff)) = status.apply_error {
             out.field("vedette_apply_error", error);
-            out.field("vedette_apply_backoff_ms", self.recovery.backoff().as_millis());
+            out.field("vedette_apply_backoff_ms", backoff.as_millis());
         }
         if matches!(self.role, Role::Master) {
             out.field("vedette_wrote", self.stream.wrote());
@@ -188,7 +229,7 @@ impl Replication {
         if matches!(self.role, Role::Awaiting) && !supervision.peers.is_empty() {
             out.field("vedette_last_peers", list(&supervision.peers));
         }
-        if let Some(modified) = self.modified_files {
+        if let Some(modified) = status.modified_files {
             let state = match modified {
                 ModifiedFiles::Loaded => "loaded",
                 ModifiedFiles::Accepted => "accepted",

@@ -26,26 +26,26 @@ pub fn new_uuid(rng: &mut Rng) -> String {
 
 impl Replicator {
     pub(crate) fn has_partial_write(&self) -> bool {
-        self.recovery.has_partial_write()
+        self.replica.recovery.has_partial_write()
     }
 
     /// Takes the master role. Returns the ID of the new replication history, if one must begin.
     pub(crate) fn enter_master_role(&mut self, cx: &mut Context) -> Option<ReplId> {
         self.stop_following(cx);
-        self.role = Role::Master;
-        self.follows_configured_master = false;
-        self.synced = true;
-        self.recovery = Recovery::default();
+        self.state.role = Role::Master;
+        self.replica.follows_configured_master = false;
+        self.state.synced = true;
+        self.replica.recovery = Recovery::default();
         cx.hub.role = "master";
         let replid = ReplId::random(&mut cx.rng);
         // Replicas reconnect and resync partially under the new ID. Connections still in the handshake can
         // stay.
-        self.replicas.close_where(Replica::is_attached);
-        self.freshness.clear();
-        self.refresh_gate();
-        let offset = self.stream.offset();
+        self.state.replicas.close_where(Replica::is_attached);
+        self.state.freshness.clear();
+        self.state.refresh_gate();
+        let offset = self.state.stream.offset();
         cx.log(Level::Warning, format!("this server is master now, from offset {offset} on"));
-        (self.stream.is_active() || self.holds_modified_data()).then_some(replid)
+        (self.state.stream.is_active() || self.holds_modified_data()).then_some(replid)
     }
 
     pub(crate) fn enter_replica_role(
@@ -58,20 +58,20 @@ impl Replicator {
     ) {
         if !delivers_last_writes {
             // Replicas that have not read the end of the old stream by now will get it from the new master.
-            self.replicas.close_where(|replica| replica.is_closed);
+            self.state.replicas.close_where(|replica| replica.is_closed);
         }
         self.stop_following(cx);
         // Data without a replication stream does not count as synced.
-        if !self.stream.is_active() {
-            self.synced = false;
+        if !self.state.stream.is_active() {
+            self.state.synced = false;
         }
         cx.hub.role = "replica";
-        self.recovery.follow(now.mono, &master, self.supervision.epoch);
+        self.replica.recovery.follow(now.mono, &master, self.state.supervision.epoch);
         let mut upstream = Upstream::new(master.clone(), stock, now.mono);
         // A partial resync does not repeat the SELECT.
-        upstream.select(self.restored_db);
-        self.role = Role::Replica(Box::new(upstream));
-        let generation = self.generation;
+        upstream.select(self.state.restored_db);
+        self.state.role = Role::Replica(Box::new(upstream));
+        let generation = self.state.generation;
         cx.actions.push(Action::Follow { generation });
         cx.log(Level::Warning, format!("this server follows {master}"));
     }
@@ -79,57 +79,57 @@ impl Replicator {
     pub(crate) fn enter_awaiting_role(&mut self, cx: &mut Context) {
         self.stop_following(cx);
         cx.hub.role = "replica";
-        self.role = Role::Awaiting;
+        self.state.role = Role::Awaiting;
     }
 
     fn stop_following(&mut self, cx: &mut Context) {
-        self.master_durability = Durability::Async;
-        if self.presence.take().is_some() {
-            self.generation += 1;
+        self.replica.master_durability = Durability::Async;
+        if self.state.presence.take().is_some() {
+            self.state.generation += 1;
             cx.actions.push(Action::Unfollow);
         }
-        self.generation += 1;
+        self.state.generation += 1;
         if let Some(db) = self.upstream().map(Upstream::db) {
-            self.restored_db = db;
+            self.state.restored_db = db;
             cx.actions.push(Action::Unfollow);
         }
     }
 
     /// The first step of a demotion: decides whether it is a planned switchover.
     pub(crate) fn begin_demotion(&mut self, cx: &Context, now: Instant) {
-        self.switched_over_at = self.is_planned_demotion(cx, now).then_some(now);
+        self.master.switched_over_at = self.is_planned_demotion(cx, now).then_some(now);
     }
 
     /// A planned switchover waits until the standby has reached the offset that this master reported, so online
     /// replicas get the whole stream.
     pub(crate) fn end_stream(&mut self, cx: &mut Context) {
         self.abort_full_sync(cx);
-        self.replicas.finish();
+        self.state.replicas.finish();
     }
 
     /// Discards the replies at the gate. A planned switchover first releases those up to the batch `committed`.
     pub(crate) fn end_replies(&mut self, committed: u64) {
-        if self.switched_over_at.is_some() {
-            self.gate.release_generation(committed);
+        if self.master.switched_over_at.is_some() {
+            self.state.gate.release_generation(committed);
         }
         self.silence();
         // Clients reconnect here until a new master is announced.
-        self.supervision.is_sought = true;
+        self.state.supervision.is_sought = true;
     }
 
     /// After a promotion, disconnects clients that connected to read from a replica, so that they do not stay
     /// on the master forever. Redis Sentinel does the same, but this waits until a replica is available and
     /// spares clients that have since written.
     pub(crate) fn disconnect_replica_readers(&mut self, cx: &mut Context, now: Now) {
-        let Some(promoted_at) = self.supervision.promoted_at else { return };
-        let is_master = matches!(self.role, Role::Master);
-        let has_replica = self.replicas.online().next().is_some();
+        let Some(promoted_at) = self.state.supervision.promoted_at else { return };
+        let is_master = matches!(self.state.role, Role::Master);
+        let has_replica = self.state.replicas.online().next().is_some();
         if is_master && (now.mono.since(promoted_at) < READER_DISCONNECT_DELAY || !has_replica) {
             return;
         }
-        self.supervision.promoted_at = None;
+        self.state.supervision.promoted_at = None;
         if is_master && !cx.config.cluster.enabled {
-            let supervisors = &self.supervision.supervisors;
+            let supervisors = &self.state.supervision.supervisors;
             cx.hub.close_where(|session| {
                 session.reads_replica && session.class == Class::Normal && !supervisors.contains(&session.id)
             });
@@ -144,20 +144,20 @@ impl Replicator {
     ) {
         let until = now + DISCONNECT_DELAY_MAX;
         let is_client = |session: &Session| self.is_application(session, &stays_connected);
-        match self.switched_over_at {
+        match self.master.switched_over_at {
             Some(_) => cx.hub.disconnect_gracefully(until, is_client),
             None => cx.hub.send_away(until, is_client),
         }
     }
 
     pub(crate) fn is_replica_or_sentinel(&self, session: &Session) -> bool {
-        session.class == Class::Replica || self.supervision.supervisors.contains(&session.id)
+        session.class == Class::Replica || self.state.supervision.supervisors.contains(&session.id)
     }
 
     /// Whether the client was probably sent here by a sentinel that did not yet know the new master. It would
     /// get READONLY errors forever.
     pub(crate) fn is_misdirected(&self, config: &ServerConfig, session: &Session) -> bool {
-        let demoted_at = self.supervision.demoted_at.filter(|_| !config.cluster.enabled);
+        let demoted_at = self.state.supervision.demoted_at.filter(|_| !config.cluster.enabled);
         demoted_at.is_some_and(|at| session.created <= at + MISDIRECTED_CLIENT_WINDOW)
     }
 }

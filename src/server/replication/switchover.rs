@@ -13,12 +13,12 @@ impl Replicator {
     /// Whether clients may still be receiving replies from before a planned switchover.
     pub(crate) fn may_have_unsent_replies(&self, now: Instant) -> bool {
         self.upstream().is_some()
-            && self.switched_over_at.is_some_and(|at| now.since(at) < GRACEFUL_CLOSE_MAX)
+            && self.master.switched_over_at.is_some_and(|at| now.since(at) < GRACEFUL_CLOSE_MAX)
     }
 
     /// Whether a fence of this paused master would discard replies that it can still expect to send.
     pub(crate) fn has_pending_replies(&self, cx: &Context, now: Instant, has_deferred_replies: bool) -> bool {
-        let awaits_lease = self.lacks_lease(now) && !self.write_hold.has_timed_out();
+        let awaits_lease = self.lacks_lease(now) && !self.master.write_hold.has_timed_out();
         self.is_master() && cx.hub.is_paused(now, true) && (awaits_lease || has_deferred_replies)
     }
 

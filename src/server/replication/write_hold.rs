@@ -97,19 +97,19 @@ impl Replicator {
     /// Whether this is a supervised master without a valid write lease.
     #[inline]
     pub(crate) fn lacks_lease(&self, now: Instant) -> bool {
-        !self.gate.is_vouched(now) && !self.is_replica()
+        !self.state.gate.is_vouched(now) && !self.is_replica()
     }
 
     /// Queues the session until the lease is renewed or, without `awaits_lease`, until writes can be committed.
     pub(crate) fn hold_request(&mut self, session: &Session, spec: &CommandSpec, awaits_lease: bool) {
-        self.write_hold.sessions.insert(session.id, spec.has(RUNS_SCRIPT));
-        self.write_hold.awaits_lease |= awaits_lease;
+        self.master.write_hold.sessions.insert(session.id, spec.has(RUNS_SCRIPT));
+        self.master.write_hold.awaits_lease |= awaits_lease;
     }
 
     /// Whether the next tick resumes held writes or woken blocking commands.
     pub(crate) fn may_end_write_hold(&self, has_ready_keys: bool) -> bool {
-        let waits = self.write_hold.count() > 0 || has_ready_keys;
-        waits && self.is_retry_due
+        let waits = self.master.write_hold.count() > 0 || has_ready_keys;
+        waits && self.state.is_retry_due
     }
 
     pub(crate) fn tick_write_hold(
@@ -120,9 +120,9 @@ impl Replicator {
         reads_need_lease: bool,
         stays_connected: impl Fn(SessionId) -> bool,
     ) {
-        self.is_retry_due = false;
+        self.state.is_retry_due = false;
         if !self.lacks_lease(now) {
-            let hold = &mut self.write_hold;
+            let hold = &mut self.master.write_hold;
             hold.reset_timer();
             if awaits_commits && !hold.awaits_lease && hold.scripts_resume_at.is_none() {
                 return;
@@ -130,8 +130,8 @@ impl Replicator {
             let due = hold.take_due(now);
             return resume_sessions(cx, due, false);
         }
-        let limit = self.supervision.down_after;
-        if self.write_hold.count_tick(now, limit) {
+        let limit = self.state.supervision.down_after;
+        if self.master.write_hold.count_tick(now, limit) {
             let message = format!(
                 "no write lease for {} ms: writes are refused until it is renewed",
                 limit.as_millis()
@@ -139,10 +139,10 @@ impl Replicator {
             cx.log(Level::Warning, message);
             self.resume_held_writes(cx, false);
         }
-        if self.write_hold.timed_out {
+        if self.master.write_hold.timed_out {
             self.tick_isolation(cx, now, stays_connected);
         }
-        if self.write_hold.timed_out && reads_need_lease {
+        if self.master.write_hold.timed_out && reads_need_lease {
             // Reads, timeouts of blocking commands and messages wait for the lease too. Closing their connections
             // makes the clients look for the master.
             self.silence();
@@ -152,7 +152,7 @@ impl Replicator {
     /// Runs held requests again. With `then_close`, each connection is closed after its reply, so that the
     /// client looks for the new master.
     pub(crate) fn resume_held_writes(&mut self, cx: &mut Context, then_close: bool) {
-        let held = std::mem::take(&mut self.write_hold.sessions);
+        let held = std::mem::take(&mut self.master.write_hold.sessions);
         resume_sessions(cx, held.into_keys(), then_close);
     }
 }

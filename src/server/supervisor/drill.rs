@@ -35,7 +35,7 @@ pub(super) fn drill(
                 .into(),
         );
     }
-    let supervision = &replication.supervision;
+    let supervision = replication.supervision();
     let is_current_master =
         replication.is_master() && supervision.epoch == epoch && supervision.group == group;
     if !is_current_master {

@@ -118,7 +118,7 @@ impl Supervisor {
         }
         let Some(ttl) = ttl else {
             // An operator knows the group by its name only.
-            self.check_identity(replication, &group, replication.supervision.group_id.as_ref())?;
+            self.check_identity(replication, &group, replication.supervision().group_id.as_ref())?;
             self.fleets.take_over(now, &fleet)?;
             cx.log(Level::Warning, format!("taken over by the fleet {fleet}"));
             return Ok(());

@@ -64,7 +64,8 @@ impl Supervisor {
             && verb.eq_ignore_ascii_case(b"RELEASE")
         {
             // An operator knows the group by its name only.
-            if let Some(own) = replication.supervision.identity().filter(|own| own.name.as_bytes() != *name) {
+            if let Some(own) = replication.supervision().identity().filter(|own| own.name.as_bytes() != *name)
+            {
                 return Err(CommandError::Text(own.wrong_group_error()));
             }
             return Ok(self.request_release(replication, None));
@@ -73,7 +74,7 @@ impl Supervisor {
             return self.fleet_command(cx, replication, session.id, now.mono, argv).map(|()| Request::Done);
         }
 
-        replication.supervision.supervisors.insert(session.id);
+        replication.add_sentinel(session.id);
         if argv.len() < 4 {
             return Err(CommandError::Arity("vedette".into()));
         }
@@ -91,7 +92,7 @@ impl Supervisor {
             return Err("ERR group name must be 1 to 128 printable characters without spaces".into());
         }
         let is_drill = argv[1].eq_ignore_ascii_case(b"DRILL");
-        let supervision = &replication.supervision;
+        let supervision = replication.supervision();
         // Two commands skip the identity check when they have no group id: `DRILL`, because `vedette drill` knows
         // only the group's name, and an order from an earlier epoch, which is refused later as stale.
         let is_stale = supervision.group == group && epoch < supervision.epoch;
@@ -101,7 +102,7 @@ impl Supervisor {
                 .and_then(|()| self.fleets.admit_order(now.mono, session.id))
         {
             // A sentinel of another group or fleet must not get shutdown notices or count as a supervisor in a switchover.
-            replication.supervision.supervisors.remove(&session.id);
+            replication.supervision_mut().supervisors.remove(&session.id);
             return Err(refusal);
         }
         if is_drill {
@@ -113,7 +114,7 @@ impl Supervisor {
             return Ok(self.request_release(replication, Some(epoch)));
         }
         if argv.len() == 4 && argv[1].eq_ignore_ascii_case(b"NOSWITCHOVER") {
-            replication.supervision.check(&group, epoch).map_err(refused)?;
+            replication.supervision().check(&group, epoch).map_err(refused)?;
             return Ok(Request::DeclineSwitchover);
         }
         let order = parse_order(argv)?;
@@ -152,7 +153,7 @@ impl Supervisor {
         group: &str,
         group_id: Option<&GroupId>,
     ) -> Done {
-        let supervision = &replication.supervision;
+        let supervision = replication.supervision();
         let current = (!supervision.group.is_empty()).then_some((&supervision.group, &supervision.group_id));
         let pending = self.orders.pending.values().map(|order| (&order.group, &order.group_id));
         let mut known = current.into_iter().chain(pending);
@@ -203,7 +204,7 @@ impl Supervisor {
             Order::Lease { grant, .. } if grant.members.is_empty() => Some(replication.peers_of_master()),
             order => order.peers(),
         };
-        let mut record = replication.supervision.record_of(&request.group, request.epoch, role, peers);
+        let mut record = replication.supervision().record_of(&request.group, request.epoch, role, peers);
         record.durability = request.durability().unwrap_or(record.durability);
         let ticket = self.write_record(cx, replication, record, request.group_id.clone());
         self.orders.pending.insert(ticket, request);
@@ -219,7 +220,7 @@ impl Supervisor {
         group_id: Option<GroupId>,
     ) -> u64 {
         let ticket = self.orders.new_ticket();
-        replication.supervision.stored_durability = record.durability;
+        replication.supervision_mut().stored_durability = record.durability;
         cx.actions.push(match group_id {
             Some(group_id) => Action::KeepWithGroupId { ticket, record, group_id },
             None => Action::Keep { ticket, record },
@@ -229,7 +230,7 @@ impl Supervisor {
 
     /// Whether the order changes the state file. Fails if the order must be refused.
     fn must_persist(&self, replication: &Replicator, request: &Pending) -> Result<bool, CommandError> {
-        let supervision = &replication.supervision;
+        let supervision = replication.supervision();
         supervision.check(&request.group, request.epoch).map_err(refused)?;
         if let Order::Lease { .. } = request.order {
             // Only a master accepts a lease. A lease from a newer epoch must be persisted, which includes the
@@ -271,13 +272,13 @@ impl Supervisor {
         let Some(request) = self.orders.pending.remove(&ticket) else {
             self.retry_write_if(replication, result.is_err(), now);
             match result {
-                Ok(()) => replication.supervision.is_forgetful = false,
+                Ok(()) => replication.supervision_mut().is_forgetful = false,
                 Err(reason) => cx.log(Level::Error, format!("cannot write the state file: {reason}")),
             }
             return None;
         };
-        replication.supervision.is_forgetful = result.is_err();
-        let is_first = replication.supervision.epoch == 0;
+        replication.supervision_mut().is_forgetful = result.is_err();
+        let is_first = replication.supervision().epoch == 0;
         let checked = match result {
             // Without a state file, a restarted server would not know that it is supervised.
             Err(reason) if is_first => {
@@ -319,7 +320,7 @@ impl Supervisor {
     }
 
     fn retry_write_if(&mut self, replication: &Replicator, write_failed: bool, now: Now) {
-        if write_failed && replication.supervision.is_supervised() {
+        if write_failed && replication.supervision().is_supervised() {
             self.orders.write_at = Some(now.mono + WRITE_RETRY);
         }
     }
@@ -328,8 +329,8 @@ impl Supervisor {
     /// write.
     pub(crate) fn persist_peers(&mut self, cx: &mut Context, replication: &mut Replicator, now: Now) {
         let peers = replication.peers_of_master();
-        let history = Some(replication.stream.replid().clone());
-        let supervision = &mut replication.supervision;
+        let history = Some(replication.stream().replid().clone());
+        let supervision = replication.supervision_mut();
         let orders = &self.orders;
         // Skip the write while an order is pending, because it would overwrite that order's newer record. The
         // next lease retries.
@@ -350,14 +351,14 @@ impl Supervisor {
         let orders = &self.orders;
         if orders.write_at.is_some_and(|at| at <= now.mono)
             && orders.pending.is_empty()
-            && let Some(role) = replication.supervision.told
+            && let Some(role) = replication.supervision().told
         {
             self.write_current_record(cx, replication, role);
         }
     }
 
     fn write_current_record(&mut self, cx: &mut Context, replication: &mut Replicator, role: AssignedRole) {
-        let supervision = &replication.supervision;
+        let supervision = replication.supervision();
         let record = supervision.record_of(&supervision.group, supervision.epoch, role, None);
         let group_id = supervision.group_id.clone();
         self.write_record(cx, replication, record, group_id);

@@ -65,7 +65,7 @@ pub(crate) struct Release {
 
 impl Supervisor {
     fn newest_epoch(&self, replication: &Replicator) -> Epoch {
-        replication.supervision.epoch.max(self.orders.newest_pending_epoch())
+        replication.supervision().epoch.max(self.orders.newest_pending_epoch())
     }
 
     pub(super) fn request_release(&self, replication: &Replicator, epoch: Option<Epoch>) -> Request {
@@ -86,7 +86,7 @@ impl Supervisor {
         if epoch.is_some_and(|epoch| epoch < newest) {
             return Err(CommandError::Text(Refusal::Stale(newest).to_string()));
         }
-        let name = replication.supervision.group.clone();
+        let name = replication.supervision().group.clone();
         if replication.is_awaiting_role() {
             // This server may have restarted with less data than its replicas, and would overwrite their data
             // as an unsupervised master.
@@ -103,8 +103,8 @@ impl Supervisor {
         for id in self.orders.cancel_pending() {
             cx.unblock(id, Bytes::from_static(b"-ERR this server was released from its group\r\n"), None);
         }
-        let node = replication.supervision.node.clone();
-        let id = std::mem::replace(&mut replication.supervision, Supervision::new(node)).group_id;
+        let node = replication.supervision().node.clone();
+        let id = std::mem::replace(replication.supervision_mut(), Supervision::new(node)).group_id;
         let until = now.mono + LATE_ORDER_WINDOW;
         self.releases.removed = epoch.map(|epoch| RemovedGroup { name: name.clone(), id, epoch, until });
         self.fleets.expire_all();
@@ -157,7 +157,7 @@ fn master_after_release(cx: &Context, replication: &Replicator) -> Option<Addres
     if !replication.is_awaiting_role() {
         return replication.upstream().map(|upstream| upstream.master.clone());
     }
-    let supervision = &replication.supervision;
+    let supervision = replication.supervision();
     // After a fence, only a former master has a recorded replication ID, and a former replica's peer is its
     // master.
     if supervision.told_before == Some(AssignedRole::Master) || supervision.history.is_some() {

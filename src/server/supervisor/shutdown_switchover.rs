@@ -69,7 +69,7 @@ impl SwitchoverWait {
     ) -> bool {
         if replication.upstream().is_some() {
             // Held cluster clients get MOVED only once the map names the successor.
-            let is_leader_active = now.since(replication.supervision.last_order_at) <= LEADER_SILENCE_MAX;
+            let is_leader_active = now.since(replication.supervision().last_order_at) <= LEADER_SILENCE_MAX;
             if has_held_clients && is_leader_active && now < self.deadline {
                 return true;
             }
@@ -122,14 +122,14 @@ impl SwitchoverWait {
         replication: &Replicator,
         now: Instant,
     ) -> Option<&'static str> {
-        let last_order = replication.supervision.last_order_at.max(self.started);
+        let last_order = replication.supervision().last_order_at.max(self.started);
         Some(if self.declined {
             "the sentinels declined: the group is paused, or no replica could take over"
         } else if now >= self.deadline {
             "shutdown-timeout has passed"
         } else if !replication.is_supervised() {
             "this server was released from its group"
-        } else if !replication.is_replica() && replication.replicas.online().next().is_none() {
+        } else if !replication.is_replica() && replication.replicas().online().next().is_none() {
             "no replica is connected"
         } else if !has_sentinel_connection(cx, replication) {
             "no sentinel is connected"
@@ -143,13 +143,13 @@ impl SwitchoverWait {
 
 pub(crate) fn can_ask_for_switchover(cx: &Context, replication: &Replicator) -> bool {
     !replication.is_replica()
-        && replication.supervision.leader_can_switch_over
-        && replication.replicas.online().next().is_some()
+        && replication.supervision().leader_can_switch_over
+        && replication.replicas().online().next().is_some()
         && has_sentinel_connection(cx, replication)
 }
 
 fn has_sentinel_connection(cx: &Context, replication: &Replicator) -> bool {
-    let supervisors = &replication.supervision.supervisors;
+    let supervisors = &replication.supervision().supervisors;
     cx.hub
         .others()
         .any(|session| supervisors.contains(&session.id) || session.name.starts_with(SENTINEL_NAME_PREFIX))

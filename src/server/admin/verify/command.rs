@@ -118,7 +118,7 @@ impl Verification {
                 "ERR expected at most {LISTED_BUCKETS_MAX} bucket numbers below {BUCKETS}"
             ))
         })?;
-        if !replication.is_master() || !replication.stream.is_active() {
+        if !replication.is_master() || !replication.stream().is_active() {
             return Err("TRYAGAIN this server is not a master with replicas".into());
         }
         if is_paused {
@@ -132,10 +132,10 @@ impl Verification {
         }
         let marker = Marker { id: cx.rng.u64(..) >> 1, now_ms: now.wall.as_millis(), listed };
         // Every Redis, Valkey and Vedette replica ignores a PING with one argument, and keeps it out of its AOF.
-        replication.stream.control(&[b"PING", marker.to_string().as_bytes()]);
+        replication.feed_control(&[b"PING", marker.to_string().as_bytes()]);
         out.array(2);
         out.integer(marker.id as i64);
-        out.integer(replication.stream.offset() as i64);
+        out.integer(replication.stream().offset() as i64);
         Ok(marker)
     }
 }
@@ -146,7 +146,7 @@ pub(crate) fn full_sync_source(
     replid: &str,
     is_script_busy: bool,
 ) -> Result<(Address, bool), CommandError> {
-    let is_current = replication.stream.replid().as_str() == replid && !is_script_busy;
+    let is_current = replication.stream().replid().as_str() == replid && !is_script_busy;
     let upstream = replication.upstream().filter(|_| is_current);
     let upstream =
         upstream.ok_or("TRYAGAIN this server does not follow a master with that replication ID")?;

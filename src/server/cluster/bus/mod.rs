@@ -201,7 +201,7 @@ impl Cluster {
 /// replication stream reaches it, and the stream reaches all other replicas too.
 fn has_replica_without_bus(replication: &Replicator, shard: &Shard) -> bool {
     let is_listed = |id: &String| shard.replicas.iter().any(|node| node.announced.id == *id);
-    let mut replicas = replication.replicas.attached();
+    let mut replicas = replication.replicas().attached();
     !replication.is_replica()
         && replicas.any(|replica| !replica.cluster_node_id.as_ref().is_some_and(is_listed))
 }

@@ -20,10 +20,10 @@ pub(super) const FREEING_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The queue that is too long for more imported data, if any.
 pub(crate) fn backpressure(replication: &Replicator, persistence: &Persistence) -> Option<&'static str> {
-    let limit = replication.settings.limit;
+    let limit = replication.settings().limit;
     let limits = [limit.hard_bytes / 4, limit.soft_bytes / 2].into_iter().filter(|&bytes| bytes > 0);
     let bytes_max = limits.fold(REPLICA_BYTES_MAX, usize::min);
-    if replication.replicas.attached().any(|replica| replica.waiting_bytes() > bytes_max) {
+    if replication.replicas().attached().any(|replica| replica.waiting_bytes() > bytes_max) {
         return Some("a replica to read its stream");
     }
     (persistence.aof().queue.waiting_bytes() > AOF_BYTES_MAX).then_some("its append-only file to be written")

@@ -37,7 +37,7 @@ impl Save {
     }
 
     pub(super) fn begin(replication: &mut Replicator, now: Instant, parts_written: u64) -> Self {
-        replication.stream.control(&[b"REPLCONF", SAVE_OPTION, b"1"]);
+        replication.feed_control(&[b"REPLCONF", SAVE_OPTION, b"1"]);
         Save::Running { parts_written, since: now }
     }
 

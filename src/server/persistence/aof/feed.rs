@@ -119,7 +119,7 @@ impl Aof {
         if self.state == State::Off || (self.multi_written && is_script_busy) {
             return;
         }
-        let stream = &replication.stream;
+        let stream = replication.stream();
         // Record the final offset on shutdown. Replication control commands advance the offset but are not in
         // the AOF, so a replica would otherwise appear to be ahead of the restarted master.
         let ends = cx.actions.iter().any(|action| matches!(action, Action::Exit { .. }));

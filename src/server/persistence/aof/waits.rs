@@ -104,7 +104,7 @@ impl Aof {
             return Err("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.".into());
         }
         // Waits for the writes of all clients, which include this session's.
-        let (position, offset) = (self.position(), replication.stream.offset());
+        let (position, offset) = (self.position(), replication.stream().offset());
         let have = (self.local_count(cx, position), replication.count_synced(offset));
         let cannot_block = session.multi.is_some() || in_exec;
         if (have.0 >= local && have.1 >= replicas) || cannot_block {

@@ -254,7 +254,7 @@ impl Persistence {
             running.is_last
                 || !running.waiting.is_empty()
                 || !running.flushers.is_empty()
-                || replication.replicas.is_any_waiting()
+                || replication.replicas().is_any_waiting()
         })
     }
 

@@ -1,0 +1,315 @@
+//! The state that both sides of replication use: the role, the stream and its readers, and the write lease.
+
+use super::replica::OutputLimit;
+use super::stream::Stream;
+use super::{
+    READ_ONLY, Role, Upstream, divergent, failover, freshness, presence, rdb_transfer, replicas, roles, waits,
+};
+use crate::commands::CommandError;
+use crate::config::server::ServerConfig;
+use crate::model::{Offset, ReplId};
+use crate::server::Gate;
+use crate::server::memory::in_flight::Transit;
+use crate::server::shared::pacer::Pacer;
+use crate::server::supervised::{self, AssignedRole, Supervision};
+use crate::session::SessionId;
+use crate::stdx::Rng;
+use crate::stdx::time::{Duration, Instant, Now};
+use std::sync::Arc;
+
+/// The replication settings from the server configuration.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub limit: OutputLimit,
+    pub timeout: Duration,
+    pub ping_period: Duration,
+    pub min_replicas: usize,
+    pub min_replicas_lag: Duration,
+    pub serve_stale_data: bool,
+    pub priority: u32,
+    pub is_announced: bool,
+    pub sync_delay: Duration,
+    pub sync_replicas_max: usize,
+    pub backlog_ttl: Duration,
+}
+
+impl Settings {
+    fn of(config: &ServerConfig) -> Self {
+        let limit = config.output_limits[1];
+        Settings {
+            limit: OutputLimit {
+                hard_bytes: usize::try_from(limit.hard_bytes).unwrap_or(usize::MAX),
+                soft_bytes: usize::try_from(limit.soft_bytes).unwrap_or(usize::MAX),
+                soft_period: Duration::from_secs(limit.soft_s),
+            },
+            timeout: Duration::from_secs(config.repl_timeout_s),
+            ping_period: Duration::from_secs(config.repl_ping_period_s),
+            min_replicas: config.min_replicas_to_write,
+            min_replicas_lag: Duration::from_secs(config.min_replicas_max_lag_s),
+            serve_stale_data: config.replica_serve_stale_data,
+            priority: config.replica_priority,
+            is_announced: config.stock.replica_announced,
+            sync_delay: Duration::from_secs(config.sync.delay_s),
+            sync_replicas_max: config.sync.replicas_max,
+            backlog_ttl: Duration::from_secs(config.sync.backlog_ttl_s),
+        }
+    }
+}
+
+/// Its public fields are released API. `Replicator` holds it privately.
+pub struct Replication {
+    pub settings: Settings,
+    pub stream: Stream,
+    pub replicas: replicas::Replicas,
+    pub role: Role,
+    pub supervision: Supervision,
+    pub image: Option<rdb_transfer::SyncSnapshot>,
+    /// Memory held by snapshot chunks, including those queued on connections.
+    pub image_transit: Transit,
+    pub waits: waits::Waits,
+    pub failover: failover::Failover,
+    pub presence: Option<presence::Presence>,
+    pub freshness: freshness::Freshness,
+    /// The data set comes from a completed sync, or this server is or was its master.
+    pub synced: bool,
+    /// Divergent writes found when this server was last told to follow a master.
+    pub diverged: Option<divergent::Diverged>,
+    /// When data was last received from a master.
+    pub master_heard_at: Option<Instant>,
+    /// The database selected at the current stream offset, used while there is no link.
+    pub restored_db: usize,
+    /// A script that started while this server was master is finishing after its demotion.
+    pub outlives_reign: bool,
+    /// Incremented whenever the link is reconfigured. Calls from older link tasks are rejected.
+    pub generation: u64,
+    /// Always empty. The server keeps its pending orders in the `Supervisor`.
+    pub orders: supervised::commands::Orders,
+    /// Held requests may be able to run, for example because the lease was extended since the last tick.
+    pub(super) is_retry_due: bool,
+    pub(super) gate: Arc<Gate>,
+    pub(super) vouched_until: Instant,
+    pub(super) next_getack: Instant,
+    pub(super) next_check: Instant,
+    pub(super) pacer: Pacer,
+    /// Send GETACK at the end of this batch, for example after WAIT.
+    pub(super) getack_wanted: bool,
+}
+
+impl Replication {
+    pub fn new(config: &ServerConfig, rng: &mut Rng, gate: Arc<Gate>) -> Self {
+        let backlog_bytes = usize::try_from(config.repl_backlog_bytes).unwrap_or(usize::MAX);
+        Replication {
+            settings: Settings::of(config),
+            stream: Stream::new(ReplId::random(rng), backlog_bytes),
+            replicas: replicas::Replicas::default(),
+            role: Role::Master,
+            supervision: Supervision::new(roles::new_uuid(rng)),
+            image: None,
+            image_transit: Transit::default(),
+            waits: waits::Waits::default(),
+            failover: failover::Failover::default(),
+            presence: None,
+            freshness: freshness::Freshness::default(),
+            synced: true,
+            diverged: None,
+            master_heard_at: None,
+            restored_db: 0,
+            outlives_reign: false,
+            generation: 0,
+            orders: supervised::commands::Orders::default(),
+            is_retry_due: false,
+            gate,
+            vouched_until: Instant::ZERO,
+            next_getack: Instant::ZERO,
+            next_check: Instant::ZERO,
+            pacer: Pacer::default(),
+            getack_wanted: false,
+        }
+    }
+
+    /// Applies changes made by CONFIG SET.
+    pub fn config_changed(&mut self, config: &ServerConfig) {
+        self.settings = Settings::of(config);
+        let backlog_bytes = usize::try_from(config.repl_backlog_bytes).unwrap_or(usize::MAX);
+        if backlog_bytes != self.stream.backlog_bytes() {
+            self.stream.resize_backlog(backlog_bytes);
+        }
+    }
+
+    /// Whether this server is a replica or awaits a role. Such a server hides expired keys but leaves their
+    /// deletion to the master.
+    pub fn is_replica(&self) -> bool {
+        !self.is_master()
+    }
+
+    pub(crate) fn is_master(&self) -> bool {
+        matches!(self.role, Role::Master)
+    }
+
+    pub fn upstream(&self) -> Option<&Upstream> {
+        match &self.role {
+            Role::Replica(upstream) => Some(upstream),
+            _ => None,
+        }
+    }
+
+    /// The error for a write, if writes are refused: READONLY on a replica or on a server that awaits a role;
+    /// NOREPLICAS below `min-replicas-to-write`.
+    pub fn refuse_write(&self, now: Now) -> Option<CommandError> {
+        if self.is_replica() {
+            return Some(READ_ONLY.into());
+        }
+        self.lacks_min_replicas(now).then(|| "NOREPLICAS Not enough good replicas to write.".into())
+    }
+
+    #[inline]
+    pub(crate) fn lacks_min_replicas(&self, now: Now) -> bool {
+        let Settings { min_replicas, min_replicas_lag, .. } = self.settings;
+        min_replicas > 0
+            && !min_replicas_lag.is_zero()
+            && self.replicas.count_good(now.mono, min_replicas_lag) < min_replicas
+    }
+
+    /// The MASTERDOWN error, if the link to the master is down and stale reads are disabled.
+    pub fn refuse_read(&self) -> Option<CommandError> {
+        let upstream = self.upstream()?;
+        (!self.settings.serve_stale_data && !upstream.is_up()).then(|| {
+            "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.".into()
+        })
+    }
+
+    /// Appends a command that ran in `db` to the stream, in execution order. A replica forwards its master's
+    /// stream unchanged and appends nothing. The exception is a script that was running when this master was
+    /// fenced: no other server has its writes, so the offset must reflect them.
+    pub fn feed(&mut self, db: usize, argv: &[&[u8]]) {
+        if matches!(self.role, Role::Master) || self.outlives_reign {
+            self.stream.command(db, argv);
+        }
+    }
+
+    /// Sends the bytes of this batch to all replicas as one shared buffer.
+    pub fn flush(&mut self, now: Now) {
+        if std::mem::take(&mut self.getack_wanted) {
+            self.ask_for_acknowledgements(now.mono);
+        }
+        if !self.stream.has_fresh() {
+            return;
+        }
+        if self.replicas.is_empty() {
+            self.stream.drop_fresh();
+        } else {
+            let fresh = self.stream.take_fresh();
+            self.replicas.stream(&fresh, &self.settings.limit);
+        }
+    }
+
+    /// Appends GETACK and timestamps it, so that its acknowledgement proves the replica was following at
+    /// `now`. Its argument, which Redis ignores, tells bundled replicas of a synchronous mode.
+    pub(super) fn ask_for_acknowledgements(&mut self, now: Instant) {
+        if matches!(self.role, Role::Master) && self.stream.is_active() {
+            let mode = self.supervision.durability;
+            let argument = if mode.is_async() { "*" } else { mode.name() };
+            self.stream.control(&[b"REPLCONF", b"GETACK", argument.as_bytes()]);
+            self.freshness.stamp(now, self.stream.offset());
+        }
+    }
+
+    pub fn session_closed(&mut self, id: SessionId) {
+        self.waits.forget(id);
+        self.supervision.supervisors.remove(&id);
+        self.supervision.lessor.take_if(|lessor| *lessor == id);
+        if self.replicas.remove(id).is_some() {
+            self.refresh_gate();
+        }
+    }
+
+    /// CLIENT UNBLOCK for a session in WAIT, which gets its reply at the next tick. Returns whether it was
+    /// waiting.
+    pub fn cancel_wait(&mut self, id: SessionId) -> bool {
+        self.waits.expire(id)
+    }
+
+    /// The replication position to record in a snapshot. `None` if the stream is inactive.
+    pub fn position(&self) -> Option<crate::rdb::Position> {
+        self.stream.is_active().then(|| crate::rdb::Position {
+            replid: self.stream.replid().to_string(),
+            offset: self.stream.offset(),
+            stream_db: self.stream_db(),
+        })
+    }
+
+    /// The database selected at the current stream offset.
+    pub fn stream_db(&self) -> usize {
+        self.upstream().map(Upstream::db).or(self.stream.selected()).unwrap_or(self.restored_db)
+    }
+
+    /// Requests acknowledgements from replicas at the end of this turn.
+    pub fn want_acknowledgements(&mut self) {
+        self.getack_wanted = true;
+    }
+
+    /// Number of replicas that have fsynced up to `offset`. Under supervision only sync set members count.
+    pub fn count_synced(&self, offset: Offset) -> usize {
+        let supervision = &self.supervision;
+        let members = supervision.is_supervised().then_some((&supervision.set[..], supervision.epoch));
+        self.replicas.count_synced(offset, members)
+    }
+
+    pub fn next_wakeup(&self) -> Option<Instant> {
+        if self.image.is_some() || self.replicas.is_any_waiting() {
+            return Some(self.next_check.min(self.pacer.next_tick()).min(self.next_getack_due()));
+        }
+        let busy = self.stream.is_active() || self.supervision.is_supervised();
+        let mut wakeup = busy.then_some(self.next_check.min(self.next_getack_due()));
+        for deadline in [self.waits.next_deadline()].into_iter().flatten() {
+            wakeup = Some(wakeup.map_or(deadline, |other| other.min(deadline)));
+        }
+        wakeup
+    }
+
+    fn next_getack_due(&self) -> Instant {
+        let asks = self.supervision.is_supervised() && matches!(self.role, Role::Master);
+        if asks { self.next_getack } else { self.next_check }
+    }
+
+    /// Number of replicas that have acknowledged `offset`, for WAIT. Under supervision only sync set members
+    /// of the current epoch count.
+    pub fn count_acknowledged(&self, offset: Offset) -> usize {
+        let supervision = &self.supervision;
+        let members = supervision.is_supervised().then_some((&supervision.set[..], supervision.epoch));
+        self.replicas.count_acknowledged(offset, members)
+    }
+
+    pub fn fresh_members(&self) -> Vec<Instant> {
+        self.replicas.fresh_members(&self.supervision.set, self.supervision.epoch)
+    }
+
+    /// Updates the gate with the expiry of this master's write lease.
+    pub fn refresh_gate(&mut self) {
+        if !self.supervision.is_supervised() || self.supervision.told != Some(AssignedRole::Master) {
+            return;
+        }
+        let until = self.supervision.vouched_until(&self.fresh_members());
+        if until != self.vouched_until {
+            self.vouched_until = until;
+            self.gate.vouch_until(until);
+            self.is_retry_due = true;
+        }
+    }
+
+    /// Discards all replies held at the gate, and closes it until a new lease is granted.
+    pub fn silence(&mut self) {
+        self.vouched_until = Instant::ZERO;
+        self.gate.silence();
+    }
+
+    /// Closes the gate until a new lease is granted. Held replies may still be sent then.
+    pub fn close_gate(&mut self) {
+        self.vouched_until = Instant::ZERO;
+        self.gate.vouch_until(Instant::ZERO);
+    }
+
+    pub fn vouched_until(&self) -> Instant {
+        self.vouched_until
+    }
+}
