@@ -155,6 +155,37 @@ fn only_the_routing_folder_extends_sentinel() {
     assert_none(&outside);
 }
 
+/// Whether the code uses the type `Server`, and not a variant or an INFO section of that name.
+fn names_server(file: &File) -> bool {
+    let code = ["DocGroup::Server", "Run::Server", "Server(Handler)", "\"Server\""]
+        .iter()
+        .fold(without_comments(&file.text), |code, other| code.replace(other, ""));
+    code.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == "Server")
+}
+
+#[test]
+fn only_the_engine_names_server() {
+    // `server/mod.rs` exports the type.
+    let (inside, outside): (Vec<_>, Vec<_>) = product_files()
+        .filter(|file| file.module[0] == "server" && file.module.len() > 1 && names_server(file))
+        .map(|file| file.path)
+        .partition(|path| path.starts_with("src/server/engine/"));
+    assert_none(&outside);
+    assert!((1..=25).contains(&inside.len()), "move logic into a component: {inside:#?}");
+}
+
+#[test]
+fn server_has_only_private_fields_and_context_has_one_impl() {
+    let engine = product_files().find(|file| file.path == "src/server/engine/mod.rs").unwrap();
+    let (_, rest) = engine.text.split_once("pub struct Server {").unwrap();
+    let fields = rest.lines().take_while(|line| *line != "}");
+    assert_none(&Vec::from_iter(fields.filter(|line| line.starts_with("    pub")).map(str::to_owned)));
+
+    let extends = |file: &File| file.module[0] == "server" && file.text.contains("impl Context ");
+    let paths = Vec::from_iter(product_files().filter(extends).map(|file| file.path));
+    assert_eq!(paths, ["src/server/context.rs"]);
+}
+
 /// The compiler does not warn about a deprecated re-export.
 #[test]
 fn product_code_uses_no_deprecated_alias() {
