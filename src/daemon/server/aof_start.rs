@@ -142,7 +142,7 @@ fn create(
 
 /// Loads the RDB snapshot at the start of the file. Also returns its length in bytes.
 fn load_base(server: &Mutex<Server>, path: &Path, progress: &Progress) -> Result<(Loaded, u64), ServerError> {
-    let is_hidden = server.lock().cx.config.stock.hides_user_data;
+    let is_hidden = server.lock().config().stock.hides_user_data;
     let fault = |error: RdbError| load_error(path, &error.hiding_key(is_hidden), "to start without it");
     let file = File::open(path).map_err(|error| fault(RdbError::Io(error.to_string())))?;
     let file = BufReader::with_capacity(1 << 20, ProgressReader { file, progress });

@@ -80,7 +80,7 @@ pub(crate) fn check(config: &ServerConfig) -> Result<bool, ServerError> {
     let mut server = Server::new(config.clone(), 0, clock::now());
     server.rename_commands().map_err(ServerError)?;
     load_users(&mut server, config)?;
-    Ok(server.cx.hub.auth.is_required())
+    Ok(server.requires_password())
 }
 
 /// Opens the state file. It is named after the configured port, because an OS-assigned port changes on

@@ -33,32 +33,32 @@ use crate::stdx::time::{Instant, Now};
 use std::sync::Arc;
 
 pub struct Server {
-    pub(crate) cx: Context,
-    pub(crate) memory: server::memory::Memory,
+    cx: Context,
+    memory: server::memory::Memory,
 
-    pub(crate) replication: server::replication::Replicator,
-    pub(crate) supervisor: server::supervisor::Supervisor,
+    replication: server::replication::Replicator,
+    supervisor: server::supervisor::Supervisor,
 
-    pub(crate) persistence: server::persistence::Persistence,
-    pub(crate) commits: server::durability::Commits,
-    pub(crate) verification: server::admin::verify::Verification,
-    pub(crate) shutdown: server::admin::shutdown::ShutdownState,
+    persistence: server::persistence::Persistence,
+    commits: server::durability::Commits,
+    verification: server::admin::verify::Verification,
+    shutdown: server::admin::shutdown::ShutdownState,
 
-    pub(crate) cluster: server::cluster::Cluster,
-    pub(crate) migrations: server::migrate::Migrations,
+    cluster: server::cluster::Cluster,
+    migrations: server::migrate::Migrations,
 
-    pub(crate) blocking: server::blocking::Blocking,
-    pub(crate) scripting: server::script::Scripting,
-    pub(crate) functions: server::function::Functions,
+    blocking: server::blocking::Blocking,
+    scripting: server::script::Scripting,
+    functions: server::function::Functions,
 
-    pub(crate) renames: server::pipeline::renames::Renames,
-    pub(crate) transactions: server::pipeline::transaction::Transactions,
-    pub(crate) propagation: server::pipeline::propagate::Propagation,
+    renames: server::pipeline::renames::Renames,
+    transactions: server::pipeline::transaction::Transactions,
+    propagation: server::pipeline::propagate::Propagation,
     /// Effects of the running command. Kept here to reuse the allocations.
-    pub(crate) effects: Effects,
-    pub(crate) process: server::admin::Process,
-    pub(crate) config_applier: Option<Arc<dyn server::admin::config::ConfigApplier>>,
-    pub(crate) next_cron: Instant,
+    effects: Effects,
+    process: server::admin::Process,
+    config_applier: Option<Arc<dyn server::admin::config::ConfigApplier>>,
+    next_cron: Instant,
     refusal_logged_at: Option<Instant>,
 }
 
@@ -66,6 +66,14 @@ impl Server {
     /// The reply gate, which connections check before they flush.
     pub fn gate(&self) -> Arc<Gate> {
         self.cx.gate.clone()
+    }
+
+    pub(crate) fn config(&self) -> &crate::config::server::ServerConfig {
+        &self.cx.config
+    }
+
+    pub(crate) fn requires_password(&self) -> bool {
+        self.cx.hub.auth.is_required()
     }
 
     /// Sets the microsecond clock for TIME and MONITOR.
