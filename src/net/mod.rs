@@ -22,6 +22,7 @@ pub mod served;
 pub mod service;
 mod socket;
 pub mod stream;
+mod temp_file;
 pub mod tls;
 pub mod unix;
 

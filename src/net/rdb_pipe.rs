@@ -1,18 +1,26 @@
-//! Streams an RDB snapshot in chunks from the replication link to a decoder thread, without a temporary file.
+//! Streams an RDB snapshot in chunks from the replication link to a decoder thread. The thread either loads the
+//! keys, or verifies the snapshot while it stores it in a temporary file.
 //!
 //! The queue is bounded, so a slow decoder applies backpressure to the master. A truncated snapshot is a
 //! decoder error. The thread exits when the link closes.
 
 use super::cooperative_yield::{Yielder, lower_priority};
+use super::temp_file::TempFile;
 use crate::rdb::{self, LoadOptions, Loaded, RdbError};
-use std::io::Read;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 use tokio::sync::{mpsc, oneshot};
 
 /// Maximum number of queued chunks. Each chunk is one read from the master.
 const PIECES_MAX: usize = 64;
 
-/// The result of decoding a snapshot.
-type Outcome = Result<Loaded, RdbError>;
+pub(super) type Outcome = Result<Decoded, RdbError>;
+
+pub(super) enum Decoded {
+    InMemory(Loaded),
+    /// The verified snapshot without its keys, and the file that holds all of it.
+    Stored(Loaded, TempFile),
+}
 
 /// The replication link's end of the pipe.
 pub(super) struct RdbPipe {
@@ -22,14 +30,24 @@ pub(super) struct RdbPipe {
 }
 
 impl RdbPipe {
-    pub(super) fn start(options: LoadOptions) -> std::io::Result<RdbPipe> {
+    /// With `store_in`, the snapshot goes to that directory. If that fails, it is loaded after all, because a
+    /// replica without a usable disk could otherwise never sync.
+    pub(super) fn start(
+        options: LoadOptions,
+        store_in: Option<PathBuf>,
+        on_disk_error: impl FnOnce(io::Error) + Send + 'static,
+    ) -> io::Result<RdbPipe> {
         let (pieces, inbox) = mpsc::channel(PIECES_MAX);
         let (result_sender, outcome) = oneshot::channel();
         std::thread::Builder::new().name("load-image".into()).spawn(move || {
             lower_priority();
-            let pieces = ChunkReader { inbox, chunk: Vec::new(), used: 0, yielder: Yielder::begin() };
+            let mut pieces = ChunkReader { inbox, chunk: Vec::new(), used: 0, yielder: Yielder::begin() };
+            let outcome = match store_in {
+                Some(dir) => store(&mut pieces, options, &dir, on_disk_error),
+                None => load(&mut pieces, options),
+            };
             // The send fails only if the link is gone, and then the result is not needed.
-            let _ = result_sender.send(rdb::load(pieces, options, None));
+            let _ = result_sender.send(outcome);
         })?;
         Ok(RdbPipe { chunks: Some(pieces), outcome })
     }
@@ -61,6 +79,47 @@ impl RdbPipe {
     }
 }
 
+fn load(from: &mut dyn Read, options: LoadOptions) -> Outcome {
+    rdb::load(from, options, None).map(Decoded::InMemory)
+}
+
+fn store(
+    from: &mut dyn Read,
+    options: LoadOptions,
+    dir: &Path,
+    on_disk_error: impl FnOnce(io::Error),
+) -> Outcome {
+    let mut tee = match TempFile::create(dir) {
+        Ok(file) => Tee { from, file, failed: None },
+        Err(error) => {
+            on_disk_error(error);
+            return load(from, options);
+        }
+    };
+    let verified = rdb::verify(&mut tee as &mut dyn Read, options);
+    let Some((error, unwritten)) = tee.failed else { return Ok(Decoded::Stored(verified?, tee.file)) };
+    on_disk_error(error);
+    load(&mut tee.file.chain(&unwritten[..]).chain(tee.from), options)
+}
+
+/// Copies what is read to a file. It ends at the first failed write, and keeps the bytes of that write.
+struct Tee<'a> {
+    from: &'a mut dyn Read,
+    file: TempFile,
+    failed: Option<(io::Error, Vec<u8>)>,
+}
+
+impl Read for Tee<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        if self.failed.is_some() {
+            return Ok(0);
+        }
+        let count = self.from.read(out)?;
+        self.failed = self.file.append(&out[..count], 0).err().map(|error| (error, out[..count].to_vec()));
+        Ok(count)
+    }
+}
+
 /// The decoder's end of the pipe.
 struct ChunkReader {
     inbox: mpsc::Receiver<Vec<u8>>,
@@ -70,7 +129,7 @@ struct ChunkReader {
 }
 
 impl Read for ChunkReader {
-    fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if self.used == self.chunk.len() {
             self.yielder.step_aside();
             let Some(piece) = self.inbox.blocking_recv() else { return Ok(0) };

@@ -23,6 +23,13 @@ pub struct Loaded {
     pub functions: Vec<Vec<u8>>,
 }
 
+impl Loaded {
+    /// The database in which the replication stream continues.
+    pub(crate) fn stream_db(&self) -> usize {
+        self.position.as_ref().map_or(0, |position| position.stream_db)
+    }
+}
+
 /// Settings for the keyspace that a snapshot is loaded into.
 #[derive(Clone, Copy, Debug)]
 pub struct LoadOptions {
@@ -68,7 +75,21 @@ pub fn load_front(
     options: impl Into<LoadOptions>,
     expire_before_ms: Option<u64>,
 ) -> Result<(Loaded, u64), RdbError> {
-    let LoadOptions { seed, limits, ages, databases, accepts_newer_versions } = options.into();
+    read_snapshot(from, options.into(), expire_before_ms, true)
+}
+
+/// Fails whenever [`load`] would, but keeps no keys.
+pub(crate) fn verify(from: impl Read, options: LoadOptions) -> Result<Loaded, RdbError> {
+    read_snapshot(from, options, None, false).map(|(loaded, _)| loaded)
+}
+
+fn read_snapshot(
+    from: impl Read,
+    options: LoadOptions,
+    expire_before_ms: Option<u64>,
+    keeps_keys: bool,
+) -> Result<(Loaded, u64), RdbError> {
+    let LoadOptions { seed, limits, ages, databases, accepts_newer_versions } = options;
     let mut reader = Reader::with_check(from, VersionCheck::relaxed_if(accepts_newer_versions))?;
     let mut keyspace = Keyspace::with_layout(seed, databases);
     keyspace.set_limits(limits);
@@ -97,6 +118,9 @@ pub fn load_front(
                     }
                 }
                 let db = keyspace.database(entry.db)?;
+                if !keeps_keys {
+                    continue;
+                }
                 let value = to_store(entry.value, keyspace.seed());
                 let access = entry.used.and_then(|used| ages.note(used));
                 keyspace.insert_loaded(db, &entry.key, value, entry.expires_at_ms, access);

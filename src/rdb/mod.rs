@@ -39,7 +39,7 @@ pub(crate) use error::display_key;
 pub(crate) use functions::read_functions;
 pub use functions::{dump_functions, restore_functions};
 pub use load::{LoadOptions, Loaded, load, load_front, restore};
-pub(crate) use load::{restore_with, to_store};
+pub(crate) use load::{restore_with, to_store, verify};
 pub use payload::DUMP_FOOT_BYTES;
 pub(crate) use payload::{PayloadRefusal, VersionCheck, has_portable_version};
 pub use read::{Entry, Item, Reader};

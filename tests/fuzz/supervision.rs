@@ -77,6 +77,27 @@ fn group_reply(input: &[u8], _: &mut Rng) -> Verdict {
     }
 }
 
+/// The master's replies from PSYNC on, one per line, in a full sync on two connections.
+fn channel_reply(input: &[u8], _: &mut Rng) -> Verdict {
+    let mut bench = Bench::new();
+    bench.ask(&[b"CONFIG", b"SET", b"dual-channel-replication-enabled", b"yes"]);
+    bench.ask(&[b"REPLICAOF", b"127.0.0.1", b"9"]);
+    let terms = bench.server.link_terms(1).ok_or("no link")?;
+    let mut handshake = Handshake::new(terms).with_snapshot_channel(&bench.server.link_sync_options());
+    let mut outcome = handshake.start();
+    while matches!(&outcome, Outcome::Send(words) if words[0] != b"PSYNC") {
+        outcome = handshake.answer(b"+OK");
+    }
+    for (index, line) in input.split(|&byte| byte == b'\n').enumerate() {
+        match handshake.answer(line) {
+            Outcome::Send(_) => {}
+            Outcome::Continue { .. } if index > 0 => return Err("the snapshot was skipped".into()),
+            _ => break,
+        }
+    }
+    Ok(())
+}
+
 /// Each line is a command on a connection of its own.
 fn durability_orders(input: &[u8], _: &mut Rng) -> Verdict {
     let mut bench = Bench::new();
@@ -124,4 +145,9 @@ fn group_replies() {
 #[test]
 fn position_files() {
     Target { name: "position_files", mutations: 500, memory_max: 4 << 20, judge: position_file }.run();
+}
+
+#[test]
+fn channel_replies() {
+    Target { name: "channel_replies", mutations: 60, memory_max: 32 << 20, judge: channel_reply }.run();
 }

@@ -13,6 +13,7 @@ mod older_masters;
 mod operator_control;
 mod release;
 mod restart;
+mod resync;
 mod state_file;
 mod supervised;
 mod sync;

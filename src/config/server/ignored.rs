@@ -136,12 +136,9 @@ pub(super) const ROWS: &[Directive] = &[
     kept!(live, "aof-load-corrupt-tail-max-size", "0", [0, i64::MAX]),
     // RESTORE and full sync payloads are always validated.
     kept!(live, "sanitize-dump-payload", "no", |w| choice(w, &["no", "yes", "clients"])),
-    // A full sync is always diskless and uses one connection.
+    // A master writes no file for a full sync, and a replica's files are always temporary.
     kept!(live, "repl-diskless-sync", "yes", switch),
     kept!(live, "rdb-del-sync-files", "no", switch),
-    kept!(live, "dual-channel-replication-enabled", "no", switch),
-    kept!(live, "repl-rdb-channel", "yes", switch),
-    kept!(live, "replica-full-sync-buffer-limit", "0", memory),
     // The replication stream is already sent in large batches, so it is never delayed to fill packets.
     kept!(live, "repl-disable-tcp-nodelay", "no", switch),
     // A replica that cannot write its AOF logs the error, keeps replicating and starts a new AOF.

@@ -4,7 +4,8 @@
 use super::directives::{Directive, live, start};
 use super::ignored;
 use super::oom::OomConfig;
-use super::values::{choice, maybe, number, yes_no, yes_no_text};
+use super::sync::ChannelConfig;
+use super::values::{choice, maybe, number, size, yes_no, yes_no_text};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
@@ -27,6 +28,7 @@ pub struct StockConfig {
     /// Source address for connections to a master.
     pub source_address: Option<IpAddr>,
     pub oom: OomConfig,
+    pub(crate) channels: ChannelConfig,
     /// `disable-thp`: disable transparent huge pages for this process.
     pub huge_pages_disabled: bool,
     /// Passwords on the command line are overwritten (`set-proc-title`).
@@ -61,6 +63,7 @@ impl Default for StockConfig {
             replica_announced: true,
             source_address: None,
             oom: OomConfig::default(),
+            channels: ChannelConfig::default(),
             huge_pages_disabled: true,
             hides_secrets: true,
             renames: Vec::new(),
@@ -91,6 +94,21 @@ fn load_module(args: &[String]) -> Result<(), String> {
 }
 
 pub(super) const ROWS: &[Directive] = &[
+    live(
+        "repl-rdb-channel",
+        |c| yes_no_text(c.stock.channels.rdb_channel),
+        |c, w| yes_no(w).map(|v| c.stock.channels.rdb_channel = v),
+    ),
+    live(
+        "dual-channel-replication-enabled",
+        |c| yes_no_text(c.stock.channels.dual_channel),
+        |c, w| yes_no(w).map(|v| c.stock.channels.dual_channel = v),
+    ),
+    live(
+        "replica-full-sync-buffer-limit",
+        |c| c.stock.channels.buffer_limit.to_string(),
+        |c, w| size(w, 0, i64::MAX as u64).map(|v| c.stock.channels.buffer_limit = v),
+    ),
     start(
         "pidfile",
         |c| c.stock.pidfile.as_ref().map_or_else(String::new, |path| path.display().to_string()),

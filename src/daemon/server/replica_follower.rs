@@ -1,16 +1,20 @@
-//! The engine interface used by the replication link to a master. Each call takes the engine lock once.
+//! The engine interface used by the replication link to a master. No call waits with the engine locked.
 
 use super::engine::Engine;
-use crate::daemon::process::clock;
+use crate::daemon::process::{clock, memory_meter};
 use crate::model::{Address, Offset, ReplId};
 use crate::net::replica_link::Follower;
 use crate::rdb::{Loaded, RdbError};
 use crate::server::Server;
+use crate::server::persistence::loading::Progress;
 use crate::server::replication::apply::Applied;
+use crate::server::replication::disk_load::SyncOptions;
 use crate::server::replication::handshake::{Fault, HandshakeParams, Membership};
 use crate::server::replication::upstream::{LinkFault, LinkPhase};
 use crate::stdx::time::{Duration, Now};
 use std::task::{Context, Poll};
+
+const RELOAD_POLL: Duration = Duration::from_millis(5);
 
 impl Engine {
     fn with<T>(&self, call: impl FnOnce(&mut Server, Now) -> T) -> T {
@@ -95,6 +99,40 @@ impl Follower for Engine {
 
     fn snapshot_failed(&self, generation: u64, error: &RdbError) {
         self.with(|server, now| server.link_snapshot_failed(now, generation, error));
+    }
+
+    fn sync_options(&self) -> SyncOptions {
+        self.with(|server, _| server.link_sync_options())
+    }
+
+    fn reload(
+        &self,
+        generation: u64,
+        verified: &Loaded,
+        replid: ReplId,
+        offset: Offset,
+        load: &mut dyn FnMut(&Progress) -> Result<Loaded, String>,
+    ) -> Result<(), LinkFault> {
+        let progress = loop {
+            match self
+                .with(|server, now| server.link_begin_load(now, generation, verified, &replid, offset))?
+            {
+                Some(progress) => break progress,
+                None => std::thread::sleep(RELOAD_POLL),
+            }
+        };
+        while self.with(|server, _| server.keyspace().is_freeing()) {
+            std::thread::sleep(RELOAD_POLL);
+        }
+        // Otherwise the allocator may take new pages while the freed ones are still resident.
+        memory_meter::purge();
+        let loaded = load(&progress);
+        memory_meter::flush();
+        self.with(|server, now| server.link_end_load(now, generation, loaded, replid, offset))
+    }
+
+    fn warn(&self, message: &str) {
+        slog::warn!(self.logger, "full sync: {message}");
     }
 
     fn retry_delay(&self) -> Duration {

@@ -15,7 +15,7 @@ const DIAL_MAX: Duration = Duration::from_secs(5);
 const LISTED_FOR: Duration = Duration::from_secs(3);
 
 impl<F: Follower> Link<'_, F> {
-    pub(super) async fn connect(&self, terms: HandshakeParams) -> Result<Wire, AttemptEnd> {
+    async fn dial(&self, terms: &HandshakeParams) -> Result<Wire, AttemptEnd> {
         let (silence_max, tls) = (self.follower.silence_max(), (self.tls)());
         let dialer = Dialer { source: terms.source, ..self.dialer.clone() };
         let dial = timeout(DIAL_MAX.min(silence_max), dialer.dial(&terms.master, tls.as_deref())).await;
@@ -29,16 +29,32 @@ impl<F: Follower> Link<'_, F> {
                 error => fault_of(format!("cannot connect: {error}")),
             })?,
         };
-        let mut wire = Wire { stream, buffer: Vec::new(), silence_max };
+        Ok(Wire { stream, buffer: Vec::new(), silence_max, pending: None })
+    }
+
+    pub(super) async fn connect(&self, terms: HandshakeParams) -> Result<Wire, AttemptEnd> {
+        let mut wire = self.dial(&terms).await?;
         self.follower.phase(self.generation, LinkPhase::Handshake)?;
         let listed_until = terms.is_brief.then(|| Instant::now() + LISTED_FOR);
-        let mut handshake = Handshake::new(terms)
+        let mut handshake = Handshake::new(terms.clone())
             .with_membership(self.follower.membership())
             .with_cluster_node_id(self.follower.cluster_node_id());
+        if !self.channel_failed.take() {
+            handshake = handshake.with_snapshot_channel(&self.follower.sync_options());
+        }
+        let mut channel = None;
         let mut outcome = handshake.start();
         loop {
             match outcome {
                 Outcome::Send(args) => {
+                    let wire = match &mut channel {
+                        _ if !handshake.is_on_snapshot_channel() => &mut wire,
+                        Some(channel) => channel,
+                        channel @ None => {
+                            self.channel_failed.set(true);
+                            channel.insert(self.dial(&terms).await?)
+                        }
+                    };
                     wire.send(&args).await?;
                     let line = wire.line().await?;
                     outcome = handshake.answer(&line);
@@ -48,7 +64,8 @@ impl<F: Follower> Link<'_, F> {
                     break;
                 }
                 Outcome::Full { replid, offset } => {
-                    self.full_sync(&mut wire, replid, offset).await?;
+                    self.channel_failed.set(false);
+                    self.full_sync(&mut wire, channel, handshake.is_master_bundled(), replid, offset).await?;
                     break;
                 }
                 // Wait until the master closes the connection or the order is replaced.
@@ -64,7 +81,10 @@ impl<F: Follower> Link<'_, F> {
                     wire.buffer.clear();
                 },
                 Outcome::Failed(fault) => {
-                    self.follower.refused(self.generation, &fault);
+                    // A master that asked for a second connection has accepted the PSYNC, and with it a FAILOVER.
+                    if channel.is_none() {
+                        self.follower.refused(self.generation, &fault);
+                    }
                     return Err(fault_of(fault));
                 }
             }

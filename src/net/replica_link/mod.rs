@@ -10,15 +10,19 @@ mod awaiting;
 mod full_sync;
 mod handshake;
 mod replication_stream;
+mod stream_buffer;
 mod wire;
 
 use super::dial::Dialer;
 use super::tls::Connector;
 use crate::model::{Address, Offset, ReplId};
 use crate::rdb::{self, Loaded};
+use crate::server::persistence::loading::Progress;
 use crate::server::replication::apply::Applied;
+use crate::server::replication::disk_load::SyncOptions;
 use crate::server::replication::handshake::{Fault, HandshakeParams, Membership};
 use crate::server::replication::upstream::{LinkFault, LinkPhase};
+use std::cell::Cell;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -61,6 +65,23 @@ pub trait Follower: Send + Sync + 'static {
     fn hash_seed(&self) -> rdb::LoadOptions;
     /// The snapshot of a full sync cannot be decoded; [`Follower::down`] comes after it.
     fn snapshot_failed(&self, _generation: u64, _error: &rdb::RdbError) {}
+    fn sync_options(&self) -> SyncOptions {
+        SyncOptions::default()
+    }
+    /// Frees the data set, and installs what `load` returns. It blocks, and is called only if
+    /// [`Follower::sync_options`] asks for it. `verified` is the same snapshot without its keys.
+    fn reload(
+        &self,
+        generation: u64,
+        _verified: &Loaded,
+        replid: ReplId,
+        offset: Offset,
+        load: &mut dyn FnMut(&Progress) -> Result<Loaded, String>,
+    ) -> Result<(), LinkFault> {
+        self.install(generation, load(&Progress::default()).map_err(LinkFault::BadSnapshot)?, replid, offset)
+    }
+    /// Reports a problem that does not end the attempt.
+    fn warn(&self, _message: &str) {}
     /// The backoff that remains after the master's data could not be applied.
     fn retry_delay(&self) -> Duration {
         Duration::ZERO
@@ -105,7 +126,14 @@ impl ReplicaLink {
                             Some(generation) => {
                                 let follower = follower.clone();
                                 let (ways, tls) = (&ways, &tls);
-                                follow(Link { follower, generation, dialer: ways, tls }).await;
+                                follow(Link {
+                                    follower,
+                                    generation,
+                                    dialer: ways,
+                                    tls,
+                                    channel_failed: Cell::new(false),
+                                })
+                                .await;
                             }
                             None => std::future::pending().await,
                         }
@@ -131,6 +159,8 @@ struct Link<'a, F> {
     follower: Arc<F>,
     generation: u64,
     dialer: &'a Dialer,
+    /// The last attempt could not set up a second connection, as behind a load balancer, so the next uses one.
+    channel_failed: Cell<bool>,
     tls: &'a (dyn Fn() -> Option<Arc<Connector>> + Send + Sync),
 }
 

@@ -9,7 +9,6 @@ use crate::net::cooperative_yield::Yielder;
 use crate::resp::encode;
 use std::future::poll_fn;
 use std::time::Duration;
-use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
 
 /// ACK interval until the stream starts, for at most 1 s. After a diskless sync, a stock Redis master may get
@@ -97,9 +96,8 @@ impl<F: Follower> Link<'_, F> {
                     yielder.step_aside();
                 }
             }
-            wire.buffer.reserve(READ_BYTES);
             tokio::select! {
-                read = wire.stream.read_buf(&mut wire.buffer) => match read {
+                read = wire.read_stream() => match read {
                     Ok(0) => return Err(fault_of("the master closed the connection")),
                     Ok(_) => (last_received, is_overdue) = (Instant::now(), false),
                     Err(error) => return Err(fault_of(format!("connection lost: {error}"))),

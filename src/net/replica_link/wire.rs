@@ -2,6 +2,7 @@
 //!
 //! A read or write that makes no progress for `repl-timeout` is an error. Does not interpret the commands.
 
+use super::stream_buffer::StreamBuffer;
 use super::{AttemptEnd, fault_of};
 use crate::net::stream::Stream;
 use crate::resp::encode;
@@ -10,6 +11,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 pub(super) const READ_BYTES: usize = 64 * 1024;
+/// Reads for each block that is applied while catching up, so that the socket is emptied first.
+const READS_PER_BLOCK: usize = 8;
 /// The longest line of a handshake.
 const LINE_BYTES_MAX: usize = 16 * 1024;
 
@@ -18,9 +21,39 @@ pub(super) struct Wire {
     pub(super) stream: Stream,
     pub(super) buffer: Vec<u8>,
     pub(super) silence_max: Duration,
+    /// Input that follows `buffer`, from a full sync until the replica has caught up.
+    pub(super) pending: Option<StreamBuffer>,
 }
 
 impl Wire {
+    /// Reads from the socket into `pending`. Returns false if that is full or the connection has ended. The end is
+    /// reported by [`Self::read_stream`], after all that arrived before it.
+    pub(super) async fn read_ahead(&mut self) -> bool {
+        let Some(pending) = self.pending.as_mut().filter(|pending| !pending.is_full()) else { return false };
+        matches!(self.stream.read_buf(pending.tail()).await, Ok(1..))
+    }
+
+    /// Appends the next bytes of the stream to `buffer`, and returns their number. Safe to cancel.
+    pub(super) async fn read_stream(&mut self) -> std::io::Result<usize> {
+        self.buffer.reserve(READ_BYTES);
+        self.pending.take_if(|pending| pending.is_empty());
+        if self.pending.is_some() {
+            // Lets the runtime poll the socket and the timers.
+            tokio::task::yield_now().await;
+            for _ in 0..READS_PER_BLOCK {
+                tokio::select! {
+                    biased;
+                    true = self.read_ahead() => {}
+                    () = std::future::ready(()) => break,
+                }
+            }
+        }
+        match &mut self.pending {
+            Some(pending) => pending.pop(&mut self.buffer),
+            None => self.stream.read_buf(&mut self.buffer).await,
+        }
+    }
+
     /// Reads more bytes from the master into `buffer`.
     pub(super) async fn fill(&mut self) -> Result<(), AttemptEnd> {
         self.buffer.reserve(READ_BYTES);

@@ -180,6 +180,12 @@ impl ShutdownState {
         self.requesters.push(session.id);
     }
 
+    /// Postpones the final snapshot until ticks resume, because a full sync holds data that the files lack.
+    pub(crate) fn wait_for_load(&mut self, cx: &mut Context, now: Now) {
+        cx.log(Level::Info, "waiting for the full sync to load (SHUTDOWN NOSAVE skips this)");
+        self.replica_wait = Some((now.mono, Some(true)));
+    }
+
     pub(crate) fn defer_signal(&mut self, by_interrupt: bool) {
         self.deferred_signal = Some(by_interrupt);
     }

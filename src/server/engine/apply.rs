@@ -5,16 +5,19 @@ use crate::model::cluster::SlotSet;
 use crate::model::{Address, Offset, ReplId};
 use crate::rdb::{Loaded, RdbError};
 use crate::resp::{Argv, Batch, Writer};
-use crate::server::Level;
 use crate::server::function::Functions;
+use crate::server::persistence::loading;
 use crate::server::replication::apply::{Applied, Progress, check_outcome, resolve_replicated_command};
+use crate::server::replication::disk_load::SyncOptions;
 use crate::server::replication::foreign::ClusterRecord;
 use crate::server::replication::handshake::{Fault, HandshakeParams, Membership};
 use crate::server::replication::upstream::{LinkFault, LinkPhase};
 use crate::server::shared::table::CommandId;
+use crate::server::{Action, Level};
 use crate::session::Session;
 use crate::stdx::time::{Duration, Instant, Now};
 use crate::store::Keyspace;
+use std::sync::Arc;
 
 impl Server {
     /// Applies the complete commands at the front of `buffer` and forwards their bytes to this server's
@@ -161,7 +164,14 @@ impl Server {
         offset: Offset,
     ) -> Result<(), LinkFault> {
         self.replication.check_generation(generation)?;
-        let stream_db = snapshot.position.as_ref().map_or(0, |position| position.stream_db);
+        self.accept_snapshot(now, &snapshot)?;
+        let stream_db = snapshot.stream_db();
+        self.link_install(now, generation, snapshot.keyspace, stream_db, replid, offset)
+    }
+
+    /// Makes the checks that decoding does not, and installs the function libraries if they pass.
+    fn accept_snapshot(&mut self, now: Now, snapshot: &Loaded) -> Result<(), LinkFault> {
+        let stream_db = snapshot.stream_db();
         if let Err(missing) = self.cx.keyspace.database(stream_db as u64) {
             return Err(self.replication.reject_snapshot(
                 &mut self.cx,
@@ -180,7 +190,66 @@ impl Server {
             )
         })?;
         self.functions = functions;
-        self.link_install(now, generation, snapshot.keyspace, stream_db, replid, offset)
+        Ok(())
+    }
+
+    #[doc(hidden)]
+    pub fn link_sync_options(&self) -> SyncOptions {
+        SyncOptions::new(&self.cx, self.memory.used_bytes(&self.cx))
+    }
+
+    /// Frees the data set for a snapshot that is stored and `verified`. [`Self::link_end_load`] must follow, unless
+    /// this fails or returns `None`, which asks the caller to try again shortly.
+    #[doc(hidden)]
+    pub fn link_begin_load(
+        &mut self,
+        now: Now,
+        generation: u64,
+        verified: &Loaded,
+        replid: &ReplId,
+        offset: Offset,
+    ) -> Result<Option<Arc<loading::Progress>>, LinkFault> {
+        self.replication.check_generation(generation)?;
+        // Each of these still needs the old data.
+        if self.scripting.is_busy()
+            || self.persistence.snapshot().is_walking()
+            || self.supervisor.has_pending_orders()
+            || self.is_ending()
+        {
+            return Ok(None);
+        }
+        self.accept_snapshot(now, verified)?;
+        self.verification.interrupt(&mut self.cx.keyspace, "a full sync replaced the data set");
+        self.replication.begin_disk_load(&mut self.cx, replid, offset, self.persistence.aof().is_on());
+        let progress = self.persistence.begin_loading(now);
+        self.end_of_turn(now);
+        Ok(Some(progress))
+    }
+
+    /// Installs the result of the load, even if its link was replaced meanwhile.
+    #[doc(hidden)]
+    pub fn link_end_load(
+        &mut self,
+        now: Now,
+        generation: u64,
+        loaded: Result<Loaded, String>,
+        replid: ReplId,
+        offset: Offset,
+    ) -> Result<(), LinkFault> {
+        let loaded = loaded.map_err(|why| {
+// An empty server would overwrite its data files with the next snapshot.
+let message = format!("cannot read the stored snapshot back: {why}; exiting with the data files unchanged, check the disk");
+self.cx.log(Level::Error, message);
+self.cx.actions.push(Action::Exit { code: 1 });
+LinkFault::Stale })?;
+        self.replication.end_disk_load();
+        let (current, stream_db) = (self.replication.generation(), loaded.stream_db());
+        self.link_install(now, current, loaded.keyspace, stream_db, replid, offset)?;
+        self.loading_ends(now);
+        if current != generation {
+            self.link_down(now, current, "replaced during the load")?;
+        }
+        self.replication.check_generation(generation)
     }
 
     /// Replaces the data set with a fully loaded and verified one.

@@ -52,6 +52,9 @@ pub(crate) const SNAPSHOT_ROWS: &[ServerRow] = &[
 
 impl Server {
     pub(super) fn begin_save(&mut self, now: Now, requester: Requester) -> Done {
+        if self.replication.is_loading() {
+            return Err("ERR a full sync is being loaded".into());
+        }
         self.verification.interrupt(&mut self.cx.keyspace, "a snapshot interrupted the scan");
         let position = self.replication.position();
         self.persistence.begin_save(&mut self.cx, now, position, self.functions.texts(), requester)?;
@@ -185,6 +188,7 @@ impl Server {
 
     fn consider_rewrite(&mut self, now: Now) {
         if self.persistence.aof().is_rewrite_due(&self.cx.config.aof, now)
+            && !self.replication.is_loading()
             && !self.propagation.in_exec
             && !self.verification.expedite()
             && !self.cx.keyspace.is_snapshot_running()

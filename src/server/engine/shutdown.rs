@@ -114,6 +114,9 @@ impl Server {
     }
 
     fn shut_down(&mut self, now: Now, save: bool) {
+        if save && self.replication.is_loading() {
+            return self.shutdown.wait_for_load(&mut self.cx, now);
+        }
         // A partly loaded data set must not overwrite a complete snapshot.
         if !save || self.persistence.is_loading() {
             // Connections are still served briefly. New writes would be neither persisted nor acknowledged,

@@ -2,6 +2,7 @@
 
 use super::handshake::{CLUSTER_NODE_CAPABILITY, RDB_VERSION_CAPABILITY};
 use super::replica::{Phase, WithoutKeys};
+use super::snapshot_channel::ChannelProtocol;
 use super::stream::Resume;
 use super::{Replicator, Role, Settings};
 use crate::commands::CommandError;
@@ -14,7 +15,7 @@ use crate::server::context::Context;
 use crate::server::shared::master::master_host;
 use crate::server::supervised::{AssignedRole, GroupIdentity};
 use crate::server::{Action, Level};
-use crate::session::{Class, Session};
+use crate::session::{Class, Session, SessionId};
 use crate::stdx::number::parse_i64;
 use crate::stdx::split_args::split_words;
 use crate::stdx::time::{Duration, Now};
@@ -39,6 +40,10 @@ pub(crate) enum Resync {
     Full,
     WithoutKeys(WithoutKeys),
     Ignored,
+}
+
+fn session_id(word: &[u8]) -> Result<SessionId, CommandError> {
+    text(word).parse().map_err(|_| CommandError::NotInteger)
 }
 
 fn text(word: &[u8]) -> String {
@@ -148,6 +153,9 @@ impl Replicator {
                 b"capa" => {
                     replica.takes_eof_mark |= value.eq_ignore_ascii_case(b"eof");
                     replica.takes_new_id |= value.eq_ignore_ascii_case(b"psync2");
+                    let named = ChannelProtocol::enabled(cx.config.stock.channels)
+                        .find(|protocol| value.eq_ignore_ascii_case(protocol.capability().as_bytes()));
+                    replica.channel_options.protocol = replica.channel_options.protocol.or(named);
                     if let Some(id) = value.strip_prefix(CLUSTER_NODE_CAPABILITY.as_bytes()) {
                         replica.cluster_node_id = Some(text(id));
                     }
@@ -171,6 +179,19 @@ impl Replicator {
                         return Err("ERR this address leads to the waiting server itself".into());
                     }
                     replica.awaits_role = true;
+                }
+                b"rdb-channel" => {
+                    replica.channel_options.is_second_connection =
+                        parse_i64(value).ok_or(CommandError::NotInteger)? == 1;
+                }
+                b"main-ch-client-id" => replica.channel_options.main_session = Some(session_id(value)?),
+                b"set-rdb-client-id" if replica.awaits_psync() => {
+                    match replica.channel_session() == Some(session_id(value)?) {
+                        // Through the outbox, like everything after a PSYNC.
+                        true => replica.send(Bytes::from_static(b"+OK\r\n"), &self.state.settings.limit),
+                        false => replica.close_because("named the snapshot connection of another replica"),
+                    }
+                    return Ok(false);
                 }
                 b"rdb-only" => {
                     replica.reads_image_only = parse_i64(value).ok_or(CommandError::NotInteger)? == 1;
@@ -312,6 +333,9 @@ impl Replicator {
         now: Now,
         wanted: Option<(&str, u64)>,
     ) -> Result<Resync, CommandError> {
+        if let Some(resync) = self.continue_channel_sync(session)? {
+            return Ok(resync);
+        }
         let own_group = self.state.supervision.identity();
         if let Some(replica) = self.state.replicas.get_mut(session.id) {
             replica.check_group(own_group.as_ref())?;
@@ -392,6 +416,7 @@ impl Replicator {
             Resume::Full => {
                 replica.phase = Phase::WaitingImage;
                 replica.asked_at = now.mono;
+                replica.offer_channel(session.peer.ip(), &limit);
                 cx.metrics.stats.sync_full += 1;
                 // A first sync has no replication ID, so it is not a failed partial resync.
                 cx.metrics.stats.sync_partial_err +=

@@ -18,6 +18,8 @@ use crate::stdx::text::one_line;
 use crate::stdx::time::{Duration, Now};
 use crate::store::Keyspace;
 
+/// A new link waits for the load that an earlier one began.
+const LOAD_POLL: Duration = Duration::from_millis(50);
 const REPEAT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// With a shorter limit, one TCP retransmission would end a healthy link.
 const STREAM_SILENCE_MIN: Duration = Duration::from_secs(1);
@@ -167,7 +169,7 @@ impl Replicator {
 
     /// How long the link must wait before its next attempt.
     pub(crate) fn link_retry_delay(&self, now: Now) -> Duration {
-        self.replica.recovery.delay(now.mono)
+        if self.is_loading() { LOAD_POLL } else { self.replica.recovery.delay(now.mono) }
     }
 
     /// Handles a command from the master that could not be applied. `is_partial` is set if its transaction or
@@ -268,6 +270,21 @@ impl Replicator {
         Ok(())
     }
 
+    pub(super) fn drop_old_history(
+        &mut self,
+        cx: &mut Context,
+        replid: &ReplId,
+        offset: Offset,
+        has_aof: bool,
+    ) {
+        self.state
+            .replicas
+            .iter_mut()
+            .for_each(|replica| replica.close_because("follows data that a full sync replaces"));
+        self.abort_full_sync(cx);
+        self.keep_unsupervised_data(cx, replid, offset, has_aof);
+    }
+
     pub(crate) fn replace_data(
         &mut self,
         cx: &mut Context,
@@ -276,9 +293,7 @@ impl Replicator {
         offset: Offset,
         has_aof: bool,
     ) {
-        self.state.replicas.close_where(|_| true);
-        self.abort_full_sync(cx);
-        self.keep_unsupervised_data(cx, &replid, offset, has_aof);
+        self.drop_old_history(cx, &replid, offset, has_aof);
         cx.keyspace.replace_data(data);
         self.state.stream.adopt(replid, offset);
         self.state.synced = true;

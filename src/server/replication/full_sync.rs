@@ -66,9 +66,11 @@ impl Replicator {
     fn send_snapshot_chunks(&mut self, cx: &mut Context, mut image: SyncSnapshot) {
         let limit = self.state.settings.limit;
         if image.is_beyond_whole() {
-            self.state.replicas.close_where(|replica| {
-                matches!(replica.phase, Phase::Image { next_chunk: 0 }) && !replica.takes_eof_mark
-            });
+            self.state
+                .replicas
+                .iter_mut()
+                .filter(|replica| replica.phase == Phase::Image { next_chunk: 0 } && !replica.takes_eof_mark)
+                .for_each(|replica| replica.close_because("needs `capa eof` for a snapshot of this size"));
         }
         self.state.replicas.serve_image(&mut image, &limit);
         let wanted = self.state.replicas.is_any_reading_image();
@@ -117,10 +119,17 @@ impl Replicator {
         if matches!(self.state.role, Role::Master) {
             stream.forget_selected();
         }
-        let announce = format!("+FULLRESYNC {} {}\r\n", stream.replid(), stream.offset());
-        self.state.image = Some(SyncSnapshot::new(stream.offset(), mark, transit));
+        let (replid, offset) = (stream.replid().clone(), stream.offset());
+        let db = position.map_or(0, |position| position.stream_db);
+        let announce = |replica: &Replica| {
+            Bytes::from(match replica.channel_session().filter(|_| replica.awaits_psync()) {
+                Some(id) => format!("$ENDOFF:{offset} {replid} {db} {id}\r\n"),
+                None => format!("+FULLRESYNC {replid} {offset}\r\n"),
+            })
+        };
+        self.state.image = Some(SyncSnapshot::new(offset, mark, transit));
         self.state.pacer.sync_started();
-        self.state.replicas.join_snapshot(&Bytes::from(announce), &limit, needs, dialect);
+        self.state.replicas.join_snapshot(announce, &limit, needs, dialect);
         cx.log(
             Level::Info,
             format!("full sync begins at offset {}, in {dialect}", self.state.stream.offset()),

@@ -1,6 +1,8 @@
 //! The replica's side of the replication handshake, up to the reply to PSYNC. A state machine driven by the
 //! link task; it does not depend on sockets or the engine.
 
+use super::disk_load::SyncOptions;
+use super::snapshot_channel::ChannelProtocol;
 use crate::config::Secret;
 use crate::model::{Address, Epoch, Offset, ReplId, RunId};
 use crate::resp::encode::auth_command;
@@ -98,6 +100,13 @@ enum Step {
     Epoch,
     Presence,
     Psync,
+    /// These three run on the second connection.
+    ChannelAuth,
+    ChannelOptions,
+    ChannelSync,
+    /// Valkey's protocol continues on the main connection.
+    ChannelId,
+    ChannelPsync,
 }
 
 #[derive(Debug)]
@@ -108,6 +117,12 @@ pub struct Handshake {
     step: Step,
     /// This server has a group id, and the master is supervised without one.
     master_lacks_group_id: bool,
+    is_master_bundled: bool,
+    channel_protocols: Vec<ChannelProtocol>,
+    /// The master's ID of the main connection, in Redis' protocol.
+    main_client_id: Option<u64>,
+    /// The position of the snapshot, in Valkey's protocol.
+    snapshot_position: Option<(ReplId, Offset)>,
 }
 
 impl Handshake {
@@ -118,6 +133,10 @@ impl Handshake {
             cluster_node_id: None,
             step: Step::Start,
             master_lacks_group_id: false,
+            is_master_bundled: false,
+            channel_protocols: Vec::new(),
+            main_client_id: None,
+            snapshot_position: None,
         }
     }
 
@@ -131,6 +150,24 @@ impl Handshake {
     #[must_use]
     pub(crate) fn with_cluster_node_id(self, cluster_node_id: Option<String>) -> Self {
         Handshake { cluster_node_id, ..self }
+    }
+
+    /// Offers to take the snapshot on a second connection. The caller must then follow
+    /// [`Self::is_on_snapshot_channel`], and read the snapshot there if the handshake has used it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_snapshot_channel(self, options: &SyncOptions) -> Self {
+        Handshake { channel_protocols: ChannelProtocol::enabled(options.channels).collect(), ..self }
+    }
+
+    /// Whether the last [`Outcome::Send`] and its reply belong on the second connection.
+    #[doc(hidden)]
+    pub fn is_on_snapshot_channel(&self) -> bool {
+        matches!(self.step, Step::ChannelAuth | Step::ChannelOptions | Step::ChannelSync)
+    }
+
+    pub(crate) fn is_master_bundled(&self) -> bool {
+        self.is_master_bundled
     }
 
     pub fn start(&mut self) -> Outcome {
@@ -191,22 +228,91 @@ impl Handshake {
             },
             Step::Epoch => {
                 let shown = text.strip_prefix(':').and_then(|epoch| epoch.parse().ok());
+                self.is_master_bundled = text.starts_with(':');
                 self.psync(shown)
             }
-            Step::Psync => match psync_answer(&text) {
+            Step::Psync => match self.open_channel(&text).unwrap_or_else(|| psync_answer(&text)) {
                 // Reinstalled sentinels start their epochs again, so an empty master can pass the epoch check.
-                Outcome::Full { .. } if self.master_lacks_group_id => {
+                Outcome::Full { .. } | Outcome::Send(_) if self.master_lacks_group_id => {
                     Outcome::Failed(Fault::OtherGroup("it has not received this group's id".to_owned()))
                 }
                 outcome => outcome,
             },
+            Step::ChannelAuth => match error {
+                Some(why) => Outcome::Failed(Fault::Auth(describe_auth_error(why))),
+                None => self.channel_options(),
+            },
+            Step::ChannelOptions | Step::ChannelSync | Step::ChannelId | Step::ChannelPsync => match error {
+                Some(why) => Outcome::Failed(Fault::Psync(why.to_owned())),
+                None => self
+                    .continue_channel(&text)
+                    .unwrap_or_else(|| Outcome::Failed(Fault::Unintelligible(text.to_string()))),
+            },
+        }
+    }
+
+    /// The first command for the second connection, if this reply to PSYNC asks for one.
+    fn open_channel(&mut self, reply: &str) -> Option<Outcome> {
+        let (word, id) = reply.split_once(' ').unwrap_or((reply, ""));
+        if *self.channel_protocols.iter().find(|protocol| protocol.reply() == word)?
+            == ChannelProtocol::RdbChannel
+        {
+            self.main_client_id = Some(id.parse().ok()?);
+        }
+        self.step = Step::ChannelAuth;
+        Some(self.credentials().unwrap_or_else(|| self.channel_options()))
+    }
+
+    fn channel_options(&mut self) -> Outcome {
+        self.step = Step::ChannelOptions;
+        let (port, id) = (self.terms.announce_port.to_string(), self.main_client_id.map(|id| id.to_string()));
+        let mut command =
+            vec!["REPLCONF", "capa", "eof", "rdb-only", "1", "rdb-channel", "1", "listening-port", &port];
+        command.extend(id.as_deref().map_or(["version", VALKEY_VERSION], |id| ["main-ch-client-id", id]));
+        command.extend(self.terms.announce_ip.iter().flat_map(|ip| ["ip-address", ip]));
+        send_command(&command)
+    }
+
+    /// `None` if the reply is malformed.
+    fn continue_channel(&mut self, reply: &str) -> Option<Outcome> {
+        let is_redis = self.main_client_id.is_some();
+        match self.step {
+            Step::ChannelOptions => {
+                self.step = Step::ChannelSync;
+                Some(if is_redis { send_command(&["PSYNC", "?", "-1"]) } else { send_command(&["SYNC"]) })
+            }
+            Step::ChannelSync if is_redis => {
+                Some(psync_answer(reply)).filter(|outcome| matches!(outcome, Outcome::Full { .. }))
+            }
+            Step::ChannelSync => {
+                // The snapshot names the selected database too.
+                let words = Vec::from_iter(reply.strip_prefix("$ENDOFF:")?.split(' '));
+                let [offset, replid, _db, id] = words[..] else { return None };
+                self.snapshot_position = Some((ReplId::parse(replid)?, offset.parse().ok()?));
+                self.step = Step::ChannelId;
+                Some(send_command(&["REPLCONF", "set-rdb-client-id", id]))
+            }
+            Step::ChannelId => {
+                self.step = Step::ChannelPsync;
+                let (replid, offset) = self.snapshot_position.as_ref()?;
+                Some(send_command(&["PSYNC", replid.as_str(), &offset.checked_add(1)?.to_string()]))
+            }
+            _ => {
+                let Outcome::Continue { replid: newer } = psync_answer(reply) else { return None };
+                let (replid, offset) = self.snapshot_position.take()?;
+                Some(Outcome::Full { replid: newer.unwrap_or(replid), offset })
+            }
         }
     }
 
     fn auth(&mut self) -> Outcome {
         self.step = Step::Auth;
-        let Some(password) = &self.terms.password else { return self.port() };
-        Outcome::Send(auth_command("AUTH", self.terms.user.as_deref(), password.expose()))
+        self.credentials().unwrap_or_else(|| self.port())
+    }
+
+    fn credentials(&self) -> Option<Outcome> {
+        let password = self.terms.password.as_ref()?;
+        Some(Outcome::Send(auth_command("AUTH", self.terms.user.as_deref(), password.expose())))
     }
 
     fn port(&mut self) -> Outcome {
@@ -228,6 +334,7 @@ impl Handshake {
         let rdb = format!("{RDB_VERSION_CAPABILITY}{}", crate::rdb::VERSION_READ_MAX);
         let mut command = vec!["REPLCONF", "capa", "eof", "capa", "psync2", "capa", &rdb];
         command.extend(node.iter().flat_map(|node| ["capa", node]));
+        command.extend(self.channel_protocols.iter().flat_map(|protocol| ["capa", protocol.capability()]));
         send_command(&command)
     }
 

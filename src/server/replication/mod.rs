@@ -16,6 +16,8 @@ pub mod backlog;
 mod client_control;
 pub mod commands;
 mod dialects;
+#[doc(hidden)]
+pub mod disk_load;
 pub mod divergent;
 pub mod failover;
 pub mod follow;
@@ -33,6 +35,7 @@ pub mod replica;
 pub mod replicas;
 pub mod report;
 pub mod roles;
+mod snapshot_channel;
 pub mod snapshot_receiver;
 mod state;
 pub mod stream;
@@ -104,6 +107,8 @@ struct MasterSide {
 /// State for following a master. Unlike [`Upstream`], it outlasts a change of master.
 #[derive(Default)]
 struct ReplicaSide {
+    /// The old data is freed, and a verified snapshot is being loaded from disk.
+    is_loading: bool,
     recovery: recovery::Recovery,
     /// On a replica: the mode that its master named in its last GETACK.
     master_durability: Durability,

@@ -105,7 +105,7 @@ impl SyncSnapshot {
             replica.send_image(head, limit);
             next_chunk = 1;
         }
-        while replica.outbox_bytes() < OUTBOX_BYTES && !replica.is_closed {
+        while replica.outbox_bytes() < OUTBOX_BYTES && !replica.is_closed && !replica.is_snapshot_paused {
             let Some(index) = (next_chunk - 1).checked_sub(self.first) else {
                 replica.close();
                 return;
@@ -117,7 +117,7 @@ impl SyncSnapshot {
         replica.phase = Phase::Image { next_chunk };
         if self.complete && next_chunk > self.first + self.chunks.len() as u64 {
             if replica.takes_eof_mark {
-                replica.send(Bytes::copy_from_slice(&self.mark), limit);
+                replica.send_image(Bytes::copy_from_slice(&self.mark), limit);
             }
             replica.has_image(limit);
         }

@@ -1,5 +1,6 @@
 //! State of one replica connected to this server.
 
+use super::snapshot_channel::{ChannelOptions, SnapshotChannel};
 use crate::commands::CommandError;
 use crate::model::{Address, Epoch, Offset};
 use crate::rdb::Dialect;
@@ -8,6 +9,14 @@ use crate::session::{Close, Outbox, SessionId};
 use crate::stdx::time::{Duration, Instant};
 use bytes::Bytes;
 use std::sync::Arc;
+
+const OVER_HARD_LIMIT: &str = "exceeded the hard client-output-buffer-limit for replicas";
+const OVER_LIMIT_IN_SYNC: &str = "exceeded the hard client-output-buffer-limit for replicas during its full sync; raise the limit, or enable \
+     repl-rdb-channel or dual-channel-replication-enabled on both servers";
+/// The snapshot pauses for the stream when the unsent stream reaches the output limit divided by this.
+const LIMIT_PER_UNSENT_STREAM: usize = 4;
+/// After this long without reading the stream, a syncing replica's buffer is taken to be full.
+const STREAM_STALL: Duration = Duration::from_secs(1);
 
 /// Synchronization state of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,8 +29,8 @@ pub enum Phase {
     Image {
         next_chunk: u64,
     },
-    /// The snapshot was sent. The stream is held until the first ACK, or the replica could mistake it for
-    /// snapshot data.
+    /// The snapshot was sent. On a single connection the stream is held until the first ACK, or the replica
+    /// could mistake it for snapshot data.
     Loading,
     Online,
 }
@@ -117,6 +126,16 @@ pub struct Replica {
     /// Bytes queued on its connection since the last statistics update.
     pub sent_bytes: u64,
     pub is_closed: bool,
+    /// Why it was disconnected, until that is logged.
+    pub(super) close_reason: Option<&'static str>,
+    pub(super) channel_options: ChannelOptions,
+    pub(super) channel: Option<SnapshotChannel>,
+    /// Total bytes queued on the main connection.
+    queued_bytes: u64,
+    /// How many of them it had read at its last progress, and the time of that progress.
+    last_stream_progress: (u64, Instant),
+    /// The snapshot leaves the link to the stream for now.
+    pub(super) is_snapshot_paused: bool,
 }
 
 impl Replica {
@@ -151,6 +170,12 @@ impl Replica {
             snapshot_bytes: 0,
             sent_bytes: 0,
             is_closed: false,
+            close_reason: None,
+            channel_options: ChannelOptions::default(),
+            channel: None,
+            queued_bytes: 0,
+            last_stream_progress: (0, now),
+            is_snapshot_paused: false,
         }
     }
 
@@ -197,26 +222,61 @@ impl Replica {
         self.held.len() + self.outbox.len()
     }
 
+    /// Bytes queued on the connection that carries its snapshot.
     pub fn outbox_bytes(&self) -> usize {
-        self.outbox.len()
+        self.channel_outbox().unwrap_or(&self.outbox).len()
+    }
+
+    fn channel_outbox(&self) -> Option<&Arc<Outbox>> {
+        Some(&self.channel.as_ref()?.connection.as_ref()?.1)
     }
 
     /// Queues bytes on its connection.
     pub fn send(&mut self, bytes: Bytes, limit: &OutputLimit) {
         self.sent_bytes += bytes.len() as u64;
-        self.outbox.push_at_once(bytes, limit.bytes_max());
-        self.is_closed |= self.outbox.is_closed_now();
+        self.queued_bytes += bytes.len() as u64;
+        self.push(|outbox| outbox.push_at_once(bytes, limit.bytes_max()));
+    }
+
+    fn push(&mut self, push: impl FnOnce(&Outbox)) {
+        if self.outbox.is_closed_now() {
+            return self.connection_closed();
+        }
+        push(&self.outbox);
+        if self.outbox.is_closed_now() {
+            self.close_because(OVER_HARD_LIMIT);
+        }
     }
 
     /// Queues a snapshot chunk on its connection.
     pub fn send_image(&mut self, bytes: Bytes, limit: &OutputLimit) {
         self.snapshot_bytes += bytes.len() as u64;
-        self.send(bytes, limit);
+        let Some(outbox) = self.channel_outbox().cloned() else { return self.send(bytes, limit) };
+        self.sent_bytes += bytes.len() as u64;
+        // The snapshot is produced only as fast as it is read, so it needs no limit.
+        outbox.push_at_once(bytes, usize::MAX);
     }
 
-    /// Whether it has read none of its queued snapshot data for `timeout`.
+    /// Two connections share a link evenly, so the stream would fall behind if writes took more than half of it. A
+    /// replica that has stopped reading the stream needs the rest of the snapshot first.
+    pub(super) fn balance_channels(&mut self, now: Instant, limit: &OutputLimit) {
+        let unsent = self.outbox.len();
+        let read = self.queued_bytes.saturating_sub(unsent as u64);
+        if read != self.last_stream_progress.0 {
+            self.last_stream_progress = (read, now);
+        }
+        let is_near = |limit: usize| limit != 0 && unsent > limit / LIMIT_PER_UNSENT_STREAM;
+        self.is_snapshot_paused = self.channel.is_some()
+            && (is_near(limit.hard_bytes) || is_near(limit.soft_bytes))
+            && now.since(self.last_stream_progress.1) < STREAM_STALL;
+    }
+
+    /// Whether it has read none of its queued snapshot data for `timeout`, or opened no connection for it.
     pub fn is_stuck(&mut self, now: Instant, timeout: Duration) -> bool {
-        let waiting = self.outbox.len() as u64;
+        if self.awaits_channel() {
+            return now.since(self.asked_at) > timeout;
+        }
+        let waiting = self.outbox_bytes() as u64;
         let taken = self.snapshot_bytes.saturating_sub(waiting);
         if !matches!(self.phase, Phase::Image { .. }) || waiting == 0 || taken != self.last_progress.0 {
             self.last_progress = (taken, now);
@@ -227,12 +287,15 @@ impl Replica {
     /// Sends stream bytes, or buffers them until the snapshot has been sent.
     pub fn stream(&mut self, bytes: &Bytes, limit: &OutputLimit) {
         match self.phase {
-            _ if self.reads_image_only => {}
+            _ if self.reads_image_only || (self.is_closed && self.phase != Phase::Online) => {}
             Phase::Online => self.send(bytes.clone(), limit),
+            Phase::Image { .. } | Phase::Loading if self.channel.is_some() && !self.awaits_psync() => {
+                self.send(bytes.clone(), limit);
+            }
             Phase::Image { .. } | Phase::Loading => {
                 self.held.push(bytes.clone(), usize::MAX);
                 if limit.hard_bytes != 0 && self.waiting_bytes() > limit.hard_bytes {
-                    self.close();
+                    self.close_because(OVER_LIMIT_IN_SYNC);
                 }
             }
             Phase::Handshake | Phase::WaitingImage => {}
@@ -242,9 +305,39 @@ impl Replica {
     /// Sends the buffered stream and switches to live streaming.
     pub fn go_online(&mut self, limit: &OutputLimit) {
         self.phase = Phase::Online;
-        self.sent_bytes += self.held.len() as u64;
-        self.outbox.push_all(std::mem::take(&mut self.held), limit.bytes_max());
-        self.is_closed |= self.outbox.is_closed_now();
+        self.close_channel(Close::AfterFlush);
+        self.send_held_stream(limit);
+    }
+
+    pub(super) fn send_held_stream(&mut self, limit: &OutputLimit) {
+        if let Some(channel) = &mut self.channel {
+            channel.awaits_psync = false;
+        }
+        let held = std::mem::take(&mut self.held);
+        self.sent_bytes += held.len() as u64;
+        self.queued_bytes += held.len() as u64;
+        self.push(|outbox| outbox.push_all(held, limit.bytes_max()));
+    }
+
+    fn close_channel(&mut self, how: Close) {
+        if let Some((_, outbox)) = self.channel.take().and_then(|channel| channel.connection) {
+            outbox.close(how);
+        }
+    }
+
+    /// `why` completes a sentence that starts with "it".
+    pub(super) fn close_because(&mut self, why: &'static str) {
+        if self.is_attached() {
+            self.close_reason = Some(why);
+        }
+        self.close();
+    }
+
+    /// One of its connections was closed by the replica, the network or CLIENT KILL.
+    pub(super) fn connection_closed(&mut self) {
+        let dialect = self.unconfirmed_dialect;
+        self.close_because("lost its connection");
+        self.unconfirmed_dialect = dialect;
     }
 
     /// Called once the whole snapshot is queued. An `rdb-only` client is disconnected. After an EOF mark, the
@@ -267,6 +360,7 @@ impl Replica {
             self.unconfirmed_dialect = None;
         }
         self.outbox.close(Close::Now);
+        self.close_channel(Close::Now);
         self.is_closed = true;
         self.held = Outbox::default();
     }
@@ -291,7 +385,7 @@ impl Replica {
         let since = *self.over_soft_since.get_or_insert(now);
         let over = now - since >= limit.soft_period;
         if over {
-            self.close();
+            self.close_because("stayed above the soft client-output-buffer-limit for replicas");
         }
         over
     }
@@ -300,6 +394,22 @@ impl Replica {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn snapshot_pauses_only_while_a_lagging_stream_is_being_read() {
+        let (outbox, at) = (Arc::new(Outbox::default()), Instant::from_millis);
+        let mut replica = Replica::new(1, outbox.clone(), Address::new("h", 1), at(0));
+        let limit = OutputLimit { hard_bytes: 1 << 20, soft_bytes: 0, soft_period: Duration::ZERO };
+        replica.takes_eof_mark = true;
+        replica.channel_options.protocol = Some(super::super::snapshot_channel::ChannelProtocol::RdbChannel);
+        replica.offer_channel([127, 0, 0, 1].into(), &limit);
+        replica.send(vec![0; 600_000].into(), &limit);
+        for (ms, reads, is_paused) in [(100, 1, true), (2000, 0, false), (2100, 1, true), (2200, 9, false)] {
+            (0..reads).for_each(|_| drop(outbox.take()));
+            replica.balance_channels(at(ms), &limit);
+            assert_eq!(replica.is_snapshot_paused, is_paused, "{ms}");
+        }
+    }
 
     /// A replica that hangs during a full sync would otherwise block all other snapshots and syncs.
     #[test]

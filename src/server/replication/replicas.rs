@@ -28,6 +28,8 @@ pub struct Replicas {
     /// Bytes sent to disconnected replicas and not yet counted in the statistics.
     disconnected_sent_bytes: u64,
     refusals: Refusals,
+    /// Disconnections of removed replicas, until the next check reports them.
+    unreported: Vec<ReplicaDisconnect>,
     /// Servers with this group's name and another id, and when each was last refused. No sentinel would learn of them
     /// otherwise.
     other_group_id: BTreeMap<Address, Instant>,
@@ -70,13 +72,27 @@ impl Replicas {
             .or_insert_with(|| Replica::new(session, outbox.clone(), came_from, now))
     }
 
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Replica> {
+        self.by_session.values_mut()
+    }
+
     pub fn get_mut(&mut self, session: SessionId) -> Option<&mut Replica> {
         self.by_session.get_mut(&session)
     }
 
     /// Removes a replica whose connection was closed.
     pub fn remove(&mut self, session: SessionId) -> Option<Replica> {
-        let replica = self.by_session.remove(&session)?;
+        let mut replica = self.by_session.remove(&session)?;
+        // A replica closes its second connection once it has the whole snapshot.
+        let is_cut =
+            |main: &&mut Replica| main.channel_session() == Some(session) && main.phase != Phase::Loading;
+        self.iter_mut().filter(is_cut).for_each(Replica::connection_closed);
+        if replica.is_attached() {
+            replica.connection_closed();
+        }
+        if self.unreported.len() < DISCONNECTED_MAX {
+            self.unreported.extend(ReplicaDisconnect::take(&mut replica));
+        }
         self.disconnected_sent_bytes += replica.sent_bytes;
         if let Some(dialect) = replica.unconfirmed_dialect {
             self.refusals.sync_failed(&replica.address, dialect);
@@ -219,12 +235,12 @@ impl Replicas {
     }
 
     pub fn is_any_waiting(&self) -> bool {
-        self.by_session.values().any(|replica| replica.phase == Phase::WaitingImage && !replica.is_closed)
+        self.by_session.values().any(Replica::awaits_snapshot)
     }
 
     /// Whether to start a full sync: `enough` replicas are waiting, or one has waited for `delay`.
     pub fn have_gathered(&self, now: Instant, delay: Duration, enough: usize) -> bool {
-        let waiting = || self.by_session.values().filter(|r| r.phase == Phase::WaitingImage && !r.is_closed);
+        let waiting = || self.by_session.values().filter(|replica| replica.awaits_snapshot());
         let full = enough > 0 && waiting().count() >= enough;
         full || waiting().any(|replica| now.since(replica.asked_at) >= delay)
     }
@@ -268,33 +284,33 @@ impl Replicas {
     /// The dialect for the replica that has waited longest. Disconnects those that cannot hold what was written
     /// since they asked; their next request is refused with the reason.
     pub(super) fn next_dialect(&mut self, needs: FormatNeeds) -> Option<Dialect> {
-        self.close_where(|replica| {
-            replica.phase == Phase::WaitingImage && Reads::of(replica).dialect(needs).is_err()
-        });
-        let waiting = self.by_session.values().filter(|r| r.phase == Phase::WaitingImage && !r.is_closed);
+        self.iter_mut()
+            .filter(|replica| replica.awaits_snapshot() && Reads::of(replica).dialect(needs).is_err())
+            .for_each(|replica| replica.close_because("cannot read the RDB version that the data needs now"));
+        let waiting = self.by_session.values().filter(|replica| replica.awaits_snapshot());
         Reads::of(waiting.min_by_key(|replica| replica.asked_at)?).dialect(needs).ok()
     }
 
     /// Attaches all waiting replicas to the version 10 snapshot that starts now.
     pub fn join_image(&mut self, announce: &Bytes, limit: &OutputLimit) {
-        self.join_snapshot(announce, limit, FormatNeeds::default(), Dialect::Redis10);
+        self.join_snapshot(|_| announce.clone(), limit, FormatNeeds::default(), Dialect::Redis10);
     }
 
     /// Attaches the waiting replicas that need `dialect` to the snapshot that starts now.
     pub(super) fn join_snapshot(
         &mut self,
-        announce: &Bytes,
+        announce: impl Fn(&Replica) -> Bytes,
         limit: &OutputLimit,
         needs: FormatNeeds,
         dialect: Dialect,
     ) {
         for replica in self.by_session.values_mut().filter(|replica| !replica.is_closed) {
             let reads = Reads::of(replica);
-            if replica.phase != Phase::WaitingImage || reads.dialect(needs) != Ok(dialect) {
+            if !replica.awaits_snapshot() || reads.dialect(needs) != Ok(dialect) {
                 continue;
             }
             if !replica.is_of_old {
-                replica.send(announce.clone(), limit);
+                replica.send_image(announce(replica), limit);
             }
             replica.phase = Phase::Image { next_chunk: 0 };
             // Tools that only fetch a snapshot never acknowledge it.
@@ -307,34 +323,32 @@ impl Replicas {
     /// Sends a newline, which Redis ignores, as a keepalive to replicas waiting for a snapshot.
     pub fn keep_waiting_alive(&mut self, limit: &OutputLimit) {
         for replica in self.by_session.values_mut().filter(|replica| !replica.is_closed) {
-            if replica.phase == Phase::WaitingImage {
-                replica.send(Bytes::from_static(b"\n"), limit);
+            if replica.awaits_snapshot() {
+                replica.send_image(Bytes::from_static(b"\n"), limit);
             }
         }
     }
 
     /// Disconnects replicas that timed out or read too slowly. A replica that is loading a snapshot may be
-    /// silent.
+    /// silent. Returns all disconnections since the last call.
     pub fn check_limits(
         &mut self,
         now: Instant,
         timeout: Duration,
         limit: &OutputLimit,
     ) -> Vec<ReplicaDisconnect> {
-        let mut disconnects = Vec::new();
         for replica in self.by_session.values_mut().filter(|replica| replica.is_attached()) {
             let silent =
                 replica.is_stuck(now, timeout) || (replica.is_online() && now - replica.heard_at > timeout);
             if silent {
-                replica.close();
-            }
-            let slow = !silent && replica.check_soft_limit(now, limit);
-            if silent || slow {
-                let why = if silent { "was silent for repl-timeout" } else { "does not read fast enough" };
-                disconnects.push(ReplicaDisconnect { address: replica.address.clone(), why });
+                replica.close_because("was silent for repl-timeout");
+            } else {
+                replica.check_soft_limit(now, limit);
+                replica.balance_channels(now, limit);
             }
         }
-        disconnects
+        let closed = self.by_session.values_mut().filter_map(ReplicaDisconnect::take);
+        self.unreported.drain(..).chain(closed).collect()
     }
 
     /// Ends the stream: online replicas receive all of it and are then disconnected.
@@ -361,4 +375,10 @@ impl Replicas {
 pub struct ReplicaDisconnect {
     pub address: Address,
     pub why: &'static str,
+}
+
+impl ReplicaDisconnect {
+    fn take(replica: &mut Replica) -> Option<Self> {
+        replica.close_reason.take().map(|why| ReplicaDisconnect { address: replica.address.clone(), why })
+    }
 }

@@ -35,7 +35,11 @@ pub struct Settings {
 
 impl Settings {
     fn of(config: &ServerConfig) -> Self {
-        let limit = config.output_limits[1];
+        let mut limit = config.output_limits[1];
+        if limit.hard_bytes != 0 {
+            // As in Redis. Otherwise a partial resync could exceed the limit at every attempt.
+            limit.hard_bytes = limit.hard_bytes.max(config.repl_backlog_bytes);
+        }
         Settings {
             limit: OutputLimit {
                 hard_bytes: usize::try_from(limit.hard_bytes).unwrap_or(usize::MAX),

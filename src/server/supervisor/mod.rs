@@ -141,6 +141,10 @@ impl Supervisor {
         self.fleets.owner(now)
     }
 
+    pub(crate) fn has_pending_orders(&self) -> bool {
+        !self.orders.pending.is_empty()
+    }
+
     pub(crate) fn session_closed(&mut self, session: SessionId) {
         self.fleets.forget(session);
     }
@@ -362,5 +366,28 @@ impl Supervisor {
         let record = supervision.record_of(&supervision.group, supervision.epoch, role, None);
         let group_id = supervision.group_id.clone();
         self.write_record(cx, replication, record, group_id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn first_order_is_executed_only_if_it_is_on_disk() {
+        let (mut cx, mut supervisor) = (Context::for_test(), Supervisor::default());
+        let mut replication = Replicator::new(&cx.config, &mut cx.rng, cx.gate.clone());
+        let (now, peer) = (cx.started, ([127, 0, 0, 1], 1).into());
+        let mut session = Session::new(1, peer, peer, Default::default(), now.mono);
+        let argv = ["VEDETTE", "FENCE", "orders", "1"].map(str::as_bytes);
+        for (ticket, result) in [(1, Err("disk full".to_owned())), (2, Ok(()))] {
+            let request = supervisor.command(&mut cx, &mut replication, &session, now, &argv);
+            let Ok(Request::Order(order)) = request else { panic!("FENCE is an order") };
+            assert_eq!(supervisor.admit_order(&mut replication, now, &order), Ok(true));
+            supervisor.persist_order(&mut cx, &mut replication, &mut session, *order);
+            assert!(supervisor.has_pending_orders());
+            let order = supervisor.state_written(&mut cx, &mut replication, now, ticket, &result);
+            assert_eq!(order.is_some(), result.is_ok());
+        }
     }
 }

@@ -24,6 +24,8 @@ pub struct CombinedPlan {
     pub persistence: Persistence,
     /// Some keys have a TTL, and are evicted at `maxmemory`.
     pub is_cache: bool,
+    /// Full syncs use two connections, and replicas free their data before they load.
+    pub has_large_syncs: bool,
     /// The configuration has an installation name.
     pub is_named: bool,
     /// Stock servers are configured by arguments, so they restart in their original roles.
@@ -63,6 +65,7 @@ impl CombinedPlan {
         "file-degraded",
         "persistence",
         "cache",
+        "large-syncs",
         "named",
         "fixed-config",
         "early-faults",
@@ -84,6 +87,7 @@ impl CombinedPlan {
                 })
             }
             "cache" => self.is_cache = truth()?,
+            "large-syncs" => self.has_large_syncs = truth()?,
             "named" => self.is_named = truth()?,
             "fixed-config" => self.has_fixed_config = truth()?,
             "early-faults" => self.has_early_faults = truth()?,
@@ -99,6 +103,9 @@ impl fmt::Display for CombinedPlan {
             Some(Preference::Repairs) => f.write_str("operator=repairs ")?,
             Some(Preference::Commands) => f.write_str("operator=commands ")?,
             None => {}
+        }
+        if self.has_large_syncs {
+            f.write_str("large-syncs=true ")?;
         }
         let Self { mode, when_degraded, persistence, .. } = self;
         write!(f, "file-mode={mode} file-degraded={when_degraded} persistence={persistence} ")?;

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 const USUAL_SEEDS: u64 = 300;
 const LASTING_SEEDS: u64 = 80;
+const LARGE_SYNC_SEEDS: u64 = 30;
 
 /// Prints the failing seeds, grouped by invariant and shape.
 fn list_failures(failures: &[(Plan, Outcome)]) {
@@ -99,6 +100,17 @@ fn last_copy_is_never_destroyed() {
         (Count::RetiredServers, seeds / 200),
     ];
     assert_minimums(&counts, &minimums);
+}
+
+#[test]
+fn large_syncs_keep_the_last_copy() {
+    let plan = |seed| {
+        let mut plan = Plan::combined(seed);
+        plan.combined.as_mut().unwrap().has_large_syncs = true;
+        plan
+    };
+    let Totals { seeds, combined: counts, .. } = run_sweep(plan, LARGE_SYNC_SEEDS);
+    assert_minimums(&counts, &[(Count::Verified, seeds * 40), (Count::Serving, seeds / 2)]);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use super::{Directory, Options, Persistence, Process};
 use crate::simulation::values::Values;
 use vedette::server::Server;
 use vedette::stdx::time::Now;
+use vedette::store::Keyspace;
 
 /// Precedes the ID of the write in the name of its key.
 pub const ID_SEPARATOR: char = '@';
@@ -13,13 +14,14 @@ pub(super) fn write_id(key: &[u8]) -> Option<u64> {
     Some(key[start..].iter().fold(0, |id, digit| id * 10 + u64::from(digit - b'0')))
 }
 
-fn writes_of(server: &Server) -> Values {
-    server.keyspace().iter(0).filter_map(|entry| write_id(entry.key())).collect()
+fn writes_of(keyspace: &Keyspace) -> Values {
+    keyspace.iter(0).filter_map(|entry| write_id(entry.key())).collect()
 }
 
 impl Process {
     pub fn writes_in_memory(&self) -> Values {
-        writes_of(&self.server)
+        // A stored snapshot lasts exactly as long as the process.
+        writes_of(self.out.load.as_ref().map_or(self.server.keyspace(), |load| &load.snapshot.keyspace))
     }
 
     /// Whether the append-only file has everything that the core has executed.
@@ -45,7 +47,7 @@ impl Directory {
             let mut server = Server::new(options.config(1, None), 0, now);
             server.loading_begins(now);
             self.clone().load(now, &mut server, options);
-            (self.loaded_version, self.loaded_writes) = (version, writes_of(&server));
+            (self.loaded_version, self.loaded_writes) = (version, writes_of(server.keyspace()));
         }
         self.loaded_writes.clone()
     }

@@ -15,7 +15,7 @@ use aof::{AofFiles, AofWriter};
 use connection::Connection;
 pub use contents::ID_SEPARATOR;
 pub use options::{Options, Persistence};
-use replica_link::ReplicaLink;
+use replica_link::{DiskLoad, ReplicaLink};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use vedette::model::cluster::ClusterMap;
@@ -113,6 +113,8 @@ impl Directory {
 
 /// The effects of one input, and the IDs for outgoing connections.
 struct Outgoing {
+    /// The work of the loader thread, which outlasts its link.
+    load: Option<DiskLoad>,
     effects: Vec<Effect>,
     last_connection: ConnectionId,
 }
@@ -132,6 +134,7 @@ pub struct Process {
     pub is_disk_full: bool,
     pub has_exited: bool,
     is_cache: bool,
+    has_large_syncs: bool,
     /// A `StoreMap` that failed. The daemon retries it too.
     unstored_map: Option<Action>,
     pub fsync_max_us: u64,
@@ -188,6 +191,7 @@ impl Process {
             has_exited: false,
             unstored_map: None,
             is_cache: options.is_cache,
+            has_large_syncs: options.has_large_syncs,
             fsync_max_us: FSYNC_USUAL_MAX_US,
             aof_writer: (options.persistence == Persistence::AppendOnly).then(|| AofWriter::new(now, seed)),
             is_writing_base: false,
@@ -195,7 +199,7 @@ impl Process {
             replica_links: Vec::new(),
             cluster_links: BTreeMap::new(),
             snapshot_in_progress: None,
-            out: Outgoing { effects: Vec::new(), last_connection: first_connection },
+            out: Outgoing { load: None, effects: Vec::new(), last_connection: first_connection },
         }
     }
 
@@ -214,12 +218,16 @@ impl Process {
             .map(ReplicaLink::deadline)
             .chain(self.server.next_wakeup(now))
             .chain(disk)
+            .chain(self.out.load.as_ref().map(|load| load.done_at))
             .min()
     }
 
     pub fn tick(&mut self, now: Now) {
         if let Some(stored) = self.unstored_map.take().and_then(|action| self.execute(now, action)) {
             self.input(now, stored);
+        }
+        if let Some(load) = self.out.load.take_if(|load| load.done_at <= now.mono) {
+            load.finish(now, &mut self.server);
         }
         self.replica_links.retain_mut(|link| link.tick(now, &mut self.server, &mut self.out));
         self.input(now, Input::Tick);
@@ -267,7 +275,7 @@ impl Process {
             self.input(now, Input::Link(LinkEvent::Received { link, bytes: bytes.into() }));
         } else {
             self.replica_links.retain_mut(|link| {
-                !link.owns(id) || link.receive(now, &bytes, &mut self.server, &mut self.out)
+                !link.owns(id) || link.receive(now, id, &bytes, &mut self.server, &mut self.out)
             });
         }
         self.run_until_idle(now);
@@ -434,7 +442,8 @@ impl Process {
             }
             Action::Follow { generation } => {
                 self.close_replica_links();
-                self.replica_links = ReplicaLink::for_order(now, generation, &self.server);
+                self.replica_links =
+                    ReplicaLink::for_order(now, generation, self.has_large_syncs, &self.server);
             }
             Action::Unfollow => self.close_replica_links(),
             Action::Link(action) => return self.execute_link_action(action),

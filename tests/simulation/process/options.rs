@@ -50,6 +50,8 @@ pub struct Options {
     pub persistence: Persistence,
     pub requires_supervision: bool,
     pub is_cache: bool,
+    /// Full syncs use two connections and load from disk, as those of large data sets do.
+    pub has_large_syncs: bool,
     pub installation: Option<&'static str>,
     pub bugs: InjectedBugs,
 }

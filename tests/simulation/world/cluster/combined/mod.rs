@@ -114,6 +114,7 @@ impl World {
             persistence: plan.persistence,
             requires_supervision: true,
             is_cache: plan.is_cache,
+            has_large_syncs: plan.has_large_syncs,
             installation: plan.is_named.then_some(if self.is_foreign(node) { "copy" } else { INSTALLATION }),
             ..Options::default()
         }

@@ -1,0 +1,64 @@
+//! A resync within the memory of one data set: the link stores and verifies the snapshot, and only then is the old
+//! data freed and the snapshot loaded.
+//!
+//! From then on the snapshot may be the last copy of a write (guarantee P15). So the load always runs to its end,
+//! even if the link does not. Until then the server answers LOADING, keeps its role, and leaves its files unchanged.
+
+use super::Replicator;
+use crate::config::server::sync::ChannelConfig;
+use crate::model::{Offset, ReplId};
+use crate::server::Level;
+use crate::server::context::Context;
+use crate::store::Keyspace;
+use std::path::PathBuf;
+
+/// A second copy of less than this costs too little to stop serving reads for it.
+const SECOND_COPY_BYTES_MAX: u64 = 16 << 20;
+
+/// How the link receives a full sync.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct SyncOptions {
+    pub(crate) channels: ChannelConfig,
+    /// The directory for temporary files.
+    pub(crate) dir: Option<PathBuf>,
+    pub(crate) loads_from_disk: bool,
+}
+
+impl SyncOptions {
+    pub(crate) fn new(cx: &Context, used_bytes: u64) -> Self {
+        let has_much_data = used_bytes > SECOND_COPY_BYTES_MAX && !cx.keyspace.is_empty();
+        SyncOptions {
+            channels: cx.config.stock.channels,
+            dir: Some(cx.config.dir.clone()),
+            loads_from_disk: has_much_data && cx.config.sync.load != "swapdb",
+        }
+    }
+}
+
+impl Replicator {
+    pub(crate) fn is_loading(&self) -> bool {
+        self.replica.is_loading
+    }
+
+    /// Frees the data set. The old position stays in INFO, so that the sentinels keep waiting for this copy.
+    pub(crate) fn begin_disk_load(
+        &mut self,
+        cx: &mut Context,
+        replid: &ReplId,
+        offset: Offset,
+        has_aof: bool,
+    ) {
+        self.drop_old_history(cx, replid, offset, has_aof);
+        cx.keyspace.replace_data(Keyspace::with_layout(cx.rng.u64(..), cx.keyspace.layout()));
+        self.replica.is_loading = true;
+        cx.log(
+            Level::Info,
+            "full sync: the snapshot is verified; freeing the old data and loading from disk",
+        );
+    }
+
+    pub(crate) fn end_disk_load(&mut self) {
+        self.replica.is_loading = false;
+    }
+}
