@@ -4,7 +4,7 @@
 //!
 //! The `Pacer` decides when each slice is due.
 
-use super::rdb_transfer::{MARK_BYTES, SyncSnapshot};
+use super::rdb_transfer::{CHUNK_BYTES_MAX, MARK_BYTES, SyncSnapshot};
 use super::replica::{Phase, Replica, WithoutKeys};
 use super::{Replicator, Role};
 use crate::commands::CommandError;
@@ -65,6 +65,11 @@ impl Replicator {
     /// Sends each replica as much as it can accept, and keeps the snapshot while any replica needs it.
     fn send_snapshot_chunks(&mut self, cx: &mut Context, mut image: SyncSnapshot) {
         let limit = self.state.settings.limit;
+        if !image.is_complete() {
+            // Writes force keys out while the scan waits for a slow link. One large buffer of them would block clients
+            // while it is encoded, and stay allocated until its last byte is sent.
+            drain_writer(cx, &mut image, CHUNK_BYTES_MAX);
+        }
         if image.is_beyond_whole() {
             self.state
                 .replicas
@@ -213,10 +218,7 @@ fn new_eof_mark(cx: &mut Context) -> [u8; MARK_BYTES] {
 
 fn produce_snapshot_slice(cx: &mut Context, image: &mut SyncSnapshot, size: SliceSize) {
     let done = cx.keyspace.step_snapshot(size);
-    let sink = cx.keyspace.snapshot_sink().map(|sink| sink as &mut dyn Any);
-    if let Some(writer) = sink.and_then(|sink| sink.downcast_mut::<RdbWriter>()) {
-        image.push(writer.drain());
-    }
+    drain_writer(cx, image, 0);
     if done {
         let sink: Option<Box<dyn Any>> =
             cx.keyspace.take_snapshot_sink().map(|sink: Box<dyn SnapshotSink>| sink as Box<dyn Any>);
@@ -224,5 +226,14 @@ fn produce_snapshot_slice(cx: &mut Context, image: &mut SyncSnapshot, size: Slic
             image.push(writer.finish());
         }
         image.finish();
+    }
+}
+
+fn drain_writer(cx: &mut Context, image: &mut SyncSnapshot, bytes_min: usize) {
+    let sink = cx.keyspace.snapshot_sink().map(|sink| sink as &mut dyn Any);
+    if let Some(writer) = sink.and_then(|sink| sink.downcast_mut::<RdbWriter>())
+        && writer.held_bytes() >= bytes_min
+    {
+        image.push(writer.drain());
     }
 }

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 
 /// Bytes queued per connection. The rest stays in the shared chunks.
 const OUTBOX_BYTES: usize = 512 * 1024;
-const CHUNK_BYTES_MAX: usize = 128 * 1024;
+pub(super) const CHUNK_BYTES_MAX: usize = 128 * 1024;
 /// How far the snapshot may run ahead of the slowest replica. A larger lead needs fresh memory, which delays
 /// clients and speeds up no replica.
 const AHEAD_BYTES: usize = 1024 * 1024;
