@@ -9,7 +9,7 @@ use super::stream_ids::strict;
 use super::{CommandContext, CommandError, CommandResult, DataRow, Propagate};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
-use crate::store::stream_idempotence::{Idempotence, IdempotenceSettings};
+use crate::store::stream_idempotence::IdempotenceSettings;
 use crate::store::{Place, StreamId};
 use std::borrow::Cow;
 use twox_hash::XxHash3_128;
@@ -161,22 +161,13 @@ pub(super) fn expire_some_records(ctx: &mut CommandContext<'_>, place: Place) ->
     Ok(())
 }
 
-fn settings_args(key: &[u8], settings: IdempotenceSettings) -> Vec<Vec<u8>> {
+pub(super) fn settings_args(key: &[u8], settings: IdempotenceSettings) -> Vec<Vec<u8>> {
     let (duration, size) = (settings.duration_s.to_string(), settings.max_size.to_string());
     owned(&[b"XCFGSET", key, b"IDMP-DURATION", duration.as_bytes(), b"IDMP-MAXSIZE", size.as_bytes()])
 }
 
 pub(super) fn record_args(key: &[u8], producer: &[u8], iid: &[u8], id: StreamId) -> Vec<Vec<u8>> {
     owned(&[b"XIDMPRECORD", key, producer, iid, id.to_string().as_bytes()])
-}
-
-/// The commands that give an existing stream these settings and records. None for a stream without them.
-pub(crate) fn rebuild_commands(key: &[u8], idempotence: &Idempotence) -> impl Iterator<Item = Vec<Vec<u8>>> {
-    let settings = idempotence.settings().filter(|_| idempotence.is_used());
-    let records = idempotence.producers().flat_map(move |(name, producer)| {
-        producer.records().map(move |(iid, id)| record_args(key, name, iid, id))
-    });
-    settings.map(|settings| settings_args(key, settings)).into_iter().chain(records)
 }
 
 /// Parses the value of an XCFGSET option into `slot`.

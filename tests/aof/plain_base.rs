@@ -28,6 +28,7 @@ const MORE: &[&str] = &[
     "PFADD unique a b c",
     "SELECT 3",
     "SET elsewhere 1",
+    "SETRANGE written-in-pieces 1100000 end",
     "SELECT 0",
 ];
 

@@ -1,4 +1,4 @@
-//! Writes keys as RESP commands that rebuild them on another server, for slot moves.
+//! Writes keys as RESP commands that rebuild them on another server or from an AOF base file.
 //!
 //! Expiry times are absolute. A large value is shared copy-on-write and written in commands of bounded size, a
 //! few per step, with its expiry last. Commands of different keys may be interleaved.
@@ -18,7 +18,6 @@ use crate::store::tree::Scored;
 use crate::store::{SmallBytes, SnapshotSink, Value, footprint};
 use std::collections::VecDeque;
 use stream::StreamCopy;
-pub(crate) use stream::release_args;
 
 /// A command ends with the element that takes it to this size or to `COMMAND_ARGS_MAX`.
 const COMMAND_BYTES: usize = 64 * 1024;
@@ -26,9 +25,11 @@ const COMMAND_ARGS_MAX: usize = 1024;
 /// Longer strings are split. Shorter ones are not, because APPEND leaves spare capacity on the receiver.
 const STRING_BYTES_MAX: usize = 1024 * 1024;
 
-/// A [`SnapshotSink`] whose output is commands for an empty slot of database 0.
+/// A [`SnapshotSink`] whose output is commands for keys that do not exist yet.
 #[derive(Default)]
 pub struct CommandSink {
+    target: Target,
+    selected: Option<usize>,
     out: Vec<u8>,
     deferred: VecDeque<LargeValue>,
     /// Memory used by `deferred`, excluding data that it shares with the keyspace.
@@ -37,7 +38,17 @@ pub struct CommandSink {
     keys_written: u64,
 }
 
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Target {
+    /// A connection that has selected the database.
+    #[default]
+    Connection,
+    /// The file selects databases. It has no RESTORE, whose payload would tie it to an RDB version.
+    Aof,
+}
+
 struct LargeValue {
+    db: usize,
     key: Box<[u8]>,
     expire_at_ms: Option<u64>,
     rest: Rest,
@@ -173,7 +184,7 @@ pub(crate) fn write_field_expiry<'a>(
 }
 
 /// Writes a whole value with its expiry.
-fn write_value(out: &mut Vec<u8>, key: &[u8], value: &Value, expire_at_ms: Option<u64>) {
+fn write_value(out: &mut Vec<u8>, key: &[u8], value: &mut Value, expire_at_ms: Option<u64>, target: Target) {
     match value {
         Value::Str(string) => {
             let mut digits = itoa::Buffer::new();
@@ -182,6 +193,11 @@ fn write_value(out: &mut Vec<u8>, key: &[u8], value: &Value, expire_at_ms: Optio
                 Some(at_ms) => encode::command(out, &[b"SET", key, bytes, b"PXAT", at_ms.as_bytes()]),
                 None => encode::command(out, &[b"SET", key, bytes]),
             };
+        }
+        Value::Stream(_) if target == Target::Aof => {
+            if let Some(mut rest) = Rest::lend(value, &Retained::default(), target) {
+                while !rest.step(out, key) {}
+            }
         }
         Value::Stream(_) => {
             let (at_ms, payload) = (expire_at_ms.map_or("0".into(), expiry_text), crate::rdb::dump(value));
@@ -253,7 +269,7 @@ fn write_piece(
 
 impl Rest {
     /// Captures a large value. Returns `None` for a value that is written at once.
-    fn of(value: &mut Value, retained: &Retained) -> Option<Rest> {
+    fn of(value: &mut Value, retained: &Retained, target: Target) -> Option<Rest> {
         if let Value::Str(string) = value {
             return (string.len() > STRING_BYTES_MAX)
                 .then(|| Rest::String { bytes: string.to_vec(), written: 0 });
@@ -262,9 +278,13 @@ impl Rest {
         if value.parts() < COMMAND_ARGS_MAX && footprint::of_value(value, usize::MAX) <= COMMAND_BYTES {
             return None;
         }
+        Rest::lend(value, retained, target)
+    }
+
+    fn lend(value: &mut Value, retained: &Retained, target: Target) -> Option<Rest> {
         let pieces = value.lend_any_size(retained)?.into();
         Some(match value {
-            Value::Stream(stream) => Rest::Stream(Box::new(StreamCopy::new(stream, pieces))),
+            Value::Stream(stream) => Rest::Stream(Box::new(StreamCopy::new(stream, pieces, target))),
             _ => Rest::Collection { pieces, written: 0, zeros: NegativeZeros::default() },
         })
     }
@@ -309,6 +329,17 @@ impl CommandSink {
         CommandSink::default()
     }
 
+    /// `head` is the start of the output.
+    pub(crate) fn for_aof(head: Vec<u8>) -> Self {
+        CommandSink { target: Target::Aof, out: head, ..CommandSink::default() }
+    }
+
+    fn select(&mut self, db: usize) {
+        if self.target == Target::Aof && self.selected.replace(db) != Some(db) {
+            encode::command(&mut self.out, &["SELECT", itoa::Buffer::new().format(db)]);
+        }
+    }
+
     /// Takes the output so far, which always ends with a complete command.
     pub fn take_bytes(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.out)
@@ -323,20 +354,21 @@ impl CommandSink {
 impl SnapshotSink for CommandSink {
     fn entry(
         &mut self,
-        _: usize,
+        db: usize,
         key: &[u8],
         value: &mut Value,
         expire_at_ms: Option<u64>,
         _: Option<KeyUsage>,
     ) {
-        let Some(rest) = Rest::of(value, &self.retained) else {
+        self.select(db);
+        let Some(rest) = Rest::of(value, &self.retained, self.target) else {
             self.keys_written += 1;
-            return write_value(&mut self.out, key, value, expire_at_ms);
+            return write_value(&mut self.out, key, value, expire_at_ms, self.target);
         };
         encode::command(&mut self.out, &[b"DEL", key]);
         let allocated_bytes = size_of::<LargeValue>() + key.len() + rest.allocated_bytes();
         self.deferred_bytes += allocated_bytes;
-        self.deferred.push_back(LargeValue { key: key.into(), expire_at_ms, rest, allocated_bytes });
+        self.deferred.push_back(LargeValue { db, key: key.into(), expire_at_ms, rest, allocated_bytes });
     }
 
     fn is_behind(&self) -> bool {
@@ -344,6 +376,8 @@ impl SnapshotSink for CommandSink {
     }
 
     fn catch_up(&mut self) {
+        let Some(next) = self.deferred.front() else { return };
+        self.select(next.db);
         if let Some(done) = self.deferred.pop_front_if(|value| value.rest.step(&mut self.out, &value.key)) {
             write_expiry(&mut self.out, &done.key, done.expire_at_ms);
             self.deferred_bytes -= done.allocated_bytes;

@@ -1,10 +1,10 @@
-//! Rebuilds a large stream with small commands: first its groups and consumers, then its entries and pending
+//! Rebuilds a stream with small commands: first its groups and consumers, then its entries and pending
 //! entries in ID order, then the order of its released entries, its idempotence records, and its last ID and
 //! counters.
 
-use super::COMMAND_BYTES;
+use super::{COMMAND_BYTES, Target};
 use crate::commands::args::owned;
-use crate::commands::stream_idempotence::record_args;
+use crate::commands::stream_idempotence::{record_args, settings_args};
 use crate::commands::stream_trim::max_deleted_arg;
 use crate::resp::{Protocol, Writer, encode};
 use crate::store::pieces::Piece;
@@ -27,6 +27,7 @@ struct GroupCopy {
 }
 
 pub(super) struct StreamCopy {
+    target: Target,
     /// The empty stream to start from, until it is written.
     empty: Option<Box<Stream>>,
     groups: Vec<GroupCopy>,
@@ -54,7 +55,7 @@ fn counter_text(count: u64) -> String {
 }
 
 /// The XNACK that makes an entry of the stream the group's most recently released one.
-pub(crate) fn release_args(key: &[u8], group: &[u8], id: StreamId, deliveries: u64) -> Vec<Vec<u8>> {
+fn release_args(key: &[u8], group: &[u8], id: StreamId, deliveries: u64) -> Vec<Vec<u8>> {
     let (id, count) = (id.to_string(), counter_text(deliveries));
     owned(&[
         b"XNACK",
@@ -72,7 +73,8 @@ pub(crate) fn release_args(key: &[u8], group: &[u8], id: StreamId, deliveries: u
 
 /// Splits the idempotence state into an empty stream and the records that commands add to it. No command sets
 /// the counters, so they travel in the stream, which needs one record for its payload to include them.
-fn split_idempotence(idempotence: &Idempotence) -> (Box<Stream>, VecDeque<Record>) {
+/// An AOF has no payload and loses the counters, as in Redis.
+fn split_idempotence(idempotence: &Idempotence, target: Target) -> (Box<Stream>, VecDeque<Record>) {
     let records = idempotence.producers().flat_map(|(name, producer)| {
         producer.records().map(move |(iid, id)| (Arc::clone(name), Arc::clone(iid), id))
     });
@@ -80,7 +82,7 @@ fn split_idempotence(idempotence: &Idempotence) -> (Box<Stream>, VecDeque<Record
     let mut empty = Box::<Stream>::default();
     let copy = empty.idempotence_mut();
     *copy = idempotence.without_records();
-    if let Some((producer, iid, id)) = records.pop_front() {
+    if let Some((producer, iid, id)) = records.pop_front_if(|_| target == Target::Connection) {
         copy.record(&producer, &iid, id);
     }
     let counters = idempotence.counters();
@@ -103,7 +105,7 @@ fn write_entry(out: &mut Vec<u8>, key: &[u8], entry: &EntryView<'_>) {
 
 impl StreamCopy {
     /// `pieces` are the stream's shared nodes. Groups cannot be shared, so they are copied.
-    pub(super) fn new(stream: &Stream, pieces: VecDeque<Piece>) -> Self {
+    pub(super) fn new(stream: &Stream, pieces: VecDeque<Piece>, target: Target) -> Self {
         let (mut groups, mut setup, mut pending) = (Vec::new(), VecDeque::new(), Vec::new());
         let mut released = VecDeque::new();
         for (index, (name, group)) in stream.groups().iter().enumerate() {
@@ -119,8 +121,9 @@ impl StreamCopy {
         }
         // The stable sort only has to merge one sorted run per group.
         pending.sort_by_key(|&(id, ..)| id);
-        let (empty, records) = split_idempotence(stream.idempotence());
+        let (empty, records) = split_idempotence(stream.idempotence(), target);
         StreamCopy {
+            target,
             empty: Some(empty),
             released,
             records,
@@ -148,9 +151,7 @@ impl StreamCopy {
     pub(super) fn step(&mut self, out: &mut Vec<u8>, key: &[u8]) -> bool {
         let limit = out.len() + COMMAND_BYTES;
         if let Some(empty) = self.empty.take() {
-            // XADD would use up an ID, and XGROUP CREATE needs a group.
-            let empty = crate::rdb::dump(&Value::Stream(empty));
-            encode::command(out, &[b"RESTORE", key, b"0", &empty, b"REPLACE"]);
+            self.write_empty(out, key, empty);
         } else if let Some((group, consumer)) = self.setup.pop_front() {
             self.groups[group].write_setup(out, key, consumer);
         } else if let Some(piece) = self.pieces.pop_front() {
@@ -164,6 +165,24 @@ impl StreamCopy {
             return true;
         }
         false
+    }
+
+    fn write_empty(&self, out: &mut Vec<u8>, key: &[u8], empty: Box<Stream>) {
+        if self.target == Target::Connection {
+            let payload = crate::rdb::dump(&Value::Stream(empty));
+            return encode::command(out, &[b"RESTORE", key, b"0", &payload, b"REPLACE"]);
+        }
+        // XADD would use up an ID.
+        encode::command(out, &[&b"XGROUP"[..], b"CREATE", key, b"temporary", b"0", b"MKSTREAM"]);
+        encode::command(out, &[&b"XGROUP"[..], b"DESTROY", key, b"temporary"]);
+        if let Some(read) = self.groups.iter().filter_map(|group| group.entries_read).max() {
+            // The loader may limit a group's count of read entries to the count of added ones.
+            encode::command(out, &[b"XSETID", key, b"0-0", b"ENTRIESADDED", counter_text(read).as_bytes()]);
+        }
+        let is_used = empty.idempotence().is_used() || !self.records.is_empty();
+        if let Some(settings) = empty.idempotence().settings().filter(|_| is_used) {
+            encode::command(out, &settings_args(key, settings));
+        }
     }
 
     /// Writes entries of the next node until `out` reaches `limit`. Returns whether the piece is complete.

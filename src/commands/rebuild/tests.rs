@@ -114,8 +114,18 @@ fn change(keyspace: &mut Keyspace, rng: &mut Rng) {
 /// Copies the slot of `{t}` into an empty keyspace and compares the result with the source at the start.
 /// Returns the size of the largest output of one step.
 fn check_copy(source: &mut Keyspace, mut between_steps: impl FnMut(&mut Keyspace)) -> usize {
+    let largest = check_sink(source, CommandSink::new(), &mut between_steps);
+    largest.max(check_sink(source, CommandSink::for_aof(Vec::new()), between_steps))
+}
+
+fn check_sink(
+    source: &mut Keyspace,
+    sink: CommandSink,
+    mut between_steps: impl FnMut(&mut Keyspace),
+) -> usize {
+    let forbidden: &[u8] = if sink.target == Target::Aof { b"RESTORE" } else { b"SELECT" };
     let (expected, mut target, mut largest) = (describe(source), Keyspace::with_slots(99), 0);
-    source.begin_slot_copy(key_slot(b"{t}"), Box::new(CommandSink::new()));
+    source.begin_slot_copy(key_slot(b"{t}"), Box::new(sink));
     let take = |source: &mut Keyspace| {
         (source.slot_copy_sink().unwrap() as &mut dyn Any).downcast_mut::<CommandSink>().unwrap().take_bytes()
     };
@@ -131,7 +141,12 @@ fn check_copy(source: &mut Keyspace, mut between_steps: impl FnMut(&mut Keyspace
             while !rest.is_empty() {
                 let (used, mut argv) = (parser.cut(rest, &Limits::TRUSTED).unwrap().unwrap(), Argv::new());
                 parser.words(rest, &mut argv);
-                assert!(run(&mut target, &argv), "{}", rest[..used.min(200)].escape_ascii());
+                assert_ne!(argv[0], forbidden);
+                assert!(
+                    argv[0] == b"SELECT" || run(&mut target, &argv),
+                    "{}",
+                    rest[..used.min(200)].escape_ascii()
+                );
                 rest = &rest[used..];
             }
         }
