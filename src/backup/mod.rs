@@ -11,6 +11,7 @@ mod requirements;
 mod snapshot;
 mod transfer;
 
+pub(crate) use crate::rdb::SkippedModules;
 pub(crate) use crate::rdb::{Item, VERSION_READ_MAX, display_key};
 pub use archive::{Contents, read, write_archive};
 pub use error::BackupError;

@@ -7,6 +7,7 @@
 
 mod admin;
 mod backup;
+mod check_aof;
 mod cluster;
 mod config;
 mod confirm;
@@ -243,6 +244,11 @@ enum Command {
     /// A file that an installed systemd unit reads is judged with that unit's user, credentials and
     /// directories. The exit status is 2 if any file has an error; warnings leave it at 0.
     Check(config::check::CheckOptions),
+    /// Check an append-only file offline; with --fix, cut it before its first fault and keep the original
+    ///
+    /// It checks the format, the command names and the checksums, without running the commands. The exit status is 0
+    /// if the file is valid or was repaired, and otherwise 1.
+    CheckAof(check_aof::CheckAofOptions),
     /// Print shell completions
     #[command(hide = true)]
     Completions { shell: clap_complete::Shell },
@@ -347,6 +353,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
             config::import::run(&file, &fleet, output.as_ref(), json)
         }
         Command::Check(options) => config::check::run(&options),
+        Command::CheckAof(options) => check_aof::run(&options),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "vedette", &mut script);

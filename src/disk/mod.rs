@@ -5,6 +5,7 @@ pub mod atomic_file;
 pub mod claim;
 mod compat;
 pub mod config_files;
+pub(crate) mod damaged;
 pub mod divergent;
 pub(crate) mod installation_file;
 pub(crate) mod map_file;

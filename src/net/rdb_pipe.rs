@@ -6,7 +6,7 @@
 
 use super::cooperative_yield::{Yielder, lower_priority};
 use super::temp_file::TempFile;
-use crate::rdb::{self, LoadOptions, Loaded, RdbError};
+use crate::rdb::{self, LoadOptions, Loaded, RdbError, SkippedModules};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use tokio::sync::{mpsc, oneshot};
@@ -35,17 +35,24 @@ impl RdbPipe {
     pub(super) fn start(
         options: LoadOptions,
         store_in: Option<PathBuf>,
-        on_disk_error: impl FnOnce(io::Error) + Send + 'static,
+        warn: impl Fn(&str) + Send + 'static,
     ) -> io::Result<RdbPipe> {
         let (pieces, inbox) = mpsc::channel(PIECES_MAX);
         let (result_sender, outcome) = oneshot::channel();
         std::thread::Builder::new().name("load-image".into()).spawn(move || {
             lower_priority();
             let mut pieces = ChunkReader { inbox, chunk: Vec::new(), used: 0, yielder: Yielder::begin() };
-            let outcome = match store_in {
-                Some(dir) => store(&mut pieces, options, &dir, on_disk_error),
-                None => load(&mut pieces, options),
+            let on_disk_error = |error| {
+                warn(&format!("cannot store the snapshot in `dir`, so both data sets are in memory: {error}"))
             };
+            let mut skipped = SkippedModules::default();
+            let outcome = match store_in {
+                Some(dir) => store(&mut pieces, options, &dir, &mut skipped, on_disk_error),
+                None => load(&mut pieces, options, &mut skipped),
+            };
+            if let Some(warning) = skipped.warning().filter(|_| outcome.is_ok()) {
+                warn(&warning);
+            }
             // The send fails only if the link is gone, and then the result is not needed.
             let _ = result_sender.send(outcome);
         })?;
@@ -79,27 +86,28 @@ impl RdbPipe {
     }
 }
 
-fn load(from: &mut dyn Read, options: LoadOptions) -> Outcome {
-    rdb::load(from, options, None).map(Decoded::InMemory)
+fn load(from: &mut dyn Read, options: LoadOptions, skipped: &mut SkippedModules) -> Outcome {
+    rdb::load_noting_modules(from, options, None, skipped).map(|(loaded, _)| Decoded::InMemory(loaded))
 }
 
 fn store(
     from: &mut dyn Read,
     options: LoadOptions,
     dir: &Path,
+    skipped: &mut SkippedModules,
     on_disk_error: impl FnOnce(io::Error),
 ) -> Outcome {
     let mut tee = match TempFile::create(dir) {
         Ok(file) => Tee { from, file, failed: None },
         Err(error) => {
             on_disk_error(error);
-            return load(from, options);
+            return load(from, options, skipped);
         }
     };
-    let verified = rdb::verify(&mut tee as &mut dyn Read, options);
+    let verified = rdb::verify(&mut tee as &mut dyn Read, options, skipped);
     let Some((error, unwritten)) = tee.failed else { return Ok(Decoded::Stored(verified?, tee.file)) };
     on_disk_error(error);
-    load(&mut tee.file.chain(&unwritten[..]).chain(tee.from), options)
+    load(&mut tee.file.chain(&unwritten[..]).chain(tee.from), options, skipped)
 }
 
 /// Copies what is read to a file. It ends at the first failed write, and keeps the bytes of that write.

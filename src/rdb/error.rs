@@ -41,6 +41,7 @@ pub enum RdbError {
          key at the source first"
     )]
     ModuleMetadata { key: String, name: String },
+    /// No longer returned, because such data is skipped.
     #[error(
         "the module type '{name}' stored data outside of keys, such as search indexes, which this server does \
          not support; delete that data or unload the module at the source first"
@@ -73,10 +74,7 @@ impl RdbError {
     pub(crate) fn is_unsupported_type(&self) -> bool {
         matches!(
             self,
-            RdbError::Unsupported { .. }
-                | RdbError::ModuleValue { .. }
-                | RdbError::ModuleMetadata { .. }
-                | RdbError::ModuleAux { .. }
+            RdbError::Unsupported { .. } | RdbError::ModuleValue { .. } | RdbError::ModuleMetadata { .. }
         )
     }
 }

@@ -7,7 +7,7 @@ use super::source::Source;
 use super::value::{self, Decoded};
 use super::version::Version;
 use super::write::Position;
-use super::{expiring_hash, module, opcode};
+use super::{SkippedModules, expiring_hash, module, opcode};
 use crate::store::access::AccessClock;
 use crate::store::{DATABASES, Hash, HashSeed, Keyspace, Limits, List, Set, Str, Value, ZSet};
 use std::io::Read;
@@ -75,12 +75,25 @@ pub fn load_front(
     options: impl Into<LoadOptions>,
     expire_before_ms: Option<u64>,
 ) -> Result<(Loaded, u64), RdbError> {
-    read_snapshot(from, options.into(), expire_before_ms, true)
+    load_noting_modules(from, options.into(), expire_before_ms, &mut SkippedModules::default())
+}
+
+pub(crate) fn load_noting_modules(
+    from: impl Read,
+    options: LoadOptions,
+    expire_before_ms: Option<u64>,
+    skipped: &mut SkippedModules,
+) -> Result<(Loaded, u64), RdbError> {
+    read_snapshot(from, options, expire_before_ms, true, skipped)
 }
 
 /// Fails whenever [`load`] would, but keeps no keys.
-pub(crate) fn verify(from: impl Read, options: LoadOptions) -> Result<Loaded, RdbError> {
-    read_snapshot(from, options, None, false).map(|(loaded, _)| loaded)
+pub(crate) fn verify(
+    from: impl Read,
+    options: LoadOptions,
+    skipped: &mut SkippedModules,
+) -> Result<Loaded, RdbError> {
+    read_snapshot(from, options, None, false, skipped).map(|(loaded, _)| loaded)
 }
 
 fn read_snapshot(
@@ -88,6 +101,7 @@ fn read_snapshot(
     options: LoadOptions,
     expire_before_ms: Option<u64>,
     keeps_keys: bool,
+    skipped: &mut SkippedModules,
 ) -> Result<(Loaded, u64), RdbError> {
     let LoadOptions { seed, limits, ages, databases, accepts_newer_versions } = options;
     let mut reader = Reader::with_check(from, VersionCheck::relaxed_if(accepts_newer_versions))?;
@@ -95,20 +109,14 @@ fn read_snapshot(
     keyspace.set_limits(limits);
     let mut expired = 0;
     let mut functions = Vec::new();
-    let (mut replid, mut offset, mut stream_db) = (None, None, 0);
+    let mut position = PositionFields::default();
     loop {
-        match reader.next_item()? {
-            Item::Aux { name, value } => {
-                let text = std::str::from_utf8(&value).unwrap_or_default();
-                match name.as_slice() {
-                    b"repl-id" if value.len() == 40 => replid = Some(text.to_owned()),
-                    b"repl-offset" => offset = text.parse().ok(),
-                    b"repl-stream-db" => stream_db = text.parse().unwrap_or(0),
-                    _ => {}
-                }
-            }
+        let item = reader.next_item()?;
+        skipped.note(&item);
+        match item {
+            Item::Aux { name, value } => position.note(&name, &value),
             Item::Entry(mut entry) => {
-                if let Some(now_ms) = expire_before_ms.filter(|_| replid.is_none()) {
+                if let Some(now_ms) = expire_before_ms.filter(|_| position.replid.is_none()) {
                     entry.value.remove_expired_fields(now_ms);
                     if entry.expires_at_ms.is_some_and(|at_ms| at_ms < now_ms)
                         || entry.value.is_empty_aggregate()
@@ -129,11 +137,32 @@ fn read_snapshot(
             Item::End => break,
         }
     }
-    let position = match (replid, offset) {
-        (Some(replid), Some(offset)) => Some(Position { replid, offset, stream_db }),
-        _ => None,
-    };
+    let position = position.finish();
     Ok((Loaded { keyspace, position, expired, functions }, reader.offset()))
+}
+
+/// Collects the replication position from auxiliary fields.
+#[derive(Default)]
+pub(crate) struct PositionFields {
+    replid: Option<String>,
+    offset: Option<u64>,
+    stream_db: usize,
+}
+
+impl PositionFields {
+    pub(crate) fn note(&mut self, name: &[u8], value: &[u8]) {
+        let text = std::str::from_utf8(value).unwrap_or_default();
+        match name {
+            b"repl-id" if value.len() == 40 => self.replid = Some(text.to_owned()),
+            b"repl-offset" => self.offset = text.parse().ok(),
+            b"repl-stream-db" => self.stream_db = text.parse().unwrap_or(0),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn finish(self) -> Option<Position> {
+        Some(Position { replid: self.replid?, offset: self.offset?, stream_db: self.stream_db })
+    }
 }
 
 /// The value in a DUMP payload, for RESTORE.

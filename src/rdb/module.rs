@@ -1,9 +1,10 @@
 //! The module data in an RDB: values, auxiliary data and key metadata. None of it can be loaded, so this file
 //! only identifies the module and skips what may be skipped.
 
-use super::error::RdbError;
+use super::error::{RdbError, display_key};
+use super::read::Item;
 use super::source::Source;
-use super::version::Version;
+use std::collections::BTreeSet;
 use std::io::Read;
 
 /// Module names are stored with six bits for each character.
@@ -12,6 +13,8 @@ const NAME_ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrs
 const VECTOR_SET: &str = "vectorset";
 /// Set in the class of key metadata that a server without the module may drop.
 const ALLOW_IGNORE: u32 = 1;
+const SKIPPED_FIELD: &[u8] = b"skipped-module-aux";
+const NAMED_TYPES_MAX: usize = 16;
 
 /// Decodes the `characters` in the low bits of `bits`.
 fn name(bits: u64, characters: u32) -> String {
@@ -35,16 +38,37 @@ pub(super) fn refuse_value<R: Read>(source: &mut Source<R>, key: String) -> RdbE
     }
 }
 
-/// Handles module data that belongs to no key, such as search index definitions.
-///
-/// It is skipped in versions up to 11: the modules of that time wrote it even when they were unused, and such
-/// files have always loaded here.
-pub(super) fn read_aux<R: Read>(source: &mut Source<R>, version: Version) -> Result<(), RdbError> {
-    let name = type_name(source)?;
-    if !version.is_shared() {
-        return Err(RdbError::ModuleAux { name });
+/// Skips module data that belongs to no key, such as search index definitions, and reports it as an auxiliary
+/// field. Modules write such records even when they are unused, and only the module can tell.
+pub(super) fn skip_aux<R: Read>(source: &mut Source<R>) -> Result<Item, RdbError> {
+    let value = type_name(source)?.into_bytes();
+    skip_fields(source)?;
+    Ok(Item::Aux { name: SKIPPED_FIELD.to_vec(), value })
+}
+
+/// The module types whose auxiliary data a reader has skipped.
+#[derive(Debug, Default)]
+pub(crate) struct SkippedModules(BTreeSet<String>);
+
+impl SkippedModules {
+    pub(crate) fn note(&mut self, item: &Item) {
+        if let Item::Aux { name, value } = item
+            && name == SKIPPED_FIELD
+            && self.0.len() < NAMED_TYPES_MAX
+        {
+            self.0.insert(display_key(value));
+        }
     }
-    skip_fields(source)
+
+    pub(crate) fn warning(&self) -> Option<String> {
+        let names = Vec::from_iter(self.0.iter().map(String::as_str)).join(", ");
+        (!self.0.is_empty()).then(|| {
+            format!(
+                "the snapshot has records of the module types {names}, which are skipped; all keys are kept, but \
+                 search indexes and other module data are not"
+            )
+        })
+    }
 }
 
 /// Reads the metadata that modules attach to a key since Redis 8.6. Returns the name of the first class that

@@ -111,7 +111,7 @@ impl<R: Read> Reader<R> {
                         source.malformed("unsupported function format of a Redis 7 release candidate")
                     );
                 }
-                opcode::MODULE_AUX => module::read_aux(source, version)?,
+                opcode::MODULE_AUX => return module::skip_aux(source),
                 opcode::SLOT_IMPORT if version.is_valkey() => skip_slot_import(source)?,
                 opcode::KEY_METADATA => {
                     required_metadata = required_metadata.or(module::read_key_metadata(source)?)

@@ -6,8 +6,6 @@ use super::{VALKEY_VERSION_READ_MAX, VERSION_READ_MAX};
 
 /// The first version in Valkey's own numbering.
 const VALKEY_VERSION_MIN: u16 = 80;
-/// The last version that Redis and Valkey have in common.
-const SHARED_VERSION_MAX: u16 = 11;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Version {
@@ -36,11 +34,6 @@ impl Version {
 
     pub(super) fn is_valkey(self) -> bool {
         matches!(self, Version::Valkey(_))
-    }
-
-    /// Whether this version predates the split between Redis and Valkey.
-    pub(super) fn is_shared(self) -> bool {
-        matches!(self, Version::Redis(..=SHARED_VERSION_MAX))
     }
 
     pub(super) fn has_checksum(self) -> bool {

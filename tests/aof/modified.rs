@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use vedette::server::persistence::integrity::ShutdownPosition;
 
 const INCR: &str = "*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n";
-const MANIFEST: &str = "appendonlydir/appendonly.aof.manifest";
+pub(super) const MANIFEST: &str = "appendonlydir/appendonly.aof.manifest";
 
 pub(super) fn edit(path: &Path, change: impl FnOnce(&str) -> String) {
     let text = fs::read_to_string(path).unwrap();
@@ -21,11 +21,11 @@ fn without_lines(text: &str, part: &str) -> String {
     text.split_inclusive('\n').filter(|line| !line.contains(part)).collect()
 }
 
-fn base(server: &Process) -> PathBuf {
+pub(super) fn base(server: &Process) -> PathBuf {
     server.path("appendonlydir").join(files(server).iter().find(|name| name.contains(".base.")).unwrap())
 }
 
-fn run(server: &Process, lines: &[&str]) {
+pub(super) fn run(server: &Process, lines: &[&str]) {
     let mut wire = server.connect();
     lines.iter().for_each(|line| assert_eq!(wire.line(line).error(), None, "{line}"));
 }
@@ -43,7 +43,7 @@ fn promote(server: &Process, epoch: u64) -> String {
 }
 
 /// A master with writes before and after a rewrite. Its first base file is kept as `old-base`.
-fn start(directives: &[&str]) -> (Process, String) {
+pub(super) fn start(directives: &[&str]) -> (Process, String) {
     let server = Process::vedette(&[&["--appendonly", "yes"], directives].concat());
     let replid = promote(&server, 1);
     fs::copy(base(&server), server.path("old-base")).unwrap();
@@ -54,7 +54,7 @@ fn start(directives: &[&str]) -> (Process, String) {
 }
 
 /// Restarts the server, and checks that it reports modified files exactly if it drops the ID.
-fn keeps_position(server: &mut Process, replid: &str) -> bool {
+pub(super) fn keeps_position(server: &mut Process, replid: &str) -> bool {
     server.restart();
     let mut wire = server.connect();
     eventually("the data is loaded", || super::info(&mut wire, "loading") == "0");

@@ -6,12 +6,12 @@ use crate::support::{DEADLINE, Process, Wire, vedette};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-fn dir(fleet: &Fleet, index: usize) -> PathBuf {
+pub(super) fn dir(fleet: &Fleet, index: usize) -> PathBuf {
     let reply = Wire::once(fleet.data[index].port, &["CONFIG", "GET", "dir"]).unwrap();
     reply.as_array().unwrap()[1].as_str().unwrap().into()
 }
 
-fn entries(dir: PathBuf, part: &str) -> Vec<PathBuf> {
+pub(super) fn entries(dir: PathBuf, part: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(dir).unwrap().map(Result::unwrap);
     entries
         .filter(|entry| entry.file_name().to_str().unwrap().contains(part))
@@ -50,7 +50,7 @@ fn rescue_on(index: usize) -> Fleet {
 }
 
 /// The exit code, and the output without line breaks.
-fn cli(fleet: &Fleet, args: &str) -> (Option<i32>, String) {
+pub(super) fn cli(fleet: &Fleet, args: &str) -> (Option<i32>, String) {
     let sentinel = format!("127.0.0.1:{}", fleet.sentinels[0].port);
     let output =
         Command::new(vedette()).args(args.split(' ')).args(["--sentinel", &sentinel]).output().unwrap();
@@ -58,7 +58,7 @@ fn cli(fleet: &Fleet, args: &str) -> (Option<i32>, String) {
     (output.status.code(), text.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
-fn await_state(fleet: &Fleet, keys: [i64; 2], code: i32, text: &str) {
+pub(super) fn await_state(fleet: &Fleet, keys: [i64; 2], code: i32, text: &str) {
     let count = |index: usize| Wire::once(fleet.data[index].port, &["DBSIZE"])?.as_integer();
     fleet.wait(&format!("{keys:?} keys and status {code} with {text:?}"), DEADLINE, || {
         let status = cli(fleet, "status");

@@ -343,6 +343,11 @@ const GENERAL: &[Directive] = &[
         |c, w| yes_no(w).map(|v| c.aof.load_truncated = v),
     ),
     live(
+        "aof-load-corrupt-tail-max-size",
+        |c| c.stock.aof_corrupt_tail_bytes_max.to_string(),
+        |c, w| number(w, 0, i64::MAX).map(|v| c.stock.aof_corrupt_tail_bytes_max = v as u64),
+    ),
+    live(
         "aof-timestamp-enabled",
         |c| yes_no_text(c.aof.timestamps),
         |c, w| yes_no(w).map(|v| c.aof.timestamps = v),

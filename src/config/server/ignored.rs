@@ -133,7 +133,6 @@ pub(super) const ROWS: &[Directive] = &[
     // Files are always synced incrementally so that the final fsync does not stall the disk.
     kept!(live, "rdb-save-incremental-fsync", "yes", switch),
     kept!(live, "aof-rewrite-incremental-fsync", "yes", switch),
-    kept!(live, "aof-load-corrupt-tail-max-size", "0", [0, i64::MAX]),
     // RESTORE and full sync payloads are always validated.
     kept!(live, "sanitize-dump-payload", "no", |w| choice(w, &["no", "yes", "clients"])),
     // A master writes no file for a full sync, and a replica's files are always temporary.

@@ -8,7 +8,7 @@ use crate::config::tls_rules::Versions;
 const PINNING: &str = "use systemd's CPUAffinity or taskset";
 
 /// Ignored directives whose absence an operator would notice, each with what happens instead or the remedy.
-const CONSEQUENCES: [(&str, &str); 13] = [
+const CONSEQUENCES: &[(&str, &str)] = &[
     ("activedefrag", "MEMORY PURGE releases unused memory"),
     ("list-compress-depth", "lists are not compressed, so they may need more memory"),
     ("hash-seed", "a SCAN cursor is valid only on the server that returned it"),
@@ -17,7 +17,6 @@ const CONSEQUENCES: [(&str, &str); 13] = [
     ("aof_rewrite_cpulist", PINNING),
     ("bgsave_cpulist", PINNING),
     ("syslog-enabled", "the log goes to logfile, or to stderr, where systemd collects it"),
-    ("aof-load-corrupt-tail-max-size", "a corrupt append-only file always stops the start"),
     ("propagation-error-behavior", "a replica that cannot apply a command resyncs instead of exiting"),
     ("enable-protected-configs", "CONFIG SET never changes dir or dbfilename"),
     ("lua-enable-insecure-api", "the Lua sandbox stays as it is"),

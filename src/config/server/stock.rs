@@ -43,6 +43,8 @@ pub struct StockConfig {
     pub(crate) hides_user_data: bool,
     /// Reported by INFO and HELLO, so that clients can prefer a nearby replica. Empty: not reported.
     pub(crate) availability_zone: String,
+    /// The size up to which a damaged end of the AOF is discarded at startup.
+    pub(crate) aof_corrupt_tail_bytes_max: u64,
     /// `bind` was set, even if to its default.
     pub(super) has_bind: bool,
     /// The file says `replica-read-only no`.
@@ -71,6 +73,7 @@ impl Default for StockConfig {
             log_format: "legacy".into(),
             hides_user_data: false,
             availability_zone: String::new(),
+            aof_corrupt_tail_bytes_max: 0,
             has_bind: false,
             wants_writable_replica: false,
             has_key_passphrase: false,

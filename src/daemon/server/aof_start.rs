@@ -1,26 +1,25 @@
-//! Loads the AOF at start-up, or creates it if there is none. A corrupt AOF is never replaced with a new one.
+//! Loads the AOF at start-up, or creates it if there is none.
 //!
 //! With `appendonly yes`, no AOF and an existing RDB snapshot, the snapshot becomes the AOF base, so that
 //! enabling the AOF does not empty the server.
 
-use super::ServerError;
-use super::loading::{ProgressReader, load_error};
+use super::loading::{LoadError, Loader, rdb_error};
 use crate::config::server::ServerConfig;
 use crate::daemon::process::clock;
 use crate::disk::aof::manifest::Manifest;
+use crate::disk::aof::read::{Cause, Consumer, Fault, read};
+use crate::disk::aof::repair::repair;
 use crate::disk::aof::{BaseKind, Folder, Log, ManifestError};
-use crate::rdb::{Loaded, Position, RdbError, RdbWriteOptions, RdbWriter};
-use crate::server::Server;
-use crate::server::persistence::aof::replay::{End, Replay, ReplayFault};
-use crate::server::persistence::loading::Progress;
-use parking_lot::{Mutex, MutexGuard};
+use crate::rdb::{Position, RdbError, RdbWriteOptions, RdbWriter};
+use crate::server::persistence::aof::replay::{Replay, ReplayFault};
+use crate::stdx::time::Now;
+use parking_lot::MutexGuard;
 use slog::{Logger, info, warn};
 use std::fs::File;
-use std::io::{BufReader, Read, Seek, SeekFrom};
+use std::io::ErrorKind;
 use std::path::Path;
 
-/// Bytes replayed per acquisition of the engine lock: about 1 ms of work.
-const REPLAY_CHUNK_BYTES: usize = 64 << 10;
+const WITHOUT_IT: &str = "to start without it";
 
 /// The configured AOF directory.
 pub fn folder(config: &ServerConfig) -> Folder {
@@ -47,28 +46,29 @@ pub fn closed(config: &ServerConfig, logger: &Logger) -> Log {
     }
 }
 
-/// Loads the data set from the AOF and opens the AOF for appending. `snapshot` is the path of `dbfilename`.
-pub fn open(
-    server: &Mutex<Server>,
-    config: &ServerConfig,
-    snapshot: &Path,
-    progress: &Progress,
-    logger: &Logger,
-) -> Result<Opened, ServerError> {
+/// Loads the data set from the AOF and opens the AOF for appending.
+pub(super) fn open(loader: &Loader) -> Result<Opened, LoadError> {
+    let (config, logger) = (&loader.config, &loader.engine.logger);
     let folder = folder(config);
     let unusable = |error: std::io::Error| {
-        ServerError(format!(
+        LoadError::Other(format!(
             "the append-only file in {} cannot be written ({error}); free space, give this user access, or start with appendonly no",
             folder.dir().display()
         ))
     };
     let old = config.dir.join(&config.aof.filename);
     let mut manifest = match folder.read_manifest().map_err(|error| match error {
-        ManifestError::Newer(what) => ServerError(what),
-        ManifestError::Unreadable(what) => ServerError(format!(
-            "{what}; restore a good copy, or move {} away to start without it",
-            folder.dir().display()
-        )),
+        ManifestError::Newer(what) => LoadError::Other(what),
+        ManifestError::Unreadable(what) => {
+            LoadError::Other(format!("{what}; give this user access, or restore a good copy"))
+        }
+        ManifestError::Damaged(what) => LoadError::Damaged {
+            what,
+            remedy: format!(
+                "restore a good copy, or move {} away to start without it",
+                folder.dir().display()
+            ),
+        },
     })? {
         Some(manifest) => {
             // Finish an interrupted upgrade from the single-file AOF format.
@@ -82,36 +82,32 @@ pub fn open(
             manifest
         }
         None if folder.has_files() => {
-            return Err(ServerError(format!(
-                "{} contains AOF files, but {} is missing; restore it, or move the directory away to start \
-                 without them",
-                folder.dir().display(),
-                folder.manifest_path().display()
-            )));
+            return Err(LoadError::Damaged {
+                what: format!(
+                    "{} contains AOF files, but {} is missing",
+                    folder.dir().display(),
+                    folder.manifest_path().display()
+                ),
+                remedy: "restore it, or move the directory away to start without them".to_owned(),
+            });
         }
         None if old.is_file() => {
             info!(logger, "using the old-format append-only file as the base of a multi-part AOF"; "file" => %old.display());
             folder.take_over(&old, &config.aof.filename).map_err(unusable)?
         }
-        None => return create(server, config, folder, snapshot, progress, logger),
+        None => return create(loader, &folder),
     };
     folder.clean(&mut manifest, config.aof.keep_history).map_err(unusable)?;
-    let position = read(server, &folder, &manifest, config.aof.load_truncated, progress, logger)?;
+    let position = load(loader, &folder, &manifest, config.stock.aof_corrupt_tail_bytes_max)?;
     let log = Log::open(folder.clone(), manifest).map_err(unusable)?;
     Ok(Opened { log, position })
 }
 
 /// Creates the first AOF.
-fn create(
-    server: &Mutex<Server>,
-    config: &ServerConfig,
-    folder: Folder,
-    snapshot: &Path,
-    progress: &Progress,
-    logger: &Logger,
-) -> Result<Opened, ServerError> {
+fn create(loader: &Loader, folder: &Folder) -> Result<Opened, LoadError> {
+    let Loader { config, snapshot, progress, engine, .. } = loader;
     let unusable = |error: std::io::Error| {
-        ServerError(format!(
+        LoadError::Other(format!(
             "{} cannot be created ({error}); free space, give this user access, or start with appendonly no",
             folder.dir().display()
         ))
@@ -121,11 +117,10 @@ fn create(
     let manifest = if let Ok(file) = snapshot.metadata() {
         progress.expect(file.len());
         // Keep expired keys: later commands in the AOF may depend on them.
-        let loaded = load_base(server, snapshot, progress)?.0;
-        info!(logger, "creating the append-only file from the RDB snapshot";
-            "keys" => loaded.keyspace.total_len(), "file" => %snapshot.display());
-        position = loaded.position.clone();
-        server.lock().load(now, loaded);
+        position =
+            loader.load_rdb(snapshot, None).map_err(|error| rdb_error(snapshot, &error, WITHOUT_IT))?.0;
+        info!(engine.logger, "creating the append-only file from the RDB snapshot";
+            "keys" => engine.server.lock().key_count(), "file" => %snapshot.display());
         folder.begin(BaseKind::Snapshot, |path| {
             // Snapshots are replaced, never modified in place, so a hard link is safe.
             std::fs::hard_link(snapshot, path).or_else(|_| std::fs::copy(snapshot, path).map(drop))
@@ -140,119 +135,99 @@ fn create(
     Ok(Opened { log: Log::open(folder.clone(), manifest).map_err(unusable)?, position })
 }
 
-/// Loads the RDB snapshot at the start of the file. Also returns its length in bytes.
-fn load_base(server: &Mutex<Server>, path: &Path, progress: &Progress) -> Result<(Loaded, u64), ServerError> {
-    let is_hidden = server.lock().config().stock.hides_user_data;
-    let fault = |error: RdbError| load_error(path, &error.hiding_key(is_hidden), "to start without it");
-    let file = File::open(path).map_err(|error| fault(RdbError::Io(error.to_string())))?;
-    let file = BufReader::with_capacity(1 << 20, ProgressReader { file, progress });
-    let seed = server.lock().hash_seed();
-    crate::rdb::load_front(file, seed, None).map_err(fault)
+struct Replayer<'a> {
+    loader: &'a Loader,
+    /// All commands run at one time.
+    now: Now,
 }
 
-fn read(
-    server: &Mutex<Server>,
+impl Consumer for Replayer<'_> {
+    fn snapshot(&mut self, path: &Path) -> Result<(Option<Position>, u64), RdbError> {
+        self.loader.load_rdb(path, None)
+    }
+
+    fn commands(&mut self, replay: &mut Replay, chunk: &[u8]) -> Result<(), ReplayFault> {
+        let mut server = self.loader.engine.server.lock();
+        let result = server.replay(replay, self.now, chunk);
+        // A fair unlock lets clients that poll the loading progress take the lock.
+        MutexGuard::unlock_fair(server);
+        self.loader.progress.advance(chunk.len() as u64);
+        result
+    }
+}
+
+/// A damaged end of the last file is discarded if it has at most `tail_bytes_max` bytes.
+fn load(
+    loader: &Loader,
     folder: &Folder,
     manifest: &Manifest,
-    load_truncated: bool,
-    progress: &Progress,
-    logger: &Logger,
-) -> Result<Option<Position>, ServerError> {
+    tail_bytes_max: u64,
+) -> Result<Option<Position>, LoadError> {
+    let Loader { config, engine, progress, .. } = loader;
     let now = clock::now();
-    let started = std::time::Instant::now();
     let mut replay = Replay::new(now);
-    server.lock().replay_begins();
+    engine.server.lock().replay_begins();
     progress.expect(folder.bytes_of(manifest));
-    let parts: Vec<_> = manifest.base.iter().chain(&manifest.increments).collect();
-    for (index, part) in parts.iter().enumerate() {
-        let path = folder.path(&part.name);
-        let is_last = index + 1 == parts.len();
-        let is_base = manifest.base.as_ref() == Some(*part);
-        let end = read_part(server, &mut replay, &path, is_base, progress)?;
-        if !end.is_torn {
-            continue;
+    if let Err(fault) = read(folder, manifest, &mut replay, &mut Replayer { loader, now }) {
+        let Some(cut) = fault.cut.filter(|cut| cut.later_files == 0) else {
+            return Err(describe(folder, &fault));
+        };
+        let (path, bytes) = (&fault.path, cut.intact_bytes);
+        let failed = |error| {
+            LoadError::Other(format!("{} cannot be truncated at byte {bytes} ({error})", path.display()))
+        };
+        match fault.cause {
+            Cause::Truncated { at, .. } if config.aof.load_truncated => {
+                let file = File::options().write(true).open(path);
+                file.and_then(|file| file.set_len(at).and_then(|()| file.sync_all())).map_err(failed)?;
+                warn!(engine.logger, "the append-only file ended in the middle of a command and was truncated";
+                    "file" => %path.display(), "at_byte" => at);
+            }
+            Cause::Truncated { has_zeros: true, .. } | Cause::Command(ReplayFault::Damaged { .. })
+                if cut.tail_bytes <= tail_bytes_max =>
+            {
+                let original = repair(folder, manifest, path, cut, &config.dir).map_err(failed)?;
+                warn!(engine.logger, "{fault}; truncated it, as aof-load-corrupt-tail-max-size allows";
+                    "at_byte" => bytes, "original" => %original.display());
+                // The start of the discarded batch may have been applied.
+                engine.server.lock().discard_loaded_data(now);
+                return load(loader, folder, manifest, 0);
+            }
+            Cause::Truncated { .. } => {
+                return Err(LoadError::Other(format!(
+                    "{fault}; start with aof-load-truncated yes to truncate it there, or restore a good copy"
+                )));
+            }
+            _ => return Err(describe(folder, &fault)),
         }
-        let bytes = end.valid_bytes;
-        if !is_last {
-            return Err(ServerError(format!(
-                "{} ends in the middle of a command after byte {bytes}, and it is not the last file of the \
-                 AOF; restore a good copy, or run redis-check-aof to see what would be lost",
-                path.display()
-            )));
-        }
-        if !load_truncated {
-            return Err(ServerError(format!(
-                "{} ends in the middle of a command after byte {bytes}; start with aof-load-truncated yes \
-                 to truncate it there, or restore a good copy",
-                path.display()
-            )));
-        }
-        let file = File::options().write(true).open(&path);
-        file.and_then(|file| file.set_len(bytes).and_then(|()| file.sync_all())).map_err(|error| {
-            ServerError(format!("{} cannot be truncated at byte {bytes} ({error})", path.display()))
-        })?;
-        warn!(logger, "the append-only file ended in the middle of a command and was truncated";
-            "file" => %path.display(), "at_byte" => bytes);
     }
-    server.lock().replay_ends(now);
-    info!(logger, "append-only file loaded"; "keys" => server.lock().key_count(),
-        "commands" => replay.commands, "ms" => started.elapsed().as_millis() as u64);
+    engine.server.lock().replay_ends(now);
+    info!(engine.logger, "append-only file loaded"; "keys" => engine.server.lock().key_count(),
+        "commands" => replay.commands, "ms" => clock::now().mono.since(now.mono).as_millis() as u64);
     Ok(replay.position())
 }
 
-fn read_part(
-    server: &Mutex<Server>,
-    replay: &mut Replay,
-    path: &Path,
-    is_base: bool,
-    progress: &Progress,
-) -> Result<End, ServerError> {
-    let now = clock::now();
-    let fault = |error: &dyn std::fmt::Display| ServerError(format!("{}: {error}", path.display()));
-    let unreadable = |error: std::io::Error| {
-        ServerError(format!(
-            "{} cannot be read ({error}); restore it, or move the whole directory away to start without the AOF",
-            path.display()
-        ))
+fn describe(folder: &Folder, fault: &Fault) -> LoadError {
+    let damaged = |remedy: &str| LoadError::Damaged {
+        what: fault.to_string(),
+        remedy: format!("restore a good copy, or {remedy}"),
     };
-    let mut file = File::open(path).map_err(unreadable)?;
-    let mut magic = [0; 5];
-    let mut skipped = 0;
-    let count = file.read(&mut magic).map_err(unreadable)?;
-    if is_base && count == magic.len() && [b"REDIS", b"VALKE"].contains(&&magic) {
-        let (loaded, bytes) = load_base(server, path, progress)?;
-        replay.base(loaded.position.as_ref());
-        server.lock().load(now, loaded);
-        skipped = bytes;
-    }
-    file.seek(SeekFrom::Start(skipped)).map_err(unreadable)?;
-    replay.begin_file(skipped);
-    let replay_error = |error: ReplayFault| match error {
-        // Nothing is wrong with the file.
-        ReplayFault::NoDatabase { .. }
-        | ReplayFault::UnsupportedType { .. }
-        | ReplayFault::UnsupportedPayload { .. } => fault(&error),
-        _ => fault(&format_args!(
-            "{error}; restore a good copy, or run redis-check-aof to see what would be lost"
-        )),
-    };
-    let mut piece = vec![0; REPLAY_CHUNK_BYTES];
-    loop {
-        match file.read(&mut piece) {
-            Ok(0) => {
-                server.lock().replay_edited_batches(replay, now).map_err(replay_error)?;
-                return Ok(replay.end_file());
-            }
-            Ok(count) => {
-                let mut server = server.lock();
-                let result = server.replay(replay, now, &piece[..count]);
-                // A fair unlock lets clients that poll the loading progress take the lock.
-                MutexGuard::unlock_fair(server);
-                progress.advance(count as u64);
-                result.map_err(replay_error)?;
-            }
-            Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(unreadable(error)),
+    match &fault.cause {
+        Cause::Snapshot(error) => rdb_error(&fault.path, error, WITHOUT_IT),
+        Cause::Unreadable(error) if error.kind() != ErrorKind::NotFound => {
+            LoadError::Other(format!("{fault}; give this user access, or check the disk"))
         }
+        // Nothing is wrong with the file.
+        Cause::Command(
+            ReplayFault::NoDatabase { .. }
+            | ReplayFault::UnsupportedType { .. }
+            | ReplayFault::UnsupportedPayload { .. },
+        ) => LoadError::Other(fault.to_string()),
+        Cause::Command(ReplayFault::Failed { .. }) => damaged("delete that command from the file"),
+        _ if fault.cut.is_none() => damaged("move the whole directory away to start without the AOF"),
+        _ => damaged(&format!(
+            "run `vedette check-aof {}` to see what a repair would lose",
+            folder.manifest_path().display()
+        )),
     }
 }

@@ -44,13 +44,12 @@ impl Claims {
 
     /// Locks the AOF. BGREWRITEAOF needs this even with `appendonly no`.
     pub(crate) fn take_log(&self, config: &ServerConfig) -> Result<(), String> {
-        let (directory, name) = (&config.aof.directory, &config.aof.filename);
-        // The lock file is outside the AOF directory, which must contain only files that Redis recognises.
-        self.take_one(config.dir.join(format!("{directory}.{name}.lock")), || {
+        let folder = super::aof_start::folder(config);
+        self.take_one(folder.lock_path(), || {
             format!(
                 "the append-only file in {} belongs to another running server, and sharing would corrupt \
                  it; stop that server, or start this one with another --dir or --appendfilename",
-                config.dir.join(directory).display()
+                folder.dir().display()
             )
         })
     }

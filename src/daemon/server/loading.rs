@@ -1,18 +1,20 @@
 //! Loads the data set on a separate thread while connections are already accepted, then starts the AOF writer
-//! and admits requests. A corrupt data set is never replaced with an empty one.
+//! and admits requests. Damaged files stop the start, except on a supervised replica.
 
 use super::ServerError;
-use super::aof_start;
+use super::aof_start::{self, Opened};
 use super::aof_writer::AofWriter;
 use super::engine::Engine;
 use crate::config::server::ServerConfig;
 use crate::daemon::process::clock;
+use crate::disk::aof::Log;
+use crate::disk::damaged;
 use crate::disk::position_file::PositionFile;
-use crate::rdb::{Position, RdbError};
+use crate::rdb::{Position, RdbError, SkippedModules};
 use crate::server::persistence::aof::queue::Queue;
 use crate::server::persistence::loading::Progress;
 use crate::stdx::time::Duration;
-use slog::{Logger, info, warn};
+use slog::{error, info, warn};
 use std::fs::File;
 use std::io::{BufReader, ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -60,20 +62,14 @@ impl Loading {
 }
 
 impl Loader {
-    /// Loads the AOF if it is enabled, otherwise the RDB snapshot if there is one.
     fn load(self) -> Result<(), ServerError> {
-        let Loader { engine, config, snapshot, progress, .. } = &self;
-        let (log, position) = if config.aof.enabled {
-            let opened = aof_start::open(&engine.server, config, snapshot, progress, &engine.logger)?;
-            (opened.log, opened.position)
-        } else {
-            let position = self.load_snapshot(&engine.logger)?;
-            (aof_start::closed(config, &engine.logger), position)
-        };
+        let engine = &self.engine;
+        let loaded = if self.config.aof.enabled { aof_start::open(&self) } else { self.load_snapshot() };
+        let Opened { log, position } = loaded.or_else(|error| self.start_without_data(error))?;
         if let Err(reason) = self.check_shutdown_position(position.as_ref()) {
             warn!(engine.logger, "{reason}; remove the file, which holds no data");
         }
-        let log_bytes = log.bytes();
+        let log_bytes = log.is_open().then(|| log.bytes());
         let writer_engine = engine.clone();
         let writer = AofWriter::start(log, self.queue.clone(), engine.gate.clone(), move |input| {
             writer_engine.send_input(input)
@@ -83,7 +79,7 @@ impl Loader {
         let _ = engine.log.set(writer);
         let mut server = engine.server.lock();
         let now = clock::now();
-        if config.aof.enabled {
+        if let Some(log_bytes) = log_bytes {
             server.log_opened(log_bytes);
         }
         server.take_up_role(now, position);
@@ -99,39 +95,86 @@ impl Loader {
         if is_needed { Ok(()) } else { self.position_file.remove() }
     }
 
-    fn load_snapshot(&self, logger: &Logger) -> Result<Option<Position>, ServerError> {
-        let Loader { engine, snapshot: path, progress, .. } = self;
-        let file = match File::open(path) {
-            Ok(file) => file,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => {
-                let what = format!("{} cannot be read ({error}); give this user access", path.display());
-                return Err(ServerError(what));
+    fn load_snapshot(&self) -> Result<Opened, LoadError> {
+        let Loader { engine, config, snapshot: path, progress, .. } = self;
+        let position = match path.metadata() {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            metadata => {
+                progress.expect(metadata.map_or(0, |metadata| metadata.len()));
+                let drops_expired = engine.server.lock().drops_expired_at_load();
+                let loaded = self.load_rdb(path, drops_expired.then(|| clock::now().wall.as_millis()));
+                let (position, _) = loaded.map_err(|error| rdb_error(path, &error, "to start empty"))?;
+                let keys = engine.server.lock().key_count();
+                info!(engine.logger, "data set loaded"; "keys" => keys, "file" => %path.display());
+                position
             }
         };
-        progress.expect(file.metadata().map_or(0, |metadata| metadata.len()));
-        let file = BufReader::with_capacity(1 << 20, ProgressReader { file, progress });
-        let now = clock::now();
-        let (seed, drops_expired) = {
-            let mut server = engine.server.lock();
-            (server.hash_seed(), server.drops_expired_at_load())
-        };
-        let expire_before_ms = drops_expired.then_some(now.wall.as_millis());
-        let loaded = crate::rdb::load(file, seed, expire_before_ms).map_err(|error| {
-            load_error(path, &error.hiding_key(self.config.stock.hides_user_data), "to start empty")
-        })?;
-        info!(logger, "data set loaded"; "keys" => loaded.keyspace.total_len(), "file" => %path.display());
+        Ok(Opened { log: aof_start::closed(config, &engine.logger), position })
+    }
+
+    /// Installs the RDB snapshot at the start of the file. Returns its replication position and its length.
+    pub(super) fn load_rdb(
+        &self,
+        path: &Path,
+        expire_before_ms: Option<u64>,
+    ) -> Result<(Option<Position>, u64), RdbError> {
+        let file = File::open(path).map_err(|error| RdbError::Io(error.to_string()))?;
+        let file = BufReader::with_capacity(1 << 20, ProgressReader { file, progress: &self.progress });
+        let options = self.engine.server.lock().hash_seed();
+        let mut skipped = SkippedModules::default();
+        let (loaded, bytes) = crate::rdb::load_noting_modules(file, options, expire_before_ms, &mut skipped)
+            .map_err(|error| error.hiding_key(self.config.stock.hides_user_data))?;
+        if let Some(warning) = skipped.warning() {
+            warn!(self.engine.logger, "{warning}"; "file" => %path.display());
+        }
         let position = loaded.position.clone();
-        engine.server.lock().load(clock::now(), loaded);
-        Ok(position)
+        self.engine.server.lock().load(clock::now(), loaded);
+        Ok((position, bytes))
+    }
+
+    /// Lets a supervised replica with damaged files wait for a full sync. The files also stay in place until the new
+    /// data is saved, so a restart before that finds the damage again and does not pass for an empty server.
+    fn start_without_data(&self, error: LoadError) -> Result<Opened, ServerError> {
+        let Loader { engine, config, snapshot, .. } = self;
+        let (what, remedy) = match error {
+            LoadError::Damaged { what, remedy } => (what, remedy),
+            LoadError::Other(message) => return Err(ServerError(message)),
+        };
+        if !engine.server.lock().await_resync(clock::now()) {
+            return Err(ServerError(format!("{what}; {remedy}")));
+        }
+        let mut files = vec![snapshot.clone()];
+        let log = if config.aof.enabled {
+            let folder = aof_start::folder(config);
+            let manifest = folder.manifest().ok().flatten().unwrap_or_else(|| folder.manifest_from_names());
+            files.extend(folder.paths(&manifest));
+            Log::closed(folder, manifest)
+        } else {
+            aof_start::closed(config, &engine.logger)
+        };
+        let kept = damaged::keep(&config.dir, &files).map_err(|error| {
+            ServerError(format!("{what}, and the files cannot be set aside ({error}); {remedy}"))
+        })?;
+        error!(engine.logger, "{what}; this replica starts empty and waits for a full sync. If no other server has the \
+            data, stop it and {remedy}"; "kept_in" => %kept.display());
+        Ok(Opened { log, position: None })
     }
 }
 
-/// Describes an RDB load error with its remedy. `away` completes the advice "move it away ...".
-pub(crate) fn load_error(path: &Path, error: &RdbError, away: &str) -> ServerError {
+pub(super) enum LoadError {
+    Damaged {
+        what: String,
+        remedy: String,
+    },
+    /// A full sync would not remove the cause. The message includes the remedy.
+    Other(String),
+}
+
+/// `away` completes the advice "move it away ...".
+pub(super) fn rdb_error(path: &Path, error: &RdbError, away: &str) -> LoadError {
     let path = path.display();
-    ServerError(match error {
-        // Nothing is wrong with the file.
+    LoadError::Other(match error {
+        RdbError::Io(reason) => format!("{path} cannot be read ({reason}); give this user access"),
         RdbError::NoDatabase(_) => format!("{path} holds more databases than this server: {error}"),
         _ if error.is_newer_version() => format!(
             "{path}: {error}; upgrade Vedette, or load it with the server that wrote it. With \
@@ -140,9 +183,13 @@ pub(crate) fn load_error(path: &Path, error: &RdbError, away: &str) -> ServerErr
         _ if error.is_unsupported_type() => {
             format!("{path} cannot be loaded: {error}, and save the file again")
         }
-        _ => format!(
-            "{path} is damaged or of an unknown kind: {error}; restore a good copy, or move it away {away}"
-        ),
+        _ => {
+            let what = format!("{path} is damaged or of an unknown kind: {error}");
+            return LoadError::Damaged {
+                what,
+                remedy: format!("restore a good copy, or move it away {away}"),
+            };
+        }
     })
 }
 

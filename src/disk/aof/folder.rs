@@ -13,11 +13,12 @@ use std::path::{Path, PathBuf};
 /// The first bytes of an RDB file of Redis and of Valkey.
 const MAGICS: [&[u8]; 2] = [b"REDIS", b"VALKE"];
 
-/// Why the manifest could not be used. The two cases have different remedies.
+/// Why the manifest could not be used. The cases have different remedies.
 #[derive(Debug)]
 pub(crate) enum ManifestError {
     Newer(String),
     Unreadable(String),
+    Damaged(String),
 }
 
 /// Same mode as Redis: backups may run as another user in the group, and the umask restricts access.
@@ -95,14 +96,16 @@ impl Folder {
 
     /// Returns `None` if there is no AOF.
     pub fn manifest(&self) -> Result<Option<Manifest>, String> {
-        self.read_manifest().map_err(|(ManifestError::Newer(why) | ManifestError::Unreadable(why))| why)
+        self.read_manifest().map_err(
+            |(ManifestError::Newer(why) | ManifestError::Unreadable(why) | ManifestError::Damaged(why))| why,
+        )
     }
 
     pub(crate) fn read_manifest(&self) -> Result<Option<Manifest>, ManifestError> {
         let path = self.manifest_path();
-        let unreadable = |what: String| ManifestError::Unreadable(format!("{} {what}", path.display()));
-        let bytes = atomic_file::read(&path, manifest::BYTES_MAX)
-            .map_err(|error| unreadable(format!("cannot be read ({error})")))?;
+        let bytes = atomic_file::read(&path, manifest::BYTES_MAX).map_err(|error| {
+            ManifestError::Unreadable(format!("{} cannot be read ({error})", path.display()))
+        })?;
         let Some(bytes) = bytes else { return Ok(None) };
         let text = String::from_utf8_lossy(&bytes);
         if let Some(found) = manifest::newer_version(&text) {
@@ -112,17 +115,50 @@ impl Folder {
                 manifest::VERSION
             )));
         }
-        Manifest::parse(&text).map(Some).map_err(|what| unreadable(format!("is damaged: {what}")))
+        Manifest::parse(&text)
+            .map(Some)
+            .map_err(|what| ManifestError::Damaged(format!("{} is damaged: {what}", path.display())))
     }
 
     /// Whether the directory has AOF files, listed in a manifest or not.
     pub fn has_files(&self) -> bool {
-        let Ok(entries) = fs::read_dir(&self.dir) else { return false };
-        entries.flatten().any(|entry| {
-            let name = entry.file_name();
-            let name = name.to_string_lossy();
+        self.file_names().next().is_some()
+    }
+
+    fn file_names(&self) -> impl Iterator<Item = String> {
+        let names = fs::read_dir(&self.dir)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.file_name().to_string_lossy().into_owned());
+        names.filter(|name| {
             name.starts_with(&format!("{}.", self.stem)) && (name.ends_with(".aof") || name.ends_with(".rdb"))
         })
+    }
+
+    /// Stands in for a lost manifest, so that the next base file replaces all files and reuses no name.
+    pub(crate) fn manifest_from_names(&self) -> Manifest {
+        let part = |name: String| {
+            Some(Part { seq: name.get(self.stem.len() + 1..)?.rsplitn(3, '.').nth(2)?.parse().ok()?, name })
+        };
+        let mut parts: Vec<Part> = self.file_names().filter_map(part).collect();
+        parts.sort_by_key(|part| part.seq);
+        let (increments, mut history): (Vec<_>, Vec<_>) =
+            parts.into_iter().partition(|part| part.name.ends_with(".incr.aof"));
+        Manifest { base: history.pop(), increments, history }
+    }
+
+    /// The manifest file and all files that it lists.
+    pub(crate) fn paths(&self, manifest: &Manifest) -> Vec<PathBuf> {
+        let parts = manifest.parts().chain(&manifest.history);
+        parts.map(|part| self.path(&part.name)).chain([self.manifest_path()]).collect()
+    }
+
+    /// The lock file is outside the directory, which must contain only files that Redis recognises.
+    pub(crate) fn lock_path(&self) -> PathBuf {
+        let mut path = self.dir.as_os_str().to_owned();
+        path.push(format!(".{}.lock", self.stem));
+        path.into()
     }
 
     pub(super) fn write_manifest(&self, manifest: &Manifest) -> Replaced {
@@ -181,8 +217,7 @@ impl Folder {
 
     /// Total size of the base and incremental files in the manifest.
     pub fn bytes_of(&self, manifest: &Manifest) -> u64 {
-        let parts = manifest.base.iter().chain(&manifest.increments);
-        parts.map(|part| fs::metadata(self.path(&part.name)).map_or(0, |data| data.len())).sum()
+        manifest.parts().map(|part| fs::metadata(self.path(&part.name)).map_or(0, |data| data.len())).sum()
     }
 }
 
@@ -194,6 +229,8 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
 }
 
 pub(super) fn create(path: &Path) -> io::Result<File> {
+    // A leftover file may have a hard link among the kept damaged files.
+    remove(path)?;
     File::options().write(true).create(true).truncate(true).mode(MODE).open(path)
 }
 

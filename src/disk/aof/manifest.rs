@@ -90,6 +90,11 @@ impl Manifest {
         text
     }
 
+    /// The files to load, in order.
+    pub(crate) fn parts(&self) -> impl Iterator<Item = &Part> {
+        self.base.iter().chain(&self.increments)
+    }
+
     pub fn next_base(&self) -> u64 {
         self.base.as_ref().map_or(0, |base| base.seq) + 1
     }

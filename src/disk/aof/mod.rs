@@ -2,11 +2,14 @@
 //!
 //! At all times, even after a power failure, the manifest lists a consistent set of existing files. A failed
 //! write leaves no partial data and can be retried. A file is deleted only when no manifest on disk needs it.
-//! Does not depend on the meaning of the bytes.
+//! Only `read` and `check` depend on the meaning of the bytes.
 
+pub(crate) mod check;
 mod folder;
 mod log;
 pub mod manifest;
+pub(crate) mod read;
+pub(crate) mod repair;
 
 #[cfg(test)]
 mod tests;

@@ -86,13 +86,9 @@ impl<F: Follower> Link<'_, F> {
             ))
         })?;
         let (follower, store_in) = (self.follower.clone(), options.dir.filter(|_| options.loads_from_disk));
-        let on_disk_error = move |error| {
-            follower.warn(&format!(
-                "cannot store the snapshot in `dir`, so both data sets are in memory: {error}"
-            ));
-        };
-        let mut pipe = RdbPipe::start(self.follower.hash_seed(), store_in, on_disk_error)
-            .map_err(|error| fault_of(format!("cannot start the RDB decoder thread: {error}")))?;
+        let mut pipe =
+            RdbPipe::start(self.follower.hash_seed(), store_in, move |message| follower.warn(message))
+                .map_err(|error| fault_of(format!("cannot start the RDB decoder thread: {error}")))?;
         let mut receiver = SnapshotReceiver::new(form);
         let mut last_progress_report = Instant::now();
         let mut early = None;

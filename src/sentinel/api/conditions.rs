@@ -303,7 +303,8 @@ fn unmodified_replicas(facts: &Facts<'_>) -> Option<MissingCondition> {
     let servers = facts
         .servers_with(|info| info.bundled.as_ref().is_some_and(|server| server.replaced_modified_data))?;
     let problem = "data files changed while the server was stopped, and a full sync has replaced that data";
-    let remedy = "if you need it, see divergent-* in the server's directory; a restart ends this warning";
+    let remedy =
+        "if you need it, see divergent-* or damaged-* in the server's directory; a restart ends this warning";
     Some(MissingCondition {
         critical: false,
         ..facts.lacks("unmodified-replicas", "P2", servers, problem, remedy)

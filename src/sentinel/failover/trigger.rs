@@ -187,10 +187,14 @@ pub(super) fn refusal_reason(
 ) -> String {
     let refused_replicaof = |address: &Address| refusals.replicaof_refusal(address);
     let loads = |address: &Address| view.registry.get(address).is_some_and(Instance::loads);
+    let is_damaged = |address: &Address| view.info(address).is_some_and(|info| info.has_damaged_files());
     let mut rule = rule.clone();
     if let Rule::Short { missing, .. } = &mut rule {
         missing.retain(|address| {
-            !frozen.contains_key(address) && refused_replicaof(address).is_none() && !loads(address)
+            !frozen.contains_key(address)
+                && refused_replicaof(address).is_none()
+                && !loads(address)
+                && !is_damaged(address)
         });
     }
     let useless = |(address, frozen): (&Address, &FrozenReplica)| {
@@ -200,6 +204,9 @@ pub(super) fn refusal_reason(
     let refusing = view.group.replicas.iter().filter_map(refuses);
     let loading = view.group.instances().filter(|address| loads(address));
     let loading = loading.map(|address| format!("; {address} is still loading its data set"));
+    let damaged = view.group.replicas.iter().filter(|address| is_damaged(address));
+    let damaged =
+        damaged.map(|address| format!("; {address} has damaged data files, and its log names the repair"));
     let alone = view.group.may_have_acknowledged_alone();
     let alone = alone.then(|| "; the master may have acknowledged writes while degraded".to_owned());
     let awaited = awaited_non_members(view, frozen, cause);
@@ -209,7 +216,8 @@ pub(super) fn refusal_reason(
         .chain(may_hold_more)
         .chain(frozen.iter().filter_map(useless))
         .chain(refusing)
-        .chain(loading);
+        .chain(loading)
+        .chain(damaged);
     let first = match rule {
         Rule::NobodyInSync if view.group.has_recovered_sync_set() => {
             "no replica is known to be in sync after the recovery".to_owned()
@@ -262,7 +270,8 @@ pub(super) fn refusal_reason(
         || successor::last_resort(view.group, frozen).is_some();
     let mut missing = if let Rule::Short { missing, .. } = &rule { missing.clone() } else { Vec::new() };
     missing.retain(|address| !awaited.contains(address));
-    missing.extend(awaited.into_iter().chain(master_to_start.cloned()));
+    missing
+        .extend(awaited.into_iter().filter(|address| !is_damaged(address)).chain(master_to_start.cloned()));
     let remedy = Rule::start_or_force(&view.group.name, &missing, may_force && force_helps);
     let wait = || (serves && rule == Rule::NobodyInSync).then(|| "wait until one has synced".to_owned());
     remedy.or_else(wait).map_or_else(|| reason.clone(), |remedy| format!("{reason}; {remedy}"))

@@ -77,6 +77,9 @@ impl FrozenReplica {
 
     /// From the INFO of a frozen stock replica, or of any replica as a preview of its frozen state.
     pub fn from_facts(facts: &InstanceInfo) -> Option<Self> {
+        if facts.has_damaged_files() {
+            return None;
+        }
         Some(FrozenReplica {
             run_id: facts.run_id.clone()?,
             history: facts.history.clone(),

@@ -68,10 +68,6 @@ impl Server {
         self.cx.gate.clone()
     }
 
-    pub(crate) fn config(&self) -> &crate::config::server::ServerConfig {
-        &self.cx.config
-    }
-
     pub(crate) fn requires_password(&self) -> bool {
         self.cx.hub.auth.is_required()
     }

@@ -55,6 +55,7 @@ impl Server {
         if self.replication.is_loading() {
             return Err("ERR a full sync is being loaded".into());
         }
+        self.replication.check_files_intact()?;
         self.verification.interrupt(&mut self.cx.keyspace, "a snapshot interrupted the scan");
         let position = self.replication.position();
         self.persistence.begin_save(&mut self.cx, now, position, self.functions.texts(), requester)?;

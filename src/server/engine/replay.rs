@@ -1,12 +1,13 @@
 //! The loading phase at startup, and running the commands of the AOF.
 
 use super::Server;
-use crate::rdb::Position;
+use crate::rdb::{Loaded, Position};
 use crate::resp::Writer;
 use crate::server::persistence::aof::replay::{Replay, ReplayFault, Resolved, resolve};
 use crate::server::persistence::integrity::ShutdownPosition;
 use crate::server::persistence::loading::Progress;
 use crate::stdx::time::{Duration, Now};
+use crate::store::Keyspace;
 use std::sync::Arc;
 
 /// Tick interval while loading, when no other timers are due.
@@ -41,6 +42,29 @@ impl Server {
         loaded: Option<&Position>,
     ) -> bool {
         recorded.check(&self.cx, &mut self.replication, loaded)
+    }
+
+    /// Undoes a load that has failed.
+    pub(crate) fn discard_loaded_data(&mut self, now: Now) {
+        let options = self.hash_seed();
+        let mut keyspace = Keyspace::with_layout(options.seed, options.databases);
+        keyspace.set_limits(options.limits);
+        self.load(now, Loaded { keyspace, position: None, expired: 0, functions: Vec::new() });
+        self.replication.set_files_modified(false);
+        self.replay_ends(now);
+    }
+
+    /// Call it if the data files are damaged. Returns false unless this server was a supervised replica, which then
+    /// starts empty. Until a full sync, it writes no data files and takes no part in a failover.
+    #[doc(hidden)]
+    pub fn await_resync(&mut self, now: Now) -> bool {
+        if !self.is_supervised() || self.replication.supervision().was_master() {
+            return false;
+        }
+        self.discard_loaded_data(now);
+        self.replication.set_files_damaged();
+        self.persistence.schedule_replacement(&self.cx.config);
+        true
     }
 
     /// Enters the loading state, in which nothing is propagated and no keys expire.

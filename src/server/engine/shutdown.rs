@@ -118,7 +118,7 @@ impl Server {
             return self.shutdown.wait_for_load(&mut self.cx, now);
         }
         // A partly loaded data set must not overwrite a complete snapshot.
-        if !save || self.persistence.is_loading() {
+        if !save || self.persistence.is_loading() || self.replication.has_damaged_files() {
             // Connections are still served briefly. New writes would be neither persisted nor acknowledged,
             // but other clients could read them and then find them missing after the restart.
             self.cx.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);

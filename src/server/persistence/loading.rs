@@ -2,6 +2,7 @@
 //! work runs. The I/O layer reads the files and reports its progress.
 
 use super::Persistence;
+use crate::config::server::ServerConfig;
 use crate::model::info::InfoWriter;
 use crate::rdb::Position;
 use crate::server::context::Context;
@@ -51,6 +52,11 @@ impl Persistence {
     pub(crate) fn end_loading(&mut self) {
         self.loading = false;
         self.load_state = None;
+    }
+
+    /// A damaged snapshot must be replaced even without save points. An AOF is rewritten after every full sync.
+    pub(crate) fn schedule_replacement(&mut self, config: &ServerConfig) {
+        self.snapshot.scheduled = !config.aof.enabled;
     }
 
     pub(crate) fn begin_replay(&mut self) {

@@ -297,7 +297,7 @@ impl Replicator {
         cx.keyspace.replace_data(data);
         self.state.stream.adopt(replid, offset);
         self.state.synced = true;
-        if self.holds_modified_data() {
+        if self.holds_modified_data() || self.has_damaged_files() {
             self.modified_files = Some(super::ModifiedFiles::Replaced);
         }
     }

@@ -20,6 +20,22 @@ impl Replicator {
         self.modified_files = is_modified.then_some(ModifiedFiles::Loaded);
     }
 
+    pub(crate) fn set_files_damaged(&mut self) {
+        self.modified_files = Some(ModifiedFiles::Damaged);
+    }
+
+    pub(crate) fn has_damaged_files(&self) -> bool {
+        self.modified_files == Some(ModifiedFiles::Damaged)
+    }
+
+    /// Sentinels of every release know LOADING as the reply of a server whose data cannot be compared yet.
+    pub(crate) fn check_files_intact(&self) -> Result<(), &'static str> {
+        match self.has_damaged_files() {
+            true => Err("LOADING This server's data files are damaged, and it waits for a full sync"),
+            false => Ok(()),
+        }
+    }
+
     /// Resumes the stream at the position of the loaded data. Returns false if that is not possible.
     pub(crate) fn restore_position(
         &mut self,

@@ -77,6 +77,8 @@ pub enum Role {
 /// What became of data from files that changed while the server was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ModifiedFiles {
+    /// The files could not be loaded, so the server is empty.
+    Damaged,
     Loaded,
     /// The server became master with that data.
     Accepted,

@@ -231,6 +231,7 @@ impl Replication {
         }
         if let Some(modified) = status.modified_files {
             let state = match modified {
+                ModifiedFiles::Damaged => "damaged",
                 ModifiedFiles::Loaded => "loaded",
                 ModifiedFiles::Accepted => "accepted",
                 ModifiedFiles::Replaced => "replaced",

@@ -35,6 +35,8 @@ impl Replicator {
         self.state.role = Role::Master;
         self.replica.follows_configured_master = false;
         self.state.synced = true;
+        // Only an operator can promote a server with damaged files, after releasing it.
+        self.modified_files.take_if(|files| *files == super::ModifiedFiles::Damaged);
         self.replica.recovery = Recovery::default();
         cx.hub.role = "master";
         let replid = ReplId::random(&mut cx.rng);

@@ -178,6 +178,11 @@ impl Supervision {
         (self.durability, self.stored_durability) = (record.durability, record.durability);
     }
 
+    /// For a server that awaits its role. After a fence, only a former master has a recorded replication ID.
+    pub(crate) fn was_master(&self) -> bool {
+        self.told_before == Some(AssignedRole::Master) || self.history.is_some()
+    }
+
     /// Checks that an order is for this group and not from an older epoch.
     pub fn check(&self, group: &str, epoch: Epoch) -> Result<(), Refusal> {
         if epoch < self.epoch || epoch == 0 {

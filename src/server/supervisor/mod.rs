@@ -186,6 +186,10 @@ impl Supervisor {
         request: &Pending,
     ) -> Result<bool, CommandError> {
         let must_persist = self.must_persist(replication, request)?;
+        if !matches!(request.order, Order::Follow { .. }) {
+            // The files may hold the last copy of a write (P15). A reply to FENCE would count them as read and empty.
+            replication.check_files_intact()?;
+        }
         self.orders.check(request.epoch, request.order.assigned_role()).map_err(refused)?;
         if !must_persist && replication.adopt_group_id(request) {
             // Only a `LEASE` gets here with a new id. The id is persisted after the reply, so that a slow disk

@@ -9,7 +9,7 @@ use crate::model::{Address, Epoch, GroupId};
 use crate::resp::{Protocol, Writer};
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
-use crate::server::supervised::{AssignedRole, Refusal, Supervision};
+use crate::server::supervised::{Refusal, Supervision};
 use crate::server::{Action, Level};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
@@ -158,11 +158,10 @@ fn master_after_release(cx: &Context, replication: &Replicator) -> Option<Addres
         return replication.upstream().map(|upstream| upstream.master.clone());
     }
     let supervision = replication.supervision();
-    // After a fence, only a former master has a recorded replication ID, and a former replica's peer is its
-    // master.
-    if supervision.told_before == Some(AssignedRole::Master) || supervision.history.is_some() {
+    if supervision.was_master() {
         None
     } else {
+        // The peer of a former replica is its master.
         let stored = supervision.peers.first().filter(|peer| !peer.is_placeholder());
         stored.or(cx.config.replicaof.as_ref()).cloned()
     }

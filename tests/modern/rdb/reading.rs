@@ -209,15 +209,32 @@ fn module_data_is_refused_with_the_name_of_the_module() {
         &error(&[&b"\x07\x03doc"[..], &json[..]].concat()).unwrap(),
         &["'doc'", "'ReJSON-RL'", "delete"],
     );
-    assert_names(
-        &error(&[&b"\xf7"[..], &json[..], b"\x02\x02\x00"].concat()).unwrap(),
-        &["'ReJSON-RL'", "unload"],
-    );
     // Metadata of the class `ABCD` on the key `k`. The lowest bit allows dropping it.
     let metadata =
         |flags: u8| [&[0xf3, 1, flags, 0x83, 0x10, 0x00][..], b"\x02\x07\x00\x00\x01k\x01v"].concat();
     assert_names(&error(&metadata(0)).unwrap(), &["'k'", "'ABCD'", "delete"]);
     assert_eq!(error(&metadata(1)), None);
+}
+
+#[test]
+fn module_records_outside_keys_are_skipped_with_a_warning() {
+    let file = rdb_file("REDIS0012", b"\xf7\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x02\x02\x00\x00\x01k\x01v");
+    let check = |server: &Process| {
+        crate::support::eventually("the key is loaded and the module is named", || {
+            let log = std::fs::read_to_string(server.path("messages")).unwrap();
+            log.contains("module types ReJSON-RL") && server.connect().line("GET k").as_str() == Some("v")
+        });
+    };
+    for appendonly in ["no", "yes"] {
+        let mut server = Process::vedette(&[]);
+        server.kill();
+        std::fs::write(server.path("dump.rdb"), &file).unwrap();
+        server.restart_with(&["--appendonly", appendonly, "--logfile", "messages"]);
+        check(&server);
+    }
+    let replica = Process::vedette(&["--logfile", "messages"]);
+    let _link = sync_from(&replica, &file);
+    check(&replica);
 }
 
 #[test]

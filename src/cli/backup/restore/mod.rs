@@ -103,7 +103,9 @@ pub(in crate::cli) fn run(options: &RestoreOptions) -> Result<(), Failure> {
     let pattern = options.pattern.as_ref().map(|pattern| pattern.as_encoded_bytes());
     let (selector, mut requirements) = (Selector::new(pattern, fastrand::u64(..)), Requirements::default());
     let began_ms = now_ms();
+    let mut skipped = crate::backup::SkippedModules::default();
     let verified = super::read(&mut input, "verifying", &mut |item| {
+        skipped.note(&item);
         requirements.add(item, &selector, began_ms);
         Ok(())
     });
@@ -113,6 +115,7 @@ pub(in crate::cli) fn run(options: &RestoreOptions) -> Result<(), Failure> {
     let mut job = Job { input, contents, selector, requirements, replaces_all: pattern.is_none(), access };
 
     let (mut dataset, mut report) = plan(options, &job, &mut session)?;
+    report.warnings.extend(skipped.warning());
     report.warnings.iter().for_each(|warning| progress::warn(warning));
     if options.dry_run {
         return match options.json {

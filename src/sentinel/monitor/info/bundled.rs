@@ -74,6 +74,8 @@ pub struct Bundled {
     pub(crate) holds_modified_data: bool,
     /// A full sync has replaced such data.
     pub(crate) replaced_modified_data: bool,
+    /// It could not load its files, and refuses FENCE until a full sync.
+    pub(crate) has_damaged_files: bool,
     /// Servers that it has just refused, because they have its group's name and another id.
     pub(crate) refused_replicas: Vec<Address>,
     /// It is shutting down.
@@ -141,6 +143,7 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         requires_supervision: info.get("vedette_require_supervision").map(|value| value == "1"),
         holds_modified_data: info.get("vedette_modified_files") == Some("loaded"),
         replaced_modified_data: info.get("vedette_modified_files") == Some("replaced"),
+        has_damaged_files: info.get("vedette_modified_files") == Some("damaged"),
         stopping: info.get("vedette_stopping") == Some("1"),
         has_pending_replies: info.get("vedette_replies_pending") == Some("1"),
         apply_error: info

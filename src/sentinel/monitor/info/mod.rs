@@ -122,6 +122,10 @@ impl InstanceInfo {
         !self.loading && self.bundled.as_ref().is_some_and(|bundled| bundled.holds_modified_data)
     }
 
+    pub(crate) fn has_damaged_files(&self) -> bool {
+        self.bundled.as_ref().is_some_and(|bundled| bundled.has_damaged_files)
+    }
+
     pub fn lists(&self, replica: &Address) -> bool {
         self.replicas.iter().any(|listed| listed.address == *replica)
     }

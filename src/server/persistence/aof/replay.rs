@@ -18,11 +18,12 @@ use crate::server::Level;
 use crate::server::context::Context;
 use crate::server::replication::apply;
 use crate::server::replication::foreign::{ClusterRecord, UnsupportedWrite, describe_unsupported_payload};
-use crate::server::shared::table::{CommandId, Entry, Run};
+use crate::server::shared::table::{CommandId, Entry, Run, Table};
 use crate::session::{Outbox, Session};
 use crate::stdx::time::Now;
 use crate::store::NoDatabase;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Maximum length of a `#` annotation line, as in Redis.
@@ -82,6 +83,8 @@ pub struct Replay {
     /// File offset of the start of `buffer`.
     before: u64,
     multi: Option<Multi>,
+    /// The file offsets of the batch that is being applied.
+    batch: Range<u64>,
     replid: Option<ReplId>,
     /// Replication offset and database of the replayed data. `None` if commands followed the last `#P` line.
     offset_and_db: Option<(u64, usize)>,
@@ -105,6 +108,7 @@ impl Replay {
             used: 0,
             before: 0,
             multi: None,
+            batch: 0..0,
             replid: None,
             offset_and_db: None,
             commands: 0,
@@ -127,6 +131,7 @@ impl Replay {
         self.buffer.clear();
         self.used = 0;
         self.before = skipped;
+        self.batch = 0..0;
         self.multi = None;
     }
 
@@ -146,14 +151,27 @@ impl Replay {
         }
     }
 
-    /// `end` is the file offset after the line.
-    fn annotation(&mut self, line: &[u8], end: u64) {
+    /// The length to which the file can be cut after a fault at byte `at`. A part of a batch would leave the data
+    /// without a replication offset.
+    pub(crate) fn intact_bytes(&self, at: u64) -> u64 {
+        let batch_start = if self.batch.contains(&at) { self.batch.start } else { at };
+        self.multi.as_ref().map_or(batch_start, |multi| multi.at.min(batch_start))
+    }
+
+    pub(crate) fn count_command(&mut self) {
+        self.offset_and_db = None;
+        self.commands += 1;
+    }
+
+    /// `start` and `end` are the file offsets of the line.
+    fn annotation(&mut self, line: &[u8], start: u64, end: u64) {
         let text = std::str::from_utf8(line).unwrap_or_default();
         if text == "#G" {
             self.has_gaps = true;
             self.verifier.checksum.update(b"#G\r\n");
         } else if text.starts_with("#B:") {
-            self.verifier.begin_batch(end + batch_bytes(line) as u64);
+            self.batch = start..end + batch_bytes(line) as u64;
+            self.verifier.begin_batch(self.batch.end);
         } else if let Some(hex) = text.strip_prefix("#C:") {
             self.verifier.state(hex);
         } else if let Some(hex) = text.strip_prefix("#S:") {
@@ -166,6 +184,7 @@ impl Replay {
             let place = place.split_once(':');
             self.offset_and_db =
                 place.and_then(|(offset, db)| Some((offset.parse().ok()?, db.parse().ok()?)));
+            self.batch = 0..0;
             self.verifier.check_position(self.offset_and_db.map_or(0, |(offset, _)| offset), end);
         }
     }
@@ -246,11 +265,12 @@ impl Replay {
     /// operator may have deleted a command from it, such as an accidental FLUSHALL. Returns whether such a batch
     /// is next, in which case [`Replay::feed`] applies it.
     pub(crate) fn accept_edited_batch(&mut self) -> bool {
-        let rest = &self.buffer[self.used..];
+        let (rest, start) = (&self.buffer[self.used..], self.before + self.used as u64);
         match memchr::memchr(b'\n', rest) {
             Some(end) if rest.starts_with(b"#B:") && !is_torn_batch(rest) => self.used += end + 1,
             _ => return false,
         }
+        self.batch = start..u64::MAX;
         self.verifier.begin_batch(u64::MAX);
         true
     }
@@ -275,7 +295,7 @@ impl Replay {
                             if batch_bytes(line) > rest.len() - (end + 1) {
                                 return Ok(());
                             }
-                            self.annotation(line, at + end as u64 + 1);
+                            self.annotation(line, at, at + end as u64 + 1);
                             self.used += end + 1;
                         }
                         None if head.len() == LINE_BYTES_MAX => {
@@ -360,8 +380,7 @@ impl Replay {
                 );
             }
         }
-        self.offset_and_db = None;
-        self.commands += 1;
+        self.count_command();
         Ok(())
     }
 }
@@ -375,18 +394,25 @@ pub(crate) enum Resolved {
     Cluster(ClusterRecord),
 }
 
-/// Looks up the command at byte `at`, and refuses one that cannot be applied here.
-pub(crate) fn resolve(cx: &Context, at: u64, argv: &[&[u8]]) -> Result<Resolved, ReplayFault> {
-    let id = cx.table.find(argv[0]);
-    let is_hidden = cx.config.stock.hides_user_data;
-    let id = id.ok_or_else(|| match UnsupportedWrite::parse(argv) {
+pub(crate) fn find_command(
+    table: &Table,
+    is_hidden: bool,
+    at: u64,
+    argv: &[&[u8]],
+) -> Result<CommandId, ReplayFault> {
+    table.find(argv[0]).ok_or_else(|| match UnsupportedWrite::parse(argv) {
         Some(write) if is_hidden => {
             let key = "(hidden by hide-user-data-from-log)".to_owned();
             ReplayFault::UnsupportedType { at, write: Box::new(UnsupportedWrite { key, ..write }) }
         }
         Some(write) => ReplayFault::UnsupportedType { at, write: write.into() },
         None => ReplayFault::Unknown { at, name: name(argv) },
-    })?;
+    })
+}
+
+/// Looks up the command at byte `at`, and refuses one that cannot be applied here.
+pub(crate) fn resolve(cx: &Context, at: u64, argv: &[&[u8]]) -> Result<Resolved, ReplayFault> {
+    let id = find_command(&cx.table, cx.config.stock.hides_user_data, at, argv)?;
     let Entry { spec, run, .. } = cx.table.entry(id);
     let (spec, run) = (*spec, *run);
     if !spec.arity.accepts(argv.len()) {

@@ -153,7 +153,7 @@ impl Aof {
 }
 
 impl Persistence {
-    /// Returns false if another snapshot is running.
+    /// Returns false if another snapshot is running, or if damaged files must not be replaced yet.
     pub(crate) fn begin_rewrite<'a>(
         &mut self,
         cx: &mut Context,
@@ -162,6 +162,9 @@ impl Persistence {
         libraries: impl Iterator<Item = &'a [u8]>,
         is_script_busy: bool,
     ) -> bool {
+        if replication.has_damaged_files() {
+            return false;
+        }
         // Flush first, so that earlier writes precede the base file and the replication position it records.
         // The old files must end at that position, because they stay in use if the rewrite fails.
         self.aof.is_position_due = true;
