@@ -100,6 +100,8 @@ pub enum Kind {
     CutFile,
     /// The server restarts after one command was cut from its append-only file.
     EditFile,
+    /// A replica restarts with files that it cannot load. They are repaired before its next start.
+    CorruptFile,
     /// The server restarts with an earlier copy of its directory.
     OldDirectory,
     /// Another host starts with a copy of this server's directory.
@@ -196,12 +198,13 @@ const DURABILITY_KINDS: [(Kind, &str); 5] = [
 const LASTING_KINDS: [(Kind, &str); 2] = [(Kind::Maxmemory, "maxmemory"), (Kind::LossyHost, "lossy-host")];
 
 /// Drawn only in combined worlds.
-const COMBINED_KINDS: [(Kind, &str); 15] = [
+const COMBINED_KINDS: [(Kind, &str); 16] = [
     (Kind::CutSentinels, "cut-sentinels"),
     (Kind::Partition, "partition"),
     (Kind::Lag, "lag"),
     (Kind::CutFile, "cut-file"),
     (Kind::EditFile, "edit-file"),
+    (Kind::CorruptFile, "corrupt-file"),
     (Kind::OldDirectory, "old-directory"),
     (Kind::CloneServer, "clone-server"),
     (Kind::SwapAddresses, "swap-addresses"),

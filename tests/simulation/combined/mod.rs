@@ -2,6 +2,7 @@
 //! has the plan, the schedule and the checks of P15 to P18. `world/cluster/combined` runs such a world.
 
 pub mod checker;
+mod corruption;
 mod defects;
 pub mod draw;
 pub mod health;

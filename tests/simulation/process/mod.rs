@@ -70,6 +70,8 @@ pub struct Directory {
     snapshot: Option<Vec<u8>>,
     previous_snapshot: Option<Vec<u8>>,
     aof: AofFiles,
+    /// The next start cannot load the files. Their writes still count as copies, because a repair recovers them.
+    pub is_corrupt: bool,
     /// The length and the end of each file from which `loaded_writes` was read.
     loaded_version: Vec<(usize, Vec<u8>)>,
     loaded_writes: Values,
@@ -177,7 +179,8 @@ impl Process {
         if let Some(map) = &directory.map {
             server.restore_map(now, ClusterMap::decode(map).expect("the server stored a valid map"));
         }
-        let position = directory.load(now, &mut server, options);
+        let awaits_resync = std::mem::take(&mut directory.is_corrupt) && server.await_resync(now);
+        let position = if awaits_resync { None } else { directory.load(now, &mut server, options) };
         directory
             .shutdown_position
             .take_if(|recorded| !server.check_shutdown_position(recorded, position.as_ref()));

@@ -15,6 +15,7 @@ pub(super) enum Damage {
     DirectoryLost,
     FileCutShort,
     CommandRemoved,
+    Corruption,
     OldDirectory,
 }
 
@@ -33,6 +34,7 @@ impl World {
             }
             (Kind::CutFile, Some(node)) => self.crash(node, Damage::FileCutShort, for_us),
             (Kind::EditFile, Some(node)) => self.crash(node, Damage::CommandRemoved, for_us),
+            (Kind::CorruptFile, Some(node)) => self.crash(node, Damage::Corruption, for_us),
             (Kind::OldDirectory, Some(node)) => self.crash(node, Damage::OldDirectory, for_us),
             (Kind::Destroy, Some(node)) if self.combined().destroyed.is_empty() => {
                 self.crash(node, Damage::DirectoryLost, for_us);
@@ -100,6 +102,7 @@ impl World {
                     self.combined_mut().edited.insert(node);
                 }
             }
+            Damage::Corruption => directory.is_corrupt = true,
             Damage::OldDirectory => {
                 directory = self.combined_mut().backups.insert(node, directory).unwrap_or_default();
             }
