@@ -320,6 +320,18 @@ fn refusals_and_failures_change_nothing_and_allow_another_try() {
     eventually("the old master is paused again", || setup.status().is_some_and(is_reported));
 }
 
+#[test]
+fn source_with_search_indexes_is_refused() {
+    if Peer::Redis8.server_program().is_none() {
+        return;
+    }
+    // The search module is not installed, and TIME also replies with two strings.
+    let stand_in = ["--rename-command", "TIME", "FT._LIST"];
+    let start = |directives: &[&str]| Process::peer(Peer::Redis8, &[directives, &stand_in].concat()).unwrap();
+    let setup = Setup::start_with(3, start);
+    setup.assert_unchanged(&setup.import(""), "has search indexes (2 in all)");
+}
+
 fn import_field_expiry_from(peer: Peer) {
     if peer.server_program().is_none() {
         return;

@@ -47,7 +47,24 @@ pub(in crate::cli) fn find_unsupported(
             master.address
         )
     };
-    Ok(found.into_iter().map(describe).collect())
+    let mut messages: Vec<String> = found.into_iter().map(describe).collect();
+    messages.extend(find_search_indexes(master)?);
+    Ok(messages)
+}
+
+/// A full sync skips them with only a warning in the new server's log.
+fn find_search_indexes(master: &mut Connection) -> Result<Option<String>, String> {
+    let mut count = 0;
+    // A server without the search module replies with an error.
+    master
+        .pipeline(&[vec![b"FT._LIST".to_vec()]], |_, reply| count = reply.as_array().map_or(0, <[_]>::len))?;
+    Ok((count > 0).then(|| {
+        format!(
+            "the old master {} has search indexes ({count} in all), which Vedette does not support; remove them with \
+             FT.DROPINDEX",
+            master.address
+        )
+    }))
 }
 
 /// Valkey lists its Lua engine as a module.
