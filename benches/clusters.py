@@ -1,6 +1,8 @@
-"""Clusters of three shards with two replicas each, from Vedette, Valkey or Redis, behind one interface."""
+"""Clusters of Vedette, Valkey or Redis, behind one interface."""
 
+import argparse
 import binascii
+import dataclasses
 import glob
 import json
 import os
@@ -11,6 +13,7 @@ import tempfile
 import time
 
 from fleet import VEDETTE, Connection, ask, free_ports, info, wait_for
+from programs import TARGET
 
 SLOT_COUNT = 16384
 RANGES = [(0, 5460), (5461, 10922), (10923, 16383)]
@@ -35,14 +38,31 @@ def owner_by(port, slot):
     return None
 
 
+@dataclasses.dataclass(frozen=True)
+class Layout:
+    # The slots of each shard that has any. They must be the even split that Vedette makes.
+    ranges: tuple[tuple[int, int], ...] = tuple(RANGES)
+    empty_shards: int = 0
+    replicas: int = 2
+    # For every data server. They override the defaults.
+    flags: tuple[str, ...] = ()
+    # If false, each shard is an independent group. Stock servers then have no failover.
+    is_cluster: bool = True
+
+
+DEFAULT_LAYOUT = Layout()
+
+
 class Cluster:
     """Runs from `with` to its end. `shards` holds the ports of each shard, with the first master first."""
 
-    def __init__(self, program):
+    def __init__(self, program, layout):
         self.program, self.dir, self.processes, self.commands = program, None, {}, {}
-        ports = free_ports(18)
-        self.data, self.spare_ports = ports[:9], ports[9:]
-        self.shards = [self.data[at : at + 3] for at in (0, 3, 6)]
+        self.layout, size = layout, 1 + layout.replicas
+        count = size * (len(layout.ranges) + layout.empty_shards)
+        ports = free_ports(count + max(count, 3))
+        self.data, self.spare_ports = ports[:count], ports[count:]
+        self.shards = [self.data[at : at + size] for at in range(0, count, size)]
 
     def __enter__(self):
         self.dir = tempfile.mkdtemp(prefix="cluster-")
@@ -70,7 +90,8 @@ class Cluster:
     def server_flags(self, port):
         return [
             *("--port", str(port), "--bind", "127.0.0.1", "--dir", self.home(port), "--save", ""),
-            *("--appendonly", "yes", "--cluster-enabled", "yes", "--repl-diskless-sync-delay", "0"),
+            *("--appendonly", "yes", "--repl-diskless-sync-delay", "0"),
+            *("--cluster-enabled", "yes" if self.layout.is_cluster else "no", *self.layout.flags),
         ]
 
     def spawn(self, port, command=None):
@@ -99,10 +120,10 @@ class Cluster:
             wait_for(f"port {port} answers", lambda port=port: ask(port, "PING") == "PONG", 15)
 
     def is_ready(self):
-        """Every server lists three shards of three nodes, and every replica is connected."""
-        for port in self.data:
+        """Every server lists all nodes that serve slots, and every replica is connected."""
+        for port in self.data if self.layout.is_cluster else []:
             entries = ask(port, "CLUSTER", "SLOTS") or []
-            if [len(entry) for entry in entries] != [5, 5, 5]:
+            if [len(entry) for entry in entries] != [3 + self.layout.replicas] * len(self.layout.ranges):
                 return False
             if "cluster_state:ok" not in (ask(port, "CLUSTER", "INFO") or ""):
                 return False
@@ -124,7 +145,8 @@ class VedetteCluster(Cluster):
                 follows = ["--replicaof", f"127.0.0.1 {shard[0]}"] if port != shard[0] else []
                 self.spawn(port, [self.program, "server", *self.server_flags(port), *follows])
         self.wait_for_servers()
-        names = [f"shard-{number}" for number in (1, 2, 3)]
+        names = [f"shard-{number}" for number in range(1, len(self.shards) + 1)]
+        owners = names[: len(self.layout.ranges)]
         for number, port in enumerate(self.sentinels, 1):
             config = {
                 "id": number,
@@ -135,19 +157,23 @@ class VedetteCluster(Cluster):
                     {"name": name, "address": f"127.0.0.1:{shard[0]}", "quorum": 2, "down-after-milliseconds": NODE_TIMEOUT_MS}
                     for name, shard in zip(names, self.shards, strict=True)
                 ],
-                "clusters": [{"name": "mycluster", "shards": names}],
+                "clusters": [{"name": "mycluster", "shards": owners}] if self.layout.is_cluster else [],
             }
             path = os.path.join(self.dir, f"sentinel-{number}.yaml")
             with open(path, "w") as file:
                 json.dump(config, file)
             self.spawn(port, [self.program, "sentinel", "--config", path])
+        for name in names[len(owners) :]:
+            request = ("SENTINEL", "CLUSTER", "ADD-SHARD", "mycluster", name)
+            wait_for(f"{name} is a shard", lambda request=request: ask(self.sentinels[0], *request, timeout=10), 60)
 
     def status(self):
         return json.loads(ask(self.sentinels[0], "SENTINEL", "STATUS", timeout=2) or "{}")
 
     def is_ready(self):
         groups = self.status().get("groups", [])
-        return [len(group["sync_set"]) for group in groups] == [2, 2, 2] and super().is_ready()
+        in_sync = [len(group["sync_set"]) for group in groups]
+        return in_sync == [self.layout.replicas] * len(self.shards) and super().is_ready()
 
     def coordinator(self):
         """The port of the process that coordinates moves, if that is not one of the two masters."""
@@ -159,13 +185,20 @@ class VedetteCluster(Cluster):
 
 class StockCluster(Cluster):
     def start(self):
-        bus = dict(zip(self.data, self.spare_ports, strict=True))
+        if not self.layout.is_cluster:
+            for master, *replicas in self.shards:
+                self.spawn(master, [self.program, *self.server_flags(master)])
+                for port in replicas:
+                    self.spawn(port, [self.program, *self.server_flags(port), "--replicaof", "127.0.0.1", str(master)])
+            self.wait_for_servers()
+            return
+        bus = dict(zip(self.data, self.spare_ports, strict=False))
         for port in self.data:
             flags = ["--cluster-port", str(bus[port]), "--cluster-node-timeout", str(NODE_TIMEOUT_MS)]
             # A replica is left out of CLUSTER SLOTS until its offset has moved.
             self.spawn(port, [self.program, *self.server_flags(port), *flags, "--repl-ping-replica-period", "1"])
         self.wait_for_servers()
-        for number, (shard, (first, last)) in enumerate(zip(self.shards, RANGES, strict=True), 1):
+        for number, (shard, (first, last)) in enumerate(zip(self.shards, self.layout.ranges, strict=False), 1):
             command(shard[0], "CLUSTER", "ADDSLOTSRANGE", first, last)
             command(shard[0], "CLUSTER", "SET-CONFIG-EPOCH", number)
         for port in self.data[1:]:
@@ -206,12 +239,18 @@ def systems(valkey, redis):
         text = subprocess.run([program, "--version"], capture_output=True, text=True, check=True).stdout
         return text.split("v=")[1].split()[0]
 
-    found = {"Vedette": lambda: VedetteCluster(VEDETTE)}
+    found = {"Vedette": lambda layout=DEFAULT_LAYOUT: VedetteCluster(VEDETTE, layout)}
     if valkey:
-        found[f"Valkey {version(valkey)}"] = lambda: ValkeyCluster(valkey)
+        found[f"Valkey {version(valkey)}"] = lambda layout=DEFAULT_LAYOUT: ValkeyCluster(valkey, layout)
     if redis:
-        found[f"Redis {version(redis)}"] = lambda: RedisCluster(redis)
+        found[f"Redis {version(redis)}"] = lambda layout=DEFAULT_LAYOUT: RedisCluster(redis, layout)
     return found
+
+
+def add_peer_options(parser: argparse.ArgumentParser) -> None:
+    for name, peer in (("valkey", "valkey9"), ("redis", "redis8")):
+        default = os.path.join(TARGET, "peers", peer, "bin", f"{name}-server")
+        parser.add_argument(f"--{name}", metavar="PATH", default=default, help=f"{name}-server; an empty path leaves it out")
 
 
 def poll(condition, seconds, interval=0.002):
