@@ -8,6 +8,7 @@ mod interrupted_moves;
 mod lost_shards;
 pub mod mock_sentinel;
 mod moves;
+mod moves_at_maxmemory;
 mod moves_on_disk;
 mod operations;
 mod protection;

@@ -36,7 +36,7 @@ pub(super) fn run(server: &Process, line: &str) -> Reply {
 }
 
 /// Pipelines commands whose arguments are separated by spaces.
-fn run_all(server: &Process, lines: &[String]) {
+pub(super) fn run_all(server: &Process, lines: &[String]) {
     let mut wire = server.connect();
     for lines in lines.chunks(500) {
         let mut bytes = Vec::new();
@@ -412,29 +412,6 @@ fn failover_of_the_target_deletes_the_partial_import() {
     begin(&mut cluster);
     commit(&mut cluster);
     await_stored_keys(&cluster.shards[1], 200);
-}
-
-#[test]
-fn target_refuses_what_does_not_fit_and_evicts_nothing() {
-    let mut cluster = start(0, &["--maxmemory-policy", "allkeys-random"]);
-    let own_tag = cluster.key(1, 0);
-    run_all(cluster.master(1), &(0..100).map(|n| format!("SET {own_tag}{n} 1")).collect::<Vec<_>>());
-    let limit = info_field(cluster.master(1), "used_memory") + (4 << 20);
-    run(cluster.master(1), &format!("CONFIG SET maxmemory {limit}"));
-    fill(&cluster, 20, 10);
-
-    hold(&cluster, "streaming");
-    begin(&mut cluster);
-    await_phase(&cluster, ExportPhase::Streaming);
-    fill(&cluster, 1000, 10_000);
-    await_error(&cluster, ExportPhase::Refused, "raise maxmemory");
-    await_stored_keys(&cluster.shards[1], 100);
-    abort(&mut cluster);
-
-    begin(&mut cluster);
-    await_error(&cluster, ExportPhase::Refused, "raise maxmemory");
-    assert_eq!(await_phase(&cluster, ExportPhase::Refused).bytes_sent, 0, "refused in the handshake");
-    assert_eq!(info_field(cluster.master(1), "evicted_keys"), 0);
 }
 
 #[test]

@@ -34,6 +34,8 @@ fn a_weaker_target_gets_slots_only_from_an_operator_and_large_moves_share_a_snap
     assert_eq!(plan().moves.len(), 8);
     ask(source, &["SETRANGE", "large", "70000000", "x"]);
     fleet.eventually("the moves are joined", || plan().moves.len() == 1);
+    ask(target, &["CONFIG", "SET", "maxmemory", "40mb"]);
+    fleet.eventually("no move fills the target", || (2..8).contains(&plan().moves.len()));
     ask(source, &["DEL", "large"]);
 
     ask(fleet.leader(), &["SENTINEL", "CLUSTER", "ADD-SHARD", CLUSTER, "shard-2"]);

@@ -9,7 +9,7 @@ use super::protection;
 use super::view::{ClusterView, abandon_advice, apply_moves, projected};
 use crate::config::clusters::{ClusterConfig, DEFAULT_MOVE_RATE};
 use crate::model::cluster::status::{Plan, PlannedMove, PlannedShard, RebalanceMode};
-use crate::model::cluster::{ClusterMap, MapVersion, MoveAttempt, Shard, SlotSet};
+use crate::model::cluster::{ClusterMap, MapVersion, MoveAttempt, SlotSet};
 use crate::model::{Durability, GroupId, WhenDegraded};
 use crate::sentinel::fleet::command::{ClusterCommand, ClusterOperation};
 use crate::sentinel::ledger::cluster::{
@@ -110,7 +110,7 @@ impl<'a> Commands<'a> {
     pub(super) fn finish_automatic_rebalance(&self, cluster: &Cluster) -> ClusterDecision {
         let shards = projected(cluster, |_| true);
         let moves = planner::plan(&shards, |_| true, |shard| cluster.pending_rebalance.contains(&shard.name));
-        let moves = protection::share_snapshots(self.view, moves);
+        let moves = protection::share_snapshots(self.view, cluster, moves);
         let pending_rebalance = Some(BTreeSet::new());
         let change = Change { moves, origin: MoveOrigin::Automatic, pending_rebalance, ..Change::default() };
         ClusterDecision::Change { cluster: cluster.name().to_owned(), change }
@@ -400,7 +400,7 @@ impl<'a> Commands<'a> {
 
     /// `shards` has the change's shards and weights, but not its moves.
     fn change(&self, cluster: &Cluster, mut shards: Vec<PlanShard>, mut change: Change) -> Prepared {
-        change.moves = protection::share_snapshots(self.view, change.moves);
+        change.moves = protection::share_snapshots(self.view, cluster, change.moves);
         apply_moves(&mut shards, change.moves.iter().map(|new| (&new.slots, &new.source, &new.target)));
         let planned = |new: &NewMove| self.planned_move(cluster, &new.slots, &new.source, &new.target);
         let moves: Vec<PlannedMove> = change.moves.iter().map(planned).collect();
@@ -413,11 +413,7 @@ impl<'a> Commands<'a> {
     }
 
     fn planned_move(&self, cluster: &Cluster, slots: &SlotSet, source: &str, target: &str) -> PlannedMove {
-        let estimate = |shard: &Shard| {
-            let bytes = self.view.report(&shard.master.address)?.data_bytes;
-            bytes.saturating_mul(slots.len() as u64).checked_div(shard.slots.len() as u64)
-        };
-        let estimated_bytes = cluster.map.shard(source).and_then(estimate);
+        let estimated_bytes = self.view.estimate_bytes(cluster, source, slots);
         PlannedMove {
             slots: slots.clone(),
             source: source.to_owned(),

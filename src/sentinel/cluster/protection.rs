@@ -4,10 +4,11 @@
 use super::view::ClusterView;
 use super::warnings::sentence;
 use crate::model::Address;
+use crate::model::cluster::SlotSet;
 use crate::model::cluster::status::PlannedMove;
 use crate::model::persistence::Persistence;
 use crate::sentinel::ledger::Group;
-use crate::sentinel::ledger::cluster::{MOVE_RANGES_MAX, NewMove};
+use crate::sentinel::ledger::cluster::{Cluster, MOVE_RANGES_MAX, NewMove};
 use std::collections::BTreeSet;
 
 /// Below this, a snapshot is so short that small moves, which pause fewer keys, are better.
@@ -44,18 +45,29 @@ pub(super) fn warning(view: ClusterView<'_>, moves: &[PlannedMove]) -> Option<St
 }
 
 /// Joins consecutive moves between the same shards if each would cost the target a large snapshot.
-pub(super) fn share_snapshots(view: ClusterView<'_>, mut moves: Vec<NewMove>) -> Vec<NewMove> {
+pub(super) fn share_snapshots(
+    view: ClusterView<'_>,
+    cluster: &Cluster,
+    mut moves: Vec<NewMove>,
+) -> Vec<NewMove> {
     let is_costly = |new: &NewMove| {
         let (source, target) = (view.ledger.group(&new.source)?, view.ledger.group(&new.target)?);
         let bytes = view.report(&source.master)?.data_bytes.max(view.report(&target.master)?.data_bytes);
         let saves = target.instances().any(|at| persistence(view, at) == Some(Persistence::Snapshots));
         Some(saves && bytes >= SHARED_SNAPSHOT_BYTES_MIN)
     };
+    // A cache cannot evict the keys of a running move, so one move must not fill it.
+    let is_too_large = |new: &NewMove, slots: &SlotSet| {
+        let target = view.report(&view.ledger.group(&new.target)?.master)?;
+        let capacity = target.free_bytes?.saturating_add(target.data_bytes);
+        Some(view.estimate_bytes(cluster, &new.source, slots)? > capacity / 2)
+    };
     moves.dedup_by(|next, kept| {
         let joined = kept.slots.union(&next.slots);
         let joins = (&next.source, &next.target) == (&kept.source, &kept.target)
             && joined.ranges().len() <= MOVE_RANGES_MAX
-            && is_costly(kept) == Some(true);
+            && is_costly(kept) == Some(true)
+            && is_too_large(kept, &joined) != Some(true);
         if joins {
             kept.slots = joined;
         }

@@ -27,6 +27,13 @@ impl<'a> ClusterView<'a> {
         self.info(address)?.cluster()
     }
 
+    /// The memory that the keys in these slots of `source` use, if its keys are spread evenly.
+    pub(super) fn estimate_bytes(&self, cluster: &Cluster, source: &str, slots: &SlotSet) -> Option<u64> {
+        let shard = cluster.map.shard(source)?;
+        let bytes = self.report(&shard.master.address)?.data_bytes;
+        bytes.saturating_mul(slots.len() as u64).checked_div(shard.slots.len() as u64)
+    }
+
     /// The groups of the cluster's shards, in the order of the map.
     pub(super) fn groups<'c>(self, cluster: &'c Cluster) -> impl Iterator<Item = &'a Group> + use<'a, 'c> {
         cluster.map.shards.iter().filter_map(move |shard| self.ledger.group(&shard.name))

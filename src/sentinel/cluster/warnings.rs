@@ -89,5 +89,7 @@ pub(super) fn about_memory(view: ClusterView<'_>, moves: &[PlannedMove]) -> Vec<
         (needed > free).then(|| format!("{target} (about {needed} bytes needed, {free} free)"))
     });
     let remedy = "raise their maxmemory or move fewer slots";
-    sentence("Targets lack memory and will probably refuse the move", short, remedy).into_iter().collect()
+    sentence("Targets lack memory and will probably evict keys or refuse the move", short, remedy)
+        .into_iter()
+        .collect()
 }

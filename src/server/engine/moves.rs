@@ -58,7 +58,9 @@ impl Server {
             self.delete_imported_keys(now, slots);
         }
         import.poll_barrier(&self.cx.gate, &self.replication, &self.persistence, &self.commits, now.mono);
-        self.cluster.end_import_step(&self.replication, import)
+        let have_slots_changed = self.cluster.end_import_step(&self.replication, import);
+        self.evict(now);
+        have_slots_changed
     }
 
     /// Handles a `REPLCONF` request that belongs to a slot move. Returns `None` for any other.
@@ -120,6 +122,8 @@ impl Server {
             counted: used.saturating_sub(self.not_counted_bytes() + buffer_bytes as u64),
             maxmemory: self.cx.config.memory.max_bytes,
             machine: self.memory.machine_bytes(),
+            startup: self.memory.eviction().startup_bytes,
+            can_evict: apply::can_evict(&self.cx),
             holds_deleted_keys: self.cx.keyspace.is_freeing()
                 || self.cx.keyspace.snapshot_holds_removed_keys(),
         }

@@ -4,10 +4,13 @@ use super::protocol::Failure;
 use crate::commands::{CommandError, Handler};
 use crate::model::cluster::{SlotSet, key_slot};
 use crate::resp::spec::{MAY_REPLICATE, WRITE};
+use crate::server::context::Context;
+use crate::server::memory::evict::policy_of;
 use crate::server::persistence::Persistence;
 use crate::server::replication::Replicator;
 use crate::server::shared::table::{Run, Table};
 use crate::stdx::time::Duration;
+use crate::store::eviction::Policy;
 
 /// Kept free for the growth of tables and for one slice of the import.
 const MEMORY_MARGIN_BYTES: u64 = 256 * 1024;
@@ -29,6 +32,17 @@ pub(crate) fn backpressure(replication: &Replicator, persistence: &Persistence) 
     (persistence.aof().queue.waiting_bytes() > AOF_BYTES_MAX).then_some("its append-only file to be written")
 }
 
+/// Whether the policy allows evicting one of the target's own keys. Imported keys must stay until the commit, because
+/// the source forwards writes to them.
+pub(crate) fn can_evict(cx: &Context) -> bool {
+    let evictable_keys = match policy_of(&cx.config.memory) {
+        Policy::NoEviction => 0,
+        policy if policy.is_volatile() => cx.keyspace.visible_expires_len(0),
+        _ => cx.keyspace.visible_len(0),
+    };
+    cx.config.memory.max_bytes > 0 && evictable_keys > 0
+}
+
 /// The target's memory, in bytes. A limit of 0 is no limit.
 pub(crate) struct ImportMemory {
     pub(crate) used: u64,
@@ -36,6 +50,9 @@ pub(crate) struct ImportMemory {
     pub(crate) counted: u64,
     pub(crate) maxmemory: u64,
     pub(crate) machine: u64,
+    /// What `counted` would be without any key.
+    pub(crate) startup: u64,
+    pub(crate) can_evict: bool,
     /// Whether deleted keys still use memory, so that a lack of memory may be temporary.
     pub(crate) holds_deleted_keys: bool,
 }
@@ -45,18 +62,28 @@ impl ImportMemory {
         self.maxmemory > 0 && self.counted > self.maxmemory
     }
 
-    /// Fails unless `bytes` more fit into `maxmemory` and the machine's memory.
+    /// The import waits meanwhile, because it can write faster than the slices of eviction delete.
+    pub(super) fn is_eviction_behind(&self) -> bool {
+        self.can_evict && self.counted > self.maxmemory.saturating_add(MEMORY_MARGIN_BYTES)
+    }
+
+    /// Fails unless `bytes` more fit into `maxmemory` and the machine's memory. A refusal is final, so all keys count
+    /// as evictable for as long as one is.
     pub(super) fn check(&self, bytes: u64) -> Result<(), Failure> {
         let needed = bytes.saturating_add(MEMORY_MARGIN_BYTES);
+        let (kept, growth) = match self.can_evict {
+            true => (self.startup, needed.min(self.maxmemory.saturating_sub(self.counted))),
+            false => (self.counted, needed),
+        };
         let limits = [
-            ("maxmemory", self.maxmemory, self.counted, "raise maxmemory"),
-            ("the machine's memory", self.machine, self.used, "add memory"),
+            ("maxmemory", self.maxmemory, kept, needed, "raise maxmemory"),
+            ("the machine's memory", self.machine, self.used, growth, "add memory"),
         ];
-        for (name, limit, used, remedy) in limits {
+        for (name, limit, used, needed, remedy) in limits {
             if limit > 0 && used.saturating_add(needed) > limit {
                 return Err(Failure::permanent(format!(
-                    "the target lacks memory: it uses {used} bytes and needs at least {needed} more, but {name} \
-                     is {limit} bytes; {remedy} on the target, or move fewer slots"
+                    "the target lacks memory: it uses {used} bytes that it cannot evict and needs at least \
+                     {needed} more, but {name} is {limit} bytes; {remedy} on the target, or move fewer slots"
                 )));
             }
         }
@@ -108,4 +135,29 @@ impl ImportedCommand {
 
 fn command_failure(name: &str, reason: &str) -> Failure {
     Failure::transient(format!("{name} failed on the target: {reason}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_cache_has_room_for_as_much_as_it_can_evict() {
+        let [used, machine, startup] = [100, 110, 5].map(|mib| mib << 20);
+        let cache = ImportMemory {
+            used,
+            counted: used,
+            maxmemory: used,
+            machine,
+            startup,
+            can_evict: true,
+            holds_deleted_keys: false,
+        };
+        assert!(cache.check(90 << 20).is_ok() && !cache.is_eviction_behind());
+        assert!(cache.check(95 << 20).unwrap_err().reason.contains("raise maxmemory"));
+        assert!(ImportMemory { can_evict: false, ..cache }.check(1).is_err());
+        assert!(ImportMemory { counted: 101 << 20, ..cache }.is_eviction_behind());
+        let above_machine = ImportMemory { maxmemory: 200 << 20, ..cache };
+        assert!(above_machine.check(90 << 20).unwrap_err().reason.contains("add memory"));
+    }
 }

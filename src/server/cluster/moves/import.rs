@@ -118,8 +118,10 @@ impl Import {
         matches!(self.state, State::Confirmed)
     }
 
-    pub(super) fn needs_memory(&self) -> bool {
-        self.has_keys && (self.is_transferring() || matches!(self.state, State::Failed { must_trim: true }))
+    pub(super) fn suspends_eviction(&self, can_evict: bool) -> bool {
+        self.has_keys
+            && ((self.is_transferring() && !can_evict)
+                || matches!(self.state, State::Failed { must_trim: true }))
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -227,7 +229,7 @@ impl Import {
             return Err(Failure::transient("the source closed the connection"));
         }
         let bytes = self.received.len().min(CHUNK_BYTES);
-        // Also checked while no data arrives, because eviction is suspended during the import.
+        // Also checked while no data arrives, because clients use memory too.
         if self.has_keys
             && let Err(failure) = memory.check((self.partial.len() + bytes) as u64)
         {
@@ -235,6 +237,9 @@ impl Import {
                 return Err(failure);
             }
             obstacle = obstacle.or(Some("deleted keys to be freed"));
+        }
+        if self.has_keys && memory.is_eviction_behind() {
+            obstacle = obstacle.or(Some("eviction to free memory"));
         }
         self.waiting_for = obstacle.filter(|_| bytes > 0);
         if bytes == 0 || obstacle.is_some() {

@@ -377,11 +377,11 @@ impl Cluster {
         }
     }
 
-    /// Whether eviction must wait. An import that runs out of memory is refused instead, so that it never
-    /// displaces the target's own keys.
+    /// Whether `maxmemory` must not be enforced, because imported keys are about to be freed: the import has failed, or
+    /// fails if memory runs out. The target's own keys and clients must not pay for them.
     pub(crate) fn import_suspends_eviction(&self, cx: &Context, now: Instant) -> bool {
         let moves = &self.moves;
-        moves.import.as_ref().is_some_and(|import| import.needs_memory())
+        moves.import.as_ref().is_some_and(|import| import.suspends_eviction(apply::can_evict(cx)))
             || (now < moves.freeing_until && cx.keyspace.is_freeing())
     }
 }
