@@ -239,3 +239,13 @@ fn safe_shutdown_keeps_a_master_with_slots_running() {
     assert_eq!(cluster.replica(0, 0).connect().try_ask(&["SHUTDOWN", "SAFE", "NOSAVE"]), None);
     assert_eq!(wire.try_ask(&["SHUTDOWN", "SAFE", "NOW", "FORCE", "NOSAVE"]), None);
 }
+
+#[test]
+fn no_failover_gives_a_replica_priority_0() {
+    let cluster = MockCluster::start_with(1, 1, &["--cluster-slave-no-failover", "yes"]);
+    let replica = &cluster.shards[0][1];
+    let priority = || super::moves::info_field(replica, "slave_priority");
+    assert_eq!(priority(), 0);
+    assert!(replica.connect().line("CONFIG SET cluster-replica-no-failover no").is_ok());
+    assert_eq!(priority(), 100);
+}

@@ -1,7 +1,7 @@
 //! Directives of cluster mode. The `cluster-*` directives that tune gossip have no effect and are in `stock`.
 
 use super::ServerConfig;
-use super::directives::{Directive, live, start};
+use super::directives::{Directive, live, renamed, start};
 use super::values::{choice, maybe, number, size, yes_no, yes_no_text};
 use crate::model::Address;
 
@@ -102,6 +102,14 @@ pub(super) const ROWS: &[Directive] = &[
         "cluster-allow-reads-when-down",
         |c| yes_no_text(c.allow_reads_when_down),
         |c, w| yes_no(w).map(|v| c.allow_reads_when_down = v),
+    ),
+    renamed(
+        live(
+            "cluster-replica-no-failover",
+            |c| yes_no_text(c.replica_no_failover),
+            |c, w| yes_no(w).map(|v| c.replica_no_failover = v),
+        ),
+        "cluster-slave-no-failover",
     ),
     live("cluster-announce-ip", |c| c.cluster.announce_ip.clone().unwrap_or_default(), set_announce_ip),
     live(

@@ -196,7 +196,6 @@ pub(super) const ROWS: &[Directive] = &[
     kept!(live, "cluster-allow-pubsubshard-when-down", "yes", switch),
     kept!(live, "cluster-allow-replica-migration", "yes", switch),
     kept!(live, "cluster-migration-barrier", "1", [0, COUNT_MAX]),
-    renamed(kept!(live, "cluster-replica-no-failover", "no", switch), "cluster-slave-no-failover"),
     renamed(
         kept!(live, "cluster-replica-validity-factor", "10", [0, COUNT_MAX]),
         "cluster-slave-validity-factor",

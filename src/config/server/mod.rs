@@ -115,6 +115,8 @@ pub struct ServerConfig {
     pub replica_read_only: bool,
     pub replica_serve_stale_data: bool,
     pub replica_priority: u32,
+    /// `cluster-replica-no-failover`: in cluster mode, the same as a priority of 0.
+    pub replica_no_failover: bool,
     pub replica_announce_ip: Option<String>,
     pub replica_announce_port: u16,
     pub repl_backlog_bytes: u64,
@@ -212,6 +214,7 @@ impl Default for ServerConfig {
             replica_read_only: true,
             replica_serve_stale_data: true,
             replica_priority: 100,
+            replica_no_failover: false,
             replica_announce_ip: None,
             replica_announce_port: 0,
             repl_backlog_bytes: 1 << 20,

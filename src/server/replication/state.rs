@@ -51,7 +51,11 @@ impl Settings {
             min_replicas: config.min_replicas_to_write,
             min_replicas_lag: Duration::from_secs(config.min_replicas_max_lag_s),
             serve_stale_data: config.replica_serve_stale_data,
-            priority: config.replica_priority,
+            priority: if config.cluster.enabled && config.replica_no_failover {
+                0
+            } else {
+                config.replica_priority
+            },
             is_announced: config.stock.replica_announced,
             sync_delay: Duration::from_secs(config.sync.delay_s),
             sync_replicas_max: config.sync.replicas_max,
