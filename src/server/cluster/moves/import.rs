@@ -335,10 +335,7 @@ impl Import {
         // The source deletes keys that may have been on its disk for a long time, so the copy is always fsynced.
         // Clients wait during the seal, so with replicas its few recent writes only follow `appendfsync`.
         let needs_fsync = self.attempt.acks == 0 || !matches!(self.state, State::Sealing);
-        if needs_fsync && persistence.aof().is_on() {
-            persistence.aof().queue.request_sync(persistence.aof().position());
-        }
-        self.barrier = Some(Barrier { offset, hold, needs_fsync, waiting_for: None });
+        self.barrier = Some(Barrier::begin(persistence, offset, hold, needs_fsync));
     }
 
     pub(super) fn next_wakeup(&self, now: Instant) -> Option<Instant> {
@@ -354,6 +351,13 @@ fn invalid_stream(reason: impl std::fmt::Display) -> Failure {
 }
 
 impl Barrier {
+    fn begin(persistence: &Persistence, offset: Offset, hold: Hold, needs_fsync: bool) -> Self {
+        if needs_fsync && persistence.aof().is_on() {
+            persistence.aof().queue.request_sync(persistence.aof().position());
+        }
+        Barrier { offset, hold, needs_fsync, waiting_for: None }
+    }
+
     fn pending_disk_write(&self, gate: &Gate, now: Instant) -> Option<&'static str> {
         if self.needs_fsync {
             (gate.durable() < self.hold.logged).then_some("the fsync of its append-only file")
@@ -374,12 +378,16 @@ mod tests {
         let gate = Gate::default();
         gate.require(crate::server::shared::gate::Durability::Written);
         for needs_fsync in [true, false] {
+            let mut persistence = Persistence::default();
+            persistence.aof_mut().opened(100);
+            persistence.aof_mut().feed(0, &[b"DEL", b"a"], false);
             let waits = |logged| {
                 let hold = Hold { generation: gate.generation(), logged, batch: 0 };
-                let barrier = Barrier { offset: 0, hold, needs_fsync, waiting_for: None };
+                let barrier = Barrier::begin(&persistence, 0, hold, needs_fsync);
                 barrier.pending_disk_write(&gate, Instant::ZERO).is_some()
             };
             assert_eq!([0, 1].map(waits), [false, true]);
+            assert_eq!(persistence.aof().queue.requested_sync() > 0, needs_fsync);
         }
     }
 }
