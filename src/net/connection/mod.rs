@@ -144,6 +144,10 @@ impl Connection {
         }
     }
 
+    pub(super) fn is_blocked(&self) -> bool {
+        self.blocked
+    }
+
     pub(super) fn id(&self) -> SessionId {
         self.id
     }

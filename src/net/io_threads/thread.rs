@@ -46,6 +46,8 @@ pub(super) struct Thread<S> {
     waker: Waker,
     /// Connections that were woken by something other than their socket.
     ready: Arc<Ready<usize>>,
+    /// Taken from `ready`, and not yet given a turn.
+    woken: Vec<usize>,
     pub(super) handle: Arc<ThreadHandle>,
     connections: Slab<Connection>,
     /// Connections to serve in the next turn.
@@ -75,6 +77,7 @@ impl<S: Service> Thread<S> {
             alarm,
             handle: Arc::new(ThreadHandle { messages: Mutex::default(), waker: ready.waker_for(MESSAGES) }),
             ready,
+            woken: Vec::new(),
             connections: Slab::new(),
             turn: Vec::new(),
             delayed: VecDeque::new(),
@@ -145,8 +148,7 @@ impl<S: Service> Thread<S> {
     fn sleep(&mut self, events: &mut Vec<Event>) {
         // Set the flag before checking for wakeups, so that a later wakeup is not lost.
         self.alarm.asleep.store(true, Ordering::Release);
-        let mut woken = Vec::new();
-        let was_woken = self.ready.poll(&mut Context::from_waker(&self.waker), &mut woken).is_ready();
+        let was_woken = self.collect_woken();
         let is_idle = !was_woken && self.turn.is_empty();
         let wants_idle = self.idle.is_active();
         let idle_begins = is_idle
@@ -181,7 +183,7 @@ impl<S: Service> Thread<S> {
             self.delayed.pop_front();
             self.turn.push(number);
         }
-        for number in woken {
+        for number in self.woken.drain(..) {
             if let Some(connection) = self.connections.get_mut(number) {
                 give_turn(&mut self.turn, number, connection);
             }
@@ -193,18 +195,10 @@ impl<S: Service> Thread<S> {
             self.idle.step(|| self.service.use_lull());
         }
         let mut turn = std::mem::take(&mut self.turn);
-        for chunk in turn.chunks(TOGETHER_MAX) {
-            for ended in batch_io::read(&mut self.connections, chunk, &*self.service, &mut self.buffers) {
-                self.close_connection(ended);
-            }
-            for &number in chunk {
-                if let Some(connection) = self.connections.get_mut(number)
-                    && connection.run(&*self.service, &mut self.buffers).is_err()
-                {
-                    self.close_connection(number);
-                }
-            }
-        }
+        self.run_connections(&turn);
+        let polled = turn.len();
+        self.add_unblocked(&mut turn);
+        self.run_connections(&turn[polled..]);
         for chunk in turn.chunks(TOGETHER_MAX) {
             batch_io::write(&mut self.connections, chunk, &*self.service, &mut self.buffers);
             chunk.iter().for_each(|&number| self.flush(number));
@@ -218,6 +212,39 @@ impl<S: Service> Thread<S> {
         {
             self.idle.want(time_since(self.started));
         }
+    }
+
+    fn run_connections(&mut self, turn: &[usize]) {
+        for chunk in turn.chunks(TOGETHER_MAX) {
+            for ended in batch_io::read(&mut self.connections, chunk, &*self.service, &mut self.buffers) {
+                self.close_connection(ended);
+            }
+            for &number in chunk {
+                if let Some(connection) = self.connections.get_mut(number)
+                    && connection.run(&*self.service, &mut self.buffers).is_err()
+                {
+                    self.close_connection(number);
+                }
+            }
+        }
+    }
+
+    /// Returns whether any connection has been woken.
+    fn collect_woken(&mut self) -> bool {
+        self.ready.poll(&mut Context::from_waker(&self.waker), &mut self.woken).is_ready()
+    }
+
+    /// Adds the blocked clients that this turn's requests have served, which saves a poll and batches their replies.
+    /// Replicas and subscribers wait for the next turn, so that their output accumulates.
+    fn add_unblocked(&mut self, turn: &mut Vec<usize>) {
+        self.collect_woken();
+        self.woken.retain(|&number| match self.connections.get_mut(number) {
+            Some(connection) if connection.is_blocked() && !connection.has_turn => {
+                give_turn(turn, number, connection);
+                false
+            }
+            _ => true,
+        });
     }
 
     fn flush(&mut self, number: usize) {

@@ -18,7 +18,7 @@ impl Blocking {
     pub(crate) fn slots<'a>(&'a self, hub: &'a Hub) -> impl Iterator<Item = (&'a Session, Slot, Access)> {
         self.waits.iter().filter_map(|(&id, wait)| {
             let session = hub.session(id)?;
-            Some((session, key_slot(wait.keys.first()?), Access::of(session, wait.kind.writes())))
+            Some((session, key_slot(wait.keys.first()?), Access::of(session, wait.command.kind.writes())))
         })
     }
 

@@ -4,7 +4,6 @@ use crate::commands::{CommandError, Handler, stream_read};
 use crate::resp::{Argv, Protocol, Writer};
 use crate::server::shared::table::{Run, Table};
 use crate::stdx::number::parse_i64;
-use crate::store::Value;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -21,15 +20,6 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// Whether the command can be served from `value`. A client stays blocked on a key of another type.
-    pub(super) fn accepts(self, value: &Value) -> bool {
-        match self {
-            Kind::Pop(_) | Kind::Move | Kind::Many("LMPOP") => matches!(value, Value::List(_)),
-            Kind::ZPop(_) | Kind::Many(_) => matches!(value, Value::ZSet(_)),
-            Kind::Read { .. } => matches!(value, Value::Stream(_)),
-        }
-    }
-
     pub(super) fn is_read(self) -> bool {
         matches!(self, Kind::Read { .. })
     }

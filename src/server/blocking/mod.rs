@@ -15,7 +15,7 @@ mod waits;
 use crate::commands::CommandError;
 use crate::model::Address;
 use crate::model::info::InfoWriter;
-use crate::resp::{Protocol, Writer};
+use crate::resp::Writer;
 #[doc(hidden)]
 pub use crate::server::compat::in_blocking::*;
 use crate::server::context::Context;
@@ -23,38 +23,38 @@ use crate::server::pipeline::admit::redirect_error;
 use crate::session::acl::catalogue;
 use crate::session::memory::watch_bytes;
 use crate::session::{Close, Session, SessionId};
-use crate::stdx::time::Now;
-use crate::store::Keyspace;
+use crate::stdx::time::{Instant, Now};
 use bytes::Bytes;
 pub(crate) use commands::Request;
 pub(crate) use kind::Kind;
-use std::sync::Arc;
 pub use waits::Blocking;
-pub(crate) use waits::ReadyKey;
-use waits::Wait;
+pub(crate) use waits::{BlockedCommand, ReadyKey};
 
 /// The error that Redis sends to blocked clients when a master becomes a replica.
 const DEMOTED: &str =
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
 
 impl Blocking {
-    /// Blocks a client whose command has found no data.
-    pub(crate) fn block(&mut self, cx: &mut Context, session: &mut Session, now: Now, request: Request<'_>) {
+    /// Blocks a client whose command has found no data. The event loop wakes at `next_tick` in any case.
+    pub(crate) fn block(
+        &mut self,
+        cx: &mut Context,
+        session: &mut Session,
+        now: Now,
+        next_tick: Instant,
+        request: Request<'_>,
+    ) {
         let Request { kind, argv, keys, timeout, claims } = request;
-        let wait = Wait {
-            db: session.db,
-            protocol: session.protocol,
-            kind,
-            argv: match kind {
-                Kind::Read { .. } => reads::resolve_last_ids(&cx.keyspace, now, session.db, argv).into(),
-                _ => argv.iter().map(|&arg| arg.into()).collect(),
-            },
-            keys: keys.iter().map(|&key| key.into()).collect(),
-            deadline: timeout.map(|timeout| now.mono + timeout),
+        let argv = match kind {
+            Kind::Read { .. } => reads::resolve_last_ids(&cx.keyspace, now, session.db, argv).into(),
+            _ => self.store_argv(session.db, keys.first().copied().unwrap_or_default(), kind, argv),
         };
-        let argv_bytes: usize = wait.argv.iter().map(|arg| size_of_val(arg) + arg.len()).sum();
+        let argv_bytes: usize = argv.iter().map(|arg| size_of_val(arg) + arg.len()).sum();
         let key_bytes: usize = keys.iter().map(|key| watch_bytes(key)).sum();
-        self.add(session.id, wait);
+        let wakeup = self.next_wakeup().map_or(next_tick, |wakeup| wakeup.min(next_tick));
+        let command = BlockedCommand { id: session.id, kind, protocol: session.protocol, argv };
+        self.add(command, session.db, keys, timeout.map(|timeout| now.mono + timeout));
+        self.stirred |= self.next_wakeup().is_some_and(|new| new < wakeup);
         if claims {
             self.claimers.insert(session.id);
         }
@@ -66,7 +66,7 @@ impl Blocking {
     pub(crate) fn end_wait(&mut self, cx: &mut Context, id: SessionId, error: Option<&str>) -> bool {
         let Some(wait) = self.waits.get(&id) else { return false };
         let mut reply = Vec::new();
-        let mut out = Writer::new(&mut reply, wait.protocol);
+        let mut out = Writer::new(&mut reply, wait.command.protocol);
         match error {
             Some(error) => out.error(error),
             // Redis replies with a null array on timeout, even where the non-blocking reply is a null bulk
@@ -86,6 +86,7 @@ impl Blocking {
                 return;
             }
             self.end_wait(cx, id, None);
+            self.last_timeout = now.mono;
         }
     }
 
@@ -150,33 +151,12 @@ impl Blocking {
         }
     }
 
-    /// The next client that the key may be able to serve, in arrival order.
-    pub(crate) fn next_retry(&self, keyspace: &Keyspace, ready: &mut ReadyKey) -> Option<Retry> {
-        let value = keyspace.entry(ready.db, &ready.key).map(|entry| entry.value());
-        ready.is_empty |= value.is_none();
-        let is_empty = ready.is_empty;
-        // Stream readers are always tried, because they must learn that a stream was deleted.
-        ready.waiters.by_ref().filter(|waiter| waiter.reads || !is_empty).find_map(|waiter| {
-            let Wait { kind, protocol, ref argv, .. } = *self.waits.get(&waiter.id)?;
-            let may_serve = waiter.reads || value.is_some_and(|value| kind.accepts(value));
-            may_serve.then(|| Retry { id: waiter.id, kind, protocol, argv: argv.clone() })
-        })
-    }
-
     /// Appends to the Clients section of INFO.
     pub(crate) fn info(&self, out: &mut InfoWriter) {
         out.field("clients_in_timeout_table", self.with_timeout())
             .field("total_blocking_keys", self.keys())
             .field("total_blocking_keys_on_nokey", self.keys_missed());
     }
-}
-
-/// The command of a blocked client, for the engine to run again.
-pub(crate) struct Retry {
-    pub id: SessionId,
-    pub kind: Kind,
-    pub protocol: Protocol,
-    pub argv: Arc<[Box<[u8]>]>,
 }
 
 impl ReadyKey {

@@ -14,7 +14,7 @@ impl Blocking {
     pub(crate) fn signal_claimable_entries(&mut self, keyspace: &Keyspace, now: Now) {
         let mut ready = Vec::new();
         for wait in self.claimers.iter().filter_map(|id| self.waits.get(id)) {
-            let argv: Argv<'_> = wait.argv.iter().map(|arg| &**arg).collect();
+            let argv: Argv<'_> = wait.command.argv.iter().map(|arg| &**arg).collect();
             let claim = ReadRequest::parse(&argv, true).ok().and_then(|request| request.claim());
             let Some((group, min_idle_ms)) = claim else { continue };
             for key in &wait.keys {

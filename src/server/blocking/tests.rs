@@ -3,6 +3,7 @@
 use super::*;
 use crate::stdx::time::Duration;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
 const POP: Kind = Kind::Pop("RPOP");
 const READ: Kind = Kind::Read { group: false };
@@ -12,7 +13,13 @@ fn block(blocking: &mut Blocking, cx: &mut Context, kind: Kind, line: &str) -> S
     let id = cx.hub.open(now, address, address, Arc::default()).unwrap();
     let mut session = cx.hub.take(id).unwrap();
     let argv: Vec<_> = line.split(' ').map(str::as_bytes).collect();
-    blocking.block(cx, &mut session, now, Request::parse(kind, &argv).unwrap().unwrap());
+    blocking.block(
+        cx,
+        &mut session,
+        now,
+        now.mono + Duration::from_millis(100),
+        Request::parse(kind, &argv).unwrap().unwrap(),
+    );
     cx.hub.put_back(session);
     id
 }
@@ -40,4 +47,27 @@ fn missing_key_retries_only_stream_readers() {
     let retries = std::iter::from_fn(|| blocking.next_retry(&cx.keyspace, &mut ready));
     assert_eq!(retries.map(|retry| retry.id).collect::<Vec<_>>(), [first, second]);
     assert!(!blocking.has_ready());
+}
+
+#[test]
+fn only_an_earlier_deadline_wakes_the_event_loop() {
+    let (mut blocking, mut cx) = (Blocking::default(), Context::for_test());
+    for (timeout, wakes) in [("0", false), ("2", false), ("0.05", true), ("0.06", false), ("0.04", true)] {
+        block(&mut blocking, &mut cx, POP, &format!("BRPOP a {timeout}"));
+        assert_eq!(std::mem::take(&mut blocking.stirred), wakes, "{timeout}");
+    }
+}
+
+#[test]
+fn close_timeouts_share_a_wakeup() {
+    let (mut blocking, mut cx) = (Blocking::default(), Context::for_test());
+    for ms in 0..10 {
+        block(&mut blocking, &mut cx, POP, &format!("BRPOP a 1.00{ms}"));
+    }
+    for (after_ms, still_blocked) in [(1000, 9), (1020, 0)] {
+        let now = Now { mono: cx.started.mono + Duration::from_millis(after_ms), ..cx.started };
+        assert_eq!(blocking.next_wakeup(), Some(now.mono));
+        blocking.expire(&mut cx, now);
+        assert_eq!(blocking.len(), still_blocked);
+    }
 }

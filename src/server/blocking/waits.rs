@@ -3,51 +3,86 @@
 use super::Kind;
 use crate::resp::Protocol;
 use crate::session::SessionId;
-use crate::stdx::time::Instant;
+use crate::stdx::time::{Duration, Instant};
+use crate::store::{Entry, Keyspace, Value};
+use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-type Key = (usize, Box<[u8]>);
+/// Timeouts wake the event loop at most this often, however many idle clients poll.
+const TIMEOUT_PERIOD: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Default)]
 pub struct Blocking {
     pub(super) waits: BTreeMap<SessionId, Wait>,
-    pub(super) by_key: BTreeMap<Key, VecDeque<Waiter>>,
+    /// By database and key.
+    queues: BTreeMap<usize, BTreeMap<Arc<[u8]>, Queue>>,
+    next_arrival: u64,
+    pub(super) last_timeout: Instant,
     pub(super) deadlines: BTreeSet<(Instant, SessionId)>,
     /// Clients blocked in XREADGROUP with CLAIM, which the passing of time can serve.
     pub(super) claimers: BTreeSet<SessionId>,
-    /// Modified keys not yet processed, in order. `is_ready` holds the same keys for lookup.
-    ready: VecDeque<Key>,
-    is_ready: BTreeSet<Key>,
+    /// Modified keys not yet processed, in order.
+    ready: VecDeque<(usize, Arc<[u8]>)>,
     /// The ACL version against which all blocked clients were last checked.
     pub allowed_at: u64,
     /// The event loop must recompute its next wakeup, for example because a deadline was added.
     pub stirred: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Waiter {
-    pub(super) id: SessionId,
-    /// A stream reader. It removes nothing and is tried regardless of earlier waiters.
-    pub(super) reads: bool,
+/// Clients by arrival number.
+type Waiters = BTreeMap<u64, SessionId>;
+
+/// The clients blocked on one key, by the type that they wait for.
+#[derive(Debug, Default)]
+struct Queue {
+    key: Arc<[u8]>,
+    list: Waiters,
+    sorted_set: Waiters,
+    stream: Waiters,
+    is_ready: bool,
+}
+
+impl Queue {
+    fn waiters(&mut self, kind: Kind) -> &mut Waiters {
+        match kind {
+            Kind::Pop(_) | Kind::Move | Kind::Many("LMPOP") => &mut self.list,
+            Kind::ZPop(_) | Kind::Many(_) => &mut self.sorted_set,
+            Kind::Read { .. } => &mut self.stream,
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.list.is_empty() && self.sorted_set.is_empty() && self.stream.is_empty()
+    }
+}
+
+/// The command of a blocked client.
+#[derive(Clone, Debug)]
+pub(crate) struct BlockedCommand {
+    pub id: SessionId,
+    pub kind: Kind,
+    pub protocol: Protocol,
+    /// Shared, so that a retry does not copy a long argument list.
+    pub argv: Arc<[Box<[u8]>]>,
 }
 
 #[derive(Debug)]
 pub(super) struct Wait {
+    pub(super) command: BlockedCommand,
     pub(super) db: usize,
-    pub(super) protocol: Protocol,
-    pub(super) kind: Kind,
-    /// Shared, so that a retry does not copy a long argument list.
-    pub(super) argv: Arc<[Box<[u8]>]>,
-    pub(super) keys: Vec<Box<[u8]>>,
-    pub(super) deadline: Option<Instant>,
+    pub(super) keys: SmallVec<[Arc<[u8]>; 1]>,
+    arrival: u64,
+    deadline: Option<Instant>,
 }
 
 /// A modified key whose blocked clients are being retried.
 pub(crate) struct ReadyKey {
     pub db: usize,
-    pub key: Box<[u8]>,
-    pub(super) waiters: std::collections::vec_deque::IntoIter<Waiter>,
+    pub key: Arc<[u8]>,
+    /// Clients that arrived earlier have been retried.
+    next_arrival: u64,
+    /// A pop found nothing, although the key may still exist because it has expired.
     pub(super) is_empty: bool,
 }
 
@@ -67,24 +102,32 @@ impl Blocking {
 
     /// Number of keys with blocked clients.
     pub fn keys(&self) -> usize {
-        self.by_key.len()
+        self.queues.values().map(BTreeMap::len).sum()
     }
 
     /// Number of keys whose deletion unblocks a client, that is, keys with a blocked XREADGROUP.
     pub fn keys_missed(&self) -> usize {
-        let is_group_reader = |waiter: &Waiter| {
-            self.waits.get(&waiter.id).is_some_and(|wait| wait.kind == Kind::Read { group: true })
+        let is_group_reader = |id: &SessionId| {
+            self.waits.get(id).is_some_and(|wait| wait.command.kind == Kind::Read { group: true })
         };
-        self.by_key.values().filter(|queue| queue.iter().any(is_group_reader)).count()
+        self.queues
+            .values()
+            .flat_map(BTreeMap::values)
+            .filter(|queue| queue.stream.values().any(is_group_reader))
+            .count()
     }
 
     /// Returns each blocked client with the arguments of its command.
     pub fn asked(&self) -> impl Iterator<Item = (SessionId, &[Box<[u8]>])> {
-        self.waits.iter().map(|(id, wait)| (*id, &wait.argv[..]))
+        self.waits.iter().map(|(id, wait)| (*id, &wait.command.argv[..]))
     }
 
     pub fn next_deadline(&self) -> Option<Instant> {
         self.deadlines.first().map(|&(deadline, _)| deadline)
+    }
+
+    pub(crate) fn next_wakeup(&self) -> Option<Instant> {
+        self.next_deadline().map(|deadline| deadline.max(self.last_timeout + TIMEOUT_PERIOD))
     }
 
     pub fn forget(&mut self, id: SessionId) {
@@ -93,24 +136,32 @@ impl Blocking {
         if let Some(deadline) = wait.deadline {
             self.deadlines.remove(&(deadline, id));
         }
-        for key in wait.keys {
-            let key = (wait.db, key);
-            if let Some(queue) = self.by_key.get_mut(&key) {
-                queue.retain(|other| other.id != id);
+        let Some(queues) = self.queues.get_mut(&wait.db) else { return };
+        for key in &wait.keys {
+            if let Some(queue) = queues.get_mut(key) {
+                queue.waiters(wait.command.kind).remove(&wait.arrival);
                 if queue.is_empty() {
-                    self.by_key.remove(&key);
+                    queues.remove(key);
                 }
             }
         }
     }
 
     pub fn signal(&mut self, db: usize, key: &[u8]) {
-        if self.by_key.is_empty() {
-            return;
+        if let Some(queue) = self.queues.get_mut(&db).and_then(|queues| queues.get_mut(key))
+            && !std::mem::replace(&mut queue.is_ready, true)
+        {
+            self.ready.push_back((db, queue.key.clone()));
         }
-        let key = (db, key.into());
-        if self.by_key.contains_key(&key) && self.is_ready.insert(key.clone()) {
-            self.ready.push_back(key);
+    }
+
+    pub fn signal_all(&mut self) {
+        self.ready.clear();
+        for (&db, queues) in &mut self.queues {
+            for queue in queues.values_mut() {
+                queue.is_ready = true;
+                self.ready.push_back((db, queue.key.clone()));
+            }
         }
     }
 
@@ -119,28 +170,69 @@ impl Blocking {
     }
 
     pub(crate) fn next_ready(&mut self) -> Option<ReadyKey> {
-        let key = self.ready.pop_front()?;
-        self.is_ready.remove(&key);
-        let waiters = self.by_key.get(&key).cloned().unwrap_or_default().into_iter();
-        Some(ReadyKey { db: key.0, key: key.1, waiters, is_empty: false })
-    }
-
-    pub fn signal_all(&mut self) {
-        self.ready = self.by_key.keys().cloned().collect();
-        self.is_ready = self.by_key.keys().cloned().collect();
-    }
-
-    pub(super) fn add(&mut self, id: SessionId, wait: Wait) {
-        if let Some(deadline) = wait.deadline {
-            self.deadlines.insert((deadline, id));
-            self.stirred = true;
+        let (db, key) = self.ready.pop_front()?;
+        if let Some(queue) = self.queues.get_mut(&db).and_then(|queues| queues.get_mut(&key)) {
+            queue.is_ready = false;
         }
-        for key in &wait.keys {
-            let queue = self.by_key.entry((wait.db, key.clone())).or_default();
-            if queue.iter().all(|other| other.id != id) {
-                queue.push_back(Waiter { id, reads: matches!(wait.kind, Kind::Read { .. }) });
+        Some(ReadyKey { db, key, next_arrival: 0, is_empty: false })
+    }
+
+    /// The next client that the key may be able to serve, in arrival order.
+    pub(crate) fn next_retry(&self, keyspace: &Keyspace, ready: &mut ReadyKey) -> Option<BlockedCommand> {
+        let queue = self.queues.get(&ready.db)?.get(&ready.key)?;
+        let pops = match keyspace.entry(ready.db, &ready.key).filter(|_| !ready.is_empty).map(Entry::value) {
+            Some(Value::List(_)) => Some(&queue.list),
+            Some(Value::ZSet(_)) => Some(&queue.sorted_set),
+            _ => None,
+        };
+        // Stream readers are always tried, because they must learn that a stream was deleted.
+        let candidates = pops.into_iter().chain([&queue.stream]);
+        let (arrival, id) =
+            candidates.filter_map(|waiters| waiters.range(ready.next_arrival..).next()).min()?;
+        ready.next_arrival = arrival + 1;
+        self.waits.get(id).map(|wait| wait.command.clone())
+    }
+
+    /// Copies a command's arguments. Workers usually send the same command, so it is shared with the last client
+    /// that blocked on `key` if they are equal.
+    pub(super) fn store_argv(
+        &mut self,
+        db: usize,
+        key: &[u8],
+        kind: Kind,
+        argv: &[&[u8]],
+    ) -> Arc<[Box<[u8]>]> {
+        let queue = self.queues.get_mut(&db).and_then(|queues| queues.get_mut(key));
+        match queue.and_then(|queue| self.waits.get(queue.waiters(kind).last_key_value()?.1)) {
+            Some(wait) if wait.command.argv.iter().map(|arg| &**arg).eq(argv.iter().copied()) => {
+                wait.command.argv.clone()
             }
+            _ => argv.iter().map(|&arg| arg.into()).collect(),
         }
-        self.waits.insert(id, wait);
+    }
+
+    pub(super) fn add(
+        &mut self,
+        command: BlockedCommand,
+        db: usize,
+        keys: &[&[u8]],
+        deadline: Option<Instant>,
+    ) {
+        let (id, arrival) = (command.id, self.next_arrival);
+        self.next_arrival += 1;
+        self.deadlines.extend(deadline.map(|deadline| (deadline, id)));
+        let queues = self.queues.entry(db).or_default();
+        let enqueue = |&key: &&[u8]| {
+            let queue = match queues.get_mut(key) {
+                Some(queue) => queue,
+                None => queues
+                    .entry(key.into())
+                    .or_insert_with_key(|key| Queue { key: key.clone(), ..Queue::default() }),
+            };
+            queue.waiters(command.kind).insert(arrival, id);
+            queue.key.clone()
+        };
+        let keys = keys.iter().map(enqueue).collect();
+        self.waits.insert(id, Wait { command, db, keys, arrival, deadline });
     }
 }

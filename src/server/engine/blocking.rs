@@ -4,7 +4,7 @@ use super::Server;
 use crate::commands::CommandError;
 use crate::model::cluster::key_slot;
 use crate::resp::Writer;
-use crate::server::blocking::{Kind, ReadyKey, Request, Retry, commands};
+use crate::server::blocking::{BlockedCommand, Kind, ReadyKey, Request, commands};
 use crate::server::cluster::routing::Access;
 use crate::server::{Handler, ServerRow};
 use crate::session::Session;
@@ -64,7 +64,7 @@ impl Server {
     ) {
         match request {
             Some(request) if !self.propagation.in_exec => {
-                self.blocking.block(&mut self.cx, session, now, request)
+                self.blocking.block(&mut self.cx, session, now, self.next_cron, request)
             }
             _ => kind.write_null(out),
         }
@@ -105,7 +105,8 @@ impl Server {
         }
     }
 
-    fn retry_blocked(&mut self, now: Now, ready: &mut ReadyKey, Retry { id, kind, protocol, argv }: Retry) {
+    fn retry_blocked(&mut self, now: Now, ready: &mut ReadyKey, command: BlockedCommand) {
+        let BlockedCommand { id, kind, protocol, argv } = command;
         let access = if kind.writes() { Access::Write } else { Access::ReplicaRead };
         if self.cx.config.cluster.enabled && !self.router(now.mono).serves_slot(key_slot(&ready.key), access)
         {

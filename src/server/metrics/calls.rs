@@ -3,12 +3,14 @@
 
 use super::Recorder;
 use super::slowlog::{Entry, shortened};
+use crate::config::server::commandlog::EntryLimits;
 use crate::model::cluster::{Slot, key_slot};
 use crate::resp::spec::{FAST, RUNS_SCRIPT, SKIP_SLOWLOG};
 use crate::server::shared::table::CommandId;
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Now, Wall};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// One execution of a command.
 #[derive(Clone, Copy, Debug)]
@@ -26,12 +28,14 @@ struct BlockedCall {
     /// Index of the command or subcommand in the statistics.
     stats_index: usize,
     slot: Option<Slot>,
-    words: Vec<Vec<u8>>,
+    words: Arc<[Vec<u8>]>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct PendingCalls {
     blocked: BTreeMap<SessionId, BlockedCall>,
+    /// The logged form of the last blocked command. Workers usually send the same command, and so can share it.
+    last_words: (EntryLimits, Arc<[Vec<u8>]>),
     /// Time that the running command spends outside its handler (DEBUG SLEEP).
     stall: Duration,
 }
@@ -80,12 +84,18 @@ impl Recorder<'_> {
     /// Records a client's command whose reply is deferred. [`Self::record_deferred_reply`] completes it.
     pub(crate) fn record_blocked_call(&mut self, now: Now, id: SessionId, mut call: Call, argv: &[&[u8]]) {
         call.took = self.count_call(now, call.command, call.took, argv);
+        let limits = self.config.commandlog.entry;
+        let (last_limits, last_words) = &mut self.metrics.pending_calls.last_words;
+        if *last_limits != limits || **last_words != *argv {
+            (*last_limits, *last_words) = (limits, shortened(argv, limits).into());
+        }
+        let words = last_words.clone();
         let blocked = BlockedCall {
             call,
             began: now,
             stats_index: self.table.slot(call.command, argv),
             slot: self.counted_slot(call.command, argv),
-            words: shortened(argv, self.config.commandlog.entry),
+            words,
         };
         self.metrics.pending_calls.blocked.insert(id, blocked);
     }
@@ -107,7 +117,7 @@ impl Recorder<'_> {
             && let Some(session) = self.hub.session(id)
         {
             let at = Wall(self.metrics.wall_micros(blocked.began) / 1000);
-            let entry = Entry::new(at, session, call.took, blocked.words);
+            let entry = Entry::new(at, session, call.took, blocked.words.to_vec());
             self.log_call(call, &entry);
         }
     }
