@@ -430,6 +430,7 @@ fn scripts_functions_and_script_effects_move() {
     load(cluster.master(0), "early", 1);
     load(cluster.master(0), "shared", 2);
     load(cluster.master(1), "shared", 0);
+    source.line("EVAL return 0");
     let early = source.ask(&["SCRIPT", "LOAD", "return 3"]);
     begin(&mut cluster);
     await_error(&cluster, ExportPhase::Refused, "library 'shared' has different code");
@@ -453,6 +454,15 @@ fn scripts_functions_and_script_effects_move() {
         let results = ["early", "shared", "late"].map(|name| run(server, &format!("FCALL_RO {name} 0")));
         assert_eq!(results, [1, 2, 4].map(Reply::Integer));
     }
+    // Scripts from EVAL move too, and only they can be evicted afterwards.
+    let mut target = cluster.master(1).connect();
+    let digests = ["return", script].map(|text| vedette::stdx::sha1::hex(text.as_bytes()));
+    let exists = ["SCRIPT", "EXISTS", &digests[0], &digests[1]];
+    assert_eq!(target.ask(&exists).as_array().unwrap(), [1, 1].map(Reply::Integer));
+    for number in 0..500 {
+        target.line(&format!("EVAL return({number}) 0"));
+    }
+    assert_eq!(target.ask(&exists).as_array().unwrap(), [0, 0].map(Reply::Integer));
     let results =
         [early, late].map(|sha| run(cluster.master(1), &format!("EVALSHA {} 0", sha.as_str().unwrap())));
     assert_eq!(results, [3, 5].map(Reply::Integer));

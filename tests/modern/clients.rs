@@ -246,3 +246,22 @@ fn info_reports_a_waiting_shutdown_and_keys_that_expired_before_the_start() {
         ["rdb_last_load_keys_loaded", "rdb_last_load_keys_expired"].map(|name| info_number(&mut wire, name));
     assert_eq!(counts, [1, 1]);
 }
+
+#[test]
+fn eval_scripts_are_evicted_least_recently_used_first() {
+    let server = Process::vedette(&[]);
+    let wire = &mut server.connect();
+    let digest = |number: u32| vedette::stdx::sha1::hex(format!("return({number})").as_bytes());
+    wire.line("SCRIPT LOAD return(0)");
+    for number in 0..505 {
+        wire.line(&format!("EVAL return({number}) 0"));
+        if number == 100 {
+            wire.line("SCRIPT LOAD return(1)");
+            wire.line("EVAL return(2) 0");
+            wire.ask(&["EVALSHA", &digest(3), "0"]);
+        }
+    }
+    let is_evicted = |number: &u32| wire.ask(&["EVALSHA", &digest(*number), "0"]).error().is_some();
+    assert_eq!((0..10).filter(is_evicted).collect::<Vec<_>>(), [4, 5, 6]);
+    assert_eq!(["number_of_cached_scripts", "evicted_scripts"].map(|name| info_number(wire, name)), [502, 3]);
+}

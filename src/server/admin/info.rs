@@ -115,6 +115,7 @@ pub(crate) fn stats(cx: &Context, memory: &Memory, migrate_sockets: usize, now: 
         .field("expire_cycle_cpu_milliseconds", stats.expiry_took.as_millis())
         .field("evicted_keys", memory.eviction().evicted_keys)
         .field("evicted_clients", stats.evicted_clients)
+        .field("evicted_scripts", stats.evicted_scripts)
         .field("total_eviction_exceeded_time", exceeded_in_all.as_millis())
         .field("current_eviction_exceeded_time", exceeded.as_millis())
         .field("keyspace_hits", stats.keyspace_hits)

@@ -148,10 +148,10 @@ impl Server {
             self.prefetch_batch(0, &chunk.batch, index, &chunk.buffer);
             let argv = chunk.batch.argv(index, &chunk.buffer);
             match import.read_record(&self.cx, &argv)? {
-                Record::Keepalive => {}
+                Record::Nothing => {}
                 Record::Barrier { needs_snapshot } => self.begin_import_barrier(import, now, needs_snapshot),
-                Record::Script(text) => {
-                    self.load_script(text).map_err(|error| {
+                Record::Script { text, is_evictable } => {
+                    self.load_script(text, is_evictable).map_err(|error| {
                         Failure::transient(format!("the target cannot load a script: {error}"))
                     })?;
                 }

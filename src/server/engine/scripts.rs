@@ -39,9 +39,11 @@ fn eval<const IS_READ_ONLY: bool>(
     argv: &[&[u8]],
     out: &mut Writer<'_>,
 ) -> Done {
-    let (call, is_new) = s.scripting.eval(s.cx.config.compatibility, argv, IS_READ_ONLY)?;
-    if is_new {
-        s.cluster.on_script_cached(argv[1]);
+    // A master or an AOF that replicates scripts verbatim may follow EVAL with EVALSHA, and cannot retry.
+    let is_evictable = !s.is_replayed(c);
+    let (call, has_changed) = s.scripting.eval(&mut s.cx, argv, IS_READ_ONLY, is_evictable)?;
+    if has_changed {
+        s.cluster.on_script_cached(argv[1], is_evictable);
     }
     s.run_script(c, now, call, out)
 }
@@ -58,8 +60,8 @@ fn evalsha<const IS_READ_ONLY: bool>(
 }
 
 fn script(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    if s.scripting.command(s.cx.config.compatibility, argv, out)? {
-        s.cluster.on_script_cached(argv[2]);
+    if s.scripting.command(&mut s.cx, argv, out)? {
+        s.cluster.on_script_cached(argv[2], false);
     }
     Ok(())
 }
@@ -107,10 +109,10 @@ impl Server {
     }
 
     /// Caches a script from another shard.
-    pub(crate) fn load_script(&mut self, text: &[u8]) -> Done {
-        let (_, is_new) = self.scripting.load(self.cx.config.compatibility, text)?;
-        if is_new {
-            self.cluster.on_script_cached(text);
+    pub(crate) fn load_script(&mut self, text: &[u8], is_evictable: bool) -> Done {
+        let (_, has_changed) = self.scripting.load(&mut self.cx, text, is_evictable)?;
+        if has_changed {
+            self.cluster.on_script_cached(text, is_evictable);
         }
         Ok(())
     }

@@ -318,13 +318,14 @@ fn short_scripts_free_the_garbage_of_a_large_one() {
 
 /// The cache must not be limited by the 8000 references that `mlua` can hold.
 #[test]
-fn script_cache_has_no_entry_limit() {
+fn loaded_scripts_have_no_entry_limit() {
     let mut fixture = Fixture::new();
     let id = fixture.connect();
     for number in 0..9000 {
+        fixture.send(id, &[b"SCRIPT", b"LOAD", format!("return {number}").as_bytes()]);
         assert_eq!(fixture.eval(id, &format!("return {number}")), format!(":{number}\r\n"));
     }
-    assert_eq!(fixture.eval(id, "return 17"), ":17\r\n");
+    assert_eq!(fixture.server.scripting.sizes().0, 9000);
     let whole = fixture.eval(id, "local t = {} for i = 1, 30000 do t[i] = 'v' .. i end return t");
     assert!(whole.starts_with("*30000\r\n") && whole.ends_with("$6\r\nv30000\r\n"));
 }

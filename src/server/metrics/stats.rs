@@ -31,6 +31,7 @@ pub struct Stats {
     pub expiry_took: Duration,
     /// Connections closed for `maxmemory-clients`.
     pub evicted_clients: u64,
+    pub(crate) evicted_scripts: u64,
     pub error_replies: u64,
     /// Number of full resynchronizations.
     pub sync_full: u64,

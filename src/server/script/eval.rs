@@ -1,78 +1,49 @@
 //! EVAL, EVALSHA, their read-only variants, and SCRIPT.
 
+use super::cache::Program;
 use super::invoke::{Callee, Invocation};
-use super::machine::Machine;
 use super::run::{Kind, ScriptCall};
-use super::sandbox::MEMORY_BYTES_MAX;
-use super::{Scripting, lua, shebang};
+use super::{Scripting, shebang};
 use crate::commands::CommandError;
 use crate::config::server::compatibility::Compatibility;
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
+use crate::server::context::Context;
 use crate::session::client::unknown_subcommand;
 use crate::stdx::number::parse_i64;
 use crate::stdx::sha1;
-use mlua::RegistryKey;
 use std::ops::Bound;
-
-/// A compiled script in the cache.
-pub struct Program {
-    /// Kept in the Lua registry, which is unbounded. `mlua` can hold only a few thousand functions at a time.
-    function: RegistryKey,
-    pub flags: shebang::Flags,
-    pub text_bytes: usize,
-    /// For SCRIPT SHOW, and for slot moves, which copy the cache.
-    source: Box<[u8]>,
-}
 
 const NO_SCRIPT_TEXT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
 /// Length of a SHA-1 digest in hexadecimal.
 const DIGEST_BYTES: usize = 40;
 
-impl Machine {
-    fn compile_program(&self, text: &[u8]) -> Result<Program, CommandError> {
-        let (flags, code) = shebang::parse(text).map_err(CommandError::Text)?;
-        // Sources are stored outside Lua, and a long one can compile to almost nothing.
-        if self.source_bytes + text.len() > MEMORY_BYTES_MAX {
-            return Err("ERR Error compiling script (new function): not enough memory".into());
-        }
-        let function = self.compile("@user_script", code).map_err(|reason| {
-            CommandError::Text(format!("ERR Error compiling script (new function): {reason}"))
-        })?;
-        let stored = self.world().lua.create_registry_value(function);
-        let function = stored.map_err(|error| CommandError::Text(format!("ERR {}", lua::text_of(&error))))?;
-        Ok(Program { function, flags, text_bytes: text.len(), source: text.into() })
-    }
-}
-
 impl Scripting {
-    /// Compiles and caches a script. Returns its digest, and whether it is new to the cache.
+    /// Compiles and caches a script. Returns its digest, and whether the cache has changed.
     pub(crate) fn load(
         &mut self,
-        compatibility: Compatibility,
+        cx: &mut Context,
         text: &[u8],
+        is_evictable: bool,
     ) -> Result<(String, bool), CommandError> {
-        let (machine, digest) = (self.machine(compatibility)?, sha1::hex(text));
-        let is_new = !machine.programs.contains_key(digest.as_str());
-        if is_new {
-            let program = machine.compile_program(text)?;
-            machine.source_bytes += program.text_bytes;
-            machine.programs.insert(digest.as_str().into(), program);
-        }
-        Ok((digest, is_new))
+        let (machine, digest) = (self.machine(cx.config.compatibility)?, sha1::hex(text));
+        let has_changed = machine.cache(&digest, text, is_evictable)?;
+        cx.metrics.stats.evicted_scripts += machine.evict_scripts();
+        Ok((digest, has_changed))
     }
 
-    /// Prepares EVAL or EVAL_RO. Also returns whether the script is new to the cache.
+    /// Prepares EVAL or EVAL_RO. Also returns whether the cache has changed.
     pub(crate) fn eval<'a>(
         &mut self,
-        compatibility: Compatibility,
+        cx: &mut Context,
         argv: Args<'a>,
         read_only: bool,
+        is_evictable: bool,
     ) -> Result<(ScriptCall<'a>, bool), CommandError> {
         split_keys(argv)?;
-        let (digest, is_new) = self.load(compatibility, argv[1])?;
-        Ok((self.cached_call(compatibility, &digest, argv, read_only)?, is_new))
+        let (digest, has_changed) = self.load(cx, argv[1], is_evictable)?;
+        Ok((self.cached_call(cx.config.compatibility, &digest, argv, read_only)?, has_changed))
     }
 
     /// Prepares EVALSHA or EVALSHA_RO.
@@ -96,7 +67,7 @@ impl Scripting {
         read_only: bool,
     ) -> Result<ScriptCall<'a>, CommandError> {
         let (keys, args) = split_keys(argv)?;
-        let program = self.machine(compatibility)?.programs.get(digest).ok_or(NO_SCRIPT_TEXT)?;
+        let program = self.machine(compatibility)?.use_program(digest).ok_or(NO_SCRIPT_TEXT)?;
         let (callee, flags) = (Callee::Script(program.function.id()), program.flags);
         let (name, invocation) = (self.call_name(digest), Invocation { callee, keys, args });
         let machine = self.machine.take().ok_or("ERR a script is already running")?;
@@ -118,10 +89,10 @@ pub fn split_keys<'a>(argv: &'a [&'a [u8]]) -> Result<(Args<'a>, Args<'a>), Comm
 }
 
 impl Scripting {
-    /// SCRIPT. Returns whether the last argument is a script that is new to the cache.
+    /// SCRIPT. Returns whether SCRIPT LOAD has changed the cache.
     pub(crate) fn command(
         &mut self,
-        compatibility: Compatibility,
+        cx: &mut Context,
         argv: &[&[u8]],
         out: &mut Writer<'_>,
     ) -> Result<bool, CommandError> {
@@ -129,9 +100,9 @@ impl Scripting {
         match argv[1].to_ascii_lowercase().as_slice() {
             b"load" if argv.len() != 3 => return arity("load"),
             b"load" => {
-                let (digest, is_new) = self.load(compatibility, argv[2])?;
+                let (digest, has_changed) = self.load(cx, argv[2], false)?;
                 out.bulk(digest.as_bytes());
-                return Ok(is_new);
+                return Ok(has_changed);
             }
             b"exists" if argv.len() < 3 => return arity("exists"),
             b"exists" => {
@@ -180,11 +151,14 @@ impl Scripting {
         self.machine.as_ref()?.programs.get(std::str::from_utf8(&digest).ok()?)
     }
 
-    /// The digests and sources of the cached scripts whose digest sorts after `digest`.
-    pub(crate) fn sources_after<'a>(&'a self, digest: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+    /// The cached scripts whose digest sorts after `digest`: digest, source, and whether it can be evicted.
+    pub(crate) fn sources_after<'a>(
+        &'a self,
+        digest: &'a str,
+    ) -> impl Iterator<Item = (&'a str, &'a [u8], bool)> {
         let range = (Bound::Excluded(digest), Bound::Unbounded);
         let programs = self.machine.iter().flat_map(move |machine| machine.programs.range::<str, _>(range));
-        programs.map(|(digest, program)| (&**digest, &*program.source))
+        programs.map(|(digest, program)| (&**digest, &*program.source, program.is_evictable()))
     }
 
     /// Number of cached scripts, bytes of their source, and bytes used by Lua.

@@ -4,8 +4,9 @@
 //!
 //! This module does not depend on keys, sessions or clocks.
 
-#![allow(unsafe_code, reason = "implements Send for the Lua state")]
+#![allow(unsafe_code, reason = "implements Send for the Lua state, and steps its collector")]
 
+use super::cache::{Lru, Program};
 use super::channel::{ScriptRequest, ScriptResponse, ScriptYielder};
 use super::invoke::{Invocation, Invoker};
 use super::lua::libraries::Buffers;
@@ -13,7 +14,7 @@ use super::sandbox::{MEMORY_BYTES_MAX, Sandbox};
 use crate::resp::{Protocol, Writer};
 use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult};
-use mlua::{Function, MultiValue, Table, Value};
+use mlua::{Function, MultiValue, Table, Value, ffi};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -66,9 +67,10 @@ pub struct Machine {
     stack: Option<DefaultStack>,
     running: Option<Running>,
     /// Cached EVAL scripts, by digest.
-    pub programs: BTreeMap<Box<str>, super::eval::Program>,
+    pub programs: BTreeMap<Box<str>, Program>,
     /// Total size of the sources in `programs`.
     pub(super) source_bytes: usize,
+    pub(super) lru: Lru,
 }
 
 // SAFETY: the engine lock admits one thread at a time, and nothing in a machine is tied to a thread. Lua
@@ -88,6 +90,7 @@ impl Machine {
             running: None,
             programs: BTreeMap::new(),
             source_bytes: 0,
+            lru: Lru::default(),
         })
     }
 
@@ -100,8 +103,18 @@ impl Machine {
         let lua = &self.sandbox.lua;
         // The Lua 5.1 parser does not protect the chunk name from garbage collection (CVE-2025-49844).
         lua.gc_stop();
+        let bytes_before = lua.used_memory();
         let function = lua.load(text).set_name(name).set_mode(mlua::chunk::ChunkMode::Text).into_function();
         lua.gc_restart();
+        // A restart forgets the work that these allocations owe, so compiling would outpace the collector.
+        let owed_kib = i32::try_from(lua.used_memory().saturating_sub(bytes_before) >> 10).unwrap_or(0);
+        // SAFETY: the closure runs in a protected call and leaves the stack unchanged. A step that fails for lack of
+        // memory is repeated by a later allocation.
+        let _ = unsafe {
+            lua.exec_raw::<()>((), |state| {
+                ffi::lua_gc(state, ffi::LUA_GCSTEP, owed_kib);
+            })
+        };
         function.map_err(|error| match error {
             mlua::Error::SyntaxError { message, .. } => message,
             other => super::lua::text_of(&other),

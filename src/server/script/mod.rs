@@ -9,6 +9,7 @@
 
 mod api;
 mod busy;
+mod cache;
 mod calls;
 pub mod channel;
 mod convert;

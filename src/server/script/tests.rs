@@ -10,7 +10,7 @@ use crate::server::context::Context;
 fn script_requests_its_command_and_returns_the_reply() {
     let (mut scripting, mut cx) = (Scripting::default(), Context::for_test());
     let argv: [&[u8]; 4] = [b"EVAL", b"return redis.call('incr', KEYS[1]) + 1", b"1", b"a"];
-    let (call, is_new) = scripting.eval(cx.config.compatibility, &argv, false).unwrap();
+    let (call, is_new) = scripting.eval(&mut cx, &argv, false, true).unwrap();
     assert!(is_new);
     let session = scripting.take_session(&detached_session()).unwrap();
     let (mut run, step) = scripting.start(cx.started, session, call, Protocol::Resp2, None, false);
@@ -22,4 +22,18 @@ fn script_requests_its_command_and_returns_the_reply() {
     let mut reply = Vec::new();
     run.write_reply(&mut cx, outcome, &mut Writer::new(&mut reply, Protocol::Resp2));
     assert_eq!(reply, b":7\r\n");
+}
+
+#[test]
+fn compiling_large_scripts_keeps_memory_bounded() {
+    for ending in ["", "syntax error"] {
+        let (mut scripting, mut cx) = (Scripting::default(), Context::for_test());
+        let padding = "x".repeat(200_000);
+        for number in 0..200 {
+            let text = format!("return '{}' {ending}", &padding[number..]);
+            assert_eq!(scripting.load(&mut cx, text.as_bytes(), true).is_ok(), ending.is_empty());
+            let (_, source_bytes, lua_bytes) = scripting.sizes();
+            assert!(source_bytes <= 8 << 20 && lua_bytes < source_bytes + (2 << 20), "{lua_bytes}");
+        }
+    }
 }

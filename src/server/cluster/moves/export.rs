@@ -43,8 +43,8 @@ pub(super) enum HoldPoint {
 
 /// What an export needs from the components above the cluster.
 pub(crate) struct ExportInput<'a, 'b> {
-    /// The digests and sources of the cached scripts after `Cluster::last_exported_script`.
-    pub(crate) scripts: &'a mut dyn Iterator<Item = (&'b str, &'b [u8])>,
+    /// The cached scripts after `Cluster::last_exported_script`: digest, source, and whether it can be evicted.
+    pub(crate) scripts: &'a mut dyn Iterator<Item = (&'b str, &'b [u8], bool)>,
     pub(crate) libraries: &'a mut dyn Iterator<Item = &'b [u8]>,
     pub(crate) is_migrate_running: bool,
 }
@@ -214,10 +214,13 @@ impl Export {
         }
     }
 
-    pub(super) fn forward_script(&mut self, text: &[u8]) {
-        let has_begun = !matches!(self.state, State::Connecting { .. });
-        if has_begun && self.is_transferring() && !self.is_frozen {
-            self.queue.push_command(&[&b"SCRIPT"[..], b"LOAD", text]);
+    pub(super) fn forward_script(&mut self, text: &[u8], is_evictable: bool) {
+        if matches!(self.state, State::Connecting { .. }) || !self.is_transferring() || self.is_frozen {
+            return;
+        }
+        self.queue.forward_script(text, is_evictable);
+        if self.queue.buffered_bytes() > BUFFERED_BYTES_MAX {
+            self.fail(Failure::transient("more than 1 GiB of scripts and writes is waiting to be sent"));
         }
     }
 
@@ -403,8 +406,8 @@ impl Export {
     fn queue_scripts(&mut self, input: &mut ExportInput<'_, '_>) {
         self.queue_libraries(input);
         let (mut bytes, mut next) = (0, State::Copying);
-        for (digest, text) in &mut input.scripts {
-            bytes += self.queue.push_command(&[&b"SCRIPT"[..], b"LOAD", text]);
+        for (digest, text, is_evictable) in &mut input.scripts {
+            bytes += self.queue.push_script(text, is_evictable);
             if bytes >= CHUNK_BYTES {
                 next = State::Scripts { after: digest.to_owned() };
                 break;

@@ -2,7 +2,9 @@
 //! write, and confirms a barrier once its replicas and its disk have everything before it.
 
 use super::apply::{ImportMemory, ImportedCommand};
-use super::protocol::{BARRIER, CHUNK_BYTES, Failure, KEEPALIVE, Response, SAVING, SEAL, WINDOW_BYTES};
+use super::protocol::{
+    BARRIER, CHUNK_BYTES, EVICTABLE_SCRIPT, Failure, KEEPALIVE, Response, SAVING, SEAL, WINDOW_BYTES,
+};
 use super::save::{Save, SaveProgress};
 use crate::model::cluster::{MoveAttempt, SlotSet};
 use crate::model::{GroupId, Offset};
@@ -48,9 +50,9 @@ struct Barrier {
 
 /// What the engine must do for a command of the stream.
 pub(crate) enum Record<'a> {
-    Keepalive,
+    Nothing,
     Barrier { needs_snapshot: bool },
-    Script(&'a [u8]),
+    Script { text: &'a [u8], is_evictable: bool },
     Library(&'a [u8]),
     Command(ImportedCommand),
 }
@@ -81,6 +83,7 @@ pub(crate) struct Import {
     waiting_for: Option<&'static str>,
     /// Whether there are keys to import. Empty slots may move to a server that is full.
     has_keys: bool,
+    is_next_script_evictable: bool,
     /// Libraries that this import has loaded, which the source may therefore replace.
     libraries: BTreeSet<Vec<u8>>,
 }
@@ -102,6 +105,7 @@ impl Import {
             save: Save::NotStarted,
             waiting_for: None,
             has_keys,
+            is_next_script_evictable: false,
             libraries: BTreeSet::new(),
         }
     }
@@ -259,7 +263,7 @@ impl Import {
             [name, ..] if self.barrier.is_some() && [BARRIER, SEAL].map(str::as_bytes).contains(name) => {
                 return Err(invalid_stream("a barrier is already pending"));
             }
-            [name] if *name == KEEPALIVE.as_bytes() => Record::Keepalive,
+            [name] if *name == KEEPALIVE.as_bytes() => Record::Nothing,
             [name] if *name == BARRIER.as_bytes() => {
                 Record::Barrier { needs_snapshot: self.has_keys && self.save.is_due() }
             }
@@ -268,7 +272,13 @@ impl Import {
                 self.state = State::Sealing;
                 Record::Barrier { needs_snapshot: false }
             }
-            [b"SCRIPT", b"LOAD", text] => Record::Script(text),
+            [b"SCRIPT", b"LOAD", EVICTABLE_SCRIPT] => {
+                self.is_next_script_evictable = true;
+                Record::Nothing
+            }
+            [b"SCRIPT", b"LOAD", text] => {
+                Record::Script { text, is_evictable: std::mem::take(&mut self.is_next_script_evictable) }
+            }
             [b"FUNCTION", b"LOAD", text] => Record::Library(text),
             _ => {
                 self.has_keys = true;

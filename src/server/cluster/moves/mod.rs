@@ -138,9 +138,9 @@ impl Moves {
 
 impl Cluster {
     /// Call it when a script enters the cache.
-    pub(crate) fn on_script_cached(&mut self, text: &[u8]) {
+    pub(crate) fn on_script_cached(&mut self, text: &[u8], is_evictable: bool) {
         if let Some(export) = &mut self.moves.export {
-            export.forward_script(text);
+            export.forward_script(text, is_evictable);
         }
     }
 

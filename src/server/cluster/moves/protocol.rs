@@ -20,6 +20,9 @@ pub(super) const SEAL: &str = "SEAL";
 pub(super) const SAVING: &str = "its snapshot";
 /// In the stream, only after `SAVING`: has no effect, but the sentinels see the growing byte count as progress.
 pub(super) const KEEPALIVE: &str = "PING";
+/// In the stream, `SCRIPT LOAD` of this text says that the next script came from EVAL. Earlier releases reject
+/// unknown commands, but load this as an empty script.
+pub(super) const EVICTABLE_SCRIPT: &[u8] = b"-- vedette: the next script is evictable";
 /// `REPLCONF vedette-stored-layout CLUSTER <cluster-id>`: asks for the layout version in the slot map file. With
 /// this number of arguments, earlier releases answer with a syntax error and register no replica.
 pub(super) const STORED_LAYOUT: &str = "vedette-stored-layout";

@@ -1,7 +1,7 @@
 //! The source's side of the stream: unsent bytes, flow control, and the throttle for clients that write to the
 //! moving slots faster than the target can follow.
 
-use super::protocol::{CHUNK_BYTES, WINDOW_BYTES};
+use super::protocol::{CHUNK_BYTES, EVICTABLE_SCRIPT, WINDOW_BYTES};
 use crate::resp::encode;
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -12,6 +12,8 @@ const BURST_BYTES: i64 = 32 << 20;
 const THROTTLE_BYTES_MIN: usize = 256 * 1024;
 /// The copy pauses above this queue length. It exceeds the throttle's level, so writers cannot starve the copy.
 const COPY_QUEUE_BYTES_MAX: usize = 2 * THROTTLE_BYTES_MIN;
+/// Clients can send new scripts faster than the target compiles them, and must expect their eviction anyway.
+const FORWARDED_EVAL_BYTES_MAX: usize = 1 << 20;
 
 /// A byte queue that never moves old bytes when it grows.
 #[derive(Default)]
@@ -72,6 +74,7 @@ pub(super) struct SendQueue {
     /// Forwarded bytes, less half of the consumed bytes. Throttled writers thus get half of the target's speed,
     /// so the backlog shrinks, and they wait often and briefly instead of once for the whole backlog.
     excess_bytes: i64,
+    forwarded_eval_bytes: usize,
 }
 
 impl SendQueue {
@@ -82,6 +85,21 @@ impl SendQueue {
     /// Returns the encoded size.
     pub(super) fn push_command(&mut self, argv: &[impl AsRef<[u8]>]) -> usize {
         self.ready.append_with(|tail| encode::command(tail, argv))
+    }
+
+    /// Returns the encoded size.
+    pub(super) fn push_script(&mut self, text: &[u8], is_evictable: bool) -> usize {
+        let texts = is_evictable.then_some(EVICTABLE_SCRIPT).into_iter().chain([text]);
+        texts.map(|text| self.push_command(&[&b"SCRIPT"[..], b"LOAD", text])).sum()
+    }
+
+    /// Queues a script that was cached during the move.
+    pub(super) fn forward_script(&mut self, text: &[u8], is_evictable: bool) {
+        if !is_evictable {
+            self.push_script(text, false);
+        } else if self.forwarded_eval_bytes < FORWARDED_EVAL_BYTES_MAX {
+            self.forwarded_eval_bytes += self.push_script(text, true);
+        }
     }
 
     /// Queues a client's write. A deferred one waits for `release_deferred`.
@@ -202,5 +220,15 @@ mod tests {
         }
         assert!(peak < BURST_BYTES as usize + 2 * value.len());
         assert!(queue.buffered_bytes() < WINDOW_BYTES);
+    }
+
+    #[test]
+    fn forwarded_eval_scripts_are_bounded_and_loaded_scripts_still_follow() {
+        let mut queue = SendQueue::default();
+        (0..5000).for_each(|_| queue.forward_script(&[b' '; 1000], true));
+        let bytes = queue.buffered_bytes();
+        assert!(bytes.abs_diff(FORWARDED_EVAL_BYTES_MAX) < 2000);
+        queue.forward_script(b"return 1", false);
+        assert!(queue.buffered_bytes() > bytes);
     }
 }
