@@ -265,3 +265,15 @@ fn eval_scripts_are_evicted_least_recently_used_first() {
     assert_eq!((0..10).filter(is_evicted).collect::<Vec<_>>(), [4, 5, 6]);
     assert_eq!(["number_of_cached_scripts", "evicted_scripts"].map(|name| info_number(wire, name)), [502, 3]);
 }
+
+#[test]
+fn a_script_tracks_only_the_keys_that_it_reads() {
+    let server = Process::vedette(&[]);
+    let (mut cache, mut other) = (server.connect(), server.connect());
+    cache.line("HELLO 3");
+    cache.line("CLIENT TRACKING ON");
+    cache.ask(&["EVAL", "redis.call('GET', 'read') redis.call('INCR', KEYS[2])", "2", "unused", "written"]);
+    other.line("MSET unused 1 written 1 read 1");
+    assert_eq!(texts(&cache.next().unwrap().as_array().unwrap()[1]), ["read"]);
+    assert_eq!(info_number(&mut other, "tracking_total_keys"), 0);
+}

@@ -91,7 +91,7 @@ fn subcommands_are_counted_as_redis_counts_them() {
 /// A script's declared keys are tracked only if it read something. Undeclared keys that it read are tracked
 /// too, as in Redis 7.2; 7.0 leaves the client's copy stale.
 #[test]
-fn keys_of_scripts_are_tracked_as_in_redis() {
+fn keys_of_scripts_are_tracked_as_in_redis_7_0() {
     let replies = |server: &Process| {
         let (mut client, mut other) = (server.connect(), server.connect());
         let mut replies = vec![];
@@ -124,7 +124,7 @@ fn keys_of_scripts_are_tracked_as_in_redis() {
         }
         replies
     };
-    let (ours, theirs) = (Process::vedette(&[]), Process::redis(&[]));
+    let (ours, theirs) = (Process::vedette(&["--redis-compatibility", "7.0"]), Process::redis(&[]));
     let (mut ours, theirs) = (replies(&ours), replies(&theirs));
     let undeclared = format!("{:?}", Reply::Bulk(b"undeclared".to_vec()));
     let position = ours.iter().position(|line| line.contains(&undeclared));

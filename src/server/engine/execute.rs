@@ -1,6 +1,7 @@
 //! The hot path: a batch of requests of one session, run in one call under the engine's lock.
 
 use crate::commands::{CommandContext, CommandError};
+use crate::config::server::compatibility::Compatibility;
 use crate::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, WRITE};
 use crate::resp::{Batch, Writer};
 use crate::server::metrics::calls::Call;
@@ -405,9 +406,9 @@ impl Server {
     /// CLIENT TRACKING: records the keys of a read, which the client may now cache.
     fn track_read_keys(&mut self, session: &Session, id: CommandId, argv: &[&[u8]]) {
         let spec = self.cx.table.entry(id).spec;
-        // As in Redis 7.0, a script that read anything counts as having read all its declared keys.
+        // A script tracks the keys that its calls read. In Redis 7.0, any read tracks the declared keys.
         let reads = match spec.has(RUNS_SCRIPT) {
-            true => self.scripting.has_read,
+            true => self.scripting.has_read && self.cx.config.compatibility == Compatibility::Redis7_0,
             false => spec.has(READONLY),
         };
         if reads && self.cx.hub.tracking.remembers(session.id) {
