@@ -277,3 +277,30 @@ fn a_script_tracks_only_the_keys_that_it_reads() {
     assert_eq!(texts(&cache.next().unwrap().as_array().unwrap()[1]), ["read"]);
     assert_eq!(info_number(&mut other, "tracking_total_keys"), 0);
 }
+
+#[test]
+fn exec_of_reads_is_refused_once_the_replica_is_stale() {
+    let server = Process::vedette(&["--replica-serve-stale-data", "no"]);
+    let silent_master = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let cases: [(&[&str], bool); 5] = [
+        (&["GET", "a"], true),
+        (&["EVAL_RO", "#!lua flags=no-writes\nreturn 1", "0"], true),
+        (&["EVAL", "#!lua flags=no-writes,allow-stale\nreturn 1", "0"], false),
+        (&["SCRIPT", "LOAD", "return 1"], false),
+        (&["CONFIG", "GET", "hz"], false),
+    ];
+    let clients = cases.map(|(command, _)| {
+        let mut client = server.connect();
+        client.line("MULTI");
+        client.ask(command);
+        client.line("TIME");
+        client
+    });
+    let port = silent_master.local_addr().unwrap().port();
+    assert!(server.connect().line(&format!("REPLICAOF 127.0.0.1 {port}")).is_ok());
+    let refusal = "EXECABORT Transaction discarded because of: MASTERDOWN Link with MASTER is down and \
+                   replica-serve-stale-data is set to 'no'.";
+    for (mut client, (command, is_refused)) in clients.into_iter().zip(cases) {
+        assert_eq!(client.line("EXEC").error(), is_refused.then_some(refusal), "{command:?}");
+    }
+}

@@ -2,7 +2,7 @@
 
 use super::Server;
 use crate::commands::CommandError;
-use crate::resp::spec::{ALLOW_BUSY, LOADING, NO_AUTH, WRITE};
+use crate::resp::spec::{LOADING, NO_AUTH, WRITE};
 use crate::server::pipeline::admit::{self, Candidate, Origin, Rejection, Verdict, refuse_if, refuse_with};
 use crate::server::replication::READ_ONLY;
 use crate::server::shared::table::CommandId;
@@ -53,8 +53,7 @@ impl Server {
         };
         let is_client = matches!(origin, Origin::Client);
         if is_client && session.multi.is_some() && candidate.name == "exec" {
-            // One queued command that may run beside a busy script does not admit the whole transaction.
-            candidate.flags |= self.transactions.flags(session.id) & !ALLOW_BUSY;
+            candidate.flags = self.transactions.exec_flags(session.id, candidate.flags);
         }
         let candidate = &candidate;
         // A script that has written must be allowed to finish, or it would not be atomic.

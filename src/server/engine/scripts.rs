@@ -3,7 +3,7 @@
 use super::Server;
 use crate::commands::CommandError;
 use crate::rdb::VersionCheck;
-use crate::resp::spec::{CommandSpec, Flags, MAY_REPLICATE, READONLY, WRITE};
+use crate::resp::spec::{CommandSpec, Flags, MAY_REPLICATE, READONLY, STALE, WRITE};
 use crate::resp::{Argv, Protocol, Writer};
 use crate::server::ServerRow;
 use crate::server::function::commands::{Caller, FCALL, FCALL_RO, FUNCTION};
@@ -125,21 +125,19 @@ impl Server {
         Ok(())
     }
 
-    /// The command's flags, without `MAY_REPLICATE` if the script or function declares `no-writes`.
+    /// The command's flags, adjusted by those that its script or function declares.
     pub(crate) fn flags_of_request(&self, spec: &CommandSpec, argv: &[&[u8]]) -> Flags {
         let arg = argv.get(1).copied().unwrap_or_default();
         let declared = match spec.name {
-            "eval" => shebang::parse(arg).ok().map(|(flags, _)| flags),
-            "evalsha" => self.scripting.flags_of(arg),
-            "fcall" => self.functions.flags_of(arg),
+            "eval" | "eval_ro" => shebang::parse(arg).ok().map(|(flags, _)| flags),
+            "evalsha" | "evalsha_ro" => self.scripting.flags_of(arg),
+            "fcall" | "fcall_ro" => self.functions.flags_of(arg),
             _ => None,
         };
-        match declared {
-            Some(flags) if flags.no_writes => spec.flags & !MAY_REPLICATE,
-            // A script with a `#!lua` line is refused where it could not write, and so is its transaction.
-            Some(flags) if !flags.compatible => spec.flags | WRITE,
-            _ => spec.flags,
-        }
+        let Some(declared) = declared.filter(|declared| !declared.compatible) else { return spec.flags };
+        // A script with a `#!lua` line is refused where it could not run to its end, and so is its transaction.
+        let flags = if declared.allow_stale { spec.flags } else { spec.flags & !STALE };
+        if declared.no_writes || spec.has(READONLY) { flags & !MAY_REPLICATE } else { flags | WRITE }
     }
 
     /// Whether this is a sentinel request that is served while a script is suspended. The write lease must

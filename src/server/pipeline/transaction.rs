@@ -28,6 +28,8 @@ struct Transaction {
     bytes: usize,
     /// Combined flags of all queued commands.
     flags: Flags,
+    /// The flags that at least one queued command lacks.
+    lacking_flags: Flags,
     /// A command was refused while queueing: EXEC aborts.
     failed: bool,
     /// A watched key was touched: EXEC replies null.
@@ -66,6 +68,13 @@ impl Transactions {
     /// Combined flags of the commands that a session has queued.
     pub fn flags(&self, id: SessionId) -> Flags {
         self.by_session.get(&id).map_or(0, |transaction| transaction.flags)
+    }
+
+    /// The flags with which EXEC is admitted. It may run on stale data or while loading only if every queued command
+    /// may, and never beside a busy script.
+    pub(crate) fn exec_flags(&self, id: SessionId, own: Flags) -> Flags {
+        let Some(transaction) = self.by_session.get(&id) else { return own };
+        (own | transaction.flags) & !(transaction.lacking_flags & (STALE | LOADING)) & !ALLOW_BUSY
     }
 
     pub fn fail(&mut self, id: SessionId) {
@@ -181,6 +190,8 @@ impl Transactions {
             return;
         }
         transaction.flags |= flags;
+        let subcommand = cx.table.entry(command).command.subcommand(argv);
+        transaction.lacking_flags |= !(flags | subcommand.map_or(0, |row| row.spec.flags));
         let arg_bytes: usize = argv.iter().map(|arg| size_of::<Box<[u8]>>() + arg.len()).sum();
         transaction.bytes += size_of::<Queued>() + arg_bytes;
         if transaction.bytes > bytes_max {
