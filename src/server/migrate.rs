@@ -15,6 +15,7 @@ use crate::resp::encode;
 pub use crate::server::compat::in_migrate::*;
 use crate::server::context::Context;
 use crate::session::outbox::Hold;
+use crate::session::pause::PauseReason;
 use crate::session::{Close, GateDecision, SessionId};
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Duration, Now};
@@ -99,11 +100,10 @@ impl Migrations {
         cx: &mut Context,
         now: Now,
         session: SessionId,
-        mut migration: Migration,
+        migration: Migration,
         timeout: Duration,
     ) {
-        migration.paused = cx.hub.pause.is_none();
-        cx.hub.pause(now.mono + timeout * PHASES, true);
+        cx.hub.pause_writes(PauseReason::Migrate, now.mono + timeout * PHASES);
         self.by_session.insert(session, migration);
     }
 
@@ -155,8 +155,6 @@ pub(crate) struct Migration {
     pub(crate) db: usize,
     keys: Vec<Sent>,
     copy: bool,
-    /// This migration started the write pause and must end it.
-    pub(crate) paused: bool,
 }
 
 #[derive(Debug)]
@@ -274,7 +272,7 @@ impl Migration {
         let (preamble, request) = (preamble.into(), request.into());
         let request =
             MigrateRequest { target, timeout, preamble, preamble_answers, request, keys: keys.len() };
-        Ok(Some((Migration { db: source_db, keys, copy: options.copy, paused: false }, request)))
+        Ok(Some((Migration { db: source_db, keys, copy: options.copy }, request)))
     }
 
     /// Calls `delete` for each key that the target confirmed. Returns the first error.

@@ -3,6 +3,7 @@
 use super::SessionError;
 use super::client_filter::{kill, list};
 use super::handshake::client_name;
+use super::pause::PauseReason;
 use super::{Class, Hub, ReplyMode, Session, SessionCommand, SessionRow};
 use super::{maintenance, tracking};
 use crate::resp::command::prelude::*;
@@ -88,12 +89,18 @@ fn client(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &
             };
             let timeout = parse_i64(argv[2]).ok_or("ERR timeout is not an integer or out of range")?;
             let timeout = u64::try_from(timeout).map_err(|_| "ERR timeout is negative")?;
-            hub.pause(now.mono + Duration::from_millis(timeout), writes_only);
+            let until = now.mono + Duration::from_millis(timeout);
+            // A pause that has just expired must not pass its mode on.
+            hub.end_pause(Some(now.mono));
+            match writes_only && session.is_named_sentinel() {
+                true => hub.pause_writes(PauseReason::Switchover, until),
+                false => hub.pause(until, writes_only),
+            }
             out.ok();
         }
         b"unpause" => {
             arity(count == 2, "unpause")?;
-            hub.end_pause(None);
+            hub.client_unpause();
             out.ok();
         }
         b"getredir" => {

@@ -4,13 +4,26 @@
 use super::{Hub, Session, SessionId};
 use crate::stdx::time::Instant;
 use bytes::Bytes;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Why clients are paused. Each reason has its own end, so that it neither extends nor ends another's pause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum PauseReason {
+    /// The only reason that can pause reads.
+    Client,
+    Switchover,
+    Failover,
+    Migrate,
+    Shutdown,
+}
 
 #[derive(Debug)]
 pub struct Pause {
+    /// When writes resume.
     pub until: Instant,
     /// Reads are not paused.
     pub writes_only: bool,
+    ends: BTreeMap<PauseReason, Instant>,
     /// Sessions with a paused request.
     waiting: BTreeSet<SessionId>,
     /// Disconnect clients when the pause ends: those with a paused request after their reply, the others
@@ -18,16 +31,43 @@ pub struct Pause {
     disconnects: bool,
 }
 
+impl Pause {
+    /// When the pause ends for one of its reasons.
+    pub(crate) fn next_end(&self) -> Instant {
+        self.ends.values().copied().fold(self.until, Instant::min)
+    }
+}
+
 impl Hub {
-    /// Starts a pause. If one is active, the later end and the stricter mode apply.
+    /// CLIENT PAUSE. If one is active, the later end and the stricter mode apply.
     pub fn pause(&mut self, until: Instant, writes_only: bool) {
-        let (waiting, disconnects) = (BTreeSet::new(), false);
-        let pause = self.pause.get_or_insert(Pause { until, writes_only, waiting, disconnects });
+        self.pause_writes(PauseReason::Client, until);
+        if let Some(pause) = &mut self.pause {
+            pause.writes_only &= writes_only;
+        }
+    }
+
+    pub(crate) fn pause_writes(&mut self, reason: PauseReason, until: Instant) {
+        let (ends, waiting) = (BTreeMap::new(), BTreeSet::new());
+        let pause =
+            self.pause.get_or_insert(Pause { until, writes_only: true, ends, waiting, disconnects: false });
+        pause.ends.entry(reason).and_modify(|end| *end = until.max(*end)).or_insert(until);
         // A pending disconnect must not be postponed.
         if !pause.disconnects {
             pause.until = pause.until.max(until);
         }
-        pause.writes_only &= writes_only;
+    }
+
+    pub(crate) fn unpause(&mut self, reason: PauseReason) {
+        self.end_pause_reasons(|other, _| other == reason);
+    }
+
+    /// CLIENT UNPAUSE. FAILOVER and SHUTDOWN keep their pause, because they would lose the writes.
+    pub(super) fn client_unpause(&mut self) {
+        let is_leaving = self.is_leaving();
+        self.end_pause_reasons(|reason, _| {
+            is_leaving || !matches!(reason, PauseReason::Failover | PauseReason::Shutdown)
+        });
     }
 
     /// Whether a request must wait. `writes` says whether it is a write.
@@ -92,20 +132,39 @@ impl Hub {
         self.pause.as_ref().map_or(0, |pause| pause.waiting.len())
     }
 
-    /// Ends the pause if it has expired at `now`, or unconditionally if `now` is `None`.
+    /// Ends what has expired of the pause at `now`, or all of it if `now` is `None`.
     pub fn end_pause(&mut self, now: Option<Instant>) {
-        let over = self.pause.as_ref().is_some_and(|pause| now.is_none_or(|now| now >= pause.until));
-        if !over {
-            return;
+        self.end_pause_reasons(|_, end| now.is_none_or(|now| now >= end));
+    }
+
+    fn end_pause_reasons(&mut self, is_over: impl Fn(PauseReason, Instant) -> bool) {
+        let Some(mut pause) = self.pause.take() else { return };
+        let had_switchover = pause.ends.contains_key(&PauseReason::Switchover);
+        pause.ends.retain(|&reason, end| !is_over(reason, pause.until.min(*end)));
+        let last_end = pause.ends.values().copied().max();
+        if last_end.is_none() || (had_switchover && !pause.ends.contains_key(&PauseReason::Switchover)) {
+            self.announce_end();
         }
-        self.announce_end();
-        let Some(pause) = self.pause.take() else { return };
-        self.disconnect_due |= pause.disconnects;
-        for id in pause.waiting {
-            if let Some(session) = self.session_mut(id) {
-                session.leaves |= pause.disconnects;
-                session.outbox.resume(Bytes::new(), None);
+        let resumes_reads =
+            !pause.writes_only && !pause.disconnects && !pause.ends.contains_key(&PauseReason::Client);
+        if last_end.is_none() || resumes_reads {
+            pause.writes_only = true;
+            self.disconnect_due |= pause.disconnects;
+            // A request that is still paused registers again.
+            for id in std::mem::take(&mut pause.waiting) {
+                if let Some(session) = self.session_mut(id) {
+                    session.leaves |= pause.disconnects;
+                    session.outbox.resume(Bytes::new(), None);
+                }
             }
         }
+        self.pause = last_end.map(|end| Pause { until: end.min(pause.until), ..pause });
+    }
+}
+
+impl Session {
+    /// Whether the client has the name that sentinels give their connections.
+    pub(crate) fn is_named_sentinel(&self) -> bool {
+        self.name.starts_with("sentinel-")
     }
 }

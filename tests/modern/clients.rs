@@ -1,8 +1,11 @@
-//! CLIENT filters and redirects, the command logs, the order of invalidations, and what INFO reports about
-//! blocked clients and loading.
+//! CLIENT filters, redirects and pauses, the command logs, invalidations, script eviction, stale transactions,
+//! and what INFO reports about blocked clients and loading.
 
 use crate::support::{Process, Wire, eventually};
+use std::time::Duration;
 use vedette::resp::Reply;
+
+const SILENCE: Duration = Duration::from_millis(50);
 
 #[track_caller]
 pub(super) fn error_of(wire: &mut Wire, line: &str) -> String {
@@ -303,4 +306,59 @@ fn exec_of_reads_is_refused_once_the_replica_is_stale() {
     for (mut client, (command, is_refused)) in clients.into_iter().zip(cases) {
         assert_eq!(client.line("EXEC").error(), is_refused.then_some(refusal), "{command:?}");
     }
+}
+
+#[test]
+fn a_write_pause_waits_for_the_end_of_a_full_pause() {
+    let server = Process::vedette(&[]);
+    let [mut operator, mut second, mut writer] = [(); 3].map(|()| server.connect());
+    operator.line("CLIENT PAUSE 600000 ALL");
+    second.send(&["CLIENT", "PAUSE", "300000", "WRITE"]);
+    assert!(second.is_silent_for(SILENCE));
+    operator.line("CLIENT UNPAUSE");
+    assert!(second.next().unwrap().is_ok());
+    writer.send(&["SET", "a", "1"]);
+    eventually("only the write waits", || info_number(&mut operator, "blocked_clients") == 1);
+
+    // In the reverse order, the stricter mode lasts until the later end.
+    assert!(operator.line("CLIENT PAUSE 1 ALL").is_ok());
+    second.send(&["GET", "a"]);
+    assert!(second.is_silent_for(SILENCE));
+}
+
+#[test]
+fn a_switchover_pause_does_not_extend_a_pause_of_reads() {
+    let server = Process::vedette(&[]);
+    let [mut operator, mut sentinel, mut writer] = [(); 3].map(|()| server.connect());
+    sentinel.line("CLIENT SETNAME sentinel-1-cmd");
+    // In the second round, the sentinel's pause is the earlier one.
+    for _ in 0..2 {
+        assert!(operator.line("CLIENT PAUSE 100 ALL").is_ok());
+        assert!(sentinel.line("CLIENT PAUSE 600000 WRITE").is_ok());
+        writer.send(&["INCR", "a"]);
+        assert_eq!(operator.line("GET a"), Reply::Null);
+        assert!(writer.is_silent_for(SILENCE));
+    }
+    sentinel.line("CLIENT UNPAUSE");
+    assert_eq!([writer.next().unwrap(), writer.next().unwrap()], [1, 2].map(Reply::Integer));
+}
+
+#[test]
+fn failover_and_client_pause_end_separately() {
+    let master = Process::vedette(&["--repl-diskless-sync-delay", "0"]);
+    let replica = Process::vedette(&[]);
+    let (mut operator, mut writer) = (master.connect(), master.connect());
+    replica.connect().line(&format!("REPLICAOF 127.0.0.1 {}", master.port));
+    operator.line("SET a 1");
+    assert_eq!(operator.line("WAIT 1 0"), Reply::Integer(1));
+    // A paused replica stops applying the stream, so FAILOVER waits for it.
+    replica.connect().line("CLIENT PAUSE 600000 WRITE");
+    operator.ask(&["SET", "a", &"x".repeat(4 << 20)]);
+    assert!(operator.line("FAILOVER").is_ok());
+    writer.send(&["SET", "a", "2"]);
+    for command in ["CLIENT UNPAUSE", "CLIENT PAUSE 600000 WRITE", "FAILOVER ABORT"] {
+        assert!(operator.line(command).is_ok() && writer.is_silent_for(SILENCE), "{command}");
+    }
+    operator.line("CLIENT UNPAUSE");
+    assert!(writer.next().unwrap().is_ok());
 }

@@ -11,6 +11,7 @@ use crate::server::Level;
 pub use crate::server::compat::in_admin_shutdown::*;
 use crate::server::context::Context;
 use crate::server::supervisor::SwitchoverWait;
+use crate::session::pause::PauseReason;
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
 use bytes::Bytes;
@@ -165,7 +166,7 @@ impl ShutdownState {
             let until = now.mono + timeout;
             self.replica_wait = Some((until, save));
             // Pause slightly past the deadline, so that there is no gap before the next step pauses writes again.
-            cx.hub.pause(until + Duration::from_secs(1), true);
+            cx.hub.pause_writes(PauseReason::Shutdown, until + Duration::from_secs(1));
             cx.log(
                 Level::Info,
                 format!("waiting up to {timeout_s} s for replicas (SHUTDOWN NOW skips this)"),

@@ -13,6 +13,7 @@ use crate::server::shared::table::{CommandId, Run};
 use crate::server::{Action, Level, Server};
 use crate::session::open_batch::BatchNumber;
 use crate::session::outbox::{Drained, Hold};
+use crate::session::pause::PauseReason;
 use crate::session::{Class, Close, ReplyMode, Session, SessionId, Stop, Turn};
 use crate::stdx::time::{Instant, Now};
 use smallvec::SmallVec;
@@ -208,7 +209,6 @@ impl Server {
         if self.cx.hub.pause.is_some() {
             let flags = self.transactions.flags(session.id) | self.flags_of_request(&spec, argv);
             let exempt = session.class == Class::Replica
-                || spec.name == "client"
                 || self.cluster.is_bus_request(&self.cx, session, spec.name, argv)
                 || self.is_exempt_from_pause(session, spec.name, argv);
             let writes = flags & (WRITE | MAY_REPLICATE) != 0 || self.is_read_paused(now, session, id, argv);
@@ -384,7 +384,7 @@ impl Server {
             && pause.eq_ignore_ascii_case(b"pause")
         {
             if self.replication.is_late_switchover_pause(session) {
-                return self.cx.hub.end_pause(None);
+                return self.cx.hub.unpause(PauseReason::Switchover);
             }
             if !self.replication.supervision().supervisors.contains(&session.id) {
                 return self.replication.pause_stream(&self.cx);

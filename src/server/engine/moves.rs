@@ -11,6 +11,7 @@ use crate::server::cluster::moves::{
 use crate::server::migrate::{self, MigrateTransport, Migration, Outcome};
 use crate::server::shared::table::Run;
 use crate::server::{Level, Server, ServerRow};
+use crate::session::pause::PauseReason;
 use crate::session::{Session, SessionId};
 use crate::stdx::time::Now;
 use std::sync::Arc;
@@ -288,8 +289,8 @@ impl Server {
             Ok(()) => out.ok(),
             Err(reason) => out.error(&reason),
         }
-        if migration.paused && !self.stream_is_held() && !self.cx.hub.is_paused_for_switchover() {
-            self.cx.hub.end_pause(None);
+        if !self.migrations.is_running() {
+            self.cx.hub.unpause(PauseReason::Migrate);
         }
         self.serve_ready(now);
         let hold = self.persistence.hold(&self.cx);

@@ -22,6 +22,7 @@ use crate::server::admin::shutdown::ShutdownState;
 use crate::server::cluster::Cluster;
 use crate::server::supervised::Record;
 use crate::server::supervised::orders::{Order, Pending};
+use crate::session::pause::PauseReason;
 use crate::session::{Session, SessionId};
 use crate::stdx::time::Now;
 
@@ -112,7 +113,7 @@ impl Server {
         if self.replication.drop_failover(&mut self.cx, why) {
             self.become_master();
         }
-        self.cx.hub.end_pause(None);
+        self.cx.hub.unpause(PauseReason::Failover);
     }
 
     /// Disconnects ordinary clients. In a planned switchover, where writes are paused, they stay until the

@@ -16,7 +16,7 @@ impl Server {
             Some(self.next_cron),
             self.memory.expiry_wakeup(),
             self.blocking.next_wakeup(),
-            self.cx.hub.pause.as_ref().map(|pause| pause.until),
+            self.cx.hub.pause.as_ref().map(|pause| pause.next_end()),
             self.replication.next_wakeup(now.mono),
             self.persistence.snapshot().next_wakeup(now.mono),
             self.verification.next_wakeup(now.mono),

@@ -6,6 +6,7 @@ use crate::server::admin::shutdown::{FAILED, SHUTDOWN, Status, Step, parse_optio
 use crate::server::persistence::integrity::ShutdownPosition;
 use crate::server::persistence::snapshot::{FinalSnapshot, Requester};
 use crate::server::{Action, Level, ServerRow};
+use crate::session::pause::PauseReason;
 use crate::stdx::time::{Duration, Now};
 
 /// Length of the write pause before exit, long enough for any final snapshot.
@@ -121,12 +122,12 @@ impl Server {
         if !save || self.persistence.is_loading() || self.replication.has_damaged_files() {
             // Connections are still served briefly. New writes would be neither persisted nor acknowledged,
             // but other clients could read them and then find them missing after the restart.
-            self.cx.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);
+            self.cx.hub.pause_writes(PauseReason::Shutdown, now.mono + SHUTDOWN_PAUSE_MAX);
             self.cx.actions.push(Action::Exit { code: 0 });
         } else if !self.persistence.snapshot().is_ending() {
             self.cx.log(Level::Info, "writes are paused; the process exits when the snapshot is on disk");
             // Later writes would be missing from the snapshot, and replicas would be ahead of it.
-            self.cx.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);
+            self.cx.hub.pause_writes(PauseReason::Shutdown, now.mono + SHUTDOWN_PAUSE_MAX);
             let waiting = self.persistence.prepare_final_save(&mut self.cx);
             self.replication.abort_full_sync(&mut self.cx);
             // If an earlier snapshot is still being written out, the next tick retries.
@@ -138,7 +139,7 @@ impl Server {
     /// switchover, and that must not admit writes that the snapshot lacks.
     pub(crate) fn keep_final_pause(&mut self, now: Now) {
         if self.persistence.snapshot().is_ending() && self.cx.hub.pause.is_none() {
-            self.cx.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);
+            self.cx.hub.pause_writes(PauseReason::Shutdown, now.mono + SHUTDOWN_PAUSE_MAX);
         }
     }
 
@@ -150,7 +151,7 @@ impl Server {
             }
             FinalSnapshot::Failed => {
                 self.persistence.cancel_exit();
-                self.cx.hub.end_pause(None);
+                self.cx.hub.unpause(PauseReason::Shutdown);
                 self.cx.log(
                     Level::Error,
                     "not shutting down: the snapshot failed; use SHUTDOWN NOSAVE to exit without one",
@@ -163,10 +164,7 @@ impl Server {
 
     fn abort_shutdown(&mut self, now: Now) {
         self.persistence.cancel_exit();
-        // During a switchover the sentinels own the pause.
-        if !self.shutdown.awaits_switchover() {
-            self.cx.hub.end_pause(None);
-        }
+        self.cx.hub.unpause(PauseReason::Shutdown);
         self.cancel_shutdown();
         self.serve_ready(now);
     }

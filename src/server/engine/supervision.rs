@@ -65,10 +65,15 @@ impl Server {
         self.replication.has_pending_replies(&self.cx, now, has_deferred_replies)
     }
 
-    /// Whether a sentinel's command is exempt from the pause. None of these commands changes the data set.
-    /// A stop hook pauses the master and then asks for a switchover, which needs the master to answer.
+    /// Whether a command runs even during a pause of all commands. None of these changes the data set.
     pub(crate) fn is_exempt_from_pause(&self, session: &Session, name: &str, argv: &[&[u8]]) -> bool {
-        let is_probe = matches!(name, "ping" | "info") && session.name.starts_with("sentinel-");
+        if name == "client" {
+            // A second pause waits for its turn, as in Redis, or it would keep reads paused until its own end.
+            return !argv[1].eq_ignore_ascii_case(b"pause")
+                || session.is_named_sentinel()
+                || self.replication.supervision().supervisors.contains(&session.id);
+        }
+        let is_probe = matches!(name, "ping" | "info") && session.is_named_sentinel();
         // A sentinel sends AUTH before it sets its client name, so AUTH is exempt for every client.
         self.replication.is_supervised()
             && (is_probe || name == "auth" || self.is_supervision_command(session, name, argv))

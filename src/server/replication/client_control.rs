@@ -10,7 +10,7 @@ impl Replicator {
     /// Whether this session's pause was meant for the master that this server no longer is. On a lossy network it
     /// can arrive over an abandoned connection, after the `CLIENT UNPAUSE` that should have ended it.
     pub(crate) fn is_late_switchover_pause(&self, session: &Session) -> bool {
-        self.is_supervised() && self.upstream().is_some() && session.name.starts_with("sentinel-")
+        self.is_supervised() && self.upstream().is_some() && session.is_named_sentinel()
     }
 
     /// Updates the entry that CLIENT LIST and CLIENT KILL see for the link. Must not be called while the master's stream is

@@ -14,6 +14,7 @@ use crate::server::Level;
 #[doc(hidden)]
 pub use crate::server::compat::in_replication_failover::*;
 use crate::server::context::Context;
+use crate::session::pause::PauseReason;
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Duration, Instant, Now};
 
@@ -161,7 +162,7 @@ impl Replicator {
             return Err("ERR FAILOVER is not valid when server is a replica.".into());
         }
         running.check(&self.state.replicas)?;
-        cx.hub.pause(now.mono + PAUSE_MAX, true);
+        cx.hub.pause_writes(PauseReason::Failover, now.mono + PAUSE_MAX);
         self.state.failover = Failover(Some(running));
         // This GETACK is the last addition to the stream until the failover ends.
         self.want_acknowledgements();
@@ -204,7 +205,7 @@ impl Replicator {
     pub(crate) fn cancel_failover(&mut self, cx: &mut Context) {
         if self.state.failover.0.take().is_some() {
             cx.log(Level::Warning, "FAILOVER is cancelled: this server is supervised now");
-            cx.hub.end_pause(None);
+            cx.hub.unpause(PauseReason::Failover);
         }
     }
 
@@ -212,7 +213,7 @@ impl Replicator {
     pub(crate) fn end_failover(&mut self, cx: &mut Context) {
         if self.state.failover.0.take().is_some() {
             cx.log(Level::Warning, "failover: finished, this server is now a replica");
-            cx.hub.end_pause(None);
+            cx.hub.unpause(PauseReason::Failover);
         }
     }
 
