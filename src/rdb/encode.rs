@@ -111,7 +111,7 @@ pub(super) fn put_piece(out: &mut Output, piece: &Piece, layout: FieldLayout) {
             put_length(out, NODE_PACKED);
             out.put_string(&pack);
         }
-        Piece::Set(members) => members.iter().for_each(|member| out.put_string(member)),
+        Piece::Set(_) | Piece::ShortSet(_) => piece.set_members().for_each(|member| out.put_string(member)),
         Piece::Hash(_) | Piece::ExpiringHash(_) => {
             piece.hash_fields().for_each(|(name, value, at_ms)| layout.put_field(out, &name, &value, at_ms));
         }

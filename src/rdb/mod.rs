@@ -11,7 +11,6 @@ mod error;
 mod expiring_hash;
 mod functions;
 mod load;
-mod lzf;
 mod module;
 mod output;
 mod packed;

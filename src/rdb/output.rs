@@ -1,8 +1,8 @@
 //! Output buffer for a snapshot or DUMP. Long strings are recorded and, if enabled, compressed later, because
 //! serializing a value blocks other clients while compressing does not have to.
 
-use super::lzf::Compressor;
 use super::primitive::put_length;
+use crate::stdx::lzf::Compressor;
 use std::ops::{Deref, DerefMut};
 
 /// Minimum length of a string to compress, as in Redis.

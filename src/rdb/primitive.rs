@@ -1,8 +1,8 @@
 //! RDB encoding and decoding of lengths, strings and doubles.
 
-use super::error::RdbError;
-use super::lzf;
+use super::error::{BlobError, RdbError};
 use super::source::Source;
+use crate::stdx::lzf;
 use std::io::Read;
 
 /// A decoded length prefix.
@@ -44,7 +44,7 @@ impl<R: Read> Source<R> {
                 let length = usize::try_from(length)
                     .map_err(|_| self.malformed("length exceeds addressable memory"))?;
                 let packed = self.bytes(packed)?;
-                return lzf::unpack(&packed, length).map_err(|bad| bad.at(self.offset()));
+                return lzf::unpack(&packed, length).map_err(|why| BlobError(why).at(self.offset()));
             }
             Length::Encoded(_) => return Err(self.malformed("unknown string encoding")),
         };

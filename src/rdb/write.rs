@@ -3,12 +3,12 @@
 use super::dialect::Dialect;
 use super::encode::{kind_of, put_value};
 use super::expiring_hash::FieldLayout;
-use super::lzf::Compressor;
 use super::output::{Output, Plain};
 use super::primitive::put_length;
 use super::queue::Queue;
 use super::{opcode, stream};
 use crate::model::Offset;
+use crate::stdx::lzf::Compressor;
 use crate::store::access::KeyUsage;
 use crate::store::cow::Retained;
 use crate::store::{SnapshotSink, Value};

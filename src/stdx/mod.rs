@@ -9,6 +9,7 @@ mod compat;
 pub mod cursor;
 pub mod geohash;
 pub mod glob;
+pub(crate) mod lzf;
 pub mod markup;
 pub mod number;
 pub mod prefetch;

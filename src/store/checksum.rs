@@ -135,10 +135,8 @@ impl Checksum {
 
     pub(crate) fn add_piece(&mut self, piece: &Piece) {
         match piece {
-            Piece::List(node) => {
-                node.items().for_each(|item| self.add(self.elements, item.bytes(&mut itoa::Buffer::new())));
-            }
-            Piece::Set(members) => members.iter().for_each(|member| self.add(0, member)),
+            Piece::List(node) => node.visit(|item| self.add(self.elements, item)),
+            Piece::Set(_) | Piece::ShortSet(_) => piece.set_members().for_each(|member| self.add(0, member)),
             Piece::Hash(_) | Piece::ExpiringHash(_) => {
                 piece.hash_fields().for_each(|field| self.add_field(field))
             }

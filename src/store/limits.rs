@@ -1,10 +1,10 @@
 //! Size limits for the compact encodings, such as `hash-max-listpack-entries`. They are stored with the hash
 //! seed that is passed to growing collections, so a change applies to each collection on its next write.
-//! A list keeps the limit that it was created with.
+//! A list keeps the limits that it was created with.
 
 use super::stream_idempotence::IdempotenceSettings;
 use super::stream_node::NodeLimits;
-use std::sync::atomic::{AtomicI32, AtomicU16, AtomicU32, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI32, AtomicU8, AtomicU16, AtomicU32, AtomicUsize, Ordering::Relaxed};
 
 /// Compact encoding limits. The defaults match Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +18,8 @@ pub struct Limits {
     pub zset_bytes: u32,
     /// Size of a list node: an item count or, as in Redis, -1 to -5 for 4 to 64 KiB.
     pub list_node: i32,
+    /// The nodes at each end of a list that stay uncompressed. 0 turns compression off.
+    pub list_compress_depth: u8,
     pub stream_node: NodeLimits,
     pub hll_sparse_bytes: u32,
     /// The settings of new streams.
@@ -35,6 +37,7 @@ impl Default for Limits {
             zset_entries: 128,
             zset_bytes: 64,
             list_node: -2,
+            list_compress_depth: 0,
             stream_node: NodeLimits::default(),
             hll_sparse_bytes: 3000,
             stream_idempotence: IdempotenceSettings::DEFAULT,
@@ -53,6 +56,7 @@ pub struct SharedLimits {
     zset_entries: AtomicU32,
     zset_bytes: AtomicU32,
     list_node: AtomicI32,
+    list_compress_depth: AtomicU8,
     stream_node_bytes: AtomicUsize,
     stream_node_entries: AtomicUsize,
     hll_sparse_bytes: AtomicU32,
@@ -72,6 +76,7 @@ impl Default for SharedLimits {
             zset_entries: AtomicU32::new(limits.zset_entries),
             zset_bytes: AtomicU32::new(limits.zset_bytes),
             list_node: AtomicI32::new(limits.list_node),
+            list_compress_depth: AtomicU8::new(limits.list_compress_depth),
             stream_node_bytes: AtomicUsize::new(limits.stream_node.bytes),
             stream_node_entries: AtomicUsize::new(limits.stream_node.entries),
             hll_sparse_bytes: AtomicU32::new(limits.hll_sparse_bytes),
@@ -91,6 +96,7 @@ impl SharedLimits {
         self.zset_entries.store(limits.zset_entries, Relaxed);
         self.zset_bytes.store(limits.zset_bytes, Relaxed);
         self.list_node.store(limits.list_node, Relaxed);
+        self.list_compress_depth.store(limits.list_compress_depth, Relaxed);
         self.stream_node_bytes.store(limits.stream_node.bytes, Relaxed);
         self.stream_node_entries.store(limits.stream_node.entries, Relaxed);
         self.hll_sparse_bytes.store(limits.hll_sparse_bytes, Relaxed);
@@ -104,6 +110,11 @@ impl SharedLimits {
         self.list_node.load(Relaxed)
     }
 
+    #[inline]
+    pub(super) fn list_compress_depth(&self) -> u8 {
+        self.list_compress_depth.load(Relaxed)
+    }
+
     pub fn get(&self) -> Limits {
         Limits {
             hash_entries: self.hash_entries.load(Relaxed),
@@ -114,6 +125,7 @@ impl SharedLimits {
             zset_entries: self.zset_entries.load(Relaxed),
             zset_bytes: self.zset_bytes.load(Relaxed),
             list_node: self.list_node.load(Relaxed),
+            list_compress_depth: self.list_compress_depth(),
             stream_node: NodeLimits {
                 bytes: self.stream_node_bytes.load(Relaxed),
                 entries: self.stream_node_entries.load(Relaxed),

@@ -1,5 +1,6 @@
 //! A list value with constant-time pushes and pops at both ends. A short list is one node, and a longer one
-//! is a chain of nodes of a few kilobytes each.
+//! is a chain of nodes of a few kilobytes each. With `list-compress-depth`, the nodes that are not near an end are
+//! compressed.
 
 use super::bytes::SmallBytes;
 use super::cow::Retained;
@@ -7,6 +8,7 @@ use super::list_node::{Item, LentNode, Node};
 use super::packed::ElementBytes;
 use super::seed::HashSeed;
 use super::unaligned::UnalignedBox;
+use std::borrow::Cow;
 use std::collections::VecDeque;
 
 /// Size limit for nodes when the configured limit is an item count.
@@ -18,6 +20,8 @@ pub struct List {
     chain: Chain,
     /// `Limits::list_node` when the list was created. As in Redis 7.0, later changes do not affect the list.
     node_limit: i16,
+    /// `Limits::list_compress_depth` when the list was created.
+    compress_depth: u8,
 }
 
 #[derive(Clone)]
@@ -26,25 +30,78 @@ enum Chain {
     Many(UnalignedBox<Nodes>),
 }
 
-/// No node is empty.
+/// No node is empty. The first and the last are never compressed.
 #[derive(Clone)]
 struct Nodes {
     nodes: VecDeque<Node>,
     len: usize,
 }
 
-/// A forward iterator over the items.
-struct Iter<'a> {
-    list: &'a List,
-    node: usize,
-    at: usize,
+impl Nodes {
+    /// Compresses a node if at least `depth` others are on each side of it.
+    fn compress(&mut self, number: usize, depth: u8) {
+        let depth = usize::from(depth);
+        if depth > 0 && number >= depth && number + depth < self.nodes.len() {
+            self.nodes[number].compress();
+        }
+    }
+
+    /// Compresses the nodes that an added node may have moved away from an end.
+    fn compress_next_to_ends(&mut self, depth: u8) {
+        self.compress(usize::from(depth), depth);
+        self.compress(self.nodes.len().saturating_sub(usize::from(depth) + 1), depth);
+    }
+
+    /// Decompresses the nodes that a removal has moved near an end.
+    fn decompress_ends(&mut self, depth: u8) {
+        self.nodes.iter_mut().take(depth.into()).for_each(Node::decompress);
+        self.nodes.iter_mut().rev().take(depth.into()).for_each(Node::decompress);
+    }
+}
+
+/// Reads the items of a node that may be compressed.
+struct NodeReader<'a>(Cow<'a, Node>);
+
+impl<'a> NodeReader<'a> {
+    /// As [`Node::get`]. An item of a temporary copy cannot be borrowed, so it is copied.
+    #[inline]
+    fn get(&self, at: usize) -> Option<(ElementBytes<'a>, usize)> {
+        match self.0 {
+            Cow::Borrowed(node) => node.get(at).map(|(element, next)| (element.into(), next)),
+            Cow::Owned(ref node) => {
+                let (element, next) = node.get(at)?;
+                Some((ElementBytes::Digits(ElementBytes::from(element).to_small()), next))
+            }
+        }
+    }
+
+    fn forward(self) -> impl Iterator<Item = ElementBytes<'a>> {
+        let mut at = self.0.first();
+        std::iter::from_fn(move || {
+            let (item, next) = self.get(at)?;
+            at = next;
+            Some(item)
+        })
+    }
+
+    fn backward(self) -> impl Iterator<Item = ElementBytes<'a>> {
+        let mut at = self.0.end();
+        std::iter::from_fn(move || {
+            at = self.0.before(at)?;
+            Some(self.get(at)?.0)
+        })
+    }
 }
 
 impl List {
     pub fn new(seed: &HashSeed) -> Self {
         // Clamping has no effect on the nodes, because the size limits are reached first.
         let node_limit = seed.limits().list_node().clamp(i16::MIN.into(), i16::MAX.into()) as i16;
-        List { chain: Chain::One(Node::default()), node_limit }
+        List {
+            chain: Chain::One(Node::default()),
+            node_limit,
+            compress_depth: seed.limits().list_compress_depth(),
+        }
     }
 
     pub fn len(&self) -> usize {
@@ -131,8 +188,9 @@ impl List {
                 if let Some(node) = last {
                     node.shrink();
                 }
-                let many = self.many();
+                let (depth, many) = (self.compress_depth, self.many());
                 many.nodes.push_back(Node::of(&item));
+                many.compress(many.nodes.len().saturating_sub(usize::from(depth) + 1), depth);
                 many.len += 1;
             }
         }
@@ -153,8 +211,9 @@ impl List {
                 if let Some(node) = first {
                     node.shrink();
                 }
-                let many = self.many();
+                let (depth, many) = (self.compress_depth, self.many());
                 many.nodes.push_front(Node::of(&item));
+                many.compress(usize::from(depth), depth);
                 many.len += 1;
             }
         }
@@ -186,12 +245,17 @@ impl List {
             Chain::One(node) => node.drop_front(count),
             Chain::Many(many) => {
                 many.len -= count.min(many.len);
+                let nodes_before = many.nodes.len();
                 while let Some(node) = many.nodes.front_mut().filter(|_| count > 0) {
                     if node.len() > count {
-                        return node.drop_front(count);
+                        node.drop_front(count);
+                        break;
                     }
                     count -= node.len();
                     many.nodes.pop_front();
+                }
+                if many.nodes.len() < nodes_before {
+                    many.decompress_ends(self.compress_depth);
                 }
             }
         }
@@ -202,12 +266,17 @@ impl List {
             Chain::One(node) => node.drop_back(count),
             Chain::Many(many) => {
                 many.len -= count.min(many.len);
+                let nodes_before = many.nodes.len();
                 while let Some(node) = many.nodes.back_mut().filter(|_| count > 0) {
                     if node.len() > count {
-                        return node.drop_back(count);
+                        node.drop_back(count);
+                        break;
                     }
                     count -= node.len();
                     many.nodes.pop_back();
+                }
+                if many.nodes.len() < nodes_before {
+                    many.decompress_ends(self.compress_depth);
                 }
             }
         }
@@ -242,8 +311,9 @@ impl List {
 
     pub fn get(&self, index: usize) -> Option<ElementBytes<'_>> {
         let (number, place) = self.seek(index)?;
-        let node = self.node(number)?;
-        node.get(node.seek(place)).map(|(element, _)| element.into())
+        let node = self.node(number)?.plain();
+        let at = node.seek(place);
+        NodeReader(node).get(at).map(|(item, _)| item)
     }
 
     /// Modifies a node and splits it if it has become too large.
@@ -261,15 +331,19 @@ impl List {
             many.nodes.push_back(upper);
             return;
         }
-        let many = self.many();
+        let (depth, many) = (self.compress_depth, self.many());
         let Some(node) = many.nodes.get_mut(number) else { return };
+        node.decompress();
         let before = node.len();
         change(node);
         many.len = many.len + node.len() - before;
         if is_long(node) {
             let upper = node.split();
             many.nodes.insert(number + 1, upper);
+            many.compress(number + 1, depth);
+            many.compress_next_to_ends(depth);
         }
+        many.compress(number, depth);
     }
 
     pub fn set(&mut self, index: usize, value: &[u8]) -> bool {
@@ -297,9 +371,14 @@ impl List {
                 break;
             }
             let number = if from_back { many.nodes.len() - 1 - step } else { step };
-            removed += many.nodes[number].remove_equal(&item, limit - removed, from_back);
+            let count = many.nodes[number].remove_equal(&item, limit - removed, from_back);
+            if count > 0 {
+                removed += count;
+                many.compress(number, self.compress_depth);
+            }
         }
         many.nodes.retain(|node| !node.is_empty());
+        many.decompress_ends(self.compress_depth);
         many.len -= removed;
         removed
     }
@@ -311,34 +390,21 @@ impl List {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = ElementBytes<'_>> {
-        Iter { list: self, node: 0, at: self.node(0).map_or(0, Node::first) }
+        self.nodes().flat_map(|node| NodeReader(node.plain()).forward())
     }
 
     /// From the last to the first.
     pub fn iter_back(&self) -> impl Iterator<Item = ElementBytes<'_>> {
-        let mut number = self.parts();
-        let mut place: Option<(&Node, usize)> = None;
-        std::iter::from_fn(move || {
-            loop {
-                if let Some((node, end)) = place {
-                    if let Some(at) = node.before(end) {
-                        place = Some((node, at));
-                        return node.get(at).map(|(element, _)| element.into());
-                    }
-                    place = None;
-                }
-                number = number.checked_sub(1)?;
-                place = self.node(number).map(|node| (node, node.end()));
-            }
-        })
+        let nodes = (0..self.parts()).rev().filter_map(|number| self.node(number));
+        nodes.flat_map(|node| NodeReader(node.plain()).backward())
     }
 
-    /// Visits `count` items from `start`. Faster than the iterator, which looks up the node for every item.
+    /// Visits `count` items from `start`. Faster than the iterator, which copies the items of compressed nodes.
     #[inline(always)]
     pub fn visit(&self, start: usize, mut count: usize, mut visit: impl FnMut(&[u8])) {
         let Some((first, mut place)) = self.seek(start) else { return };
         let mut digits = itoa::Buffer::new();
-        for node in (first..).map_while(|number| self.node(number)) {
+        for node in (first..).map_while(|number| self.node(number)).map(Node::plain) {
             for element in node.items(node.seek(std::mem::take(&mut place))) {
                 if count == 0 {
                     return;
@@ -346,23 +412,6 @@ impl List {
                 visit(element.bytes(&mut digits));
                 count -= 1;
             }
-        }
-    }
-}
-
-impl<'a> Iterator for Iter<'a> {
-    type Item = ElementBytes<'a>;
-
-    #[inline]
-    fn next(&mut self) -> Option<ElementBytes<'a>> {
-        let list: &'a List = self.list;
-        loop {
-            if let Some((element, next)) = list.node(self.node)?.get(self.at) {
-                self.at = next;
-                return Some(element.into());
-            }
-            self.node += 1;
-            self.at = list.node(self.node)?.first();
         }
     }
 }
@@ -390,13 +439,15 @@ mod tests {
         }
     }
 
-    /// Covers nodes with a few items, hundreds of items and a single item.
+    /// Covers nodes with a few items, hundreds of items and a single item, with and without compression.
     #[test]
     fn matches_vec_model() {
-        for (seed, list_node) in [(5, 4), (6, -1), (7, -2), (8, 1)] {
+        for (seed, list_node, list_compress_depth) in
+            [(5, 4, 0), (6, -1, 1), (7, -2, 0), (8, 1, 1), (9, 4, 3)]
+        {
             let mut rng = Rng::with_seed(seed);
             let hash_seed = HashSeed::new(1);
-            hash_seed.limits().set(Limits { list_node, ..Limits::default() });
+            hash_seed.limits().set(Limits { list_node, list_compress_depth, ..Limits::default() });
             let mut list = List::new(&hash_seed);
             let mut model: Vec<Vec<u8>> = Vec::new();
             let value = |item: SmallBytes| item.to_vec();
@@ -460,6 +511,29 @@ mod tests {
                         assert_eq!(list.get(start).map(|value| value.to_vec()).as_ref(), model.get(start));
                     }
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn exactly_the_interior_nodes_are_compressed() {
+        let (seed, mut rng) = (HashSeed::new(1), Rng::with_seed(1));
+        seed.limits().set(Limits { list_node: 3, list_compress_depth: 2, ..Limits::default() });
+        let mut list = List::new(&seed);
+        for _ in 0..3000 {
+            let (item, index) = ([b'a' + rng.u8(..8); 200], rng.usize(..=list.len()));
+            match rng.u8(..20) {
+                0..5 => list.push_back(&item),
+                5..10 => list.push_front(&item),
+                10..15 => list.insert(index, &item),
+                15 => _ = list.set(index, &item),
+                16 => _ = list.pop_front(),
+                17 => _ = list.pop_back(),
+                18 => _ = list.remove_equal(&item, 5, rng.bool()),
+                _ => list.keep(index / 4, list.len() - index / 4),
+            }
+            for (number, node) in list.nodes().enumerate() {
+                assert_eq!(node.is_compressed(), number >= 2 && number + 2 < list.parts());
             }
         }
     }

@@ -32,6 +32,7 @@ mod prefetch;
 mod rows;
 pub mod seed;
 pub mod set;
+mod set_table;
 pub mod snapshot;
 pub mod stream;
 mod stream_claim_order;

@@ -19,7 +19,7 @@ pub const PAIRS_MAX: usize = 32_000;
 /// An encoded element. Most fit inline.
 pub type Encoded = SmallVec<[u8; 96]>;
 
-/// A decoded element: borrowed bytes, or the digits of an integer.
+/// A decoded element: borrowed bytes, or owned ones, such as the digits of an integer.
 #[derive(Clone, Debug)]
 pub enum ElementBytes<'a> {
     Text(&'a [u8]),

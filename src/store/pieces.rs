@@ -9,6 +9,8 @@ use super::hash::Field;
 use super::hash_expiry::{ExpiringField, FieldWithExpiry};
 use super::list_node::LentNode;
 use super::rows::Rows;
+use super::set_table::ShortMember;
+use super::table::Keyed;
 use super::tree::Scored;
 use super::{SmallBytes, Value, stream_node};
 
@@ -25,9 +27,20 @@ pub enum Piece {
     Stream(CowView<Vec<stream_node::Node>>),
     /// Fields with expiry times. The other fields of the same hash are in [`Piece::Hash`].
     ExpiringHash(CowView<Rows<ExpiringField>>),
+    /// Short members. The other members of the same set are in [`Piece::Set`].
+    ShortSet(CowView<Rows<ShortMember>>),
 }
 
 impl Piece {
+    /// The members in a piece of a set. Empty for other pieces.
+    pub(crate) fn set_members(&self) -> Box<dyn Iterator<Item = &[u8]> + '_> {
+        match self {
+            Piece::Set(members) => Box::new(members.iter().map(Keyed::key)),
+            Piece::ShortSet(members) => Box::new(members.iter().map(Keyed::key)),
+            _ => Box::new(std::iter::empty()),
+        }
+    }
+
     /// The name, value and expiry time of each field in a piece of a hash. Empty for other pieces.
     pub fn hash_fields(&self) -> Box<dyn Iterator<Item = FieldWithExpiry<'_>> + '_> {
         match self {
@@ -56,7 +69,7 @@ impl Value {
         Some(match self {
             Value::Str(_) => return None,
             Value::List(list) => list.lend(retained).map(Piece::List).collect(),
-            Value::Set(set) => set.table_mut()?.lend(retained).map(Piece::Set).collect(),
+            Value::Set(set) => set.table_mut()?.lend(retained),
             Value::Hash(hash) => hash.lend(retained)?,
             Value::ZSet(zset) => zset.table_mut()?.lend(retained).map(Piece::ZSet).collect(),
             Value::Stream(stream) => stream.lend(retained).map(Piece::Stream).collect(),

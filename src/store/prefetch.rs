@@ -3,9 +3,9 @@
 //! assumes that a request's second argument is its key and that, for a large collection, the following
 //! arguments are members. A wrong guess costs a few nanoseconds.
 
-use super::bytes::SmallBytes;
 use super::hash::Field;
 use super::keyspace::{Keyspace, Place};
+use super::set_table::SetTable;
 use super::table::{AHEAD_MAX, Keyed, Spot, Table};
 use super::tree::Scored;
 use super::value::Value;
@@ -35,7 +35,7 @@ impl Value {
 /// The hash table of a collection that is large enough to benefit from prefetching.
 enum LargeTable<'t> {
     Hash(&'t Table<Field>),
-    Set(&'t Table<SmallBytes>),
+    Set(&'t SetTable),
     ZSet(&'t Table<Scored>),
 }
 
@@ -59,7 +59,7 @@ impl<'t> LargeTable<'t> {
                     prefetch_bytes(&field.value);
                 });
             }
-            LargeTable::Set(table) => table.look_ahead(second, |_, _, member| prefetch_bytes(member)),
+            LargeTable::Set(table) => table.look_ahead(second, prefetch_bytes),
             LargeTable::ZSet(table) => {
                 // The member follows a score, or is the only argument after the key.
                 let member = |&n: &usize| Some((n, arg(n, 3).or_else(|| arg(n, 2))?));

@@ -1,11 +1,11 @@
 //! A set value: an intset while all members are integers, then packed strings while small, then a hash table.
 
 use super::bytes::SmallBytes;
-use super::footprint::estimate;
 use super::ints::Ints;
 use super::packed::{Packed, encode, encode_integer};
 use super::seed::HashSeed;
-use super::table::{CowEntry, Keyed, Table};
+use super::set_table::SetTable;
+use super::table::{CowEntry, Keyed};
 use super::unaligned::UnalignedBox;
 use crate::stdx::Rng;
 use crate::stdx::number::parse_i64;
@@ -30,7 +30,7 @@ pub struct Set(Repr);
 enum Repr {
     Ints(Ints),
     Few(Packed),
-    Many(UnalignedBox<Table<SmallBytes>>),
+    Many(UnalignedBox<SetTable>),
 }
 
 /// Hard limit on packed members regardless of the configuration, because lookups are linear.
@@ -42,10 +42,8 @@ fn fits(seed: &HashSeed, len: usize, bytes: usize) -> bool {
     len < (limits.set_entries as usize).min(FEW_MAX) && bytes <= limits.set_bytes as usize
 }
 
-fn table_of(seed: &HashSeed, members: impl Iterator<Item = SmallBytes>) -> UnalignedBox<Table<SmallBytes>> {
-    let mut table = Table::new(seed.clone());
-    members.for_each(|member| drop(table.insert(member)));
-    UnalignedBox::new(table)
+fn table_of(seed: &HashSeed, members: impl Iterator<Item = SmallBytes>) -> UnalignedBox<SetTable> {
+    UnalignedBox::new(SetTable::new(seed, members))
 }
 
 fn int_bytes(value: i64) -> SmallBytes {
@@ -75,20 +73,20 @@ impl Set {
         match &self.0 {
             Repr::Ints(ints) => parse_i64(member).is_some_and(|value| ints.contains(value)),
             Repr::Few(few) => few.find(&encode(member)).is_some(),
-            Repr::Many(table) => table.get(member).is_some(),
+            Repr::Many(table) => table.contains(member),
         }
     }
 
     /// Returns the table if it is large enough to benefit from prefetching.
-    pub(super) fn large_table(&self) -> Option<&Table<SmallBytes>> {
+    pub(super) fn large_table(&self) -> Option<&SetTable> {
         match &self.0 {
-            Repr::Many(table) if table.is_far() => Some(table),
+            Repr::Many(table) if table.is_large() => Some(table),
             _ => None,
         }
     }
 
     /// Mutable access for copy-on-write sharing only. The contents must not be changed.
-    pub(super) fn table_mut(&mut self) -> Option<&mut Table<SmallBytes>> {
+    pub(super) fn table_mut(&mut self) -> Option<&mut SetTable> {
         match &mut self.0 {
             Repr::Many(table) => Some(table),
             Repr::Ints(_) | Repr::Few(_) => None,
@@ -123,14 +121,7 @@ impl Set {
                 }
                 true
             }
-            Repr::Many(table) => {
-                let spot = table.locate(member);
-                if spot.bucket.is_some() {
-                    return false;
-                }
-                table.insert_at(spot, SmallBytes::new(member));
-                true
-            }
+            Repr::Many(table) => table.insert(member),
         }
     }
 
@@ -143,7 +134,7 @@ impl Set {
                 few.replace(at, at + word.len(), &[], -1);
                 true
             }
-            Repr::Many(table) => table.remove(member).is_some(),
+            Repr::Many(table) => table.remove(member),
         }
     }
 
@@ -169,13 +160,13 @@ impl Set {
         match &self.0 {
             Repr::Ints(ints) => Box::new(ints.iter().map(int_bytes)),
             Repr::Few(few) => Box::new(few.words(Packed::FIRST).map(|word| word.to_small())),
-            Repr::Many(table) => Box::new(table.iter().cloned()),
+            Repr::Many(table) => Box::new(table.iter().map(SmallBytes::new)),
         }
     }
 
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8])) -> u64 {
         match &self.0 {
-            Repr::Many(table) => table.scan(cursor, count, |member| visit(member)),
+            Repr::Many(table) => table.scan(cursor, count, visit),
             _ => {
                 self.iter().for_each(|member| visit(&member));
                 0
@@ -191,7 +182,7 @@ impl Set {
                 let at = few.skip(Packed::FIRST, rng.usize(..few.len()))?;
                 few.get(at).map(|(word, _)| word.to_small())
             }
-            Repr::Many(table) => table.random(rng).cloned(),
+            Repr::Many(table) => table.random(rng).map(SmallBytes::new),
         }
     }
 
@@ -208,10 +199,7 @@ impl Set {
         match &self.0 {
             Repr::Ints(ints) => ints.heap_bytes(),
             Repr::Few(few) => few.heap_bytes(),
-            Repr::Many(table) => {
-                let members = table.iter().map(SmallBytes::heap_bytes);
-                size_of_val(&**table) + table.heap_bytes() + estimate(table.len(), samples, members)
-            }
+            Repr::Many(table) => size_of::<SetTable>() + table.heap_bytes(samples),
         }
     }
 

@@ -184,8 +184,6 @@ fn tuning_is_accepted_and_reported_by_check_and_the_log() {
     let server = folder.server(&["redis.conf"]);
     for expected in [
         "syslog-enabled has no effect",
-        "list-compress-depth has no effect",
-        "LRM evicts as LRU",
         "replica-read-only no has no effect",
         "there is no bind directive",
         "accepted without effect: list-max-ziplist-entries, lookahead, lua-replicate-commands",

@@ -79,3 +79,24 @@ fn access_count_survives_rename_and_move() {
         assert_eq!((ours, theirs), (21, 21), "{moves:?}");
     }
 }
+
+/// The expected results are those of Redis 8.8.
+#[test]
+fn only_changes_reset_the_idle_time_under_lrm() {
+    let server = Process::vedette(&["--maxmemory-policy", "allkeys-lrm"]);
+    let mut wire = server.connect();
+    let age = "redis.call('RESTORE', 'k', 0, redis.call('DUMP', 'k'), 'REPLACE', 'IDLETIME', 5000)";
+    wire.line("SET k 1");
+    for (request, is_change) in [
+        ("GET k", false),
+        ("TOUCH k", false),
+        ("SETNX k 2", false),
+        ("INCR k", true),
+        ("SET k 3", true),
+        ("EXPIRE k 900", true),
+    ] {
+        assert_eq!(wire.ask(&["EVAL", age, "0"]).error(), None);
+        wire.line(request);
+        assert_eq!(matches!(wire.line("OBJECT IDLETIME k"), Reply::Integer(0..4000)), is_change, "{request}");
+    }
+}

@@ -482,3 +482,22 @@ fn large_value_evicts_only_the_space_it_needs() {
     slow.send_raw(b"\r\n");
     assert!(slow.next().is_some_and(|reply| reply.is_ok()));
 }
+
+#[test]
+fn list_compress_depth_saves_memory_also_after_a_restart() {
+    let mut server = Process::vedette(&["--list-compress-depth", "1"]);
+    let items: Vec<String> = (0..2000).map(|n| format!("job {n:0200}")).collect();
+    let request: Vec<&str> = ["RPUSH", "jobs"].into_iter().chain(items.iter().map(String::as_str)).collect();
+    server.connect().ask(&request);
+    let check = |mut wire: Wire| {
+        assert!(number(&wire.line("MEMORY USAGE jobs")) < 60_000);
+        let Reply::Array(stored) = wire.line("LRANGE jobs 0 -1") else { panic!("not an array") };
+        assert!(stored.iter().filter_map(Reply::as_str).eq(items.iter().map(String::as_str)));
+    };
+    check(server.connect());
+    assert!(server.connect().line("SAVE").is_ok());
+    server.kill();
+    server.restart();
+    eventually("the list is loaded", || server.connect().line("LLEN jobs") == Reply::Integer(2000));
+    check(server.connect());
+}

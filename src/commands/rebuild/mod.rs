@@ -242,11 +242,11 @@ fn write_piece(
 ) -> Option<usize> {
     let last = match piece {
         Piece::List(node) => Batch::write(out, b"RPUSH", key, |batch| {
-            node.items().for_each(|item| _ = batch.push(&[item.bytes(&mut itoa::Buffer::new())]));
+            node.visit(|item| _ = batch.push(&[item]));
             None
         }),
-        Piece::Set(members) => Batch::write(out, b"SADD", key, |batch| {
-            members.iter().skip(skip).position(|member| batch.push(&[member]))
+        Piece::Set(_) | Piece::ShortSet(_) => Batch::write(out, b"SADD", key, |batch| {
+            piece.set_members().skip(skip).position(|member| batch.push(&[member]))
         }),
         Piece::Hash(_) | Piece::ExpiringHash(_) => {
             let fields = || piece.hash_fields().skip(skip);

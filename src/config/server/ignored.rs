@@ -89,7 +89,6 @@ pub(super) const ROWS: &[Directive] = &[
     kept!(start, "hash-seed", "", text),
     kept!(live, "key-memory-histograms", "no", switch),
     // Encodings that do not exist here.
-    kept!(live, "list-compress-depth", "0", [0, COUNT_MAX]),
     kept!(start, "list-max-ziplist-entries", "512", text),
     kept!(start, "list-max-ziplist-value", "64", text),
     kept!(live, "array-slice-size", "4096", [256, 65_536]),

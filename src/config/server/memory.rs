@@ -17,7 +17,7 @@ pub const POLICIES: [&str; 8] = [
     "noeviction",
 ];
 
-/// The least-recently-modified policies of Redis 8. They evict as the LRU policies do.
+/// The least-recently-modified policies of Redis 8. They are LRU policies in which reads do not count.
 const LRM_POLICIES: [&str; 2] = ["volatile-lrm", "allkeys-lrm"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +37,12 @@ pub struct MemoryConfig {
     pub lazy: LazyFreeing,
 }
 
+impl MemoryConfig {
+    pub(crate) fn is_lrm(&self) -> bool {
+        LRM_POLICIES.contains(&self.policy)
+    }
+}
+
 /// Size limits for the compact encodings of collections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Encodings {
@@ -48,6 +54,7 @@ pub struct Encodings {
     pub zset_entries: u64,
     pub zset_bytes: u64,
     pub list_node: i64,
+    pub list_compress_depth: i64,
     pub hll_sparse_bytes: u64,
     pub stream_node_bytes: u64,
     pub stream_node_entries: u64,
@@ -85,6 +92,7 @@ impl Default for MemoryConfig {
                 zset_entries: 128,
                 zset_bytes: 64,
                 list_node: -2,
+                list_compress_depth: 0,
                 hll_sparse_bytes: 3000,
                 stream_node_bytes: 4096,
                 stream_node_entries: 100,
@@ -191,6 +199,11 @@ pub(super) const ROWS: &[Directive] = &[
             |c, w| number(w, -COUNT_MAX, COUNT_MAX).map(|v| c.memory.encodings.list_node = v),
         ),
         "list-max-ziplist-size",
+    ),
+    live(
+        "list-compress-depth",
+        |c| c.memory.encodings.list_compress_depth.to_string(),
+        |c, w| number(w, 0, COUNT_MAX).map(|v| c.memory.encodings.list_compress_depth = v),
     ),
     live(
         "hll-sparse-max-bytes",

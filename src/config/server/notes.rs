@@ -10,7 +10,6 @@ const PINNING: &str = "use systemd's CPUAffinity or taskset";
 /// Ignored directives whose absence an operator would notice, each with what happens instead or the remedy.
 const CONSEQUENCES: &[(&str, &str)] = &[
     ("activedefrag", "MEMORY PURGE releases unused memory"),
-    ("list-compress-depth", "lists are not compressed, so they may need more memory"),
     ("hash-seed", "a SCAN cursor is valid only on the server that returned it"),
     ("server_cpulist", PINNING),
     ("bio_cpulist", PINNING),
@@ -50,10 +49,6 @@ impl ServerConfig {
         warn_if(
             self.stock.has_key_passphrase,
             "tls-key-file-pass and tls-client-key-file-pass have no effect: keys must be stored unencrypted",
-        );
-        warn_if(
-            self.memory.policy.ends_with("-lrm"),
-            "maxmemory-policy: LRM evicts as LRU does, so reading a key also delays its eviction",
         );
         warn_if(self.stock.log_format == "logfmt", "log-format logfmt has no effect: choose legacy or json");
         warn_if(

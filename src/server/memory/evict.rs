@@ -20,6 +20,8 @@ use crate::store::{Lazy, Limits, SmallBytes};
 
 /// Evictions per slice for each step of tenacity. At Redis's default of 10, a slice takes about 0.5 ms.
 const KEYS_PER_STEP: usize = 20;
+/// Tenacity 0 means the shortest slice, not that eviction is off.
+const SLICE_KEYS_MIN: usize = 16;
 
 const FREEING_PERIOD: Duration = Duration::from_millis(1);
 
@@ -95,7 +97,8 @@ pub(crate) fn policy_of(config: &MemoryConfig) -> Policy {
 /// Maximum number of keys evicted per slice.
 pub(crate) fn slice_keys(tenacity: u32) -> usize {
     match tenacity {
-        0..=10 => KEYS_PER_STEP * tenacity as usize,
+        0 => SLICE_KEYS_MIN,
+        1..=10 => KEYS_PER_STEP * tenacity as usize,
         11..=99 => (KEYS_PER_STEP as f64 * 10.0 * 1.15f64.powi(tenacity as i32 - 10)) as usize,
         _ => usize::MAX,
     }
@@ -218,6 +221,7 @@ impl Memory {
             zset_entries: small(encodings.zset_entries),
             zset_bytes: small(encodings.zset_bytes),
             list_node: encodings.list_node.clamp(i64::from(i32::MIN), i64::from(i32::MAX)) as i32,
+            list_compress_depth: u8::try_from(encodings.list_compress_depth).unwrap_or(u8::MAX),
             stream_node: NodeLimits {
                 bytes: usize::try_from(encodings.stream_node_bytes).unwrap_or(usize::MAX),
                 entries: usize::try_from(encodings.stream_node_entries).unwrap_or(usize::MAX),
@@ -241,6 +245,7 @@ impl Memory {
             cx.keyspace.track(tracking);
         }
         cx.keyspace.tells_uses = policy_of(config).is_by_use();
+        cx.keyspace.tracks_changes_only = config.is_lrm();
         self.eviction.pool.forget();
         self.eviction.oom_logged = false;
     }
@@ -252,7 +257,7 @@ mod tests {
 
     #[test]
     fn slice_size_grows_with_tenacity() {
-        assert_eq!([0, 1, 10].map(slice_keys), [0, 20, 200]);
+        assert_eq!([0, 1, 10].map(slice_keys), [16, 20, 200]);
         assert!(slice_keys(50) > 10_000 && slice_keys(99) > slice_keys(98));
         assert_eq!(slice_keys(100), usize::MAX);
     }

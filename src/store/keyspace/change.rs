@@ -11,7 +11,8 @@ use crate::store::seed::HashSeed;
 use crate::store::value::Value;
 
 impl Keyspace {
-    /// Lets a running snapshot or slot copy write an entry before it is changed or removed.
+    /// Lets a running snapshot or slot copy write an entry before it is changed or removed, and records the time of
+    /// the change for LRM eviction.
     #[inline]
     fn before_change(&mut self, place: Place) {
         if let (Some(snapshot), Some(bucket)) = (&mut self.snapshot, place.spot.bucket) {
@@ -20,6 +21,11 @@ impl Keyspace {
         }
         if let Some(copy) = &mut self.slot_copy {
             copy.write_early(&mut self.dbs[place.db].table, place);
+        }
+        if self.tracks_changes_only
+            && let Some(entry) = self.dbs[place.db].table.at_mut(place.spot)
+        {
+            entry.set_access(access::recent(self.clock_s));
         }
     }
 

@@ -124,6 +124,8 @@ pub struct Keyspace {
     pub(super) tracking: Tracking,
     /// Whether snapshots include idle times or LFU counters, which LRU and LFU eviction need.
     pub tells_uses: bool,
+    /// Whether only a change resets the idle time of a key, as the LRM policies require.
+    pub(crate) tracks_changes_only: bool,
     /// For the counters of [`Tracking::Frequency`].
     rng: Rng,
     /// Load time of this data set, used as the access time of keys not accessed since.
@@ -169,6 +171,7 @@ impl Keyspace {
             clock_s: 0,
             tracking: Tracking::Recency,
             tells_uses: false,
+            tracks_changes_only: false,
             rng: chance,
             loaded_s: 0,
             garbage: Vec::new(),
@@ -180,6 +183,7 @@ impl Keyspace {
     /// Copies the settings of the keyspace that this newly loaded one replaces.
     pub fn inherit(&mut self, old: &Keyspace, now_s: u32) {
         (self.tracking, self.tells_uses) = (old.tracking, old.tells_uses);
+        self.tracks_changes_only = old.tracks_changes_only;
         self.lazy = old.lazy;
         self.counters = old.counters.clone();
         self.set_limits(old.limits());
@@ -238,6 +242,7 @@ impl Keyspace {
     pub fn touch(&mut self, place: Place, now_s: u32) {
         if let Some(entry) = self.dbs[place.db].table.at_mut(place.spot) {
             entry.set_access(match self.tracking {
+                Tracking::Recency if self.tracks_changes_only => return,
                 Tracking::Recency => access::recent(now_s),
                 Tracking::Frequency(lfu) => {
                     let fresh = access::stamp(self.loaded_s, access::FRESH);

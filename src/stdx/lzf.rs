@@ -1,13 +1,11 @@
 //! LZF compression and decompression, which Redis uses for long strings. The format consists of literal runs
 //! of up to 32 bytes and back references of 3 to 264 bytes within the last 8 KiB.
 
-use super::error::BlobError;
-
 /// Decompresses `packed` to `length` bytes. Allocation follows the actual output, not the declared length.
-pub(super) fn unpack(packed: &[u8], length: usize) -> Result<Vec<u8>, BlobError> {
+pub(crate) fn unpack(packed: &[u8], length: usize) -> Result<Vec<u8>, &'static str> {
     // A 3-byte reference yields at most 264 bytes, so valid input cannot exceed this bound.
     if length > packed.len().saturating_mul(264) {
-        return Err(BlobError("declared length of compressed string is too large"));
+        return Err("declared length of compressed string is too large");
     }
     let mut out = Vec::with_capacity(length.min(packed.len() * 4));
     let mut rest = packed;
@@ -15,7 +13,7 @@ pub(super) fn unpack(packed: &[u8], length: usize) -> Result<Vec<u8>, BlobError>
         rest = after;
         let control = usize::from(control);
         if control < 32 {
-            let run = rest.split_at_checked(control + 1).ok_or(BlobError("compressed string ends early"))?;
+            let run = rest.split_at_checked(control + 1).ok_or("compressed string ends early")?;
             out.extend_from_slice(run.0);
             rest = run.1;
         } else {
@@ -24,24 +22,23 @@ pub(super) fn unpack(packed: &[u8], length: usize) -> Result<Vec<u8>, BlobError>
                 count += usize::from(take(&mut rest)?);
             }
             let distance = ((control & 0x1f) << 8 | usize::from(take(&mut rest)?)) + 1;
-            let from = out
-                .len()
-                .checked_sub(distance)
-                .ok_or(BlobError("compressed string refers to data before its start"))?;
-            // The source and target ranges may overlap, so copy byte by byte.
-            for index in from..from + count + 2 {
-                out.push(out[index]);
+            let from =
+                out.len().checked_sub(distance).ok_or("compressed string refers to data before its start")?;
+            // The source may overlap the target, so each step copies only what exists already.
+            let end = out.len() + count + 2;
+            while out.len() < end {
+                out.extend_from_within(from..out.len().min(from + end - out.len()));
             }
         }
         if out.len() > length {
-            return Err(BlobError("compressed string is longer than declared"));
+            return Err("compressed string is longer than declared");
         }
     }
-    if out.len() == length { Ok(out) } else { Err(BlobError("compressed string is shorter than declared")) }
+    if out.len() == length { Ok(out) } else { Err("compressed string is shorter than declared") }
 }
 
-fn take(rest: &mut &[u8]) -> Result<u8, BlobError> {
-    let (&byte, after) = rest.split_first().ok_or(BlobError("compressed string ends early"))?;
+fn take(rest: &mut &[u8]) -> Result<u8, &'static str> {
+    let (&byte, after) = rest.split_first().ok_or("compressed string ends early")?;
     *rest = after;
     Ok(byte)
 }
@@ -62,7 +59,7 @@ const SAMPLE_INTERVAL: u32 = 16;
 const SKIPPED_BYTES_MAX: usize = 4096;
 
 /// Compresses strings independently, and tracks whether recent ones were compressible.
-pub(super) struct Compressor {
+pub(crate) struct Compressor {
     /// Last position of each 3-byte hash, counted from the start of the first string.
     table: Vec<u32>,
     /// Position of the current string on the same scale.
@@ -80,7 +77,7 @@ impl Default for Compressor {
 
 impl Compressor {
     /// Like `pack`, but also returns `None` without trying if recent strings were incompressible.
-    pub(super) fn pack_if_promising(&mut self, bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
+    pub(crate) fn pack_if_promising(&mut self, bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
         self.failures = self.failures.saturating_add(1);
         if self.failures > FAILURES_MAX
             && !self.failures.is_multiple_of(SAMPLE_INTERVAL)
@@ -96,7 +93,7 @@ impl Compressor {
     }
 
     /// Returns `None` if the output would exceed `bytes_max`.
-    fn pack(&mut self, bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
+    pub(crate) fn pack(&mut self, bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
         let length = u32::try_from(bytes.len()).ok()?;
         if self.base.checked_add(length).is_none() {
             self.table.fill(0);

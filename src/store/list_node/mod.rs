@@ -1,11 +1,17 @@
 //! A list node: contiguous items in listpack encoding, each followed by its length so that the node can be
 //! read from both ends. A short node is a single allocation. A long one has a separate header, can be shared
 //! with a snapshot, and keeps spare capacity at the end that grew last.
+//!
+//! A compressed node has no offsets. It can be measured, written and shared, but its items are read from
+//! `Node::plain` and changed after `Node::decompress`.
+
+mod compressed;
 
 use super::cow::{CowCell, CowView, Retained};
 use super::listpack::{self, Element, Head};
 use super::unaligned::{UnalignedBox, UnalignedBytes};
 use crate::stdx::number::parse_i64;
+use compressed::CompressedBuffer;
 use std::ops::Range;
 
 /// Capacity limit of a short node: the largest size class of the allocator that fits in a `u8`.
@@ -23,6 +29,8 @@ enum Repr {
     /// The count is inline, so that a search by index reads no buffers. It is a `u32` stored as bytes to keep
     /// the alignment at 1.
     Long { buffer: UnalignedBox<LongBuffer>, count: [u8; 4] },
+    /// The items of a node in the interior of a list, compressed with LZF.
+    Compressed { buffer: UnalignedBox<CompressedBuffer>, count: [u8; 4] },
 }
 
 #[derive(Clone)]
@@ -80,16 +88,18 @@ pub struct LentNode {
     bytes: CowView<Vec<u8>>,
     head: usize,
     count: usize,
+    /// Set if `bytes` are compressed.
+    plain_len: Option<usize>,
 }
 
 impl LentNode {
     /// As [`Node::write`].
     pub fn write(&self, out: &mut Vec<u8>) {
-        listpack::write_whole(&self.bytes[self.head..], self.count, out);
+        listpack::write_whole(&self.plain(), self.count, out);
     }
 
-    pub(crate) fn items(&self) -> impl Iterator<Item = Element<'_>> {
-        decode_items(&self.bytes[self.head..])
+    pub(crate) fn visit(&self, mut visit: impl FnMut(&[u8])) {
+        decode_items(&self.plain()).for_each(|item| visit(item.bytes(&mut itoa::Buffer::new())));
     }
 }
 
@@ -172,8 +182,9 @@ impl Node {
     /// Converts to the long representation if needed and returns its buffer. Offsets stay valid.
     #[inline]
     fn make_long(&mut self) -> &mut LongBuffer {
-        if matches!(self.0, Repr::Short { .. }) {
-            *self = Node::long(self.bytes().to_vec(), self.len());
+        if !matches!(self.0, Repr::Long { .. }) {
+            let items = self.plain().bytes().to_vec();
+            *self = Node::long(items, self.len());
         }
         let Repr::Long { buffer, .. } = &mut self.0 else { unreachable!("made long above") };
         buffer
@@ -191,6 +202,7 @@ impl Node {
         match &self.0 {
             Repr::Short { buffer, used, .. } => &buffer[..usize::from(*used)],
             Repr::Long { buffer, .. } => &buffer.bytes,
+            Repr::Compressed { .. } => &[],
         }
     }
 
@@ -198,7 +210,7 @@ impl Node {
     pub fn len(&self) -> usize {
         match self.0 {
             Repr::Short { count, .. } => usize::from(count),
-            Repr::Long { count, .. } => u32::from_ne_bytes(count) as usize,
+            Repr::Long { count, .. } | Repr::Compressed { count, .. } => u32::from_ne_bytes(count) as usize,
         }
     }
 
@@ -206,7 +218,7 @@ impl Node {
     fn set_len(&mut self, len: usize) {
         match &mut self.0 {
             Repr::Short { count, .. } => *count = len as u8,
-            Repr::Long { count, .. } => *count = (len as u32).to_ne_bytes(),
+            Repr::Long { count, .. } | Repr::Compressed { count, .. } => *count = (len as u32).to_ne_bytes(),
         }
     }
 
@@ -216,25 +228,39 @@ impl Node {
 
     /// All items as one listpack, as Redis writes it.
     pub fn write(&self, out: &mut Vec<u8>) {
-        listpack::write_whole(&self.bytes()[self.first()..], self.len(), out);
+        let node = self.plain();
+        listpack::write_whole(&node.bytes()[node.first()..], node.len(), out);
     }
 
     pub(super) fn lend(&mut self, retained: &Retained) -> LentNode {
         let count = self.len();
+        if let Repr::Compressed { buffer, .. } = &mut self.0 {
+            let plain_len = Some(buffer.plain_len);
+            return LentNode { bytes: buffer.bytes.lend(retained, Vec::capacity), head: 0, count, plain_len };
+        }
         let buffer = self.make_long();
-        LentNode { bytes: buffer.bytes.lend(retained, Vec::capacity), head: buffer.head, count }
+        LentNode {
+            bytes: buffer.bytes.lend(retained, Vec::capacity),
+            head: buffer.head,
+            count,
+            plain_len: None,
+        }
     }
 
-    /// Bytes used by the items.
+    /// Bytes used by the items without compression.
     #[inline]
     pub fn used_bytes(&self) -> usize {
-        self.end() - self.first()
+        match &self.0 {
+            Repr::Compressed { buffer, .. } => buffer.plain_len,
+            _ => self.end() - self.first(),
+        }
     }
 
     fn capacity(&self) -> usize {
         match &self.0 {
             Repr::Short { buffer, .. } => buffer.len(),
             Repr::Long { buffer, .. } => buffer.bytes.capacity(),
+            Repr::Compressed { buffer, .. } => buffer.bytes.capacity(),
         }
     }
 
@@ -242,6 +268,7 @@ impl Node {
         match self.0 {
             Repr::Short { .. } => self.capacity(),
             Repr::Long { .. } => size_of::<LongBuffer>() + self.capacity(),
+            Repr::Compressed { .. } => size_of::<CompressedBuffer>() + self.capacity(),
         }
     }
 
@@ -249,7 +276,7 @@ impl Node {
     #[inline]
     pub fn first(&self) -> usize {
         match &self.0 {
-            Repr::Short { .. } => 0,
+            Repr::Short { .. } | Repr::Compressed { .. } => 0,
             Repr::Long { buffer, .. } => buffer.head,
         }
     }
@@ -266,6 +293,7 @@ impl Node {
         }
         match &mut self.0 {
             Repr::Long { buffer, .. } => buffer.splice(old, new_bytes),
+            Repr::Compressed { .. } => unreachable!("made long above"),
             Repr::Short { buffer, used, .. } => {
                 let (end, new_end) = (usize::from(*used), old.start + new_bytes);
                 let total = new_end + end - old.end;
@@ -356,13 +384,14 @@ impl Node {
 
     /// Removes the first `count` items.
     pub fn drop_front(&mut self, count: usize) {
+        self.decompress();
         let at = self.seek(count);
         match &mut self.0 {
             Repr::Short { buffer, used, .. } => {
                 buffer.copy_within(at..usize::from(*used), 0);
                 *used -= at as u8;
             }
-            Repr::Long { buffer, .. } => buffer.head = at,
+            _ => self.make_long().head = at,
         }
         self.set_len(self.len().saturating_sub(count));
         self.shrink_if_sparse();
@@ -370,11 +399,12 @@ impl Node {
 
     /// Removes the last `count` items.
     pub fn drop_back(&mut self, count: usize) {
+        self.decompress();
         let keep = self.len().saturating_sub(count);
         let at = self.seek(keep);
         match &mut self.0 {
             Repr::Short { used, .. } => *used = at as u8,
-            Repr::Long { buffer, .. } => buffer.bytes.truncate(at),
+            _ => self.make_long().bytes.truncate(at),
         }
         self.set_len(keep);
         self.shrink_if_sparse();
@@ -419,7 +449,8 @@ impl Node {
     /// Removes the first or last `limit` items equal to `item` and returns the number removed.
     pub fn remove_equal(&mut self, item: &Item<'_>, limit: usize, from_back: bool) -> usize {
         let mut found: Vec<(usize, usize)> = Vec::new();
-        let (bytes, mut at) = (self.bytes(), self.first());
+        let plain = self.plain();
+        let (bytes, mut at) = (plain.bytes(), plain.first());
         while let Some(length) = bytes.get(at..).and_then(listpack::encoded_bytes) {
             let next = at + length + listpack::back_length_bytes(length);
             if item.is_at(&bytes[at..]) {
@@ -435,7 +466,7 @@ impl Node {
             return 0;
         }
         let mut kept = Vec::with_capacity(self.used_bytes());
-        let mut from = self.first();
+        let mut from = plain.first();
         for &(at, next) in &gone {
             kept.extend_from_slice(&bytes[from..at]);
             from = next;
@@ -504,7 +535,7 @@ mod tests {
             }
             conversions += usize::from(was_short != node.stays_short(0));
             assert_eq!((node.len(), &texts(node.items(node.first()))), (model.len(), &model));
-            assert!(lent.as_ref().is_none_or(|(view, then)| texts(view.items()) == *then));
+            assert!(lent.as_ref().is_none_or(|(view, then)| texts(decode_items(&view.plain())) == *then));
         }
         assert!(conversions > 1000, "{conversions}");
     }
