@@ -24,7 +24,7 @@ pub struct Auth {
 pub enum AuthResult {
     Right,
     Wrong,
-    /// Too many failed attempts from this address. The password was not checked.
+    /// Too many guesses for this user from this address. The password was not checked.
     Later,
 }
 
@@ -56,12 +56,6 @@ impl Auth {
         self.last_extra_login
     }
 
-    /// Extra passwords do not unlock a default user that is disabled or has had all passwords removed.
-    fn accepts_extra(&self, user: &User, password: &[u8]) -> bool {
-        let matches = self.extra.as_ref().is_some_and(|extra| extra.accepts(password));
-        matches && user.name == "default" && user.enabled && user.has_password()
-    }
-
     /// Whether new connections must authenticate.
     pub fn is_required(&self) -> bool {
         self.acl.default_needs_password()
@@ -76,23 +70,25 @@ impl Auth {
         user: &[u8],
         password: &[u8],
     ) -> AuthResult {
-        if !self.throttle.may_try(now, source) {
-            return AuthResult::Later;
-        }
-        let known = std::str::from_utf8(user).ok().and_then(|name| self.acl.user(name));
-        // An unknown user must take as long as a wrong password.
-        let nobody = User::new("");
-        let user = std::hint::black_box(known.unwrap_or(&nobody));
-        let (is_own, is_extra) = (user.accepts(password), self.accepts_extra(user, password));
-        if is_extra && !is_own {
-            self.last_extra_login = Some((now, source));
-        }
-        if is_own || is_extra {
-            return AuthResult::Right;
-        }
-        self.throttle.was_wrong(now, source);
-        AuthResult::Wrong
+        self.throttle.attempt(now, source, user, password, || {
+            let known = std::str::from_utf8(user).ok().and_then(|name| self.acl.user(name));
+            // An unknown user must take as long as a wrong password.
+            let nobody = User::new("");
+            let user = std::hint::black_box(known.unwrap_or(&nobody));
+            let (is_own, is_extra) =
+                (user.accepts(password), accepts_extra(self.extra.as_ref(), user, password));
+            if is_extra && !is_own {
+                self.last_extra_login = Some((now, source));
+            }
+            is_own || is_extra
+        })
     }
+}
+
+/// Extra passwords do not unlock a default user that is disabled or has had all passwords removed.
+fn accepts_extra(extra: Option<&User>, user: &User, password: &[u8]) -> bool {
+    let matches = extra.is_some_and(|extra| extra.accepts(password));
+    matches && user.name == "default" && user.enabled && user.has_password()
 }
 
 impl std::fmt::Debug for Auth {
@@ -111,8 +107,8 @@ mod tests {
         let mut auth = Auth::new(Some(b"secret".to_vec()));
         let (attacker, other) = ("10.0.0.9".parse().ok(), "10.0.0.8".parse().ok());
         let at = Instant::from_millis;
-        for _ in 0..BURST {
-            assert_eq!(auth.check(at(0), attacker, b"default", b"guess"), AuthResult::Wrong);
+        for guess in 0..BURST {
+            assert_eq!(auth.check(at(0), attacker, b"default", &guess.to_le_bytes()), AuthResult::Wrong);
         }
         assert_eq!(
             auth.check(at(0), attacker, b"default", b"secret"),
@@ -124,5 +120,15 @@ mod tests {
         assert_eq!(auth.check(at(1000), attacker, b"default", b"secret"), AuthResult::Later);
         assert_eq!(auth.check(at(2000), attacker, b"default", b"secret"), AuthResult::Right);
         assert_eq!(auth.check(at(2000), other, b"root", b"secret"), AuthResult::Wrong, "unknown user");
+    }
+
+    #[test]
+    fn password_that_was_tried_too_early_works_once_it_is_set() {
+        let (mut auth, source) = (Auth::new(Some(b"old".to_vec())), "10.0.0.9".parse().ok());
+        for _ in 0..2 * BURST {
+            assert_eq!(auth.check(Instant::ZERO, source, b"default", b"new"), AuthResult::Wrong);
+        }
+        auth.set_password(Some(b"new"));
+        assert_eq!(auth.check(Instant::ZERO, source, b"default", b"new"), AuthResult::Right);
     }
 }

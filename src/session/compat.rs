@@ -97,3 +97,17 @@ mod methods {
         }
     }
 }
+
+impl super::auth_throttle::AuthThrottle {
+    #[deprecated = "`Auth::check` applies the limit, and does not count repeated passwords"]
+    pub fn may_try(&mut self, now: crate::stdx::time::Instant, source: Option<std::net::IpAddr>) -> bool {
+        source.is_none_or(|ip| !self.is_throttled(now, ip, b""))
+    }
+
+    #[deprecated = "`Auth::check` applies the limit, and does not count repeated passwords"]
+    pub fn was_wrong(&mut self, now: crate::stdx::time::Instant, source: Option<std::net::IpAddr>) {
+        if let Some(ip) = source {
+            self.count_guess(now, ip, b"", b"");
+        }
+    }
+}

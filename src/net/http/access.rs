@@ -12,6 +12,7 @@ use crate::config::Secret;
 use crate::config::http_users::{HttpRight, HttpView};
 #[doc(hidden)]
 pub use crate::net::compat::in_http_access::*;
+use crate::session::auth::AuthResult;
 use crate::session::auth_throttle::AuthThrottle;
 use crate::stdx::time as core_time;
 use axum::Json;
@@ -105,24 +106,32 @@ impl HttpAuth {
         let (name, secret) = credentials(value.as_bytes()).ok_or(Denial::Login)?;
         let now = core_time::Instant::from_millis(self.started.elapsed().as_millis() as u64);
         let source = (!crate::session::is_loopback(from)).then_some(from);
-        if !self.throttle.lock().may_try(now, source) {
-            return Err(Denial::Later);
+        let mut person = None;
+        // The prefix keeps a bearer token, which is compared with all users, apart from an empty Basic name.
+        let user = name.as_ref().map_or_else(Vec::new, |name| [b":", &name[..]].concat());
+        let result = self.throttle.lock().attempt(now, source, &user, &secret, || {
+            person = self.find_user(name.as_deref(), &secret);
+            person.is_some()
+        });
+        match result {
+            AuthResult::Right => Ok(person),
+            AuthResult::Wrong => Err(Denial::Login),
+            AuthResult::Later => Err(Denial::Later),
         }
-        let hash: [u8; 32] = Sha256::digest(&secret).into();
+    }
+
+    fn find_user(&self, name: Option<&[u8]>, secret: &[u8]) -> Option<Person> {
+        let hash: [u8; 32] = Sha256::digest(secret).into();
         let users = self.users.read().clone();
         // Compare every user even after a match, so that timing reveals nothing.
         let (mut found, mut at) = (Choice::from(0), 0_u64);
         for (index, user) in users.iter().enumerate() {
-            let named = name.as_ref().is_none_or(|name| *name == user.person.name.as_bytes());
+            let named = name.is_none_or(|name| name == user.person.name.as_bytes());
             let fits = user.hash.ct_eq(&hash) & Choice::from(u8::from(named));
             at.conditional_assign(&(index as u64), fits);
             found |= fits;
         }
-        if bool::from(found) {
-            return Ok(users.get(at as usize).map(|user| user.person.clone()));
-        }
-        self.throttle.lock().was_wrong(now, source);
-        Err(Denial::Login)
+        users.get(at as usize).filter(|_| bool::from(found)).map(|user| user.person.clone())
     }
 
     /// Checks that the request may view the status.
@@ -307,12 +316,17 @@ mod tests {
     #[test]
     fn guesses_from_other_machines_are_slowed_down() {
         let auth = sample_auth(HttpView::Users);
-        let wrong = headers(&[("authorization", "Bearer guess")]);
+        let wrong = |number: u32| headers(&[("authorization", &format!("Bearer guess-{number}"))]);
         let remote: IpAddr = "10.0.0.9".parse().unwrap();
-        let tries: Vec<_> = (0..30).map(|_| auth.who(&wrong, remote)).collect();
+        assert!(
+            (0..30).all(|_| auth.who(&wrong(0), remote) == Err(Denial::Login)),
+            "a repeat is not a guess"
+        );
+        assert!(auth.who(&headers(&[("authorization", "Bearer s3cret-a")]), remote).is_ok());
+        let tries: Vec<_> = (0..30).map(|number| auth.who(&wrong(number), remote)).collect();
         assert!(tries.contains(&Err(Denial::Later)), "{tries:?}");
         assert!(
-            (0..30).all(|_| auth.who(&wrong, HERE) == Err(Denial::Login)),
+            (0..30).all(|number| auth.who(&wrong(number), HERE) == Err(Denial::Login)),
             "this machine is never locked out"
         );
     }
