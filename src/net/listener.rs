@@ -1,6 +1,7 @@
 //! Listening sockets: binding, accepting connections, and TLS handshakes.
 
 use super::io_threads::{Accepted, IoThreads};
+use super::pending::PendingConnections;
 use super::service::Service;
 use super::tls::{Acceptor, TlsError};
 #[doc(hidden)]
@@ -12,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 
 /// Delay after an accept fails for lack of file descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -115,8 +115,8 @@ fn listen(address: SocketAddr, backlog: u32) -> io::Result<std::net::TcpListener
     Ok(socket.into())
 }
 
-/// Maximum number of concurrent TLS handshakes for a port with `clients_max` clients. Further connections are
-/// closed immediately. Mirrors the limit on unauthenticated clients in `session`.
+/// The number of concurrent TLS handshakes that a port with `clients_max` clients allows in addition to its free
+/// client slots.
 pub fn handshakes_max(clients_max: usize) -> usize {
     (clients_max / 4).clamp(1, 1000)
 }
@@ -124,12 +124,12 @@ pub fn handshakes_max(clients_max: usize) -> usize {
 /// Performs the TLS handshakes of one port, up to a concurrency limit.
 pub struct TlsHandshaker {
     acceptor: Arc<Acceptor>,
-    slots: Arc<Semaphore>,
+    pending: PendingConnections,
 }
 
 impl TlsHandshaker {
     pub fn new(acceptor: Arc<Acceptor>, handshakes_max: usize) -> Self {
-        TlsHandshaker { acceptor, slots: Arc::new(Semaphore::new(handshakes_max)) }
+        TlsHandshaker { acceptor, pending: PendingConnections::new(handshakes_max) }
     }
 
     /// Runs the handshake and then passes the connection to an I/O thread.
@@ -140,20 +140,21 @@ impl TlsHandshaker {
         threads: Arc<IoThreads>,
         service: Arc<impl Service>,
     ) {
-        let Ok(permit) = self.slots.clone().try_acquire_owned() else {
-            // A plaintext port would not have refused this client, and a TLS client fails either way.
-            if self.acceptor.allows_plaintext() {
-                serve_plaintext(stream, peer, &threads);
-            }
-            return;
-        };
+        // Asking the service takes the engine lock, so it is avoided below the limit.
+        let extra = if self.pending.is_full() { service.free_client_slots() } else { 0 };
+        let mut slot = self.pending.admit_with_extra(extra);
         let acceptor = self.acceptor.clone();
         tokio::spawn(async move {
-            if acceptor.is_allowed_plaintext(&stream).await {
+            // A client that is replaced here has been silent, and a plaintext port would have served it.
+            if acceptor.allows_plaintext()
+                && slot.run(acceptor.is_allowed_plaintext(&stream)).await.unwrap_or(true)
+            {
                 return serve_plaintext(stream, peer, &threads);
             }
-            let handshake = acceptor.handshake(stream).await;
-            drop(permit);
+            let Some(handshake) = slot.run(acceptor.handshake(stream)).await else {
+                return service.suspect(peer, "no TLS session: replaced by a newer connection at maxclients");
+            };
+            drop(slot);
             match handshake.map(tokio_rustls::server::TlsStream::into_inner) {
                 Ok((stream, tls)) => {
                     if let Ok(stream) = stream.into_std() {
@@ -208,6 +209,10 @@ pub async fn accept(
         }
         if let Some(handshaker) = &tls {
             handshaker.begin(stream, peer, threads.clone(), service.clone());
+            if handshaker.pending.is_full() {
+                // Lets handshakes finish, and replaced connections release their descriptors.
+                tokio::task::yield_now().await;
+            }
         } else {
             serve_plaintext(stream, peer, &threads);
         }

@@ -12,6 +12,7 @@ pub mod link;
 pub mod listener;
 pub mod names;
 pub mod peer_link;
+pub(crate) mod pending;
 mod rdb_pipe;
 pub(crate) mod ready;
 pub mod replica_link;

@@ -171,7 +171,9 @@ impl Connection {
             if self.out.is_empty() && !self.unflushed {
                 // Releases the shared buffer behind the empty slice.
                 self.out = Bytes::new();
-                self.write_blocked_since = None;
+                if self.write_blocked_since.take().is_some() {
+                    self.outbox.note_untaken(0);
+                }
                 if self.close_after_write {
                     // Shut down gracefully, so that the client reads all output before EOF.
                     return Pin::new(&mut self.stream).poll_shutdown(context).map(|_| Err(Ended));
@@ -195,6 +197,7 @@ impl Connection {
             let wrote = self.write_some(context);
             if wrote.is_pending() {
                 self.write_blocked_since.get_or_insert_with(Instant::now);
+                self.outbox.note_untaken(self.out.len());
                 return Poll::Pending;
             }
             if wrote != Poll::Ready(Ok(())) {

@@ -73,6 +73,11 @@ pub trait Service: Send + Sync + 'static {
         None
     }
 
+    /// The number of further connections that `maxclients` allows. TLS handshakes may use their descriptors.
+    fn free_client_slots(&self) -> usize {
+        0
+    }
+
     /// Reports a failed `accept`.
     fn cannot_accept(&self, _error: &std::io::Error) {}
 

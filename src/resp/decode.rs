@@ -138,6 +138,11 @@ impl Parser {
         Ok(Some(self.position))
     }
 
+    /// Memory for the argument positions of an incomplete request. With short arguments, it exceeds the request.
+    pub(crate) fn partial_request_bytes(&self) -> usize {
+        self.missing.map_or(0, |_| self.args.capacity() * size_of::<Range<usize>>())
+    }
+
     /// Whether no request is partially parsed.
     pub(super) fn is_between_requests(&self) -> bool {
         self.missing.is_none()

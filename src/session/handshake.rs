@@ -108,6 +108,7 @@ fn authenticate(
     match hub.auth.check(now.mono, source, user, password) {
         AuthResult::Right => {
             session.authenticated = true;
+            hub.unauthenticated.remove(&session.id);
             session.user = String::from_utf8_lossy(user).into_owned();
             session.unlimited_at = 0;
             Ok(())
@@ -180,7 +181,7 @@ fn stop_listening(hub: &mut Hub, session: &mut Session) {
 
 /// Resets the session to its initial state, keeping the ID. The caller resets any state that it holds for the
 /// session.
-fn reset(hub: &mut Hub, session: &mut Session, _: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
+fn reset(hub: &mut Hub, session: &mut Session, now: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
     stop_listening(hub, session);
     session.monitors = false;
     session.maintenance = false;
@@ -194,6 +195,9 @@ fn reset(hub: &mut Hub, session: &mut Session, _: Now, _: &[&[u8]], out: &mut Wr
     session.is_readonly = false;
     session.skips_commit = false;
     session.authenticated = !hub.auth.is_required();
+    if !session.authenticated {
+        hub.unauthenticated.entry(session.id).or_insert(now.mono);
+    }
     session.user = "default".to_owned();
     session.unlimited_at = 0;
     out.set_protocol(Protocol::Resp2);

@@ -7,12 +7,9 @@ use crate::resp::Protocol;
 #[doc(hidden)]
 pub use crate::session::compat::in_hub::*;
 use crate::stdx::time::{Duration, Instant, Now};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-
-/// Limit on unauthenticated connections when authentication is required. Also capped at 25% of `maxclients`.
-const UNAUTHENTICATED_MAX: usize = 1000;
 
 /// The server details reported by HELLO, and the limits that apply to clients.
 #[derive(Clone, Debug)]
@@ -81,8 +78,8 @@ pub struct Hub {
     /// When and from where the last plaintext connection was opened.
     pub(super) last_plaintext: Option<(Instant, SocketAddr)>,
     next_id: SessionId,
-    /// Unauthenticated sessions. Pruned lazily, so it may include some that have since authenticated.
-    unauthenticated: BTreeSet<SessionId>,
+    /// Sessions that have to log in, and since when.
+    pub(super) unauthenticated: BTreeMap<SessionId, Instant>,
     pub connections_received: u64,
     pub connections_rejected: u64,
 }
@@ -120,7 +117,7 @@ impl Hub {
             open_batch: Arc::default(),
             last_plaintext: None,
             next_id: 1,
-            unauthenticated: BTreeSet::new(),
+            unauthenticated: BTreeMap::new(),
             connections_received: 0,
             connections_rejected: 0,
         }
@@ -145,22 +142,9 @@ impl Hub {
         outbox: Arc<Outbox>,
     ) -> Result<SessionId, Refusal> {
         self.connections_received += 1;
-        let unauthenticated_max = UNAUTHENTICATED_MAX.min(self.settings.clients_max / 4).max(1);
-        if self.unauthenticated.len() >= unauthenticated_max {
-            let sessions = &self.sessions;
-            // The running session cannot be inspected, so it still counts.
-            self.unauthenticated.retain(|id| match sessions.get(id) {
-                Some(Some(session)) => !session.authenticated,
-                Some(None) => true,
-                None => false,
-            });
-        }
-        // Idle unauthenticated connections must not lock out clients that have the password.
-        if self.auth.is_required() && self.unauthenticated.len() >= unauthenticated_max {
-            self.close_oldest_unauthenticated();
-        }
-        let crowded = self.auth.is_required() && self.unauthenticated.len() >= unauthenticated_max;
-        let refusal = if crowded || self.sessions.len() >= self.settings.clients_max {
+        let has_slot = self.sessions.len() < self.settings.clients_max
+            || self.auth.is_required() && self.displace_unauthenticated(now.mono);
+        let refusal = if !has_slot {
             Some(Refusal::TooMany)
         } else if self.settings.protected_mode && !self.auth.is_required() && !is_loopback(peer.ip()) {
             Some(Refusal::Protected)
@@ -178,18 +162,10 @@ impl Hub {
         let mut session = Session::new(id, peer, local, outbox, now.mono);
         session.authenticated = !self.auth.is_required();
         if !session.authenticated {
-            self.unauthenticated.insert(id);
+            self.unauthenticated.insert(id, now.mono);
         }
         self.sessions.insert(id, Some(Box::new(session)));
         Ok(id)
-    }
-
-    fn close_oldest_unauthenticated(&mut self) {
-        let is_not_running = |id: &SessionId| matches!(self.sessions.get(id), Some(Some(_)));
-        if let Some(oldest) = self.unauthenticated.iter().copied().find(is_not_running) {
-            self.close_where(|session| session.id == oldest);
-            self.unauthenticated.remove(&oldest);
-        }
     }
 
     /// Accepts a connection on the Unix socket at `path`. Protected mode does not apply to it.
@@ -248,14 +224,20 @@ impl Hub {
         self.sessions.len()
     }
 
+    /// The number of further connections that `maxclients` allows.
+    pub(crate) fn free_slots(&self) -> usize {
+        self.settings.clients_max.saturating_sub(self.sessions.len())
+    }
+
     pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
 
     /// Closes sessions above the hard output limit, or above the soft limit for too long, and returns their
     /// addresses. Call it several times per second. Replicas are checked by the replication code, which also
-    /// counts the stream that it buffers.
+    /// counts the stream that it buffers. Also enforces the memory budget of unauthenticated connections.
     pub fn close_over_limit(&mut self, now: Instant) -> Vec<String> {
+        self.limit_unauthenticated_memory();
         let mut closed = Vec::new();
         for session in self.sessions.values_mut().filter_map(|session| session.as_deref_mut()) {
             let (bytes_max, period) = self.settings.output_soft[session.class.index()];
@@ -279,41 +261,5 @@ impl Hub {
             count += 1;
         }
         count
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unauthenticated_clients_limited_to_quarter_of_maxclients() {
-        let settings = HubSettings {
-            mode: "standalone",
-            version: String::new(),
-            protected_mode: false,
-            clients_max: 40,
-            output_bytes_max: [0; 3],
-            output_soft: Default::default(),
-            databases: 1,
-            port: PortCallbacks::default(),
-        };
-        let mut hub = Hub::new(settings, Some(b"secret".to_vec()));
-        let address: SocketAddr = ([10, 0, 0, 1], 5).into();
-        let now = Now::at_millis(0);
-        let connect = |hub: &mut Hub| hub.open(now, address, address, Arc::default()).unwrap();
-        let first: Vec<_> = (0..10).map(|_| connect(&mut hub)).collect();
-        // One authenticates and one disconnects, which frees two slots.
-        hub.session_mut(first[0]).unwrap().authenticated = true;
-        hub.close(first[1]);
-        let is_closed =
-            |hub: &Hub, id| hub.others().any(|session| session.id == id && session.outbox.is_closed_now());
-        connect(&mut hub);
-        connect(&mut hub);
-        assert!(!first.iter().any(|&id| is_closed(&hub, id)));
-        // At the limit the oldest is evicted, so that idle connections cannot lock out other clients.
-        connect(&mut hub);
-        let closed: Vec<_> = first.iter().filter(|&&id| is_closed(&hub, id)).collect();
-        assert_eq!((closed, hub.unauthenticated.len()), (vec![&first[2]], 10));
     }
 }

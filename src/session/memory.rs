@@ -128,13 +128,15 @@ impl Hub {
             .map(|session| (session, session.memory_bytes()))
             .chain(running)
             .filter(|(session, _)| session.class != Class::Replica && !session.outbox.is_closed_now())
+            // A slot move or a cluster link must not cost clients their connections.
+            .filter(|(session, _)| !is_exempt(session.id))
             .collect();
         memory.scanned_total = sessions.iter().map(|(_, bytes)| bytes).sum();
         let mut closed = Vec::new();
         if memory.scanned_total <= limit {
             return closed;
         }
-        sessions.retain(|(session, _)| !session.no_evict && !is_exempt(session.id));
+        sessions.retain(|(session, _)| !session.no_evict);
         sessions.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
         for (session, bytes) in sessions {
             if memory.scanned_total <= limit {

@@ -17,12 +17,14 @@ pub mod maintenance;
 pub(crate) mod memory;
 pub mod open_batch;
 pub mod outbox;
+mod output_queue;
 pub mod pause;
 pub mod pubsub;
 mod rotation;
 pub mod subscribe;
 pub mod tracking;
 pub mod turn;
+mod unauthenticated;
 pub(crate) mod unsupported;
 
 use crate::resp::command::Row;

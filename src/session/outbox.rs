@@ -6,7 +6,7 @@
 
 use super::memory::Growth;
 use super::open_batch::{BatchNumber, OpenBatch};
-use crate::stdx::queue::Queue;
+use super::output_queue::{CHUNK_BYTES_MAX, OutputQueue};
 use crate::stdx::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -16,9 +16,9 @@ use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 
 /// Bytes drained per call. Copying and writing more would delay other connections.
-const DRAIN_BYTES: usize = 64 * 1024;
-/// Capacity, in chunks, that an empty queue retains.
-const QUEUE_KEPT: usize = 16;
+const DRAIN_BYTES: usize = CHUNK_BYTES_MAX;
+/// Capacity for message holds that an empty outbox retains.
+const HOLDS_KEPT: usize = 16;
 /// How long a client may take to receive its last replies after a planned switchover.
 pub(crate) const GRACEFUL_CLOSE_MAX: Duration = Duration::from_secs(10);
 
@@ -80,8 +80,7 @@ pub struct Outbox {
 
 #[derive(Default)]
 struct Inner {
-    queue: Queue<Bytes>,
-    bytes: usize,
+    queue: OutputQueue,
     /// See [`Outbox::due_bytes`].
     due_bytes: usize,
     /// The conditions that the gated bytes in the queue wait for.
@@ -127,26 +126,34 @@ impl Outbox {
 
     fn push_with(&self, hold: Option<Hold>, bytes: Bytes, bytes_max: usize) {
         self.change(|inner| {
-            if inner.bytes + bytes.len() > bytes_max {
+            if inner.queue.len() + bytes.len() > bytes_max {
                 return inner.close_now();
             }
-            inner.append(bytes);
-            if let Some(hold) = hold {
-                inner.hold_last_message(hold);
+            inner.append(hold, |queue| queue.push(bytes));
+        });
+    }
+
+    /// Like [`Outbox::push`], for a pub/sub, MONITOR or tracking message, of which very many may wait. The limit
+    /// applies to the memory that they take. `message` must have little spare capacity.
+    pub(crate) fn push_message(&self, message: &Bytes, bytes_max: usize) {
+        let hold = self.open_batch.get().and_then(|batch| batch.hold());
+        self.change(|inner| {
+            if inner.memory_bytes() + message.len() > bytes_max {
+                return inner.close_now();
             }
+            inner.append(hold, |queue| queue.push_message(message));
         });
     }
 
     /// Appends everything in `held`, like [`Outbox::push`], in time independent of its size.
     pub fn push_all(&self, held: Outbox, bytes_max: usize) {
-        let Inner { queue, bytes, .. } = held.inner.into_inner();
+        let Inner { queue, .. } = held.inner.into_inner();
         self.change(|inner| {
-            if inner.bytes + bytes > bytes_max || inner.closed == Some(Close::Now) {
+            if inner.queue.len() + queue.len() > bytes_max || inner.closed == Some(Close::Now) {
                 return inner.close_now();
             }
+            inner.appended += queue.len() as u64;
             inner.queue.append(queue);
-            inner.bytes += bytes;
-            inner.appended += bytes as u64;
         });
     }
 
@@ -154,7 +161,7 @@ impl Outbox {
     /// acknowledges a write.
     pub fn resume(&self, reply: Bytes, gated: Option<Hold>) {
         self.change(|inner| {
-            inner.append(reply);
+            inner.append(None, |queue| queue.push(reply));
             inner.gated = Hold::join(inner.gated, gated);
             inner.resumed = true;
         });
@@ -232,8 +239,18 @@ impl Outbox {
 
     /// Memory of the queue and of the connection's buffers.
     pub(super) fn memory_bytes(&self) -> usize {
-        let queued = if self.has_pending() { self.inner.lock().bytes } else { 0 };
+        let queued = if self.has_pending() { self.inner.lock().memory_bytes() } else { 0 };
         queued + self.output_buffer_bytes() + self.input()
+    }
+
+    /// Memory of the queue in addition to the queued bytes.
+    pub(crate) fn overhead_bytes(&self) -> usize {
+        if self.has_pending() { self.inner.lock().queue.overhead_bytes() } else { 0 }
+    }
+
+    /// Bytes that were drained, but that the peer has not read.
+    pub(super) fn unsent_bytes(&self) -> usize {
+        self.unsent.load(Ordering::Relaxed)
     }
 
     pub fn input(&self) -> usize {
@@ -243,7 +260,7 @@ impl Outbox {
     /// Unsent bytes, here and in the connection.
     pub fn len(&self) -> usize {
         let unsent = self.unsent.load(Ordering::Relaxed);
-        if self.has_pending() { self.inner.lock().bytes + unsent } else { unsent }
+        if self.has_pending() { self.inner.lock().queue.len() + unsent } else { unsent }
     }
 
     /// Bytes to drain in order to keep up with producers: the queued bytes, excluding those added by
@@ -273,13 +290,16 @@ impl Outbox {
         }
         let mut inner = self.inner.lock();
         let begin = out.len();
+        if (DRAIN_BYTES..bytes_max).contains(&inner.queue.len()) {
+            // Otherwise the buffer, with the reply that follows, could grow to twice the size of the backlog.
+            out.reserve(inner.queue.len() + DRAIN_BYTES);
+        }
         while out.len() - begin < bytes_max
-            && let Some(bytes) = inner.queue.pop_front()
+            && let Some(bytes) = inner.queue.pop()
         {
             out.extend_from_slice(&bytes);
         }
-        inner.bytes -= out.len() - begin;
-        inner.due_bytes = inner.due_bytes.saturating_sub(out.len() - begin).min(inner.bytes);
+        inner.due_bytes = inner.due_bytes.saturating_sub(out.len() - begin).min(inner.queue.len());
         let messages = inner.take_message_holds();
         if !inner.queue.is_empty() {
             // Resume and close-after-flush apply at the end of the queue. The hold must be reported with the
@@ -288,8 +308,7 @@ impl Outbox {
             return Drained { gated: Hold::join(inner.gated, messages), resumed: false, close };
         }
         self.pending.store(false, Ordering::Release);
-        inner.queue.shrink_to(QUEUE_KEPT);
-        inner.message_holds.shrink_to(QUEUE_KEPT);
+        inner.message_holds.shrink_to(HOLDS_KEPT);
         Drained {
             gated: Hold::join(inner.gated.take(), messages),
             resumed: std::mem::take(&mut inner.resumed),
@@ -301,9 +320,7 @@ impl Outbox {
     pub fn take(&self) -> (Bytes, Drained) {
         let whole = {
             let mut inner = self.inner.lock();
-            let whole = if inner.queue.has_just_one() { inner.queue.pop_front() } else { None };
-            inner.bytes -= whole.as_ref().map_or(0, Bytes::len);
-            whole
+            if inner.queue.has_one_chunk() { inner.queue.pop() } else { None }
         };
         let mut rest = Vec::new();
         let drained = self.drain(&mut rest);
@@ -322,9 +339,9 @@ impl Outbox {
 
     fn change(&self, edit: impl FnOnce(&mut Inner)) {
         let mut inner = self.inner.lock();
-        let bytes_before = inner.bytes;
+        let bytes_before = inner.memory_bytes();
         edit(&mut inner);
-        self.note_growth(bytes_before, inner.bytes);
+        self.note_growth(bytes_before, inner.memory_bytes());
         self.pending.store(true, Ordering::Release);
         drop(inner);
         if let Some(waker) = self.waker.get() {
@@ -334,17 +351,26 @@ impl Outbox {
 }
 
 impl Inner {
+    fn memory_bytes(&self) -> usize {
+        self.queue.len() + self.queue.overhead_bytes() + self.message_holds.len() * size_of::<(u64, Hold)>()
+    }
+
     fn hold_last_message(&mut self, hold: Hold) {
+        let block_start = self.appended - self.queue.block_len() as u64;
         match self.message_holds.back_mut() {
             _ if self.queue.is_empty() => {}
-            Some((end, last)) if *last == hold => *end = self.appended,
+            // The messages of a block are drained together, so they need only one hold.
+            Some((end, last)) if *last == hold || *end > block_start => {
+                *last = Hold::join(Some(*last), Some(hold)).unwrap_or(hold);
+                *end = self.appended;
+            }
             _ => self.message_holds.push_back((self.appended, hold)),
         }
     }
 
     /// The joined hold of the messages that were drained, entirely or in part.
     fn take_message_holds(&mut self) -> Option<Hold> {
-        let drained = self.appended - self.bytes as u64;
+        let drained = self.appended - self.queue.len() as u64;
         let (mut joined, mut covered) = (None, 0);
         while let Some((end, hold)) = self.message_holds.pop_front_if(|(end, _)| *end <= drained) {
             (joined, covered) = (Hold::join(joined, Some(hold)), end);
@@ -353,28 +379,24 @@ impl Inner {
         Hold::join(joined, begun.map(|&(_, hold)| hold))
     }
 
-    /// Splits large buffers into chunks, so that one drain does not copy everything.
-    fn append(&mut self, mut bytes: Bytes) {
+    fn append(&mut self, hold: Option<Hold>, push: impl FnOnce(&mut OutputQueue)) {
         if self.closed == Some(Close::Now) {
             return;
         }
-        self.bytes += bytes.len();
-        self.appended += bytes.len() as u64;
-        self.due_bytes += bytes.len();
-        while bytes.len() > DRAIN_BYTES {
-            self.queue.push_back(bytes.split_to(DRAIN_BYTES));
-        }
-        if !bytes.is_empty() {
-            self.queue.push_back(bytes);
+        let before = self.queue.len();
+        push(&mut self.queue);
+        self.appended += (self.queue.len() - before) as u64;
+        self.due_bytes += self.queue.len() - before;
+        if let Some(hold) = hold {
+            self.hold_last_message(hold);
         }
     }
 
     /// Closes immediately and frees the queue.
     fn close_now(&mut self) {
         self.closed = Some(Close::Now);
-        self.queue = Queue::default();
+        self.queue = OutputQueue::default();
         self.message_holds = VecDeque::new();
-        self.bytes = 0;
     }
 }
 
@@ -461,5 +483,20 @@ mod tests {
         assert_eq!(outbox.len(), 0);
         outbox.push(Bytes::from_static(b"x"), 10);
         assert_eq!(outbox.len(), 0);
+    }
+
+    #[test]
+    fn copied_messages_wait_for_their_batches_and_take_little_memory() {
+        let (outbox, open) = (Outbox::default(), Arc::new(OpenBatch::default()));
+        outbox.follow_batches(open.clone());
+        for number in 1..=20_000 {
+            open.open(7, number);
+            outbox.push_message(&Bytes::from_static(&[0; 30]), 660_000);
+        }
+        let mut out = Vec::new();
+        while let Some(hold) = outbox.drain(&mut out).gated {
+            assert_eq!(hold.batch as usize, out.len() / 30);
+        }
+        assert_eq!(out.len(), 600_000);
     }
 }

@@ -176,8 +176,9 @@ fn send(listeners: &Subscribers, parts: &[&[u8]], bytes_max: usize) -> usize {
     let (mut resp2, mut resp3) = (None, None);
     for listener in listeners.values() {
         let encoded = if listener.protocol == Protocol::Resp3 { &mut resp3 } else { &mut resp2 };
-        let bytes = encoded.get_or_insert_with(|| encode(listener.protocol)).clone();
-        listener.outbox.push(bytes, bytes_max);
+        let bytes = encoded.get_or_insert_with(|| encode(listener.protocol));
+        // A request of the subscriber moves its backlog to the connection, where it still counts.
+        listener.outbox.push_message(bytes, bytes_max.saturating_sub(listener.outbox.unsent_bytes()));
     }
     listeners.len()
 }

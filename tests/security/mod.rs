@@ -4,6 +4,7 @@
 mod acl;
 mod addresses;
 mod categories;
+mod connection_limits;
 mod metadata;
 mod moved_name;
 mod one;

@@ -192,7 +192,6 @@ fn servers_move_to_tls_without_closing_a_client() {
 fn silent_clients_do_not_block_plaintext() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
-    // This allows 5 connections whose transport is not known yet.
     let process = server(dir.path(), "data", free_port(), "maxclients 20\n");
     let mut admin = Wire::connect(process.port);
     let directives = tls_directives(&ca, &ca.issue("server"), process.port);

@@ -47,19 +47,18 @@ fn unfinished_handshake_times_out_on_both_ports() {
 }
 
 #[test]
-fn handshakes_count_against_a_quarter_of_maxclients() {
+fn handshakes_may_use_every_client_slot_and_then_replace_the_oldest() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
     let (port, member) = (free_port(), ca.cli(Some(&ca.issue("client"))));
     let directives = ca.directives(&ca.issue("server"), port);
-    let process = server("vedette", dir.path(), "data", &directives, &["--maxclients", "8"]);
+    let _process = server("vedette", dir.path(), "data", &directives, &["--maxclients", "8"]);
     eventually("it answers", || redis_cli(port, &member, &["PING"]) == "PONG");
-    eventually(&format!("two handshakes are admitted and the third is refused\n{}", process.log()), || {
-        let (mut first, mut second) = (begin_handshake(port), begin_handshake(port));
-        let mut third = begin_handshake(port);
-        let refused = (0..50).any(|_| is_closed(&mut third));
-        // After a machine stall the first two may have timed out too, so retry.
-        refused && !is_closed(&mut first) && !is_closed(&mut second)
+    // After a machine stall the handshakes may have timed out, so retry.
+    eventually("only the oldest of too many handshakes are closed, and a client is served", || {
+        let mut stalled: Vec<TcpStream> = (0..12).map(|_| begin_handshake(port)).collect();
+        redis_cli(port, &member, &["PING"]) == "PONG"
+            && stalled[..3].iter_mut().all(is_closed)
+            && !stalled[3..].iter_mut().any(is_closed)
     });
-    eventually("their slots are free again", || redis_cli(port, &member, &["PING"]) == "PONG");
 }

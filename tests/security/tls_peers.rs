@@ -67,3 +67,15 @@ fn plaintext_port_is_for_clients_only() {
     assert_plaintext_peer_rejected(one.port);
     one.await_log("it connected in plain text and this sentinel requires TLS");
 }
+
+#[test]
+fn stalled_peer_handshakes_do_not_keep_a_peer_out() {
+    let dir = tempfile::tempdir().unwrap();
+    let one = sentinel(dir.path(), 1, &free_ports(1), "");
+    eventually("a peer is accepted after each new group of stalled handshakes", || {
+        let mut stalled: Vec<_> =
+            (0..40).filter_map(|_| crate::support::Wire::try_connect(one.port)).collect();
+        stalled.iter_mut().for_each(|wire| _ = wire.try_send_raw(&[0]));
+        stalled.len() == 40 && one.ask(&["PING"]).is_some() && connect_as_peer(one.port, None).is_ok()
+    });
+}

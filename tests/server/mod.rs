@@ -2,6 +2,7 @@
 
 mod alike;
 mod caching;
+mod client_memory;
 mod databases;
 mod directives;
 mod flushed;

@@ -41,7 +41,7 @@ pub(super) async fn serve(mut client: TcpStream, peer: SocketAddr, shared: Arc<S
     if was_held && has_closed(&client).await {
         return;
     }
-    if !protection::allows(peer, &server, &master, &shared.settings).await {
+    if !shared.protection.allows(peer, &server, &master, &shared.settings).await {
         shared.log_refusal(protection::REASON);
         return reply_and_close(client, &format!("-DENIED {}", protection::REASON)).await;
     }

@@ -58,6 +58,7 @@ pub(crate) struct Settings {
 struct Shared {
     settings: Settings,
     dialer: Dialer,
+    protection: protection::Protection,
     route: watch::Receiver<Route>,
     shutdown: Shutdown,
     logger: Logger,
@@ -105,6 +106,7 @@ async fn serve(socket: std::net::TcpListener, settings: Settings, logger: &Logge
     let shared = Arc::new(Shared {
         settings,
         dialer: Dialer::plain(),
+        protection: protection::Protection::default(),
         route,
         shutdown: shutdown.clone(),
         logger: logger.clone(),

@@ -176,6 +176,10 @@ impl Service for Engine {
         Some(self.keepalive_s.load(Relaxed)).filter(|&seconds| seconds > 0).map(Duration::from_secs)
     }
 
+    fn free_client_slots(&self) -> usize {
+        self.with_server(|server, _| server.free_client_slots())
+    }
+
     fn cannot_accept(&self, error: &std::io::Error) {
         let now = clock::mono();
         let mut logged_at = self.accept_error_logged_at.lock();

@@ -30,6 +30,9 @@ use std::time::{Duration, Instant};
 const READ_BYTES: usize = 16 * 1024;
 /// Larger buffers are freed instead of reused.
 const IDLE_BYTES_MAX: usize = 64 * 1024;
+/// Reply buffers that a thread keeps. One message to thousands of subscribers needs a buffer for each, and no
+/// client is charged for them afterwards.
+const POOLED_OUTPUT_BYTES_MAX: usize = 2 << 20;
 /// How far to read past a blocked request, in order to detect a disconnect.
 const AHEAD_BYTES_MAX: usize = 64 * 1024;
 /// Above this size, a buffer of unsent replies grows in steps instead of doubling.
@@ -49,7 +52,7 @@ pub(super) struct Connection {
     parser: Parser,
     /// A partial request, or complete requests that cannot run yet.
     input: Vec<u8>,
-    /// The capacity of `input` that was last reported to the outbox.
+    /// The capacity of `input` and `parser` that was last reported to the outbox.
     reported_input_capacity: usize,
     out: Vec<u8>,
     /// Number of bytes of `out` that were already sent.
@@ -91,12 +94,28 @@ pub(super) struct ThreadBuffers {
     inputs: Vec<Vec<u8>>,
     /// Pool of reply buffers. Every connection in a turn takes one.
     outs: Vec<Vec<u8>>,
+    /// Total capacity of `outs`.
+    outs_bytes: usize,
     pub(super) ring: Ring,
     /// Set when any connection processed input. The thread clears it.
     pub(super) had_requests: bool,
 }
 
 impl ThreadBuffers {
+    fn take_output(&mut self) -> Vec<u8> {
+        let out = self.outs.pop().unwrap_or_default();
+        self.outs_bytes -= out.capacity();
+        out
+    }
+
+    fn recycle_output(&mut self, out: &mut Vec<u8>) {
+        let out = take_for_reuse(out);
+        if out.capacity() > 0 && self.outs_bytes + out.capacity() <= POOLED_OUTPUT_BYTES_MAX {
+            self.outs_bytes += out.capacity();
+            self.outs.push(out);
+        }
+    }
+
     fn recycle_input(&mut self, input: &mut Vec<u8>) {
         let input = take_for_reuse(input);
         // Pooled buffers count as used memory, so a grown one is kept only if the pool is empty.
@@ -179,7 +198,7 @@ impl Connection {
             }
         }
         if self.out.capacity() == 0 {
-            self.out = buffers.outs.pop().unwrap_or_default();
+            self.out = buffers.take_output();
         }
         if self.outbox.has_pending() {
             self.drain_outbox(service)?;
@@ -192,9 +211,13 @@ impl Connection {
         self.run_requests(service, &mut buffers.batch)?;
         if self.input.is_empty() {
             buffers.recycle_input(&mut self.input);
+        } else if !self.authenticated {
+            // Logins that arrive in several packets must not use up the budget of unauthenticated connections.
+            self.input.shrink_to_fit();
         }
-        if self.reported_input_capacity != self.input.capacity() {
-            self.reported_input_capacity = self.input.capacity();
+        let input_capacity = self.input.capacity() + self.parser.partial_request_bytes();
+        if self.reported_input_capacity != input_capacity {
+            self.reported_input_capacity = input_capacity;
             self.outbox.note_input(self.reported_input_capacity);
         }
         self.report_output_capacity();

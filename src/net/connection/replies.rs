@@ -3,7 +3,7 @@
 //! No byte of a reply that acknowledges a write is passed to the kernel unless the write gate was open
 //! immediately before.
 
-use super::{Connection, Ended, ThreadBuffers, take_for_reuse};
+use super::{Connection, Ended, ThreadBuffers};
 use crate::net::service::Service;
 use crate::session::GateDecision;
 use crate::session::outbox::Hold;
@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 const CATCH_UP_BYTES: usize = 64 * 1024;
 /// Limit for due and catch-up bytes together.
 const TURN_BYTES_MAX: usize = 4 << 20;
+/// A larger reply buffer is freed even if more output follows, because no output limit counts its spare capacity.
+const REUSED_BYTES_MAX: usize = 256 * 1024;
 /// Capacity, in prefixes, that a connection without unsent replies retains.
 const PREFIXES_KEPT: usize = 8;
 /// How long the peer may take to close after our shutdown.
@@ -81,11 +83,11 @@ impl Connection {
         self.gated = None;
         self.prefixes.clear();
         self.prefixes.shrink_to(PREFIXES_KEPT);
-        if self.outbox.has_pending() {
+        if self.outbox.has_pending() && self.out.capacity() <= REUSED_BYTES_MAX {
             // Reuse the buffer for the next chunk of a replication stream.
             self.out.clear();
         } else if self.out.capacity() > 0 {
-            buffers.outs.push(take_for_reuse(&mut self.out));
+            buffers.recycle_output(&mut self.out);
             self.report_output_capacity();
         }
         if self.closing && !self.is_closed {

@@ -30,6 +30,7 @@ use snapshots::Snapshots;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 pub(crate) use thread::spawn;
 use tokio::net::{TcpListener, TcpStream};
@@ -39,6 +40,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Further connections wait in the listener's backlog.
 const CONNECTIONS_MAX: usize = 256;
+/// How long a connection keeps its slot while others wait. It is then closed after its current response.
+const GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// Time allowed from the start of a connection, or the end of a request, to the end of the next request's
 /// headers.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -91,29 +94,36 @@ impl Service {
         let mut follower = tokio::spawn(snapshots::follow(snapshots.clone()));
         let router = routes::router(snapshots, live, auth, asks, stop.clone());
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        let slot_is_needed = watch::Sender::new(false);
         let mut connections = JoinSet::new();
         tokio::pin!(shutdown);
         loop {
             let accepted = tokio::select! {
                 () = &mut shutdown => break,
                 _ = &mut follower => break,
-                Some(_) = connections.join_next() => continue,
-                accepted = accept(&listener, slots.clone()) => accepted,
+                accepted = accept(&listener, &slots, &slot_is_needed) => accepted,
             };
+            while connections.try_join_next().is_some() {}
             let Some((stream, from, slot)) = accepted else { break };
             let service = TowerToHyperService::new(router.clone().layer(axum::Extension(access::Peer(from))));
-            let (stop, tls, plaintext) = (stop.clone(), tls.clone(), plaintext.clone());
+            let (tls, plaintext) = (tls.clone(), plaintext.clone());
+            let must_close = must_close(stop.clone(), slot_is_needed.subscribe());
             connections.spawn(async move {
+                tokio::pin!(must_close);
                 let stream = match tls {
                     None => Stream::from(stream),
-                    Some(acceptor) => match acceptor.accept(stream).await {
-                        Ok(stream) => stream,
-                        Err(_) => return,
-                    },
+                    Some(acceptor) => {
+                        let accepted = tokio::select! {
+                            accepted = acceptor.accept(stream) => accepted.ok(),
+                            () = &mut must_close => None,
+                        };
+                        let Some(stream) = accepted else { return };
+                        stream
+                    }
                 };
                 let will_be_refused = stream.is_from_tls_port() && !stream.is_tls();
                 let _counted = will_be_refused.then(|| plaintext.open(from));
-                serve_connection(stream, service, stop).await;
+                serve_connection(stream, service, must_close).await;
                 drop(slot);
             });
         }
@@ -124,27 +134,50 @@ impl Service {
     }
 }
 
-/// Acquires a slot before accepting, so that excess connections queue in the listen backlog.
+/// Accepts a connection and waits for its slot. Further connections queue in the listen backlog meanwhile.
 async fn accept(
     listener: &TcpListener,
-    slots: Arc<Semaphore>,
+    slots: &Arc<Semaphore>,
+    slot_is_needed: &watch::Sender<bool>,
 ) -> Option<(TcpStream, SocketAddr, tokio::sync::OwnedSemaphorePermit)> {
-    let slot = slots.acquire_owned().await.ok()?;
-    loop {
+    let (stream, from) = loop {
         match listener.accept().await {
-            Ok((stream, from)) => return Some((stream, from, slot)),
+            Ok(accepted) => break accepted,
             // An aborted connection or a temporary lack of file descriptors must not stop the server.
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
+    };
+    if let Ok(slot) = slots.clone().try_acquire_owned() {
+        return Some((stream, from, slot));
     }
+    slot_is_needed.send_replace(true);
+    let slot = slots.clone().acquire_owned().await.ok()?;
+    slot_is_needed.send_replace(false);
+    Some((stream, from, slot))
+}
+
+/// Resolves at shutdown, or when a new connection needs a slot. Idle and keep-alive connections would otherwise
+/// keep out the health checks of load balancers.
+async fn must_close(stop: CancellationToken, mut slot_is_needed: watch::Receiver<bool>) {
+    let displaced = async {
+        tokio::time::sleep(GRACE_PERIOD).await;
+        // An error means that the listener has ended.
+        let _ = slot_is_needed.wait_for(|is_needed| *is_needed).await;
+    };
+    stop.run_until_cancelled(displaced).await;
 }
 
 async fn serve_connection(
     stream: Stream,
     service: TowerToHyperService<axum::Router>,
-    stop: CancellationToken,
+    must_close: impl Future<Output = ()>,
 ) {
     let _ = stream.set_nodelay(true);
+    let has_request = AtomicBool::new(false);
+    let service = hyper::service::service_fn(|request: hyper::Request<hyper::body::Incoming>| {
+        has_request.store(true, Relaxed);
+        hyper::service::Service::call(&service, request)
+    });
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)
@@ -152,15 +185,20 @@ async fn serve_connection(
         .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);
-    tokio::select! {
-        // Client errors need no handling here: hyper has already sent any possible response.
-        _ = connection.as_mut() => {}
-        () = stop.cancelled() => {
+    let serve = async {
+        tokio::select! {
+            biased;
+            // Client errors need no handling here: hyper has already sent any possible response.
+            _ = connection.as_mut() => return,
+            () = must_close => {}
+        }
+        // A graceful shutdown would wait for the rest of an incomplete first request.
+        if has_request.load(Relaxed) {
             connection.as_mut().graceful_shutdown();
             let _ = connection.await;
         }
-        () = tokio::time::sleep(CONNECTION_LIFE) => {}
-    }
+    };
+    let _ = tokio::time::timeout(CONNECTION_LIFE, serve).await;
 }
 
 #[cfg(test)]

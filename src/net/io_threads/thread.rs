@@ -91,9 +91,14 @@ impl<S: Service> Thread<S> {
     pub(super) fn run(mut self) {
         let mut events = Vec::with_capacity(EVENTS_MAX);
         while self.process_messages() {
+            // Deadlines are compared with the time before the poll, so that a login that arrived during a slow
+            // command is read first.
+            let polled_at = self.deadline.map(|_| Instant::now());
             self.sleep(&mut events);
             self.serve();
-            self.close_expired();
+            if let Some(polled_at) = polled_at {
+                self.close_expired(polled_at);
+            }
         }
     }
 
@@ -268,10 +273,8 @@ impl<S: Service> Thread<S> {
     }
 
     /// Closes the connections whose deadline has passed.
-    fn close_expired(&mut self) {
-        let Some(deadline) = self.deadline else { return };
-        let now = Instant::now();
-        if now < deadline {
+    fn close_expired(&mut self, now: Instant) {
+        if self.deadline.is_none_or(|deadline| now < deadline) {
             return;
         }
         self.connections.iter_mut().for_each(|(_, connection)| connection.extend_deadline(now));

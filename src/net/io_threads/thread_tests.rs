@@ -157,7 +157,7 @@ impl Harness {
         assert!(self.thread.process_messages());
         self.thread.sleep(&mut self.events);
         self.thread.serve();
-        self.thread.close_expired();
+        self.thread.close_expired(Instant::now());
     }
 }
 
@@ -288,7 +288,7 @@ fn unauthenticated_client_is_closed_at_its_deadline() {
     let now = Some(Instant::now());
     harness.thread.connections.iter_mut().for_each(|(_, connection)| connection.deadline = now);
     harness.thread.deadline = now;
-    harness.thread.close_expired();
+    harness.thread.close_expired(Instant::now());
     assert_eq!(harness.receive(&mut client, 1), "");
     assert_eq!((harness.thread.deadline, harness.thread.connections.len()), (None, 0));
 }
@@ -308,7 +308,7 @@ fn queued_connection_is_closed_safely_after_a_protocol_error() {
     }
     harness.thread.connections.iter_mut().for_each(|(_, connection)| connection.deadline = now);
     harness.thread.deadline = now;
-    harness.thread.close_expired();
+    harness.thread.close_expired(Instant::now());
     assert_eq!(*harness.thread.service.ended.lock(), [0]);
     let mut other = harness.client();
     other.write_all(b"one\r\n").unwrap();

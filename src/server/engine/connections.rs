@@ -38,6 +38,10 @@ impl Server {
         self.open(now, peer, local, outbox).inspect(|&(id, _)| self.cx.hub.note_plaintext(id))
     }
 
+    pub(crate) fn free_client_slots(&self) -> usize {
+        self.cx.hub.free_slots()
+    }
+
     /// Like `open`, for a connection on the Unix socket at `path`.
     pub fn open_unix(
         &mut self,

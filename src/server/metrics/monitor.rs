@@ -83,9 +83,10 @@ impl Recorder<'_> {
             }
         }
         line.push_str("\r\n");
-        let line = Bytes::from(line);
+        // The copy has no spare capacity, which the output limit would not count.
+        let line = Bytes::copy_from_slice(line.as_bytes());
         let bytes_max = self.hub.settings.output_bytes_max(Class::PubSub);
-        self.metrics.monitors.by_session.values().for_each(|outbox| outbox.push(line.clone(), bytes_max));
+        self.metrics.monitors.by_session.values().for_each(|outbox| outbox.push_message(&line, bytes_max));
     }
 }
 

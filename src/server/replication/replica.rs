@@ -222,6 +222,11 @@ impl Replica {
         self.held.len() + self.outbox.len()
     }
 
+    /// Memory of its queue entries. Unlike the queued bytes, they are not shared with other replicas.
+    pub(crate) fn queue_overhead_bytes(&self) -> usize {
+        self.held.overhead_bytes() + self.outbox.overhead_bytes()
+    }
+
     /// Bytes queued on the connection that carries its snapshot.
     pub fn outbox_bytes(&self) -> usize {
         self.channel_outbox().unwrap_or(&self.outbox).len()

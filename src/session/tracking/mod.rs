@@ -11,7 +11,7 @@ use super::{Hub, Outbox, Session, SessionId};
 use crate::resp::{Protocol, Writer};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 type Key = Box<[u8]>;
 
@@ -34,8 +34,9 @@ struct Tracker {
     outbox: Arc<Outbox>,
     protocol: Protocol,
     mode: Mode,
-    /// The session that receives this tracker's invalidation messages.
-    redirect: Option<(SessionId, Arc<Outbox>)>,
+    /// The session that receives this tracker's invalidation messages. Weak, so that its backlog is freed when it
+    /// disconnects.
+    redirect: Option<(SessionId, Weak<Outbox>)>,
     is_redirect_broken: bool,
     /// CLIENT CACHING was sent for the next command.
     caching: bool,
@@ -116,6 +117,7 @@ impl Tracking {
             caching: false,
             prefixes: BTreeSet::new(),
         });
+        let redirect = redirect.map(|(id, outbox)| (id, Arc::downgrade(&outbox)));
         (tracker.mode, tracker.redirect, tracker.is_redirect_broken) = (mode, redirect, false);
         if mode.broadcast {
             let all: &[&[u8]] = if prefixes.is_empty() { &[b""] } else { prefixes };
@@ -329,7 +331,7 @@ impl Hub {
         let Some((id, messages)) = self.tracking.deferred.take() else { return };
         let Some(tracker) = self.tracking.trackers.get(&id) else { return };
         let bytes_max = self.settings.output_bytes_max(super::Class::PubSub);
-        messages.into_iter().for_each(|message| tracker.outbox.push(message, bytes_max));
+        messages.iter().for_each(|message| tracker.outbox.push_message(message, bytes_max));
     }
 
     /// `payload` is the last element of the message, already RESP-encoded.
@@ -348,8 +350,8 @@ impl Hub {
                     }
                     _ => None,
                 };
-                match target_state {
-                    Some((protocol, is_subscribed)) => (outbox.clone(), protocol, is_subscribed),
+                match target_state.zip(outbox.upgrade()) {
+                    Some(((protocol, is_subscribed), outbox)) => (outbox, protocol, is_subscribed),
                     None => {
                         tracker.is_redirect_broken = true;
                         if tracker.protocol == Protocol::Resp3 {
@@ -358,7 +360,7 @@ impl Hub {
                             writer.push(2);
                             writer.bulk(b"tracking-redir-broken");
                             writer.integer(*target as i64);
-                            tracker.outbox.push(bytes.into(), bytes_max);
+                            tracker.outbox.push_message(&bytes.into(), bytes_max);
                         }
                         return;
                     }
@@ -382,7 +384,7 @@ impl Hub {
             Some((deferred_id, messages)) if *deferred_id == id && tracker.redirect.is_none() => {
                 messages.push(bytes.into());
             }
-            _ => outbox.push(bytes.into(), bytes_max),
+            _ => outbox.push_message(&bytes.into(), bytes_max),
         }
     }
 }

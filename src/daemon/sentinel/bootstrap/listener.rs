@@ -1,5 +1,6 @@
 //! Serves clients during bootstrap: answers PING and reports that no master is known.
 
+use crate::net::pending::PendingConnections;
 use crate::net::stream::Stream;
 use crate::resp::decode::{Limits, Parser};
 use std::sync::Arc;
@@ -8,14 +9,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Maximum concurrent clients. Further connections are closed immediately.
+/// Maximum concurrent clients. A further connection replaces the oldest.
 const CLIENTS_MAX: usize = 256;
-/// Idle clients are closed so that they cannot hold all the slots.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct BootstrapListener {
     /// Dropped when bootstrap completes, so these clients must reconnect.
     clients: JoinSet<()>,
+    slots: PendingConnections,
     refusal: Arc<str>,
 }
 
@@ -25,18 +26,20 @@ impl BootstrapListener {
             "-ERR this sentinel knows no master yet: bootstrap completes when {expect} sentinels see each \
              other (bootstrap-expect); its log lists the missing ones\r\n"
         );
-        BootstrapListener { clients: JoinSet::new(), refusal: refusal.into() }
+        BootstrapListener {
+            clients: JoinSet::new(),
+            slots: PendingConnections::new(CLIENTS_MAX),
+            refusal: refusal.into(),
+        }
     }
 
     pub(super) fn accept(&mut self, stream: Stream) {
         while self.clients.try_join_next().is_some() {}
-        if self.clients.len() >= CLIENTS_MAX {
-            return;
-        }
+        let mut slot = self.slots.admit();
         let refusal = self.refusal.clone();
         self.clients.spawn(async move {
             // An I/O error only ends this connection.
-            let _ = serve(stream, &refusal).await;
+            let _ = slot.run(serve(stream, &refusal)).await;
         });
     }
 }

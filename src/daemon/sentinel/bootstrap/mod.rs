@@ -25,6 +25,7 @@ use crate::daemon::process::shutdown::Shutdown;
 use crate::daemon::process::systemd::Notifier;
 use crate::model::{Address, NodeId};
 use crate::net::peer_link::{self, PeerIdentity, PeerTransport, Refusal};
+use crate::net::pending::PendingConnections;
 use crate::net::stream::Stream;
 use crate::sentinel::Sentinel;
 use crate::sentinel::fleet::bootstrap::statement::VERSION;
@@ -36,9 +37,8 @@ use file::Directory;
 use hello::{HelloEvent, Master};
 use listener::BootstrapListener;
 use slog::{Logger, info, warn};
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 const TICK: Duration = Duration::from_millis(100);
@@ -221,7 +221,7 @@ struct BootstrapPhase {
     hello_events: mpsc::Receiver<HelloEvent>,
     query_events: mpsc::Receiver<QueryEvent>,
     query_sender: mpsc::Sender<QueryEvent>,
-    query_permits: Arc<Semaphore>,
+    incoming_queries: PendingConnections,
     tasks: JoinSet<()>,
 }
 
@@ -274,7 +274,7 @@ impl BootstrapPhase {
             hello_events: received,
             query_events: queries,
             query_sender,
-            query_permits: Arc::new(Semaphore::new(INCOMING_QUERIES_MAX)),
+            incoming_queries: PendingConnections::new(INCOMING_QUERIES_MAX),
             tasks,
         })
     }
@@ -391,21 +391,22 @@ impl BootstrapPhase {
     /// Answers the query of another bootstrapping sentinel. A fleet member is refused until bootstrap
     /// completes.
     fn answer_query(&mut self, stream: Stream) {
-        let Ok(permit) = Arc::clone(&self.query_permits).try_acquire_owned() else { return };
         if self.core.is_none() || (self.transport.tls.is_some() && !stream.is_from_tls_port()) {
             return;
         }
         let (identity, secret) = (self.identity.clone(), self.secret.clone());
         let (statement, queries) = (self.statement.subscribe(), self.query_sender.clone());
+        let mut slot = self.incoming_queries.admit();
         self.tasks.spawn(async move {
             let check = |peer: &peer_link::Hello| match peer_link::asks(peer) {
                 true => Ok(()),
                 false => Err(Refusal::NotFounded),
             };
-            let Ok(connection) = peer_link::accept(stream, &identity, &secret, &check).await else { return };
+            let accepted = slot.run(peer_link::accept(stream, &identity, &secret, &check)).await;
+            let Some(Ok(connection)) = accepted else { return };
             let ours = statement.borrow().clone();
-            let asked = peer_link::answer(connection, &ours).await;
-            drop(permit);
+            let Some(asked) = slot.run(peer_link::answer(connection, &ours)).await else { return };
+            drop(slot);
             if let Some(address) =
                 asked.ok().and_then(|bytes| Some(Statement::decode(&bytes).ok()?.who.address))
             {

@@ -1,8 +1,8 @@
 //! Accepts connections and distinguishes clients from peers by the first byte. The loop reads all further
 //! client input (`net::served`).
 
-use super::CLIENTS_MAX;
-use crate::net::listener::{handshakes_max, keep_alive};
+use crate::net::listener::keep_alive;
+use crate::net::pending::PendingConnections;
 use crate::net::stream::Stream;
 use crate::net::tls::{Acceptor, TlsError};
 use slog::{Logger, debug, warn};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 const REFUSAL_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,18 +30,15 @@ pub(crate) struct NewClient {
     pub(crate) from: SocketAddr,
 }
 
-/// Accepts connections until the process exits. Each holds one of the `pending_permits` until it sends its
-/// first byte.
+/// Accepts connections until the process exits. Each counts as `pending` until it sends its first byte.
 pub(crate) async fn accept(
     listener: TcpListener,
     tls: Option<Arc<Acceptor>>,
-    pending_permits: Arc<Semaphore>,
+    pending: PendingConnections,
     clients: mpsc::Sender<NewClient>,
     peers: mpsc::Sender<Stream>,
     logger: Logger,
 ) {
-    // Limit concurrent handshakes, because these clients are not authenticated yet.
-    let handshakes = Arc::new(Semaphore::new(handshakes_max(CLIENTS_MAX)));
     let mut logged_at: Option<Instant> = None;
     loop {
         let (stream, from) = match listener.accept().await {
@@ -60,18 +57,18 @@ pub(crate) async fn accept(
             }
         };
         keep_alive(&stream, KEEPALIVE);
-        let Ok(pending_permit) = pending_permits.clone().try_acquire_owned() else { continue };
-        let handshake_permit = tls.is_some().then(|| handshakes.clone().try_acquire_owned());
-        if matches!(handshake_permit, Some(Err(_))) {
-            continue;
+        if pending.is_full() {
+            // Lets handshakes finish, and replaced connections release their descriptors.
+            tokio::task::yield_now().await;
         }
+        let mut slot = pending.admit();
         let (clients, peers) = (clients.clone(), peers.clone());
         let (tls, logger) = (tls.clone(), logger.clone());
         tokio::spawn(async move {
-            let greeted =
-                timeout(FIRST_BYTE_TIMEOUT, handshake(stream, tls, handshake_permit.and_then(Result::ok)))
-                    .await;
-            drop(pending_permit);
+            let Some(greeted) = slot.run(timeout(FIRST_BYTE_TIMEOUT, handshake(stream, tls))).await else {
+                return;
+            };
+            drop(slot);
             match greeted {
                 Ok(Ok((stream, Some(PEER_BYTE)))) => drop(peers.send(stream).await),
                 Ok(Ok((stream, Some(_)))) => drop(clients.send(NewClient { stream, from }).await),
@@ -89,13 +86,12 @@ pub(crate) async fn accept(
 async fn handshake(
     stream: tokio::net::TcpStream,
     tls: Option<Arc<Acceptor>>,
-    handshake_permit: Option<OwnedSemaphorePermit>,
 ) -> Result<(Stream, Option<u8>), TlsError> {
     let mut stream = match tls {
         None => Stream::from(stream),
-        Some(acceptor) => acceptor.accept(stream).await?,
+        // Boxed, so that the tasks of plaintext connections do not have the size of a TLS session.
+        Some(acceptor) => Box::pin(acceptor.accept(stream)).await?,
     };
-    drop(handshake_permit);
     let first = stream.first_byte().await.map_err(TlsError::from)?;
     Ok((stream, first))
 }

@@ -22,7 +22,7 @@ use crate::sentinel::api::{self, ApiSnapshot, DrillQuery, ProcessFacts};
 use crate::sentinel::fleet::command::Command;
 use crate::sentinel::ledger::Ledger;
 use crate::session::acl::Order;
-use crate::session::{self, Close, Hub, HubSettings, Outbox, PortCallbacks, Session, SessionId};
+use crate::session::{self, Close, Hub, HubSettings, Outbox, PortCallbacks, SessionId};
 use crate::stdx::time::{Duration, Now};
 use request::{Request, Waiting};
 use smallvec::SmallVec;
@@ -78,6 +78,8 @@ const LIMITS: Limits = Limits {
 };
 /// Maximum input buffered behind a request that is waiting for the leader.
 const WAITING_BYTES_MAX: usize = 2 << 20;
+/// Capacity that an empty input buffer retains.
+const INPUT_BYTES_KEPT: usize = 512;
 
 pub(super) struct Clients {
     hub: Hub,
@@ -145,10 +147,10 @@ impl Clients {
         self.hub.auth.set_extra_passwords(passwords);
     }
 
-    /// Closes clients that have not authenticated in time. Call it periodically.
-    pub(super) fn close_unauthenticated(&self, now: Now) {
-        let late = |session: &Session| now.mono.since(session.created) > AUTH_TIMEOUT;
-        self.hub.close_where(|session| !session.authenticated && late(session));
+    /// Closes unauthenticated clients that take too much time or memory. Call it periodically.
+    pub(super) fn close_unauthenticated(&mut self, now: Now) {
+        self.hub.close_late_logins(now.mono, AUTH_TIMEOUT);
+        self.hub.limit_unauthenticated_memory();
     }
 
     /// Loads ACL users from the `aclfile` text, or else from the configuration. `password` overrides the
@@ -330,7 +332,7 @@ impl Clients {
         };
         let mut out = Vec::new();
         let mut used = 0;
-        while client.waiting.is_none() && !session.close {
+        while client.waiting.is_none() && !session.close && out.len() <= OUTPUT_BYTES_MAX {
             let limits = if session.authenticated { &LIMITS } else { &Limits::BEFORE_AUTH };
             let rest = &client.input[used..];
             let length = match client.parser.cut(rest, limits) {
@@ -360,6 +362,8 @@ impl Clients {
             used += length;
         }
         client.input.drain(..used);
+        client.input.shrink_to(INPUT_BYTES_KEPT.max(2 * client.input.len()));
+        session.outbox.note_input(client.input.capacity());
         if !out.is_empty() {
             self.writes_total += 1;
             self.output_bytes_total += out.len() as u64;

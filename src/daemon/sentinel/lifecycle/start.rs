@@ -30,6 +30,7 @@ use crate::net::http;
 use crate::net::link::Links;
 use crate::net::listener;
 use crate::net::peer_link::{self, PeerLinks, PeerTransport};
+use crate::net::pending::PendingConnections;
 use crate::net::served::Served;
 use crate::net::stream::Stream;
 use crate::sentinel::ledger::decision::LOG_VERSION;
@@ -41,7 +42,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 
 /// New client connections that may queue for the loop.
 const CLIENT_QUEUE: usize = 256;
@@ -247,13 +248,13 @@ fn open_ports(
     }
     let (client_sender, new_clients) = mpsc::channel(CLIENT_QUEUE);
     let (to_peers_sender, to_peers) = mpsc::channel(PEER_QUEUE);
-    let silent = Arc::new(Semaphore::new(silent_max));
+    let silent = PendingConnections::new(silent_max);
     for (listener, tls) in listeners {
         let address = listener.local_addr().map_or_else(|_| "?".to_owned(), |address| address.to_string());
         info!(logger, "sentinel listens"; "address" => address, "tls" => tls.is_some(),
             "dir" => %config.dir.display());
         let (clients, peers) = (client_sender.clone(), to_peers_sender.clone());
-        tokio::spawn(accept::accept(listener, tls, Arc::clone(&silent), clients, peers, logger.clone()));
+        tokio::spawn(accept::accept(listener, tls, silent.clone(), clients, peers, logger.clone()));
     }
     Ok((new_clients, to_peers))
 }

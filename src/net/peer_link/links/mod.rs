@@ -15,6 +15,7 @@ use super::one_shot;
 use super::queue::SendQueue;
 use super::{Check, HandshakeError, Hello, PeerIdentity, Refusal, Secret};
 use crate::model::{Address, NodeId};
+use crate::net::pending::PendingConnections;
 use crate::net::stream::Stream;
 use crate::sentinel::PeerMessage;
 use crate::sentinel::fleet::membership::{JoinReply, JoinRequest};
@@ -31,7 +32,7 @@ use tokio::time::Instant;
 const REDIAL_REFUSED: Duration = Duration::from_secs(1);
 /// Dial a peer that should dial us if it has not done so for this long.
 const OVERDUE: Duration = Duration::from_secs(1);
-/// Maximum number of concurrent handshakes with unauthenticated peers.
+/// Maximum number of concurrent handshakes with unauthenticated peers, in each direction.
 const HANDSHAKES_MAX: usize = 32;
 
 pub struct LinkSettings {
@@ -119,7 +120,8 @@ struct Shared {
     /// The last failure reported for each peer.
     last_failures: Mutex<BTreeMap<NodeId, String>>,
     next_link_number: AtomicU64,
-    handshake_slots: Arc<Semaphore>,
+    hint_permits: Arc<Semaphore>,
+    incoming: PendingConnections,
     /// Held while `Up` or `Down` is emitted, so that they alternate.
     order: tokio::sync::Mutex<()>,
 }
@@ -150,7 +152,8 @@ impl PeerLinks {
             live: Mutex::default(),
             last_failures: Mutex::default(),
             next_link_number: AtomicU64::new(0),
-            handshake_slots: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
+            hint_permits: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
+            incoming: PendingConnections::new(HANDSHAKES_MAX),
             order: tokio::sync::Mutex::default(),
         });
         let mut tasks = JoinSet::new();
@@ -198,7 +201,7 @@ impl PeerLinks {
     /// Connects to the member at `address`, unless a link to that member already exists.
     pub(crate) fn dial_hint(&self, address: Address) {
         let shared = Arc::clone(&self.shared);
-        let Ok(permit) = Arc::clone(&shared.handshake_slots).try_acquire_owned() else { return };
+        let Ok(permit) = Arc::clone(&shared.hint_permits).try_acquire_owned() else { return };
         let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
@@ -228,7 +231,7 @@ impl PeerLinks {
     pub fn accept(&self, stream: impl Into<Stream>) {
         let stream = stream.into();
         let shared = Arc::clone(&self.shared);
-        let Ok(permit) = Arc::clone(&shared.handshake_slots).try_acquire_owned() else { return };
+        let mut slot = shared.incoming.admit();
         let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
@@ -241,9 +244,13 @@ impl PeerLinks {
             let accepted = if shared.transport.tls.is_some() && !stream.is_from_tls_port() {
                 Err(HandshakeError::PlainText)
             } else {
-                handshake::accept(stream, &identity, &secret, &check).await
+                let Some(accepted) = slot.run(handshake::accept(stream, &identity, &secret, &check)).await
+                else {
+                    return;
+                };
+                accepted
             };
-            drop(permit);
+            drop(slot);
             match accepted {
                 Ok(connection) if one_shot::asks(&connection.peer) => shared.answer(connection, source).await,
                 Ok(connection) => shared.run_link(connection).await,
