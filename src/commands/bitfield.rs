@@ -1,7 +1,7 @@
 //! BITFIELD: integers of arbitrary width at arbitrary bit offsets in a string.
 
 use super::args::{int, is};
-use super::bitmap::{bytes_to_change, offset};
+use super::bitmap::{bytes_of_bits, offset, string_to_change};
 use super::notify::{Notify, class};
 use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
@@ -156,11 +156,12 @@ fn bitfield_generic(
     if read_only {
         return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
     }
-    let (bytes, is_longer) = bytes_to_change(ctx, argv[1], last)?;
+    let (string, is_longer) = string_to_change(ctx, argv[1], last)?;
     reply.array(steps.len());
     let mut changes = 0;
     for step in &steps {
-        let (answer, changed) = run(step, bytes);
+        let field = bytes_of_bits(step.offset, u64::from(step.kind.width));
+        let (answer, changed) = string.edit(field, |bytes| run(step, bytes));
         changes += u64::from(changed);
         match answer {
             Some(value) => reply.integer(value),

@@ -29,13 +29,13 @@ pub(super) fn offset(ctx: &CommandContext<'_>, arg: &[u8], width: Option<u32>) -
     Ok(offset)
 }
 
-/// Returns the string's bytes for in-place modification, creating or extending the string to hold bit `last`.
+/// Returns the string for in-place modification, creating or extending it to hold bit `last`.
 /// The flag is true if it was created or extended.
-pub(super) fn bytes_to_change<'a>(
+pub(super) fn string_to_change<'a>(
     ctx: &'a mut CommandContext<'_>,
     key: &[u8],
     last: u64,
-) -> Result<(&'a mut Vec<u8>, bool), CommandError> {
+) -> Result<(&'a mut Str, bool), CommandError> {
     let needed = usize::try_from(last / 8).unwrap_or(usize::MAX).saturating_add(1);
     let mut place = ctx.place(key);
     let is_new = ctx.str_at(place)?.is_none();
@@ -45,15 +45,21 @@ pub(super) fn bytes_to_change<'a>(
     }
     // The key exists here, because a missing key was inserted above.
     let string = ctx.change_str(place)?.ok_or(CommandError::NoSuchKey)?;
-    let bytes = string.make_raw();
-    let grows = bytes.len() < needed;
+    let grows = string.len() < needed;
     if grows {
-        if bytes.capacity() <= needed {
-            bytes.reserve_exact(needed - bytes.len() + needed.min(SPARE_BYTES_MAX));
-        }
-        bytes.resize(needed, 0);
+        string.edit(0..0, |bytes| {
+            if bytes.capacity() <= needed {
+                bytes.reserve_exact(needed - bytes.len() + needed.min(SPARE_BYTES_MAX));
+            }
+            bytes.resize(needed, 0);
+        });
     }
-    Ok((bytes, is_new || grows))
+    Ok((string, is_new || grows))
+}
+
+/// The bytes that hold `width` bits from bit `offset`.
+pub(super) fn bytes_of_bits(offset: u64, width: u64) -> Range<usize> {
+    (offset / 8) as usize..(offset + width).div_ceil(8) as usize
 }
 
 fn setbit(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
@@ -63,9 +69,12 @@ fn setbit(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
         b"1" => true,
         _ => return Err("ERR bit is not an integer or out of range".into()),
     };
-    let (bytes, is_longer) = bytes_to_change(ctx, argv[1], offset)?;
-    let was = bits::get(bytes, offset);
-    bits::set(bytes, offset, on);
+    let (string, is_longer) = string_to_change(ctx, argv[1], offset)?;
+    let was = string.edit(bytes_of_bits(offset, 1), |bytes| {
+        let was = bits::get(bytes, offset);
+        bits::set(bytes, offset, on);
+        was
+    });
     ctx.effects.dirty += u64::from(is_longer || was != on);
     reply.integer(i64::from(was));
     Ok(())

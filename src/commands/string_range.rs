@@ -81,7 +81,7 @@ fn setrange(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>
         bytes[offset..end].copy_from_slice(patch);
     };
     match ctx.change_str(place)? {
-        Some(string) => write(string.make_raw()),
+        Some(string) => string.edit(offset..end, write),
         None => {
             let mut bytes = Vec::with_capacity(end);
             write(&mut bytes);

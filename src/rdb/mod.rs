@@ -10,6 +10,7 @@ mod encode;
 mod error;
 mod expiring_hash;
 mod functions;
+mod large_string;
 mod load;
 mod module;
 mod output;

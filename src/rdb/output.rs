@@ -1,6 +1,7 @@
 //! Output buffer for a snapshot or DUMP. Long strings are recorded and, if enabled, compressed later, because
 //! serializing a value blocks other clients while compressing does not have to.
 
+use super::large_string::PieceEncoder;
 use super::primitive::put_length;
 use crate::stdx::lzf::Compressor;
 use std::ops::{Deref, DerefMut};
@@ -8,7 +9,7 @@ use std::ops::{Deref, DerefMut};
 /// Minimum length of a string to compress, as in Redis.
 const PACKED_BYTES_MIN: usize = 21;
 /// A string stays uncompressed unless compression saves at least this many bytes.
-const SAVED_BYTES_MIN: usize = 4;
+pub(super) const SAVED_BYTES_MIN: usize = 4;
 const ROOM_BYTES_MAX: usize = 1 << 20;
 /// Bytes to compress between yields. Takes some tens of microseconds.
 const YIELD_INTERVAL_BYTES: usize = 16 << 10;
@@ -25,6 +26,21 @@ struct LongString {
     head: usize,
     begin: usize,
     end: usize,
+    span: Span,
+}
+
+/// What the bytes of a [`LongString`] are. Pieces have no length prefix; see [`super::large_string`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Span {
+    Whole,
+    MeasuredPiece,
+    Piece,
+}
+
+pub(super) fn put_compressed_lengths(out: &mut Vec<u8>, compressed: usize, plain: usize) {
+    out.push(0xc3);
+    put_length(out, compressed as u64);
+    put_length(out, plain as u64);
 }
 
 /// Serialized output whose long strings are not compressed yet.
@@ -45,7 +61,12 @@ impl Plain {
 
     /// Compresses the long strings where that makes them shorter. Calls `between` after every few tens of
     /// microseconds of work.
-    pub(super) fn pack(self, packer: &mut Compressor, between: &mut dyn FnMut()) -> Vec<u8> {
+    pub(super) fn pack(
+        self,
+        packer: &mut Compressor,
+        pieces: &mut PieceEncoder,
+        between: &mut dyn FnMut(),
+    ) -> Vec<u8> {
         if self.long.is_empty() {
             return self.bytes;
         }
@@ -53,19 +74,26 @@ impl Plain {
         let mut out = Vec::new();
         let mut taken = 0;
         let mut last_yield = 0;
-        for LongString { head, begin, end } in self.long {
+        for LongString { head, begin, end, span } in self.long {
             if begin - last_yield >= YIELD_INTERVAL_BYTES {
                 last_yield = begin;
                 between();
+            }
+            if span != Span::Whole {
+                out.extend_from_slice(&self.bytes[taken..head]);
+                match span {
+                    Span::MeasuredPiece => pieces.measure(packer, &self.bytes[begin..end]),
+                    _ => pieces.write(packer, &self.bytes[begin..end], &mut out),
+                }
+                taken = end;
+                continue;
             }
             let length = end - begin;
             if let Some(packed) = packer.pack_if_promising(&self.bytes[begin..end], length - SAVED_BYTES_MIN)
             {
                 out.reserve(self.bytes.len() - taken);
                 out.extend_from_slice(&self.bytes[taken..head]);
-                out.push(0xc3);
-                put_length(&mut out, packed.len() as u64);
-                put_length(&mut out, length as u64);
+                put_compressed_lengths(&mut out, packed.len(), length);
                 out.extend_from_slice(packed);
                 taken = end;
             }
@@ -98,6 +126,7 @@ impl Output {
             head: long.head + by,
             begin: long.begin + by,
             end: long.end + by,
+            span: long.span,
         };
         self.long.extend(continuation.long.into_iter().map(moved));
         self.bytes.extend_from_slice(&continuation.bytes);
@@ -106,7 +135,11 @@ impl Output {
     /// Compresses immediately and returns all bytes.
     pub(super) fn into_bytes(self) -> Vec<u8> {
         let plain = Plain { bytes: self.bytes, long: self.long };
-        if plain.long.is_empty() { plain.bytes } else { plain.pack(&mut Compressor::default(), &mut || ()) }
+        if plain.long.is_empty() {
+            plain.bytes
+        } else {
+            plain.pack(&mut Compressor::default(), &mut PieceEncoder::default(), &mut || ())
+        }
     }
 
     /// Takes the output written so far. The new buffer gets a similar capacity, to avoid repeated
@@ -127,8 +160,19 @@ impl Output {
         let begin = self.bytes.len();
         self.bytes.extend_from_slice(bytes);
         if self.compress && bytes.len() >= PACKED_BYTES_MIN {
-            self.long.push(LongString { head, begin, end: self.bytes.len() });
+            self.long.push(LongString { head, begin, end: self.bytes.len(), span: Span::Whole });
         }
+    }
+
+    pub(super) fn compresses(&self) -> bool {
+        self.compress
+    }
+
+    /// Writes a piece of a large string for the compressor.
+    pub(super) fn put_span(&mut self, span: Span, piece: &[u8]) {
+        let begin = self.bytes.len();
+        self.bytes.extend_from_slice(piece);
+        self.long.push(LongString { head: begin, begin, end: self.bytes.len(), span });
     }
 
     fn put_integer(&mut self, bytes: &[u8]) -> bool {

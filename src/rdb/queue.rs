@@ -1,10 +1,11 @@
-//! Queue between the snapshot scan and the consumer of its output. A collection's elements must be contiguous
-//! in an RDB, so later output waits while a large collection is written piece by piece.
+//! Queue between the snapshot scan and the consumer of its output. A value must be contiguous
+//! in an RDB, so later output waits while a large one is written piece by piece.
 //!
 //! Output keeps its order. One step moves one piece or a few parts.
 
 use super::encode::put_piece;
 use super::expiring_hash::FieldLayout;
+use super::large_string::LargeString;
 use super::output::Output;
 use super::write::PART_BYTES;
 use crate::store::pieces::Piece;
@@ -25,13 +26,23 @@ pub(super) struct Queue {
 
 enum Waiting {
     Pieces(VecDeque<Piece>, FieldLayout),
+    String(LargeString),
     Bytes(Output),
 }
 
 impl Waiting {
+    fn has_pieces(&self) -> bool {
+        match self {
+            Waiting::Pieces(pieces, _) => !pieces.is_empty(),
+            Waiting::String(string) => !string.is_written(),
+            Waiting::Bytes(_) => false,
+        }
+    }
+
     fn allocated_bytes(&self) -> usize {
         match self {
             Waiting::Pieces(pieces, _) => pieces.capacity() * size_of::<Piece>(),
+            Waiting::String(_) => 0,
             Waiting::Bytes(bytes) => bytes.allocated_bytes(),
         }
     }
@@ -66,6 +77,11 @@ impl Queue {
         self.push(Waiting::Pieces(pieces.into(), layout));
     }
 
+    pub(super) fn push_string(&mut self, string: LargeString) {
+        self.close_back();
+        self.push(Waiting::String(string));
+    }
+
     fn close_back(&mut self) {
         if !self.back.is_empty() {
             self.back.shrink_to_fit();
@@ -86,10 +102,11 @@ impl Queue {
         {
             return put_piece(&mut self.front, &piece, *layout);
         }
+        if let Some(Waiting::String(string)) = self.waiting.front_mut() {
+            string.put_piece(&mut self.front);
+        }
         for _ in 0..STEP_PARTS_MAX {
-            let is_ready =
-                |first: &mut Waiting| !matches!(first, Waiting::Pieces(left, _) if !left.is_empty());
-            let Some(first) = self.waiting.pop_front_if(is_ready) else { break };
+            let Some(first) = self.waiting.pop_front_if(|first| !first.has_pieces()) else { break };
             self.waiting_bytes -= first.allocated_bytes();
             if let Waiting::Bytes(bytes) = first {
                 self.front.join(bytes);

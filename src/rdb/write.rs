@@ -3,6 +3,7 @@
 use super::dialect::Dialect;
 use super::encode::{kind_of, put_value};
 use super::expiring_hash::FieldLayout;
+use super::large_string::{LargeString, PieceEncoder};
 use super::output::{Output, Plain};
 use super::primitive::put_length;
 use super::queue::Queue;
@@ -50,12 +51,17 @@ pub struct Part {
 /// Compresses and checksums parts, in order, to produce the final RDB bytes.
 pub struct PartEncoder {
     packer: Compressor,
+    pieces: PieceEncoder,
     digest: Digest,
 }
 
 impl Default for PartEncoder {
     fn default() -> Self {
-        PartEncoder { packer: Compressor::default(), digest: Digest::new(CrcAlgorithm::Crc64Redis) }
+        PartEncoder {
+            packer: Compressor::default(),
+            pieces: PieceEncoder::default(),
+            digest: Digest::new(CrcAlgorithm::Crc64Redis),
+        }
     }
 }
 
@@ -63,7 +69,7 @@ impl PartEncoder {
     /// Encodes the next part. The last part ends with the checksum of the whole RDB. Calls `between` every
     /// few tens of microseconds.
     pub fn pack(&mut self, part: Part, between: &mut dyn FnMut()) -> Vec<u8> {
-        let mut bytes = part.plain.pack(&mut self.packer, between);
+        let mut bytes = part.plain.pack(&mut self.packer, &mut self.pieces, between);
         if part.options.sum {
             self.digest.update(&bytes);
         }
@@ -249,6 +255,11 @@ impl SnapshotSink for RdbWriter {
         let kind = kind_of(value, self.dialect);
         out.push(kind);
         out.put_string(key);
+        if let Value::Str(string) = value
+            && let Some(view) = string.lend(&self.retained)
+        {
+            return self.queue.push_string(LargeString::new(view));
+        }
         let Some(pieces) = value.lend(&self.retained) else { return put_value(out, value, kind) };
         let layout = match value {
             Value::Hash(hash) => FieldLayout::begin(out, hash, kind),

@@ -92,6 +92,12 @@ impl Compressor {
         fits.then_some(&self.out)
     }
 
+    /// Compresses a short piece even if that makes it longer. The result depends only on the piece.
+    pub(crate) fn pack_piece(&mut self, piece: &[u8]) -> &[u8] {
+        let Some(packed) = self.pack(piece, usize::MAX) else { unreachable!("a piece is far below 4 GiB") };
+        packed
+    }
+
     /// Returns `None` if the output would exceed `bytes_max`.
     pub(crate) fn pack(&mut self, bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
         let length = u32::try_from(bytes.len()).ok()?;

@@ -17,6 +17,11 @@ impl Retained {
     pub fn bytes(&self) -> usize {
         self.0.load(Relaxed)
     }
+
+    /// Changes one contribution to the count.
+    pub(super) fn replace(&self, old_bytes: usize, new_bytes: usize) {
+        self.0.fetch_add(new_bytes.wrapping_sub(old_bytes), Relaxed);
+    }
 }
 
 /// The owner's handle to a piece. Mutable access copies the piece first if a view of it still exists.

@@ -76,14 +76,21 @@ impl Slice {
     /// Starts a slice. Its budget goes to the sink's deferred output first.
     pub(super) fn begin(sink: &mut dyn SnapshotSink, size: SliceSize) -> Slice {
         let held_bytes = sink.held_bytes().saturating_add(size.bytes);
-        while sink.is_behind() && sink.held_bytes() < held_bytes {
-            sink.catch_up();
-        }
-        Slice { entries: size.entries.max(1), held_bytes }
+        let slice = Slice { entries: size.entries.max(1), held_bytes };
+        slice.catch_up(sink);
+        slice
     }
 
-    pub(super) fn count_entry(&mut self) {
+    fn catch_up(&self, sink: &mut dyn SnapshotSink) {
+        while sink.is_behind() && sink.held_bytes() < self.held_bytes {
+            sink.catch_up();
+        }
+    }
+
+    /// Counts an entry and writes what the sink deferred of it, so that a shared value does not waste the slice.
+    pub(super) fn finish_entry(&mut self, sink: &mut dyn SnapshotSink) {
         self.entries = self.entries.saturating_sub(1);
+        self.catch_up(sink);
     }
 
     pub(super) fn is_over(&self, sink: &dyn SnapshotSink) -> bool {
@@ -171,7 +178,7 @@ impl Snapshot {
                 return false;
             }
             self.write_entry(db, segment, place);
-            slice.count_entry();
+            slice.finish_entry(&mut *self.sink);
         }
         (segment.mark.generation, segment.mark.skip_flags) = (self.generation, None);
         true

@@ -1,7 +1,10 @@
 //! A string value: a number, a few bytes inside the entry, or bytes on the heap.
 
+use super::cow::Retained;
+use super::shared_string::{SharedString, StringView};
 use super::unaligned::UnalignedBytes;
 use crate::stdx::number::parse_i64;
+use std::ops::Range;
 
 const INLINE_BYTES_MAX: usize = 15;
 /// Length of `i64::MIN` in decimal.
@@ -11,6 +14,8 @@ const EMBSTR_BYTES_MAX: usize = 44;
 /// Up to this length, [`Str::grown`] stores the bytes without a `Vec`, which saves 32 bytes. It covers a sparse
 /// HyperLogLog. For a longer string the saving is negligible, and releasing spare capacity may copy it.
 const EXACT_BYTES_MAX: usize = 4096;
+/// A snapshot copies shorter strings, which takes less than one slice.
+const SHARED_BYTES_MIN: usize = 64 * 1024;
 
 /// A string value in 16 bytes. Always returns exactly the bytes it was created from.
 #[derive(Clone)]
@@ -26,6 +31,8 @@ enum Repr {
     /// Modified in place, with spare capacity for appends.
     #[expect(clippy::box_collection, reason = "a Vec does not fit in 16 bytes")]
     Growable(Box<Vec<u8>>),
+    /// A large string that a snapshot reads or has read.
+    Shared(Box<SharedString>),
 }
 
 /// A string on the heap as SET stored it.
@@ -134,6 +141,7 @@ impl Str {
             Repr::Plain(plain) => plain.as_slice(),
             Repr::Modified(bytes) => bytes,
             Repr::Growable(bytes) => bytes,
+            Repr::Shared(shared) => shared.bytes(),
         }
     }
 
@@ -144,6 +152,7 @@ impl Str {
             Repr::Plain(plain) => Some(plain.as_slice()),
             Repr::Modified(bytes) => Some(bytes),
             Repr::Growable(bytes) => Some(bytes),
+            Repr::Shared(shared) => Some(shared.bytes()),
             Repr::Int(_) | Repr::Inline(_) => None,
         }
     }
@@ -160,7 +169,29 @@ impl Str {
         self.len() == 0
     }
 
-    /// The content as bytes to be changed in place.
+    /// Shares the current contents without copying them. Returns `None` if the string is too short to benefit.
+    #[inline]
+    pub(crate) fn lend(&mut self, retained: &Retained) -> Option<StringView> {
+        if self.heap_slice()?.len() < SHARED_BYTES_MIN {
+            return None;
+        }
+        if !matches!(self.0, Repr::Shared(_)) {
+            self.0 = Repr::Shared(Box::new(SharedString::new(self.take_vec())));
+        }
+        let Repr::Shared(shared) = &mut self.0 else { unreachable!("shared above") };
+        Some(shared.view(retained))
+    }
+
+    /// Changes the contents in place. `edit` may extend them, but must keep the existing bytes outside `changed`.
+    #[inline]
+    pub(crate) fn edit<R>(&mut self, changed: Range<usize>, edit: impl FnOnce(&mut Vec<u8>) -> R) -> R {
+        match &mut self.0 {
+            Repr::Shared(shared) if shared.has_views() => shared.edit(changed, edit),
+            _ => edit(self.make_raw()),
+        }
+    }
+
+    /// The content as bytes to be changed in place. Unlike `edit`, it copies a string that a snapshot shares.
     #[inline]
     pub fn make_raw(&mut self) -> &mut Vec<u8> {
         if !matches!(self.0, Repr::Growable(_)) {
@@ -193,7 +224,9 @@ impl Str {
                 bytes
             }
             Repr::Modified(bytes) => std::mem::take(bytes).into_vec(),
-            _ => self.to_vec(),
+            Repr::Growable(bytes) => std::mem::take(&mut **bytes),
+            Repr::Shared(shared) => shared.take_vec(),
+            Repr::Int(_) | Repr::Inline(_) => self.to_vec(),
         }
     }
 
@@ -206,7 +239,7 @@ impl Str {
     }
 
     pub fn append(&mut self, bytes: &[u8]) {
-        self.make_raw().extend_from_slice(bytes);
+        self.edit(0..0, |old| old.extend_from_slice(bytes));
     }
 
     /// Redis' encoding name.
@@ -215,7 +248,7 @@ impl Str {
             Repr::Int(_) => "int",
             Repr::Inline(_) => "embstr",
             Repr::Plain(plain) if plain.as_slice().len() <= EMBSTR_BYTES_MAX => "embstr",
-            Repr::Plain(_) | Repr::Modified(_) | Repr::Growable(_) => "raw",
+            Repr::Plain(_) | Repr::Modified(_) | Repr::Growable(_) | Repr::Shared(_) => "raw",
         }
     }
 
@@ -225,6 +258,7 @@ impl Str {
             Repr::Plain(plain) => plain.buffer.len(),
             Repr::Modified(bytes) => bytes.len(),
             Repr::Growable(bytes) => size_of::<Vec<u8>>() + bytes.capacity(),
+            Repr::Shared(shared) => size_of::<SharedString>() + shared.bytes().capacity(),
         }
     }
 }

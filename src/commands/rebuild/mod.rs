@@ -15,15 +15,13 @@ use crate::store::hash_expiry::FieldWithExpiry;
 use crate::store::packed::PAIRS_MAX;
 use crate::store::pieces::Piece;
 use crate::store::tree::Scored;
-use crate::store::{SmallBytes, SnapshotSink, Value, footprint};
+use crate::store::{SmallBytes, SnapshotSink, StringView, Value, footprint};
 use std::collections::VecDeque;
 use stream::StreamCopy;
 
 /// A command ends with the element that takes it to this size or to `COMMAND_ARGS_MAX`.
 const COMMAND_BYTES: usize = 64 * 1024;
 const COMMAND_ARGS_MAX: usize = 1024;
-/// Longer strings are split. Shorter ones are not, because APPEND leaves spare capacity on the receiver.
-const STRING_BYTES_MAX: usize = 1024 * 1024;
 
 /// A [`SnapshotSink`] whose output is commands for keys that do not exist yet.
 #[derive(Default)]
@@ -57,11 +55,7 @@ struct LargeValue {
 
 /// The part of a large value that has not been written.
 enum Rest {
-    /// `written` counts bytes.
-    String {
-        bytes: Vec<u8>,
-        written: usize,
-    },
+    String(StringView, Target),
     /// `written` counts elements of the first piece.
     Collection {
         pieces: VecDeque<Piece>,
@@ -267,12 +261,30 @@ fn write_piece(
     last.map(|last| last + 1)
 }
 
+/// Writes the next piece of a string. Returns whether it was the last.
+fn write_string_piece(out: &mut Vec<u8>, key: &[u8], view: &mut StringView, target: Target) -> bool {
+    if view.is_one_piece() {
+        return view.read_piece(|bytes| encode::command(out, &[b"SET", key, bytes]));
+    }
+    if target == Target::Connection {
+        return view.read_piece(|piece| encode::command(out, &[b"APPEND", key, piece]));
+    }
+    let mut set_range = |offset: usize, bytes: &[u8]| {
+        encode::command(out, &[b"SETRANGE", key, offset.to_string().as_bytes(), bytes]);
+    };
+    let unread = view.unread();
+    if unread.start == 0 {
+        // Allocating the whole string avoids spare capacity, and a loading server has no clients to stall.
+        set_range(unread.end - 1, &[0]);
+    }
+    view.read_piece(|piece| set_range(unread.start, piece))
+}
+
 impl Rest {
     /// Captures a large value. Returns `None` for a value that is written at once.
     fn of(value: &mut Value, retained: &Retained, target: Target) -> Option<Rest> {
         if let Value::Str(string) = value {
-            return (string.len() > STRING_BYTES_MAX)
-                .then(|| Rest::String { bytes: string.to_vec(), written: 0 });
+            return string.lend(retained).map(|view| Rest::String(view, target));
         }
         // The first test bounds the cost of the second.
         if value.parts() < COMMAND_ARGS_MAX && footprint::of_value(value, usize::MAX) <= COMMAND_BYTES {
@@ -291,7 +303,7 @@ impl Rest {
 
     fn allocated_bytes(&self) -> usize {
         match self {
-            Rest::String { bytes, .. } => bytes.capacity(),
+            Rest::String(..) => 0,
             Rest::Collection { pieces, .. } => pieces.capacity() * size_of::<Piece>(),
             Rest::Stream(stream) => stream.allocated_bytes(),
         }
@@ -300,12 +312,7 @@ impl Rest {
     /// Writes the next commands. Returns whether the value is complete.
     fn step(&mut self, out: &mut Vec<u8>, key: &[u8]) -> bool {
         match self {
-            Rest::String { bytes, written } => {
-                let end = bytes.len().min(*written + COMMAND_BYTES);
-                encode::command(out, &[b"APPEND", key, &bytes[*written..end]]);
-                *written = end;
-                end == bytes.len()
-            }
+            Rest::String(view, target) => write_string_piece(out, key, view, *target),
             Rest::Collection { pieces, written, zeros } => {
                 match pieces.front().and_then(|piece| write_piece(out, key, piece, *written, zeros)) {
                     Some(count) => *written += count,

@@ -1,4 +1,4 @@
-//! Large collections are written piece by piece, with their contents from the start of the snapshot.
+//! Large values are written piece by piece, with their contents from the start of the snapshot.
 
 use super::*;
 use crate::stdx::Rng;
@@ -135,5 +135,34 @@ fn data_held_only_by_snapshot_counts_as_snapshot_memory() {
         assert!(keyspace.snapshot_bytes() - before < elements_bytes / 2, "{key}");
         keyspace.remove(0, key.as_bytes());
         assert!(keyspace.snapshot_bytes() - before > elements_bytes, "{key}");
+    }
+}
+
+#[test]
+fn large_strings_are_split_and_still_compressed() {
+    let mut rng = Rng::with_seed(1);
+    let mut noise = vec![0; 1_100_001];
+    rng.fill(&mut noise);
+    let sparse = [&noise[..100_000], &vec![0; 1_000_000]].concat();
+    let strings = [(b"a", &noise[..]), (b"b", &sparse[..]), (b"c", &sparse[90_000..190_000])];
+    for compress in [true, false] {
+        let mut keyspace = Keyspace::new(1);
+        for (key, bytes) in strings {
+            keyspace.insert(0, key, Value::Str(Str::text(bytes)), None);
+        }
+        let slices = slices(&mut keyspace, compress, |keyspace| {
+            for (key, bytes) in strings {
+                let Some(Value::Str(string)) = keyspace.get_mut(0, key) else { panic!("a string") };
+                let at = rng.usize(..bytes.len());
+                string.edit(at..at + 1, |bytes| bytes[at] ^= 1);
+            }
+            assert!(keyspace.snapshot_bytes() < 800_000, "{}", keyspace.snapshot_bytes());
+        });
+        assert!(slices.iter().all(|slice| slice.len() < 200_000));
+        assert_eq!(slices.concat().len() < 1_300_000, compress);
+        let loaded = load(&slices.concat()[..], 2, None).unwrap().keyspace;
+        for (key, bytes) in strings {
+            assert!(matches!(loaded.get(0, key), Some(Value::Str(string)) if string.to_vec() == bytes));
+        }
     }
 }

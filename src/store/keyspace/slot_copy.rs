@@ -79,7 +79,7 @@ impl SlotCopy {
                         self.write(entry);
                     }
                     self.cursor = position + 1;
-                    slice.iter_mut().for_each(Slice::count_entry);
+                    slice.iter_mut().for_each(|slice| slice.finish_entry(&mut *self.sink));
                 }
             }
             self.cursor = end;
