@@ -16,6 +16,7 @@ pub mod prefetch;
 pub mod queue;
 pub mod sha1;
 pub(crate) mod short_double;
+pub(crate) mod size_class;
 pub mod split_args;
 pub mod tally;
 pub(crate) mod text;

@@ -1,6 +1,7 @@
 //! Byte strings that store short values inline. Used for keys, fields, members and list items: most are
 //! short, and inline data avoids a second cache miss.
 
+use super::defrag::{Cycle, Defrag};
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
@@ -99,6 +100,14 @@ impl Ord for SmallBytes {
 impl std::fmt::Debug for SmallBytes {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "\"{}\"", self.as_slice().escape_ascii())
+    }
+}
+
+impl Defrag for SmallBytes {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        if let Repr::Heap(bytes) = &mut self.0 {
+            cycle.slice(bytes);
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 //! afterwards. An unshared piece costs no extra memory and no atomic operations. Memory kept alive only by
 //! views is counted separately, so that it does not cause evictions.
 
+use super::defrag::{Cycle, Defrag};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -71,6 +72,12 @@ impl<T: Clone + Default> CowCell<T> {
 }
 
 impl<T: Default> CowCell<T> {
+    /// Mutable access, unless that would copy the piece.
+    pub(super) fn unshared_mut(&mut self) -> Option<&mut T> {
+        let has_view = matches!(&self.0, State::Shared(owner) if Arc::strong_count(&owner.0) > 1);
+        if has_view { None } else { Some(&mut **self) }
+    }
+
     #[cold]
     fn unshare(&mut self) {
         if let State::Shared(OwnerRef(shared)) = &mut self.0 {
@@ -145,6 +152,14 @@ impl<T: Default> Default for CowCell<T> {
 impl<T: Clone> Clone for CowCell<T> {
     fn clone(&self) -> Self {
         T::clone(self).into()
+    }
+}
+
+impl<T: Default + Defrag> Defrag for CowCell<T> {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        if let Some(piece) = self.unshared_mut() {
+            piece.defrag(cycle);
+        }
     }
 }
 

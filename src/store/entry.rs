@@ -2,6 +2,7 @@
 //! depend on tables or clocks.
 
 use super::bytes::SmallBytes;
+use super::defrag::{Cycle, Defrag};
 use super::table::Keyed;
 use super::value::Value;
 
@@ -139,6 +140,21 @@ impl Keyed for Entry {
     #[inline]
     fn key(&self) -> &[u8] {
         self.key.bytes()
+    }
+}
+
+impl Defrag for Entry {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.key(|cycle| {
+            match &mut self.key {
+                Key::Plain(key) => key.defrag(cycle),
+                Key::WithFarTime(far) => {
+                    cycle.boxed(far);
+                    far.0.defrag(cycle);
+                }
+            }
+            self.value.defrag(cycle);
+        });
     }
 }
 

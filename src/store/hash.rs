@@ -5,6 +5,7 @@
 
 use super::bytes::SmallBytes;
 use super::cow::Retained;
+use super::defrag::{Cycle, Defrag};
 use super::entry::NEVER;
 use super::footprint::estimate;
 use super::hash_expiry::tables::Tables;
@@ -418,6 +419,24 @@ impl Hash {
 impl std::fmt::Debug for Hash {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_map().entries(self.iter().map(|(name, value)| (name.to_small(), value.to_small()))).finish()
+    }
+}
+
+impl Defrag for Field {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.name.defrag(cycle);
+        self.value.defrag(cycle);
+    }
+}
+
+impl Defrag for Hash {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        match &mut self.0 {
+            Repr::Small(packed) => packed.defrag(cycle),
+            Repr::Large(table) => table.defrag(cycle),
+            Repr::SmallExpiring(triples) => triples.defrag(cycle),
+            Repr::LargeExpiring(tables) => tables.defrag(cycle),
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 //! are probed in groups of 16, which takes half a cache line and a few dozen branch-free instructions before
 //! any entry is read. The index holds no keys, so the caller confirms each match.
 
+use super::defrag::{Cycle, Defrag};
 use crate::stdx::prefetch::prefetch;
 
 /// Maximum number of positions in one index.
@@ -199,6 +200,12 @@ impl Index {
         if let Some((_, at)) = self.seek(hash, |other| other == from) {
             self.write(at, tag(hash) | to as u16);
         }
+    }
+}
+
+impl Defrag for Index {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.slice(&mut self.groups);
     }
 }
 

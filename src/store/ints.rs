@@ -1,6 +1,7 @@
 //! An intset: sorted integers, each stored in the 2, 4 or 8 bytes that the widest one needs, in a single
 //! allocation of exact size.
 
+use super::defrag::{Cycle, Defrag};
 use super::unaligned::UnalignedBytes;
 
 /// The first byte holds the width. An empty slice is the empty set.
@@ -110,6 +111,12 @@ impl Ints {
             self.0 = bytes.into();
         }
         true
+    }
+}
+
+impl Defrag for Ints {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.0.defrag(cycle);
     }
 }
 

@@ -4,6 +4,7 @@
 
 use super::bytes::SmallBytes;
 use super::cow::Retained;
+use super::defrag::{Cycle, Defrag};
 use super::list_node::{Item, LentNode, Node};
 use super::packed::ElementBytes;
 use super::seed::HashSeed;
@@ -419,6 +420,21 @@ impl List {
 impl std::fmt::Debug for List {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list().entries(self.iter().map(|value| value.to_small())).finish()
+    }
+}
+
+impl Defrag for List {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        match &mut self.chain {
+            Chain::One(node) => node.defrag(cycle),
+            Chain::Many(nodes) => nodes.defrag(cycle),
+        }
+    }
+}
+
+impl Defrag for Nodes {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.nodes.defrag(cycle);
     }
 }
 

@@ -3,6 +3,7 @@
 //! and it makes up a fifth of a typical stream. The serialized form is identical to Redis'.
 //! [`Listpack::parse`] fully validates its input, and reads never go out of bounds.
 
+use super::defrag::{Cycle, Defrag};
 use smallvec::SmallVec;
 
 const HEAD_BYTES: usize = 6;
@@ -316,6 +317,12 @@ pub(super) fn back_length(length: usize, buffer: &mut [u8; 5]) -> &[u8] {
         *byte = if at == 0 { bits } else { bits | 0x80 };
     }
     &buffer[..count]
+}
+
+impl Defrag for Listpack {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.slice(&mut self.bytes);
+    }
 }
 
 #[cfg(test)]

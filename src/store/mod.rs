@@ -10,6 +10,7 @@ pub mod bytes;
 pub(crate) mod checksum;
 mod compat;
 pub mod cow;
+pub(crate) mod defrag;
 mod entry;
 pub mod eviction;
 pub mod footprint;

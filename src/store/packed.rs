@@ -2,6 +2,7 @@
 //! allocation of exact size. Does not interpret the elements.
 
 use super::bytes::SmallBytes;
+use super::defrag::{Cycle, Defrag};
 use super::listpack::{self, Element};
 use super::unaligned::UnalignedBytes;
 use crate::stdx::number::parse_i64;
@@ -184,6 +185,12 @@ impl Packed {
         let count = u16::from_le_bytes([bytes[0], bytes[1]]).wrapping_add_signed(elements as i16);
         bytes[..HEAD_BYTES].copy_from_slice(&count.to_le_bytes());
         self.0 = bytes.into();
+    }
+}
+
+impl Defrag for Packed {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.0.defrag(cycle);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Unordered entries stored in chunks. An entry's index stays valid until something is removed. Inserts never
 //! reorder entries, and spare capacity is limited to a few entries.
 
+use super::defrag::{Cycle, Defrag};
 use crate::stdx::prefetch::prefetch;
 
 /// Entries per full chunk. For every entry size in use, this gives an allocator size class, so nothing is
@@ -119,6 +120,19 @@ impl<T> Rows<T> {
     pub fn heap_bytes(&self) -> usize {
         self.full.capacity() * size_of::<usize>()
             + (self.full.len() * CHUNK + self.tail.capacity()) * size_of::<T>()
+    }
+}
+
+impl<T: Defrag> Defrag for Rows<T> {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.vec(&mut self.full);
+        cycle.each(self.full.len() + 1, |cycle, index| match self.full.get_mut(index) {
+            Some(chunk) => {
+                cycle.boxed(chunk);
+                cycle.each(CHUNK, |cycle, at| chunk[at].defrag(cycle));
+            }
+            None => self.tail.defrag(cycle),
+        });
     }
 }
 

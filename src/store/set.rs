@@ -1,6 +1,7 @@
 //! A set value: an intset while all members are integers, then packed strings while small, then a hash table.
 
 use super::bytes::SmallBytes;
+use super::defrag::{Cycle, Defrag};
 use super::ints::Ints;
 use super::packed::{Packed, encode, encode_integer};
 use super::seed::HashSeed;
@@ -220,6 +221,16 @@ impl Set {
 impl std::fmt::Debug for Set {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_set().entries(self.iter()).finish()
+    }
+}
+
+impl Defrag for Set {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        match &mut self.0 {
+            Repr::Ints(ints) => ints.defrag(cycle),
+            Repr::Few(packed) => packed.defrag(cycle),
+            Repr::Many(table) => table.defrag(cycle),
+        }
     }
 }
 

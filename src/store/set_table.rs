@@ -6,6 +6,7 @@
 
 use super::bytes::SmallBytes;
 use super::cow::Retained;
+use super::defrag::{Cycle, Defrag};
 use super::footprint::estimate;
 use super::pieces::Piece;
 use super::seed::HashSeed;
@@ -154,6 +155,16 @@ impl SetTable {
         let members = self.general.iter().map(SmallBytes::heap_bytes);
         short + self.general.heap_bytes() + estimate(self.general.len(), samples, members)
     }
+}
+
+impl Defrag for SetTable {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.all(&mut [&mut self.general, &mut self.short]);
+    }
+}
+
+impl Defrag for ShortMember {
+    fn defrag(&mut self, _: &mut Cycle) {}
 }
 
 #[cfg(test)]

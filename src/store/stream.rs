@@ -3,6 +3,7 @@
 
 use super::FormatNeeds;
 use super::cow::{CowView, Retained};
+use super::defrag::{Cycle, Defrag};
 use super::stream_group::{Group, Pending};
 use super::stream_id::StreamId;
 use super::stream_idempotence::{Idempotence, IdempotenceSettings};
@@ -34,6 +35,20 @@ impl Groups {
 }
 
 static NO_GROUPS: Groups = Groups(BTreeMap::new());
+
+impl Defrag for Stream {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        // Idempotence records are left out, because they expire.
+        cycle.all(&mut [&mut self.nodes, &mut self.groups]);
+    }
+}
+
+impl Defrag for Groups {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.map(&mut self.0, |name| Some(name));
+        cycle.values(&mut self.0);
+    }
+}
 
 const _: () = assert!(size_of::<Stream>() <= 128);
 

@@ -1,6 +1,7 @@
 //! The order in which `XREADGROUP ... CLAIM` takes pending entries: released entries in the order of their
 //! release, then the others by delivery time. A group that uses neither XNACK nor CLAIM allocates nothing.
 
+use super::defrag::{Cycle, Defrag};
 use super::stream_id::StreamId;
 use std::collections::BTreeMap;
 
@@ -98,5 +99,21 @@ impl ClaimOrder {
 impl PartialEq for ClaimOrder {
     fn eq(&self, other: &Self) -> bool {
         self.released().eq(other.released())
+    }
+}
+
+impl Defrag for ClaimOrder {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        let Some(queues) = &mut self.0 else { return };
+        cycle.boxed(queues);
+        queues.released.defrag(cycle);
+        queues.delivered.defrag(cycle);
+    }
+}
+
+impl Defrag for Queue {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.map(&mut self.ids, |_| None);
+        cycle.map(&mut self.positions, |_| None);
     }
 }

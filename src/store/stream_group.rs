@@ -1,6 +1,7 @@
 //! Consumer groups: the read position, the consumers and the pending entries. Works only with IDs and times
 //! that are passed in, not with entry contents.
 
+use super::defrag::{Cycle, Defrag};
 use super::stream_claim_order::ClaimOrder;
 use super::stream_id::StreamId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -210,5 +211,22 @@ impl fmt::Debug for Group {
                     .collect::<Vec<_>>(),
             )
             .finish()
+    }
+}
+
+impl Defrag for Group {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.map(&mut self.pending, |_| None);
+        cycle.map(&mut self.by_name, |name| Some(name));
+        cycle.map(&mut self.consumers, |_| None);
+        self.claim_order.defrag(cycle);
+        cycle.values(&mut self.consumers);
+    }
+}
+
+impl Defrag for Consumer {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.slice(&mut self.name);
+        cycle.set(&mut self.pending);
     }
 }

@@ -2,6 +2,7 @@
 //! the first entry's fields, 0). Entries follow, with IDs stored as deltas from the node's ID. An entry with
 //! the same fields as the master entry stores only its values.
 
+use super::defrag::{Cycle, Defrag};
 use super::listpack::{Element, Elements, Listpack};
 use super::stream_id::StreamId;
 
@@ -257,5 +258,11 @@ impl Node {
         let count = places.len() as i64;
         self.pack.set_integer(master.deleted_at, master.deleted + count);
         self.pack.set_integer(Listpack::FIRST, master.live - count);
+    }
+}
+
+impl Defrag for Node {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.pack.defrag(cycle);
     }
 }

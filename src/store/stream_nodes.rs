@@ -2,6 +2,7 @@
 //! removal only moves nodes in the same run. There is no per-node tree overhead.
 
 use super::cow::{CowCell, CowView, Retained};
+use super::defrag::{Cycle, Defrag};
 use super::stream_id::StreamId;
 use super::stream_node::Node;
 use std::collections::VecDeque;
@@ -123,6 +124,12 @@ impl Nodes {
 impl PartialEq for Nodes {
     fn eq(&self, other: &Self) -> bool {
         self.len == other.len && self.iter().eq(other.iter())
+    }
+}
+
+impl Defrag for Nodes {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.runs.defrag(cycle);
     }
 }
 

@@ -1,6 +1,7 @@
 //! A string value: a number, a few bytes inside the entry, or bytes on the heap.
 
 use super::cow::Retained;
+use super::defrag::{Cycle, Defrag};
 use super::shared_string::{SharedString, StringView};
 use super::unaligned::UnalignedBytes;
 use crate::stdx::number::parse_i64;
@@ -272,6 +273,23 @@ impl std::fmt::Debug for Str {
 impl PartialEq for Str {
     fn eq(&self, other: &Self) -> bool {
         self.bytes(&mut itoa::Buffer::new()) == other.bytes(&mut itoa::Buffer::new())
+    }
+}
+
+impl Defrag for Str {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        if matches!(&self.0, Repr::Shared(shared) if !shared.has_views()) {
+            self.make_raw();
+        }
+        match &mut self.0 {
+            Repr::Plain(plain) => plain.buffer.defrag(cycle),
+            Repr::Modified(bytes) => bytes.defrag(cycle),
+            Repr::Growable(bytes) => {
+                cycle.boxed(bytes);
+                cycle.vec(bytes);
+            }
+            Repr::Int(_) | Repr::Inline(_) | Repr::Shared(_) => {}
+        }
     }
 }
 

@@ -6,6 +6,7 @@
 
 #![allow(unsafe_code, reason = "a Box in a packed struct cannot be borrowed, so raw pointers are stored")]
 
+use super::defrag::{Block, Cycle, Defrag};
 use std::marker::PhantomData;
 use std::mem::ManuallyDrop;
 use std::ops::{Deref, DerefMut};
@@ -157,6 +158,40 @@ impl<const LEN_BYTES: usize> Drop for UnalignedBytes<LEN_BYTES> {
 impl<const LEN_BYTES: usize> Clone for UnalignedBytes<LEN_BYTES> {
     fn clone(&self) -> Self {
         Self::from(&**self)
+    }
+}
+
+/// Moves the value to a new allocation without cloning it.
+pub(super) fn reallocate_box<T>(boxed: &mut Box<T>) {
+    let new = Box::new_uninit();
+    // SAFETY: the value is read once. Its old box is freed as a `ManuallyDrop<T>`, which has the same layout and
+    // does not drop it. Nothing in between can panic.
+    unsafe {
+        let new = Box::write(new, std::ptr::read(&**boxed));
+        let old = Box::into_raw(std::mem::replace(boxed, new));
+        drop(Box::from_raw(old.cast::<ManuallyDrop<T>>()));
+    }
+}
+
+impl<T: Defrag> Defrag for UnalignedBox<T> {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.block(
+            self,
+            |boxed| Block::of(&**boxed),
+            |boxed| {
+                // SAFETY: the pointer came from a `Box<T>`. `ManuallyDrop` leaves the ownership with `boxed`.
+                let mut aligned = ManuallyDrop::new(unsafe { Box::from_raw(boxed.pointer.as_ptr()) });
+                reallocate_box(&mut aligned);
+                boxed.pointer = NonNull::from(Box::leak(ManuallyDrop::into_inner(aligned)));
+            },
+        );
+        T::defrag(self, cycle);
+    }
+}
+
+impl<const LEN_BYTES: usize> Defrag for UnalignedBytes<LEN_BYTES> {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.block(self, |bytes| Block::of(&**bytes), |bytes| *bytes = Self::from(&**bytes));
     }
 }
 

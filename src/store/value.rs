@@ -1,5 +1,6 @@
 //! The value types of a key.
 
+use super::defrag::{Cycle, Defrag};
 use super::{FormatNeeds, Hash, List, Set, Str, Stream, ZSet};
 
 #[derive(Clone, Debug)]
@@ -79,6 +80,19 @@ impl Value {
             Value::Hash(hash) => hash.is_empty(),
             Value::Set(set) => set.is_empty(),
             Value::ZSet(zset) => zset.is_empty(),
+        }
+    }
+}
+
+impl Defrag for Value {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        match self {
+            Value::Str(string) => string.defrag(cycle),
+            Value::List(list) => list.defrag(cycle),
+            Value::Hash(hash) => hash.defrag(cycle),
+            Value::Set(set) => set.defrag(cycle),
+            Value::ZSet(zset) => zset.defrag(cycle),
+            Value::Stream(stream) => stream.defrag(cycle),
         }
     }
 }

@@ -2,6 +2,7 @@
 //! ranks.
 
 use super::bytes::SmallBytes;
+use super::defrag::{Cycle, Defrag};
 use super::footprint::estimate;
 use super::listpack::Element;
 use super::packed::{self, ElementBytes, Encoded, PAIRS_MAX, Packed};
@@ -354,6 +355,21 @@ impl std::fmt::Debug for ZSet {
             list.entry(&(e.member.clone(), e.score));
         });
         list.finish()
+    }
+}
+
+impl Defrag for ZSet {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        match &mut self.0 {
+            Repr::Small(packed) => packed.defrag(cycle),
+            Repr::Large(large) => large.defrag(cycle),
+        }
+    }
+}
+
+impl Defrag for Large {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.all(&mut [&mut self.scores, &mut self.tree]);
     }
 }
 

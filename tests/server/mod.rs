@@ -15,6 +15,7 @@ mod notifications;
 mod old_snapshots;
 mod protected_mode;
 mod replicas;
+mod resident_memory;
 mod rewrite;
 mod scripts;
 mod sessions;

@@ -4,7 +4,7 @@ use super::ServerConfig;
 use super::aof::{Fsync, plain_name};
 use super::values::*;
 use super::{cluster, compatibility, ignored, memory, notify, oom, shutdown, stock, tls, unix};
-use super::{commandlog, password_files, slot_stats};
+use super::{commandlog, defrag, password_files, slot_stats};
 use crate::config::{Secret, conf_line};
 use crate::model::Address;
 use crate::stdx::byte_text;
@@ -175,6 +175,7 @@ pub const DIRECTIVES: &[Directive] = &concat_tables::<
             + password_files::ROWS.len()
             + tls::ROWS.len()
             + memory::ROWS.len()
+            + defrag::ROWS.len()
             + unix::ROWS.len()
             + shutdown::ROWS.len()
             + commandlog::ROWS.len()
@@ -190,6 +191,7 @@ pub const DIRECTIVES: &[Directive] = &concat_tables::<
     password_files::ROWS,
     tls::ROWS,
     memory::ROWS,
+    defrag::ROWS,
     unix::ROWS,
     shutdown::ROWS,
     commandlog::ROWS,

@@ -74,16 +74,7 @@ pub(super) fn changed_value<'a>(config: &'a ServerConfig, name: &str) -> Option<
 }
 
 pub(super) const ROWS: &[Directive] = &[
-    // There is no defragmenter and no jemalloc. Tables grow one small segment at a time.
-    kept!(live, "activedefrag", "no", switch),
-    kept!(live, "active-defrag-cycle-min", "1", [1, 99]),
-    kept!(live, "active-defrag-cycle-max", "25", [1, 99]),
-    kept!(live, "active-defrag-cycle-us", "500", [0, 100_000]),
-    kept!(live, "active-defrag-ignore-bytes", "104857600", |w| size(w, 1, i64::MAX as u64)
-        .map(|v| v.to_string())),
-    kept!(live, "active-defrag-max-scan-fields", "1000", [1, i64::MAX]),
-    kept!(live, "active-defrag-threshold-lower", "10", [0, 1000]),
-    kept!(live, "active-defrag-threshold-upper", "100", [0, 1000]),
+    // There is no jemalloc. Tables grow one small segment at a time.
     kept!(live, "jemalloc-bg-thread", "yes", switch),
     kept!(live, "activerehashing", "yes", switch),
     kept!(start, "hash-seed", "", text),

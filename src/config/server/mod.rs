@@ -5,6 +5,7 @@ pub mod aof;
 pub mod cluster;
 pub mod commandlog;
 pub mod compatibility;
+pub(crate) mod defrag;
 pub mod directives;
 mod environment;
 pub(crate) mod flags;

@@ -9,7 +9,6 @@ const PINNING: &str = "use systemd's CPUAffinity or taskset";
 
 /// Ignored directives whose absence an operator would notice, each with what happens instead or the remedy.
 const CONSEQUENCES: &[(&str, &str)] = &[
-    ("activedefrag", "MEMORY PURGE releases unused memory"),
     ("hash-seed", "a SCAN cursor is valid only on the server that returned it"),
     ("server_cpulist", PINNING),
     ("bio_cpulist", PINNING),

@@ -1,6 +1,7 @@
 //! Directives of a stock `redis.conf` that concern the process, its log and its users. Those without effect
 //! are in `ignored`.
 
+use super::defrag::DefragConfig;
 use super::directives::{Directive, live, start};
 use super::ignored;
 use super::oom::OomConfig;
@@ -29,6 +30,7 @@ pub struct StockConfig {
     pub source_address: Option<IpAddr>,
     pub oom: OomConfig,
     pub(crate) channels: ChannelConfig,
+    pub(crate) defrag: DefragConfig,
     /// `disable-thp`: disable transparent huge pages for this process.
     pub huge_pages_disabled: bool,
     /// Passwords on the command line are overwritten (`set-proc-title`).
@@ -62,6 +64,7 @@ impl Default for StockConfig {
             acl_log_max: 128,
             channels_open: false,
             expire_effort: 1,
+            defrag: DefragConfig::default(),
             replica_announced: true,
             source_address: None,
             oom: OomConfig::default(),

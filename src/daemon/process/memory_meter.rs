@@ -4,8 +4,10 @@
 
 #![allow(unsafe_code, reason = "implements GlobalAlloc and calls mimalloc")]
 
+use crate::stdx::size_class;
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
+use std::ffi::{c_int, c_long};
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 /// Limit of a thread's unflushed count.
@@ -24,17 +26,10 @@ thread_local! {
 /// An allocator whose use is counted.
 pub struct Counting<A>(pub A);
 
-/// The allocator's size class for a request: 16-byte steps, then 4 classes per doubling.
+/// The memory that a request occupies.
 #[inline]
 const fn size_class_bytes(bytes: usize) -> usize {
-    if bytes <= 128 {
-        (bytes + 15) & !15
-    } else if bytes <= PAGED_BYTES {
-        let step = 1 << (usize::BITS - 1 - (bytes - 1).leading_zeros() - 2);
-        (bytes + step - 1) & !(step - 1)
-    } else {
-        (bytes + 4095) & !4095
-    }
+    if bytes <= PAGED_BYTES { size_class::block_bytes(bytes) } else { (bytes + 4095) & !4095 }
 }
 
 #[inline]
@@ -87,6 +82,22 @@ use mimalloc as _;
 
 unsafe extern "C" {
     fn mi_collect(force: bool);
+    safe fn mi_version() -> c_int;
+    fn mi_option_set_default(option: c_int, value: c_long);
+}
+
+/// The number of `mi_option_page_max_reclaim`, and the major and minor version in which it has that number.
+const PAGE_MAX_RECLAIM: c_int = 41;
+const OPTIONS_VERSION: c_int = 303;
+const RECLAIMED_PAGES_MAX: c_long = 4;
+
+/// Limits the partly used pages that a thread keeps per size class. Any thread may change the keyspace, but only
+/// a page's owner can refill or release it, so defragmentation and a promoted replica would need new pages.
+pub(crate) fn share_pages_between_threads() {
+    if mi_version() / 100 == OPTIONS_VERSION {
+        // SAFETY: the option exists in this version. It is one word, and either value is valid for any thread.
+        unsafe { mi_option_set_default(PAGE_MAX_RECLAIM, RECLAIMED_PAGES_MAX) };
+    }
 }
 
 /// Returns this thread's unused memory to the OS.
@@ -156,6 +167,11 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Counting<A> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn allocator_has_the_expected_version() {
+        assert_eq!(mi_version() / 100, OPTIONS_VERSION, "check PAGE_MAX_RECLAIM and stdx::size_class");
+    }
 
     #[test]
     fn sizes_are_those_of_the_allocator() {

@@ -73,6 +73,7 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
     let claims = Arc::new(Claims::new(&logger));
     claims.take(&config).map_err(|(_, why)| ServerError(why))?;
     machine::raise_descriptor_limit(&mut config, &logger);
+    memory_meter::share_pages_between_threads();
     if config.stock.huge_pages_disabled {
         machine::disable_huge_pages(&logger);
     }

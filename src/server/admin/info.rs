@@ -126,14 +126,9 @@ pub(crate) fn stats(cx: &Context, memory: &Memory, migrate_sockets: usize, now: 
         .field("latest_fork_usec", 0)
         .field("total_forks", 0)
         .field("migrate_cached_sockets", migrate_sockets)
-        .field("slave_expires_tracked_keys", 0)
-        .field("active_defrag_hits", 0)
-        .field("active_defrag_misses", 0)
-        .field("active_defrag_key_hits", 0)
-        .field("active_defrag_key_misses", 0)
-        .field("total_active_defrag_time", 0)
-        .field("current_active_defrag_time", 0)
-        .field("tracking_total_keys", cx.hub.tracking.keys())
+        .field("slave_expires_tracked_keys", 0);
+    memory.defrag().info(now.mono, out);
+    out.field("tracking_total_keys", cx.hub.tracking.keys())
         .field("tracking_total_items", cx.hub.tracking.items())
         .field("tracking_total_prefixes", cx.hub.tracking.prefixes())
         .field("unexpected_error_replies", 0)

@@ -1,6 +1,5 @@
 //! MEMORY and the Memory section of INFO: memory usage, broken down into data set and overhead.
 
-use super::super::Action;
 use crate::commands::CommandError;
 use crate::model::info::InfoWriter;
 use crate::resp::Writer;
@@ -167,14 +166,14 @@ pub(crate) fn info(cx: &Context, memory: &Memory, overhead: &Overhead, out: &mut
         .field("mem_cluster_links", overhead.cluster_links)
         .field("mem_aof_buffer", account.log)
         .field("mem_allocator", "mimalloc")
-        .field("active_defrag_running", 0)
+        .field("active_defrag_running", memory.defrag().effort())
         .field("lazyfree_pending_objects", garbage.pending())
         .field("lazyfreed_objects", garbage.freed());
 }
 
 pub(crate) fn memory(
     cx: &mut Context,
-    memory: &Memory,
+    memory: &mut Memory,
     overhead: &Overhead,
     c: &mut Session,
     now: Now,
@@ -194,7 +193,7 @@ pub(crate) fn memory(
             out.verbatim("txt", text);
         }
         b"purge" => {
-            cx.actions.push(Action::PurgeMemory);
+            memory.purge(cx);
             out.ok();
         }
         b"help" => help::write(out, "memory", SUBCOMMANDS),
@@ -297,8 +296,8 @@ fn doctor(account: &MemoryUsage) -> String {
     }
     if account.fragmentation() > 1.4 && account.fragmentation_bytes() > 10 << 20 {
         text.push_str(&format!(
-            " * High total RSS: resident memory is {:.2} times the allocated memory ({} bytes more). After \
-             many deletions, MEMORY PURGE returns pages to the operating system.\n\n",
+            " * High total RSS: resident memory is {:.2} times the allocated memory ({} bytes more). Run \
+             MEMORY PURGE to defragment once, or set activedefrag yes.\n\n",
             account.fragmentation(),
             account.fragmentation_bytes()
         ));
@@ -333,7 +332,7 @@ const SUBCOMMANDS: &[Command] = &[
         .docs(DocGroup::Server, "4.0.0", "May be slow.")
         .tips("nondeterministic_output request_policy:all_shards response_policy:special"),
     Command::new("memory|purge", Exactly(2), 0,
-        "Makes the allocator return unused pages to the operating system.")
+        "Returns unused pages to the operating system, and starts one defragmentation cycle.")
         .docs(DocGroup::Server, "4.0.0", "May be slow.")
         .tips("request_policy:all_shards response_policy:all_succeeded"),
     Command::new("memory|stats", Exactly(2), 0,

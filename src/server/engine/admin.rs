@@ -22,7 +22,7 @@ pub(crate) const ROWS: &[ServerRow] = &[
     debug::DEBUG.run(Server::debug_command),
     memory::MEMORY.run(|s, session, now, argv, out| {
         let overhead = s.overhead();
-        memory::memory(&mut s.cx, &s.memory, &overhead, session, now, argv, out)
+        memory::memory(&mut s.cx, &mut s.memory, &overhead, session, now, argv, out)
     }),
 ];
 

@@ -15,6 +15,7 @@ impl Server {
         [
             Some(self.next_cron),
             self.memory.expiry_wakeup(),
+            self.memory.defrag().next_wakeup(),
             self.blocking.next_wakeup(),
             self.cx.hub.pause.as_ref().map(|pause| pause.next_end()),
             self.replication.next_wakeup(now.mono),
@@ -64,6 +65,7 @@ impl Server {
         if self.memory.expiry_wakeup().is_some_and(|at| now.mono >= at) {
             self.expire_actively(now);
         }
+        self.memory.tick_defrag(&mut self.cx, now);
         if now.mono >= self.next_cron {
             self.next_cron = now.mono + Duration::from_millis(u64::from(1000 / self.cx.config.hz.max(1)));
             self.cron(now);

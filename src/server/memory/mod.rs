@@ -1,13 +1,19 @@
-//! Eviction, key expiry and memory accounting.
+//! Eviction, key expiry, defragmentation and memory accounting.
 
 pub(crate) mod clients;
+mod defrag;
 pub mod evict;
 pub(crate) mod expiry;
 pub(crate) mod in_flight;
 
+use crate::server::context::Context;
+use crate::stdx::time::Now;
+use defrag::Defragmenter;
+
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
     eviction: evict::Eviction,
+    defrag: Defragmenter,
     next_expiry: Option<crate::stdx::time::Instant>,
     /// Set by `DEBUG SET-ACTIVE-EXPIRE 0`.
     active_expire_off: bool,
@@ -25,7 +31,21 @@ impl Memory {
         self.eviction.machine_bytes
     }
 
+    pub fn defrag(&self) -> &Defragmenter {
+        &self.defrag
+    }
+
+    pub fn tick_defrag(&mut self, cx: &mut Context, now: Now) {
+        let used = self.used_bytes(cx);
+        self.defrag.tick(cx, now, used);
+    }
+
+    pub fn purge(&mut self, cx: &mut Context) {
+        self.defrag.purge(cx);
+    }
+
     pub fn reset_stats(&mut self) {
         self.eviction.reset_stats();
+        self.defrag.reset_stats();
     }
 }

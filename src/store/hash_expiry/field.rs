@@ -1,6 +1,7 @@
 //! A field of a large hash that has an expiry time.
 
 use super::FieldWithExpiry;
+use crate::store::defrag::{Cycle, Defrag};
 use crate::store::packed::ElementBytes;
 use crate::store::table::{CowEntry, Keyed};
 
@@ -57,5 +58,11 @@ impl Keyed for ExpiringField {
 impl CowEntry for ExpiringField {
     fn heap_bytes(&self) -> usize {
         self.bytes.len()
+    }
+}
+
+impl Defrag for ExpiringField {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.slice(&mut self.bytes);
     }
 }

@@ -1,5 +1,6 @@
 //! A tournament tree over expiry times: the minimum in constant time, updates and searches in logarithmic time.
 
+use crate::store::defrag::{Cycle, Defrag};
 use crate::store::entry::NEVER;
 
 /// Node 1 is the root, node `n` has the children `2n` and `2n + 1`, and the second half holds the leaves. Leaves
@@ -63,5 +64,11 @@ impl MinTree {
 
     pub(super) fn heap_bytes(&self) -> usize {
         size_of_val(&*self.0)
+    }
+}
+
+impl Defrag for MinTree {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.slice(&mut self.0);
     }
 }

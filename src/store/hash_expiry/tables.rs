@@ -7,6 +7,7 @@ use super::min_tree::MinTree;
 use super::{ExpiringField, FieldWithExpiry};
 use crate::stdx::Rng;
 use crate::store::cow::Retained;
+use crate::store::defrag::{Cycle, Defrag};
 use crate::store::entry::NEVER;
 use crate::store::footprint::estimate;
 use crate::store::hash::Field;
@@ -182,5 +183,11 @@ impl Tables {
             + self.earliest.heap_bytes()
             + of_table(&self.expiring, samples)
             + persistent.unwrap_or(0)
+    }
+}
+
+impl Defrag for Tables {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.all(&mut [&mut self.earliest, &mut self.persistent, &mut self.expiring]);
     }
 }

@@ -5,6 +5,7 @@
 
 use super::{FieldWithExpiry, optional};
 use crate::stdx::number::parse_i64;
+use crate::store::defrag::{Cycle, Defrag};
 use crate::store::entry::NEVER;
 use crate::store::listpack::Element;
 use crate::store::packed::{ElementBytes, PAIRS_MAX, Packed, encode, encode_integer};
@@ -105,5 +106,11 @@ impl Triples {
 
     pub(in crate::store) fn heap_bytes(&self) -> usize {
         self.0.heap_bytes()
+    }
+}
+
+impl Defrag for Triples {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.0.defrag(cycle);
     }
 }

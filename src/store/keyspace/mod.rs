@@ -20,6 +20,7 @@ mod snapshot;
 mod tests;
 
 use super::access::{self, Tracking};
+use super::defrag::{Cycle, Defrag};
 use super::entry::{Entry, NEVER};
 use super::format_needs::FormatNeeds;
 use super::garbage::{Counters, Garbage, Lazy};
@@ -260,5 +261,12 @@ impl Keyspace {
     #[inline]
     pub fn set_clock(&mut self, now_s: u32) {
         self.clock_s = now_s;
+    }
+}
+
+impl Defrag for Keyspace {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        let databases = self.opened.last().map_or(0, |last| last + 1);
+        cycle.each(databases, |cycle, db| self.dbs[db].table.defrag(cycle));
     }
 }

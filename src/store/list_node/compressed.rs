@@ -3,6 +3,7 @@
 use super::{LentNode, Node, Repr};
 use crate::stdx::lzf::{self, Compressor};
 use crate::store::cow::CowCell;
+use crate::store::defrag::{Cycle, Defrag};
 use crate::store::unaligned::UnalignedBox;
 use std::borrow::Cow;
 
@@ -67,6 +68,14 @@ impl LentNode {
         match self.plain_len {
             Some(plain_len) => Cow::Owned(unpack(&self.bytes, plain_len)),
             None => Cow::Borrowed(&self.bytes[self.head..]),
+        }
+    }
+}
+
+impl Defrag for CompressedBuffer {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        if let Some(bytes) = self.bytes.unshared_mut() {
+            cycle.vec(bytes);
         }
     }
 }

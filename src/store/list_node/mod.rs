@@ -8,6 +8,7 @@
 mod compressed;
 
 use super::cow::{CowCell, CowView, Retained};
+use super::defrag::{Cycle, Defrag};
 use super::listpack::{self, Element, Head};
 use super::unaligned::{UnalignedBox, UnalignedBytes};
 use crate::stdx::number::parse_i64;
@@ -476,6 +477,24 @@ impl Node {
         let is_short = kept.len() <= SHORT_BYTES_MAX;
         *self = if is_short { Node::from_items(&kept, count) } else { Node::long(kept, count) };
         gone.len()
+    }
+}
+
+impl Defrag for Node {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        match &mut self.0 {
+            Repr::Short { buffer, .. } => buffer.defrag(cycle),
+            Repr::Long { buffer, .. } => buffer.defrag(cycle),
+            Repr::Compressed { buffer, .. } => buffer.defrag(cycle),
+        }
+    }
+}
+
+impl Defrag for LongBuffer {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        if let Some(bytes) = self.bytes.unshared_mut() {
+            cycle.vec(bytes);
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 //! [`HashDirectory`]; the keyspace has its own in [`super::slots`].
 
 use super::{DEPTH_MAX, PREFIX_BITS, PREFIX_MASK};
+use crate::store::defrag::{Cycle, Defrag};
 
 /// A segment of depth `d` holds the entries whose positions share their first `d` bits.
 pub trait Directory {
@@ -75,5 +76,11 @@ impl Directory for HashDirectory {
 
     fn heap_bytes(&self) -> usize {
         self.segments.capacity() * size_of::<u32>()
+    }
+}
+
+impl Defrag for HashDirectory {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.vec(&mut self.segments);
     }
 }

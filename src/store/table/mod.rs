@@ -12,6 +12,7 @@ mod scan;
 mod slots;
 
 use super::cow::CowCell;
+use super::defrag::{Cycle, Defrag};
 use super::index::{Index, PLACES_MAX};
 use super::rows::Rows;
 use super::seed::HashSeed;
@@ -392,6 +393,19 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
 
     pub fn random(&self, rng: &mut Rng) -> Option<&T> {
         self.at(self.random_spot(rng)?)
+    }
+}
+
+impl<T: Defrag, M> Defrag for Segment<T, M> {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.index.defrag(cycle);
+        self.entries.defrag(cycle);
+    }
+}
+
+impl<T: Defrag, M, D: Defrag> Defrag for Table<T, M, D> {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.all(&mut [&mut self.directory, &mut self.segments]);
     }
 }
 

@@ -7,6 +7,7 @@
 use super::directory::{Directory, HashDirectory};
 use super::{Keyed, PREFIX_BITS, PREFIX_MASK, Segment, SegmentMark, Table};
 use crate::model::cluster::{SLOT_COUNT, Slot, SlotSet, key_slot};
+use crate::store::defrag::{Cycle, Defrag};
 use crate::store::seed::HashSeed;
 use std::ops::Range;
 
@@ -222,6 +223,15 @@ impl<T: Keyed, M: SegmentMark> Table<T, M, KeyDirectory> {
             if let Some(moved) = self.segments.get(index) {
                 directory.assign(directory.starts[index], moved.depth, index);
             }
+        }
+    }
+}
+
+impl Defrag for KeyDirectory {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.plain.defrag(cycle);
+        if let Some(slots) = &mut self.slots {
+            cycle.each(slots.large_slots.len(), |cycle, index| slots.large_slots[index].1.defrag(cycle));
         }
     }
 }

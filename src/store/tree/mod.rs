@@ -4,6 +4,7 @@
 mod search;
 
 use super::bytes::SmallBytes;
+use super::defrag::{Cycle, Defrag};
 use search::{Inner, place_in_leaf};
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -329,6 +330,34 @@ impl Node {
                 }
             }
         }
+    }
+}
+
+impl Defrag for Tree {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.root.defrag(cycle);
+    }
+}
+
+impl Defrag for Node {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        match self {
+            Node::Leaf(entries) => entries.defrag(cycle),
+            Node::Inner(inner) => inner.defrag(cycle),
+        }
+    }
+}
+
+impl Defrag for Branch {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.least.defrag(cycle);
+        self.node.defrag(cycle);
+    }
+}
+
+impl Defrag for Scored {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.member.defrag(cycle);
     }
 }
 

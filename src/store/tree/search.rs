@@ -4,6 +4,7 @@
 
 use super::{Branch, FANOUT_MAX, Scored};
 use crate::stdx::prefetch::prefetch_all;
+use crate::store::defrag::{Cycle, Defrag};
 
 /// A leaf search first checks the last entry of each block of this size, then searches within one block.
 const STRIDE: usize = 8;
@@ -56,5 +57,12 @@ pub(super) fn place_in_leaf(entries: &[Scored], score: f64, member: &[u8]) -> us
     match entries.get(lower) {
         Some(next) if is_before(next) => lower + entries[lower..].partition_point(is_before),
         _ => lower,
+    }
+}
+
+impl Defrag for Inner {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        cycle.boxed(&mut self.fences);
+        self.branches.defrag(cycle);
     }
 }
