@@ -4,6 +4,7 @@
 //! Usage: `paced_load PORT REQUESTS_PER_SECOND KEYS VALUE_BYTES TICK_US overwrite|churn`. All requests of a
 //! tick are due at its start. With `churn`, a third of the writes delete a key and a third create one. Prints
 //! a line on start, stops at EOF on stdin, then prints one JSON line with latencies in microseconds.
+//! A further argument `histogram` adds a line of `[latency, count]` pairs, so that runs can be combined.
 
 #![expect(clippy::expect_used, clippy::panic, reason = "a measurement that cannot set up may fail loudly")]
 
@@ -123,4 +124,8 @@ fn main() {
         percentile(0.999),
         percentile(1.0)
     );
+    if args.next().is_some_and(|word| word == "histogram") {
+        let pairs = latencies.chunk_by(u32::eq).map(|equal| [equal[0] as usize, equal.len()]);
+        println!("{:?}", pairs.collect::<Vec<_>>());
+    }
 }
