@@ -30,7 +30,7 @@ const LAYERS: &[(&str, &str)] = &[
         "daemon",
         "stdx model config resp store rdb commands session server consensus sentinel agent redlock alerts observe net disk drill",
     ),
-    ("lock", "stdx model resp sentinel redlock net daemon"),
+    ("lock", "stdx model resp redlock net"),
     ("cli", "stdx model config resp backup redlock alerts observe net disk daemon lock drill"),
 ];
 

@@ -4,9 +4,9 @@
 //! so no backlog builds up for a hung server.
 
 use super::{Access, Place};
-use crate::daemon::process::clock;
 use crate::model::Address;
 use crate::net::client::{Client, ClientError};
+use crate::net::clock;
 use crate::net::sentinel_query::{master_of, monitors_group};
 use crate::redlock::wire::{Exchange, Keys, Step, Way};
 use crate::redlock::{Answer, Input, Request};

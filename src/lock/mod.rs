@@ -29,10 +29,10 @@
 
 mod member;
 
-pub use crate::sentinel::Auth;
+pub use crate::model::auth::Auth;
 
-use crate::daemon::process::clock;
 pub use crate::model::Address;
+use crate::net::clock;
 pub use crate::net::dial::Dialer;
 pub use crate::net::link::Route;
 use crate::redlock::wire::Keys;

@@ -3,6 +3,7 @@
 pub mod address;
 #[doc(hidden)]
 pub mod alert;
+pub(crate) mod auth;
 pub mod certificate;
 pub mod cluster;
 pub mod commit_stats;

@@ -4,13 +4,13 @@
 //! or a timeout. Does not depend on masters or sentinels.
 
 use crate::model::Address;
+use crate::model::auth::Auth;
 #[doc(hidden)]
 pub use crate::net::compat::in_client::*;
 use crate::net::dial::DialError;
 use crate::net::link::Route;
 use crate::net::stream::Stream;
 use crate::resp::{Reply, encode, reply};
-use crate::sentinel::Auth;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;

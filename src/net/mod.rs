@@ -1,6 +1,7 @@
 //! Network I/O: moves bytes and returns typed errors. Contains no policy.
 
 pub mod client;
+pub(crate) mod clock;
 pub(crate) mod cluster_link;
 mod compat;
 pub mod connection;

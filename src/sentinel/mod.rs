@@ -40,6 +40,7 @@ mod rule;
 use crate::config::Secret;
 use crate::config::hooks::HookConfig;
 use crate::consensus;
+pub use crate::model::auth::Auth;
 use crate::model::drill::Scorecard;
 use crate::model::event::{Event, EventKind};
 use crate::model::{Address, Epoch, NodeId, TlsFault};
@@ -215,18 +216,4 @@ pub enum Action {
     /// The process cannot continue. `message` gives the cause and the fix. `rejoin`: this id must not vote
     /// again, so the sentinel has to rejoin as a new member.
     Fatal { message: String, rejoin: bool },
-}
-
-#[derive(Clone, PartialEq, Eq)]
-pub struct Auth {
-    pub user: Option<String>,
-    pub password: String,
-    /// The name of the AUTH command, if the server has renamed it.
-    pub command: Option<String>,
-}
-
-impl std::fmt::Debug for Auth {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Auth(redacted)")
-    }
 }

@@ -1,6 +1,5 @@
 //! Services that every daemon process needs: logging, signals, clocks, systemd and memory accounting.
 
-pub mod clock;
 pub(crate) mod log_lines;
 pub mod logging;
 pub(crate) mod machine;
@@ -12,3 +11,8 @@ pub mod reload;
 pub mod shutdown;
 pub mod systemd;
 pub(crate) mod timer;
+
+/// Defined in `net`, so that `lock` does not depend on the daemons.
+pub mod clock {
+    pub use crate::net::clock::{mono, now, wall_micros};
+}
