@@ -15,6 +15,7 @@ mod connection;
 mod daemons;
 mod drill;
 mod durability;
+mod duration;
 mod help;
 mod init;
 mod inspect;

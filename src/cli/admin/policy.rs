@@ -190,27 +190,14 @@ fn poll_until<T>(
     }
 }
 
-/// `90`, `90s`, `30m`, `2h`, `1d` as seconds.
-fn seconds(text: &str) -> Result<u64, String> {
-    let (number, unit) = match text.char_indices().last() {
-        Some((at, last)) if last.is_ascii_alphabetic() => (&text[..at], last),
-        _ => (text, 's'),
-    };
-    let factor = match unit {
-        's' => 1,
-        'm' => 60,
-        'h' => 3600,
-        'd' => 86_400,
-        _ => return Err("expected a number followed by s, m, h or d, for example 30m".to_owned()),
-    };
-    let number: u64 = number
-        .parse()
-        .map_err(|_| "expected a number followed by s, m, h or d, for example 30m".to_owned())?;
-    match number.checked_mul(factor) {
-        Some(0) => Err("the duration must be greater than 0".to_owned()),
-        Some(seconds) if seconds <= PAUSE_S_MAX => Ok(seconds),
-        _ => Err("the duration is more than a year; omit --for to keep maintenance on until vedette resume"
-            .to_owned()),
+/// Rounds up, because sentinels take whole seconds.
+fn seconds(text: &str) -> Result<u64, &'static str> {
+    let length = crate::cli::duration::parse(text)
+        .ok_or("expected a number followed by s, m, h or d, for example 30m")?;
+    match length.as_secs_f64().ceil() as u64 {
+        0 => Err("the duration must be greater than 0"),
+        seconds @ 1..=PAUSE_S_MAX => Ok(seconds),
+        _ => Err("the duration is more than a year; omit --for to keep maintenance on until vedette resume"),
     }
 }
 
@@ -220,7 +207,9 @@ mod tests {
 
     #[test]
     fn durations_parse_with_units() {
-        for (text, wanted) in [("90", 90), ("90s", 90), ("30m", 1800), ("2h", 7200), ("1d", 86_400)] {
+        for (text, wanted) in
+            [("90", 90), ("90s", 90), ("30m", 1800), ("1.1h", 3960), ("0.5", 1), ("1d", 86_400)]
+        {
             assert_eq!(seconds(text), Ok(wanted), "{text}");
         }
         for text in ["", "m", "0", "-1", "5w", "367d", "99999999999999999999d", "9999999999999999999d"] {

@@ -100,13 +100,10 @@ pub(super) struct LockOptions {
     tls: TlsOptions,
 }
 
-/// Parses a duration in seconds, such as `30` or `0.5`.
-fn seconds(text: &str) -> Result<Duration, String> {
-    let seconds: f64 = text.parse().map_err(|_| "expected seconds, for example 30 or 0.5".to_owned())?;
-    Duration::try_from_secs_f64(seconds)
-        .ok()
-        .filter(|duration| *duration <= Duration::from_secs(366 * 24 * 3600))
-        .ok_or_else(|| "expected seconds from 0 to a year".to_owned())
+fn seconds(text: &str) -> Result<Duration, &'static str> {
+    const YEAR: Duration = Duration::from_secs(366 * 24 * 3600);
+    let duration = super::duration::parse(text).ok_or("expected seconds, for example 30 or 0.5")?;
+    if duration <= YEAR { Ok(duration) } else { Err("expected seconds from 0 to a year") }
 }
 
 impl LockOptions {
@@ -318,7 +315,8 @@ mod tests {
     #[test]
     fn seconds_accept_fractions_and_are_bounded() {
         assert_eq!(seconds("0.5"), Ok(Duration::from_millis(500)));
-        for bad in ["", "-1", "soon", "inf", "NaN", "1e300", "99999999"] {
+        assert_eq!(seconds("30m"), Ok(Duration::from_secs(1800)));
+        for bad in ["", "-1", "367d", "soon", "inf", "NaN", "1e300", "99999999"] {
             assert!(seconds(bad).is_err(), "{bad}");
         }
     }
