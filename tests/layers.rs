@@ -9,8 +9,8 @@ use source::{File, files, paths, without_comments, without_tests};
 const LAYERS: &[(&str, &str)] = &[
     ("stdx", ""),
     ("model", "stdx"),
-    ("drill", "stdx model"),
     ("resp", "stdx model"),
+    ("drill", "stdx model resp"),
     ("config", "stdx model resp"),
     ("store", "stdx model"),
     ("rdb", "stdx model store"),

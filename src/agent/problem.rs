@@ -1,6 +1,7 @@
 //! Errors on the agent's links, and how they are logged.
 
 use super::{Action, Agent, Peer};
+use crate::resp::RedisError;
 
 /// Why a link to the server or a sentinel is unusable.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,16 +17,14 @@ pub struct LinkProblem {
 /// This many consecutive closed connections count as a rejection.
 const HANG_UPS_MAX: u32 = 3;
 
-/// Prefixes of transient errors.
-const TRANSIENT_ERRORS: [&str; 3] = ["NOQUORUM", "LOADING", "BUSY"];
-
 impl LinkProblem {
     pub(super) fn timeout() -> LinkProblem {
         LinkProblem { text: "it does not answer".into(), refuses: false, hangs_up: false }
     }
 
     pub(super) fn from_reply(error: &str) -> LinkProblem {
-        let refuses = !TRANSIENT_ERRORS.iter().any(|prefix| error.starts_with(prefix));
+        let refuses =
+            !matches!(RedisError::of(error), RedisError::NoQuorum | RedisError::Loading | RedisError::Busy);
         LinkProblem { text: error.to_owned(), refuses, hangs_up: false }
     }
 }

@@ -8,8 +8,6 @@ use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 use serde_json::{Map, Value, json};
 
-/// Marks a summary whose reason is in the event payload.
-const SEE_PAYLOAD_MARKER: &str = "; the text says";
 /// Details shown by a chat message; the generic body has all.
 const DETAILS_SHOWN: usize = 12;
 /// A long list of slot ranges must not push the reason out of a headline.
@@ -67,7 +65,7 @@ pub(super) fn headline(event: &Event) -> String {
     let reason = event.detail("reason").or_else(|| event.detail("summary"));
     let reason = reason.or_else(|| Some(event.payload.split_once(" #")?.1));
     // Phone notifications show only this line, so it includes the reason.
-    let with_reason = summary.split_once(SEE_PAYLOAD_MARKER).and_then(|(what, _)| Some((what, reason?)));
+    let with_reason = event.kind.short_summary().filter(|_| specific.is_none()).zip(reason);
     text.push_str(with_reason.map_or(summary, |(what, _)| what));
     match (event.kind, event.detail("from"), event.detail("to")) {
         (EventKind::SwitchMaster, Some(from), Some(to)) => text.push_str(&format!(" ({from} -> {to})")),

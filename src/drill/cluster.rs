@@ -5,6 +5,7 @@ use super::{Attempt, LossRule, figure};
 use crate::model::Address;
 use crate::model::cluster::status::{MoveState, MoveStatus};
 use crate::model::drill::Check;
+use crate::resp::RedisError;
 use std::collections::BTreeSet;
 
 /// What a drill observed outside the shard whose master it killed.
@@ -139,7 +140,7 @@ impl MoveRecord {
         if self.writer.attempts.last().is_none_or(|last| last.acknowledged_us.is_none()) || gap.is_none() {
             write_problems.push("writes to the moved slots did not resume".to_owned());
         }
-        let is_ask = |error: &&str| error.starts_with("ASK ") || error.starts_with("TRYAGAIN");
+        let is_ask = |error: &&str| matches!(RedisError::of(error), RedisError::Ask | RedisError::TryAgain);
         let asks = self.writer.errors().filter(is_ask).count();
         [
             check(

@@ -5,9 +5,6 @@ use crate::model::durability::Durability;
 use crate::model::{Address, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// Begins a preflight error that concerns only the scenarios in which the master crashes or hangs.
-pub(crate) const FAULT_REFUSED: &str = "the master would not crash or hang for a drill";
-
 /// The fault that a drill injects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -16,7 +16,7 @@ pub enum Severity {
 }
 
 macro_rules! catalogue {
-    ($($kind:ident $name:literal $severity:ident $summary:literal;)*) => {
+    ($($kind:ident $name:literal $severity:ident $summary:literal $($reason:literal)?;)*) => {
         /// What happened. The wire name is the pub/sub channel.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u8)]
@@ -24,8 +24,16 @@ macro_rules! catalogue {
 
         /// One row per kind, in the order of the enum.
         pub const CATALOGUE: &[Row] = &[
-            $(Row { kind: EventKind::$kind, name: $name, severity: Severity::$severity, summary: $summary },)*
+            $(Row {
+                kind: EventKind::$kind,
+                name: $name,
+                severity: Severity::$severity,
+                summary: concat!($summary $(, "; the text says ", $reason)?),
+            },)*
         ];
+
+        /// The summaries without their reference to the payload.
+        const SHORT_SUMMARIES: &[&str] = &[$($summary,)*];
     };
 }
 
@@ -38,6 +46,7 @@ pub struct Row {
     pub summary: &'static str,
 }
 
+// A second string after the summary says what the payload explains.
 catalogue! {
     Monitor            "+monitor"                       Warning "a group is being watched";
     MonitorEnd         "-monitor"                       Warning "a group is no longer watched";
@@ -62,16 +71,16 @@ catalogue! {
     SwitchMaster       "+switch-master"                 Warning "clients are to use the new master";
     FailoverEnd        "+failover-end"                  Warning "the failover is complete";
     FailoverEndTimeout "+failover-end-for-timeout"      Warning "the failover ended before all replicas were reconfigured";
-    AbortNoGoodReplica "-failover-abort-no-good-slave"  Warning "no replica may be promoted; the text says why";
+    AbortNoGoodReplica "-failover-abort-no-good-slave"  Warning "no replica may be promoted" "why";
     AbortReplicaTimeout "-failover-abort-slave-timeout" Warning "the selected replica did not become master in time";
     AbortMasterBack    "-failover-abort-master-back"    Warning "the master came back before a replica was promoted";
     MinReplicas        "+min-replicas"                  Notice  "a stock master accepts writes only while this many replicas are connected";
     MinReplicasLow     "-min-replicas"                  Warning "replicas were lost: a stock master now accepts writes with fewer replicas, or none";
     Scheduled          "+switchover-scheduled"          Notice  "a switchover is scheduled for the given time";
     ScheduledEnd       "-switchover-scheduled"          Notice  "the scheduled switchover begins now, or was cancelled";
-    ScheduledRefused   "-switchover-refused"            Warning "a scheduled switchover was not started; the text says why";
+    ScheduledRefused   "-switchover-refused"            Warning "a scheduled switchover was not started" "why";
     RolledBack         "-switchover-rolled-back"        Warning "a planned switchover was undone: the old master takes writes as before";
-    AbortVetoed        "-failover-abort-vetoed"         Warning "the pre-failover hook refused; the text says why";
+    AbortVetoed        "-failover-abort-vetoed"         Warning "the pre-failover hook refused" "why";
     AbortCaughtUp      "-failover-abort-caught-up"      Notice  "a replica caught up with one that cannot be promoted; the failover restarts";
     ScriptError        "-script-error"                  Warning "a script failed permanently";
     ScriptTimeout      "-script-timeout"                Warning "a script timed out and was killed";
@@ -98,7 +107,7 @@ catalogue! {
     ForeignDataEnd     "-foreign-data"                  Notice  "the server with unrelated data is no longer at that address";
     OtherSentinels     "+other-sentinels"               Warning "sentinels outside this fleet also monitor the master and could run a conflicting failover";
     OtherSentinelsEnd  "-other-sentinels"               Notice  "no other sentinels watch the master any more";
-    CommandRefused     "+command-refused"               Warning "a data server refuses a command that the sentinels need; the text says which, and the remedy";
+    CommandRefused     "+command-refused"               Warning "a data server refuses a command that the sentinels need" "which, and the remedy";
     CommandObeyed      "-command-refused"               Notice  "the data server accepts that command now";
     SyncSet            "+sync-set"                      Notice  "the replicas that count for WAIT and promotion changed";
     LeaseLost          "+lease-lost"                    Warning "the master's lease expired";
@@ -106,23 +115,23 @@ catalogue! {
     Reconfirmed        "+master-reconfirmed"            Warning "a restarted master keeps its role: no replica has more data";
     DataLossRisk       "+data-loss-risk"                Warning "a promotion may have lost acknowledged writes";
     DrillStart         "+drill-start"                   Notice  "a failover drill begins on this group";
-    DrillEnd           "+drill-end"                     Notice  "the drill is over; the text says how it ended";
+    DrillEnd           "+drill-end"                     Notice  "the drill is over" "how it ended";
     DrillSloMissed     "+drill-slo-missed"              Warning "a drill met every guarantee, but clients had no master for longer than the SLO";
     DrillFailed        "+drill-failed"                  Warning "a drill found a violated guarantee, or the fleet did not stabilize";
-    DrillSkipped       "-drill-skipped"                 Notice  "a scheduled drill was due but not safe to run; the text says why";
+    DrillSkipped       "-drill-skipped"                 Notice  "a scheduled drill was due but not safe to run" "why";
     DivergentWrites    "+divergent-writes"              Warning "a returned master had writes that no other server has";
     DivergentSaved     "+divergent-saved"               Warning "a returned master saved its divergent writes before it was resynced";
     WebhookDropped     "-webhook-dropped"               Warning "a webhook gave up on an event";
     Pause              "+pause"                         Warning "a group or an instance is in maintenance";
     PauseEnd           "-pause"                         Warning "the maintenance is over";
     Acknowledged       "+acknowledge"                   Notice  "an operator acknowledged the recent failovers; they no longer count toward the limit";
-    FailoverHeld       "+failover-held"                 Warning "an automatic action in a group is on hold; the text says why";
+    FailoverHeld       "+failover-held"                 Warning "an automatic action in a group is on hold" "why";
     FailoverReleased   "-failover-held"                 Warning "no action in the group is on hold any more";
     FailoversHeld      "+failovers-held"                Warning "too many groups lost their master together: all automatic failovers are held";
     FailoversReleased  "-failovers-held"                Warning "automatic failovers have resumed";
     HandoverLater      "+handover-later"                Notice  "a preferred replica was behind at the failover; it becomes master once it catches up";
     HandoverBegins     "+handover"                      Notice  "the preferred replica caught up: a switchover to it begins";
-    HandoverDropped    "-handover"                      Warning "the preferred replica does not become master after all; the text says why";
+    HandoverDropped    "-handover"                      Warning "the preferred replica does not become master after all" "why";
     WebhookTest        "+webhook-test"                  Notice  "an operator tests a webhook";
     WebhookDisabled    "+webhook-disabled"              Warning "a receiver reported that it is gone: the webhook is disabled until an operator enables it";
     WebhookEnabled     "-webhook-disabled"              Warning "a webhook was enabled again";
@@ -138,8 +147,8 @@ catalogue! {
     RebalanceDone      "+rebalance-done"                Notice  "the last move of a rebalance has ended";
     MoveStarted        "+move-started"                  Notice  "an attempt to move slots begins";
     MoveCommitted      "+move-committed"                Notice  "slots have a new owner";
-    MoveAborted        "+move-aborted"                  Warning "an attempt to move slots was aborted and will be repeated; the text says why";
-    MoveFailed         "+move-failed"                   Warning "a slot move was given up; the text says why";
+    MoveAborted        "+move-aborted"                  Warning "an attempt to move slots was aborted and will be repeated" "why";
+    MoveFailed         "+move-failed"                   Warning "a slot move was given up" "why";
     MoveCancelled      "+move-cancelled"                Notice  "an operator cancelled a slot move";
     WouldFailover      "+would-failover"                Warning "an observing fleet would have started a failover";
     WouldRefuse        "+would-refuse-failover"         Warning "an observing fleet would have refused a failover";
@@ -148,7 +157,7 @@ catalogue! {
     Durability         "+durability"                    Notice  "the durability mode in force changed";
     Degraded           "+degraded"                      Warning "a synchronous group has too few replicas in sync: writes are refused or unprotected";
     DegradedEnd        "-degraded"                      Notice  "the group is no longer short of replicas for synchronous writes";
-    DurabilityRefused  "+durability-refused"            Warning "the configured durability is not in force, or a server cannot provide it; the text says why";
+    DurabilityRefused  "+durability-refused"            Warning "the configured durability is not in force, or a server cannot provide it" "why";
     DurabilityRefusedEnd "-durability-refused"          Notice  "nothing prevents the configured durability any more";
     RetiredMaster      "+retired-master"                Warning "a master runs at the address of an old master that has left the group";
     RetiredMasterEnd   "-retired-master"                Notice  "the master at a retired address has stopped, or the address is no longer watched";
@@ -168,6 +177,11 @@ impl EventKind {
 
     pub fn name(self) -> &'static str {
         self.row().name
+    }
+
+    /// The summary to show beside the reason, for a kind whose full summary refers to the payload for it.
+    pub(crate) fn short_summary(self) -> Option<&'static str> {
+        Some(SHORT_SUMMARIES[self as usize]).filter(|short| *short != self.row().summary)
     }
 
     /// Whether only a fleet in observe mode emits this event.

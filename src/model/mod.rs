@@ -22,6 +22,7 @@ pub mod info;
 #[doc(hidden)]
 pub mod installation;
 pub mod lease;
+pub(crate) mod message;
 #[doc(hidden)]
 pub mod name_check;
 pub(crate) mod persistence;

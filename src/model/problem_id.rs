@@ -152,9 +152,12 @@ impl ProblemId {
     }
 }
 
+/// Precedes the command in the payload of `+command-refused`. It is stored in the Raft log, so it must not change.
+pub(crate) const COMMAND_TAG: &str = "#command ";
+
 /// `CONFIG GET` from `... #command CONFIG GET not permitted: ...`.
 pub(crate) fn refused_command(payload: &str) -> Option<String> {
-    let (_, text) = payload.split_once("#command ")?;
+    let (_, text) = payload.split_once(COMMAND_TAG)?;
     let is_name = |word: &&str| !word.is_empty() && word.bytes().all(|b| b.is_ascii_uppercase() || b == b'-');
     let words: Vec<&str> = text.split(' ').take(2).take_while(is_name).collect();
     (!words.is_empty()).then(|| words.join(" "))

@@ -151,9 +151,6 @@ impl Status {
 /// an outage.
 pub const REPLICA_AWAY: &str = "replica-away";
 
-/// Text in the error reply to a `SENTINEL FAILOVER` that started and was aborted.
-pub(crate) const FAILOVER_GIVEN_UP: &str = "the failover was given up";
-
 /// The Redis name of the failover phase in which clients already use the new master.
 pub const PUBLISHED: &str = "reconf_slaves";
 

@@ -16,12 +16,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 /// Enough for a set of 1 million numbers.
-const REPLY_BYTES_MAX: usize = 64 << 20;
+pub(super) const REPLY_BYTES_MAX: usize = 64 << 20;
 
-/// Removes the first reply from `input`, or returns `None` if that reply is incomplete. The blocking client of
-/// the command line uses this too.
-pub(crate) fn take_reply(input: &mut Vec<u8>) -> Result<Option<Reply>, reply::BadReply> {
-    let Some((reply, length)) = reply::parse(input, REPLY_BYTES_MAX)? else { return Ok(None) };
+/// Removes the first reply from `input`, or returns `None` if that reply is incomplete.
+pub(super) fn take_reply(input: &mut Vec<u8>, bytes_max: usize) -> Result<Option<Reply>, reply::BadReply> {
+    let Some((reply, length)) = reply::parse(input, bytes_max)? else { return Ok(None) };
     input.drain(..length);
     Ok(Some(reply))
 }
@@ -75,7 +74,7 @@ impl Client {
     ) -> Result<Self, ClientError> {
         let dial = route.ways.dial(address, route.tls.as_deref());
         let stream = timeout(deadline, dial).await.map_err(|_| ClientError::Late)??;
-        // A backup or a lock request cannot resume on another connection.
+        // A lock request cannot resume on another connection.
         Self::over(stream.until_name_moves(None), auth, deadline).await
     }
 
@@ -110,32 +109,6 @@ impl Client {
         Ok(self.stream.flush().await?)
     }
 
-    /// Sends several commands in one write.
-    pub(crate) async fn send_all(
-        &mut self,
-        commands: &[Vec<Vec<u8>>],
-        deadline: Duration,
-    ) -> Result<(), ClientError> {
-        let mut bytes = Vec::new();
-        commands.iter().for_each(|args| encode::command(&mut bytes, args));
-        self.send_bytes(&bytes, deadline).await
-    }
-
-    /// Sends commands that are already encoded.
-    pub(crate) async fn send_bytes(&mut self, bytes: &[u8], deadline: Duration) -> Result<(), ClientError> {
-        let write = async {
-            self.stream.write_all(bytes).await?;
-            self.stream.flush().await
-        };
-        Ok(timeout(deadline, write).await.map_err(|_| ClientError::Late)??)
-    }
-
-    /// Gives up the connection, for a reply that is not RESP.
-    pub(crate) fn into_stream(mut self) -> Stream {
-        self.stream.unread(&self.input);
-        self.stream
-    }
-
     /// Reads the next reply. After a timeout in the middle of a reply, the next call resumes it.
     pub async fn read(&mut self, deadline: Duration) -> Result<Reply, ClientError> {
         timeout(deadline, self.next()).await.map_err(|_| ClientError::Late)?
@@ -143,8 +116,8 @@ impl Client {
 
     async fn next(&mut self) -> Result<Reply, ClientError> {
         loop {
-            if let Some(reply) =
-                take_reply(&mut self.input).map_err(|bad| ClientError::Broken(bad.to_string()))?
+            if let Some(reply) = take_reply(&mut self.input, REPLY_BYTES_MAX)
+                .map_err(|bad| ClientError::Broken(bad.to_string()))?
             {
                 return Ok(reply);
             }

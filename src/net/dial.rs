@@ -56,6 +56,16 @@ pub enum DialError {
     Tls(TlsFault),
 }
 
+impl DialError {
+    /// The cause alone, for a message that already names the address.
+    pub(crate) fn into_io(self) -> io::Error {
+        match self {
+            DialError::Name { error, .. } | DialError::Io(error) => error,
+            other => io::Error::other(other),
+        }
+    }
+}
+
 impl Dialer {
     /// No NAT mapping, and the system resolver.
     pub fn plain() -> Self {

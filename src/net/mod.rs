@@ -1,5 +1,6 @@
 //! Network I/O: moves bytes and returns typed errors. Contains no policy.
 
+pub(crate) mod blocking;
 pub mod client;
 pub(crate) mod clock;
 pub(crate) mod cluster_link;

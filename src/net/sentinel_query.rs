@@ -3,13 +3,14 @@
 use crate::model::Address;
 use crate::model::recovery::REMEDY;
 use crate::net::client::Client;
+use crate::resp::RedisError;
 use std::time::Duration;
 
 /// Whether the sentinel monitors `group`, or `None` if the query fails.
 pub(crate) async fn monitors_group(client: &mut Client, group: &str, deadline: Duration) -> Option<bool> {
     let reply = client.call(&["SENTINEL", "MASTER", group], deadline).await.ok()?;
-    match reply.error() {
-        Some(error) => error.contains("No such master").then_some(false),
+    match reply.error_kind() {
+        Some(kind) => (kind == RedisError::NoSuchMaster).then_some(false),
         None => Some(true),
     }
 }

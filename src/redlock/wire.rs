@@ -6,6 +6,7 @@
 
 use super::{Answer, Request};
 use crate::resp::Reply;
+use crate::resp::redis_error::denies_scripts;
 use std::time::Duration;
 
 type Command = Vec<Vec<u8>>;
@@ -224,7 +225,7 @@ impl<'a> Exchange<'a> {
         let [reply] = replies else { return unexpected_reply(replies) };
         match reply {
             Reply::Integer(done) => self.finish_change(*done != 0),
-            Reply::Error(text) if has_no_scripts(text) => {
+            Reply::Error(text) if denies_scripts(text) => {
                 self.way = Way::Watch;
                 self.begin()
             }
@@ -292,11 +293,6 @@ fn check_wait_reply(replies: &[Reply], wanted: usize, done: Answer) -> Step {
         }
         _ => unexpected_reply(replies),
     }
-}
-
-fn has_no_scripts(error: &str) -> bool {
-    let lower = error.to_ascii_lowercase();
-    lower.starts_with("err unknown command") || lower.starts_with("noperm") && lower.contains("eval")
 }
 
 fn uptime(info: &Reply) -> Option<Duration> {

@@ -8,6 +8,7 @@ mod compat;
 pub mod decode;
 pub mod encode;
 pub mod peek;
+pub(crate) mod redis_error;
 pub mod reply;
 pub mod spec;
 
@@ -17,4 +18,5 @@ pub use batch::{Argv, Batch};
 pub use compat::*;
 pub use decode::{Limits, Parser, ProtocolError};
 pub use encode::{Protocol, Writer};
+pub(crate) use redis_error::RedisError;
 pub use reply::Reply;

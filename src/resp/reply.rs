@@ -3,6 +3,8 @@
 //! Safe on untrusted input: nesting, counts and sizes are bounded, and nothing is allocated for bytes that
 //! have not arrived.
 
+use super::RedisError;
+
 /// A parsed reply.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
@@ -52,6 +54,10 @@ impl Reply {
 
     pub fn is_ok(&self) -> bool {
         matches!(self, Reply::Simple(text) if text == "OK")
+    }
+
+    pub(crate) fn error_kind(&self) -> Option<RedisError> {
+        self.error().map(RedisError::of)
     }
 
     pub fn error(&self) -> Option<&str> {

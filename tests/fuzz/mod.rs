@@ -9,6 +9,7 @@ mod certificates;
 mod client_list;
 mod cluster_commands;
 mod cluster_nodes;
+mod messages;
 mod mutate;
 mod server_stats;
 mod slot_map;

@@ -3,6 +3,7 @@
 use super::certificates::certificate;
 use super::client_list::client_list;
 use super::cluster_commands::cluster_command;
+use super::messages::error_texts;
 use super::server_stats::server_stats;
 use super::unit_files::unit_file;
 use super::verify::verify_message;
@@ -457,6 +458,7 @@ targets! {
     join_messages: join_message, 500, 4;
     certificates: certificate, 1500, 4;
     client_lists: client_list, 1000, 4;
+    messages: error_texts, 200, 4;
     server_infos: server_stats, 1000, 4;
     verify_messages: verify_message, 100, 16;
     manifests: manifest, 1500, 4;

@@ -8,7 +8,7 @@ use crate::cli::{Failure, SentinelOptions, print, print_result};
 use crate::model::Address;
 use crate::model::condition::UNMODIFIED_MASTER;
 use crate::model::event::EventKind;
-use crate::model::status::FAILOVER_GIVEN_UP;
+use crate::model::message::Message;
 use crate::model::status::{GroupStatus, Status};
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
@@ -127,10 +127,10 @@ fn execute(mut target: Target, name: &str, options: &Request) -> Result<Output, 
     }
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     // A switchover that started and was rolled back is reported below, with its reason.
-    if let Err(failure) = client.call_slow(&args)
-        && !failure.message.contains(FAILOVER_GIVEN_UP)
+    if let Some(error) = client.call_raw_slow(&args)?.error()
+        && !matches!(Message::parse(error), Some(Message::FailoverAborted { .. }))
     {
-        return Err(failure);
+        return Err(client.error_reply(error, &args));
     }
     if let Some(at) = &options.at {
         let text = format!("{name}: scheduled; cancel it with: vedette failover {name} --cancel\n");

@@ -3,6 +3,7 @@
 
 use crate::cli::connection::client::Client;
 use crate::cli::{Failure, SentinelOptions, print, print_result};
+use crate::model::message::Message;
 use crate::model::{Address, NodeId};
 use crate::resp::Reply;
 use clap::Subcommand;
@@ -121,12 +122,10 @@ fn request_change(client: &mut Client, options: &ChangeOptions, request: &[&str]
     let started = Instant::now();
     let mut notified = false;
     loop {
-        let failure = match client.call(request) {
-            Ok(_) => return Ok(()),
-            Err(failure) => failure,
-        };
-        let is_transient =
-            ["no sentinel leads", "leadership changed"].iter().any(|why| failure.message.contains(why));
+        let reply = client.call_raw(request)?;
+        let Some(error) = reply.error() else { return Ok(()) };
+        let failure = client.error_reply(error, request);
+        let is_transient = matches!(Message::parse(error), Some(Message::NoLeader | Message::OutcomeUnknown));
         if !is_transient || started.elapsed() > ELECTION_WAIT {
             return Err(failure);
         }

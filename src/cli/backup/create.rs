@@ -40,8 +40,7 @@ pub(super) fn run(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
     // A signal must not leave the temporary file behind.
     let interrupt = Interrupt::listen()?;
     let output = Output::create(path, options.force)?;
-    let runtime = super::runtime()?;
-    let access = options.access.load(&options.sentinel, runtime.handle())?;
+    let access = options.access.load(&options.sentinel)?;
     let mut session = Session::open(&options.sentinel, None, interrupt.clone())?;
     let mut backup = Backup { from: &options.from, access, interrupt, output, failures: 0 };
     let (mut first_failure, mut last_reason) = (None, String::new());

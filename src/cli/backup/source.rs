@@ -5,12 +5,10 @@ use crate::backup::{self, BackupError, Snapshot, Transfer};
 use crate::cli::transfer::connection::{Access, Connection, NodeInfo};
 use crate::model::cluster::{MapVersion, ServerReport, SlotSet};
 use crate::model::{Address, Offset};
-use crate::net::stream::Stream;
-use std::io::{self, BufWriter, Read, Write};
+use crate::resp::RedisError;
+use std::io::{self, BufWriter, ErrorKind, Read, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::io::AsyncReadExt;
-use tokio::runtime::Handle;
 
 const POLL: Duration = Duration::from_millis(20);
 /// How long a replica that is behind may apply nothing.
@@ -55,7 +53,7 @@ fn classify(server: &Connection, error: String) -> Problem {
 
 fn info(server: &mut Connection) -> Result<NodeInfo, Problem> {
     // The second call reconnects, in case the server has only closed an idle connection.
-    server.info().or_else(|_| server.info()).map_err(|error| classify(server, error))
+    server.info().or_else(|_| server.info()).map_err(|error| classify(server, error.into()))
 }
 
 fn map_version(info: &NodeInfo) -> Option<MapVersion> {
@@ -101,10 +99,10 @@ impl Source {
             true => Problem::Cancelled,
             false => Problem::Transient(format!("the transfer from {address} failed: {error}")),
         };
-        let socket = Socket { stream, runtime: self.access.runtime.clone(), is_cancelled };
+        let socket = Socket { stream, is_cancelled };
         let transfer = Transfer::begin(socket).map_err(|error| broken(&error))?.map_err(|refusal| {
             let message = server.describe_refusal(&["PSYNC"], &refusal);
-            let is_permanent = refusal.starts_with("NOPERM") || refusal.starts_with("ERR unknown");
+            let is_permanent = RedisError::of(&refusal).is_permanent();
             if is_permanent { Problem::Permanent(message) } else { Problem::Transient(message) }
         })?;
         let master = info(&mut self.master)?;
@@ -209,31 +207,30 @@ impl Source {
 
 /// Port 0 keeps sentinels from discovering this client. It never sends an acknowledgement, so it cannot count
 /// for WAIT.
-fn request_snapshot(server: &mut Connection) -> Result<Stream, String> {
+fn request_snapshot(server: &mut Connection) -> Result<Box<dyn Read + Send>, String> {
     let rdb_version = format!("vedette-rdb:{}", backup::VERSION_READ_MAX);
     server.call(&["REPLCONF", "listening-port", "0", "capa", "eof", "capa", &rdb_version])?;
     // Servers that lack these options send a usable snapshot anyway.
     server.exchange(&["REPLCONF", "rdb-only", "1"])?;
     server.exchange(&["REPLCONF", "version", VALKEY_VERSION])?;
-    server.detach(&["PSYNC", "?", "-1"])
+    Ok(server.detach(&["PSYNC", "?", "-1"], CANCEL_CHECK_INTERVAL)?)
 }
 
 /// Blocking reads that can be cancelled.
 struct Socket<'a> {
-    stream: Stream,
-    runtime: Handle,
+    stream: Box<dyn Read + Send>,
     is_cancelled: IsCancelled<'a>,
 }
 
 impl Read for Socket<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let (began, stream) = (Instant::now(), &mut self.stream);
+        let began = Instant::now();
         while began.elapsed() < SILENCE_MAX && !(self.is_cancelled)() {
-            let read = async { tokio::time::timeout(CANCEL_CHECK_INTERVAL, stream.read(&mut *buffer)).await };
-            if let Ok(result) = self.runtime.block_on(read) {
-                return result;
+            match self.stream.read(buffer) {
+                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
+                result => return result,
             }
         }
-        Err(io::Error::new(io::ErrorKind::TimedOut, format!("no data for {} s", SILENCE_MAX.as_secs())))
+        Err(io::Error::new(ErrorKind::TimedOut, format!("no data for {} s", SILENCE_MAX.as_secs())))
     }
 }

@@ -10,8 +10,9 @@ use crate::cli::output::cluster::with_shell_commands;
 use crate::cli::{Failure, SentinelOptions};
 use crate::model::Address;
 use crate::model::cluster::status::ClusterStatus;
+use crate::model::message::Message;
 use crate::model::status::Status;
-use crate::resp::Reply;
+use crate::resp::{RedisError, Reply, redis_error};
 use std::time::{Duration, Instant};
 
 const POLL_MIN: Duration = Duration::from_millis(20);
@@ -144,8 +145,8 @@ impl Session {
             Ok(client) => match call(client, &args) {
                 Err(failure) => Sent::Unknown(failure),
                 Ok(Reply::Error(error)) => {
-                    if let Some(reason) = error.strip_prefix("TRYAGAIN ") {
-                        return Sent::Retry(Failure::new(reason));
+                    if RedisError::of(&error) == RedisError::TryAgain {
+                        return Sent::Retry(Failure::new(redis_error::without_code(&error)));
                     }
                     classify(&error, client.error_reply(&with_shell_commands(&error), &args))
                 }
@@ -192,16 +193,13 @@ impl Session {
     }
 }
 
-/// Sentinels report the state of the Raft log with the generic `ERR` code, so the text decides.
 fn classify(error: &str, failure: Failure) -> Sent {
-    const RETRY: [&str; 4] =
-        ["NOQUORUM ", "LOADING ", "ERR no sentinel leads", "ERR this sentinel was removed"];
-    if RETRY.iter().any(|start| error.starts_with(start)) {
-        Sent::Retry(failure)
-    } else if error.starts_with("ERR leadership changed") {
-        Sent::Unknown(failure)
-    } else {
-        Sent::Refused(failure)
+    match (RedisError::of(error), Message::parse(error)) {
+        (RedisError::NoQuorum | RedisError::Loading, _) | (_, Some(Message::NoLeader | Message::Removed)) => {
+            Sent::Retry(failure)
+        }
+        (_, Some(Message::OutcomeUnknown)) => Sent::Unknown(failure),
+        _ => Sent::Refused(failure),
     }
 }
 

@@ -7,10 +7,9 @@ use crate::config::tls::VerifyName;
 use crate::config::tls_rules::TlsRules;
 use crate::daemon::secrets::tls_files;
 use crate::model::{Address, TlsFault};
+use crate::net::blocking::BlockingClient;
 use crate::net::tls::{ClientPems, Connector, fault_of};
-use rustls::{ClientConnection, StreamOwned};
-use std::io::{ErrorKind, Read, Write};
-use std::net::TcpStream;
+use std::io::ErrorKind;
 use std::path::PathBuf;
 
 #[derive(clap::Args, Clone, Debug, Default)]
@@ -34,11 +33,6 @@ pub(in crate::cli) struct TlsOptions {
     /// subjectAltName) or no [default: yes]
     #[arg(long, global = true, env = "VEDETTE_TLS_VERIFY_NAME", value_name = "MODE", value_parser = VerifyName::parse)]
     tls_verify_name: Option<VerifyName>,
-}
-
-pub(in crate::cli) enum Transport {
-    Plain(TcpStream),
-    Tls(Box<StreamOwned<ClientConnection, TcpStream>>),
 }
 
 impl TlsOptions {
@@ -80,19 +74,14 @@ impl TlsOptions {
             .map_err(|error| Failure::usage(format!("TLS: {error}")))
     }
 
-    /// Wraps the stream in TLS if `--tls` is set.
-    pub(in crate::cli) fn wrap(&self, stream: TcpStream, to: &Address) -> Result<Transport, Failure> {
-        if !self.tls {
-            return Ok(Transport::Plain(stream));
-        }
-        let connector = self.build_connector()?;
+    /// Starts TLS if `--tls` is set.
+    pub(super) fn start(&self, client: &mut BlockingClient, to: &Address) -> Result<(), Failure> {
+        let Some(connector) = self.connector()? else { return Ok(()) };
         let made = connector.parts(&to.host);
         let (config, name) = made.map_err(|error| Failure::usage(format!("TLS: {error}")))?;
-        let session =
-            ClientConnection::new(config, name).map_err(|error| Failure::new(format!("TLS: {error}")))?;
-        let mut session = StreamOwned::new(session, stream);
+        client.start_tls(config, name).map_err(|error| Failure::new(format!("TLS: {error}")))?;
         // Complete the handshake now, so that its failures are reported as TLS errors.
-        session.conn.complete_io(&mut session.sock).map_err(|error| match fault_of(&error) {
+        client.handshake().map_err(|error| match fault_of(&error) {
             Some(fault) => failure(to, fault),
             None if error.kind() == ErrorKind::UnexpectedEof => failure(to, TlsFault::Broken),
             None if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Failure::new(format!(
@@ -100,8 +89,7 @@ impl TlsOptions {
                  plaintext port, omit --tls"
             )),
             None => Failure::new(format!("no TLS session with the sentinel at {to}: {error}")),
-        })?;
-        Ok(Transport::Tls(Box::new(session)))
+        })
     }
 }
 
@@ -119,29 +107,4 @@ pub(in crate::cli) fn failure(to: &Address, fault: TlsFault) -> Failure {
         other => other.sentence(),
     };
     Failure::new(format!("no TLS session with the sentinel at {to}: {remedy}"))
-}
-
-impl Read for Transport {
-    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        match self {
-            Transport::Plain(stream) => stream.read(buffer),
-            Transport::Tls(stream) => stream.read(buffer),
-        }
-    }
-}
-
-impl Write for Transport {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        match self {
-            Transport::Plain(stream) => stream.write(bytes),
-            Transport::Tls(stream) => stream.write(bytes),
-        }
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        match self {
-            Transport::Plain(stream) => stream.flush(),
-            Transport::Tls(stream) => stream.flush(),
-        }
-    }
 }

@@ -8,6 +8,7 @@ use crate::cli::output::events::{self, EventCursor};
 use crate::cli::{Failure, SentinelOptions, print, print_json};
 use crate::drill::figure;
 use crate::model::drill::{Scenario, Scorecard};
+use crate::model::message::Message;
 use crate::model::status::Status;
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
@@ -76,17 +77,16 @@ fn start(
         args.push("DRYRUN".to_owned());
     }
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    sentinels.call(&args).map(drop).map_err(|failure| match failure.message.split_once("UNSAFE ") {
-        Some((_, reasons)) => {
-            let lines: Vec<String> = reasons.split("; ").map(|reason| format!("\n  - {reason}")).collect();
-            Failure::usage(format!(
-                "a {} drill on {group} is not safe now:{}",
-                scenario.name(),
-                lines.concat()
-            ))
-        }
-        None => Failure { status: 2, ..failure },
-    })
+    let result = sentinels.with_client(|client| {
+        let reply = client.call_raw(&args)?;
+        let Some(error) = reply.error() else { return Ok(()) };
+        let Some(Message::DrillUnsafe { reasons }) = Message::parse(error) else {
+            return Err(client.error_reply(error, &args));
+        };
+        let lines: String = reasons.split("; ").map(|reason| format!("\n  - {reason}")).collect();
+        Err(Failure::new(format!("a {} drill on {group} is not safe now:{lines}", scenario.name())))
+    });
+    result.map_err(|failure| Failure::usage(failure.message))
 }
 
 /// Requires the user to type the group's name, because a drill is a deliberate outage.

@@ -36,7 +36,7 @@ impl Sentinels {
         Ok(status)
     }
 
-    fn with_client<T>(
+    pub(super) fn with_client<T>(
         &mut self,
         request: impl FnOnce(&mut Client) -> Result<T, Failure>,
     ) -> Result<T, Failure> {

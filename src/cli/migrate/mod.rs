@@ -26,8 +26,7 @@ const QUESTION: &str = "The new servers have the data and keep replicating. The 
                         the switchover.\nType yes to switch over, or no to stop here:";
 
 pub(super) fn run(options: &MigrateOptions) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    let access = options.access.load(&options.sentinel, runtime.handle())?;
+    let access = options.access.load(&options.sentinel)?;
     let mut operator = Operator::new(options.yes)?;
     let mut group = Group::open(&options.sentinel, &options.name, access, operator.interrupt())?;
     if !options.dry_run {

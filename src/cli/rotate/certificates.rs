@@ -66,8 +66,9 @@ impl Pems {
         if names.is_empty() {
             names.push(context.fleet.first_sentinel().host.clone());
         }
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         for name in names {
-            context.fleet.runtime().block_on(pems.try_handshake(&name)).map_err(|why| {
+            runtime.block_on(pems.try_handshake(&name)).map_err(|why| {
                 Failure::usage(format!(
                     "the files in {} do not work for this host, {name}: {}; use the tls folder that `vedette \
                      certs` wrote for it",

@@ -12,7 +12,6 @@ use crate::model::rotation::{self, RotationInfo};
 use crate::net::tls::Connector;
 use serde::Serialize;
 use std::sync::Arc;
-use tokio::runtime::Handle;
 
 /// Each daemon takes a thread while it is asked.
 const PARALLEL_MAX: usize = 32;
@@ -56,20 +55,15 @@ pub(super) struct Fleet {
 }
 
 impl Fleet {
-    pub(super) fn new(
-        to: &SentinelOptions,
-        servers: &ServerAccessOptions,
-        runtime: &Handle,
-    ) -> Result<Self, Failure> {
+    pub(super) fn new(to: &SentinelOptions, servers: &ServerAccessOptions) -> Result<Self, Failure> {
         let target = to.resolve()?;
         let sentinels = Access {
             user: target.user.clone(),
             password: target.password_file.as_deref().map(read_password).transpose()?,
             tls: target.tls.connector()?.map(Arc::new),
             flag_prefix: "--",
-            runtime: runtime.clone(),
         };
-        Ok(Fleet { target, sentinels: Arc::new(sentinels), servers: servers.load(to, runtime)? })
+        Ok(Fleet { target, sentinels: Arc::new(sentinels), servers: servers.load(to)? })
     }
 
     /// The same logins with other certificates, to try those before they are installed.
@@ -81,14 +75,9 @@ impl Fleet {
                 password: access.password.clone(),
                 tls: tls.clone(),
                 flag_prefix: access.flag_prefix,
-                runtime: access.runtime.clone(),
             })
         };
         Fleet { target: self.target.clone(), sentinels: copy(&self.sentinels), servers: copy(&self.servers) }
-    }
-
-    pub(super) fn runtime(&self) -> &Handle {
-        &self.servers.runtime
     }
 
     /// `vedette init` lists the host's own sentinel first.
@@ -132,7 +121,7 @@ impl Fleet {
         let mut connection = self.connect(kind, address);
         let reply = connection.call(&["INFO", rotation::SECTION]).map_err(|why| {
             // That advice names flags, but the steps take their credentials from this host's files.
-            format!("{kind} {}", why.split("; check ").next().unwrap_or_default())
+            format!("{kind} {}", why.problem)
         })?;
         let info = RotationInfo::from_info(&Info::parse(reply.as_str().unwrap_or_default())).ok_or_else(|| {
             format!(

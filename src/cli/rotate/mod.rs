@@ -124,8 +124,7 @@ impl Context {
 }
 
 pub(super) fn run(options: &RotateOptions) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    let fleet = |servers: &ServerAccessOptions| Fleet::new(&options.to, servers, runtime.handle());
+    let fleet = |servers: &ServerAccessOptions| Fleet::new(&options.to, servers);
     let context = || -> Result<Context, Failure> {
         Ok(Context {
             host: Host::open(&options.config_dir)?,

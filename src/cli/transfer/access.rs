@@ -11,7 +11,6 @@ use crate::daemon::secrets::tls_files;
 use crate::net::tls::{ClientPems, Connector};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tokio::runtime::Handle;
 
 const PASSWORD_VARIABLE: &str = "VEDETTE_SERVER_PASSWORD";
 const SERVERS: &str = "Access to the data servers that the sentinels monitor";
@@ -54,16 +53,12 @@ pub(in crate::cli) struct AccessFlags<'a> {
 
 impl ServerAccessOptions {
     /// Takes what the flags leave open from `cli.yaml`, if it applies to the sentinels `to`.
-    pub(in crate::cli) fn load(
-        &self,
-        to: &SentinelOptions,
-        runtime: &Handle,
-    ) -> Result<Arc<Access>, Failure> {
+    pub(in crate::cli) fn load(&self, to: &SentinelOptions) -> Result<Arc<Access>, Failure> {
         let mut options = self.clone();
         if let Some(file) = to.defaults()? {
             options.fill_from(file)?;
         }
-        options.load_flags(runtime)
+        options.load_flags()
     }
 
     fn fill_from(&mut self, file: CliConfig) -> Result<(), Failure> {
@@ -80,7 +75,7 @@ impl ServerAccessOptions {
         Ok(())
     }
 
-    fn load_flags(&self, runtime: &Handle) -> Result<Arc<Access>, Failure> {
+    fn load_flags(&self) -> Result<Arc<Access>, Failure> {
         let flags = AccessFlags {
             prefix: "--server-",
             user: &self.server_user,
@@ -90,12 +85,12 @@ impl ServerAccessOptions {
             identity: self.server_cert.as_ref().zip(self.server_key.as_ref()),
             verify_name: self.server_tls_verify_name,
         };
-        flags.load(runtime)
+        flags.load()
     }
 }
 
 impl AccessFlags<'_> {
-    pub(in crate::cli) fn load(&self, runtime: &Handle) -> Result<Arc<Access>, Failure> {
+    pub(in crate::cli) fn load(&self) -> Result<Arc<Access>, Failure> {
         let prefix = self.prefix;
         let password = match self.password_file {
             Some(file) => Some(read_password(file)?),
@@ -108,13 +103,7 @@ impl AccessFlags<'_> {
             )));
         }
         let tls = self.cacert.as_deref().map(|ca| self.connector(ca)).transpose()?.map(Arc::new);
-        Ok(Arc::new(Access {
-            user: self.user.clone(),
-            password,
-            tls,
-            flag_prefix: prefix,
-            runtime: runtime.clone(),
-        }))
+        Ok(Arc::new(Access { user: self.user.clone(), password, tls, flag_prefix: prefix }))
     }
 
     fn connector(&self, ca: &Path) -> Result<Connector, Failure> {

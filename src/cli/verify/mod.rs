@@ -71,9 +71,9 @@ fn verify_all(options: &VerifyOptions) -> Result<Verdict, Failure> {
     if let Some(path) = options.save_dir.as_ref().filter(|path| !path.is_dir()) {
         return Err(Failure::usage(format!("--save-dir: {} is not a directory; create it", path.display())));
     }
-    let (operator, runtime) = (Operator::new(true)?, super::backup::runtime()?);
+    let operator = Operator::new(true)?;
     let plan = Plan {
-        access: options.access.load(&options.sentinel, runtime.handle())?,
+        access: options.access.load(&options.sentinel)?,
         replicas: options.replica.clone(),
         pause_writes: options.pause_writes,
         retry_period: Duration::from_secs(options.retry),

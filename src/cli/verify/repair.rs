@@ -111,7 +111,7 @@ impl Verifier {
             if is_loading || master.info_section("replication")?.has_syncing_replica() {
                 last_active = Instant::now();
             } else if last_active.elapsed() > STALL_MAX {
-                return Err(reason);
+                return Err(reason.into());
             }
             self.progress(&format!("{}: resynchronizing {address}", group.name))?;
             std::thread::sleep(POLL);

@@ -2,18 +2,17 @@
 //!
 //! A call is never cancelled halfway, so the caller always knows which commands it has sent.
 
-use crate::model::Address;
 use crate::model::info::Info;
-use crate::net::client::{Client, ClientError};
-use crate::net::dial::Dialer;
-use crate::net::link::Route;
-use crate::net::stream::Stream;
+use crate::model::{Address, TlsFault};
+use crate::net::blocking::{BlockingClient, CallError};
+use crate::net::client::ClientError;
+use crate::net::dial::DialError;
 use crate::net::tls::Connector;
-use crate::resp::Reply;
+use crate::resp::{RedisError, Reply, encode, redis_error};
 use std::collections::BTreeMap;
+use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::runtime::Handle;
 
 const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
 const REPLY_DEADLINE: Duration = Duration::from_secs(10);
@@ -25,14 +24,36 @@ pub(crate) struct Access {
     pub(crate) tls: Option<Arc<Connector>>,
     /// The start of the flags that set these values, such as `--source-`.
     pub(crate) flag_prefix: &'static str,
-    pub(crate) runtime: Handle,
 }
 
 /// Connects on first use, and again after a failure.
 pub(crate) struct Connection {
     pub(crate) address: Address,
     access: Arc<Access>,
-    client: Option<Client>,
+    client: Option<BlockingClient>,
+}
+
+/// Why an operation on a server failed, in words for the user.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{problem}{advice}")]
+pub(crate) struct RequestError {
+    pub(crate) problem: String,
+    /// Names the flags to check.
+    advice: String,
+    /// The server refused the credentials or the command, which a retry cannot change.
+    pub(crate) is_permanent: bool,
+}
+
+impl From<String> for RequestError {
+    fn from(problem: String) -> Self {
+        RequestError { problem, advice: String::new(), is_permanent: false }
+    }
+}
+
+impl From<RequestError> for String {
+    fn from(error: RequestError) -> Self {
+        error.to_string()
+    }
 }
 
 /// The fields of one reply to INFO.
@@ -45,20 +66,17 @@ impl Connection {
     }
 
     /// Sends a command. An error reply is an error.
-    pub(crate) fn call(&mut self, args: &[&str]) -> Result<Reply, String> {
+    pub(crate) fn call(&mut self, args: &[&str]) -> Result<Reply, RequestError> {
         match self.exchange(args)? {
-            Reply::Error(text) => Err(self.describe_refusal(args, &text)),
+            Reply::Error(text) => Err(self.refusal(args, &text)),
             reply => Ok(reply),
         }
     }
 
     /// Sends a command. An error reply is returned as a reply.
-    pub(crate) fn exchange(&mut self, args: &[&str]) -> Result<Reply, String> {
+    pub(crate) fn exchange(&mut self, args: &[&str]) -> Result<Reply, RequestError> {
         let mut client = self.take_client()?;
-        // A password may hold bytes that are not UTF-8.
-        let args: Vec<_> = args.iter().map(|word| crate::stdx::byte_text::decode(word)).collect();
-        let reply = self.access.runtime.block_on(client.call(&args, REPLY_DEADLINE));
-        let reply = reply.map_err(|error| self.describe_outage(&error))?;
+        let reply = client.call(args).map_err(|error| self.outage(error))?;
         self.client = Some(client);
         Ok(reply)
     }
@@ -68,95 +86,119 @@ impl Connection {
         &mut self,
         commands: &[Vec<Vec<u8>>],
         mut take: impl FnMut(usize, Reply),
-    ) -> Result<(), String> {
+    ) -> Result<(), RequestError> {
         let mut client = self.take_client()?;
-        let exchange = async {
-            client.send_all(commands, REPLY_DEADLINE).await?;
-            for index in 0..commands.len() {
-                take(index, client.read(REPLY_DEADLINE).await?);
-            }
-            Ok::<(), ClientError>(())
-        };
-        self.access.runtime.block_on(exchange).map_err(|error| self.describe_outage(&error))?;
+        let mut bytes = Vec::new();
+        commands.iter().for_each(|args| encode::command(&mut bytes, args));
+        client.send_bytes(&bytes).map_err(|error| self.outage(error))?;
+        for index in 0..commands.len() {
+            take(index, client.read().map_err(|error| self.outage(error))?);
+        }
         self.client = Some(client);
         Ok(())
     }
 
     /// The value of a directive. `None` if the server does not tell, as where CONFIG is disabled.
-    pub(crate) fn directive(&mut self, name: &str) -> Result<Option<String>, String> {
+    pub(crate) fn directive(&mut self, name: &str) -> Result<Option<String>, RequestError> {
         let reply = self.exchange(&["CONFIG", "GET", name])?;
         let value = reply.as_array().and_then(|pair| pair.get(1)?.as_bytes());
         Ok(value.map(|value| String::from_utf8_lossy(value).into_owned()))
     }
 
     /// Whether the server has a command. A subcommand is written as `client|list`.
-    pub(crate) fn has_command(&mut self, name: &str) -> Result<bool, String> {
+    pub(crate) fn has_command(&mut self, name: &str) -> Result<bool, RequestError> {
         let reply = self.call(&["COMMAND", "INFO", name])?;
         Ok(reply.as_array().and_then(<[Reply]>::first).is_some_and(|entry| *entry != Reply::Null))
     }
 
-    pub(crate) fn info(&mut self) -> Result<NodeInfo, String> {
+    pub(crate) fn info(&mut self) -> Result<NodeInfo, RequestError> {
         Ok(NodeInfo::parse(self.call(&["INFO"])?.as_str().unwrap_or_default()))
     }
 
-    pub(crate) fn info_section(&mut self, section: &str) -> Result<NodeInfo, String> {
+    pub(crate) fn info_section(&mut self, section: &str) -> Result<NodeInfo, RequestError> {
         Ok(NodeInfo::parse(self.call(&["INFO", section])?.as_str().unwrap_or_default()))
     }
 
     /// Whether the port accepts connections. A process that is saving or loading data still does.
     pub(crate) fn is_listening(&self) -> bool {
-        let route = Route { ways: Dialer::plain(), tls: None };
-        self.access.runtime.block_on(Client::connect(&self.address, None, &route, CONNECT_DEADLINE)).is_ok()
+        BlockingClient::connect(&self.address, CONNECT_DEADLINE).is_ok()
     }
 
-    /// Sends a command whose reply is not RESP, and returns the socket to read that reply from.
-    pub(crate) fn detach(&mut self, args: &[&str]) -> Result<Stream, String> {
+    /// Sends a command whose reply is not RESP. Reads of that reply fail with `WouldBlock` after `timeout`.
+    pub(crate) fn detach(
+        &mut self,
+        args: &[&str],
+        timeout: Duration,
+    ) -> Result<Box<dyn Read + Send>, RequestError> {
         let mut client = self.take_client()?;
-        self.access.runtime.block_on(client.send(args)).map_err(|error| self.describe_outage(&error))?;
-        Ok(client.into_stream())
+        client.send(args).map_err(|error| self.outage(error))?;
+        client.set_timeout(timeout).map_err(|error| self.outage(error))?;
+        Ok(client.into_reader())
     }
 
-    pub(crate) fn take_client(&mut self) -> Result<Client, String> {
-        self.client.take().map_or_else(|| self.connect(), Ok)
+    pub(crate) fn take_client(&mut self) -> Result<BlockingClient, RequestError> {
+        self.client.take().map_or_else(|| self.log_in(), Ok)
     }
 
-    fn connect(&self) -> Result<Client, String> {
-        let Access { user, password, tls, flag_prefix, runtime } = &*self.access;
-        let route = Route { ways: Dialer::plain(), tls: tls.clone() };
-        let connected = runtime.block_on(Client::connect(&self.address, None, &route, CONNECT_DEADLINE));
-        let mut client = connected.map_err(|error| self.describe_outage(&error))?;
+    fn connect(&self) -> Result<BlockingClient, ClientError> {
+        let mut client = match BlockingClient::connect(&self.address, CONNECT_DEADLINE) {
+            Err(DialError::Io(error)) => return Err(CallError::from(error).into()),
+            other => other?,
+        };
+        if let Some(tls) = &self.access.tls {
+            let (config, name) =
+                tls.parts(&self.address.host).map_err(|_| DialError::Tls(TlsFault::WrongName))?;
+            client.start_tls(config, name)?;
+            client.handshake().map_err(CallError::from)?;
+        }
+        client.set_timeout(REPLY_DEADLINE)?;
+        Ok(client)
+    }
+
+    fn log_in(&self) -> Result<BlockingClient, RequestError> {
+        let Access { user, password, flag_prefix, .. } = &*self.access;
+        let mut client = self.connect().map_err(|error| self.outage(error))?;
         let Some(password) = password else { return Ok(client) };
-        let login = crate::resp::encode::auth_command("AUTH", user.as_deref(), password);
-        match runtime.block_on(client.call(&login, REPLY_DEADLINE)) {
+        let login = Vec::from_iter(["AUTH"].into_iter().chain(user.as_deref()).chain([password.as_str()]));
+        match client.call(&login).map_err(|error| self.outage(error))? {
             // The text is not shown, because it may repeat the password.
-            Ok(Reply::Error(_)) => Err(format!(
-                "{} refused the login; check {flag_prefix}user and {flag_prefix}password-file",
-                self.address
-            )),
-            Ok(_) => Ok(client),
-            Err(error) => Err(self.describe_outage(&error)),
+            Reply::Error(_) => Err(RequestError {
+                problem: format!("{} refused the login", self.address),
+                advice: format!("; check {flag_prefix}user and {flag_prefix}password-file"),
+                is_permanent: true,
+            }),
+            _ => Ok(client),
         }
     }
 
-    fn describe_outage(&self, error: &dyn std::fmt::Display) -> String {
-        let prefix = self.access.flag_prefix;
-        format!("{} does not answer ({error}); check the address, the process and {prefix}tls", self.address)
+    fn outage(&self, error: impl Into<ClientError>) -> RequestError {
+        RequestError {
+            problem: format!("{} does not answer ({})", self.address, error.into()),
+            advice: format!("; check the address, the process and {}tls", self.access.flag_prefix),
+            is_permanent: false,
+        }
+    }
+
+    pub(crate) fn refusal(&self, args: &[&str], error: &str) -> RequestError {
+        let kind = RedisError::of(error);
+        let is_permanent = kind.is_permanent() || kind == RedisError::NoAuth;
+        RequestError { is_permanent, ..self.describe_refusal(args, error).into() }
     }
 
     /// Names only the command and its subcommand, because later arguments may be passwords.
     pub(crate) fn describe_refusal(&self, args: &[&str], error: &str) -> String {
         let is_keyword = |word: &&str| word.bytes().all(|byte| byte.is_ascii_uppercase());
         let command: Vec<&str> = args.iter().copied().take(3).take_while(is_keyword).collect();
-        if error.starts_with("DENIED") {
+        if RedisError::of(error) == RedisError::Denied {
             return format!(
                 "{} has no password, so it accepts only clients on its own host; set requirepass-file in its \
                  configuration and restart it",
                 self.address
             );
         }
-        let error = error.split(", with args beginning").next().unwrap_or_default();
+        let error = redis_error::without_arguments(error);
         let error: String = error.chars().filter(|c| !c.is_control()).take(400).collect();
-        let remedy = match error.starts_with("NOAUTH") {
+        let remedy = match RedisError::of(&error) == RedisError::NoAuth {
             true => format!("; give its password with {}password-file FILE", self.access.flag_prefix),
             false => String::new(),
         };

@@ -3,8 +3,8 @@
 //! DEBUG DIGEST is usually disabled and blocks the server. DUMP blocks it for a large value, and would check
 //! Vedette's RDB reader against itself. Values are therefore read in pages, many keys in one pipeline.
 
-use super::connection::Connection;
-use crate::resp::Reply;
+use super::connection::{Connection, RequestError};
+use crate::resp::{RedisError, Reply};
 use crate::stdx::number::read_f64;
 use crate::store::checksum::normalize_string;
 use std::collections::HashSet;
@@ -44,7 +44,7 @@ pub(crate) struct Features {
 }
 
 impl Features {
-    pub(crate) fn of(server: &mut Connection) -> Result<Self, String> {
+    pub(crate) fn of(server: &mut Connection) -> Result<Self, RequestError> {
         Ok(Features {
             expiry_times: server.has_command("pexpiretime")?,
             field_expiry: server.has_command("hpexpiretime")?,
@@ -82,7 +82,7 @@ impl Reader {
     }
 
     /// One digest for each item. `None` if a key changed its type or lost a group while it was being read.
-    pub(crate) fn digests(&mut self, items: &[Item]) -> Result<Vec<Option<u64>>, String> {
+    pub(crate) fn digests(&mut self, items: &[Item]) -> Result<Vec<Option<u64>>, RequestError> {
         let mut digests = Vec::new();
         let same_db = |a: &Item, b: &Item| matches!((a, b), (Item::Key { db: a, .. }, Item::Key { db: b, .. }) if a == b);
         for run in items.chunk_by(same_db) {
@@ -97,7 +97,7 @@ impl Reader {
         Ok(digests)
     }
 
-    fn functions_digest(&mut self) -> Result<u64, String> {
+    fn functions_digest(&mut self) -> Result<u64, RequestError> {
         let reply = match self.features.functions {
             true => self.connection.call(&["FUNCTION", "LIST", "WITHCODE"])?,
             false => Reply::Null,
@@ -108,7 +108,7 @@ impl Reader {
         Ok(hash_of(codes))
     }
 
-    fn key_digests(&mut self, db: u32, items: &[Item]) -> Result<Vec<Option<u64>>, String> {
+    fn key_digests(&mut self, db: u32, items: &[Item]) -> Result<Vec<Option<u64>>, RequestError> {
         self.connection.call(&["SELECT", &db.to_string()])?;
         let keys = items.iter().filter_map(|item| match item {
             Item::Key { key, .. } => Some(KeyReading::new(key, self.features)),
@@ -124,7 +124,9 @@ impl Reader {
             }
             let mut refusal = None;
             self.connection.pipeline(&commands, |index, reply| match reply.error() {
-                Some(error) if error.starts_with("WRONGTYPE") || error.starts_with("ERR no such key") => {
+                Some(error)
+                    if matches!(RedisError::of(error), RedisError::WrongType | RedisError::NoSuchKey) =>
+                {
                     readings[open[index]].step = Step::Changed;
                 }
                 Some(error) => refusal = Some((index, error.to_owned())),
@@ -132,7 +134,7 @@ impl Reader {
             })?;
             if let Some((index, error)) = refusal {
                 let name = String::from_utf8_lossy(&commands[index][0]);
-                return Err(self.connection.describe_refusal(&[&name], &error));
+                return Err(self.connection.refusal(&[&name], &error));
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Lists the keys of all databases of a server, in batches.
 
-use super::connection::{Connection, NodeInfo};
+use super::connection::{Connection, NodeInfo, RequestError};
 use crate::resp::Reply;
 
 /// A database and some of its keys.
@@ -24,14 +24,14 @@ impl KeyScan {
     }
 
     /// Leaves the batch's database selected.
-    pub(crate) fn next(&mut self, server: &mut Connection) -> Result<Option<Batch>, String> {
+    pub(crate) fn next(&mut self, server: &mut Connection) -> Result<Option<Batch>, RequestError> {
         let Some(&db) = self.databases.last() else { return Ok(None) };
         if db != 0 || !self.is_cluster_node {
             server.call(&["SELECT", &db.to_string()])?;
         }
         let reply = server.call(&["SCAN", &self.cursor, "COUNT", "1000"])?;
         let Some([cursor, Reply::Array(keys)]) = reply.as_array() else {
-            return Err(format!("{} sent an unexpected reply to SCAN", server.address));
+            return Err(format!("{} sent an unexpected reply to SCAN", server.address).into());
         };
         self.cursor = cursor.as_str().unwrap_or("0").to_owned();
         if self.cursor == "0" {

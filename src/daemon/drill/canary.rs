@@ -10,7 +10,7 @@ use crate::daemon::process::clock;
 use crate::drill::{Attempt, LossRule};
 use crate::model::Address;
 use crate::net::client::{Client, ClientError};
-use crate::resp::Reply;
+use crate::resp::{RedisError, Reply};
 use crate::stdx::time::Instant;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -195,7 +195,7 @@ impl Canary {
 
 /// Whether a server in cluster mode has answered that it does not serve the key.
 fn is_redirection(error: &str) -> bool {
-    error.starts_with("MOVED ") || error.starts_with("CLUSTERDOWN ")
+    matches!(RedisError::of(error), RedisError::Moved | RedisError::ClusterDown)
 }
 
 /// Describes a failed write. Equal failures get equal text so that they are counted together.

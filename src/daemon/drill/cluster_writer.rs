@@ -9,7 +9,7 @@ use crate::daemon::process::clock;
 use crate::drill::{Attempt, LossRule};
 use crate::model::Address;
 use crate::net::client::{Client, ClientError};
-use crate::resp::Reply;
+use crate::resp::{RedisError, Reply};
 use crate::stdx::time::Instant;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -104,5 +104,5 @@ fn integer(outcome: Result<Reply, ClientError>) -> Result<usize, String> {
 
 /// The address in `MOVED <slot> <host>:<port>`.
 fn moved_to(error: &str) -> Option<Address> {
-    error.strip_prefix("MOVED ")?.split_once(' ')?.1.parse().ok()
+    error.split(' ').nth(2).filter(|_| RedisError::of(error) == RedisError::Moved)?.parse().ok()
 }

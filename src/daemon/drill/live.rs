@@ -6,7 +6,7 @@ use super::runner::{DrillPlan, FaultInjector, Progress, run_drill};
 use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget, observer};
 use crate::model::Address;
 use crate::model::drill::{Scenario, Scorecard};
-use crate::model::status::FAILOVER_GIVEN_UP;
+use crate::model::message::Message;
 use crate::net::client::ClientError;
 use crate::resp::Reply;
 use std::time::Duration;
@@ -109,7 +109,11 @@ pub(super) async fn switchover(target: &DrillTarget, to: Option<&Address>) -> Re
         match client.call(&args, CALL_DEADLINE * 6).await {
             // A switchover that started and was rolled back is evaluated from its events and must not be
             // retried.
-            Ok(Reply::Error(text)) if !text.contains(FAILOVER_GIVEN_UP) => why = text,
+            Ok(Reply::Error(text))
+                if !matches!(Message::parse(&text), Some(Message::FailoverAborted { .. })) =>
+            {
+                why = text
+            }
             Ok(_) => return Ok(()),
             Err(error) => why = error.to_string(),
         }

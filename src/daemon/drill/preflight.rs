@@ -2,9 +2,9 @@
 //! must accept `VEDETTE DRILL`. Changes nothing.
 
 use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget};
-use crate::model::drill::FAULT_REFUSED;
+use crate::model::message::Message;
 use crate::model::{Address, Epoch};
-use crate::resp::Reply;
+use crate::resp::{RedisError, Reply};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -43,12 +43,10 @@ pub async fn preflight_check(target: DrillTarget) -> Option<String> {
 pub(crate) async fn fault_refusal(target: &DrillTarget, master: &Address, epoch: Epoch) -> Option<String> {
     let mut client = target.to_server(master, CONNECT_DEADLINE).await.ok()?;
     let command = ["VEDETTE", "DRILL", target.group.as_str(), &epoch.to_string(), "CHECK"];
-    match client.call(&command, CALL_DEADLINE).await.ok()? {
-        Reply::Error(text) if text.contains("enable-drill-command") || text.starts_with("NOPERM") => {
-            Some(format!("{FAULT_REFUSED} ('planned' works without that); {master} replies: {text}"))
-        }
-        _ => None,
-    }
+    let reply = client.call(&command, CALL_DEADLINE).await.ok()?;
+    let reply = reply.error()?;
+    (Message::parse(reply) == Some(Message::DrillsDisabled) || RedisError::of(reply) == RedisError::NoPerm)
+        .then(|| Message::DrillFaultRefused { master: &master.to_string(), reply }.to_string())
 }
 
 async fn ask(target: &DrillTarget, sentinel: &Address) -> Result<(), String> {

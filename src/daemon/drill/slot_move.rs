@@ -9,7 +9,7 @@ use crate::model::cluster::status::{ClusterStatus, MoveStatus, ShardStatus};
 use crate::model::cluster::{ExportPhase, ExportReport, ServerReport, Slot, SlotSet};
 use crate::model::info::Info;
 use crate::net::client::{Client, ClientError};
-use crate::resp::Reply;
+use crate::resp::{RedisError, Reply};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -125,7 +125,8 @@ impl SlotMove {
         let command = [&["SENTINEL", "CLUSTER"], args].concat();
         loop {
             match client.call(&command, REPLY_DEADLINE).await.map_err(|error| failed(&error))? {
-                Reply::Error(text) if text.starts_with("TRYAGAIN") && Instant::now() < deadline => {}
+                Reply::Error(text)
+                    if RedisError::of(&text) == RedisError::TryAgain && Instant::now() < deadline => {}
                 Reply::Error(text) => return Err(failed(&text)),
                 _ => return Ok(()),
             }

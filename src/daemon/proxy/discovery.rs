@@ -6,7 +6,7 @@ use super::{Credentials, Shared};
 use crate::model::{Address, Epoch};
 use crate::net::client::{Client, ClientError};
 use crate::net::dial::Dialer;
-use crate::resp::Reply;
+use crate::resp::{RedisError, Reply};
 use crate::sentinel::Auth;
 use slog::{info, warn};
 use std::convert::Infallible;
@@ -126,12 +126,13 @@ impl Watcher {
 async fn ask(client: &mut Client, group: &str) -> Result<(Answer, Option<String>), ClientError> {
     // The epoch is read first, so that a failover between the calls cannot pair it with the old address.
     let details = client.call(&["SENTINEL", "MASTER", group], DEADLINE).await?;
-    if details.error().is_some_and(|error| error.contains("No such master")) {
+    if details.error_kind() == Some(RedisError::NoSuchMaster) {
         return Ok((Answer::NoMaster, Some(format!("it knows no group named '{group}'"))));
     }
     let reply = client.call(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", group], DEADLINE).await?;
     if let Some(error) = reply.error() {
-        let remedy = if error.starts_with("NOAUTH") { " Pass --password-file FILE" } else { "" };
+        let remedy =
+            if RedisError::of(error) == RedisError::NoAuth { " Pass --password-file FILE" } else { "" };
         return Err(ClientError::Broken(format!("{error}{remedy}")));
     }
     if let Some(address) = address_of(&reply) {

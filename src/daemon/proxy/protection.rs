@@ -6,6 +6,7 @@ use crate::model::Address;
 use crate::net::client::Client;
 use crate::net::stream::Stream;
 use crate::net::tls::Connector;
+use crate::resp::RedisError;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -82,5 +83,5 @@ async fn requires_password(target: SocketAddr, tls: Option<&Connector>, host: &s
         Client::over(stream, None, DEADLINE).await.ok()?.call(&["PING"], DEADLINE).await.ok()
     };
     let reply = timeout(DEADLINE, ping).await.ok().flatten();
-    reply.is_some_and(|reply| reply.error().is_some_and(|error| error.starts_with("NOAUTH")))
+    reply.is_some_and(|reply| reply.error_kind() == Some(RedisError::NoAuth))
 }

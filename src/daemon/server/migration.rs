@@ -2,19 +2,19 @@
 //! because it blocks on the network. Connections are reused, so that moving keys one by one does not use up ports.
 
 use crate::model::Address;
+use crate::net::blocking::BlockingClient;
 use crate::net::tls::Connector;
+use crate::resp::Reply;
 use crate::server::migrate::{MigrateRequest, MigrateTransport, Outcome};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rustls::{ClientConnection, StreamOwned};
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::io::ErrorKind;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
 /// Maximum length of a reply line.
-const LINE_BYTES_MAX: u64 = 4096;
+const LINE_BYTES_MAX: usize = 4096;
 /// The limits on idle connections, as in Redis.
 const IDLE_CONNECTIONS_MAX: usize = 64;
 const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
@@ -22,14 +22,8 @@ const CONNECTING: &str = "IOERR error or timeout connecting to the client";
 const WRITING: &str = "IOERR error or timeout writing to target instance";
 const READING: &str = "IOERR error or timeout reading to target instance";
 
-trait Duplex: Read + Write + Send {}
-
-impl<T: Read + Write + Send> Duplex for T {}
-
 struct Connection {
-    stream: BufReader<Box<dyn Duplex>>,
-    /// The socket under `stream`, for setting timeouts.
-    socket: TcpStream,
+    client: BlockingClient,
     target: Address,
     /// Only a request with the same preamble may reuse the connection, or it would inherit a login.
     preamble: Bytes,
@@ -69,9 +63,9 @@ fn migrate(
         None => Connection::open(request, connector)?.prepare(request)?,
     };
     // Writing all keys first cannot deadlock: the replies are short and fit in the socket buffer.
-    connection.write(&request.request)?;
+    connection.client.send_bytes(&request.request).map_err(|_| WRITING)?;
     for _ in 0..request.keys {
-        answers.push(read_reply(&mut connection.stream)?);
+        answers.push(connection.read_reply()?);
     }
     pool.put(connection);
     Ok(())
@@ -115,73 +109,39 @@ impl Pool {
 
 impl Connection {
     fn open(request: &MigrateRequest, connector: Option<Arc<Connector>>) -> Result<Self, String> {
-        let socket = connect(request, request.timeout).map_err(|error| match error.kind() {
+        let connected = BlockingClient::connect(&request.target, request.timeout);
+        let mut client = connected.map_err(|error| match error.into_io().kind() {
             // Redis detects a refused connection only on its first write, so it reports a write error.
             ErrorKind::ConnectionRefused => WRITING,
             _ => CONNECTING,
         })?;
-        let plain = socket.set_nodelay(true).and_then(|()| socket.try_clone()).map_err(|_| CONNECTING)?;
-        let stream: Box<dyn Duplex> = match &connector {
-            None => Box::new(plain),
-            Some(connector) => {
-                let (config, name) = connector.parts(&request.target.host).map_err(|_| CONNECTING)?;
-                Box::new(StreamOwned::new(
-                    ClientConnection::new(config, name).map_err(|_| CONNECTING)?,
-                    plain,
-                ))
-            }
-        };
+        client.limit_replies(LINE_BYTES_MAX);
+        if let Some(connector) = &connector {
+            let (config, name) = connector.parts(&request.target.host).map_err(|_| CONNECTING)?;
+            client.start_tls(config, name).map_err(|_| CONNECTING)?;
+        }
         let (target, preamble) = (request.target.clone(), request.preamble.clone());
-        Ok(Connection {
-            stream: BufReader::new(stream),
-            socket,
-            target,
-            preamble,
-            connector,
-            used_at: Instant::now(),
-        })
+        Ok(Connection { client, target, preamble, connector, used_at: Instant::now() })
     }
 
     /// Sets the request's timeout, logs in and selects the database.
     fn prepare(mut self, request: &MigrateRequest) -> Result<Self, String> {
-        let timeout = Some(request.timeout);
-        let set = self.socket.set_read_timeout(timeout).and_then(|()| self.socket.set_write_timeout(timeout));
-        set.map_err(|_| CONNECTING)?;
-        self.write(&request.preamble)?;
+        self.client.set_timeout(request.timeout).map_err(|_| CONNECTING)?;
+        self.client.send_bytes(&request.preamble).map_err(|_| WRITING)?;
         for _ in 0..request.preamble_answers {
-            if let Some(why) = read_reply(&mut self.stream)? {
+            if let Some(why) = self.read_reply()? {
                 return Err(format!("ERR Target instance replied with error: {why}"));
             }
         }
         Ok(self)
     }
 
-    fn write(&mut self, bytes: &[u8]) -> Result<(), String> {
-        let stream = self.stream.get_mut();
-        stream.write_all(bytes).and_then(|()| stream.flush()).map_err(|_| WRITING.to_owned())
-    }
-}
-
-fn connect(request: &MigrateRequest, timeout: Duration) -> std::io::Result<TcpStream> {
-    let mut last = ErrorKind::NotFound.into();
-    for address in (request.target.host.as_str(), request.target.port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, timeout) {
-            Ok(stream) => return Ok(stream),
-            Err(error) => last = error,
+    /// Returns the text of an error reply, and `None` for a status reply.
+    fn read_reply(&mut self) -> Result<Option<String>, String> {
+        match self.client.read() {
+            Ok(Reply::Simple(_)) => Ok(None),
+            Ok(Reply::Error(why)) => Ok(Some(why.trim_end().to_owned())),
+            _ => Err(READING.to_owned()),
         }
-    }
-    Err(last)
-}
-
-/// Reads one reply line. Returns the error text for an error reply and `None` for a status reply.
-fn read_reply(reader: &mut impl BufRead) -> Result<Option<String>, String> {
-    let mut line = Vec::new();
-    let read = reader.take(LINE_BYTES_MAX).read_until(b'\n', &mut line);
-    match (read, line.split_first()) {
-        (Ok(_), Some((b'+', _))) if line.ends_with(b"\n") => Ok(None),
-        (Ok(_), Some((b'-', why))) if line.ends_with(b"\n") => {
-            Ok(Some(String::from_utf8_lossy(why).trim_end().to_owned()))
-        }
-        _ => Err(READING.to_owned()),
     }
 }

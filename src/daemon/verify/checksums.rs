@@ -5,7 +5,7 @@
 
 use super::result::{KeyDifference, KeyState, Method, ReplicaResult, Verdict};
 use super::{Outcomes, Progress, has_reached};
-use crate::daemon::data_client::connection::Connection;
+use crate::daemon::data_client::connection::{Connection, RequestError};
 use crate::model::Offset;
 use crate::model::verify::{BUCKETS, LISTED_BUCKETS_MAX};
 use crate::resp::Reply;
@@ -37,7 +37,7 @@ struct ListedKey {
 struct Pass {
     offset: Offset,
     master: Scan,
-    replicas: Vec<Result<Scan, String>>,
+    replicas: Vec<Result<Scan, RequestError>>,
 }
 
 struct Servers<'a> {
@@ -126,7 +126,7 @@ impl Servers<'_> {
         &mut self,
         listed: &BTreeSet<usize>,
         progress: &mut dyn FnMut(u64) -> Result<(), String>,
-    ) -> Result<Pass, String> {
+    ) -> Result<Pass, RequestError> {
         let buckets: Vec<String> = listed.iter().map(usize::to_string).collect();
         let reply = call(&mut self.master, "START", &Vec::from_iter(buckets.iter().map(String::as_str)))?;
         let Some(&[Reply::Integer(id), Reply::Integer(offset)]) = reply.as_array() else {
@@ -146,9 +146,9 @@ impl Servers<'_> {
         id: &str,
         offset: Offset,
         progress: &mut dyn FnMut(u64) -> Result<(), String>,
-    ) -> Result<Pass, String> {
+    ) -> Result<Pass, RequestError> {
         let began = Instant::now();
-        let mut scans: Vec<Option<Result<Scan, String>>> = self.replicas.iter().map(|_| None).collect();
+        let mut scans: Vec<Option<Result<Scan, RequestError>>> = self.replicas.iter().map(|_| None).collect();
         loop {
             let (is_master_done, mut slowest) = status(&mut self.master, id)?;
             for (replica, scan) in self.replicas.iter_mut().zip(&mut scans).filter(|(_, scan)| scan.is_none())
@@ -175,14 +175,14 @@ impl Servers<'_> {
 }
 
 /// Whether the scan is complete, and its number of keys so far.
-fn status(server: &mut Connection, id: &str) -> Result<(bool, u64), String> {
+fn status(server: &mut Connection, id: &str) -> Result<(bool, u64), RequestError> {
     match call(server, "STATUS", &[id])?.as_array() {
         Some(&[Reply::Integer(is_done), Reply::Integer(keys)]) => Ok((is_done == 1, keys as u64)),
         _ => Err(unexpected(server)),
     }
 }
 
-fn fetch(server: &mut Connection, id: &str) -> Result<Scan, String> {
+fn fetch(server: &mut Connection, id: &str) -> Result<Scan, RequestError> {
     use Reply::{Bulk, Integer};
     let mut scan = match call(server, "RESULT", &[id])?.as_array() {
         Some([Integer(keys), Integer(functions), Integer(truncated), Bulk(sums)])
@@ -216,10 +216,10 @@ fn fetch(server: &mut Connection, id: &str) -> Result<Scan, String> {
     Err(unexpected(server))
 }
 
-fn call(server: &mut Connection, verb: &str, args: &[&str]) -> Result<Reply, String> {
+fn call(server: &mut Connection, verb: &str, args: &[&str]) -> Result<Reply, RequestError> {
     server.call(&[&["VEDETTE", "VERIFY", verb], args].concat())
 }
 
-fn unexpected(server: &Connection) -> String {
-    format!("{} sent an unexpected reply to VEDETTE VERIFY", server.address)
+fn unexpected(server: &Connection) -> RequestError {
+    format!("{} sent an unexpected reply to VEDETTE VERIFY", server.address).into()
 }

@@ -7,7 +7,7 @@ mod checksums;
 mod reads;
 pub(crate) mod result;
 
-use super::data_client::connection::{Access, Connection, NodeInfo};
+use super::data_client::connection::{Access, Connection, NodeInfo, RequestError};
 use crate::model::status::GroupStatus;
 use crate::model::verify::CAPABILITY;
 use crate::model::{Address, Offset};
@@ -41,7 +41,7 @@ pub(crate) struct Plan {
 }
 
 /// For each replica, its result or why the attempt failed.
-type Outcomes = BTreeMap<Address, Result<ReplicaResult, String>>;
+type Outcomes = BTreeMap<Address, Result<ReplicaResult, RequestError>>;
 
 /// Fails only if `context` does.
 pub(crate) fn run(name: &str, plan: &Plan, context: &mut dyn Context) -> Result<GroupResult, String> {
@@ -69,9 +69,9 @@ pub(crate) fn run(name: &str, plan: &Plan, context: &mut dyn Context) -> Result<
             outcomes
                 .get(address)
                 .cloned()
-                .unwrap_or_else(|| Err(format!("{name} changed during the comparison")))
+                .unwrap_or_else(|| Err(format!("{name} changed during the comparison").into()))
         };
-        if let Some(reason) = selected.iter().filter_map(|at| outcome(at).err()).find(|it| !is_permanent(it))
+        if let Some(reason) = selected.iter().filter_map(|at| outcome(at).err()).find(|it| !it.is_permanent)
             && first_failure.get_or_insert_with(Instant::now).elapsed() < plan.retry_period
         {
             context.progress(&format!("{name}: retrying: {reason}"))?;
@@ -80,7 +80,7 @@ pub(crate) fn run(name: &str, plan: &Plan, context: &mut dyn Context) -> Result<
             continue;
         }
         let result =
-            |at: &Address| outcome(at).unwrap_or_else(|why| ReplicaResult::unverified(at, Some(why)));
+            |at: &Address| outcome(at).unwrap_or_else(|why| ReplicaResult::unverified(at, Some(why.into())));
         let replicas = selected.iter().map(result).collect();
         let (epoch, master) = (group.epoch, group.master.address);
         return Ok(GroupResult { name: group.name, epoch, master, replicas, replid, skipped });
@@ -93,20 +93,15 @@ fn select(group: &GroupStatus, plan: &Plan) -> (Vec<Address>, Vec<Address>) {
     all.partition(|address| plan.replicas.is_empty() || plan.replicas.contains(address))
 }
 
-/// Whether a server refused the credentials or a command, which a retry cannot change.
-fn is_permanent(reason: &str) -> bool {
-    ["refused the login", "NOAUTH", "NOPERM", "ERR unknown"].iter().any(|text| reason.contains(text))
-}
-
 /// Returns the master's replication ID with the outcomes.
 fn attempt(
     group: &GroupStatus,
     replicas: &[Address],
     plan: &Plan,
     context: &mut dyn Context,
-) -> Result<(String, Outcomes), String> {
+) -> Result<(String, Outcomes), RequestError> {
     if group.failover.is_some() {
-        return Err(format!("a failover of {} is running", group.name));
+        return Err(format!("a failover of {} is running", group.name).into());
     }
     let connect = |address: &Address| Connection::new(address, &plan.access);
     let mut master = connect(&group.master.address);
@@ -152,19 +147,21 @@ pub(crate) fn has_checksums(info: &NodeInfo) -> bool {
 }
 
 /// Fails unless the server is a master with this replication ID.
-pub(crate) fn master_offset(master: &mut Connection, replid: &str) -> Result<Offset, String> {
+pub(crate) fn master_offset(master: &mut Connection, replid: &str) -> Result<Offset, RequestError> {
     let info = master.info_section("replication")?;
     if info.text("role") != "master" || info.text("master_replid") != replid {
-        return Err(format!("{} is no longer the master, or has restarted", master.address));
+        return Err(format!("{} is no longer the master, or has restarted", master.address).into());
     }
     Ok(info.number("master_repl_offset"))
 }
 
 /// Fails unless the server is a connected replica with this replication ID.
-pub(crate) fn replica_offset(replica: &mut Connection, replid: &str) -> Result<Offset, String> {
+pub(crate) fn replica_offset(replica: &mut Connection, replid: &str) -> Result<Offset, RequestError> {
     let info = replica.info_section("replication")?;
     if info.text("master_link_status") != "up" || info.text("master_replid") != replid {
-        return Err(format!("{} is not replicating from the master; see vedette status", replica.address));
+        return Err(
+            format!("{} is not replicating from the master; see vedette status", replica.address).into()
+        );
     }
     Ok(info.number("slave_repl_offset"))
 }
@@ -175,14 +172,15 @@ fn has_reached(
     replid: &str,
     offset: Offset,
     since: Instant,
-) -> Result<bool, String> {
+) -> Result<bool, RequestError> {
     let has_reached = replica_offset(replica, replid)? >= offset;
     if !has_reached && since.elapsed() > CATCH_UP_MAX {
         return Err(format!(
             "{} is more than {} s behind the master",
             replica.address,
             CATCH_UP_MAX.as_secs()
-        ));
+        )
+        .into());
     }
     Ok(has_reached)
 }

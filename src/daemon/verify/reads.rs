@@ -5,7 +5,7 @@
 
 use super::result::{KeyDifference, KeyState, Method, NAMED_KEYS_MAX, ReplicaResult, Verdict};
 use super::{Progress, has_reached, master_offset, replica_offset};
-use crate::daemon::data_client::connection::Connection;
+use crate::daemon::data_client::connection::{Connection, RequestError};
 use crate::daemon::data_client::reader::{Features, Item, Reader};
 use crate::daemon::data_client::scan::KeyScan;
 use crate::resp::Reply;
@@ -49,7 +49,7 @@ pub(super) fn compare<'a>(
     replid: &'a str,
     pause: Option<Duration>,
     progress: Progress<'a>,
-) -> Result<ReplicaResult, String> {
+) -> Result<ReplicaResult, RequestError> {
     let features = Features::of(&mut master)?.common(Features::of(&mut replica)?);
     for server in [&mut master, &mut replica] {
         // Keeps the eviction order. Servers before Redis 7.2 refuse it.
@@ -80,7 +80,7 @@ impl Comparison<'_> {
         self.different.len() > NAMED_KEYS_MAX
     }
 
-    fn compare_master_keys(&mut self) -> Result<(), String> {
+    fn compare_master_keys(&mut self) -> Result<(), RequestError> {
         let mut scan = KeyScan::new(&self.master.connection().info()?);
         while !self.has_enough_differences()
             && let Some((db, keys)) = scan.next(self.master.connection())?
@@ -96,7 +96,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    fn find_extra_keys(&mut self) -> Result<(), String> {
+    fn find_extra_keys(&mut self) -> Result<(), RequestError> {
         let mut scan = KeyScan::new(&self.replica.connection().info()?);
         while !self.has_enough_differences()
             && let Some((db, keys)) = scan.next(self.replica.connection())?
@@ -114,13 +114,13 @@ impl Comparison<'_> {
     }
 
     /// Leaves the servers alone for as long as the batch took.
-    fn end_batch(&mut self, activity: &str, began: Instant) -> Result<(), String> {
+    fn end_batch(&mut self, activity: &str, began: Instant) -> Result<(), RequestError> {
         std::thread::sleep(began.elapsed().min(ROUND_DELAY));
         (self.progress)(activity, self.keys)?;
         if self.unequal.len() > UNEQUAL_MAX { self.settle() } else { Ok(()) }
     }
 
-    fn compare_batch(&mut self, items: &[Item]) -> Result<(), String> {
+    fn compare_batch(&mut self, items: &[Item]) -> Result<(), RequestError> {
         let ours = self.master.digests(items)?;
         self.wait_for_replica()?;
         let theirs = self.replica.digests(items)?;
@@ -137,7 +137,7 @@ impl Comparison<'_> {
     }
 
     /// Reads the unequal items again until each is equal, is proven different, or has used up its rounds.
-    fn settle(&mut self) -> Result<(), String> {
+    fn settle(&mut self) -> Result<(), RequestError> {
         let mut changing = BTreeSet::new();
         for round in 0..ROUNDS {
             let mut paused_at: Option<Instant> = None;
@@ -172,7 +172,7 @@ impl Comparison<'_> {
     }
 
     /// Compares one item, and returns whether it stayed unchanged on the master meanwhile.
-    fn compare_watched(&mut self, item: &Item) -> Result<bool, String> {
+    fn compare_watched(&mut self, item: &Item) -> Result<bool, RequestError> {
         let items = std::slice::from_ref(item);
         call_for_item(&mut self.master, "WATCH", item)?;
         // WATCH does not cover consumer groups and function libraries, so the master is also read twice.
@@ -202,7 +202,7 @@ impl Comparison<'_> {
         Ok(is_unchanged)
     }
 
-    fn wait_for_replica(&mut self) -> Result<(), String> {
+    fn wait_for_replica(&mut self) -> Result<(), RequestError> {
         let (offset, began) = (master_offset(self.master.connection(), self.replid)?, Instant::now());
         while !has_reached(self.replica.connection(), self.replid, offset, began)? {
             if began.elapsed() > ROUND_DELAY {
@@ -249,7 +249,7 @@ impl Comparison<'_> {
 }
 
 /// `None` unless the item is a key.
-fn call_for_item(server: &mut Reader, command: &str, item: &Item) -> Result<Option<Reply>, String> {
+fn call_for_item(server: &mut Reader, command: &str, item: &Item) -> Result<Option<Reply>, RequestError> {
     let Item::Key { db, key } = item else { return Ok(None) };
     Ok(call_for_keys(server.connection(), command, *db, std::slice::from_ref(key))?.pop())
 }
@@ -259,13 +259,13 @@ fn call_for_keys(
     command: &str,
     db: u32,
     keys: &[Vec<u8>],
-) -> Result<Vec<Reply>, String> {
+) -> Result<Vec<Reply>, RequestError> {
     server.call(&["SELECT", &db.to_string()])?;
     let commands: Vec<_> = keys.iter().map(|key| vec![command.as_bytes().to_vec(), key.clone()]).collect();
     let mut replies = Vec::new();
     server.pipeline(&commands, |_, reply| replies.push(reply))?;
     match replies.iter().find_map(Reply::error) {
-        Some(error) => Err(server.describe_refusal(&[command], error)),
+        Some(error) => Err(server.refusal(&[command], error)),
         None => Ok(replies),
     }
 }

@@ -5,6 +5,7 @@ use super::text::sentence;
 use super::{Problem, Severity, fleet, replicas};
 use crate::model::Address;
 use crate::model::condition::{IDENTICAL_DATA, MissingCondition, SUPERVISED_CLUSTER};
+use crate::model::message::Message;
 use crate::model::server_fault::ServerFault;
 use crate::model::status::{GroupStatus, InstanceStatus};
 
@@ -102,7 +103,9 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
         problem.severity = Severity::Warning;
     }
     let is_gone = |server: &InstanceStatus| server.sdown && server.fault.is_none();
-    if kind == "master-wrong-role" && group.summary.contains("should be the master") {
+    if kind == "master-wrong-role"
+        && matches!(Message::parse(&group.summary), Some(Message::MasterIsReplica { .. }))
+    {
         // It counts as down but answers, so the advice for lost servers does not apply.
         if master.follows.is_some() {
             problem = problem.append_remedy(

@@ -4,6 +4,7 @@
 use super::Problem;
 use super::group::{is_named_in, persistence};
 use crate::model::commit_stats::CommitState;
+use crate::model::message::Message;
 use crate::model::server_fault::ServerFault;
 use crate::model::status::{GroupStatus, InstanceStatus, REPLICA_AWAY};
 
@@ -64,7 +65,7 @@ fn unavailable(group: &GroupStatus, replica: &InstanceStatus, may_forget: bool) 
             "Start {address}, or repair the network to it. If it is gone for good, run \
              `vedette replica forget {name} {address}`."
         ))
-    } else if state.contains("disk") {
+    } else if Message::parse(state) == Some(Message::ReplicaCannotSave) {
         problem.with_remedy(super::catalogue::find("persistence-failing").remedy)
     } else {
         problem

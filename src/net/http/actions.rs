@@ -6,8 +6,10 @@
 
 use super::access::{Denial, Operator, Peer};
 use super::routes::{Shared, answer};
+use crate::model::message::Message;
 use crate::observe::health::Answer;
 use crate::observe::status_page::Viewer;
+use crate::resp::RedisError;
 use axum::Router;
 use axum::extract::{Path, Query, Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
@@ -160,11 +162,9 @@ async fn submit(shared: &Shared, who: String, args: Vec<String>) -> Response {
             (StatusCode::OK, axum::Json(serde_json::json!({ "ok": true, "answer": text }))).into_response()
         }
         Ok(Ok(Err(text))) => {
-            let code = if text.starts_with("NOQUORUM") || text.contains("no sentinel leads") {
-                StatusCode::SERVICE_UNAVAILABLE
-            } else {
-                StatusCode::CONFLICT
-            };
+            let has_no_majority = RedisError::of(&text) == RedisError::NoQuorum
+                || Message::parse(&text) == Some(Message::NoLeader);
+            let code = if has_no_majority { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::CONFLICT };
             (code, axum::Json(serde_json::json!({ "ok": false, "error": text }))).into_response()
         }
         _ => answer(Answer::new(

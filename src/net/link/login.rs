@@ -4,7 +4,7 @@ use super::{REPLY_BYTES_MAX, Route, to_link_error};
 use crate::model::Address;
 use crate::net::dial::DialError;
 use crate::net::stream::Stream;
-use crate::resp::{Reply, encode, reply};
+use crate::resp::{RedisError, Reply, encode, reply};
 use crate::sentinel::{Auth, LinkError, Rejection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -30,12 +30,7 @@ pub(super) async fn open(
         }
     }
     // Only NOAUTH matters here: a server without CLIENT SETNAME is still usable.
-    if wire
-        .call(&["CLIENT", "SETNAME", client_name])
-        .await?
-        .error()
-        .is_some_and(|text| text.starts_with("NOAUTH"))
-    {
+    if wire.call(&["CLIENT", "SETNAME", client_name]).await?.error_kind() == Some(RedisError::NoAuth) {
         return Err(LinkError::AuthRefused);
     }
     // Every request has been answered, so extra bytes are a protocol error.
@@ -94,5 +89,5 @@ impl Wire {
 /// A server without a password also answers AUTH with an error. That is not a rejection, because the default
 /// user still has access.
 fn refuses_login(text: &str) -> bool {
-    text.starts_with("WRONGPASS") || text.starts_with("NOAUTH") || text.contains("invalid password")
+    matches!(RedisError::of(text), RedisError::WrongPass | RedisError::NoAuth)
 }

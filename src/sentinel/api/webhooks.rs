@@ -3,6 +3,7 @@
 
 use super::family::Call;
 use super::{Outcome, quoted};
+use crate::model::message::Message;
 use crate::sentinel::fleet::command::{self, Command};
 
 const USAGE: &str = "ERR expected SENTINEL WEBHOOKS TEST name, ENABLE name, or REPLAY name [FROM event-id]";
@@ -16,9 +17,7 @@ pub(super) fn webhooks(call: &mut Call<'_, '_>) -> Outcome {
         let known =
             if call.facts.webhooks.is_empty() { "none".to_owned() } else { call.facts.webhooks.join(", ") };
         let name = quoted(name.as_bytes());
-        return call.error(&format!(
-            "ERR No webhook '{name}' in this sentinel's configuration; configured: {known}"
-        ));
+        return call.error(&Message::NoSuchWebhook { name: &name, known: &known }.to_string());
     }
     Outcome::Submit { command: Command::Webhook { name, wish }, count: None }
 }

@@ -10,6 +10,7 @@ use super::view::{ClusterView, abandon_advice, apply_moves, projected};
 use crate::config::clusters::{ClusterConfig, DEFAULT_MOVE_RATE};
 use crate::model::cluster::status::{Plan, PlannedMove, PlannedShard, RebalanceMode};
 use crate::model::cluster::{ClusterMap, MapVersion, MoveAttempt, SlotSet};
+use crate::model::message::Message;
 use crate::model::{Durability, GroupId, WhenDegraded};
 use crate::sentinel::fleet::command::{ClusterCommand, ClusterOperation};
 use crate::sentinel::ledger::cluster::{
@@ -285,7 +286,7 @@ impl<'a> Commands<'a> {
         let mut change = Change { origin: MoveOrigin::Rebalance, ..Change::default() };
         for (shard, weight) in weights {
             if change.weights.insert(shard.clone(), *weight).is_some() {
-                return Err(format!("ERR the shard '{shard}' is listed twice; list it once"));
+                return Err(Message::DuplicateShard { shard }.to_string());
             }
         }
         // Slots must not keep arriving at a shard that is being drained.

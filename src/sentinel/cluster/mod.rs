@@ -47,7 +47,7 @@ use crate::config::clusters::ClusterConfig;
 use crate::model::Address;
 use crate::model::cluster::ExportPhase;
 use crate::model::cluster::status::Plan;
-use crate::resp::Reply;
+use crate::resp::{RedisError, Reply};
 use crate::stdx::time::{Duration, Instant};
 use adoption::ServerMaps;
 use commands::Commands;
@@ -368,7 +368,7 @@ impl Clusters {
             }
             let result =
                 self.commands(view, context.configured).prepare(command).map(|prepared| prepared.decision);
-            if may_wait && result.as_ref().is_err_and(|error| error.starts_with("TRYAGAIN")) {
+            if may_wait && result.as_ref().is_err_and(|error| RedisError::of(error) == RedisError::TryAgain) {
                 return None;
             }
             self.commands.pop_front();

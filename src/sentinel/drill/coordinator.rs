@@ -7,6 +7,7 @@ use super::schedule::due;
 use super::{Drill, DrillCommand, DrillCoordinator, DrillDecision, DrillView, LIMIT_MS, Plan};
 use crate::config::drills::DrillConfig;
 use crate::model::drill::Scorecard;
+use crate::model::message::Message;
 use crate::sentinel::Action;
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::Ledger;
@@ -33,7 +34,7 @@ impl DrillCoordinator {
                 let blockers =
                     self.blockers(now, view, DrillRequest { group, scenario: *scenario, cool_down });
                 if !blockers.is_empty() {
-                    return Err(format!("UNSAFE {}", blockers.join("; ")));
+                    return Err(Message::DrillUnsafe { reasons: &blockers.join("; ") }.to_string());
                 }
                 if *dry_run {
                     return Ok(Vec::new());

@@ -3,7 +3,8 @@
 
 use super::{DrillCoordinator, DrillView};
 use crate::config::drills::DrillConfig;
-use crate::model::drill::{FAULT_REFUSED, Scenario};
+use crate::model::drill::Scenario;
+use crate::model::message::Message;
 use crate::sentinel::ledger::Rule;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::situation::Situation;
@@ -124,7 +125,8 @@ impl DrillCoordinator {
         }
         if let Some(error) =
             self.preflight.result(now.mono, request.group).and_then(|known| known.error.as_ref())
-            && !(request.scenario == Scenario::Planned && error.starts_with(FAULT_REFUSED))
+            && !(request.scenario == Scenario::Planned
+                && matches!(Message::parse(error), Some(Message::DrillFaultRefused { .. })))
         {
             refuse(error.clone());
         }

@@ -1,6 +1,7 @@
 //! Recognizes a group whose master the ledger does not know, and explains why no failover can help it.
 //! `group::adopt` and `group::recover_master` find the master of such a group.
 
+use crate::model::message::Message;
 use crate::model::{Address, Epoch};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::{Bundled, BundledRole, InstanceInfo, Role};
@@ -146,16 +147,17 @@ pub(crate) fn displaced_master_reason(view: &GroupView) -> Option<String> {
     let info =
         view.master().filter(|i| configured_master_is_replica(view.group, i)).and_then(Instance::current)?;
     let (name, master, quorum) = (&view.group.name, &view.group.master, view.group.settings.quorum);
-    Some(match &info.master {
+    let details = &match &info.master {
         Some(other) => format!(
-            "{master} should be the master of {name} and is a replica of {other}: if that is the master, run \
+            "of {name} and is a replica of {other}: if that is the master, run \
              vedette group remove {name}, then vedette group add {name} {other} --quorum {quorum}"
         ),
         None => format!(
-            "{master} should be the master of {name} and is a replica with no master: run REPLICAOF NO ONE on \
+            "of {name} and is a replica with no master: run REPLICAOF NO ONE on \
              it to make it the master"
         ),
-    })
+    };
+    Some(Message::MasterIsReplica { master: &master.to_string(), details }.to_string())
 }
 
 /// Explains why no server can be promoted, and how to proceed.

@@ -2,6 +2,7 @@
 //! For display only: no decision depends on it.
 
 use crate::model::Address;
+use crate::model::message::Message;
 use crate::model::server_fault::ServerFault;
 use crate::sentinel::failover::loss::OffsetHistory;
 use crate::sentinel::failover::trigger::current_refusal_reason;
@@ -80,8 +81,8 @@ pub(crate) fn diagnose(
     }
     if let Some(info) = info.filter(|info| info.role == Role::Replica) {
         let owner = info.master.as_ref().map_or_else(|| "nobody".to_owned(), |other| other.to_string());
-        let description = format!("{} should be the master and is a replica of {owner}", view.group.master);
-        return Situation::MasterWrongRole(description);
+        let (master, details) = (&view.group.master.to_string(), &format!("and is a replica of {owner}"));
+        return Situation::MasterWrongRole(Message::MasterIsReplica { master, details }.to_string());
     }
     if verdict == Verdict::Suspect {
         return Situation::MasterSuspect;

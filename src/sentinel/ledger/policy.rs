@@ -4,6 +4,7 @@
 use super::Ledger;
 use super::decision::Decision;
 use super::settings::group::printable;
+use crate::model::message::Message;
 use crate::model::{Address, Epoch, Offset};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -200,13 +201,12 @@ impl PolicyCommand {
             PolicyCommand::Pause { name, instance, for_s, owner, reason } => {
                 let group = named(name)?;
                 if let Some(instance) = instance {
+                    let address = &instance.to_string();
                     if *instance == group.master {
-                        return Err(format!(
-                            "ERR {instance} is the master; pause the whole group, or move the master away first with vedette failover {name}"
-                        ));
+                        return Err(Message::CannotPauseMaster { address, group: name }.to_string());
                     }
                     if !group.replicas.contains(instance) {
-                        return Err(format!("ERR {instance} is not a known replica of '{name}'"));
+                        return Err(Message::NoSuchReplica { address, group: name }.to_string());
                     }
                 }
                 PolicyDecision::Pause {

@@ -1,5 +1,6 @@
 //! Errors with which a running data server closes every new connection.
 
+use crate::resp::RedisError;
 use std::fmt;
 
 /// Why a server rejects new connections. It still serves existing clients, so no failover is justified.
@@ -12,10 +13,10 @@ pub enum Rejection {
 impl Rejection {
     /// Recognises the text of an error reply.
     pub(crate) fn of(error: &str) -> Option<Self> {
-        if error.starts_with("ERR max number of clients") {
-            Some(Rejection::MaxClients)
-        } else {
-            error.starts_with("DENIED").then_some(Rejection::ProtectedMode)
+        match RedisError::of(error) {
+            RedisError::MaxClients => Some(Rejection::MaxClients),
+            RedisError::Denied => Some(Rejection::ProtectedMode),
+            _ => None,
         }
     }
 

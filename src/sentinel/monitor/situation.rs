@@ -2,6 +2,7 @@
 //! No decision depends on them.
 
 use super::instances::PingError;
+use crate::model::message::Message;
 use crate::model::status::REPLICA_AWAY;
 use crate::model::{Address, TlsFault};
 use crate::sentinel::Rejection;
@@ -27,7 +28,7 @@ impl ReplicaProblem {
             ReplicaProblem::Answer => "does not answer",
             ReplicaProblem::Stream => "is not replicating",
             ReplicaProblem::Sync => "is not in sync yet",
-            ReplicaProblem::Disk => "cannot save to its disk",
+            ReplicaProblem::Disk => Message::ReplicaCannotSave.template(),
             ReplicaProblem::Loads => "is loading its data set",
             ReplicaProblem::Busy => {
                 "is busy with a script (SCRIPT KILL, or SHUTDOWN NOSAVE if the script has written data)"

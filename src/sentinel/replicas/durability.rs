@@ -6,6 +6,7 @@
 
 use super::foreign_data::is_foreign_replica;
 use crate::model::event::EventKind;
+use crate::model::message::Message;
 use crate::model::{Address, Durability, Epoch};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::settings::group::Settings;
@@ -71,7 +72,8 @@ impl DurabilityTracker {
             if kept == settings.durability {
                 format!("a replica is not counted or promoted in durability {kept}: {reason}")
             } else {
-                not_in_force(settings, &reason)
+                Message::DurabilityNotInForce { mode: &settings.durability.to_string(), reason: &reason }
+                    .to_string()
             }
         });
         report_refusal(view, out, refusal);
@@ -217,10 +219,6 @@ fn too_few_replicas(members: usize, quorum: usize) -> String {
         "{members} of {quorum} required replicas are in sync, so all writes would stop; add a replica, or set \
          when-degraded continue"
     )
-}
-
-fn not_in_force(settings: &Settings, reason: &str) -> String {
-    format!("durability {} is not in force: {reason}", settings.durability)
 }
 
 fn report_refusal(view: &GroupView, out: &mut Output, reason: Option<String>) {

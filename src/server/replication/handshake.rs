@@ -5,6 +5,7 @@ use super::disk_load::SyncOptions;
 use super::snapshot_channel::ChannelProtocol;
 use crate::config::Secret;
 use crate::model::{Address, Epoch, Offset, ReplId, RunId};
+use crate::resp::RedisError;
 use crate::resp::encode::auth_command;
 #[doc(hidden)]
 pub use crate::server::compat::in_replication_handshake::*;
@@ -185,9 +186,13 @@ impl Handshake {
                 // These errors are not fatal. PING may require AUTH, which comes next. A master with a full
                 // disk can still serve its data. A server that lost its own master reports that at PSYNC.
                 Some(why)
-                    if !["NOAUTH", "NOPERM", "MISCONF", "MASTERDOWN"]
-                        .iter()
-                        .any(|known| why.starts_with(known)) =>
+                    if !matches!(
+                        RedisError::of(why),
+                        RedisError::NoAuth
+                            | RedisError::NoPerm
+                            | RedisError::Misconf
+                            | RedisError::MasterDown
+                    ) =>
                 {
                     Outcome::Failed(Fault::Ping(why.to_owned()))
                 }
@@ -384,7 +389,7 @@ impl Handshake {
 /// Describes an AUTH failure by its error code only. A server without AUTH echoes the arguments, including
 /// the password, and this text is logged.
 pub(crate) fn describe_auth_error(why: &str) -> String {
-    if why.starts_with("ERR AUTH <password> called without any password") {
+    if RedisError::of(why) == RedisError::NoPasswordSet {
         return "it has no password; remove masterauth here or set requirepass there".to_owned();
     }
     let name: String = why.chars().take_while(char::is_ascii_uppercase).take(32).collect();

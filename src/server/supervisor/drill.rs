@@ -6,6 +6,7 @@
 
 use crate::commands::CommandError;
 use crate::model::Epoch;
+use crate::model::message::Message;
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
 use crate::server::{Action, Level};
@@ -29,11 +30,7 @@ pub(super) fn drill(
         _ => false,
     };
     if !allowed {
-        return Err(
-            "ERR drills are not allowed from this connection; set enable-drill-command to yes (any client) \
-             or local (loopback clients) and restart the server"
-                .into(),
-        );
+        return Err(Message::DrillsDisabled.template().into());
     }
     let supervision = replication.supervision();
     let is_current_master =

@@ -3,6 +3,7 @@
 use crate::cli::Failure;
 use crate::cli::cluster::session::Session;
 use crate::model::durability::Durability;
+use crate::model::message::Message;
 use crate::model::settings::Scope;
 use crate::model::status::{GroupStatus, Status};
 use crate::observe::durability::problems;
@@ -36,8 +37,9 @@ fn wait_while_pending(
 ) -> Result<(), Failure> {
     let is_refused = |group: &GroupStatus| {
         // The refusal of an earlier setting stays for a moment after the change.
-        let about_mode = format!("durability {} is not in force", group.durability.wanted);
-        group.durability.refusal.as_ref().is_some_and(|reason| reason.contains(&about_mode))
+        let wanted = group.durability.wanted.to_string();
+        let refusal = group.durability.refusal.as_deref().and_then(Message::parse);
+        matches!(refusal, Some(Message::DurabilityNotInForce { mode, .. }) if mode == wanted)
     };
     let (status, _) = session.poll(TIMEOUT, |status| pending(status).into_iter().all(is_refused))?;
     let reasons: Vec<String> = pending(&status)

@@ -4,7 +4,7 @@ use super::link::Link;
 use super::{Job, ShardReport};
 use crate::cli::backup::dataset::{Dataset, Shard};
 use crate::cli::transfer::connection::{Connection, NodeInfo};
-use crate::resp::Reply;
+use crate::resp::{RedisError, Reply, redis_error};
 use indicatif::BinaryBytes;
 
 #[derive(Default)]
@@ -85,7 +85,7 @@ impl Findings {
             && !is_cluster
             && let Reply::Error(error) = server.exchange(&["SELECT", &db.to_string()])?
         {
-            self.problems.push(match error.contains("out of range") {
+            self.problems.push(match RedisError::of(&error) == RedisError::OutOfRange {
                 true => format!(
                     "{address} lacks database {db}; restart it with `databases {}`",
                     db.saturating_add(1)
@@ -131,9 +131,9 @@ impl Findings {
         }
         // Key patterns do not restrict FLUSHALL, so it would delete keys that this user cannot restore.
         let is_fatal = |error: &str| {
-            error.contains("permissions to run")
-                || error.starts_with("ERR unknown command")
-                || (job.replaces_all && error.starts_with("NOPERM"))
+            redis_error::denies_command(error)
+                || RedisError::of(error) == RedisError::UnknownCommand
+                || (job.replaces_all && RedisError::of(error) == RedisError::NoPerm)
         };
         let mut commands = vec![&["RESTORE", "vedette-permission-check", "0", ""][..], &["WAIT", "0", "0"]];
         if job.replaces_all {

@@ -2,37 +2,35 @@
 
 use crate::cli::transfer::connection::{Access, Connection, NodeInfo};
 use crate::model::Address;
-use crate::net::client::{Client, ClientError};
-use crate::resp::{Reply, encode};
+use crate::net::blocking::BlockingClient;
+use crate::net::client::ClientError;
+use crate::resp::{Reply, encode, redis_error};
 use crate::stdx::text::one_line;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::runtime::Handle;
 
 /// Covers writes that are held while the master renews its lease, and a slow disk.
 const DEADLINE: Duration = Duration::from_secs(60);
 
 pub(super) struct Link {
     pub(super) address: Address,
-    client: Client,
-    runtime: Handle,
+    client: BlockingClient,
 }
 
 impl Link {
     pub(super) fn open(address: &Address, access: &Arc<Access>) -> Result<Self, String> {
-        let client = Connection::new(address, access).take_client()?;
-        Ok(Link { address: address.clone(), client, runtime: access.runtime.clone() })
+        let mut client = Connection::new(address, access).take_client()?;
+        client.set_timeout(DEADLINE).map_err(|error| error.to_string())?;
+        Ok(Link { address: address.clone(), client })
     }
 
     /// Sends encoded commands without waiting for their replies.
     pub(super) fn send(&mut self, commands: &[u8]) -> Result<(), String> {
-        let sent = self.runtime.block_on(self.client.send_bytes(commands, DEADLINE));
-        sent.map_err(|error| self.describe_outage(&error))
+        self.client.send_bytes(commands).map_err(|error| self.describe_outage(&error.into()))
     }
 
     pub(super) fn read(&mut self) -> Result<Reply, String> {
-        let reply = self.runtime.block_on(self.client.read(DEADLINE));
-        reply.map_err(|error| self.describe_outage(&error))
+        self.client.read().map_err(|error| self.describe_outage(&error.into()))
     }
 
     /// An error reply is returned as a reply.
@@ -61,7 +59,7 @@ impl Link {
 
     pub(super) fn describe_refusal(&self, what: &str, error: &str) -> String {
         // The arguments would be the user's data.
-        let error = error.split(", with args beginning").next().unwrap_or_default();
+        let error = redis_error::without_arguments(error);
         format!("{} refused {what}: {}", self.address, one_line(error).trim_end_matches('.'))
     }
 

@@ -93,8 +93,7 @@ struct ShardReport {
 pub(in crate::cli) fn run(options: &RestoreOptions) -> Result<(), Failure> {
     let mut input = Input::open(&options.file)?;
     let terminal = if options.yes || options.dry_run { None } else { Some(open_terminal(options)?) };
-    let runtime = super::runtime()?;
-    let access = options.access.load(&options.sentinel, runtime.handle())?;
+    let access = options.access.load(&options.sentinel)?;
     let mut session = Session::open(&options.sentinel, None, Interrupt::default())?;
     // A wrong name is reported before the verification, which may take long.
     Dataset::find(&session.status()?, Some(&options.name))?;

@@ -46,8 +46,7 @@ struct Import<'a> {
 }
 
 pub(super) fn run(to: &SentinelOptions, options: &ImportOptions) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    let (mut import, state) = Import::check(to, options, runtime.handle()).map_err(|failure| Failure {
+    let (mut import, state) = Import::check(to, options).map_err(|failure| Failure {
         message: format!("{}; nothing was changed", failure.message),
         ..failure
     })?;
@@ -84,17 +83,13 @@ pub(super) fn run(to: &SentinelOptions, options: &ImportOptions) -> Result<(), F
 
 impl<'a> Import<'a> {
     /// Runs all checks and assigns the servers to shards. Changes nothing.
-    fn check(
-        to: &SentinelOptions,
-        options: &'a ImportOptions,
-        runtime: &tokio::runtime::Handle,
-    ) -> Result<(Self, SourceState), Failure> {
+    fn check(to: &SentinelOptions, options: &'a ImportOptions) -> Result<(Self, SourceState), Failure> {
         if !is_group_name(&options.name) || !is_group_name(&shard_name(&options.name, options.servers.len()))
         {
             return Err(Failure::usage("--name must be a short name of letters, digits, '.', '-' and '_'"));
         }
-        let server_access = options.server_access.load(to, runtime)?;
-        let mut source = Source::new(&options.seed, options.source_access(runtime)?);
+        let server_access = options.server_access.load(to)?;
+        let mut source = Source::new(&options.seed, options.source_access()?);
         let state = source.read_state().map_err(Failure::new)?;
         let shards = plan_shards(options, &server_access, &state)?;
         let mut sentinels = Sentinels::open(to)?;

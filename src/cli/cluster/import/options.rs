@@ -7,7 +7,6 @@ use crate::config::tls::VerifyName;
 use crate::model::Address;
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::runtime::Handle;
 
 #[derive(clap::Args, Clone, Debug)]
 pub(in crate::cli) struct ImportOptions {
@@ -74,7 +73,7 @@ pub(in crate::cli) struct ImportOptions {
 const SOURCE: &str = "Access to the old cluster";
 
 impl ImportOptions {
-    pub(super) fn source_access(&self, runtime: &Handle) -> Result<Arc<Access>, Failure> {
+    pub(super) fn source_access(&self) -> Result<Arc<Access>, Failure> {
         let flags = AccessFlags {
             prefix: "--source-",
             user: &self.source_user,
@@ -84,6 +83,6 @@ impl ImportOptions {
             identity: self.source_cert.as_ref().zip(self.source_key.as_ref()),
             verify_name: self.source_tls_verify_name,
         };
-        flags.load(runtime)
+        flags.load()
     }
 }

@@ -6,6 +6,7 @@ use crate::cli::transfer::connection::{Access, Connection, NodeInfo};
 use crate::model::Address;
 use crate::model::cluster::{ServerReport, SlotSet};
 use crate::model::persistence::Persistence;
+use crate::resp::RedisError;
 use std::time::{Duration, Instant};
 
 /// How long the sentinels get to release a server after its group was removed.
@@ -84,7 +85,8 @@ impl NewServer {
 
     fn follow(&mut self, master: &Address) -> Result<(), String> {
         self.is_used = true;
-        self.connection.call(&["REPLICAOF", &master.host, &master.port.to_string()]).map(drop)
+        self.connection.call(&["REPLICAOF", &master.host, &master.port.to_string()])?;
+        Ok(())
     }
 
     /// Reads INFO, and fails if this server cannot finish the import.
@@ -122,9 +124,11 @@ impl NewServer {
         // A snapshot that is running at the first call may be from before the full sync.
         if info.number("rdb_bgsave_in_progress") == 0 {
             self.saves_before = Some(saves);
-            match self.connection.call(&["BGSAVE", "SCHEDULE"]) {
-                Err(error) if !error.contains("already in progress") => return Err(error),
-                _ => {}
+            let command = ["BGSAVE", "SCHEDULE"];
+            if let Some(error) = self.connection.exchange(&command)?.error()
+                && RedisError::of(error) != RedisError::SaveInProgress
+            {
+                return Err(self.connection.describe_refusal(&command, error));
             }
         }
         Ok(false)
@@ -173,7 +177,7 @@ impl NewServer {
         let flushed = [["FLUSHALL", "ASYNC"], ["FUNCTION", "FLUSH"]]
             .iter()
             .try_for_each(|command| self.connection.call(command).map(drop));
-        flushed.and(self.restore_directives())
+        flushed.map_err(String::from).and(self.restore_directives())
     }
 }
 
@@ -303,15 +307,7 @@ mod tests {
                 stream.write_all(reply.as_bytes()).unwrap();
             }
         });
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let access = Access {
-            user: None,
-            password: None,
-            tls: None,
-            flag_prefix: "--",
-            runtime: runtime.handle().clone(),
-        };
+        let access = Access { user: None, password: None, tls: None, flag_prefix: "--" };
         let connection = Connection::new(&address, &Arc::new(access));
         let master = NewServer {
             connection,

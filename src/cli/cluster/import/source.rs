@@ -220,7 +220,7 @@ fn owners(nodes: &[ListedNode]) -> BTreeMap<&str, &SlotSet> {
 
 fn read_node(connection: &mut Connection) -> Result<(Vec<ListedNode>, NodeInfo), SourceError> {
     let view = list_nodes_of(connection).map_err(SourceError::Transient)?;
-    let info = connection.info().map_err(SourceError::Transient)?;
+    let info = connection.info().map_err(|error| SourceError::Transient(error.into()))?;
     let problem = if let Some(node) = view.iter().find(|node| !node.open_slots.is_empty()) {
         Some(format!(
             "is moving slots {}; let the move finish, or close the slots with redis-cli --cluster fix",
@@ -284,7 +284,8 @@ fn version_problem(info: &NodeInfo) -> Option<String> {
 }
 
 fn pause_node(node: &mut Connection, length: Duration) -> Result<(), String> {
-    node.call(&["CLIENT", "PAUSE", &length.as_millis().to_string(), "WRITE"]).map(drop)
+    node.call(&["CLIENT", "PAUSE", &length.as_millis().to_string(), "WRITE"])?;
+    Ok(())
 }
 
 fn shut_down_node(node: &mut Connection) -> Result<(), String> {

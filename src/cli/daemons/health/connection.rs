@@ -5,18 +5,19 @@ use crate::config::Secret;
 use crate::config::tls::ServerFiles;
 use crate::daemon::secrets::tls_files;
 use crate::model::Address;
-use crate::net::client::take_reply;
+use crate::net::blocking::{BlockingClient, CallError};
+use crate::net::dial::DialError;
 use crate::net::tls::{ClientPems, pinned_client};
-use crate::resp::{Reply, encode};
-use crate::stdx::byte_text;
+use crate::resp::{RedisError, Reply};
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use std::fmt;
-use std::io::{self, Read, Write};
-use std::net::{IpAddr, Ipv4Addr, TcpStream};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 pub(super) enum Endpoint {
     Tcp(Address),
@@ -94,82 +95,43 @@ impl Login {
     }
 }
 
-trait Transport: Read + Write {}
-
-impl<T: Read + Write> Transport for T {}
-
 pub(super) struct Connection {
-    stream: Box<dyn Transport>,
-    input: Vec<u8>,
-    local_ip: Option<IpAddr>,
+    pub(super) client: BlockingClient,
 }
 
 impl Connection {
     pub(super) fn open(endpoint: &Endpoint) -> Result<Self, String> {
-        Self::connect(endpoint).map_err(|error| format!("{endpoint} does not answer ({error})"))
+        let client =
+            Self::connect(endpoint).map_err(|error| format!("{endpoint} does not answer ({error})"))?;
+        Ok(Connection { client })
     }
 
-    fn connect(endpoint: &Endpoint) -> io::Result<Self> {
-        let mut local_ip = None;
-        let mut tcp = |address: &Address| -> io::Result<TcpStream> {
-            let stream = TcpStream::connect((address.host.as_str(), address.port))?;
-            stream.set_nodelay(true)?;
-            local_ip = Some(stream.local_addr()?.ip());
-            Ok(stream)
-        };
-        let stream: Box<dyn Transport> = match endpoint {
-            Endpoint::Tcp(address) => Box::new(tcp(address)?),
+    fn connect(endpoint: &Endpoint) -> io::Result<BlockingClient> {
+        let tcp = |address| BlockingClient::connect(address, Duration::MAX).map_err(DialError::into_io);
+        match endpoint {
+            Endpoint::Tcp(address) => tcp(address),
             Endpoint::Tls(address, config, name) => {
-                let session =
-                    ClientConnection::new(config.clone(), name.clone()).map_err(io::Error::other)?;
-                Box::new(StreamOwned::new(session, tcp(address)?))
+                let mut client = tcp(address)?;
+                client.start_tls(config.clone(), name.clone())?;
+                Ok(client)
             }
-            Endpoint::Unix(path) => Box::new(UnixStream::connect(path)?),
-        };
-        Ok(Connection { stream, input: Vec::new(), local_ip })
-    }
-
-    pub(super) fn local_ip(&self) -> Option<IpAddr> {
-        self.local_ip
-    }
-
-    pub(super) fn call(&mut self, args: &[&str]) -> io::Result<Reply> {
-        let mut request = Vec::new();
-        encode::command(&mut request, &args.iter().map(|arg| byte_text::decode(arg)).collect::<Vec<_>>());
-        self.exchange(&request)
-    }
-
-    pub(super) fn exchange(&mut self, request: &[u8]) -> io::Result<Reply> {
-        self.stream.write_all(request)?;
-        self.stream.flush()?;
-        let mut chunk = [0; 16 << 10];
-        loop {
-            if let Some(reply) =
-                take_reply(&mut self.input).map_err(|bad| io::Error::other(bad.to_string()))?
-            {
-                return Ok(reply);
-            }
-            match self.stream.read(&mut chunk)? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                count => self.input.extend_from_slice(&chunk[..count]),
-            }
+            Endpoint::Unix(path) => BlockingClient::over(UnixStream::connect(path)?, Duration::MAX),
         }
     }
 
     /// Runs a command that returns text. Tries each login in turn while the command is denied.
     pub(super) fn query(&mut self, args: &[&str], logins: &[Login]) -> Result<String, String> {
-        let failed = |error: io::Error| format!("the connection failed ({error})");
-        let is_denied = |reply: &Reply| {
-            reply.error().is_some_and(|error| error.starts_with("NOAUTH") || error.starts_with("NOPERM"))
-        };
-        let mut reply = self.call(args).map_err(failed)?;
+        let failed = |error: CallError| format!("the connection failed ({error})");
+        let is_denied =
+            |reply: &Reply| matches!(reply.error_kind(), Some(RedisError::NoAuth | RedisError::NoPerm));
+        let mut reply = self.client.call(args).map_err(failed)?;
         for Login { user, password } in logins {
             if !is_denied(&reply) {
                 break;
             }
             let auth = ["AUTH", user.as_deref().unwrap_or("default"), password.expose()];
-            if self.call(&auth).map_err(failed)?.is_ok() {
-                reply = self.call(args).map_err(failed)?;
+            if self.client.call(&auth).map_err(failed)?.is_ok() {
+                reply = self.client.call(args).map_err(failed)?;
             }
         }
         match reply.error() {

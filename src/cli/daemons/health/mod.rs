@@ -12,6 +12,7 @@ use super::{SentinelStart, load_sentinel, read_server};
 use crate::cli::{Failure, ProcessOptions, print};
 use crate::daemon::proxy::HEALTH_REQUEST;
 use crate::model::Address;
+use crate::net::blocking::CallError;
 use crate::resp::Reply;
 use connection::{Connection, Endpoint};
 use std::ffi::OsString;
@@ -97,10 +98,10 @@ fn within(timeout: Duration, probe: impl FnOnce() -> Verdict + Send + 'static) -
 }
 
 fn alive(endpoint: &Endpoint) -> Verdict {
-    match Connection::open(endpoint)?.call(&["PING"]) {
+    match Connection::open(endpoint)?.client.call(&["PING"]) {
         Ok(_) => Ok(format!("alive: {endpoint} answers")),
         // A restart does not renew a certificate.
-        Err(error) if crate::net::tls::fault_of(&error).is_some() => {
+        Err(CallError::Io(error)) if crate::net::tls::fault_of(&error).is_some() => {
             Ok(format!("alive: {endpoint} answers, but the TLS handshake fails ({error})"))
         }
         Err(error) => Err(format!("{endpoint} does not answer ({error})")),
@@ -108,7 +109,8 @@ fn alive(endpoint: &Endpoint) -> Verdict {
 }
 
 fn proxy(endpoint: &Endpoint, ready: bool) -> Verdict {
-    let reply = Connection::open(endpoint)?.exchange(HEALTH_REQUEST);
+    let mut client = Connection::open(endpoint)?.client;
+    let reply = client.send_bytes(HEALTH_REQUEST).and_then(|()| client.read());
     match reply.map_err(|error| format!("{endpoint} does not answer ({error})"))? {
         _ if !ready => Ok(format!("alive: {endpoint} answers")),
         Reply::Simple(_) => Ok("ready: the proxy knows the master".to_owned()),

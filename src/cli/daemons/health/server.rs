@@ -87,7 +87,8 @@ fn judge_replica(config: &ServerConfig, own: &mut Connection, info: &Info, login
         return Err(format!("{master} is no longer the master"));
     }
     // Without an announced host, the master lists a replica under the source address of its connection.
-    let host = config.replica_announce_ip.clone().or_else(|| connection.local_ip().map(|ip| ip.to_string()));
+    let host =
+        config.replica_announce_ip.clone().or_else(|| connection.client.local_ip().map(|ip| ip.to_string()));
     let listed_as = Address::new(host.unwrap_or_default(), config.announced_port()).to_string();
     // A stock or older master does not report its sync set, and must not block the rollout that replaces it.
     if of_master.get("vedette_sync_set").is_some_and(|set| !set.split(',').any(|member| member == listed_as))

@@ -109,8 +109,7 @@ fn describe(event: &Event, now: &Status, naming: Naming) -> Option<String> {
         | EventKind::RebootEmpty => return None,
         kind if kind.ends_attempt() || !event.is_news() => return None,
         kind => {
-            let summary = kind.row().summary;
-            let summary = summary.split_once("; the text says").map_or(summary, |(summary, _)| summary);
+            let summary = kind.short_summary().unwrap_or(kind.row().summary);
             let prefix = if subject.is_empty() { String::new() } else { format!("{subject}: ") };
             let details = explanation(event).map_or(String::new(), |text| format!(" ({text})"));
             format!("{prefix}{summary}{details}")

@@ -5,6 +5,7 @@
 
 use super::{ClientRequest, PUBSUB_BYTES_MAX, Source};
 use crate::model::info::InfoWriter;
+use crate::model::message::Message;
 use crate::model::rotation;
 use crate::resp::Writer;
 use crate::resp::spec::NO_AUTH;
@@ -133,7 +134,7 @@ impl Request<'_> {
             Outcome::Incident { id } => {
                 match source.ledger().incidents.get(&id) {
                     Some(incident) => reply.bulk(&serde_json::to_vec(incident).unwrap_or_default()),
-                    None => reply.error("ERR No such incident; SENTINEL INCIDENTS lists them"),
+                    None => reply.error(Message::NoSuchIncident.template()),
                 }
                 None
             }

@@ -82,15 +82,12 @@ impl Shell {
 }
 
 fn run(target: &DrillTarget, pause_writes: bool) -> Result<Verdict, String> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-    let runtime = runtime.map_err(|error| error.to_string())?;
     let access = |auth: Option<&Auth>, route: &Route| {
         Arc::new(Access {
             user: auth.and_then(|auth| auth.user.clone()),
             password: auth.map(|auth| auth.password.clone()),
             tls: route.tls.clone(),
             flag_prefix: "the configured ",
-            runtime: runtime.handle().clone(),
         })
     };
     let to_sentinels = access(target.sentinel_auth.as_ref(), &target.sentinel_route);
@@ -103,7 +100,7 @@ fn run(target: &DrillTarget, pause_writes: bool) -> Result<Verdict, String> {
     }
     let result = verify::run(&target.group, &plan, &mut sentinels)?;
     let command = result.report_command(true);
-    sentinels.ask(|sentinel| sentinel.call(&command.each_ref().map(String::as_str)))?;
+    sentinels.ask(|sentinel| Ok(sentinel.call(&command.each_ref().map(String::as_str))?))?;
     Ok(result.verdict())
 }
 

@@ -17,6 +17,7 @@ pub(crate) mod slow_master;
 mod standby;
 
 use super::attempt::{Dependencies, FailoverAttempt};
+use crate::model::problem_id::COMMAND_TAG;
 use crate::model::{Address, Offset};
 use crate::resp::Reply;
 use crate::sentinel::ledger::decision::{AbortKind, Cause};
@@ -160,7 +161,7 @@ impl FailoverAttempt {
                     "{} did not become master within {} ms{}",
                     standby.address,
                     promotion_limit(self).as_millis(),
-                    why.map_or_else(String::new, |why| why.replace("#command", ":"))
+                    why.map_or_else(String::new, |why| why.replace(COMMAND_TAG, ": "))
                 );
                 self.abort(view, out, failover, AbortKind::ReplicaTimeout, reason);
             } else {
@@ -185,7 +186,7 @@ impl FailoverAttempt {
         }
         let cannot_move = |address| Some((address, deps.refusals.replicaof_refusal(address)?));
         if let Some((address, why)) = cannot_move(&standby.address).filter(|_| !view.group.bundled) {
-            let reason = format!("at {address}: {}", why.trim_start_matches("#command "));
+            let reason = format!("at {address}: {}", why.trim_start_matches(COMMAND_TAG));
             self.abort(view, out, failover, AbortKind::RolledBack, reason);
             return true;
         }
@@ -219,7 +220,7 @@ impl FailoverAttempt {
         let limit = failover.pause_limit(self).as_millis();
         let master = &view.group.master;
         if let Some(refusal) = self.switchover.refusal.as_ref().filter(|_| self.stopped_master.is_none()) {
-            let other = refusals.replicaof_refusal(master).unwrap_or_default().trim_start_matches("#command");
+            let other = refusals.replicaof_refusal(master).unwrap_or_default().replace(COMMAND_TAG, " ");
             return format!("{master} did not stop taking writes within {limit} ms: {refusal}{other}");
         }
         match (self.switchover.goal, self.switchover.paused_at) {

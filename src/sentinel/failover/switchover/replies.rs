@@ -4,7 +4,7 @@
 
 use crate::model::Epoch;
 use crate::model::event::{Event, EventKind};
-use crate::model::status::FAILOVER_GIVEN_UP;
+use crate::model::message::Message;
 use crate::sentinel::fleet::proposals::ReplyTo;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::{Cause, Decision};
@@ -76,7 +76,7 @@ impl FailoverReplies {
         }
         for waiting in self.waiting.iter_mut().filter(|waiting| waiting.group == event.group) {
             let reason = event.detail("reason").unwrap_or(event.kind.row().summary);
-            waiting.error.get_or_insert_with(|| format!("ERR {FAILOVER_GIVEN_UP}: {reason}"));
+            waiting.error.get_or_insert_with(|| Message::FailoverAborted { reason }.to_string());
         }
     }
 }

@@ -6,6 +6,7 @@
 
 use super::standby::check_eligibility;
 use crate::model::Address;
+use crate::model::message::Message;
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::situation::Situation;
@@ -22,7 +23,7 @@ const INFO_AGE_MAX: Duration = Duration::from_secs(3);
 pub(crate) fn past_schedule_error(now_ms: u64, at_ms: u64) -> Option<String> {
     (now_ms.saturating_sub(at_ms) > LATE_MAX_MS).then(|| {
         let [then, here] = [at_ms, now_ms].map(|ms| rfc3339(Wall(ms)));
-        format!("ERR {then} is over, it is {here}; omit AT to start the switchover now")
+        Message::TimeHasPassed { time: &then, now: &here }.to_string()
     })
 }
 

@@ -8,6 +8,7 @@ use super::failover_args::FailoverRequest;
 use crate::config::limits::NAME_BYTES_MAX;
 use crate::model::Address;
 use crate::model::event::EventKind;
+use crate::model::message::Message;
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::settings::group::{SWITCHOVER_WHEN_SLOW, Settings, is_durability_key};
 use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, LAST_COPY_LEVEL, Ledger, RetiredChange};
@@ -146,7 +147,9 @@ impl Command {
                     return Ok(vec![Decision::Retired { group, address, change: RetiredChange::Unwatch }]);
                 }
                 if !group.replicas.contains(replica) {
-                    return Err(format!("ERR {replica} is not a known replica of '{name}'"));
+                    return Err(
+                        Message::NoSuchReplica { address: &replica.to_string(), group: name }.to_string()
+                    );
                 }
                 let lost = group
                     .unheard
@@ -239,7 +242,7 @@ fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, Stri
             return Err(format!("ERR {to} is already the master"));
         }
         if !group.replicas.contains(to) {
-            return Err(format!("ERR {to} is not a known replica of '{name}'"));
+            return Err(Message::NoSuchReplica { address: &to.to_string(), group: name }.to_string());
         }
     }
     let (group_name, target, timeout_ms) = (name.clone(), switchover.to.clone(), switchover.timeout_ms);

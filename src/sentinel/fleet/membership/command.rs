@@ -2,6 +2,7 @@
 //! connectivity.
 
 use crate::consensus::MEMBERS_MAX;
+use crate::model::message::Message;
 use crate::model::{Address, NodeId};
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::decision::Decision;
@@ -155,7 +156,9 @@ fn job_error(ledger: &Ledger, job: &Job) -> Option<String> {
     }
     let Some(member) = membership.members.get(&leaving) else {
         let known: Vec<String> = membership.members.keys().map(NodeId::to_string).collect();
-        return Some(format!("there is no sentinel {leaving}; the fleet is {}", known.join(", ")));
+        return Some(
+            Message::NoSuchSentinel { id: &leaving.to_string(), known: &known.join(", ") }.to_string(),
+        );
     };
     if matches!(job, Job::Add { .. }) {
         return member.learner.then(|| format!("sentinel {leaving} has no vote yet; remove it instead"));

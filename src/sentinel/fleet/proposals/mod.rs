@@ -9,6 +9,7 @@ use super::peer::codec;
 use super::view::NodeView;
 use crate::consensus::ProposeError;
 use crate::model::NodeId;
+use crate::model::message::Message;
 use crate::resp::{Protocol, Writer};
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::{BadEntry, Decision, Entry};
@@ -18,12 +19,10 @@ pub(crate) use forward::{QueuedCommand, notify};
 use latency::CommitLatency;
 use std::collections::{BTreeMap, VecDeque};
 
-const NO_LEADER: &str = "ERR no sentinel leads: a majority of the fleet cannot be reached; nothing was changed, try again; \
-    if that majority is lost for good, use `vedette recover`";
+const NO_LEADER: &str = Message::NoLeader.template();
 /// The reply of a sentinel that was removed from the fleet.
-pub const REMOVED: &str = "ERR this sentinel was removed from the fleet; ask another one, and stop this one";
-pub(crate) const OUTCOME_UNKNOWN: &str = "ERR leadership changed before the command was committed; it may or may not take effect: check the \
-     state, then try again";
+pub const REMOVED: &str = Message::Removed.template();
+pub(crate) const OUTCOME_UNKNOWN: &str = Message::OutcomeUnknown.template();
 
 /// The recipient of a command's reply.
 #[derive(Clone, Copy, Debug)]

@@ -5,6 +5,7 @@ use super::{Assignment, Change, Cluster, ClusterDecision};
 use crate::config::limits::{CLUSTERS_MAX, SHARDS_MAX};
 use crate::model::Epoch;
 use crate::model::cluster::SlotSet;
+use crate::model::message::Message;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::Decision;
 use std::collections::{BTreeMap, BTreeSet};
@@ -142,7 +143,7 @@ impl Ledger {
         let (mut names, mut covered) = (BTreeSet::new(), SlotSet::default());
         let mut count = cluster.map_or(0, |cluster| cluster.shards.len());
         for (name, slots) in &assignment.shards {
-            require(names.insert(name), || format!("ERR the shard '{name}' is listed twice; list it once"))?;
+            require(names.insert(name), || Message::DuplicateShard { shard: name }.to_string())?;
             if cluster.is_none_or(|cluster| cluster.position(name).is_none()) {
                 self.check_new_shard(name)?;
                 count += 1;
@@ -150,16 +151,12 @@ impl Ledger {
             }
             let overlap = covered.intersection(slots);
             require(overlap.is_empty(), || {
-                format!(
-                    "ERR slots {overlap} of '{name}' overlap those of another shard; give each slot to one shard"
-                )
+                Message::SlotsOverlap { slots: &overlap.to_string(), shard: name }.to_string()
             })?;
             covered = covered.union(slots);
         }
         let missing = covered.complement();
-        require(missing.is_empty(), || {
-            format!("ERR slots {missing} are not covered; give every slot from 0 to 16383 to a shard")
-        })
+        require(missing.is_empty(), || Message::SlotsNotCovered { slots: &missing.to_string() }.to_string())
     }
 
     fn check_change(&self, cluster: &Cluster, change: &Change) -> Result<(), String> {
@@ -207,9 +204,7 @@ impl Ledger {
             })?;
             let overlap = moving.intersection(&new.slots);
             require(overlap.is_empty(), || {
-                format!(
-                    "ERR slots {overlap} are part of an open move; wait for it, or use SENTINEL CLUSTER CANCEL {name}"
-                )
+                Message::SlotsOverlap { slots: &overlap.to_string(), shard: name }.to_string()
             })?;
             moving = moving.union(&new.slots);
         }

@@ -8,7 +8,7 @@ use crate::model::commit_stats::CommitStats;
 use crate::model::info::Info;
 use crate::model::server_stats::{PersistenceStats, ServerStats};
 use crate::model::{Address, GroupId};
-use crate::resp::Reply;
+use crate::resp::{RedisError, Reply};
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::hello::{on_hello_reply, on_numsub_reply};
 use crate::sentinel::monitor::info::{InstanceInfo, Role};
@@ -108,13 +108,13 @@ fn on_ping_reply(
         None => as_master
             .filter(|group| configured_master_is_replica(group, instance))
             .map(|_| PingError::NotMaster),
-        Some(error) => match error.split(' ').next().unwrap_or_default() {
-            "LOADING" => Some(PingError::Loading),
-            "BUSY" => Some(PingError::Busy),
-            "MISCONF" => Some(PingError::CannotPersist),
-            "NOAUTH" | "WRONGPASS" | "NOPERM" => Some(PingError::AuthRefused),
+        Some(error) => match RedisError::of(error) {
+            RedisError::Loading => Some(PingError::Loading),
+            RedisError::Busy => Some(PingError::Busy),
+            RedisError::Misconf => Some(PingError::CannotPersist),
+            RedisError::NoAuth | RedisError::WrongPass | RedisError::NoPerm => Some(PingError::AuthRefused),
             // A replica that lost its master is still alive.
-            "MASTERDOWN" => None,
+            RedisError::MasterDown => None,
             _ => Some(PingError::Other),
         },
     };

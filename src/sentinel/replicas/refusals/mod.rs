@@ -7,6 +7,7 @@ mod reasons;
 use super::persist_role::persist_role;
 use crate::model::Address;
 use crate::model::event::EventKind;
+use crate::model::problem_id::COMMAND_TAG;
 use crate::resp::Reply;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::instances::{Instance, PingError};
@@ -90,7 +91,7 @@ pub(crate) fn sentences(group: &Group, essential: bool) -> impl Iterator<Item = 
         // A refused login is reported separately, as a `Situation`.
         let right = reasons::right_of(text).filter(|right| *right != LOGIN)?;
         (reasons::is_essential(right) == essential)
-            .then(|| format!("At {address}: {}.", text.trim_start_matches("#command ")))
+            .then(|| format!("At {address}: {}.", text.trim_start_matches(COMMAND_TAG)))
     })
 }
 

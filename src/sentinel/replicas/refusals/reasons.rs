@@ -1,7 +1,9 @@
 //! Classifies error replies as refusals, builds the event text for each, and provides the requests that test
 //! whether a refused command works again.
 
-use crate::resp::Reply;
+use crate::model::message::Message;
+use crate::model::problem_id::COMMAND_TAG;
+use crate::resp::{RedisError, Reply};
 use crate::sentinel::monitor::request::Request;
 
 /// The key under which a refused login is recorded. It represents all commands on that server.
@@ -34,29 +36,31 @@ pub(super) enum Outcome {
 
 pub(super) fn outcome(right: &'static str, reply: &Reply) -> Outcome {
     let Some(error) = reply.error() else { return Outcome::Accepted };
-    let lower = error.to_ascii_lowercase();
-    let begins = |prefix: &str| lower.starts_with(prefix);
-    let why = if begins("noperm supervisor commands") {
-        "not permitted: this older server accepts it only over loopback or with requirepass; upgrade it, or set \
-         requirepass".to_owned()
-    } else if begins("noperm") && right == "publish" {
-        "not permitted: the sentinel's ACL user needs +publish and &__sentinel__:hello".to_owned()
-    } else if begins("noperm") {
-        format!("not permitted: the sentinel's ACL user needs +{right}")
-    } else if begins("err unknown command") || begins("err unknown subcommand") {
-        "unknown to the server: if it was renamed, set its new name in rename-commands".to_owned()
-    } else if begins("err rewriting config file") {
-        format!(
-            "failed, so the server would restart in its former role; make its configuration file and directory writable \
-             ({})",
+    let why = match (RedisError::of(error), Message::parse(error)) {
+        (_, Some(Message::SupervisionDenied)) => {
+            "not permitted: this older server accepts it only over loopback or with requirepass; upgrade it, \
+             or set requirepass"
+                .to_owned()
+        }
+        (RedisError::NoPerm, _) if right == "publish" => {
+            "not permitted: the sentinel's ACL user needs +publish and &__sentinel__:hello".to_owned()
+        }
+        (RedisError::NoPerm, _) => format!("not permitted: the sentinel's ACL user needs +{right}"),
+        (RedisError::UnknownCommand | RedisError::UnknownSubcommand, _) => {
+            "unknown to the server: if it was renamed, set its new name in rename-commands".to_owned()
+        }
+        (RedisError::RewriteFailed, _) => format!(
+            "failed, so the server would restart in its former role; make its configuration file and \
+             directory writable ({})",
             quoted(error)
-        )
-    } else if begins("err cannot keep") {
-        format!("failed; make the server's dir writable ({})", quoted(error))
-    } else if ["loading", "busy", "noauth", "masterdown"].into_iter().any(begins) {
-        return Outcome::Unknown;
-    } else {
-        return Outcome::Accepted;
+        ),
+        (_, Some(Message::StateNotSaved { .. })) => {
+            format!("failed; make the server's dir writable ({})", quoted(error))
+        }
+        (RedisError::Loading | RedisError::Busy | RedisError::NoAuth | RedisError::MasterDown, _) => {
+            return Outcome::Unknown;
+        }
+        _ => return Outcome::Accepted,
     };
     Outcome::Refused(format!("{} {why}", subject(right)))
 }
@@ -67,7 +71,7 @@ fn quoted(error: &str) -> String {
 
 /// The prefix of an event text for this ACL permission, such as `#command CONFIG GET` for `config|get`.
 pub(super) fn subject(right: &str) -> String {
-    format!("#command {}", right.replace('|', " ").to_ascii_uppercase())
+    format!("{COMMAND_TAG}{}", right.replace('|', " ").to_ascii_uppercase())
 }
 
 /// The right that the text of an event is about.

@@ -7,7 +7,7 @@
 use super::protocol::{RESPONSE_BYTES_MAX, STORED_LAYOUT};
 use crate::model::Address;
 use crate::model::cluster::SlotSet;
-use crate::resp::{Reply, encode, reply};
+use crate::resp::{RedisError, Reply, encode, reply};
 use crate::server::cluster::Cluster;
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId};
 use crate::server::cluster::topology::Topology;
@@ -103,7 +103,7 @@ impl Query {
                 _ => QueryState::Due,
             },
             // An earlier release cannot tell, and waiting would keep the keys until it is upgraded.
-            Ok(Some((Reply::Error(error), _))) if error == "ERR syntax error" => QueryState::Stored,
+            Ok(Some((reply, _))) if reply.error_kind() == Some(RedisError::Syntax) => QueryState::Stored,
             _ => QueryState::Failed,
         };
         self.input.clear();
