@@ -113,8 +113,7 @@ impl Server {
         let Candidate { command, name, argv, flags, .. } = *candidate;
         if !self.scripting.is_busy() {
             let is_refused = self.persistence.is_loading()
-                // A transaction may have been queued before a resync freed the data.
-&& (!candidate.has(LOADING) || (name == "exec" && self.replication.is_loading()))
+                && !candidate.has(LOADING)
                 && !(name == "vedette" && is_map_command(argv));
             return refuse_if(is_refused, "LOADING Redis is loading the dataset in memory");
         }
