@@ -221,6 +221,8 @@ impl Server {
         self.accept_snapshot(now, verified)?;
         self.verification.interrupt(&mut self.cx.keyspace, "a full sync replaced the data set");
         self.replication.begin_disk_load(&mut self.cx, replid, offset, self.persistence.aof().is_on());
+        // The old AOF must not record the new position. Its rewrite waits for the end of the load.
+        self.invalidate_aof(now);
         let progress = self.persistence.begin_loading(now);
         self.end_of_turn(now);
         Ok(Some(progress))

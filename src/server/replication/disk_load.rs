@@ -41,7 +41,7 @@ impl Replicator {
         self.replica.is_loading
     }
 
-    /// Frees the data set. The old position stays in INFO, so that the sentinels keep waiting for this copy.
+    /// Frees the data set and takes the snapshot's position, because that is the copy that this server holds now.
     pub(crate) fn begin_disk_load(
         &mut self,
         cx: &mut Context,
@@ -49,8 +49,8 @@ impl Replicator {
         offset: Offset,
         has_aof: bool,
     ) {
-        self.drop_old_history(cx, replid, offset, has_aof);
-        cx.keyspace.replace_data(Keyspace::with_layout(cx.rng.u64(..), cx.keyspace.layout()));
+        let empty = Keyspace::with_layout(cx.rng.u64(..), cx.keyspace.layout());
+        self.replace_data(cx, empty, replid.clone(), offset, has_aof);
         self.replica.is_loading = true;
         cx.log(
             Level::Info,

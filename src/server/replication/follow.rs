@@ -270,21 +270,6 @@ impl Replicator {
         Ok(())
     }
 
-    pub(super) fn drop_old_history(
-        &mut self,
-        cx: &mut Context,
-        replid: &ReplId,
-        offset: Offset,
-        has_aof: bool,
-    ) {
-        self.state
-            .replicas
-            .iter_mut()
-            .for_each(|replica| replica.close_because("follows data that a full sync replaces"));
-        self.abort_full_sync(cx);
-        self.keep_unsupervised_data(cx, replid, offset, has_aof);
-    }
-
     pub(crate) fn replace_data(
         &mut self,
         cx: &mut Context,
@@ -293,7 +278,12 @@ impl Replicator {
         offset: Offset,
         has_aof: bool,
     ) {
-        self.drop_old_history(cx, &replid, offset, has_aof);
+        self.state
+            .replicas
+            .iter_mut()
+            .for_each(|replica| replica.close_because("follows data that a full sync replaces"));
+        self.abort_full_sync(cx);
+        self.keep_unsupervised_data(cx, &replid, offset, has_aof);
         cx.keyspace.replace_data(data);
         self.state.stream.adopt(replid, offset);
         self.state.synced = true;

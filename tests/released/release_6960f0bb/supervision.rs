@@ -114,6 +114,10 @@ fn a_replica_syncs_from_the_released_master() {
         match expected[1].as_str() {
             Some("listening-port") => expected[2] = json!(replica.port.to_string()),
             Some("vedette-group") => expected[4] = json!(info(&replica)["run_id"]),
+            // The release ignores capabilities that it does not know.
+            Some("capa") => {
+                expected.as_array_mut().unwrap().extend([json!("capa"), json!("rdb-channel-repl")])
+            }
             _ => {}
         }
         assert_eq!(to_json(&read_resp(&mut link)), expected);
