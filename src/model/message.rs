@@ -72,6 +72,7 @@ messages! {
         " ('planned' works without that); {master} replies: {reply}";
     DurabilityNotInForce { mode, reason } = "durability {mode} is not in force" ": {reason}";
     ReplicaCannotSave = "cannot save to its disk" "";
+    StateFileFailed { reason } = "ERR cannot write the state file" ": {reason}";
 
     // Only older servers send these two.
     SupervisionDenied = "NOPERM supervisor commands" "";

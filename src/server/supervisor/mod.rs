@@ -11,6 +11,7 @@ mod release;
 mod shutdown_switchover;
 
 use crate::commands::CommandError;
+use crate::model::message::Message;
 use crate::model::{EPOCH_MAX, Epoch, GroupId};
 use crate::resp::Writer;
 use crate::server::context::Context;
@@ -291,7 +292,7 @@ impl Supervisor {
             // Without a state file, a restarted server would not know that it is supervised.
             Err(reason) if is_first => {
                 cx.log(Level::Error, format!("cannot write the state file: {reason}"));
-                Err(CommandError::Text(format!("ERR cannot write the state file: {reason}")))
+                Err(CommandError::Text(Message::StateFileFailed { reason: &reason }.to_string()))
             }
             result => {
                 if let Err(reason) = result {

@@ -54,7 +54,7 @@ pub(super) fn outcome(right: &'static str, reply: &Reply) -> Outcome {
              directory writable ({})",
             quoted(error)
         ),
-        (_, Some(Message::StateNotSaved { .. })) => {
+        (_, Some(Message::StateFileFailed { .. } | Message::StateNotSaved { .. })) => {
             format!("failed; make the server's dir writable ({})", quoted(error))
         }
         (RedisError::Loading | RedisError::Busy | RedisError::NoAuth | RedisError::MasterDown, _) => {
@@ -115,6 +115,15 @@ mod tests {
         };
         assert!(text.ends_with("(ERR Rewriting config file: Permission denied)"), "{text}");
         assert_eq!(right_of(&text), Some("config|rewrite"));
+    }
+
+    #[test]
+    fn an_unwritable_state_file_is_a_refusal_in_every_release() {
+        for error in
+            ["ERR cannot write the state file: disk full", "ERR cannot keep what it was told: disk full"]
+        {
+            assert!(matches!(of("vedette", error), Outcome::Refused(_)), "{error}");
+        }
     }
 
     #[test]
