@@ -36,6 +36,9 @@ fn activedefrag_and_memory_purge_release_sparse_pages() {
     let master = Process::vedette(&["--repl-diskless-sync-delay", "0"]);
     let replica = Process::vedette(&["--replicaof", &format!("127.0.0.1 {}", master.port)]);
     let mut wire = master.connect();
+    let idle = status(&mut wire, "RssAnon:");
+    let fragmented =
+        |wire: &mut Wire| status(wire, "RssAnon:").saturating_sub(idle + info(wire, "used_memory"));
     for script in ["redis.call('SET', 'synced', 1)", FILL, DELETE] {
         assert!(!matches!(wire.ask(&["EVAL", script, "0"]), Reply::Error(_)));
         eventually("the replica has the writes", || wire.line("WAIT 1 100") == Reply::Integer(1));
@@ -43,10 +46,9 @@ fn activedefrag_and_memory_purge_release_sparse_pages() {
     let digest = wire.line("DEBUG DIGEST");
     let enable = "CONFIG SET activedefrag yes active-defrag-ignore-bytes 1mb";
     for (mut wire, command) in [(wire, "MEMORY PURGE"), (replica.connect(), enable)] {
-        let fragmented = |wire: &mut Wire| status(wire, "RssAnon:").saturating_sub(info(wire, "used_memory"));
         assert!(fragmented(&mut wire) > 30 * MIB && info(&mut wire, "active_defrag_hits") == 0);
         assert!(wire.line(command).is_ok());
-        eventually(command, || fragmented(&mut wire) < 12 * MIB);
+        eventually(command, || fragmented(&mut wire) < 10 * MIB);
         assert!(
             info(&mut wire, "active_defrag_hits") > 500 && info(&mut wire, "active_defrag_key_hits") > 150
         );
