@@ -76,6 +76,9 @@ fn stalled_peer_handshakes_do_not_keep_a_peer_out() {
         let mut stalled: Vec<_> =
             (0..40).filter_map(|_| crate::support::Wire::try_connect(one.port)).collect();
         stalled.iter_mut().for_each(|wire| _ = wire.try_send_raw(&[0]));
-        stalled.len() == 40 && one.ask(&["PING"]).is_some() && connect_as_peer(one.port, None).is_ok()
+        let is_accepted = one.ask(&["PING"]).is_some() && connect_as_peer(one.port, None).is_ok();
+        // The newest must still be open, or the peer may only have found a slot that an earlier group released.
+        let is_open = |wire: &mut crate::support::Wire| !wire.drain(std::time::Duration::from_millis(10)).1;
+        is_accepted && stalled.len() == 40 && stalled[20..].iter_mut().all(is_open)
     });
 }
