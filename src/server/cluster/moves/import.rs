@@ -18,8 +18,8 @@ use crate::session::outbox::Hold;
 use crate::session::{GateDecision, Outbox, Session, SessionId};
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Duration, Instant};
-use bytes::{Buf, BytesMut};
-use std::collections::BTreeSet;
+use bytes::{Buf, BufMut};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// Nothing signals the end of most conditions that the import waits for.
@@ -71,7 +71,7 @@ pub(crate) struct Import {
     outbox: Arc<Outbox>,
     state: State,
     /// Received and not yet consumed. The source's window bounds it.
-    received: BytesMut,
+    received: VecDeque<u8>,
     /// Consumed bytes of a command that is not complete.
     partial: Vec<u8>,
     parser: Parser,
@@ -96,7 +96,7 @@ impl Import {
             session: session.id,
             outbox: session.outbox.clone(),
             state: State::Receiving,
-            received: BytesMut::new(),
+            received: VecDeque::new(),
             partial: Vec::new(),
             parser: Parser::default(),
             batch: Batch::default(),
@@ -129,7 +129,9 @@ impl Import {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.received.capacity() + self.partial.capacity()
+        self.received.capacity()
+            + self.partial.capacity()
+            + if self.is_transferring() { self.outbox.input() } else { 0 }
     }
 
     /// Whether any batch may have brought the acknowledgement that the import waits for.
@@ -177,7 +179,7 @@ impl Import {
         if self.received.len() + chunk.len() > WINDOW_BYTES {
             return Err(Failure::transient("the source exceeded the flow control window"));
         }
-        self.received.extend_from_slice(chunk);
+        self.received.extend(chunk);
         if chunk.is_empty() || self.waiting_for.is_some() {
             self.send_progress();
         }
@@ -249,8 +251,7 @@ impl Import {
         if bytes == 0 || obstacle.is_some() {
             return Ok(None);
         }
-        self.partial.extend_from_slice(&self.received[..bytes]);
-        self.received.advance(bytes);
+        self.partial.put((&mut self.received).take(bytes));
         self.consumed += bytes as u64;
         let (mut batch, buffer) = (std::mem::take(&mut self.batch), std::mem::take(&mut self.partial));
         batch.fill(&mut self.parser, &buffer, &Limits::TRUSTED, usize::MAX).map_err(invalid_stream)?;
