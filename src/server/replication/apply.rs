@@ -51,7 +51,7 @@ impl Progress {
         buffer: &[u8],
     ) -> Result<Option<usize>, LinkFault> {
         let is = |index, name: &[u8]| {
-            batch.argv(index, buffer).first().is_some_and(|first| first.eq_ignore_ascii_case(name))
+            batch.word(index, 0, buffer).is_some_and(|first| first.eq_ignore_ascii_case(name))
         };
         if self.done == batch.len() {
             return Ok(None);

@@ -27,16 +27,12 @@ impl Backlog {
         self.end += bytes.len() as u64;
         let mut rest = &bytes[bytes.len().saturating_sub(self.bytes_max)..];
         while !rest.is_empty() {
-            let mut last = match self.blocks.pop_back() {
-                Some(block) if block.len() < BLOCK_BYTES => block,
-                full => {
-                    self.blocks.extend(full);
-                    Vec::with_capacity(BLOCK_BYTES)
-                }
+            let Some(last) = self.blocks.back_mut().filter(|block| block.len() < BLOCK_BYTES) else {
+                self.blocks.push_back(Vec::with_capacity(BLOCK_BYTES));
+                continue;
             };
             let (fits, more) = rest.split_at(rest.len().min(BLOCK_BYTES - last.len()));
             last.extend_from_slice(fits);
-            self.blocks.push_back(last);
             self.len += fits.len();
             rest = more;
             self.evict_oldest();
@@ -52,9 +48,10 @@ impl Backlog {
         let over = self.len.saturating_sub(self.bytes_max);
         self.len -= over;
         self.evicted_prefix += over;
-        let gone = self.evicted_prefix / BLOCK_BYTES;
-        self.blocks.drain(..gone);
-        self.evicted_prefix -= gone * BLOCK_BYTES;
+        while self.evicted_prefix >= BLOCK_BYTES {
+            self.blocks.pop_front();
+            self.evicted_prefix -= BLOCK_BYTES;
+        }
     }
 
     /// Returns all stream bytes after `offset`, or `None` if some have been evicted or `offset` is beyond the
