@@ -9,6 +9,7 @@ use super::version::Version;
 use super::write::Position;
 use super::{SkippedModules, expiring_hash, module, opcode};
 use crate::store::access::AccessClock;
+use crate::store::table::AHEAD_MAX;
 use crate::store::{DATABASES, Hash, HashSeed, Keyspace, Limits, List, Set, Str, Value, ZSet};
 use std::io::Read;
 
@@ -107,7 +108,7 @@ fn read_snapshot(
     let mut reader = Reader::with_check(from, VersionCheck::relaxed_if(accepts_newer_versions))?;
     let mut keyspace = Keyspace::with_layout(seed, databases);
     keyspace.set_limits(limits);
-    let mut expired = 0;
+    let (mut expired, mut pending) = (0, Vec::with_capacity(AHEAD_MAX));
     let mut functions = Vec::new();
     let mut position = PositionFields::default();
     loop {
@@ -131,7 +132,16 @@ fn read_snapshot(
                 }
                 let value = to_store(entry.value, keyspace.seed());
                 let access = entry.used.and_then(|used| ages.note(used));
-                keyspace.insert_loaded(db, &entry.key, value, entry.expires_at_ms, access);
+                pending.push(LoadedKey {
+                    db,
+                    key: entry.key,
+                    value,
+                    expires_at_ms: entry.expires_at_ms,
+                    access,
+                });
+                if pending.len() == AHEAD_MAX {
+                    insert_batch(&mut keyspace, &mut pending);
+                }
             }
             Item::Function(text) => functions.push(text),
             Item::End => break,
@@ -162,6 +172,25 @@ impl PositionFields {
 
     pub(crate) fn finish(self) -> Option<Position> {
         Some(Position { replid: self.replid?, offset: self.offset?, stream_db: self.stream_db })
+    }
+}
+
+struct LoadedKey {
+    db: usize,
+    key: Vec<u8>,
+    value: Value,
+    expires_at_ms: Option<u64>,
+    access: Option<u32>,
+}
+
+/// Overlaps the cache misses of the inserts, which grow with the table. A cluster's snapshot is grouped by slot, as
+/// its table is, so it causes few.
+fn insert_batch(keyspace: &mut Keyspace, keys: &mut Vec<LoadedKey>) {
+    if let Some(first) = keys.first().filter(|_| !keyspace.has_slots()) {
+        keyspace.look_ahead(first.db, keys.len(), |index, _| keys.get(index).map(|loaded| &loaded.key[..]));
+    }
+    for LoadedKey { db, key, value, expires_at_ms, access } in keys.drain(..) {
+        keyspace.insert_loaded(db, &key, value, expires_at_ms, access);
     }
 }
 
