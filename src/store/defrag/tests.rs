@@ -2,7 +2,7 @@
 //! the effect on the allocator.
 
 use super::*;
-use crate::rdb::dump;
+use crate::store::checksum::Checksum;
 use crate::store::cow::Retained;
 use crate::store::stream_group::{Group, Pending};
 use crate::store::{Hash, Keyspace, List, Set, Str, Stream, StreamId, Value, ZSet};
@@ -42,6 +42,13 @@ fn values(len: u64) -> Vec<Value> {
     ]
 }
 
+fn checksum(value: &Value) -> u64 {
+    let mut checksum = Checksum::new(0);
+    checksum.add_unshared(value, usize::MAX);
+    checksum.add_elements(value);
+    checksum.finish().unwrap()
+}
+
 /// Runs a cycle. Returns its counts and the most blocks that one step visited.
 fn run(data: &mut impl Defrag, budget: usize) -> (DefragCounts, u64) {
     let (mut cycle, mut counts, mut step_max) = (Cycle::default(), DefragCounts::default(), 0);
@@ -60,10 +67,10 @@ fn run(data: &mut impl Defrag, budget: usize) -> (DefragCounts, u64) {
 #[test]
 fn every_type_is_moved_in_short_steps_and_keeps_its_contents() {
     for mut value in [values(3), values(1500)].concat() {
-        let before = dump(&value);
+        let before = checksum(&value);
         let (counts, step_max) = run(&mut value, 5);
         assert!(counts.hits > 0 && step_max < 40, "{}: {counts:?}, {step_max}", value.type_name());
-        assert!(dump(&value) == before, "{}", value.type_name());
+        assert!(checksum(&value) == before, "{}", value.type_name());
     }
 }
 
@@ -96,7 +103,7 @@ fn data_that_a_snapshot_shares_is_not_copied() {
 #[test]
 fn a_value_may_be_replaced_between_steps() {
     let (mut values, mut rng) = ([values(3), values(600)].concat(), crate::stdx::Rng::with_seed(1));
-    let contents = |values: &[Value]| values.iter().map(dump).collect::<std::collections::BTreeSet<_>>();
+    let contents = |values: &[Value]| values.iter().map(checksum).collect::<std::collections::BTreeSet<_>>();
     let before = contents(&values);
     for budget in 1..50 {
         let mut cycle = Cycle::default();
