@@ -147,6 +147,7 @@ fn read_snapshot(
             Item::End => break,
         }
     }
+    insert_batch(&mut keyspace, &mut pending);
     let position = position.finish();
     Ok((Loaded { keyspace, position, expired, functions }, reader.offset()))
 }
