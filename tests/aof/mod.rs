@@ -9,8 +9,10 @@ mod modified_fleet;
 mod plain_base;
 mod power_cut;
 mod replica;
+mod shutdown;
 mod switch;
 mod sync_fails;
+mod truncation;
 
 use crate::support::{Process, Wire, eventually};
 use std::path::Path;

@@ -8,14 +8,13 @@ use crate::config::server::ServerConfig;
 use crate::daemon::process::clock;
 use crate::disk::aof::manifest::Manifest;
 use crate::disk::aof::read::{Cause, Consumer, Fault, read};
-use crate::disk::aof::repair::repair;
+use crate::disk::aof::repair::{repair, truncate};
 use crate::disk::aof::{BaseKind, Folder, Log, ManifestError};
 use crate::rdb::{Position, RdbError, RdbWriteOptions, RdbWriter};
 use crate::server::persistence::aof::replay::{Replay, ReplayFault};
 use crate::stdx::time::Now;
 use parking_lot::MutexGuard;
 use slog::{Logger, info, warn};
-use std::fs::File;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -178,10 +177,14 @@ fn load(
         };
         match fault.cause {
             Cause::Truncated { at, .. } if config.aof.load_truncated => {
-                let file = File::options().write(true).open(path);
-                file.and_then(|file| file.set_len(at).and_then(|()| file.sync_all())).map_err(failed)?;
+                // A damaged EXEC makes all later commands look like an unfinished transaction.
+                let kept = replay
+                    .ends_in_transaction_or_batch()
+                    .then(|| config.dir.join(format!("truncated-{}", now.wall.as_millis())));
+                truncate(path, at, kept.as_deref()).map_err(failed)?;
                 warn!(engine.logger, "the append-only file ended in the middle of a command and was truncated";
-                    "file" => %path.display(), "at_byte" => at);
+                    "file" => %path.display(), "at_byte" => at, "removed_bytes" => cut.tail_bytes,
+                    "copy" => %kept.as_deref().unwrap_or(Path::new("none")).display());
             }
             Cause::Truncated { has_zeros: true, .. } | Cause::Command(ReplayFault::Damaged { .. })
                 if cut.tail_bytes <= tail_bytes_max =>

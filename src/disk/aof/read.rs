@@ -107,6 +107,7 @@ fn read_file(
     while replay.accept_edited_batch() {
         consumer.commands(replay, &[])?;
     }
+    replay.check_incomplete_command()?;
     match replay.end_file().valid_bytes {
         at if at < len => Err(Cause::Truncated { at, has_zeros: end < len }),
         _ => Ok(()),

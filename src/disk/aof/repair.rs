@@ -6,7 +6,7 @@ use super::manifest::Manifest;
 use super::read::Cut;
 use crate::disk::{atomic_file, damaged};
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
@@ -31,6 +31,19 @@ pub(crate) fn repair(
     dropped.iter().try_for_each(|part| remove(&folder.path(&part.name)))?;
     sync_dir(folder.dir())?;
     Ok(original)
+}
+
+/// Shortens the file in place, after copying the removed bytes to `keep_as` if that is given.
+pub(crate) fn truncate(path: &Path, length: u64, keep_as: Option<&Path>) -> io::Result<()> {
+    let mut file = File::options().read(true).write(true).open(path)?;
+    if let Some(kept) = keep_as {
+        let mut copy = create(kept)?;
+        file.seek(SeekFrom::Start(length))?;
+        io::copy(&mut file, &mut copy).and_then(|_| copy.sync_all()).inspect_err(|_| drop(remove(kept)))?;
+        sync_dir(&kept.with_file_name("."))?;
+    }
+    file.set_len(length)?;
+    file.sync_all()
 }
 
 fn copy_prefix(from: &Path, to: &Path, bytes: u64) -> io::Result<()> {

@@ -25,7 +25,11 @@ pub struct ShutdownState {
     replica_wait: Option<(Instant, Option<bool>)>,
     /// While waiting for a switchover: the wait state, and whether to save afterwards.
     switchover: Option<(SwitchoverWait, Option<bool>)>,
-    /// FORCE: exit even if the final snapshot fails.
+    /// While waiting for the base file that makes the AOF valid: whether to save afterwards.
+    base_wait: Option<bool>,
+    /// The process exits even though the AOF is not valid.
+    skips_base: bool,
+    /// FORCE: exit even if the AOF base or the final snapshot fails.
     force: bool,
     /// SAFE without FORCE: give up if the switchover leaves this server a master with slots.
     is_safe_only: bool,
@@ -185,6 +189,23 @@ impl ShutdownState {
     pub(crate) fn wait_for_load(&mut self, cx: &mut Context, now: Now) {
         cx.log(Level::Info, "waiting for the full sync to load (SHUTDOWN NOSAVE skips this)");
         self.replica_wait = Some((now.mono, Some(true)));
+    }
+
+    pub(crate) fn base_wait(&self) -> Option<bool> {
+        self.base_wait
+    }
+
+    pub(crate) fn set_base_wait(&mut self, save: Option<bool>) {
+        self.base_wait = save;
+    }
+
+    pub(crate) fn skips_base(&self) -> bool {
+        self.skips_base
+    }
+
+    pub(crate) fn skip_base(&mut self, cx: &mut Context) {
+        cx.log(Level::Warning, "exiting without a valid append-only file; a restart may load older data");
+        self.skips_base = true;
     }
 
     pub(crate) fn defer_signal(&mut self, by_interrupt: bool) {

@@ -104,14 +104,14 @@ impl Server {
         let last = self.persistence.snapshot_ended(&mut self.cx, now, result, is_commit_expected);
         self.log_policy_changed();
         if let Some(result) = last {
-            self.final_snapshot_ended(&result);
+            self.final_snapshot_ended(now, &result);
         }
     }
 
     /// Serializes a slice of the running snapshot or full sync if one is due, and returns whether it did.
     /// Call it when idle, after replying to all pending requests, while [`Server::is_walking`] is true.
     pub fn walk_in_lull(&mut self, now: Now) -> bool {
-        if !self.is_walking() || self.persistence.is_loading() || self.persistence.snapshot().is_ending() {
+        if !self.is_walking() || self.persistence.is_loading() || self.is_saving_for_exit() {
             return false;
         }
         self.persistence.save_when_idle(&mut self.cx, &self.replication, now)
@@ -187,7 +187,7 @@ impl Server {
         self.log_policy_changed();
     }
 
-    fn consider_rewrite(&mut self, now: Now) {
+    pub(super) fn consider_rewrite(&mut self, now: Now) {
         if self.persistence.aof().is_rewrite_due(&self.cx.config.aof, now)
             && !self.replication.is_loading()
             && !self.propagation.in_exec

@@ -53,7 +53,7 @@ impl Server {
     /// Starts, advances and finishes the full sync at the pace of its replicas.
     fn advance_full_sync(&mut self, now: Now) {
         // A server that is shutting down could not finish the sync.
-        if !self.replication.take_sync_tick(now) || self.persistence.snapshot().is_ending() {
+        if !self.replication.take_sync_tick(now) || self.is_saving_for_exit() {
             return;
         }
         if self.replication.is_full_sync_due(now) {
@@ -67,9 +67,7 @@ impl Server {
 
     /// Whether the stream must not grow, because of a FAILOVER or a shutdown in progress.
     pub(crate) fn stream_is_held(&self) -> bool {
-        self.persistence.snapshot().is_ending()
-            || self.shutdown.is_waiting()
-            || self.replication.is_failing_over()
+        self.is_saving_for_exit() || self.shutdown.is_waiting() || self.replication.is_failing_over()
     }
 
     /// For a master without a lease: queues the session if its request may write. Returns whether it has to wait.

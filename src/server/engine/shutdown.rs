@@ -37,9 +37,12 @@ pub(crate) const ROWS: &[ServerRow] = &[SHUTDOWN.run(|s, session, now, argv, out
 impl Server {
     /// Whether a shutdown is in progress.
     pub fn is_ending(&self) -> bool {
-        self.shutdown.is_waiting()
-            || self.shutdown.awaits_switchover()
-            || self.persistence.snapshot().is_ending()
+        self.shutdown.is_waiting() || self.shutdown.awaits_switchover() || self.is_saving_for_exit()
+    }
+
+    /// Whether only the AOF base or the final snapshot delays the exit.
+    pub(super) fn is_saving_for_exit(&self) -> bool {
+        self.shutdown.base_wait().is_some() || self.persistence.snapshot().is_ending()
     }
 
     /// Call it after the last fsync before exit. `None` if the content of the files is not certain.
@@ -58,7 +61,7 @@ impl Server {
         let status = Status {
             is_loading: self.persistence.is_loading(),
             is_script_busy: self.scripting.is_busy(),
-            is_saving_for_exit: self.persistence.snapshot().is_ending(),
+            is_saving_for_exit: self.is_saving_for_exit(),
             can_switch_over: self.can_ask_for_switchover(),
             may_have_unsent_replies: self.replication.may_have_unsent_replies(now.mono),
             is_master_of_slots: self.is_master_of_slots(),
@@ -101,6 +104,7 @@ impl Server {
         let is_any_behind = self.has_replicas_behind();
         let step = self.shutdown.check_replicas(&mut self.cx, now, is_any_behind);
         self.take_shutdown_step(now, &step);
+        self.check_final_base(now);
         if self.persistence.snapshot().is_ending() && !self.persistence.snapshot().is_running() {
             let _ = self.begin_save(now, Requester::Background);
         }
@@ -110,11 +114,62 @@ impl Server {
         match step {
             Step::Wait => {}
             Step::Refuse => self.cancel_shutdown(),
-            Step::Exit { save } => self.shut_down(now, save.unwrap_or(!self.cx.config.save.is_empty())),
+            Step::Exit { save } => {
+                // NOSAVE is the only way to end a script that has written, and no base can be written during one.
+                let is_immediate = self.shutdown.is_forced() || self.scripting.is_busy();
+                if *save == Some(false) && is_immediate && self.needs_final_base() {
+                    self.shutdown.skip_base(&mut self.cx);
+                }
+                let save = save.or(self.shutdown.base_wait());
+                self.shut_down(now, save.unwrap_or(!self.cx.config.save.is_empty()));
+            }
         }
     }
 
+    /// A restart prefers the AOF to the snapshot, so the final snapshot is no substitute for the base.
+    fn needs_final_base(&self) -> bool {
+        self.persistence.aof().lacks_base()
+            && !self.replication.has_damaged_files()
+            && !self.shutdown.skips_base()
+    }
+
+    fn await_final_base(&mut self, now: Now, save: bool) {
+        if self.shutdown.base_wait().is_none() {
+            self.cx.log(
+                Level::Info,
+                "writes are paused; waiting for the AOF base (SHUTDOWN NOSAVE FORCE skips this)",
+            );
+            self.cx.hub.pause_writes(PauseReason::Shutdown, now.mono + SHUTDOWN_PAUSE_MAX);
+            // The keyspace has one snapshot at a time, and a slow replica could hold it for long.
+            self.replication.abort_full_sync(&mut self.cx);
+            self.persistence.aof_mut().clear_retry_delay();
+        }
+        self.shutdown.set_base_wait(Some(save));
+    }
+
+    fn check_final_base(&mut self, now: Now) {
+        let Some(save) = self.shutdown.base_wait() else { return };
+        if self.needs_final_base() {
+            if !self.persistence.aof().has_retry_delay() {
+                return self.consider_rewrite(now);
+            }
+            if !self.shutdown.is_forced() {
+                self.cx.log(
+                    Level::Error,
+                    "not shutting down: the AOF base failed; use SHUTDOWN FORCE to exit without one",
+                );
+                return self.abort_shutdown(now);
+            }
+            self.shutdown.skip_base(&mut self.cx);
+        }
+        self.shut_down(now, save);
+    }
+
     fn shut_down(&mut self, now: Now, save: bool) {
+        if self.needs_final_base() {
+            return self.await_final_base(now, save);
+        }
+        self.shutdown.set_base_wait(None);
         if save && self.replication.is_loading() {
             return self.shutdown.wait_for_load(&mut self.cx, now);
         }
@@ -138,12 +193,12 @@ impl Server {
     /// Restores the write pause during the final snapshot. Sentinels send CLIENT UNPAUSE after aborting a
     /// switchover, and that must not admit writes that the snapshot lacks.
     pub(crate) fn keep_final_pause(&mut self, now: Now) {
-        if self.persistence.snapshot().is_ending() && self.cx.hub.pause.is_none() {
+        if self.is_saving_for_exit() && self.cx.hub.pause.is_none() {
             self.cx.hub.pause_writes(PauseReason::Shutdown, now.mono + SHUTDOWN_PAUSE_MAX);
         }
     }
 
-    pub(super) fn final_snapshot_ended(&mut self, result: &FinalSnapshot) {
+    pub(super) fn final_snapshot_ended(&mut self, now: Now, result: &FinalSnapshot) {
         match result {
             FinalSnapshot::Saved => {}
             FinalSnapshot::Failed if self.shutdown.is_forced() => {
@@ -158,6 +213,11 @@ impl Server {
                 );
                 return self.cancel_shutdown();
             }
+        }
+        // A full sync or a disk error may have invalidated the AOF during the snapshot.
+        if self.needs_final_base() {
+            self.persistence.cancel_exit();
+            return self.await_final_base(now, false);
         }
         self.cx.actions.push(Action::Exit { code: 0 });
     }

@@ -145,10 +145,26 @@ impl Replay {
     /// Finishes the file after its last chunk.
     pub fn end_file(&mut self) -> End {
         let at = self.before + self.used as u64;
-        match self.multi.take() {
+        match &self.multi {
             Some(multi) => End { valid_bytes: multi.at, is_torn: true },
             None => End { valid_bytes: at, is_torn: self.used < self.buffer.len() },
         }
+    }
+
+    /// Call after the last chunk of a file. A damaged length makes a command extend beyond the end of the file, as a
+    /// truncation does, but then its batch is complete or other commands follow it.
+    pub(crate) fn check_incomplete_command(&self) -> Result<(), ReplayFault> {
+        let (rest, at) = (&self.buffer[self.used..], self.before + self.used as u64);
+        if rest.starts_with(b"*") && (self.batch.contains(&at) || has_later_command(rest)) {
+            let what = "a length exceeds the file, but other records follow".to_owned();
+            return Err(ReplayFault::Damaged { at, what });
+        }
+        Ok(())
+    }
+
+    /// Whether the file ends inside a transaction or batch, which may have complete commands.
+    pub(crate) fn ends_in_transaction_or_batch(&self) -> bool {
+        self.multi.is_some() || self.buffer[self.used..].starts_with(b"#B:")
     }
 
     /// The length to which the file can be cut after a fault at byte `at`. A part of a batch would leave the data
@@ -194,6 +210,22 @@ impl Replay {
 fn batch_bytes(line: &[u8]) -> usize {
     let number = line.strip_prefix(b"#B:").and_then(|digits| std::str::from_utf8(digits).ok());
     number.and_then(|number| number.parse().ok()).unwrap_or(0)
+}
+
+/// Whether a line after the first starts a command. Only headers are compared, so that the time is linear.
+fn has_later_command(bytes: &[u8]) -> bool {
+    memchr::memmem::find_iter(bytes, b"\r\n*").any(|at| {
+        let count = &bytes[at + 3..];
+        let digits = count.iter().take_while(|byte| byte.is_ascii_digit()).count();
+        digits > 0
+            && matches!(count[digits..], [b'\r', b'\n', b'$', b'1'..=b'9', ..])
+            && !is_argument(&bytes[..at], digits + 1)
+    })
+}
+
+/// Whether `before` ends with the header of an argument of this length, as it does for the value `*3`.
+fn is_argument(before: &[u8], length: usize) -> bool {
+    before.ends_with(format!("\n${length}").as_bytes())
 }
 
 /// Whether `bytes` are well-formed as far as they go, and end before the line that closes a batch.
@@ -394,12 +426,7 @@ pub(crate) enum Resolved {
     Cluster(ClusterRecord),
 }
 
-pub(crate) fn find_command(
-    table: &Table,
-    is_hidden: bool,
-    at: u64,
-    argv: &[&[u8]],
-) -> Result<CommandId, ReplayFault> {
+fn find_command(table: &Table, is_hidden: bool, at: u64, argv: &[&[u8]]) -> Result<CommandId, ReplayFault> {
     table.find(argv[0]).ok_or_else(|| match UnsupportedWrite::parse(argv) {
         Some(write) if is_hidden => {
             let key = "(hidden by hide-user-data-from-log)".to_owned();
@@ -410,10 +437,15 @@ pub(crate) fn find_command(
     })
 }
 
-/// Looks up the command at byte `at`, and refuses one that cannot be applied here.
-pub(crate) fn resolve(cx: &Context, at: u64, argv: &[&[u8]]) -> Result<Resolved, ReplayFault> {
-    let id = find_command(&cx.table, cx.config.stock.hides_user_data, at, argv)?;
-    let Entry { spec, run, .. } = cx.table.entry(id);
+/// Looks up the command at byte `at`, and refuses one that no configuration can replay.
+pub(crate) fn validate(
+    table: &Table,
+    is_hidden: bool,
+    at: u64,
+    argv: &[&[u8]],
+) -> Result<Resolved, ReplayFault> {
+    let id = find_command(table, is_hidden, at, argv)?;
+    let Entry { spec, run, .. } = table.entry(id);
     let (spec, run) = (*spec, *run);
     if !spec.arity.accepts(argv.len()) {
         return Err(ReplayFault::Failed {
@@ -429,10 +461,14 @@ pub(crate) fn resolve(cx: &Context, at: u64, argv: &[&[u8]]) -> Result<Resolved,
         }
         return Err(ReplayFault::Unknown { at, name: name(argv) });
     }
-    apply::find_databases(&cx.keyspace, spec.name, argv).map_err(|missing| ReplayFault::NoDatabase {
-        at,
-        name: name(argv),
-        missing,
-    })?;
+    Ok(Resolved::Command(id))
+}
+
+/// Like [`validate`], and also refuses a command for a database that this server lacks.
+pub(crate) fn resolve(cx: &Context, at: u64, argv: &[&[u8]]) -> Result<Resolved, ReplayFault> {
+    let resolved = validate(&cx.table, cx.config.stock.hides_user_data, at, argv)?;
+    let Resolved::Command(id) = resolved else { return Ok(resolved) };
+    apply::find_databases(&cx.keyspace, cx.table.entry(id).spec.name, argv)
+        .map_err(|missing| ReplayFault::NoDatabase { at, name: name(argv), missing })?;
     Ok(Resolved::Command(id))
 }

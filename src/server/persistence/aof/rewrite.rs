@@ -101,6 +101,20 @@ impl Aof {
         self.rewrite.is_running()
     }
 
+    /// Whether the AOF is enabled, but its files do not describe the data set.
+    pub(crate) fn lacks_base(&self) -> bool {
+        self.state == State::Waiting
+    }
+
+    pub(crate) fn clear_retry_delay(&mut self) {
+        self.rewrite.retry_at = Instant::ZERO;
+    }
+
+    /// Whether a rewrite or the disk has failed since [`Aof::clear_retry_delay`].
+    pub(crate) fn has_retry_delay(&self) -> bool {
+        self.rewrite.retry_at != Instant::ZERO
+    }
+
     pub(crate) fn schedule_rewrite(&mut self) {
         self.rewrite.scheduled = true;
     }
