@@ -132,9 +132,9 @@ fn a_replica_keeps_its_damaged_files_until_it_has_resynced() {
         replica.restart();
         assert_eq!(replica.terminate(), Some(0));
         replica.restart();
-        eventually("the damage is found again", || keys(&replica) == Some(0));
-        assert_eq!(state(&replica).as_deref(), Some("damaged"), "{kind}");
-        for line in ["VEDETTE FENCE g 2", "VEDETTE PROMOTE g 2", "SAVE"] {
+        eventually("the damage is found again", || state(&replica).as_deref() == Some("damaged"));
+        eventually("the load has ended", || replica.connect().line("PING").error().is_none());
+        for line in ["VEDETTE FENCE g 2", "VEDETTE PROMOTE g 2", "SAVE", "GET a", "DBSIZE"] {
             assert!(
                 replica.connect().line(line).error().is_some_and(|error| error.contains("damaged")),
                 "{line}"
@@ -155,6 +155,19 @@ fn a_replica_keeps_its_damaged_files_until_it_has_resynced() {
 }
 
 #[test]
+fn a_restarted_group_continues_with_its_intact_master() {
+    let mut fleet = Fleet::builder().nodes(2).sentinels(1).append_only().start();
+    fleet.write(fleet.data[0].port, &["SET", "a", "1"]);
+    assert_eq!(Wire::once(fleet.data[0].port, &["WAITAOF", "1", "1", "0"]).unwrap().error(), None);
+    let damaged = dir(&fleet, 1).join("appendonlydir");
+    fleet.sentinels.iter_mut().chain(&mut fleet.data).for_each(|process| process.kill());
+    edit(&entries(damaged, ".incr.")[0], |text| format!("{text}???"));
+    fleet.data.iter_mut().chain(&mut fleet.sentinels).for_each(|process| process.start());
+    await_state(&fleet, [1, 1], 0, "writes may be lost: the damaged files of");
+    assert_eq!(entries(dir(&fleet, 1), "damaged-").len(), 1);
+}
+
+#[test]
 fn a_group_waits_for_a_damaged_replica_that_has_the_last_copy() {
     for is_repaired in [true, false] {
         let mut fleet = Fleet::builder().nodes(2).sentinels(1).append_only().start();
@@ -165,7 +178,9 @@ fn a_group_waits_for_a_damaged_replica_that_has_the_last_copy() {
         fs::remove_dir_all(lost).unwrap();
         edit(&entries(damaged.clone(), ".incr.")[0], |text| format!("{text}???"));
         fleet.data.iter_mut().chain(&mut fleet.sentinels).for_each(|process| process.start());
-        await_state(&fleet, [0, 0], 1, "has damaged data files");
+        eventually("a repair is suggested", || {
+            cli(&fleet, "status").1.contains("Remedy: Stop the damaged servers")
+        });
         if is_repaired {
             fleet.data[1].kill();
             assert_outcome("check-aof --fix --yes", &damaged, 0, "is valid");
@@ -175,6 +190,10 @@ fn a_group_waits_for_a_damaged_replica_that_has_the_last_copy() {
             let (code, output) = cli(&fleet, &format!("failover {GROUP} --force"));
             assert_eq!(code, Some(0), "{output}");
             await_state(&fleet, [0, 0], 0, "a full sync has replaced that data");
+            for command in ["status", "incidents"] {
+                let output = cli(&fleet, command).1;
+                assert!(output.contains("writes may be lost"), "{output}");
+            }
         }
     }
 }

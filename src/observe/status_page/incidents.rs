@@ -40,6 +40,7 @@ fn entry(incident: &Incident) -> Element {
         Outcome::Ended => ("ok", "done"),
         Outcome::EndedLate => ("warn", "done, replicas missing"),
         Outcome::Aborted => ("bad", "aborted"),
+        Outcome::Kept if incident.receipt.risk.is_some() => ("warn", "master kept, data at risk"),
         Outcome::Kept => ("ok", "master kept"),
     };
     let from = incident.from_ms();

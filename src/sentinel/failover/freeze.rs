@@ -111,14 +111,20 @@ impl FailoverAttempt {
     pub(super) fn freeze(&mut self, view: &GroupView, out: &mut Output) {
         for address in &view.group.replicas {
             let Some(info) = view.info(address) else { continue };
-            // A replica that restarted after it was frozen is frozen again.
-            if self.frozen.get(address).is_some_and(|f| Some(&f.run_id) == info.run_id.as_ref()) {
+            // A replica that restarted after it was frozen is frozen again. A damaged one was not fenced, so it may
+            // have synced since.
+            if self
+                .frozen
+                .get(address)
+                .is_some_and(|f| !f.has_damaged_files && Some(&f.run_id) == info.run_id.as_ref())
+            {
                 continue;
             }
             self.frozen.remove(address);
-            // A foreign server is sent no commands, but counts as read.
-            if is_foreign_replica(view, address) {
-                self.frozen.extend(FrozenReplica::from_facts(info).map(|frozen| (address.clone(), frozen)));
+            // A foreign server is sent no commands and a damaged one refuses FENCE, so their INFO is used.
+            if is_foreign_replica(view, address) || info.has_damaged_files() {
+                self.frozen
+                    .extend(FrozenReplica::including_damaged(info).map(|frozen| (address.clone(), frozen)));
                 continue;
             }
             if info.bundled.is_some() {

@@ -46,6 +46,8 @@ fn disks_hold_every_write(
         .filter(|(address, _)| has_its_disk(address))
         .map(|(at, run)| (at.clone(), run.clone()))
         .collect();
-    UnreadReplicas::of(group, master, replicas).awaited.is_empty()
-        && (has_its_disk(&group.master) || group.promotion_rule(&intact) == Rule::Met)
+    let unread = UnreadReplicas::of(group, master, replicas);
+    // What damaged a replica's files may also have shortened the master's, and the two cannot be compared.
+    let is_master_complete = has_its_disk(&group.master) && unread.damaged.is_empty();
+    unread.awaited.is_empty() && (is_master_complete || group.promotion_rule(&intact) == Rule::Met)
 }

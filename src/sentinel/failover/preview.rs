@@ -44,7 +44,7 @@ pub(crate) fn preview_failover(
         if let Some(run_id) = info.run_id.clone() {
             reachable.insert(address.clone(), run_id);
         }
-        if let Some(frozen) = FrozenReplica::from_facts(info) {
+        if let Some(frozen) = FrozenReplica::including_damaged(info) {
             candidates.insert(address.clone(), frozen);
         }
     }

@@ -170,6 +170,7 @@ mod tests {
             apply_failed: false,
             began_empty: false,
             forgets_history: false,
+            has_damaged_files: false,
             cluster_mode: false,
             durability_limit: None,
             run_id: RunId::parse("a").unwrap(),

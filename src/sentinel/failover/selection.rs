@@ -341,7 +341,8 @@ impl FailoverAttempt {
         let by_replicas = self.frozen.values().filter_map(|f| f.heard_at).max();
         // In `available` mode, a replica may have renewed the lease and then restarted, losing the time of
         // that renewal. The freeze time is used instead.
-        let restarted = self.frozen.values().map(|f| f.at).min().filter(|_| !view.group.settings.safe());
+        let fenced = self.frozen.values().filter(|f| !f.has_damaged_files);
+        let restarted = fenced.map(|f| f.at).min().filter(|_| !view.group.settings.safe());
         let by_replicas = by_replicas.or(restarted);
         // The master uses the last lease length it received, possibly from another leader.
         let granted = authority.lease + lease.earlier_excess();

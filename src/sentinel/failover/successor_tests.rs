@@ -37,6 +37,7 @@ fn frozen(port: u16, history: &str, offset: Offset) -> (Address, FrozenReplica) 
         apply_failed: false,
         began_empty: false,
         forgets_history: false,
+        has_damaged_files: false,
         cluster_mode: false,
         durability_limit: None,
         run_id: run(port),

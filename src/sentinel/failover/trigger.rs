@@ -25,6 +25,9 @@ use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::Instant;
 use std::collections::BTreeMap;
 
+const REPAIR_REMEDY: &str = "stop the damaged servers, repair their files as their logs describe, and restart them \
+                             so that their copies are compared";
+
 /// Starts automatic failovers.
 #[derive(Debug, Default)]
 pub(crate) struct FailoverTrigger {
@@ -205,8 +208,7 @@ pub(super) fn refusal_reason(
     let loading = view.group.instances().filter(|address| loads(address));
     let loading = loading.map(|address| format!("; {address} is still loading its data set"));
     let damaged = view.group.replicas.iter().filter(|address| is_damaged(address));
-    let damaged =
-        damaged.map(|address| format!("; {address} has damaged data files, and its log names the repair"));
+    let damaged = damaged.map(|address| format!("; {address} has damaged data files"));
     let alone = view.group.may_have_acknowledged_alone();
     let alone = alone.then(|| "; the master may have acknowledged writes while degraded".to_owned());
     let awaited = awaited_non_members(view, frozen, cause);
@@ -214,7 +216,7 @@ pub(super) fn refusal_reason(
     let reasons = alone
         .into_iter()
         .chain(may_hold_more)
-        .chain(frozen.iter().filter_map(useless))
+        .chain(frozen.iter().filter(|(address, _)| !is_damaged(address)).filter_map(useless))
         .chain(refusing)
         .chain(loading)
         .chain(damaged);
@@ -272,6 +274,13 @@ pub(super) fn refusal_reason(
     missing.retain(|address| !awaited.contains(address));
     missing
         .extend(awaited.into_iter().filter(|address| !is_damaged(address)).chain(master_to_start.cloned()));
+    if !serves && view.group.replicas.iter().any(is_damaged) {
+        let start = Rule::start_or_force(&view.group.name, &missing, false);
+        let force = Rule::start_or_force(&view.group.name, &[], may_force && force_helps);
+        let remedies: Vec<String> =
+            start.into_iter().chain([REPAIR_REMEDY.to_owned()]).chain(force).collect();
+        return format!("{reason}; {}", remedies.join("; failing that, "));
+    }
     let remedy = Rule::start_or_force(&view.group.name, &missing, may_force && force_helps);
     let wait = || (serves && rule == Rule::NobodyInSync).then(|| "wait until one has synced".to_owned());
     remedy.or_else(wait).map_or_else(|| reason.clone(), |remedy| format!("{reason}; {remedy}"))

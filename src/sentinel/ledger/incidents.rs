@@ -97,6 +97,22 @@ impl Incidents {
         }
     }
 
+    /// Call it after `record`. Earlier log versions report this risk only in an event, which is soon evicted.
+    pub(super) fn record_risks_of_kept_masters(&mut self, entry: &Entry) {
+        for decision in &entry.decisions {
+            if let Decision::Reconfirm { group, epoch, lost, risk: Some(risk), .. } = decision
+                && let Some(incident) = self.at(group, *epoch).filter(|i| i.outcome == Outcome::Kept)
+            {
+                let risk = truncate_text(risk);
+                // A known amount says more than the risk does.
+                if matches!(lost, None | Some(0)) {
+                    incident.receipt.verdict = format!("acknowledged writes may be lost: {risk}");
+                }
+                incident.receipt.risk = Some(risk);
+            }
+        }
+    }
+
     fn at(&mut self, group: &str, epoch: u64) -> Option<&mut Incident> {
         let found = self.kept.iter_mut().rev().find(|i| i.group == group && i.epoch == epoch)?;
         Some(Arc::make_mut(found))

@@ -36,6 +36,8 @@ pub struct FrozenReplica {
     pub began_empty: bool,
     /// Its files store no replication ID.
     pub(crate) forgets_history: bool,
+    /// It is empty because its files are damaged. What they hold is unknown.
+    pub(crate) has_damaged_files: bool,
     pub(crate) cluster_mode: bool,
     pub(crate) durability_limit: Option<DurabilityLimit>,
 }
@@ -64,6 +66,7 @@ impl FrozenReplica {
             apply_failed: facts.apply_error().is_some(),
             began_empty: facts.began_empty.is_some(),
             forgets_history: facts.forgets_history,
+            has_damaged_files: false,
             cluster_mode: facts.cluster().is_some(),
             durability_limit: facts.durability_limit(),
             synced: synced.as_integer() == Some(1),
@@ -77,9 +80,11 @@ impl FrozenReplica {
 
     /// From the INFO of a frozen stock replica, or of any replica as a preview of its frozen state.
     pub fn from_facts(facts: &InstanceInfo) -> Option<Self> {
-        if facts.has_damaged_files() {
-            return None;
-        }
+        Self::including_damaged(facts).filter(|copy| !copy.has_damaged_files)
+    }
+
+    /// Like `from_facts`, but a replica with damaged files appears as an empty one.
+    pub(crate) fn including_damaged(facts: &InstanceInfo) -> Option<Self> {
         Some(FrozenReplica {
             run_id: facts.run_id.clone()?,
             history: facts.history.clone(),
@@ -99,6 +104,7 @@ impl FrozenReplica {
             apply_failed: facts.apply_error().is_some(),
             began_empty: facts.began_empty.is_some(),
             forgets_history: facts.forgets_history,
+            has_damaged_files: facts.has_damaged_files(),
         })
     }
 

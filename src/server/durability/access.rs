@@ -280,6 +280,11 @@ impl Access<'_> {
         if self.awaits_supervision() && self.needs_lease(session, id, argv) {
             return Some(ReadRefusal::Error(UNSUPERVISED.into()));
         }
+        if let Err(refusal) = replication.check_files_intact()
+            && !matches!(shows(self.cx.table.entry(id), session, argv), Shows::Nothing | Shows::Message)
+        {
+            return Some(ReadRefusal::Error(refusal.into()));
+        }
         if !replication.settings().serve_stale_data
             && replication.is_awaiting_role()
             && self.needs_lease(session, id, argv)

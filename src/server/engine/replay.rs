@@ -55,7 +55,7 @@ impl Server {
     }
 
     /// Call it if the data files are damaged. Returns false unless this server was a supervised replica, which then
-    /// starts empty. Until a full sync, it writes no data files and takes no part in a failover.
+    /// starts empty. Until a full sync, it writes no data files, serves no reads and cannot be promoted.
     #[doc(hidden)]
     pub fn await_resync(&mut self, now: Now) -> bool {
         if !self.is_supervised() || self.replication.supervision().was_master() {

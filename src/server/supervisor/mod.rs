@@ -188,7 +188,8 @@ impl Supervisor {
     ) -> Result<bool, CommandError> {
         let must_persist = self.must_persist(replication, request)?;
         if !matches!(request.order, Order::Follow { .. }) {
-            // The files may hold the last copy of a write (P15). A reply to FENCE would count them as read and empty.
+            // The files may hold the last copy of a write (P15). After a reply to FENCE, older sentinels would
+            // count them as empty and report no risk.
             replication.check_files_intact()?;
         }
         self.orders.check(request.epoch, request.order.assigned_role()).map_err(refused)?;

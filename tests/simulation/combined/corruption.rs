@@ -5,6 +5,7 @@ use crate::simulation::schedule::read;
 use crate::simulation::{report, run};
 
 const WITH_MASTER: &str = "at 1000 for 200 corrupt-file n2 - 0";
+const WITH_RESTARTED_MASTER: &str = "at 1000 for 200 corrupt-file n2 - 0\nat 1000 for 200 kill n1 - 0";
 /// The master loses its data, and the replica is repaired 6 s later.
 const WITH_LAST_COPY: &str =
     "at 1000 for 200 corrupt-file n2 - 0\nat 1000 for 200 kill n1 - 1\nat 7000 for 200 kill n2 - 0";
@@ -12,7 +13,7 @@ const WITH_LAST_COPY: &str =
 #[test]
 fn damaged_replica_resyncs_unless_it_has_the_last_copy() {
     for (seed, mode) in ["async", "sync", "sync-disk"].into_iter().enumerate() {
-        for faults in [WITH_MASTER, WITH_LAST_COPY] {
+        for faults in [WITH_MASTER, WITH_RESTARTED_MASTER, WITH_LAST_COPY] {
             let schedule = format!(
                 "plan seed={seed} nodes=2 down-after=500 lease=500 chaos=8000 group-size=2 shards=0 keys=6 \
                  real-servers=true persistence=aof file-mode={mode}\n{faults}"

@@ -101,13 +101,15 @@ fn loss_if_promoted(incident: &Incident, status: &Status) -> String {
 }
 
 fn loss_if_kept(incident: &Incident, status: &Status) -> String {
-    // The record of a kept master has no risk field; only the event reports the risk.
+    // Before log version 8, only the event reports the risk. It has the new epoch that the kept master was given.
+    let later = status.incidents.iter().filter(|i| i.group == incident.group && i.epoch > incident.epoch);
+    let epochs = incident.epoch..later.map(|i| i.epoch).min().unwrap_or(u64::MAX);
     let risk = status.events.iter().find(|event| {
         event.kind == EventKind::DataLossRisk
             && event.group == incident.group
-            && event.epoch == incident.epoch
+            && epochs.contains(&event.epoch)
     });
-    match risk.and_then(|event| event.detail("reason")) {
+    match incident.receipt.risk.as_deref().or_else(|| risk?.detail("reason")) {
         Some(reason) => format!("confirmed writes may be lost: {reason}"),
         None => {
             let verdict = &incident.receipt.verdict;

@@ -167,8 +167,8 @@ fn kept_master_reports_the_risk_from_its_event() {
         line(&kept, &healthy()),
         "6379 restarted and was confirmed as master after 0.4 s; data loss: none known"
     );
-    let status =
-        with_events(vec![event(EventKind::DataLossRisk, "master", 6379, &[("reason", "6381 is down")])]);
+    let risk = event(EventKind::DataLossRisk, "master", 6379, &[("reason", "6381 is down")]);
+    let status = with_events(vec![Event { epoch: kept.epoch + 2, ..risk }]);
     assert!(line(&kept, &status).ends_with("; confirmed writes may be lost: 6381 is down"));
 }
 

@@ -34,6 +34,9 @@ impl Ledger {
         }
         let events = writer.out;
         self.incidents.record(entry, &events, &self.events, &self.groups);
+        if level >= super::LAST_COPY_LEVEL {
+            self.incidents.record_risks_of_kept_masters(entry);
+        }
         self.last_event_id = last_id;
         self.events.extend(events.iter().cloned());
         while self.events.len() > EVENTS_MAX {

@@ -16,6 +16,8 @@ pub(crate) struct UnreadReplicas {
     pub awaited: Vec<Address>,
     /// They are not waited for, but may hold more than any server that was read.
     pub given_up: Vec<Address>,
+    /// Their damaged files may hold more. They keep those files through a resync, so they are not waited for.
+    pub damaged: Vec<Address>,
 }
 
 impl UnreadReplicas {
@@ -43,9 +45,15 @@ impl UnreadReplicas {
         let loaded_data = master.is_some_and(has_loaded_data);
         let accepts_loss = !group.settings.safe() || !Safeguard::AwaitBetterCopy.is_enabled();
         let mut unread = UnreadReplicas::default();
-        for address in group.replicas.iter().filter(|address| !was_read(group, address, master, replicas)) {
+        let mut intact = replicas.clone();
+        intact.retain(|_, copy| !copy.has_damaged_files);
+        for address in group.replicas.iter().filter(|address| !was_read(group, address, master, &intact)) {
             match group.absence(address).filter(|_| !group.in_open_set(address)) {
                 Some(absence) if !may_hold_more(absence.up_to) => {}
+                // If no other server has data, a repair of these files is better than an empty group.
+                _ if best > 0 && was_read(group, address, master, replicas) => {
+                    unread.damaged.push(address.clone())
+                }
                 // The servers that covered its writes have lost them.
                 Some(absence) if absence.covered && accepts_loss => unread.given_up.push(address.clone()),
                 // A stock server cannot be recognised at its new address, and its master serves what it loaded.
@@ -65,7 +73,11 @@ impl UnreadReplicas {
     pub fn risk(&self) -> Option<String> {
         let some: Vec<String> =
             self.awaited.iter().chain(&self.given_up).take(4).map(Address::to_string).collect();
-        (!some.is_empty()).then(|| format!("{} did not answer and may have more", some.join(", ")))
+        let absent =
+            (!some.is_empty()).then(|| format!("{} did not answer and may have more", some.join(", ")));
+        let damaged =
+            self.damaged.iter().take(4).map(|at| format!("the damaged files of {at} may have more"));
+        absent.into_iter().chain(damaged).reduce(|first, second| format!("{first}; {second}"))
     }
 }
 
