@@ -26,6 +26,32 @@ fn slow_readers_lose_their_connections_and_no_key_is_evicted() {
 }
 
 #[test]
+fn invalidations_of_evicted_keys_do_not_empty_the_cache() {
+    let server = Process::vedette(&["--maxmemory-policy", "allkeys-lru"]);
+    let mut admin = server.connect();
+    let mut writer = server.connect();
+    let mut write_pipelines = |pipelines: std::ops::Range<usize>| {
+        for pipeline in pipelines {
+            let set = |key| format!("SET {:0100} {key:0100}\r\n", pipeline * 100 + key);
+            writer.send_raw(String::from_iter((0..100).map(set)).as_bytes());
+            assert!((0..100).all(|_| writer.next().unwrap().is_ok()));
+        }
+    };
+    write_pipelines(0..200);
+    for _ in 0..10 {
+        let mut tracker = server.connect();
+        tracker.line("HELLO 3");
+        assert!(tracker.line("CLIENT TRACKING ON BCAST").is_ok());
+        std::thread::spawn(move || while tracker.next().is_some() {});
+    }
+    let limit = info_number(&mut admin, "used_memory");
+    assert!(admin.line(&format!("CONFIG SET maxmemory {limit}")).is_ok());
+    write_pipelines(200..220);
+    let evicted = info_number(&mut admin, "evicted_keys");
+    assert!((1..10_000).contains(&evicted), "{evicted} keys were evicted for 2,000 new ones");
+}
+
+#[test]
 fn watched_keys_subscriptions_and_prefixes_count() {
     let server = Process::vedette(&["--maxmemory-clients", "200kb"]);
     let commands: [&[&str]; 5] = [

@@ -15,8 +15,8 @@ impl Server {
         self.memory.set_meter(meter, machine_bytes);
     }
 
-    /// Bytes buffered for replicas and the disk. They are excluded from the limit, because evicting would
-    /// only grow them.
+    /// Bytes buffered for replicas, the disk and the next tracking broadcast. They are excluded from the limit,
+    /// because evicting would only grow them.
     pub(crate) fn not_counted_bytes(&self) -> u64 {
         let replication = &self.replication;
         let waiting = replication.replicas().attached().map(|replica| replica.waiting_bytes()).max();
@@ -28,7 +28,10 @@ impl Server {
             + self.persistence.snapshot().ahead_bytes()
             + replication.snapshot_transit_bytes();
         self.persistence.aof().waiting_bytes()
-            + (stream + snapshots + self.cluster.moves().buffer_bytes()) as u64
+            + (stream
+                + snapshots
+                + self.cluster.moves().buffer_bytes()
+                + self.cx.hub.tracking.pending_bytes()) as u64
     }
 
     /// Whether usage exceeds `maxmemory`.

@@ -20,6 +20,9 @@ pub const KEYS_MAX: usize = 1_000_000;
 /// The channel for invalidation messages to RESP2 clients.
 pub const CHANNEL: &[u8] = b"__redis__:invalidate";
 
+/// An entry of a B-tree whose nodes are half full.
+const CHANGED_KEY_BYTES: usize = 2 * size_of::<(Key, Option<SessionId>)>();
+
 /// The options of CLIENT TRACKING.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Mode {
@@ -54,6 +57,7 @@ pub struct Tracking {
     prefixes: BTreeMap<Key, BTreeSet<SessionId>>,
     /// Keys changed since the last broadcast, and the session that changed each.
     changed: BTreeMap<Key, Option<SessionId>>,
+    changed_bytes: usize,
     /// The session whose deferred reply is being built, and the invalidations that must follow that reply.
     deferred: Option<(SessionId, Vec<Bytes>)>,
 }
@@ -68,6 +72,7 @@ impl Default for Tracking {
             eviction_cursor: Key::default(),
             prefixes: BTreeMap::new(),
             changed: BTreeMap::new(),
+            changed_bytes: 0,
             deferred: None,
         }
     }
@@ -94,6 +99,16 @@ impl Tracking {
 
     pub fn prefixes(&self) -> usize {
         self.prefixes.len()
+    }
+
+    /// Memory of the keys that wait for the broadcast at the end of this turn.
+    pub(crate) fn pending_bytes(&self) -> usize {
+        self.changed_bytes
+    }
+
+    fn take_changed(&mut self) -> BTreeMap<Key, Option<SessionId>> {
+        self.changed_bytes = 0;
+        std::mem::take(&mut self.changed)
     }
 
     fn prefix_bytes(&self, id: SessionId) -> usize {
@@ -142,7 +157,7 @@ impl Tracking {
         }
         if self.trackers.is_empty() {
             self.table = BTreeMap::new();
-            self.changed = BTreeMap::new();
+            self.take_changed();
             self.items = 0;
         }
     }
@@ -203,13 +218,44 @@ impl Tracking {
     }
 }
 
-/// Encodes `keys` as a RESP array.
-fn keys_bytes(keys: &[&[u8]]) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    let mut writer = Writer::new(&mut bytes, Protocol::Resp2);
-    writer.array(keys.len());
-    keys.iter().for_each(|key| writer.bulk(key));
-    bytes
+/// An invalidation message, which all its receivers share. A copy for each could take more memory than evicting
+/// the keys has freed, and so cause further evictions.
+struct Invalidation {
+    /// The last element of the message, in RESP.
+    payload: Vec<u8>,
+    /// The whole message in RESP2 and RESP3.
+    encoded: [Option<Bytes>; 2],
+}
+
+impl Invalidation {
+    fn new(payload: Vec<u8>) -> Self {
+        Invalidation { payload, encoded: [None, None] }
+    }
+
+    fn of_keys(keys: &[&[u8]]) -> Self {
+        let mut payload = Vec::new();
+        let mut writer = Writer::new(&mut payload, Protocol::Resp2);
+        writer.array(keys.len());
+        keys.iter().for_each(|key| writer.bulk(key));
+        Self::new(payload)
+    }
+
+    fn message(&mut self, protocol: Protocol) -> &Bytes {
+        self.encoded[usize::from(protocol == Protocol::Resp3)].get_or_insert_with(|| {
+            let mut bytes = Vec::with_capacity(self.payload.len() + 48);
+            let mut writer = Writer::new(&mut bytes, protocol);
+            if protocol == Protocol::Resp3 {
+                writer.push(2);
+                writer.bulk(b"invalidate");
+            } else {
+                writer.push(3);
+                writer.bulk(b"message");
+                writer.bulk(CHANNEL);
+            }
+            writer.raw(&self.payload);
+            bytes.into()
+        })
+    }
 }
 
 impl Hub {
@@ -244,8 +290,9 @@ impl Hub {
         let by = served.or(self.running.map(|(id, ..)| id));
         if !self.tracking.prefixes.is_empty()
             && self.tracking.prefixes.keys().any(|prefix| key.starts_with(prefix))
+            && self.tracking.changed.insert(key.into(), by).is_none()
         {
-            self.tracking.changed.insert(key.into(), by);
+            self.tracking.changed_bytes += key.len() + CHANGED_KEY_BYTES;
         }
         self.invalidate_key(key, by);
     }
@@ -253,12 +300,12 @@ impl Hub {
     fn invalidate_key(&mut self, key: &[u8], by: Option<SessionId>) {
         let Some(readers) = self.tracking.table.remove(key) else { return };
         self.tracking.items -= readers.len();
-        let keys = keys_bytes(&[key]);
+        let mut keys = Invalidation::of_keys(&[key]);
         for id in readers {
             let Some(tracker) = self.tracking.trackers.get(&id) else { continue };
             let is_own = tracker.mode.no_loop && by == Some(id);
             if !tracker.mode.broadcast && !is_own {
-                self.push_invalidation(id, &keys);
+                self.push_invalidation(id, &mut keys);
             }
         }
     }
@@ -266,7 +313,7 @@ impl Hub {
     /// Invalidates all keys.
     pub fn all_keys_changed(&mut self) {
         self.tracking.table = BTreeMap::new();
-        self.tracking.changed = BTreeMap::new();
+        self.tracking.take_changed();
         self.tracking.items = 0;
         self.invalidate_all_for(|_| true);
     }
@@ -283,7 +330,7 @@ impl Hub {
         let ids: Vec<_> = trackers.map(|(&id, tracker)| (id, tracker.protocol)).collect();
         for (id, protocol) in ids {
             let null: &[u8] = if protocol == Protocol::Resp3 { b"_\r\n" } else { b"$-1\r\n" };
-            self.push_invalidation(id, null);
+            self.push_invalidation(id, &mut Invalidation::new(null.to_vec()));
         }
     }
 
@@ -292,7 +339,7 @@ impl Hub {
         if self.tracking.changed.is_empty() {
             return;
         }
-        let changed = std::mem::take(&mut self.tracking.changed);
+        let changed = self.tracking.take_changed();
         let prefixes: Vec<(Key, Vec<SessionId>)> = self
             .tracking
             .prefixes
@@ -305,17 +352,17 @@ impl Hub {
             if all.is_empty() {
                 continue;
             }
-            let for_all = keys_bytes(&all);
+            let mut for_all = Invalidation::of_keys(&all);
             for id in ids {
                 let no_loop = self.tracking.trackers.get(&id).is_some_and(|tracker| tracker.mode.no_loop);
                 let own = |key: &&[u8]| no_loop && changed.get(*key) == Some(&Some(id));
                 if !all.iter().any(own) {
-                    self.push_invalidation(id, &for_all);
+                    self.push_invalidation(id, &mut for_all);
                     continue;
                 }
                 let others: Vec<&[u8]> = all.iter().copied().filter(|key| !own(key)).collect();
                 if !others.is_empty() {
-                    self.push_invalidation(id, &keys_bytes(&others));
+                    self.push_invalidation(id, &mut Invalidation::of_keys(&others));
                 }
             }
         }
@@ -334,8 +381,7 @@ impl Hub {
         messages.iter().for_each(|message| tracker.outbox.push_message(message, bytes_max));
     }
 
-    /// `payload` is the last element of the message, already RESP-encoded.
-    fn push_invalidation(&mut self, id: SessionId, payload: &[u8]) {
+    fn push_invalidation(&mut self, id: SessionId, invalidation: &mut Invalidation) {
         let bytes_max = self.settings.output_bytes_max(super::Class::PubSub);
         let Some(tracker) = self.tracking.trackers.get_mut(&id) else { return };
         let (outbox, protocol, is_subscribed) = match &tracker.redirect {
@@ -367,24 +413,15 @@ impl Hub {
                 }
             }
         };
-        let mut bytes = Vec::with_capacity(payload.len() + 48);
-        let mut writer = Writer::new(&mut bytes, protocol);
-        if protocol == Protocol::Resp3 {
-            writer.push(2);
-            writer.bulk(b"invalidate");
-        } else if is_subscribed {
-            writer.push(3);
-            writer.bulk(b"message");
-            writer.bulk(CHANNEL);
-        } else {
+        if protocol != Protocol::Resp3 && !is_subscribed {
             return;
         }
-        writer.raw(payload);
+        let message = invalidation.message(protocol);
         match &mut self.tracking.deferred {
             Some((deferred_id, messages)) if *deferred_id == id && tracker.redirect.is_none() => {
-                messages.push(bytes.into());
+                messages.push(message.clone());
             }
-            _ => outbox.push_message(&bytes.into(), bytes_max),
+            _ => outbox.push_message(message, bytes_max),
         }
     }
 }
