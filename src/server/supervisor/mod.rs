@@ -293,7 +293,7 @@ impl Supervisor {
             // Without a state file, a restarted server would not know that it is supervised.
             Err(reason) if is_first => {
                 cx.log(Level::Error, format!("cannot write the state file: {reason}"));
-                Err(CommandError::Text(Message::StateFileFailed { reason: &reason }.to_string()))
+                Err(CommandError::Text(Message::StateFileFailed { reason }.to_string()))
             }
             result => {
                 if let Err(reason) = result {
