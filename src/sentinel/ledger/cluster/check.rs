@@ -204,7 +204,9 @@ impl Ledger {
             })?;
             let overlap = moving.intersection(&new.slots);
             require(overlap.is_empty(), || {
-                Message::SlotsOverlap { slots: &overlap.to_string(), shard: name }.to_string()
+                format!(
+                    "ERR slots {overlap} are part of an open move; wait for it, or use SENTINEL CLUSTER CANCEL {name}"
+                )
             })?;
             moving = moving.union(&new.slots);
         }
