@@ -269,7 +269,7 @@ mod tests {
         cx.config.memory.policy = "allkeys-random";
         cx.keyspace.insert(0, b"key", crate::store::Value::Str(crate::store::Str::new(b"v")), None);
         let (db, key) = memory.choose_victim(&mut cx, now).unwrap();
-        assert_eq!(memory.evict(&mut cx, db, &key), Some(b"DEL".as_slice()));
+        assert_eq!(memory.evict(&mut cx, db, &key), Some(b"UNLINK".as_slice()));
         memory.end_slice(&mut cx, now.mono, SliceEnd::Unfinished);
         assert!(memory.is_evicting() && memory.refuse_for_memory().is_none());
         assert!(memory.choose_victim(&mut cx, now).is_none());
