@@ -4,7 +4,8 @@
 //! Usage: `paced_load PORT REQUESTS_PER_SECOND KEYS VALUE_BYTES TICK_US overwrite|churn`. All requests of a
 //! tick are due at its start. With `churn`, a third of the writes delete a key and a third create one. Prints
 //! a line on start, stops at EOF on stdin, then prints one JSON line with latencies in microseconds.
-//! A further argument `histogram` adds a line of `[latency, count]` pairs, so that runs can be combined.
+//! A further argument `histogram` adds a line of `[latency, count]` pairs, so that runs can be combined. It
+//! also counts OOM errors as replies, and prints their number on a last line.
 
 #![expect(clippy::expect_used, clippy::panic, reason = "a measurement that cannot set up may fail loudly")]
 
@@ -53,6 +54,8 @@ fn main() {
         || args.next().and_then(|word| word.parse::<u64>().ok()).expect("PORT RATE KEYS VALUE_BYTES TICK_US");
     let (port, rate, keys, value_bytes, tick_us) = (number(), number(), number(), number(), number());
     let churns = args.next().is_some_and(|word| word == "churn");
+    let has_histogram = args.next().is_some_and(|word| word == "histogram");
+    let mut refused = 0;
     // Use a new seed, because the previous run already deleted or created its keys.
     let mut random = fastrand::Rng::new();
     let value: Vec<u8> = (0..value_bytes).map(|_| random.u8(..)).collect();
@@ -104,7 +107,14 @@ fn main() {
                 Err(error) => panic!("{error}"),
             }
             let (now, mut used) = (Instant::now(), 0);
-            while let Some(length) = answers::reply_length(&connection.unparsed[used..]) {
+            let mut reply_length = |bytes: &[u8]| match memchr::memchr(b'\n', bytes)? {
+                end if has_histogram && bytes.starts_with(b"-OOM") => {
+                    refused += 1;
+                    Some(end + 1)
+                }
+                _ => answers::reply_length(bytes),
+            };
+            while let Some(length) = reply_length(&connection.unparsed[used..]) {
                 used += length;
                 let due = connection.due.pop_front().expect("one answer for each request");
                 latencies.push(u32::try_from((now - due).as_micros()).unwrap_or(u32::MAX));
@@ -124,8 +134,8 @@ fn main() {
         percentile(0.999),
         percentile(1.0)
     );
-    if args.next().is_some_and(|word| word == "histogram") {
+    if has_histogram {
         let pairs = latencies.chunk_by(u32::eq).map(|equal| [equal[0] as usize, equal.len()]);
-        println!("{:?}", pairs.collect::<Vec<_>>());
+        println!("{:?}\n{refused}", pairs.collect::<Vec<_>>());
     }
 }
