@@ -21,6 +21,7 @@ pub(crate) const ROWS: &[ServerRow] = &[
     time::TIME.run(|s, _, now, _, out| time::time(s.cx.wall_micros(now), out)),
     debug::DEBUG.run(Server::debug_command),
     memory::MEMORY.run(|s, session, now, argv, out| {
+        s.memory.sample_peak(&s.cx);
         let overhead = s.overhead();
         memory::memory(&mut s.cx, &mut s.memory, &overhead, session, now, argv, out)
     }),

@@ -46,6 +46,7 @@ pub(super) fn info(
     let all = asked("all") || asked("everything");
     let defaults = wanted.is_empty() || asked("default");
     server.count_replica_bytes();
+    server.memory.sample_peak(&server.cx);
     let mut text = InfoWriter::default();
     for (index, (name, section)) in SECTIONS.iter().enumerate() {
         // The Vedette section is written together with Replication.

@@ -126,12 +126,19 @@ impl Memory {
         self.eviction.meter.map_or(cx.metrics.stats.resident_bytes, |meter| (meter.used)())
     }
 
-    pub(crate) fn note_peak(&mut self, cx: &mut Context) {
+    /// Brings the peaks up to date, and returns the current usage.
+    pub(crate) fn sample_peak(&mut self, cx: &Context) -> u64 {
         let used = self.used_bytes(cx);
         // Usage may have risen and fallen between two samples.
         let peak = self.eviction.meter.map_or(used, |meter| (meter.peak)().max(used));
         self.eviction.peak_bytes = self.eviction.peak_bytes.max(peak);
-        let high = self.eviction.high_bytes.max(peak);
+        self.eviction.high_bytes = self.eviction.high_bytes.max(peak);
+        used
+    }
+
+    pub(crate) fn note_peak(&mut self, cx: &mut Context) {
+        let used = self.sample_peak(cx);
+        let high = self.eviction.high_bytes;
         // Small values are freed by the threads that held them, and the allocator keeps their pages until a
         // purge. The cost of a purge grows with the memory still in use, so require a proportional gain.
         let should_purge = high - used >= PURGE_BYTES_MIN.max(used / 8);
