@@ -4,6 +4,7 @@ mod crash;
 mod damaged;
 pub(crate) mod disk_full;
 mod exchange;
+mod first_base;
 mod modified;
 mod modified_fleet;
 mod plain_base;

@@ -2,7 +2,7 @@
 
 use crate::commands::{CommandContext, CommandError};
 use crate::config::server::compatibility::Compatibility;
-use crate::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, WRITE};
+use crate::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, SUPERVISOR, WRITE};
 use crate::resp::{Batch, Writer};
 use crate::server::metrics::calls::Call;
 use crate::server::pipeline::admit::{Rejection, unknown};
@@ -238,7 +238,9 @@ impl Server {
         if changed && spec.name == "flushall" && self.persistence.defer_flush_reply(&mut self.cx, session) {
             out.truncate(mark);
         }
-        let wrote = spec.has(WRITE) || changed;
+        // A new cluster map can delete keys. A sentinel whose reply waited for an AOF base would start a failover.
+        let is_exempt = || spec.has(SUPERVISOR) && self.persistence.aof().replies_await_base();
+        let wrote = spec.has(WRITE) || (changed && !is_exempt());
         if wrote {
             session.reads_replica = false;
         } else if self.replication.is_replica() && spec.has(READONLY) {

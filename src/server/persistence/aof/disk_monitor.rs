@@ -22,7 +22,7 @@ pub(super) struct Positions {
     pub taken: u64,
     /// Written or fsynced, as `appendfsync` requires.
     pub confirmed: u64,
-    /// The AOF is valid, so queued bytes must be confirmed.
+    /// The AOF is valid or replies wait for it, so queued bytes must be confirmed.
     pub counts: bool,
 }
 

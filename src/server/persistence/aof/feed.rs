@@ -61,6 +61,7 @@ impl Aof {
     /// Appends a command that ran in `db`. `in_exec` is set if it is part of a transaction.
     pub fn feed(&mut self, db: usize, argv: &[&[u8]], in_exec: bool) {
         if !self.is_appending() {
+            self.has_unlogged_writes |= self.lacks_base();
             return;
         }
         if std::mem::take(&mut self.has_gap) {
@@ -197,7 +198,8 @@ mod tests {
         aof.state = State::Waiting;
         aof.feed(0, &[b"DEL", b"a"], true);
         aof.end_exec();
-        assert_eq!(aof.position(), 0);
+        assert!(aof.pending.is_empty());
+        assert_eq!(aof.position(), 1, "the write is not durable yet");
     }
 
     #[test]

@@ -71,6 +71,10 @@ pub struct Aof {
     pending: Vec<u8>,
     /// Total bytes produced since startup.
     fed: u64,
+    /// Writes were made that only the next base file will contain. Together they take one AOF position.
+    has_unlogged_writes: bool,
+    /// There is no valid base file, and `appendfsync always` holds replies until there is one.
+    replies_await_base: bool,
     /// The database last selected in the file. `None` forces a new SELECT.
     selected: Option<usize>,
     /// A script is excluding writes, and `#G` has not been written yet.
@@ -107,6 +111,8 @@ impl Default for Aof {
             state: State::Off,
             pending: Vec::new(),
             fed: 0,
+            has_unlogged_writes: false,
+            replies_await_base: false,
             selected: None,
             has_gap: false,
             multi_written: false,
@@ -137,9 +143,13 @@ impl Aof {
         self.state == State::On
     }
 
+    pub(crate) fn replies_await_base(&self) -> bool {
+        self.replies_await_base
+    }
+
     /// Current AOF position. All writes so far are durable once the fsynced position reaches it.
     pub fn position(&self) -> u64 {
-        self.fed
+        self.fed + u64::from(self.has_unlogged_writes)
     }
 
     /// Starts the checksum at a loaded base file. One without a position is identified by its key count.
@@ -160,8 +170,14 @@ impl Aof {
         if self.state == State::Off {
             return None;
         }
-        let reason =
-            self.error.clone().or_else(|| self.disk_monitor.refusal_reason(self.queue.waiting_bytes()))?;
+        let is_base_failing = self.replies_await_base && self.rewrite.failing;
+        let reason = self
+            .error
+            .clone()
+            .or_else(|| self.disk_monitor.refusal_reason(self.queue.waiting_bytes()))
+            .or_else(|| {
+                is_base_failing.then(|| "the base file cannot be written; see the server log".into())
+            })?;
         Some(CommandError::Text(format!("MISCONF Errors writing to the AOF file: {reason}")))
     }
 
@@ -238,7 +254,9 @@ impl Aof {
         let confirmed = if is_synced { cx.gate.durable() } else { cx.gate.written() };
         let handed = self.fed - self.pending.len() as u64;
         let taken = handed.saturating_sub(self.queue.waiting_bytes());
-        let at = Positions { handed, taken, confirmed, counts: self.is_on() };
+        // Nothing is confirmed without a base file, so only the writer's progress shows that the disk works.
+        let confirmed = if self.replies_await_base { taken } else { confirmed };
+        let at = Positions { handed, taken, confirmed, counts: self.is_on() || self.replies_await_base };
         match self.disk_monitor.check(now.mono, &at) {
             Some(DiskTransition::Stalled) => cx.log(
                 Level::Error,
@@ -268,7 +286,7 @@ impl Persistence {
     /// The conditions that a reply to a write made now must wait for.
     pub(crate) fn hold(&self, cx: &Context) -> Hold {
         let batch = cx.hub.open_batch.hold().map_or(0, |hold| hold.batch);
-        Hold { generation: cx.gate.generation(), logged: self.aof.fed, batch }
+        Hold { generation: cx.gate.generation(), logged: self.aof.position(), batch }
     }
 
     /// Reapplies the fsync policy after a configuration or state change.
@@ -284,9 +302,13 @@ impl Persistence {
         self.aof.queue.set_policy(policy);
         self.aof.commits_await_fsync = has_commits && syncs_every_write;
         self.aof.update_fsync_watch();
+        // A restart ignores everything that was appended before its base file is installed.
+        self.aof.replies_await_base =
+            self.aof.lacks_base() && config.fsync == Fsync::Always && !config.no_fsync_on_rewrite;
         // An AOF invalidated by a disk error must keep holding back unacknowledged replies.
-        let gates_replies =
-            self.aof.is_on() || (self.aof.state == State::Waiting && self.aof.error.is_some());
+        let gates_replies = self.aof.is_on()
+            || self.aof.replies_await_base
+            || (self.aof.lacks_base() && self.aof.error.is_some());
         cx.gate.require(match config.fsync {
             _ if !gates_replies => Durability::Nothing,
             // As in Redis, `no-appendfsync-on-rewrite` trades durability for latency, but not after a disk

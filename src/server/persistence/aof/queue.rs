@@ -117,6 +117,11 @@ impl Queue {
         *self.fsyncs.lock()
     }
 
+    /// Advances the position without data. A fresh rotation must follow, whose base file makes it durable.
+    pub(super) fn skip_position(&self) {
+        self.inner.lock().end += 1;
+    }
+
     pub fn rotate(&self, fresh: bool) {
         self.change(|inner| inner.items.push_back(Item::Rotate { fresh, at: inner.end }));
     }

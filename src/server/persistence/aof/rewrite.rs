@@ -204,6 +204,10 @@ impl Persistence {
             return false;
         }
         let aof = &mut self.aof;
+        if std::mem::take(&mut aof.has_unlogged_writes) {
+            aof.fed += 1;
+            aof.queue.skip_position();
+        }
         aof.queue.rotate(aof.state != State::On);
         aof.reset_file_state();
         aof.next_seed = Some(seed);

@@ -254,6 +254,7 @@ impl Persistence {
             running.is_last
                 || !running.waiting.is_empty()
                 || !running.flushers.is_empty()
+                || (self.aof.replies_await_base() && replication.is_master())
                 || replication.replicas().is_any_waiting()
         })
     }
