@@ -58,3 +58,31 @@ fn target_refuses_what_its_policy_cannot_make_room_for() {
     assert_eq!(await_phase(&cluster, ExportPhase::Refused).bytes_sent, 0, "refused in the handshake");
     assert_eq!(info_field(cluster.master(1), "evicted_keys"), 0);
 }
+
+#[test]
+fn volatile_policy_evicts_only_for_a_move_that_can_fit() {
+    // The target measures every key in the first case, and a sample in the second.
+    for (own_keys, value_bytes) in [(200, 10_000), (2500, 800)] {
+        let mut cluster = start(0, &["--maxmemory-policy", "volatile-lru"]);
+        let (own_tag, value) = (cluster.key(1, 0), "v".repeat(value_bytes));
+        let cached = (0..own_keys).map(|n| format!("SET {own_tag}{n} {value} EX 9999"));
+        run_all(cluster.master(1), &Vec::from_iter(cached));
+        run(cluster.master(1), &format!("SETRANGE {own_tag}persistent 12000000 x"));
+        let limit = info_field(cluster.master(1), "used_memory") + (512 << 10);
+        run(cluster.master(1), &format!("CONFIG SET maxmemory {limit}"));
+
+        // Most keys are small, so their median says nothing about the total.
+        fill(&cluster, 8000, 1);
+        fill(&cluster, 1000, 5000);
+        begin(&mut cluster);
+        await_error(&cluster, ExportPhase::Refused, "raise maxmemory");
+        assert_eq!(info_field(cluster.master(1), "evicted_keys"), 0);
+        abort(&mut cluster);
+
+        run(cluster.master(0), "FLUSHALL");
+        fill(&cluster, 300, 5000);
+        begin(&mut cluster);
+        await_phase(&cluster, ExportPhase::Sealed);
+        assert!(info_field(cluster.master(1), "evicted_keys") > 0);
+    }
+}

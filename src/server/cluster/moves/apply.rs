@@ -1,5 +1,6 @@
 //! Decides which imported commands the target accepts, and whether it has room for them.
 
+use super::estimate;
 use super::protocol::Failure;
 use crate::commands::{CommandError, Handler};
 use crate::model::cluster::{SlotSet, key_slot};
@@ -9,6 +10,7 @@ use crate::server::memory::evict::policy_of;
 use crate::server::persistence::Persistence;
 use crate::server::replication::Replicator;
 use crate::server::shared::table::{Run, Table};
+use crate::stdx::Rng;
 use crate::stdx::time::Duration;
 use crate::store::eviction::Policy;
 
@@ -65,6 +67,29 @@ impl ImportMemory {
     /// The import waits meanwhile, because it can write faster than the slices of eviction delete.
     pub(super) fn is_eviction_behind(&self) -> bool {
         self.can_evict && self.counted > self.maxmemory.saturating_add(MEMORY_MARGIN_BYTES)
+    }
+
+    /// Checks a whole move before its first key, so that nothing is evicted for one that cannot fit.
+    pub(super) fn check_move(&self, cx: &mut Context, bytes: u64, seed: u64) -> Result<(), Failure> {
+        self.check(bytes)?;
+        let excess = self
+            .counted
+            .saturating_add(bytes)
+            .saturating_add(MEMORY_MARGIN_BYTES)
+            .saturating_sub(self.maxmemory);
+        let keeps_keys = policy_of(&cx.config.memory).is_volatile()
+            && cx.keyspace.visible_expires_len(0) < cx.keyspace.visible_len(0);
+        if !self.can_evict || !keeps_keys || excess == 0 {
+            return Ok(());
+        }
+        let evictable = estimate::volatile_bytes(&mut cx.keyspace, &mut Rng::with_seed(seed));
+        if excess <= evictable {
+            return Ok(());
+        }
+        Err(Failure::permanent(format!(
+            "the target lacks memory: it must free about {excess} bytes, but may evict only keys with an expiry, \
+             which use about {evictable}; raise maxmemory on the target, or move fewer slots"
+        )))
     }
 
     /// Fails unless `bytes` more fit into `maxmemory` and the machine's memory. A refusal is final, so all keys count

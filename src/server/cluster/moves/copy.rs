@@ -1,11 +1,11 @@
-//! Copies the moving slots in ascending order, in slices and at a limited rate, and estimates their size.
+//! Copies the moving slots in ascending order, in slices and at a limited rate.
 
 use super::protocol::CHUNK_BYTES;
 use super::send_queue::SendQueue;
 use crate::commands::rebuild::CommandSink;
 use crate::model::cluster::{Slot, SlotSet};
 use crate::stdx::time::{Duration, Instant};
-use crate::store::{Keyspace, SliceSize, SnapshotSink, footprint};
+use crate::store::{Keyspace, SliceSize, SnapshotSink};
 use std::any::Any;
 
 const SLICE_KEYS: usize = 512;
@@ -13,8 +13,6 @@ const SLICE_KEYS: usize = 512;
 const SLICES_PER_SECOND_MIN: u64 = 50;
 /// Unused rate is saved up for this long, because timers fire late.
 const RATE_BURST: Duration = Duration::from_millis(10);
-const SAMPLED_KEYS: usize = 2048;
-const SAMPLED_ELEMENTS: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SlotState {
@@ -129,21 +127,4 @@ impl SlotCopy {
 
 pub(crate) fn count_keys(keyspace: &Keyspace, slots: &SlotSet) -> u64 {
     slots.iter().map(|slot| keyspace.slot_len(slot) as u64).sum()
-}
-
-/// Estimates the memory that the keys of `slots` use. Keys outside the sample count with the sample's median:
-/// one large key must not inflate the result, because the target refuses the move for good on it. The target
-/// also checks its memory during the import.
-pub(super) fn estimate_bytes(keyspace: &Keyspace, slots: &SlotSet) -> u64 {
-    let occupied: Vec<Slot> = slots.iter().filter(|&slot| keyspace.slot_len(slot) > 0).collect();
-    let keys_per_slot = (SAMPLED_KEYS / occupied.len().max(1)).max(1);
-    let sampled_slots = occupied.iter().step_by(occupied.len().div_ceil(SAMPLED_KEYS).max(1));
-    let keys = sampled_slots.flat_map(|&slot| keyspace.slot_keys(slot, keys_per_slot));
-    let entries = keys.filter_map(|key| keyspace.entry(0, key));
-    let mut sizes: Vec<u64> =
-        entries.map(|entry| footprint::of_entry(entry, SAMPLED_ELEMENTS) as u64).collect();
-    sizes.sort_unstable();
-    let median = sizes.get(sizes.len().saturating_sub(1) / 2).copied().unwrap_or(0);
-    let unsampled = count_keys(keyspace, slots).saturating_sub(sizes.len() as u64);
-    sizes.iter().sum::<u64>() + unsampled * median
 }

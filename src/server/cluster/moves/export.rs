@@ -1,7 +1,8 @@
 //! The source of a move attempt. It copies the slots, forwards writes to the slots that it has copied, freezes
 //! the slots when the target is nearly caught up, and reports the target's confirmation.
 
-use super::copy::{self, SlotCopy, SlotState};
+use super::copy::{SlotCopy, SlotState};
+use super::estimate;
 use super::protocol::{
     self, BARRIER, CHUNK_BYTES, Failure, KEEPALIVE, RESPONSE_BYTES_MAX, Response, SAVING, SEAL,
 };
@@ -388,7 +389,7 @@ impl Export {
         let link = *self.link.get_or_insert_with(|| {
             let link = link_ids.next();
             cx.actions.push(Action::Link(LinkAction::Open { link, address: self.target.clone() }));
-            self.estimated_bytes = copy::estimate_bytes(&cx.keyspace, &self.attempt.slots);
+            self.estimated_bytes = estimate::slot_bytes(&cx.keyspace, &self.attempt.slots);
             link
         });
         let bytes = protocol::import_request(

@@ -99,7 +99,7 @@ impl Cluster {
     ) -> Response {
         let Handshake { attempt: number, keys, bytes, .. } = *handshake;
         if keys > 0
-            && let Err(failure) = memory.check(bytes)
+            && let Err(failure) = memory.check_move(cx, bytes, number)
         {
             if memory.holds_deleted_keys {
                 return Response::TryAgain("deleted keys to be freed".to_owned());

@@ -10,6 +10,7 @@
 
 pub(crate) mod apply;
 mod copy;
+mod estimate;
 mod export;
 mod handshake;
 mod import;
