@@ -350,3 +350,42 @@ fn a_cluster_that_new_sentinels_do_not_know_keeps_serving_and_is_adopted_by_the_
     assert_eq!(info_field(port, "vedette_epoch").as_deref(), Some("0"));
     fleet.client().assert_filled(&keys(0, 8191));
 }
+
+#[test]
+fn operator_moves_a_spare_replica_to_a_shard_that_lost_its_own() {
+    let mut fleet = Fleet::start(2);
+    let port = free_ports(1)[0];
+    let start_spare = |fleet: &Fleet, shard: usize| {
+        let dir = fleet.dir.path().join(format!("spare-of-s{shard}"));
+        fs::create_dir(&dir).unwrap();
+        let master = fleet.shards[shard][0].port;
+        let line = format!(
+            "server --bind 127.0.0.1 --port {port} --cluster-enabled yes --replicaof 127.0.0.1 {master} --dir"
+        );
+        let args = line.split(' ').chain(dir.to_str()).map(str::to_owned).collect();
+        let program = env!("CARGO_BIN_EXE_vedette").into();
+        let spare = Daemon::new("spare".to_owned(), port, program, args, dir.join("log")).started();
+        fleet.wait("the spare replica is in sync", |status| {
+            status.groups[shard]
+                .replicas
+                .iter()
+                .any(|replica| replica.address.port == port && replica.in_sync_set)
+        });
+        spare
+    };
+    let mut spare = start_spare(&fleet, 0);
+    fleet.shards[1][1].kill();
+    fleet.wait("the shard is reported", |status| status.groups[1].situation != "ok");
+    fleet.ok(&format!("replica forget s1 {}", fleet.shards[1][1].address()));
+    fleet.await_warning("Shards with no replica cannot fail over: s1;");
+
+    spare.kill();
+    fleet.ok(&format!("replica forget s0 127.0.0.1:{port}"));
+    let _spare = start_spare(&fleet, 1);
+    let key_count = |port| Wire::connect(port).ask(&["DBSIZE"]);
+    let expected = key_count(fleet.shards[1][0].port);
+    fleet.shards[1][0].kill();
+    fleet.wait("the moved replica is promoted", |status| status.groups[1].master.address.port == port);
+    fleet.await_shards(&[0, 1]);
+    assert_eq!(key_count(port), expected);
+}

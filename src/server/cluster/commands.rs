@@ -113,7 +113,11 @@ fn refusal(group: &str, subcommand: &str) -> CommandError {
         "failover" => format!("use `vedette failover {group}`"),
         "meet" => "use `vedette cluster create` or `vedette cluster add-shard`".to_owned(),
         "forget" | "reset" => "use `vedette cluster remove-shard`".to_owned(),
-        "replicate" => "start the server with `replicaof` and check `vedette cluster status`".to_owned(),
+        "replicate" => {
+            "start the server with `replicaof` and an empty `dir`; if it is a replica of another shard, \
+                        first stop it and run `vedette replica forget`"
+                .to_owned()
+        }
         "addslots" | "addslotsrange" => "use `vedette cluster create` or `vedette cluster move`".to_owned(),
         "delslots" | "delslotsrange" | "setslot" => "use `vedette cluster move`".to_owned(),
         "flushslots" => "use `vedette cluster drain-shard`".to_owned(),
