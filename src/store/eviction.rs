@@ -6,12 +6,16 @@ use super::access::{self, Tracking};
 use super::bytes::SmallBytes;
 use super::entry::{Entry, NEVER};
 use super::keyspace::Keyspace;
+use super::table::Spot;
 use crate::stdx::Rng;
+use crate::stdx::prefetch::prefetch;
+use smallvec::SmallVec;
 
 /// Candidates remembered from one choice to the next.
 const POOL_MAX: usize = 16;
 /// Random attempts to find a key with an expiry before falling back to a scan.
 const TRIES: usize = 64;
+const SEGMENT_KEYS_MIN: usize = 32;
 
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -119,8 +123,15 @@ impl Keyspace {
             let (mut seen, mut from) = (false, 0);
             while let Some(db) = self.next_opened(from) {
                 from = db + 1;
-                for _ in 0..samples.max(1) {
-                    let (tracking, loaded_s) = (self.tracking(), self.loaded_s());
+                let (tracking, loaded_s) = (self.tracking(), self.loaded_s());
+                let mut missing = samples.max(1);
+                for entry in self.sample_segment(db, missing, rng) {
+                    if !volatile || entry.expire_at_ms().is_some() {
+                        (seen, missing) = (true, missing - 1);
+                        pool.offer(score(policy, entry, tracking, loaded_s, now_ms), db, entry.key());
+                    }
+                }
+                for _ in 0..missing {
                     let Some(entry) = self.sample(db, volatile, rng) else { break };
                     seen = true;
                     pool.offer(score(policy, entry, tracking, loaded_s, now_ms), db, entry.key());
@@ -137,6 +148,19 @@ impl Keyspace {
             }
         }
         None
+    }
+
+    /// Draws `count` keys from one random segment, so that their cache misses overlap. Returns none if the
+    /// segment is too small to be representative, or if some keys are hidden.
+    fn sample_segment(&self, db: usize, count: usize, rng: &mut Rng) -> SmallVec<[&Entry; POOL_MAX]> {
+        let table = self.table(db);
+        let is_usable = table.is_far() && self.visible_len(db) == table.len();
+        let Some(spot) = is_usable.then(|| table.random_spot(rng)).flatten() else { return SmallVec::new() };
+        let len = table.segment(spot.segment).len();
+        (0..if len < SEGMENT_KEYS_MIN { 0 } else { count })
+            .filter_map(|_| table.at(Spot { bucket: Some(rng.usize(..len)), ..spot }))
+            .inspect(|entry| prefetch::<Entry>(entry))
+            .collect()
     }
 
     /// Returns a random eligible key.
@@ -205,6 +229,14 @@ mod tests {
             gone.push(String::from_utf8_lossy(&key).parse().unwrap());
         }
         gone
+    }
+
+    #[test]
+    fn samples_from_one_segment_find_the_oldest_keys_of_a_large_table() {
+        for policy in [Policy::AllKeysLru, Policy::VolatileLru] {
+            let old = victims(policy, 80_000, 20_000).iter().filter(|&&n| n <= 40_000).count();
+            assert!(old >= 19_400, "{policy:?}: {old}");
+        }
     }
 
     #[test]
