@@ -42,7 +42,7 @@ impl GuardedClient {
         ca_certificates: &[reqwest::Certificate],
         limit: Duration,
     ) -> reqwest::Result<reqwest::Client> {
-        let mut builder = reqwest::Client::builder().no_proxy();
+        let mut builder = reqwest::Client::builder().http1_only().no_proxy();
         // Loading the system's certificates fails where there are none, and plain HTTP does not need them.
         if !ca_certificates.is_empty() || !(receiver.is_https() || proxy.is_some_and(Endpoint::is_https)) {
             builder = builder.tls_certs_only(ca_certificates.to_vec());
