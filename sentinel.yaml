@@ -84,6 +84,9 @@ dir: /var/lib/vedette/sentinel-1
 #installation: staging
 #restore-from-installation: production
 
+# Groups and clusters that must have an archive, so that an archiver that never starts is a problem too.
+#expect-archives: [mymaster]
+
 # Secret with which sentinels authenticate each other. It must be the same on all of them, and is
 # required if any peer is not on loopback. The systemd unit copies /etc/credstore/vedette.cluster-secret
 # (owner root, mode 0600) to the path below, in which 1 is the unit's instance.

@@ -39,11 +39,11 @@ const LAYERS: &[(&str, &str)] = &[
 const INNER_LAYERS: &[(&str, &str)] = &[
     (
         "sentinel",
-        "injected_bugs ledger monitor fleet rule replicas failover cluster group hooks drill api node",
+        "injected_bugs ledger monitor fleet rule replicas failover cluster group hooks drill archives api node",
     ),
     (
         "server",
-        "injected_bugs shared metrics context memory supervised replication supervisor persistence durability cluster pipeline blocking migrate script function admin engine",
+        "injected_bugs shared metrics context memory supervised replication supervisor persistence durability cluster pipeline blocking migrate script function restore admin engine",
     ),
     ("daemon", "process secrets delivery data_client verify drill agent proxy server sentinel"),
 ];

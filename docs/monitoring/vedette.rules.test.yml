@@ -39,6 +39,24 @@ tests:
               summary: "sentinels: no-majority"
               description: "`vedette status` shows the evidence and the remedy."
 
+  # An isolated sentinel gets no reports, so the lowest age of an archive counts.
+  - interval: 1m
+    input_series:
+      - series: 'vedette_archive_age_seconds{name="orders",destination="s3://b",instance="s1",job="vedette"}'
+        values: "1+60x70"
+      - series: 'vedette_archive_age_seconds{name="orders",destination="s3://b",instance="s2",job="vedette"}'
+        values: "4000+60x70"
+    alert_rule_test:
+      - alertname: VedetteArchiveOld
+        eval_time: 30m
+      - alertname: VedetteArchiveOld
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: { name: orders, destination: "s3://b", severity: critical }
+            exp_annotations:
+              summary: "orders: s3://b lacks more than an hour of writes"
+              description: "`vedette status` shows the evidence and the remedy."
+
   # A master dies and no replica can be promoted: the alert fires after 10 s and resolves when the master returns.
   - interval: 10s
     input_series:

@@ -13,6 +13,8 @@ groups:
           max by (kind, severity, group, cluster) (
             (vedette_problem and on (instance, job) vedette_raft_role{role="leader"} == 1)
             or (vedette_problem unless on (job) vedette_raft_role{role="leader"} == 1))
+      - record: vedette:archive_age_seconds:min
+        expr: min by (name, destination) (vedette_archive_age_seconds)
       - record: vedette:group_ok:min
         expr: min by (group) (vedette_group_ok and on (instance, job) vedette_fresh == 1)
       - record: vedette:master_up:max
@@ -43,6 +45,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ or $labels.group $labels.cluster \"sentinels\" }}: {{ $labels.kind }}"
+          description: "`vedette status` shows the evidence and the remedy."
+      # VedetteProblem warns first. Set the limit to the loss that you can accept.
+      - alert: VedetteArchiveOld
+        expr: vedette:archive_age_seconds:min > 3600
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.name }}: {{ $labels.destination }} lacks more than an hour of writes"
           description: "`vedette status` shows the evidence and the remedy."
       - alert: VedetteMasterDown
         expr: max by (group) (vedette_group_master_odown) == 1

@@ -104,6 +104,9 @@ pub struct SentinelConfig {
     /// State of this other installation is given new identities instead of being refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from_installation: Option<InstallationName>,
+    /// Groups and clusters that are unhealthy until an archiver has reported for them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expect_archives: Vec<String>,
     /// Required if any peer is not on loopback.
     #[serde(default)]
     pub cluster_secret_file: Option<PathBuf>,

@@ -21,6 +21,15 @@ pub fn validate(config: &SentinelConfig) -> Vec<ConfigError> {
     {
         errors.push(ConfigError::key("restore-from-installation", why));
     }
+    let names =
+        config.masters.iter().map(|group| &group.name).chain(config.clusters.iter().map(|it| &it.name));
+    if let Some(name) = config.expect_archives.iter().find(|name| !names.clone().any(|known| known == *name))
+    {
+        errors.push(ConfigError::key(
+            "expect-archives",
+            format!("{name:?} is not listed in `masters` or `clusters`"),
+        ));
+    }
     if config.auth_user.is_some() && config.auth_pass_file.is_none() {
         errors.push(ConfigError::key(
             "auth-user",

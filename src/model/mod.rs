@@ -3,6 +3,8 @@
 pub mod address;
 #[doc(hidden)]
 pub mod alert;
+#[doc(hidden)]
+pub mod archive_status;
 pub(crate) mod auth;
 pub mod certificate;
 pub mod cluster;
@@ -32,6 +34,8 @@ pub(crate) mod problem_id;
 #[doc(hidden)]
 pub mod problems;
 pub(crate) mod recovery;
+#[doc(hidden)]
+pub mod restore;
 pub(crate) mod rotation;
 pub mod safeguard;
 #[doc(hidden)]

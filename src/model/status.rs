@@ -1,6 +1,7 @@
 //! The status snapshot: the only input of the status page, metrics, health checks and `vedette status`. Plain
 //! data, produced by the sentinel.
 
+use crate::model::archive_status::ArchiveStatus;
 use crate::model::certificate::{CertificateFile, ServerCertificate};
 use crate::model::cluster::status::ClusterStatus;
 use crate::model::condition::MissingCondition;
@@ -76,6 +77,8 @@ pub struct Status {
     pub drills: DrillsStatus,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clusters: Vec<ClusterStatus>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub archives: Vec<ArchiveStatus>,
     /// How configuration files compare with the replicated settings. A sentinel reports its own file, and
     /// `vedette status` adds those of the other sentinels that it was given.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -197,6 +200,9 @@ pub struct GroupStatus {
     /// A shard that was given up. It is monitored only to fence servers that return.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub abandoned: bool,
+    /// The running or last restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<super::restore::RestoreStatus>,
 }
 
 impl GroupStatus {

@@ -2,6 +2,7 @@
 //! each group, and the versions in use.
 
 use super::durability::duration;
+use crate::model::archive_status::ArchiveStatus;
 use crate::model::problems::{Problem, Severity};
 use crate::model::status::{GroupStatus, InstanceStatus, Status};
 use crate::stdx::calendar;
@@ -132,6 +133,18 @@ pub(crate) fn since(problem: &Problem, now_ms: u64) -> Option<String> {
 pub(crate) fn has_webhook_problem(problems: &[Problem], name: &str) -> bool {
     let mut keys = problems.iter().filter_map(|problem| problem.key.split_once('/'));
     keys.any(|(kind, subject)| matches!(kind, "webhook-failing" | "webhook-disabled") && subject == name)
+}
+
+/// `1 s old, archiver db1:4711, 2 on standby`.
+pub(crate) fn archive_progress(archive: &ArchiveStatus) -> String {
+    let age = archive.age_ms.map(|ms| format!("{} old", duration(ms)));
+    let active = match archive.archivers.as_slice() {
+        [] => "no archiver".to_owned(),
+        [only] => format!("archiver {only}"),
+        several => format!("{} archivers", several.len()),
+    };
+    let standbys = (!archive.standbys.is_empty()).then(|| format!("{} on standby", archive.standbys.len()));
+    Vec::from_iter([age, Some(active), standbys].into_iter().flatten()).join(", ")
 }
 
 /// Counts equal names: `master-down, replica-away (40)`.

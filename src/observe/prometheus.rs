@@ -8,6 +8,8 @@ use prometheus::proto::MetricFamily;
 use prometheus::{CounterVec, GaugeVec, Opts, Registry, TextEncoder};
 use std::collections::BTreeMap;
 
+#[path = "prometheus_archives.rs"]
+mod archives;
 #[path = "prometheus_clusters.rs"]
 mod cluster;
 #[path = "prometheus_durability.rs"]
@@ -63,6 +65,7 @@ pub fn text(
     more::probes(&metrics, status)?;
     more::failovers(&metrics, status)?;
     more::webhooks(&metrics, status)?;
+    archives::archives(&metrics, status)?;
     cluster::clusters(&metrics, status)?;
     cluster::shards(&metrics, status)?;
     cluster::running_moves(&metrics, status)?;

@@ -82,6 +82,7 @@ pub(crate) fn group(name: &str, subnet: &str) -> GroupStatus {
         durability: Default::default(),
         missing_conditions: Vec::new(),
         abandoned: false,
+        restore: None,
     }
 }
 
@@ -190,6 +191,7 @@ pub(crate) fn healthy() -> Status {
         }],
         drills: drills(at),
         clusters: Vec::new(),
+        archives: Vec::new(),
         config_files: Vec::new(),
         incidents: super::sample_incidents::incidents(at),
     }

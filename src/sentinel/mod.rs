@@ -19,10 +19,12 @@
 //! | `group` | `GroupRuntime` | the check of one group, which runs the rules of `replicas` and `failover` in order |
 //! | `hooks` | `Hooks` | scripts, hooks and webhooks, and their committed progress |
 //! | `drill` | `DrillCoordinator` | failover drills on a live fleet |
+//! | `archives` | `Archives` | the reports of archivers, and the health of archives |
 //! | `api` | `ApiSnapshot` | replies to clients, the status and EXPLAIN, built from read-only state |
 //! | `node` | [`Sentinel`] | owns the components and routes inputs and decisions between them |
 
 pub mod api;
+mod archives;
 mod cluster;
 mod compat;
 pub mod drill;

@@ -18,3 +18,12 @@ pub(crate) fn one_line(text: &str) -> Cow<'_, str> {
     }
     Cow::Owned(line)
 }
+
+/// Quotes the text if a shell would not read it as one literal word.
+pub(crate) fn shell_word(text: &str) -> String {
+    if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/:._-".contains(&byte)) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}

@@ -4,6 +4,7 @@
 //! Checks for panics, excess memory, empty errors and target-specific properties. `VEDETTE_FUZZ_SECONDS=600
 //! tests/run fuzz::` runs each target longer.
 
+mod archive_commands;
 mod backups;
 mod certificates;
 mod client_list;
@@ -11,6 +12,7 @@ mod cluster_commands;
 mod cluster_nodes;
 mod messages;
 mod mutate;
+mod restore;
 mod server_stats;
 mod slot_map;
 mod slot_moves;

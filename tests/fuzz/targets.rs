@@ -1,9 +1,11 @@
 //! The fuzz targets and the properties they check.
 
+use super::archive_commands::archive_command;
 use super::certificates::certificate;
 use super::client_list::client_list;
 use super::cluster_commands::cluster_command;
 use super::messages::error_texts;
+use super::restore::restore_message;
 use super::server_stats::server_stats;
 use super::unit_files::unit_file;
 use super::verify::verify_message;
@@ -460,12 +462,14 @@ targets! {
     client_lists: client_list, 1000, 4;
     messages: error_texts, 200, 4;
     server_infos: server_stats, 1000, 4;
+    restore_messages: restore_message, 100, 16;
     verify_messages: verify_message, 100, 16;
     manifests: manifest, 1500, 4;
     hostile_masters: master, 60, 32;
     hostile_replicas: replica, 60, 32;
     script_sources: scripts, 20, 32;
     acl_rules: acl, 500, 4;
+    archive_commands: archive_command, 500, 4;
     cluster_commands: cluster_command, 500, 4;
     globs: pattern, 2000, 4;
     sentinel_confs: sentinel_conf, 300, 8;

@@ -103,6 +103,32 @@ fn verification_records_keep_their_bytes_and_their_effect() {
     assert!(!String::from_utf8_lossy(&ledger.encode()).contains("verification"));
 }
 
+/// One restore fails while writing, and one is aborted before its commit. The third is committed before an abort,
+/// stalls, switches in an old and in the current epoch, and is dismissed.
+#[test]
+fn restore_records_keep_their_bytes_and_their_effect() {
+    let (mut ledger, mut served, mut events) = (Ledger::default(), Vec::new(), Vec::new());
+    for (index, line) in (1..).zip(include_str!("level-8/restore.bin").lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        events.extend(
+            ledger
+                .apply(index, &entry)
+                .iter()
+                .filter_map(|event| event.kind.name().strip_prefix("+restore-")),
+        );
+        let stored: serde_json::Value = serde_json::from_slice(&ledger.encode()[1..]).unwrap();
+        served.push(
+            stored["groups"]["orders"]["restore"]["status"]["serves"].as_str().unwrap_or("").to_owned(),
+        );
+        let fields = r#""saved":"old.rdb"},"is_staged":false,"follows_partial":false,"renewals":1,"switched_in":null}"#;
+        assert_eq!(String::from_utf8_lossy(&ledger.encode()).contains(fields), matches!(index, 4 | 5));
+        assert_eq!(Ledger::decode(&ledger.encode()).unwrap(), ledger);
+    }
+    assert_eq!(events, ["begin", "incomplete", "begin", "aborted", "begin", "commit", "done"]);
+    assert_eq!(served[2..], [&["partial"; 7][..], &["pending"; 4], &["restored", ""]].concat());
+}
+
 /// A cluster is adopted with two pending shards. One is abandoned, first by an entry that omits a slot.
 #[test]
 fn lost_shard_records_keep_their_bytes_and_their_effect() {
@@ -141,6 +167,21 @@ fn alerts_keep_their_bytes_and_their_effect() {
         assert_eq!(Ledger::decode(stored.as_bytes()).unwrap(), ledger);
     }
     assert_eq!(events[1..], ["+problem", "", "-problem+problem", "-problem-problem"]);
+}
+
+/// The entries register an archive twice, update it twice, forget it, and update it too late.
+#[test]
+fn archive_records_keep_their_bytes_and_their_effect() {
+    let (mut ledger, mut states) = (Ledger::default(), Vec::new());
+    for (index, line) in (1..).zip(include_str!("level-8/archives.bin").lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        assert!(ledger.apply(index, &entry).is_empty());
+        let stored: serde_json::Value = serde_json::from_slice(&ledger.encode()[1..]).unwrap();
+        states.push(stored.get("archives").map_or("", |all| all[0]["state"].as_str().unwrap()).to_owned());
+        assert_eq!(Ledger::decode(&ledger.encode()).unwrap(), ledger);
+    }
+    assert_eq!(states, ["", "starting", "starting", "failing", "stopped", "", ""]);
 }
 
 /// The reports are: modified, unmodified in an earlier epoch, and unmodified.

@@ -2,6 +2,7 @@
 //! resulting events and actions. `VEDETTE_BLESS=1` rewrites the expected output; review it before committing.
 
 mod alerts;
+mod archives;
 mod commands_without_leader;
 mod durability_in_force;
 mod feature_level;

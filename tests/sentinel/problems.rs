@@ -64,12 +64,13 @@ fn every_kind_has_an_entry_in_the_troubleshooting_page() {
 /// Reads the source, because no scenario produces every remedy.
 #[test]
 fn every_command_in_a_remedy_parses() {
-    let rules =
-        ["catalogue", "cluster", "fleet", "group", "replicas"].map(|name| format!("model/problems/{name}"));
+    let rules = ["archive", "catalogue", "cluster", "fleet", "group", "replicas"]
+        .map(|name| format!("model/problems/{name}"));
     let others = ["api/conditions", "api/slow_master", "failover/unknown_master"]
         .map(|name| format!("sentinel/{name}"));
     let example = |word| match word {
         "HOST:PORT" | "{address}" | "{master}" | "{other}" | "{replicas}" => "10.0.0.1:6379",
+        "{url}" => "s3://bucket",
         "{assignment}" => "mode safe",
         _ if str::starts_with(word, '{') => "1",
         _ => word,

@@ -176,6 +176,10 @@ impl World {
         self.configs.values_mut().for_each(|config| config.masters[0].durability = mode);
     }
 
+    pub fn status(&self, id: u64) -> vedette::model::status::Status {
+        self.sentinels[&id].status(self.current_time())
+    }
+
     /// The leader's status of the first group.
     pub fn group_status(&self) -> GroupStatus {
         self.sentinels[&self.leader()].status(self.current_time()).groups.remove(0)

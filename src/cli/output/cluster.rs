@@ -1,6 +1,6 @@
 //! Renders clusters as text: the headline, the slot map, shards, moves and the plan of a dry run.
 
-use super::render::{indent, sentinel_versions, server_versions, table};
+use super::render::{archive, indent, sentinel_versions, server_versions, table};
 use super::summary::{self, counted};
 use crate::model::cluster::status::{ClusterStatus, MoveState, MoveStatus, Plan, RebalanceMode, ShardStatus};
 use crate::model::cluster::{SLOT_COUNT, Slot, SlotSet};
@@ -60,7 +60,8 @@ pub(in crate::cli) fn status(cluster: &ClusterStatus, fleet: &Status) -> String 
     for entry in ended.iter().skip(ended.len().saturating_sub(ENDED_MOVES_SHOWN)).chain(&open) {
         text.push_str(&format!("{}: {}\n", move_title(entry), move_state(entry)));
     }
-    text + &server_versions(groups(cluster, fleet)) + &sentinel_versions(fleet)
+    let archives: String = fleet.archives.iter().filter(|it| it.name == cluster.name).map(archive).collect();
+    text + &server_versions(groups(cluster, fleet)) + &sentinel_versions(fleet) + &archives
 }
 
 /// One row per shard. Empty if all shards are asynchronous.

@@ -2,6 +2,7 @@
 
 use super::summary::{self, Naming};
 use super::{cluster, events};
+use crate::model::archive_status::ArchiveStatus;
 use crate::model::durability_status::DurabilityStatus;
 use crate::model::event::EventKind;
 use crate::model::incident::Outcome;
@@ -50,6 +51,13 @@ pub(in crate::cli) fn status(status: &Status, verbose: bool) -> String {
         text.push_str(&format!("{}  (details: vedette cluster status)\n", cluster::headline(entry)));
     }
     text.push_str(&sentinel_versions(status));
+    let archives = status.archives.iter();
+    match archives.len() {
+        count if count > GROUPS_SHOWN && !verbose => {
+            text.push_str(&format!("archives   {}\n", overview::tally(archives.map(|it| it.state.name()))));
+        }
+        _ => text.extend(archives.map(archive)),
+    }
     for webhook in
         status.webhooks.iter().filter(|webhook| webhook.pending > 0 || webhook.last_error.is_some())
     {
@@ -131,6 +139,12 @@ pub(super) fn sentinel_versions(status: &Status) -> String {
     labelled("sentinels", lines)
 }
 
+pub(super) fn archive(archive: &ArchiveStatus) -> String {
+    let state =
+        format!("{}: {}, {}", archive.name, archive.state.name(), overview::archive_progress(archive));
+    labelled("archive", [state, archive.destination.clone()].into_iter().filter(|line| !line.is_empty()))
+}
+
 fn labelled(label: &str, lines: impl Iterator<Item = String>) -> String {
     let labels = std::iter::once(label).chain(std::iter::repeat(""));
     labels.zip(lines).map(|(label, line)| format!("{label:<11}{line}\n")).collect()
@@ -162,13 +176,16 @@ fn durability_facts(status: &DurabilityStatus, now_ms: u64) -> Vec<String> {
     lines
 }
 
-/// Status lines about a group's maintenance and planned switchover.
+/// Status lines about a group's maintenance, planned switchover and restore.
 fn policy_lines(group: &GroupStatus) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(pause) = &group.policy.paused {
         let end =
             pause.until_ms.map_or("until resumed".to_owned(), |at| format!("until {}", events::clock(at)));
         lines.push(format!("In maintenance since {}, {end}.", events::clock(pause.since_ms)));
+    }
+    if let Some(restore) = &group.restore {
+        lines.push(format!("Since {}, the {}.", events::clock(restore.since_ms), restore.summary()));
     }
     if let Some(to) = &group.policy.handover_to {
         lines.push(format!("The preferred replica {to} becomes master once it has caught up."));
@@ -340,6 +357,7 @@ pub(in crate::cli) mod tests {
                 durability: Default::default(),
                 missing_conditions: Vec::new(),
                 abandoned: false,
+                restore: None,
             }],
             ..Status::default()
         }

@@ -150,6 +150,26 @@ pub const KINDS: &[Kind] = &[
         "Fix the cause, which `vedette incidents {}` shows, then run `vedette acknowledge {}`.",
     ),
     kind("maintenance", Notice, "When the work is done, run `vedette resume {}`."),
+    // Restores
+    kind("restoring", Warning, "Wait for the restore to finish."),
+    kind("restore-stalled", Critical, "Remove that cause; the restore then finishes by itself."),
+    kind("restore-incomplete", Critical, "Repeat the restore."),
+    // Archives
+    kind(
+        "archive-missing",
+        Warning,
+        "Start the archiver, or read its log. If no archive is wanted, remove expect-archives from the sentinels' files.",
+    ),
+    kind("archive-starting", Warning, "Wait for the first snapshot; the archiver's log shows the progress."),
+    kind("archive-late", Warning, "Read the archiver's log, and check its bandwidth to the store."),
+    kind("archive-failing", Warning, "Remove that cause; the archiver keeps trying."),
+    kind("archive-stopped", Warning, "Start the archiver, or repair its access to the sentinels."),
+    kind(
+        "archive-gap",
+        Warning,
+        "Find the cause in the archiver's log; a larger repl-backlog-size covers longer outages. This warning ends an \
+         hour after the gap.",
+    ),
     // Clusters
     kind("shard-lost", Critical, "Start its servers, or repair the network."),
     kind(
@@ -204,4 +224,8 @@ pub const CONDITIONS: &[&str] = &[
 pub(crate) fn find(name: &str) -> Kind {
     let listed = KINDS.iter().find(|kind| kind.name == name);
     listed.copied().unwrap_or(kind("", Warning, "See `vedette explain {}`."))
+}
+
+pub(crate) fn is_about_archive(kind: &str) -> bool {
+    kind.starts_with("archive-")
 }

@@ -1,6 +1,7 @@
 //! The rules for the sentinels themselves: their majority, files, certificates and webhooks.
 
 use super::Problem;
+use super::archive::of_archive;
 use crate::model::NodeId;
 use crate::model::certificate::{CertificateFile, Validity};
 use crate::model::settings::FileReport;
@@ -28,6 +29,7 @@ pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
         )
     }));
     found.extend(status.webhooks.iter().filter_map(webhook));
+    found.extend(status.archives.iter().flat_map(|archive| of_archive(archive, status.time_ms)));
     for file in status.certificates.iter().filter(|file| file.validity.is_renewal_due(status.time_ms)) {
         let kind = if file.kind == CertificateFile::CA { "CA" } else { "certificate" };
         let what = format!("The {kind} in {} of sentinel {}", file.file, status.node);

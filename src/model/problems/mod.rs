@@ -1,11 +1,13 @@
 //! The list of problems: every reason for which clients cannot write or protection is not in force. The health
 //! verdict, the status page, the metrics and the alerts all derive from it.
 
+mod archive;
 pub mod catalogue;
 mod cluster;
 mod fleet;
 mod group;
 mod replicas;
+mod restore;
 mod text;
 mod tracker;
 
@@ -83,6 +85,11 @@ impl Problem {
     /// Whether it makes `vedette status` exit with status 1.
     pub fn fails_status(&self) -> bool {
         self.is_unhealthy() || self.silenced
+    }
+
+    /// The servers and sentinels work regardless of such a problem.
+    pub(crate) fn is_about_archive(&self) -> bool {
+        catalogue::is_about_archive(&self.kind)
     }
 
     /// Whether it shows that the master of its group does not serve, or may not.
@@ -178,7 +185,8 @@ pub(crate) fn refresh(status: &mut Status) {
     sort(&mut status.problems);
 }
 
-/// Most severe first.
+/// Most severe first. A group shows its first problem as its state, so those of its servers precede its archive's.
 pub(crate) fn sort(problems: &mut [Problem]) {
-    problems.sort_by_key(|problem| Reverse((problem.severity, problem.silenced)));
+    problems
+        .sort_by_key(|problem| Reverse((problem.severity, problem.silenced, !problem.is_about_archive())));
 }

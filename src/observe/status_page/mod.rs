@@ -3,6 +3,7 @@
 //! patched.
 
 mod actions;
+mod archives;
 mod cluster;
 mod drills;
 mod fleet;

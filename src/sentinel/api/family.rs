@@ -3,8 +3,8 @@
 
 use super::facts::ApiSnapshot;
 use super::{
-    Outcome, change, cluster, debug, drill, failover, groups, incidents, peers, policy, quoted, scripts,
-    settings, vouch, webhooks,
+    Outcome, archive, change, cluster, debug, drill, failover, groups, incidents, peers, policy, quoted,
+    restore, scripts, settings, vouch, webhooks,
 };
 use crate::resp::Writer;
 use crate::resp::command::acl;
@@ -141,6 +141,7 @@ const TABLE: &[Row] = &[
             "    Acknowledge a group's failovers (with *, the fleet-wide hold) so that failovers resume.",
         ],
     ),
+    row(&["ARCHIVE"], AtLeast(4), Admin, archive::archive, archive::HELP),
     row(
         &["CKQUORUM"],
         Exactly(3),
@@ -350,6 +351,7 @@ const TABLE: &[Row] = &[
         policy::command,
         &["RESUME <master-name> [INSTANCE <host:port>]", "    End maintenance."],
     ),
+    row(&["RESTORE"], AtLeast(4), AdminExcept(&["STATUS"]), restore::restore, restore::HELP),
     row(
         &["RETIRE"],
         Exactly(4),

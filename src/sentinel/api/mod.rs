@@ -8,6 +8,7 @@
 //! Replies are built from [`ApiSnapshot`] alone, without sockets, sessions or Raft. Commands that change state are
 //! only validated here; the leader executes them.
 
+mod archive;
 pub mod change;
 mod cluster;
 mod commands;
@@ -27,6 +28,7 @@ pub mod instance;
 pub mod peers;
 pub mod policy;
 mod process;
+mod restore;
 mod scripts;
 pub mod settings;
 mod slow_master;

@@ -1,6 +1,7 @@
 //! [`StateView`]: read-only access to the state from which snapshots, status reports and explanations are built.
 
 use crate::model::Address;
+use crate::sentinel::archives::Archives;
 use crate::sentinel::failover::limits::FleetGuard;
 use crate::sentinel::fleet::proposals::latency::CommitLatency;
 use crate::sentinel::fleet::view::NodeView;
@@ -17,6 +18,7 @@ pub(crate) struct StateView<'a> {
     pub registry: &'a Registry,
     pub file_durability: &'a FileDurability,
     pub groups: &'a BTreeMap<String, Box<GroupRuntime>>,
+    pub archives: &'a Archives,
     pub guard: &'a FleetGuard,
     pub blast_radius_percent: u64,
     pub commits: &'a CommitLatency,

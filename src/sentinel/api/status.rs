@@ -96,6 +96,7 @@ pub(crate) fn sentinels_status(state: &StateView<'_>, now: Now) -> Status {
             since_ms: held.since_ms,
             until_ms: None,
         }),
+        archives: state.archives.statuses(node, now),
         webhooks: webhooks::statuses(node.config, node.ledger),
         ..Status::default()
     }
@@ -153,6 +154,7 @@ pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -
         durability: super::durability::status(group, state.registry, now),
         missing_conditions: missing_conditions(state, group, now),
         abandoned,
+        restore: group.restore_status().cloned(),
     }
 }
 

@@ -8,6 +8,7 @@ mod address_swap;
 mod admissions;
 mod alerts;
 mod apply;
+pub(crate) mod archives;
 pub mod cluster;
 pub mod decision;
 mod drills;
@@ -27,6 +28,7 @@ pub mod policy;
 mod problems;
 mod recovered;
 mod relocation;
+pub(crate) mod restore;
 mod retired;
 pub(crate) mod seal;
 mod sentinel_down;
@@ -137,6 +139,9 @@ pub struct Ledger {
     /// By the key of their problem.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) alerts: BTreeMap<String, alerts::OpenAlert>,
+    /// Sorted by id.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) archives: Vec<archives::ArchiveRecord>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

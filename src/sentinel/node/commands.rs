@@ -2,9 +2,11 @@
 
 use super::Sentinel;
 use crate::model::NodeId;
+use crate::sentinel::fleet::command::archive::ArchiveCommand;
 use crate::sentinel::fleet::membership::{PeerCommand, majority_loss_error};
 use crate::sentinel::fleet::proposals::{QueuedCommand, REMOVED, ReplyTo};
 use crate::sentinel::fleet::secrets::seal_command;
+use crate::sentinel::group::restore::commit_obstacle;
 use crate::sentinel::ledger::decision::{Decision, WebhookRequest};
 use crate::sentinel::{Action, Command, SessionId};
 use crate::stdx::time::Now;
@@ -25,6 +27,9 @@ impl Sentinel {
         let reply_to = ReplyTo::Session(session);
         if self.local.is_removed() {
             return reply_to.answer(Some(REMOVED), actions);
+        }
+        if let Command::Archive(ArchiveCommand::Report(report)) = command {
+            return self.archives.on_report(&view!(self), now.mono, session, report, actions);
         }
         match seal_command(&view!(self), self.monitor.credentials(), command) {
             Ok(sealed) => self.submit_command(now, reply_to, sealed, actions),
@@ -50,6 +55,9 @@ impl Sentinel {
                 self.report_disk_failures(now, actions);
             }
             Some(Command::Peer(PeerCommand::Duplicate { id })) => self.on_duplicate_report(now, id, actions),
+            Some(Command::Archive(ArchiveCommand::Report(report))) => {
+                self.archives.on_relayed_report(now.mono, *report);
+            }
             Some(command) => self.submit_command(now, reply_to, command, actions),
         }
     }
@@ -97,6 +105,7 @@ impl Sentinel {
             && matches!(
                 command,
                 Command::Failover { .. }
+                    | Command::Restore(_)
                     | Command::Drill(_)
                     | Command::Cluster(_)
                     | Command::AbandonShard { .. }
@@ -130,6 +139,7 @@ impl Sentinel {
                 let refused = self
                     .switchover_error(now.mono, other)
                     .or_else(|| self.past_schedule_error(now, other))
+                    .or_else(|| self.restore_error(other))
                     .or_else(|| self.forget_error(now.mono, other))
                     .or_else(|| self.durability_error(now.mono, other));
                 refused.map_or_else(|| other.decisions(&self.ledger), Err)
@@ -154,6 +164,12 @@ impl Sentinel {
             Err(error) => return reply_to.answer(Some(&error), actions),
         };
         self.propose_for_client(now, reply_to, decisions, actions);
+    }
+
+    fn restore_error(&self, command: &Command) -> Option<String> {
+        let Command::Restore(command) = command else { return None };
+        let mut groups = self.ledger.restore_members(&command.committed_group(&self.ledger)?.name);
+        groups.find_map(|group| commit_obstacle(group, self.monitor.registry()))
     }
 
     /// Proposes one entry. The client is answered when it is applied or refused.

@@ -51,6 +51,7 @@ impl Sentinel {
             self.report_disk_failures(now, actions);
             self.check_peer_liveness(now, actions);
         }
+        self.check_archives(now, actions);
         self.check_alerts(now, actions);
         self.commit_webhook_progress(now, actions);
         self.tick_drills(now, actions);
@@ -97,6 +98,14 @@ impl Sentinel {
         }
         let mut decisions = liveness::changes(&view!(self), now.mono);
         decisions.extend(self.shorten_lease_decision(now.mono));
+        if !decisions.is_empty() {
+            // If the proposal is lost, the next check repeats it.
+            let _ = self.propose(now, decisions, actions);
+        }
+    }
+
+    fn check_archives(&mut self, now: Now, actions: &mut Vec<Action>) {
+        let decisions = self.archives.check(&view!(self), now);
         if !decisions.is_empty() {
             // If the proposal is lost, the next check repeats it.
             let _ = self.propose(now, decisions, actions);

@@ -42,6 +42,7 @@ pub mod recovery;
 mod settings;
 mod start;
 
+use super::archives::Archives;
 use super::cluster::Clusters;
 use super::drill::DrillCoordinator;
 use super::failover::limits::FleetGuard;
@@ -97,6 +98,7 @@ pub struct Sentinel {
     hooks: Hooks,
     drills: DrillCoordinator,
     clusters: Clusters,
+    archives: Archives,
     problems: Tracker,
     problem_inputs: problems::ProblemInputs,
     /// The crash points set by SIMULATE-FAILURE.

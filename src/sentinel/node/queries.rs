@@ -193,6 +193,7 @@ impl Sentinel {
             file_durability: self.file.durability(),
             registry: self.monitor.registry(),
             groups: &self.groups,
+            archives: &self.archives,
             guard: &self.guard,
             blast_radius_percent: self.blast_radius_percent(),
             commits: self.proposals.latency(),

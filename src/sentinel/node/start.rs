@@ -99,6 +99,7 @@ impl Sentinel {
             hooks: Hooks::default(),
             drills: DrillCoordinator::new(now.mono),
             clusters: Clusters::default(),
+            archives: Default::default(),
             problems: Default::default(),
             problem_inputs: Default::default(),
             simulated_failures: 0,

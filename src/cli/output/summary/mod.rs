@@ -53,7 +53,8 @@ pub(in crate::cli) fn fleet(status: &Status) -> String {
     let problems = problems::of(status);
     let is_unmentioned = |problem: &&Problem| {
         problem.fails_status()
-            && (&problem.group, &problem.cluster) == (&None, &None)
+            && problem.group.is_none()
+            && (problem.cluster.is_none() || problem.is_about_archive())
             && !matches!(problem.kind.as_str(), "sentinel-down" | "failovers-held")
     };
     let other = problems.iter().find(is_unmentioned);

@@ -5,7 +5,9 @@
 //! can be executed is checked elsewhere.
 
 use super::Command;
+use super::archive::ArchiveCommand;
 use super::failover_args::FailoverRequest;
+use super::restore::RestoreCommand;
 use super::{ClusterCommand, DrillCommand};
 use crate::model::Address;
 use crate::model::verify::VerifyReport;
@@ -54,6 +56,10 @@ impl Command {
                 args.extend(["WEBHOOKS".into()]);
                 args.extend(webhook_args(name, *wish));
             }
+            Command::Restore(command) => {
+                args.push("RESTORE".into());
+                args.extend_from_slice(&command.words);
+            }
             Command::Drill(command) => {
                 args.push("DRILL".into());
                 args.extend(command.words());
@@ -64,6 +70,10 @@ impl Command {
             }
             Command::AbandonShard { cluster, shard } => {
                 args.extend(["ABANDON-SHARD".into(), cluster.clone(), shard.clone()]);
+            }
+            Command::Archive(command) => {
+                args.push("ARCHIVE".into());
+                args.extend(command.words());
             }
             Command::Peer(command) => {
                 args.push("PEER".into());
@@ -100,6 +110,7 @@ impl Command {
                 options: options.chunks(2).map(|pair| (pair[0].to_owned(), pair[1].to_owned())).collect(),
                 address: if *address == "-" { None } else { Some(address.parse().ok()?) },
             },
+            ["RESTORE", args @ ..] => Command::Restore(RestoreCommand::parse(args).ok()?),
             ["DRILL", args @ ..] => Command::Drill(DrillCommand::parse(args)?),
             ["CLUSTER", args @ ..] => Command::Cluster(ClusterCommand::parse(args)?),
             args @ ["ABANDON-SHARD", ..] => Command::abandon_shard(args)?.ok()?,
@@ -114,6 +125,7 @@ impl Command {
                 name: (*name).to_owned(),
                 report: VerifyReport::parse(report.as_bytes())?,
             },
+            ["ARCHIVE", args @ ..] => Command::Archive(ArchiveCommand::parse(args).ok()?),
             ["RESET", pattern] => Command::Reset { pattern: (*pattern).to_owned() },
             ["WEBHOOKS", args @ ..] => webhook(args)?,
             other => Command::Policy(PolicyCommand::parse(other)?),
@@ -138,6 +150,7 @@ impl Command {
                 name: (*name).to_owned(),
                 options: options.chunks(2).map(|pair| (pair[0].to_owned(), pair[1].to_owned())).collect(),
             },
+            ("RESTORE", args) => Command::Restore(RestoreCommand::parse(args).ok()?),
             ("DRILL", args) => Command::Drill(DrillCommand::from_client(args).ok()?),
             ("CLUSTER", args) => match Command::abandon_shard(args) {
                 Some(parsed) => parsed.ok()?,
@@ -155,6 +168,7 @@ impl Command {
                 name: (*name).to_owned(),
                 report: VerifyReport::parse(report.as_bytes())?,
             },
+            ("ARCHIVE", args) => Command::Archive(ArchiveCommand::parse(args).ok()?),
             ("RESET", [pattern]) => Command::Reset { pattern: (*pattern).to_owned() },
             ("WEBHOOKS", args) => webhook(args)?,
             ("FAILOVER", [name, ..]) => {

@@ -131,6 +131,7 @@ impl Command {
                 Ok(vec![Decision::Webhook { name: name.clone(), wish: *wish }])
             }
             // The safety checks need more than the ledger: see `Sentinel::drill_decisions`.
+            Command::Restore(command) => command.decisions(ledger),
             Command::Drill(_) => Err("ERR drills are decided by the leader".to_owned()),
             Command::Cluster(_) | Command::AbandonShard { .. } => {
                 Err("ERR cluster commands are decided by the leader".to_owned())
@@ -159,6 +160,7 @@ impl Command {
                 let reset = Decision::Reset { group: name.clone(), forget: vec![replica.clone()] };
                 Ok(lost.into_iter().chain([reset]).collect())
             }
+            Command::Archive(command) => command.decisions(ledger),
             Command::Verified { name, report } => {
                 let group = ledger.group(name).ok_or_else(unknown)?;
                 if ledger.feature_level() < LAST_COPY_LEVEL {

@@ -1,11 +1,13 @@
 //! Operator commands that only the leader can execute. Any sentinel accepts them and forwards them to the
 //! leader. The reply is sent after the commit.
 
+pub(crate) mod archive;
 mod args;
 mod cluster;
 mod decisions;
 mod drill;
 pub mod failover_args;
+pub(crate) mod restore;
 
 use super::membership::PeerCommand;
 use crate::model::{Address, NodeId};
@@ -78,4 +80,6 @@ pub enum Command {
         name: String,
         report: crate::model::verify::VerifyReport,
     },
+    Restore(restore::RestoreCommand),
+    Archive(archive::ArchiveCommand),
 }

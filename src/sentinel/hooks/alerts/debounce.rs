@@ -107,10 +107,13 @@ impl Debounce {
     }
 
     fn observe_groups(&mut self, check: &Check<'_>, problems: &[&Problem]) {
-        let alerted: BTreeSet<&String> =
-            check.node.ledger.alerts.values().map(|open| &open.alert.group).collect();
+        // An alert about the archive says nothing about the group's servers.
+        let alerts =
+            check.node.ledger.alerts.values().filter(|open| !catalogue::is_about_archive(&open.alert.kind));
+        let alerted: BTreeSet<&String> = alerts.map(|open| &open.alert.group).collect();
         // The group stays protected while its spare replicas restart in turn.
-        let counted = problems.iter().filter(|problem| problem.kind != REPLICA_AWAY);
+        let counted =
+            problems.iter().filter(|problem| problem.kind != REPLICA_AWAY && !problem.is_about_archive());
         let mut unhealthy: BTreeSet<&String> = counted.filter_map(|problem| problem.group.as_ref()).collect();
         self.unalerted_groups.retain(|group, lasted| {
             *lasted = match unhealthy.remove(group) {
@@ -149,7 +152,7 @@ impl Debounce {
         let overdue = self.unalerted_groups.iter().filter(|(_, lasted)| **lasted >= GROUP_AFTER);
         let mut overdue: BTreeSet<&String> = overdue.map(|(group, _)| group).collect();
         problems.retain(|problem| {
-            problem.group.as_ref().is_some_and(|group| overdue.remove(group))
+            problem.group.as_ref().is_some_and(|group| !problem.is_about_archive() && overdue.remove(group))
                 || self.pending.get(&problem.key).is_some_and(|p| p.lasted >= limits(problem).0)
         });
         let (mut opened, mut left_out) = (Vec::new(), 0);

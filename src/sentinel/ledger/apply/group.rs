@@ -318,6 +318,8 @@ impl Group {
             | Decision::Cluster(_)
             | Decision::Shard(_)
             | Decision::Alerts { .. }
+            | Decision::Restore { .. }
+            | Decision::Archive(_)
             | Decision::Drill(_) => {}
         }
     }

@@ -25,6 +25,9 @@ impl Ledger {
         for decision in &entry.decisions {
             let protection = decision.group().and_then(|name| self.group(name)).map(Group::protection);
             self.apply_decision(index, decision, &mut writer);
+            if matches!(decision, Decision::Restore { .. } | Decision::Shard(_) | Decision::Remove { .. }) {
+                self.finish_restores(&mut writer);
+            }
             if let Some(group) = decision.group() {
                 if let Some((group, before)) = self.groups.get_mut(group).zip(protection) {
                     group.report_durability(before, &mut writer);
@@ -190,7 +193,9 @@ impl Ledger {
                     }
                 }
             },
+            Decision::Archive(decision) => self.apply_archive(decision),
             Decision::Alerts { opened, ended } => self.apply_alerts(opened, ended, writer),
+            Decision::Restore { group, change } => self.apply_restore(epoch, group, change, writer),
             Decision::Drill(decision) => self.apply_drill(decision, writer),
             Decision::Cluster(decision) => self.apply_cluster(decision, writer),
             Decision::Shard(decision) => self.apply_shard(decision, writer),

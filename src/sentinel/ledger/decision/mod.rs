@@ -396,6 +396,13 @@ pub enum Decision {
         group: String,
         run_id: RunId,
     },
+    /// Changes which archives are expected, or the state of one.
+    Archive(super::archives::ArchiveDecision),
+    /// Begins or advances the restore of this group, or of its whole cluster.
+    Restore {
+        group: String,
+        change: super::restore::RestoreChange,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

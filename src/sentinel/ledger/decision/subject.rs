@@ -20,9 +20,11 @@ impl Decision {
                 ..
             } => DURABILITY_LEVEL,
             Decision::Shard(_)
+            | Decision::Archive(_)
             | Decision::Retired { .. }
             | Decision::ReplicaLost { .. }
             | Decision::SwapAddresses { .. }
+            | Decision::Restore { .. }
             | Decision::Verified { .. }
             | Decision::SlowMaster { .. }
             | Decision::UnidentifiedMaster { .. }
@@ -74,6 +76,7 @@ impl Decision {
             | Decision::Member(_)
             | Decision::Errands { .. }
             | Decision::Alerts { .. }
+            | Decision::Archive(_)
             | Decision::Webhooks { .. }
             | Decision::Webhook { .. }
             | Decision::FeatureLevel { .. }
@@ -115,6 +118,7 @@ impl Decision {
             | Decision::Uncounted { group }
             | Decision::ReplicaLost { group, .. }
             | Decision::Retired { group, .. }
+            | Decision::Restore { group, .. }
             | Decision::Verified { group, .. }
             | Decision::SlowMaster { group, .. }
             | Decision::MasterModified { group, .. }
