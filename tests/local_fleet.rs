@@ -301,3 +301,23 @@ fn drill_exits_with_its_verdict() {
     let (code, output_text) = drill(&["--slo-gap-ms", "0"]);
     assert!(code == Some(1) && output_text.contains("SLO MISSED"), "{code:?} {output_text}");
 }
+
+#[test]
+fn the_archive_has_the_last_write_and_continues_after_a_restart() {
+    let (dir, archive) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (base, path) = (fleet_port_base(), archive.path().display());
+    for (flags, key) in
+        [(format!("--sentinels 1 --replicas 1 --archive {path}"), "first-key"), (String::new(), "second-key")]
+    {
+        let mut up = start_up(dir.path(), base, &flags);
+        let master = up.summary().into_values().find(|node| node.0 == "master").unwrap().1;
+        eventually("the master accepts a write", || ask(master, &["SET", key, "1"]).is_ok());
+        up.stop(Signal::INT);
+        let file = dir.path().join(key);
+        let mut export = Command::new(env!("CARGO_BIN_EXE_vedette"));
+        let output =
+            export.args(["archive", "export", &format!("file://{path}"), "-o"]).arg(&file).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        assert!(String::from_utf8_lossy(&std::fs::read(file).unwrap()).contains(key), "{key}");
+    }
+}

@@ -257,3 +257,52 @@ fn durability_is_set_on_the_group_or_on_the_cluster() {
     let cluster = workspace.sentinel("10.0.0.1", 1).clusters.remove(0);
     assert_eq!((cluster.durability, cluster.when_degraded), (Durability::Sync, WhenDegraded::Continue));
 }
+
+#[test]
+fn every_host_gets_an_archiver_and_only_its_credentials_file_has_the_keys() {
+    let workspace = Workspace::new();
+    let recipient = age::pq::Identity::generate().to_public().to_string();
+    let keys = workspace.0.path().join("keys");
+    fs::write(&keys, "# test\nexport AWS_ACCESS_KEY_ID=id\r\nAWS_SECRET_ACCESS_KEY=\"hidden/$+\"\n").unwrap();
+    let line = format!(
+        "init --hosts {HOSTS} --shards 2 --archive s3://b/p/ --archive-credentials keys --archive-encrypt-to {recipient}"
+    );
+    assert!(!workspace.succeed(&Vec::from_iter(line.split(' '))).contains("hidden/"));
+    for (id, host) in (1..).zip(HOSTS.split(',')) {
+        let read = |name: &str| workspace.read(&format!("{host}/{name}"));
+        assert_eq!(workspace.sentinel(host, id).expect_archives, ["mycluster"]);
+        assert!(read("install").contains(" vedette-archive@mycluster'"));
+        assert!(read("archive-mycluster.env").contains("\nARCHIVE_URL=s3://b/p\n"));
+        assert!(read("archive-mycluster.env").ends_with(&format!("=\"--encrypt-to {recipient}\"\n")));
+        assert!(
+            read("secrets/archive.credentials").ends_with("_ID='id'\nAWS_SECRET_ACCESS_KEY='hidden/$+'\n")
+        );
+    }
+    for (path, text) in workspace.files() {
+        assert_eq!(
+            text.contains("hidden/"),
+            path == keys || path.ends_with("archive.credentials"),
+            "{path:?}"
+        );
+    }
+}
+
+#[test]
+fn an_archive_that_could_not_work_is_refused() {
+    let workspace = Workspace::new();
+    fs::write(workspace.0.path().join("profile"), "\n[default]\n").unwrap();
+    for (flags, reason) in [
+        ("/mnt/archive", "expected s3://"),
+        ("s3://id:key@b", "expected s3://"),
+        ("file:///", "expected s3://"),
+        ("file:///mnt/../tmp", "expected s3://"),
+        ("file:///tmp/archive", "cannot use /tmp"),
+        ("file:///mnt/a --archive-credentials profile", "s3:// only"),
+        ("s3://b --archive-credentials profile", "profile: line 2"),
+        ("s3://b --archive-credentials absent", "cannot read absent"),
+        ("s3://b --archive-encrypt-to age1x", "public key"),
+    ] {
+        let line = format!("init --hosts {HOSTS} --archive {flags}");
+        workspace.assert_refused(&Vec::from_iter(line.split(' ')), reason);
+    }
+}

@@ -22,6 +22,7 @@ server:
   tolerations: [{ key: dedicated, operator: Exists }]
   podLabels: { team: data }
   extraEnv: [{ name: VEDETTE_LOG_FORMAT, value: json }]
+archive: { url: "s3://bucket/db", existingSecret: store, serviceAccountName: archiver }
 sentinel:
   antiAffinity: none
   config: { tls-peers: false }
@@ -46,6 +47,9 @@ def main():
         "sentinel.replicas=2": "sentinel",
         "sentinel.ids={1,2}": "one id for each",
         "group.name=a b": "name",
+        "archive.url=s3://key:secret@bucket": "url",
+        "archive.url=file:///archive": "needs archive.existingClaim",
+        "archive.encryptTo={AGE-SECRET-KEY-1}": "encryptTo",
         "group.settings.durability=strong": "durability",
         "group.settings.durability=sync-disk,server.persistence.enabled=false": "needs server.persistence",
     }.items():
@@ -68,6 +72,10 @@ def main():
     config = yaml.safe_load(files["sentinel.yaml"])
     assert config["tls-peers"] is False and files["server.conf"].endswith("appendfsync always\n")
     assert config["masters"][9].items() >= yaml.safe_load(OPTIONS)["group"]["settings"].items()
+    assert config["expect-archives"] == ["mycluster"]
+    (archiver,) = of_kind(resources, "Deployment")[0]["spec"]["template"]["spec"]["containers"]
+    assert archiver["args"][:4] == ["archive", "run", "mycluster", "--to=s3://bucket/db"]
+    assert archiver["envFrom"] == [{"secretRef": {"name": "store"}}]
 
     _, resources = render("shards=2", "group.settings.durability=sync")
     files = {name: text for resource in of_kind(resources, "ConfigMap") for name, text in resource["data"].items()}

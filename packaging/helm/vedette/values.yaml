@@ -132,10 +132,43 @@ proxy:
   extraVolumes: []
   extraVolumeMounts: []
 
+# Archives all writes, so that any second can be restored. See docs/containers.md#archive.
+archive:
+  # s3://BUCKET/PREFIX or file:///PATH. Empty: no archive.
+  url: ""
+  # A Secret whose keys become variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and
+  # AWS_ENDPOINT_URL. After a change, restart the Deployment.
+  existingSecret: ""
+  # For workload identity, instead of keys.
+  serviceAccountName: ""
+  # For file://, the PersistentVolumeClaim to mount at PATH.
+  existingClaim: ""
+  # age public keys. Empty: no encryption.
+  encryptTo: []
+  snapshotEvery: 6h
+  retain: 7d
+  # One works and the others stand by. With file:// there is always one.
+  replicas: 2
+  terminationGracePeriodSeconds: 30
+  # A restore in these pods needs memory for the largest shard.
+  resources:
+    requests: { cpu: 50m, memory: 128Mi }
+  antiAffinity: soft
+  affinity: {}
+  nodeSelector: {}
+  tolerations: []
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podAnnotations: {}
+  podLabels: {}
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
 # Node label that anti-affinity spreads the pods over, for example topology.kubernetes.io/zone.
 topologyKey: kubernetes.io/hostname
 
-# Allows one pod of each group, one sentinel and one proxy to be evicted at a time.
+# Allows one pod of each group, one sentinel, one proxy and one archiver to be evicted at a time.
 podDisruptionBudget:
   enabled: true
 

@@ -1,5 +1,6 @@
 //! Decides which sentinels vote, and on which hosts and ports the data servers run.
 
+use super::archive::ArchiveLayout;
 use super::host::{self, Host};
 use crate::cli::durability::DurabilityOptions;
 use crate::model::Address;
@@ -32,6 +33,7 @@ pub(super) struct Layout {
     quorum: usize,
     pub(super) hosts: Vec<HostLayout>,
     pub(super) groups: Vec<GroupLayout>,
+    pub(super) archive: Option<ArchiveLayout>,
 }
 
 #[derive(Serialize)]
@@ -93,7 +95,18 @@ impl Layout {
             quorum: voters / 2 + 1,
             hosts: hosts.collect(),
             groups,
+            archive: None,
         })
+    }
+
+    /// Every host runs an archiver, so that the archive continues when a host is lost.
+    pub(super) fn with_archive(mut self, archive: Option<ArchiveLayout>) -> Self {
+        if archive.is_some() {
+            for host in &mut self.hosts {
+                host.units.push(format!("vedette-archive@{}", self.name));
+            }
+        }
+        Layout { archive, ..self }
     }
 }
 

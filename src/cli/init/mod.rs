@@ -2,6 +2,7 @@
 //!
 //! Neither command contacts a host. The generated `install` script does the work there.
 
+mod archive;
 mod authority;
 pub(super) mod certs;
 mod folder;
@@ -9,6 +10,7 @@ mod host;
 mod layout;
 mod templates;
 
+use self::archive::ArchiveOptions;
 use self::authority::Authority;
 use self::certs::CertificateOptions;
 use self::folder::Folder;
@@ -50,6 +52,8 @@ pub(super) struct InitOptions {
     dir: PathBuf,
     #[command(flatten)]
     certificates: CertificateOptions,
+    #[command(flatten)]
+    archiving: ArchiveOptions,
     /// Print the hosts, groups, ports and file paths as JSON
     #[arg(long)]
     json: bool,
@@ -59,7 +63,8 @@ pub(super) fn run(options: &InitOptions) -> Result<(), Failure> {
     let default_name = if options.shards.is_some() { CLUSTER } else { GROUP };
     let name = options.name.as_deref().unwrap_or(default_name);
     let layout = Layout::new(&options.hosts, name, options.shards, options.tls, options.durability)
-        .map_err(Failure::usage)?;
+        .map_err(Failure::usage)?
+        .with_archive(options.archiving.layout()?);
     if !options.tls && options.certificates.is_given() {
         return Err(Failure::usage("--days and --alt-name apply to certificates; add --tls"));
     }
@@ -158,6 +163,7 @@ fn summary_json(layout: &Layout, dir: &Path) -> serde_json::Value {
         "tls": layout.tls,
         "durability": layout.durability,
         "when_degraded": layout.when_degraded,
+        "archive": layout.archive.as_ref().map(|archive| &archive.url),
         "hosts": hosts.collect::<Vec<_>>(),
         "groups": layout.groups,
         "data_password_file": secret("data.pass"),

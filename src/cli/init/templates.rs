@@ -3,6 +3,7 @@
 
 use super::layout::{HostLayout, Layout};
 use crate::cli::Failure;
+use crate::stdx::text::shell_word;
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::Serde;
 use minijinja::{AutoEscape, Environment, UndefinedBehavior};
@@ -30,6 +31,24 @@ pub(super) fn configuration(layout: &Layout, host: &HostLayout) -> Result<Vec<(S
         files.push((format!("systemd/{name}"), unit.to_owned()));
         files.push((format!("systemd/{name}.d/group.conf"), include_str!("templates/group.conf").to_owned()));
     }
+    if let Some(archive) = &layout.archive {
+        let (name, unit) = (&layout.name, include_str!("../../../systemd/vedette-archive@.service"));
+        files.push(("systemd/vedette-archive@.service".to_owned(), unit.to_owned()));
+        files.push((
+            format!("archive-{name}.env"),
+            render(include_str!("templates/archive.env.j2"), &context)?,
+        ));
+        let (path, template) = match archive.directory {
+            Some(_) => (
+                format!("systemd/vedette-archive@{name}.service.d/directory.conf"),
+                include_str!("templates/archive-directory.conf.j2"),
+            ),
+            None => {
+                ("secrets/archive.credentials".to_owned(), include_str!("templates/archive.credentials.j2"))
+            }
+        };
+        files.push((path, render(template, &context)?));
+    }
     Ok(files)
 }
 
@@ -47,11 +66,7 @@ fn shell_path(dir: &Path) -> String {
     let text = dir.components().as_path().to_string_lossy();
     let is_ambiguous = dir.is_relative() && (text.starts_with('-') || text.contains(':'));
     let text = if is_ambiguous { format!("./{text}") } else { text.into_owned() };
-    if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte)) {
-        text
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
+    shell_word(&text)
 }
 
 fn render(template: &str, context: &serde_json::Value) -> Result<String, Failure> {

@@ -3,7 +3,7 @@
 
 use super::plan::{GROUP, Node, Plan};
 use super::supervisor::{ProcessEvent, ProcessEventKind};
-use super::{cluster, durability};
+use super::{archive, cluster, durability};
 use crate::cli::output::events::{self, EventCursor};
 use crate::cli::output::render;
 use crate::cli::output::screen::{self, ProcessLine, Screen, View};
@@ -62,7 +62,7 @@ impl FleetDisplay {
     pub(super) fn new(plan: &Plan, nodes: &[Node], messages: Messages, verbose: bool) -> Self {
         let processes = nodes.iter().map(|node| ProcessLine {
             name: node.name.clone(),
-            address: format!("127.0.0.1:{}", node.port),
+            address: if node.port == 0 { String::new() } else { format!("127.0.0.1:{}", node.port) },
             pid: None,
             restarts: 0,
             state: "starting".to_owned(),
@@ -103,7 +103,10 @@ impl FleetDisplay {
 
     pub(super) fn on_process_event(&mut self, event: ProcessEvent) {
         let Some(process) = self.view.processes.get_mut(event.index) else { return };
-        let name = format!("{} (port {})", process.name, port_of(&process.address));
+        let name = match process.address.as_str() {
+            "" => process.name.clone(),
+            address => format!("{} (port {})", process.name, port_of(address)),
+        };
         let restarting = |delay: Duration| format!("restarting in {} s", delay.as_secs());
         let note = match event.kind {
             ProcessEventKind::Started { pid } => {
@@ -248,9 +251,10 @@ impl FleetDisplay {
         self.view.title = format!("fleet in {}  {page}", dir.display());
         let durability =
             self.view.status.as_ref().map_or(String::new(), |status| durability::overview(plan, status));
+        let archive = plan.archive.as_ref().map_or(String::new(), |url| format!("  archive      {url}\n"));
         if let Some(status) = self.view.status.as_ref().filter(|_| self.view.as_cluster) {
             return format!(
-                "\nThe cluster is up:\n\n{}\n{durability}  status page  {page}\n  directory    {}\n\nTry this in another \
+                "\nThe cluster is up:\n\n{}\n{durability}{archive}  status page  {page}\n  directory    {}\n\nTry this in another \
                  terminal:\n\n  {}\n\nCtrl-C stops everything.\n\n",
                 cluster::tables(status, &self.view.processes),
                 dir.display(),
@@ -261,6 +265,7 @@ impl FleetDisplay {
         let mut master_pid = 0;
         for process in &self.view.processes {
             let role = match (process.address == master, process.name.starts_with("server")) {
+                _ if process.name == archive::PROCESS => archive::PROCESS,
                 (true, _) => "master",
                 (false, true) => "replica",
                 (false, false) => "sentinel",
@@ -274,7 +279,7 @@ impl FleetDisplay {
         let sentinel = plan.sentinels.first().map_or(0, |ports| ports.port);
         let (program, to) = (program(), sentinel_flag(sentinel));
         text.push_str(&format!(
-            "\n{durability}  status page  {page}\n  directory    {}\n\nTry this in another terminal:\n\n\
+            "\n{durability}{archive}  status page  {page}\n  directory    {}\n\nTry this in another terminal:\n\n\
              \x20 redis-cli -p {} set greeting hello\n\
              \x20 redis-cli -p {sentinel} sentinel get-master-addr-by-name {GROUP}\n\
              \x20 {program} status{to}\n\

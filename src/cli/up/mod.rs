@@ -1,8 +1,9 @@
 //! `vedette up`: runs a local fleet of real processes in one directory and shows it live until stopped.
 //!
-//! No process outlives this one, and no file is written outside the directory. A process that dies is
-//! restarted, and a port in use is replaced by a free one. Both are reported.
+//! No process outlives this one, and no file is written outside the directory and the archive. A process that
+//! dies is restarted, and a port in use is replaced by a free one. Both are reported.
 
+mod archive;
 mod cluster;
 mod display;
 mod durability;
@@ -13,12 +14,12 @@ pub(super) mod supervisor;
 use super::connection::client::Client;
 use super::drill;
 use super::durability::DurabilityOptions;
-use super::output::{render, summary};
+use super::output::render;
 use super::{Failure, print};
 use crate::daemon::process::shutdown::Shutdown;
-use crate::model::Address;
 use crate::model::drill::Scenario;
 use crate::model::status::Status;
+use crate::model::{Address, problems};
 use display::{FleetDisplay, Messages};
 use fleet_dir::FleetDir;
 use plan::{ClusterSpec, FleetSpec, Node, Plan};
@@ -63,6 +64,9 @@ pub(super) struct UpOptions {
     down_after: u64,
     #[command(flatten)]
     durability: DurabilityOptions,
+    /// Archive all writes into this directory, for `vedette restore --at`; a fleet in --dir remembers it
+    #[arg(long, value_name = "DIR", conflicts_with = "drill")]
+    archive: Option<PathBuf>,
     /// Run this failover drill on the fleet, print its scorecard and stop (see vedette drill --help)
     #[arg(long, value_name = "SCENARIO", value_parser = drill::scenario)]
     drill: Option<Scenario>,
@@ -137,9 +141,12 @@ async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Fail
     let shutdown = Shutdown::on_signals_and_hangup()?;
     let dir = &fleet_dir.dir.clone();
     let is_restart = Plan::load(dir)?.is_some();
-    let (plan, moved) = plan(options, dir).await?;
+    let (mut plan, moved) = plan(options, dir).await?;
     if options.json && plan.cluster.is_none() {
         return Err(Failure::usage("--json describes a cluster; start one with --shards N"));
+    }
+    if let Some(directory) = &options.archive {
+        plan.archive = Some(archive::prepare(directory)?);
     }
     let messages = if options.json { Messages::Stderr } else { Messages::Stdout };
     plan.lay_out(dir)
@@ -149,20 +156,24 @@ async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Fail
     }
 
     // A temporary directory needs no AOF.
-    let nodes = plan.nodes(dir, options.dir.is_some());
+    let mut nodes = plan.nodes(dir, options.dir.is_some());
+    nodes.extend(archive::node(&plan));
     let (sender, events) = mpsc::unbounded_channel();
     let (stop_sender, stop) = watch::channel(false);
+    let (archiver_stop_sender, _) = watch::channel(false);
     let program = std::env::current_exe()?;
     let mut supervisors = JoinSet::new();
     for (index, node) in nodes.iter().cloned().enumerate() {
         let log = log_path(dir, &node);
+        let stop =
+            if node.name == archive::PROCESS { archiver_stop_sender.subscribe() } else { stop.clone() };
         let supervisor = Supervisor {
             index,
             node,
             program: program.clone(),
             log,
             events: sender.clone(),
-            stop: stop.clone(),
+            stop,
             restart_now: Arc::default(),
         };
         match plan.cluster {
@@ -183,6 +194,9 @@ async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Fail
         shutdown,
     };
     let result = running.run().await;
+    // The archiver needs the servers to store the last writes.
+    archiver_stop_sender.send_replace(true);
+    archiver_stop_sender.closed().await;
     // Sending fails only if every supervisor has already ended.
     let _ = stop_sender.send(true);
     while supervisors.join_next().await.is_some() {}
@@ -351,7 +365,13 @@ impl Running<'_> {
                 && group.replicas.iter().all(|replica| replica.link_up == Some(true))
         });
         let all_peers = status.peers.iter().all(|peer| peer.connected || peer.id == status.node);
-        summary::is_healthy(status) && all_data && all_peers && self.display.all_running()
+        // A gap or another archive of an earlier run must not prevent the start.
+        let no_problem = problems::of(status).iter().all(|it| !it.fails_status() || it.is_about_archive());
+        no_problem
+            && archive::is_ready(self.plan, status)
+            && all_data
+            && all_peers
+            && self.display.all_running()
     }
 
     fn why_not_ready(&mut self) -> String {

@@ -86,6 +86,9 @@ pub(in crate::cli) struct Plan {
     pub(in crate::cli) cluster: Option<ClusterSpec>,
     #[serde(flatten)]
     pub(in crate::cli) durability: DurabilitySpec,
+    /// The archive's URL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) archive: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -111,16 +114,18 @@ struct ClusterPlan {
     down_after_ms: u64,
     #[serde(flatten)]
     durability: DurabilitySpec,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    archive: Option<String>,
 }
 
 impl ClusterPlan {
     fn parse(text: &str) -> Result<Plan, String> {
-        let ClusterPlan { cluster, servers, sentinels, down_after_ms, durability } =
+        let ClusterPlan { cluster, servers, sentinels, down_after_ms, durability, archive } =
             serde_json::from_str(text).map_err(|error| error.to_string())?;
         if cluster.shards == 0 || servers.is_empty() || !servers.len().is_multiple_of(cluster.groups()) {
             return Err("the servers cannot be divided among the shards".to_owned());
         }
-        Ok(Plan { data: servers, sentinels, down_after_ms, cluster: Some(cluster), durability })
+        Ok(Plan { data: servers, sentinels, down_after_ms, cluster: Some(cluster), durability, archive })
     }
 }
 
@@ -129,6 +134,7 @@ impl ClusterPlan {
 pub(in crate::cli) struct Node {
     /// Process name, also used for its log file.
     pub(in crate::cli) name: String,
+    /// 0 if it listens on none.
     pub(in crate::cli) port: u16,
     pub(in crate::cli) argv: Vec<String>,
 }
@@ -171,7 +177,14 @@ impl Plan {
         }
         let durability = DurabilitySpec::default().overridden_by(spec.durability);
         Ok((
-            Plan { data, sentinels, down_after_ms: spec.down_after_ms, cluster: spec.cluster, durability },
+            Plan {
+                data,
+                sentinels,
+                down_after_ms: spec.down_after_ms,
+                cluster: spec.cluster,
+                durability,
+                archive: None,
+            },
             moved,
         ))
     }
@@ -223,11 +236,17 @@ impl Plan {
                     sentinels,
                     down_after_ms: self.down_after_ms,
                     durability: self.durability,
+                    archive: self.archive.clone(),
                 };
                 serde_json::to_string_pretty(&PlanFile { version: VERSION, plan })
             }
         };
         std::fs::write(dir.join(FILE), text.map_err(std::io::Error::other)? + "\n")
+    }
+
+    /// The name of the cluster, or of the only group.
+    pub(super) fn name(&self) -> &'static str {
+        if self.cluster.is_some() { CLUSTER } else { GROUP }
     }
 
     /// Servers per group.
@@ -367,7 +386,8 @@ mod tests {
                 sentinels,
                 down_after_ms: 2345,
                 cluster: None,
-                durability: DurabilitySpec::default()
+                durability: DurabilitySpec::default(),
+                archive: None,
             }
         );
         plan.lay_out(dir.path()).unwrap();

@@ -69,6 +69,9 @@ cluster-preferred-endpoint-type hostname
   {{- $cluster := dict "name" $values.cluster.name "shards" $names "rebalance" "auto" }}
   {{- $_ := set $config "clusters" (list (merge $cluster (pick $values.group.settings "durability" "when-degraded"))) }}
 {{- end }}
+{{- if ($values.archive).url }}
+  {{- $_ := set $config "expect-archives" (list (include "vedette.dataName" $root)) }}
+{{- end }}
 {{- if $values.metrics.enabled }}
   {{- $_ := set $config "http" "0.0.0.0:26380" }}
 {{- end }}

@@ -9,6 +9,11 @@
 {{ .Release.Namespace }}/{{ .Release.Name }}
 {{- end }}
 
+{{/* The name of the cluster, or of the only group. */}}
+{{- define "vedette.dataName" -}}
+{{ ternary .Values.group.name .Values.cluster.name (empty .Values.shards) }}
+{{- end }}
+
 {{- define "vedette.domain" -}}
 {{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}

@@ -62,6 +62,15 @@ readinessProbe:
   {{- toYaml $probes.readiness | nindent 2 }}
 {{- end }}
 
+{{/* The variables of a pod that runs backups and restores, which need temporary files. Takes VALUES. */}}
+{{- define "vedette.operatorEnv" -}}
+{{- $default := list (dict "name" "TMPDIR" "value" "/var/tmp/vedette") }}
+{{- range .extraEnv }}
+  {{- if eq .name "TMPDIR" }}{{ $default = list }}{{ end }}
+{{- end }}
+{{- concat $default (.extraEnv | default list) | toYaml }}
+{{- end }}
+
 {{/* Secrets are mounted as directories, because Kubernetes never updates a file that is mounted with subPath. */}}
 {{- define "vedette.mounts" -}}
 - { name: config, mountPath: /etc/vedette/config, readOnly: true }

@@ -81,9 +81,7 @@ spec:
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
             - { name: VEDETTE_CLI_CONFIG, value: /etc/vedette/config/cli.yaml }
-            {{- with $sentinel.extraEnv }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            {{- include "vedette.operatorEnv" $sentinel | nindent 12 }}
           ports:
             - { name: sentinel, containerPort: 26379 }
             {{- if .Values.metrics.enabled }}
@@ -92,11 +90,13 @@ spec:
           {{- include "vedette.probes" (list . "sentinel" $file) | nindent 10 }}
           volumeMounts:
             - { name: data, mountPath: /data }
+            - { name: vedette-tmp, mountPath: /var/tmp/vedette }
             {{- if $sentinel.ids }}
             - { name: config, mountPath: {{ $file }}, subPathExpr: $(POD_NAME).yaml, readOnly: true }
             {{- end }}
             {{- include "vedette.mounts" (list . $sentinel) | nindent 12 }}
       volumes:
+        - { name: vedette-tmp, emptyDir: {} }
         {{- $keys := list "data.pass" "sentinel.pass" "sentinel.extra" "cluster.secret" }}
         {{- include "vedette.volumes" (list . $sentinel "sentinel" $keys) | nindent 8 }}
         {{- if not $sentinel.persistence.enabled }}

@@ -12,6 +12,8 @@ shopt -s nullglob
 host='{{ host.host }}'
 id='{{ host.id }}'
 sentinel_port='{{ host.sentinel_port }}'
+name='{{ fleet.name }}'
+archive_directory='{{ (fleet.archive and fleet.archive.directory) or "" }}'
 read -ra all_hosts <<< '{{ fleet.hosts|map(attribute="host")|join(" ") }}'
 read -ra units <<< '{{ host.units|join(" ") }}'
 
@@ -73,6 +75,22 @@ install_program() {
     for unit in systemd/*.service; do put "$unit" "/usr/lib/systemd/system/${unit#systemd/}" 644 root; done
 }
 
+install_archive() {
+    [ -f "archive-$name.env" ] || return 0
+    put "archive-$name.env" "/etc/vedette/archive-$name.env" 644 root
+    if [ -z "$archive_directory" ]; then
+        put secrets/archive.credentials "/etc/credstore/vedette.archive-$name" 600 root
+        return
+    fi
+    # The files need a permanent owner. systemd uses this user in place of a dynamic one.
+    getent passwd vedette-archive >/dev/null ||
+        useradd --system --user-group --home-dir /nonexistent --shell /usr/sbin/nologin vedette-archive
+    # A directory with content may be shared, so it keeps its owner.
+    [ -n "$(ls -A "$archive_directory" 2>/dev/null)" ] || install -d -m 700 -o vedette-archive "$archive_directory"
+    runuser -u vedette-archive -- test -w "$archive_directory" ||
+        fail "the user vedette-archive cannot write to $archive_directory; allow it, and run this again"
+}
+
 install_files() {
     local file
     getent group vedette >/dev/null || groupadd --system vedette
@@ -83,6 +101,7 @@ install_files() {
     for file in secrets/*.pass secrets/*.extra tls/* server-*.conf; do put "$file" "/etc/vedette/$file" 640 vedette; done
     for file in cli.yaml "sentinel-$id.yaml"; do put "$file" "/etc/vedette/$file" 644 root; done
     for file in systemd/*.d/*.conf; do put "$file" "/etc/systemd/system/${file#systemd/}" 644 root; done
+    install_archive
     systemctl daemon-reload
     if [ "$kept" = yes ]; then echo "To overwrite the kept files, run: sudo $0 --replace"; fi
 }
