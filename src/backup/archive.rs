@@ -25,9 +25,15 @@ pub struct Contents {
 }
 
 type Visit<'a> = &'a mut dyn FnMut(Item) -> Result<(), String>;
+type VisitRecord<'a> = &'a mut dyn FnMut(Option<Item>, &[u8]) -> Result<(), String>;
 
 /// Verifies a backup, and passes its items to `visit`. A later error means that earlier items may be damaged.
-pub fn read(mut from: impl Read, visit: Visit<'_>) -> Result<Contents, BackupError> {
+pub fn read(from: impl Read, visit: Visit<'_>) -> Result<Contents, BackupError> {
+    read_records(from, &mut |item, _| item.map_or(Ok(()), &mut *visit))
+}
+
+/// Like [`read`], with the bytes of each item. The header and the end of each RDB file have no item.
+pub(super) fn read_records(mut from: impl Read, visit: VisitRecord<'_>) -> Result<Contents, BackupError> {
     let mut head = Vec::new();
     from.by_ref().take(BLOCK_BYTES).read_to_end(&mut head).map_err(unreadable)?;
     let whole = head.as_slice().chain(from);
@@ -46,11 +52,15 @@ pub fn read(mut from: impl Read, visit: Visit<'_>) -> Result<Contents, BackupErr
     }))
 }
 
-fn read_rdb(from: impl Read, slots: Option<&SlotSet>, visit: Visit<'_>) -> Result<Snapshot, BackupError> {
-    scan(from, slots, |item, _| item.map_or(Ok(()), &mut *visit).map_err(BackupError::Stopped))
+fn read_rdb(
+    from: impl Read,
+    slots: Option<&SlotSet>,
+    visit: VisitRecord<'_>,
+) -> Result<Snapshot, BackupError> {
+    scan(from, slots, |item, record| visit(item, record).map_err(BackupError::Stopped))
 }
 
-fn read_archive(from: impl Read, visit: Visit<'_>) -> Result<Contents, BackupError> {
+fn read_archive(from: impl Read, visit: VisitRecord<'_>) -> Result<Contents, BackupError> {
     let mut archive = tar::Archive::new(from);
     // Raw mode does not load extension headers, whose size the input would control.
     let mut entries = archive.entries().map_err(unreadable)?.raw(true);

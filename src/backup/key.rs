@@ -38,19 +38,27 @@ impl Selector {
         Selector { pattern: pattern.map(<[u8]>::to_vec), seed: HashSeed::new(seed) }
     }
 
-    pub(crate) fn select(&self, entry: Entry, now_ms: u64) -> Selection {
-        let Entry { db, key: name, mut value, expires_at_ms, used } = entry;
-        if self.pattern.as_ref().is_some_and(|pattern| !glob::matches(pattern, &name)) {
+    pub(super) fn matches(&self, name: &[u8]) -> bool {
+        self.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, name))
+    }
+
+    pub(crate) fn select(&self, mut entry: Entry, now_ms: u64) -> Selection {
+        if !self.matches(&entry.key) {
             return Selection::Unmatched;
-        }
-        value.remove_expired_fields(now_ms);
-        if expires_at_ms.is_some_and(|at_ms| at_ms <= now_ms) || value.is_empty_aggregate() {
+        } else if is_expired(&mut entry, now_ms) {
             return Selection::Expired;
         }
+        let Entry { db, key: name, value, expires_at_ms, used } = entry;
         let longest_string = longest_string(&value).max(name.len());
         let value = rdb::to_store(value, &self.seed);
         Selection::Restore(Key { db, name, value, longest_string, expires_at_ms, used })
     }
+}
+
+/// Also removes expired hash fields, because a hash expires with its last field.
+pub(super) fn is_expired(entry: &mut Entry, now_ms: u64) -> bool {
+    entry.value.remove_expired_fields(now_ms);
+    entry.expires_at_ms.is_some_and(|at_ms| at_ms <= now_ms) || entry.value.is_empty_aggregate()
 }
 
 fn longest_string(value: &Decoded) -> usize {

@@ -2,7 +2,7 @@
 
 use super::key::{Key, Selection, Selector};
 use crate::model::cluster::{SLOT_COUNT, SlotSet, key_slot};
-use crate::rdb::{self, Item, display_key};
+use crate::rdb::{self, Item, SkippedModules, display_key};
 use crate::store::FormatNeeds;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +10,7 @@ pub(crate) struct Requirements {
     pub(crate) expired_keys: u64,
     pub(crate) highest_db: u64,
     pub(crate) longest_string: usize,
+    pub(crate) skipped_modules: SkippedModules,
     /// The names of libraries whose code differs between shards.
     pub(crate) conflicting_libraries: BTreeSet<String>,
     /// The code of each library, by name. The first shard that has a library provides it.
@@ -25,6 +26,7 @@ impl Default for Requirements {
             expired_keys: 0,
             highest_db: 0,
             longest_string: 0,
+            skipped_modules: SkippedModules::default(),
             conflicting_libraries: BTreeSet::new(),
             libraries: BTreeMap::new(),
             formats: FormatNeeds::default(),
@@ -42,22 +44,46 @@ impl Requirements {
                 Selection::Restore(key) => self.add_key(&key),
             },
             Item::Function(code) => {
-                let name = library_name(&code).to_vec();
-                if *self.libraries.entry(name.clone()).or_insert_with(|| code.clone()) != code {
-                    self.conflicting_libraries.insert(display_key(&name));
-                }
+                self.add_library(&code);
             }
-            Item::Aux { .. } | Item::End => {}
+            Item::Aux { .. } | Item::End => self.skipped_modules.note(&item),
         }
     }
 
+    /// Returns whether this is the first library of its name.
+    pub(super) fn add_library(&mut self, code: &[u8]) -> bool {
+        let name = library_name(code);
+        let Some(first) = self.libraries.get(name) else {
+            self.libraries.insert(name.to_vec(), code.to_vec());
+            return true;
+        };
+        if first != code {
+            self.conflicting_libraries.insert(display_key(name));
+        }
+        false
+    }
+
+    pub(super) fn count_key(&mut self, db: u64, slot: u16) {
+        self.highest_db = self.highest_db.max(db);
+        self.slots[usize::from(slot)].0 += 1;
+    }
+
     fn add_key(&mut self, key: &Key) {
-        self.highest_db = self.highest_db.max(key.db);
+        let slot = key_slot(&key.name);
+        self.count_key(key.db, slot);
         self.longest_string = self.longest_string.max(key.longest_string);
         self.formats = self.formats | key.value.format_needs();
-        let (keys, bytes) = &mut self.slots[usize::from(key_slot(&key.name))];
-        *keys += 1;
-        *bytes += key.memory_bytes() as u64;
+        self.slots[usize::from(slot)].1 += key.memory_bytes() as u64;
+    }
+
+    /// Fails if no cluster can hold the keys.
+    pub(crate) fn check_cluster(&self) -> Result<(), String> {
+        match self.highest_db {
+            0 => Ok(()),
+            db => Err(format!(
+                "the backup has keys in database {db}, and a cluster has only database 0; restore it into a group"
+            )),
+        }
     }
 
     pub(crate) fn keys_in(&self, slots: &SlotSet) -> u64 {

@@ -148,8 +148,8 @@ enum Command {
     Verify(Box<verify::VerifyOptions>),
     /// Replace the data of a serving group or cluster with a backup
     ///
-    /// It verifies the backup, checks the servers and asks. It then deletes all keys and writes those of the backup
-    /// through the masters. Clients stay connected and see the partial data meanwhile.
+    /// It verifies the backup, checks the servers and asks. Bundled servers then switch to it atomically. On stock
+    /// servers it saves the current data, writes the keys through the masters, and rolls back after a failure.
     Restore(Box<backup::restore::RestoreOptions>),
     /// Create, inspect and reshape clusters: shards, slot moves and rebalancing
     Cluster {

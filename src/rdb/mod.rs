@@ -19,6 +19,7 @@ mod payload;
 mod primitive;
 mod queue;
 mod read;
+mod records;
 mod source;
 mod stream;
 #[cfg(test)]
@@ -39,11 +40,12 @@ pub(crate) use error::display_key;
 pub(crate) use functions::read_functions;
 pub use functions::{dump_functions, restore_functions};
 pub use load::{LoadOptions, Loaded, load, load_front, restore};
-pub(crate) use load::{PositionFields, load_noting_modules, restore_with, to_store, verify};
+pub(crate) use load::{PositionFields, load_into, load_noting_modules, restore_with, to_store, verify};
 pub(crate) use module::SkippedModules;
 pub use payload::DUMP_FOOT_BYTES;
 pub(crate) use payload::{PayloadRefusal, VersionCheck, has_portable_version};
 pub use read::{Entry, Item, Reader};
+pub(crate) use records::RecordWriter;
 pub use value::Decoded;
 pub use write::{PART_BYTES, Part, PartEncoder, Position, RdbWriteOptions, RdbWriter};
 

@@ -9,7 +9,7 @@ use vedette::resp::Reply;
 
 const PLAIN_KEYS: u64 = 300;
 
-fn masters(fleet: &Cluster) -> Vec<u16> {
+pub(super) fn masters(fleet: &Cluster) -> Vec<u16> {
     fleet.cluster().shards.iter().map(|shard| shard.master.port).collect()
 }
 

@@ -1,6 +1,6 @@
 //! Test data of every type, and a description of a server's data that does not depend on its encoding.
 
-use crate::support::Wire;
+use crate::support::{Process, Wire};
 use std::collections::BTreeMap;
 use vedette::resp::Reply;
 
@@ -41,6 +41,15 @@ pub fn fill(port: u16, has_field_expiry: bool) {
     }
     run(&mut wire, &["PFADD visitors a b c"]);
     assert_eq!(wire.ask(&["FUNCTION", "LOAD", LIBRARY]).error(), None);
+}
+
+/// An RDB file with the keys `key:1` and following, of 200 bytes each.
+pub fn dump_of(keys: i64) -> Vec<u8> {
+    let server = Process::vedette(&["--rdbcompression", "no"]);
+    let script = "for n = 1, ARGV[1] do redis.call('SET', 'key:' .. n, string.rep('x', 200)) end";
+    assert_eq!(server.connect().ask(&["EVAL", script, "0", &keys.to_string()]).error(), None);
+    run(&mut server.connect(), &["SAVE"]);
+    std::fs::read(server.path("dump.rdb")).unwrap()
 }
 
 fn sorted(reply: &Reply, width: usize) -> Vec<String> {

@@ -9,7 +9,7 @@ use vedette::resp::Reply;
 
 const DATABASES: &[u32] = &[0, 3];
 
-fn start(data: Data, nodes: usize) -> Fleet {
+pub(super) fn start(data: Data, nodes: usize) -> Fleet {
     let fleet = Fleet::builder().data(data).nodes(nodes).launch();
     for server in &fleet.data {
         fleet.write(server.port, &["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
@@ -19,13 +19,9 @@ fn start(data: Data, nodes: usize) -> Fleet {
     fleet
 }
 
-fn operator(fleet: &Fleet) -> Operator<'_> {
-    Operator { dir: fleet.dir.path(), sentinel: fleet.sentinels[0].port }
-}
-
 /// Fills the group, backs it up to `all.rdb`, changes it and restores it.
 fn round_trip(fleet: &Fleet, has_field_expiry: bool) {
-    let (operator, master) = (operator(fleet), fleet.data[0].port);
+    let (operator, master) = (Operator::of(fleet), fleet.data[0].port);
     fill(master, has_field_expiry);
     let mut wire = Wire::connect(master);
     run(&mut wire, &["SELECT 3", "SET elsewhere 1"]);
@@ -51,36 +47,20 @@ fn round_trip(fleet: &Fleet, has_field_expiry: bool) {
 fn bundled_group_is_restored_and_survives_a_failover() {
     let mut fleet = start(Data::Bundled, 3);
     round_trip(&fleet, true);
-    let (operator, master) = (operator(&fleet), fleet.data[0].port);
+    let (operator, master) = (Operator::of(&fleet), fleet.data[0].port);
     let (mut wire, expected) = (Wire::connect(master), contents(&[master], DATABASES));
     let path = fleet.dir.path().join("all.rdb");
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
 
     // None of these may change anything.
     let file = operator.stdout("backup mymaster -o -");
-    let mut damaged = file.clone();
-    damaged[file.len() - 20] ^= 1;
-    for bad in [&file[..file.len() - 1], &damaged[..]] {
-        let ended = operator.run("restore mymaster - --yes", bad);
-        assert!(ended.code == Some(1) && ended.stderr.contains("nothing was changed"), "{ended:?}");
-    }
     operator.fails("restore other all.rdb --yes", 2, "name one of: mymaster");
     operator.fails("restore mymaster all.rdb --yes --match nothing*", 1, "no key in the backup matches");
-    for (limit, undo, message) in [
-        ("CONFIG SET maxmemory 1mb", "CONFIG SET maxmemory 0", "raise maxmemory"),
-        (
-            "CONFIG SET proto-max-bulk-len 1mb",
-            "CONFIG SET proto-max-bulk-len 2mb",
-            "raise proto-max-bulk-len",
-        ),
-        ("ACL SETUSER default -restore", "ACL SETUSER default +@all", "refused RESTORE"),
-        ("ACL SETUSER default resetkeys ~app:*", "ACL SETUSER default allkeys", "refused RESTORE"),
-        ("ACL SETUSER default -flushall", "ACL SETUSER default +@all", "nothing was changed"),
-    ] {
-        run(&mut wire, &[limit]);
-        operator.fails("restore mymaster all.rdb --yes", 1, message);
-        run(&mut wire, &[undo]);
-    }
+    run(&mut wire, &["CONFIG SET maxmemory 1mb"]);
+    operator.fails("restore mymaster all.rdb --dry-run", 1, "raise maxmemory");
+    // Staging has no limit on the length of a string.
+    run(&mut wire, &["CONFIG SET maxmemory 0 proto-max-bulk-len 1mb"]);
+    operator.ok("restore mymaster all.rdb --yes");
     assert_eq!(contents(&[master], DATABASES), expected);
 
     run(&mut wire, &["DEL {small}hash", "SET {large}list wrong", "SET kept 1"]);
@@ -98,7 +78,7 @@ fn bundled_group_is_restored_and_survives_a_failover() {
 fn stock_group_is_restored_and_refuses_data_that_it_cannot_hold() {
     let fleet = start(Data::Stock, 2);
     round_trip(&fleet, false);
-    let (operator, master, replica) = (operator(&fleet), fleet.data[0].port, fleet.data[1].port);
+    let (operator, master, replica) = (Operator::of(&fleet), fleet.data[0].port, fleet.data[1].port);
 
     // The replica lags, and sends its snapshot from disk.
     let mut wire = Wire::connect(replica);
@@ -106,6 +86,8 @@ fn stock_group_is_restored_and_refuses_data_that_it_cannot_hold() {
     run(&mut Wire::connect(master), &["SET latest 1"]);
     assert_eq!(operator.ok("backup -o all.rdb --force --json").json()["keys"], KEYS + 2);
 
+    run(&mut Wire::connect(master), &["CONFIG SET proto-max-bulk-len 1mb"]);
+    operator.fails("restore mymaster all.rdb --yes", 1, "raise proto-max-bulk-len");
     let bundled = crate::support::Process::vedette(&["--databases", "32"]);
     let lines = ["SELECT 20", "HSET h f v", "HPEXPIREAT h 4102444800000 FIELDS 1 f", "SAVE"];
     run(&mut bundled.connect(), &lines);
@@ -129,7 +111,7 @@ fn current_peers_keep_field_expiry() {
 }
 
 #[test]
-fn backup_is_no_replica_and_a_failover_cannot_go_unnoticed() {
+fn backup_is_no_replica_and_waits_for_a_failover() {
     let mut fleet = start(Data::Bundled, 3);
     let (dir, master) = (tempfile::tempdir().unwrap(), fleet.data[0].port);
     let operator = Operator { dir: dir.path(), sentinel: fleet.sentinels[0].port };
@@ -148,13 +130,7 @@ fn backup_is_no_replica_and_a_failover_cannot_go_unnoticed() {
     assert_eq!(fleet.group_status().replicas.len(), 2);
 
     run(&mut wire, &["SET c 3", "WAIT 2 0"]);
-    // Without MULTI the restore skips its permission check, so its first write is the flush.
-    run(&mut wire, &["ACL SETUSER default -multi", "CLIENT PAUSE 600000 WRITE"]);
-    let restore = operator.spawn("restore mymaster all.rdb --yes");
-    eventually("the flush waits", || info_field(master, "blocked_clients").as_deref() == Some("1"));
     fleet.data[0].kill();
-    let ended = Ended::of(restore);
-    assert!(ended.code == Some(1) && ended.stderr.contains("INCOMPLETE"), "{ended:?}");
 
     // A backup waits for the failover by itself.
     assert_eq!(operator.ok("backup -o during.rdb --json").json()["keys"], 3);

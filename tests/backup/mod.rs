@@ -1,11 +1,14 @@
 //! `vedette backup` and `vedette restore` on real processes.
 
+mod atomic;
 mod cluster;
 pub(crate) mod data;
 mod files;
 mod group;
+mod rollback;
 
 use crate::support::Ended;
+use crate::support::fleet::Fleet;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -17,6 +20,10 @@ struct Operator<'a> {
 }
 
 impl Operator<'_> {
+    fn of(fleet: &Fleet) -> Operator<'_> {
+        Operator { dir: fleet.dir.path(), sentinel: fleet.sentinels[0].port }
+    }
+
     fn spawn(&self, line: &str) -> Child {
         let mut command = Command::new(env!("CARGO_BIN_EXE_vedette"));
         command.args(line.split(' ')).args(["--sentinel", &format!("127.0.0.1:{}", self.sentinel)]);

@@ -1,7 +1,7 @@
 //! Takes a backup: chooses the servers, fetches their snapshots, and repeats after a failover or a slot move.
 
 use super::dataset::{Dataset, Shard};
-use super::files::Output;
+use super::files::{Output, TemporaryOptions};
 use super::progress::{self, Progress};
 use super::report::BackupReport;
 use super::source::{Problem, Source};
@@ -13,6 +13,7 @@ use crate::cli::interrupt::Interrupt;
 use crate::cli::transfer::connection::{Access, in_parallel};
 use crate::model::Address;
 use crate::model::cluster::SlotSet;
+use crate::model::restore::RestorePhase;
 use crate::model::status::GroupStatus;
 use std::fs::File;
 use std::io::{BufWriter, Seek};
@@ -32,6 +33,7 @@ struct Backup<'a> {
     access: Arc<Access>,
     interrupt: Interrupt,
     output: Output,
+    temporary: TemporaryOptions,
     /// The number of failed attempts.
     failures: usize,
 }
@@ -42,31 +44,15 @@ pub(super) fn run(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
     let output = Output::create(path, options.force)?;
     let access = options.access.load(&options.sentinel)?;
     let mut session = Session::open(&options.sentinel, None, interrupt.clone())?;
-    let mut backup = Backup { from: &options.from, access, interrupt, output, failures: 0 };
-    let (mut first_failure, mut last_reason) = (None, String::new());
-    let (dataset, (contents, sources)) = loop {
-        let dataset = Dataset::find(&session.status()?, options.name.as_deref())?;
-        check_from(&dataset, &options.from)?;
-        let reason = match backup.attempt(&dataset) {
-            Ok(taken) => break (dataset, taken),
-            Err(Problem::Transient(reason)) => reason,
-            Err(Problem::Permanent(reason)) => {
-                return Err(Failure::new(format!("{reason}; no backup was made")));
-            }
-            Err(Problem::Cancelled) => return Err(Failure::new("interrupted; no backup was made")),
-        };
-        if !backup.output.reset() {
-            return Err(Failure::new(format!("{reason}; the output is incomplete, so repeat the backup")));
-        }
-        if first_failure.get_or_insert_with(Instant::now).elapsed() > RETRY_PERIOD {
-            return Err(Failure::new(format!("{reason}; no backup was made")));
-        }
-        if reason != last_reason {
-            progress::note(&format!("retrying: {reason}"));
-        }
-        (last_reason, backup.failures) = (reason, backup.failures + 1);
-        std::thread::sleep(RETRY_DELAY);
+    let mut backup = Backup {
+        from: &options.from,
+        access,
+        interrupt,
+        output,
+        temporary: options.temporary.clone(),
+        failures: 0,
     };
+    let (dataset, contents, sources) = backup.take(&mut session, options.name.as_deref())?;
     let mut report = BackupReport::new(path, &contents, &sources);
     for shard in dataset.shards.iter().filter(|shard| sources.contains(&shard.group.master.address)) {
         if !options.from.contains(&shard.group.master.address) {
@@ -87,6 +73,20 @@ pub(super) fn run(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     crate::cli::print(text)
+}
+
+/// Backs up a group or cluster without a report.
+pub(super) fn save(
+    session: &mut Session,
+    name: &str,
+    access: &Arc<Access>,
+    output: Output,
+    interrupt: &Interrupt,
+) -> Result<(), Failure> {
+    let (access, interrupt, temporary) = (access.clone(), interrupt.clone(), TemporaryOptions::default());
+    let mut backup = Backup { from: &[], access, interrupt, output, temporary, failures: 0 };
+    backup.take(session, Some(name))?;
+    backup.output.commit()
 }
 
 /// Writes all the data of one replica to a new RDB file.
@@ -110,6 +110,17 @@ pub(in crate::cli) fn save_replica(
     }
 }
 
+/// A restore between two snapshots would leave old data in one and restored data in the other.
+fn check_not_restored(session: &mut Session, before: &Dataset) -> Result<(), String> {
+    let after = session.status().and_then(|status| Dataset::find(&status, Some(&before.name)));
+    match after.map_err(|failure| failure.message)?.restore() {
+        Some(restore) if restore.phase != RestorePhase::Staging && Some(restore) != before.restore() => {
+            Err("a restore ran during the backup".to_owned())
+        }
+        _ => Ok(()),
+    }
+}
+
 fn is_member(shard: &Shard, address: &Address) -> bool {
     shard.group.master.address == *address || shard.group.replicas.iter().any(|it| it.address == *address)
 }
@@ -129,10 +140,54 @@ fn check_from(dataset: &Dataset, from: &[Address]) -> Result<(), Failure> {
 }
 
 impl Backup<'_> {
+    /// Repeats the attempt after transient problems.
+    fn take(
+        &mut self,
+        session: &mut Session,
+        name: Option<&str>,
+    ) -> Result<(Dataset, Contents, Vec<Address>), Failure> {
+        let (mut first_failure, mut last_reason) = (None, String::new());
+        loop {
+            let dataset = Dataset::find(&session.status()?, name)?;
+            check_from(&dataset, self.from)?;
+            let reason = match self.attempt(session, &dataset) {
+                Ok((contents, sources)) => return Ok((dataset, contents, sources)),
+                Err(Problem::Transient(reason)) => reason,
+                Err(Problem::Permanent(reason)) => {
+                    return Err(Failure::new(format!("{reason}; no backup was made")));
+                }
+                Err(Problem::Cancelled) => return Err(Failure::new("interrupted; no backup was made")),
+            };
+            if !self.output.reset() {
+                return Err(Failure::new(format!(
+                    "{reason}; the output is incomplete, so repeat the backup"
+                )));
+            }
+            if first_failure.get_or_insert_with(Instant::now).elapsed() > RETRY_PERIOD {
+                return Err(Failure::new(format!("{reason}; no backup was made")));
+            }
+            if reason != last_reason {
+                progress::note(&format!("retrying: {reason}"));
+            }
+            (last_reason, self.failures) = (reason, self.failures + 1);
+            std::thread::sleep(RETRY_DELAY);
+        }
+    }
+
     /// Returns what was written, and the servers that sent it.
-    fn attempt(&mut self, dataset: &Dataset) -> Result<(Contents, Vec<Address>), Problem> {
+    fn attempt(
+        &mut self,
+        session: &mut Session,
+        dataset: &Dataset,
+    ) -> Result<(Contents, Vec<Address>), Problem> {
         if self.interrupt.is_set() {
             return Err(Problem::Cancelled);
+        }
+        if dataset
+            .restore()
+            .is_some_and(|it| matches!(it.phase, RestorePhase::Switching | RestorePhase::Writing))
+        {
+            return Err(Problem::Transient("a restore is replacing the data".to_owned()));
         }
         let created_ms = now_ms();
         let mut sources = self.open_sources(dataset)?;
@@ -149,6 +204,7 @@ impl Backup<'_> {
             fetched.extend(self.fetch_together(sources, &progress)?);
         }
         drop(progress);
+        check_not_restored(session, dataset).map_err(Problem::Transient)?;
         let (snapshots, files): (Vec<Snapshot>, Vec<File>) = fetched.into_iter().unzip();
         let mut manifest = Manifest::new(&dataset.name, created_ms);
         for ((shard, _), snapshot) in sources.iter().zip(&snapshots) {
@@ -211,7 +267,7 @@ impl Backup<'_> {
         let has_failed = AtomicBool::new(false);
         let is_cancelled = || has_failed.load(Ordering::Relaxed) || self.interrupt.is_set();
         let fetch = |shard: &Shard, source: &mut Source| -> Result<(Snapshot, File), Problem> {
-            let mut file = self.output.create_spool().map_err(Problem::Permanent)?;
+            let mut file = self.output.create_spool(&self.temporary).map_err(Problem::Permanent)?;
             let snapshot =
                 source.fetch(Some(&shard.slots), &mut file, || progress.advance(1), &is_cancelled)?;
             file.rewind()

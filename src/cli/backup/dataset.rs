@@ -4,6 +4,7 @@ use crate::cli::Failure;
 use crate::cli::admin::failover;
 use crate::model::cluster::SlotSet;
 use crate::model::cluster::status::ClusterStatus;
+use crate::model::restore::RestoreStatus;
 use crate::model::status::{GroupStatus, InstanceStatus, Status};
 
 pub(in crate::cli) struct Dataset {
@@ -57,6 +58,11 @@ impl Dataset {
         };
         Ok(Dataset { name: name.to_owned(), cluster: cluster.cloned(), shards })
     }
+
+    /// The running or last restore.
+    pub(super) fn restore(&self) -> Option<&RestoreStatus> {
+        self.shards.iter().filter_map(|shard| shard.group.restore.as_ref()).max_by_key(|restore| restore.id)
+    }
 }
 
 impl Shard {
@@ -65,6 +71,17 @@ impl Shard {
         let is_in_sync =
             |replica: &&InstanceStatus| replica.in_sync_set && replica.reachable && !replica.sdown;
         self.group.replicas.iter().filter(is_in_sync).collect()
+    }
+
+    /// The master, and then the replicas that answer.
+    pub(super) fn reachable_servers(&self) -> impl Iterator<Item = &InstanceStatus> {
+        let replicas = self.group.replicas.iter().filter(|replica| replica.reachable && !replica.sdown);
+        std::iter::once(&self.group.master).chain(replicas)
+    }
+
+    /// The number of replicas that must have a restore, so that a failover cannot lose it.
+    pub(super) fn confirmations_needed(&self) -> usize {
+        self.group.sync_quorum.min(self.group.replicas.len())
     }
 
     pub(super) fn check_serving(&self) -> Result<(), String> {

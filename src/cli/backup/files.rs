@@ -1,22 +1,31 @@
 //! The input, the output and temporary files. All files that are created have mode 0600.
 
-use super::progress::Progress;
 use crate::cli::Failure;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, IsTerminal, Seek, Write};
+use std::io::{self, ErrorKind, IsTerminal, Read, Seek, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+
+const COPY_BUFFER_BYTES: usize = 64 * 1024;
 
 pub(super) fn is_standard_stream(path: &Path) -> bool {
     path.as_os_str() == "-"
 }
 
-/// The default is not /tmp, which is often in memory.
-fn temporary_directory() -> PathBuf {
-    std::env::var_os("TMPDIR")
-        .filter(|path| !path.is_empty())
-        .map_or_else(|| "/var/tmp".into(), PathBuf::from)
+#[derive(clap::Args, Clone, Debug, Default)]
+pub(super) struct TemporaryOptions {
+    /// Directory for temporary files [default: $TMPDIR, or /var/tmp]
+    #[arg(long, value_name = "DIR")]
+    temp_dir: Option<PathBuf>,
+}
+
+impl TemporaryOptions {
+    /// The default is not /tmp, which is often in memory.
+    pub(super) fn directory(&self) -> PathBuf {
+        let variable = std::env::var_os("TMPDIR").filter(|path| !path.is_empty()).map(PathBuf::from);
+        self.temp_dir.clone().or(variable).unwrap_or_else(|| "/var/tmp".into())
+    }
 }
 
 fn create_temporary(directory: &Path) -> io::Result<(File, PathBuf)> {
@@ -57,23 +66,35 @@ impl Input {
         Ok(Input { name, file, bytes: (metadata.is_file() && !is_stream).then_some(metadata.len()) })
     }
 
-    /// Moves to the start. A stream is first copied to a temporary file, so that it can be read again.
-    pub(super) fn rewind(&mut self) -> Result<(), Failure> {
-        if self.bytes.is_none() {
-            let directory = temporary_directory();
-            let failed = |error: io::Error| {
-                Failure::new(format!(
-                    "cannot copy {} to {}: {error}; set TMPDIR to a directory with room for the backup",
-                    self.name,
-                    directory.display()
-                ))
-            };
-            let mut spool = create_spool(&directory).map_err(failed)?;
-            let progress = Progress::of_bytes("receiving", None);
-            let bytes = io::copy(&mut progress.track(&self.file), &mut spool).map_err(failed)?;
-            (self.file, self.bytes) = (spool, Some(bytes));
+    /// Copies a stream to a temporary file, so that it can be read again.
+    pub(super) fn spool(name: &str, mut from: impl Read, directory: &Path) -> Result<Self, Failure> {
+        let unwritable = |error: io::Error| {
+            Failure::new(format!(
+                "cannot copy {name} to {}: {error}; give a --temp-dir or TMPDIR with room for the backup",
+                directory.display()
+            ))
+        };
+        let (mut file, mut buffer) =
+            (create_spool(directory).map_err(unwritable)?, vec![0; COPY_BUFFER_BYTES]);
+        loop {
+            match from.read(&mut buffer) {
+                Ok(0) => {
+                    return Ok(Input { name: name.to_owned(), bytes: Some(file.stream_position()?), file });
+                }
+                Ok(count) => file.write_all(&buffer[..count]).map_err(unwritable)?,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(Failure::new(format!("cannot read {name}: {error}"))),
+            }
         }
-        Ok(self.file.rewind()?)
+    }
+
+    /// Another handle, at the start unless the input is a stream.
+    pub(super) fn rewound(&self) -> io::Result<File> {
+        let mut file = self.file.try_clone()?;
+        if self.bytes.is_some() {
+            file.rewind()?;
+        }
+        Ok(file)
     }
 }
 
@@ -134,12 +155,15 @@ impl Output {
         rustix::fs::fstat(&self.file).map(identity) == rustix::fs::fstat(io::stdout()).map(identity)
     }
 
-    /// A temporary file, beside the output if that is a file.
-    pub(super) fn create_spool(&self) -> Result<File, String> {
-        let directory = self.pending.as_ref().map_or_else(temporary_directory, |it| it.directory.clone());
+    /// A temporary file, by default beside the output if that is a file.
+    pub(super) fn create_spool(&self, options: &TemporaryOptions) -> Result<File, String> {
+        let beside = self.pending.as_ref().filter(|_| options.temp_dir.is_none());
+        let directory = beside.map_or_else(|| options.directory(), |it| it.directory.clone());
         create_spool(&directory).map_err(|error| {
-            let remedy = if self.pending.is_none() { "; set TMPDIR to another directory" } else { "" };
-            format!("cannot create a temporary file in {}: {error}{remedy}", directory.display())
+            format!(
+                "cannot create a temporary file in {}: {error}; give another --temp-dir",
+                directory.display()
+            )
         })
     }
 

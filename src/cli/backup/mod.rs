@@ -10,10 +10,10 @@ mod source;
 
 use super::transfer::access::ServerAccessOptions;
 use super::{Failure, SentinelOptions};
-use crate::backup::{self, BackupError, Contents, Item};
+use crate::backup;
 use crate::model::Address;
 pub(super) use create::save_replica;
-use files::Input;
+use files::{Input, TemporaryOptions};
 use progress::Progress;
 use report::BackupReport;
 use std::path::{Path, PathBuf};
@@ -38,6 +38,8 @@ pub(super) struct BackupOptions {
     /// Print the result as JSON; it goes to stderr if the backup goes to standard output
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    temporary: TemporaryOptions,
     #[command(flatten, next_help_heading = "Access to the sentinels")]
     sentinel: SentinelOptions,
     #[command(flatten)]
@@ -53,22 +55,13 @@ pub(super) fn run(options: &BackupOptions) -> Result<(), Failure> {
 }
 
 fn verify(path: &Path, json: bool) -> Result<(), Failure> {
-    let mut input = Input::open(path)?;
-    let contents = read(&mut input, "verifying", &mut |_| Ok(()))
+    let input = Input::open(path)?;
+    let from = Progress::of_bytes("verifying", input.bytes).into_tracked(&input.file);
+    let contents = backup::read(from, &mut |_| Ok(()))
         .map_err(|error| Failure::new(format!("{} is not a usable backup: {error}", input.name)))?;
     let report = BackupReport::new(path, &contents, &[]);
     report.warnings.iter().for_each(|warning| progress::warn(warning));
     super::print(report.render(&format!("{} is a valid backup", input.name), json)?)
-}
-
-/// Reads a whole backup with a progress bar.
-fn read(
-    input: &mut Input,
-    activity: &str,
-    visit: &mut dyn FnMut(Item) -> Result<(), String>,
-) -> Result<Contents, BackupError> {
-    let progress = Progress::of_bytes(activity, input.bytes);
-    backup::read(progress.track(&mut input.file), visit)
 }
 
 pub(super) fn now_ms() -> u64 {

@@ -3,6 +3,7 @@
 use crate::cli::output::summary::counted;
 use indicatif::{BinaryBytes, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use parking_lot::Mutex;
+use std::borrow::Borrow;
 use std::io::{self, IsTerminal, Read, Write};
 use std::time::{Duration, Instant};
 
@@ -17,8 +18,8 @@ pub(super) struct Progress {
     last_line: Option<Mutex<Instant>>,
 }
 
-pub(super) struct Tracked<'a, R> {
-    progress: &'a Progress,
+pub(super) struct Tracked<P, R> {
+    progress: P,
     from: R,
 }
 
@@ -33,6 +34,11 @@ impl Progress {
         let amounts =
             if total.is_some() { "{binary_bytes} of {binary_total_bytes}" } else { "{binary_bytes}" };
         Progress::new(activity, total, amounts, |bytes| BinaryBytes(bytes).to_string())
+    }
+
+    /// For a step without a measure. `advance(0)` prints its line.
+    pub(super) fn of_wait(activity: &str) -> Self {
+        Progress::new(activity, None, "", |_| "in progress".to_owned())
     }
 
     fn new(activity: &str, total: Option<u64>, amounts: &str, format: fn(u64) -> String) -> Self {
@@ -62,7 +68,12 @@ impl Progress {
     }
 
     /// Counts the bytes that are read.
-    pub(super) fn track<R: Read>(&self, from: R) -> Tracked<'_, R> {
+    pub(super) fn track<R: Read>(&self, from: R) -> Tracked<&Self, R> {
+        Tracked { progress: self, from }
+    }
+
+    /// Like `track`, for a reader that outlives the caller.
+    pub(super) fn into_tracked<R: Read>(self, from: R) -> Tracked<Self, R> {
         Tracked { progress: self, from }
     }
 }
@@ -73,10 +84,10 @@ impl Drop for Progress {
     }
 }
 
-impl<R: Read> Read for Tracked<'_, R> {
+impl<P: Borrow<Progress>, R: Read> Read for Tracked<P, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.from.read(buffer)?;
-        self.progress.advance(count as u64);
+        self.progress.borrow().advance(count as u64);
         Ok(count)
     }
 }

@@ -60,6 +60,11 @@ impl Session {
         Ok(Session { target, client: Some(client), applied: 0, started, timeout, interrupt })
     }
 
+    /// A session with its own connection, for another thread.
+    pub(in crate::cli) fn duplicate(&self) -> Self {
+        Session { target: self.target.clone(), client: None, interrupt: self.interrupt.clone(), ..*self }
+    }
+
     /// The sentinel in use.
     pub(in crate::cli) fn address(&self) -> &Address {
         self.target.current()

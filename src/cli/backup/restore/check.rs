@@ -1,53 +1,65 @@
 //! Checks that the target can hold the backup, before anything is changed.
 
+use super::Job;
 use super::link::Link;
-use super::{Job, ShardReport};
+use crate::backup::Requirements;
 use crate::cli::backup::dataset::{Dataset, Shard};
 use crate::cli::transfer::connection::{Connection, NodeInfo};
 use crate::resp::{RedisError, Reply, redis_error};
 use indicatif::BinaryBytes;
 
-#[derive(Default)]
-pub(super) struct Findings {
-    /// Each one stops the restore.
-    pub(super) problems: Vec<String>,
+/// A group or cluster that has passed the checks.
+pub(super) struct Target {
+    pub(super) dataset: Dataset,
+    /// The current number of keys in each shard.
+    pub(super) keys: Vec<u64>,
     pub(super) warnings: Vec<String>,
-    pub(super) shards: Vec<ShardReport>,
 }
 
-pub(super) fn run(job: &Job, dataset: &Dataset) -> Result<Findings, String> {
-    let (mut findings, db) = (Findings::default(), job.requirements.highest_db);
+struct Findings<'a> {
+    requirements: &'a Requirements,
+    /// Each one stops the restore.
+    problems: Vec<String>,
+    warnings: Vec<String>,
+}
+
+pub(super) fn run(job: &mut Job, requirements: &Requirements) -> Result<Target, String> {
+    let dataset = job.dataset()?;
+    let mut findings = Findings { requirements, problems: Vec::new(), warnings: Vec::new() };
     if let Some(cluster) = &dataset.cluster {
-        if db > 0 {
-            findings.problems.push(format!(
-                "the backup has keys in database {db}, and a cluster has only database 0; restore it into a group"
-            ));
-        }
+        findings.problems.extend(requirements.check_cluster().err());
         if cluster.moves.iter().any(|entry| entry.state.is_open()) {
             let name = &cluster.name;
             findings.problems.push(format!("slots are moving; wait, or run `vedette cluster cancel {name}`"));
         }
     }
-    for name in job.requirements.conflicting_libraries.iter().filter(|_| job.replaces_all) {
-        findings.warnings.push(format!(
-            "the function library '{name}' differs between the shards of the backup; the first one is restored"
-        ));
+    // The sentinels check this for a restore that they record.
+    if !job.method.is_recorded && dataset.restore().is_some_and(|restore| restore.phase.is_open()) {
+        findings.problems.push("another restore is running; see vedette status".to_owned());
     }
+    let mut keys = Vec::new();
     for shard in &dataset.shards {
         shard.check_serving()?;
-        findings.check_shard(job, shard, dataset.cluster.is_some())?;
+        keys.push(findings.check_shard(job, shard, dataset.cluster.is_some())?);
     }
-    Ok(findings)
+    if !findings.problems.is_empty() {
+        let problems = findings.problems.join("\n  - ");
+        return Err(format!("the backup cannot be restored into {}:\n  - {problems}", dataset.name));
+    }
+    Ok(Target { dataset, keys, warnings: findings.warnings })
 }
 
-impl Findings {
-    fn check_shard(&mut self, job: &Job, shard: &Shard, is_cluster: bool) -> Result<(), String> {
+impl Findings<'_> {
+    /// Returns the shard's number of keys.
+    fn check_shard(&mut self, job: &Job, shard: &Shard, is_cluster: bool) -> Result<u64, String> {
         let group = &shard.group;
-        let in_sync = shard.replicas_in_sync().len();
-        if in_sync < group.sync_quorum {
+        let (in_sync, needed) = (shard.replicas_in_sync().len(), shard.confirmations_needed());
+        if group.replicas.is_empty() {
+            self.warnings.push(format!("{} has no replica, so only its master gets the data", group.name));
+        } else if in_sync < needed {
             self.problems.push(format!(
-                "{} has {in_sync} of the {} replicas in sync that must confirm the restore; see vedette status",
-                group.name, group.sync_quorum
+                "{} has {in_sync} of the {needed} replicas in sync that must confirm the restore; see vedette status",
+                group.name
             ));
         }
         let mut master = Connection::new(&group.master.address, &job.access);
@@ -55,32 +67,26 @@ impl Findings {
         if info.text("role") != "master" {
             return Err(format!("{} is no longer the master of {}; try again", master.address, group.name));
         }
-        self.check_server(job, &mut master, is_cluster)?;
+        self.check_server(&mut master, is_cluster)?;
         self.check_master_limits(job, shard, &mut master, &info)?;
-        self.check_permissions(job, &mut Link::open(&master.address, &job.access)?)?;
-        // A replica that cannot apply the writes would stop replicating.
-        for replica in group.replicas.iter().filter(|replica| replica.reachable && !replica.sdown) {
-            self.check_server(job, &mut Connection::new(&replica.address, &job.access), is_cluster)?;
+        if !job.method.is_atomic {
+            self.check_permissions(job, &mut Link::open(&master.address, &job.access)?)?;
         }
-        self.shards.push(ShardReport {
-            name: group.name.clone(),
-            master: master.address,
-            keys_before: info.keys(),
-            keys: job.requirements.keys_in(&shard.slots),
-            keys_after: None,
-            confirmed_by_replicas: None,
-        });
-        Ok(())
+        // A replica that cannot apply the writes would stop replicating.
+        for replica in shard.reachable_servers().skip(1) {
+            self.check_server(&mut Connection::new(&replica.address, &job.access), is_cluster)?;
+        }
+        Ok(info.keys())
     }
 
-    fn check_server(&mut self, job: &Job, server: &mut Connection, is_cluster: bool) -> Result<(), String> {
+    fn check_server(&mut self, server: &mut Connection, is_cluster: bool) -> Result<(), String> {
         let address = server.address.clone();
-        for (command, data) in job.requirements.commands() {
+        for (command, data) in self.requirements.commands() {
             if !server.has_command(command)? {
                 self.problems.push(format!("{address} cannot hold {data}, or a current Vedette; upgrade it"));
             }
         }
-        let db = job.requirements.highest_db;
+        let db = self.requirements.highest_db;
         if db > 0
             && !is_cluster
             && let Reply::Error(error) = server.exchange(&["SELECT", &db.to_string()])?
@@ -104,16 +110,16 @@ impl Findings {
         info: &NodeInfo,
     ) -> Result<(), String> {
         let address = master.address.clone();
-        let longest = job.requirements.longest_string;
+        let longest = self.requirements.longest_string;
         let bulk_max = master.directive("proto-max-bulk-len")?.and_then(|text| text.parse::<usize>().ok());
-        if bulk_max.is_some_and(|bulk_max| longest > bulk_max) {
+        if !job.method.is_atomic && bulk_max.is_some_and(|bulk_max| longest > bulk_max) {
             self.problems.push(format!(
                 "the backup has a string of {longest} bytes; raise proto-max-bulk-len on {address} and its replicas"
             ));
         }
-        let (needed, limit) = (job.requirements.memory_bytes_in(&shard.slots), info.number("maxmemory"));
+        let (needed, limit) = (self.requirements.memory_bytes_in(&shard.slots), info.number("maxmemory"));
         let sizes = format!("at least {}, and its maxmemory is {}", BinaryBytes(needed), BinaryBytes(limit));
-        let used = info.number(if job.replaces_all { "used_memory_startup" } else { "used_memory" });
+        let used = info.number(if job.replaces_all() { "used_memory_startup" } else { "used_memory" });
         if limit > 0 && needed > limit {
             self.problems.push(format!("the keys for {address} need {sizes}; raise maxmemory"));
         } else if limit > 0 && needed.saturating_mul(2).saturating_add(used) > limit {
@@ -133,10 +139,10 @@ impl Findings {
         let is_fatal = |error: &str| {
             redis_error::denies_command(error)
                 || RedisError::of(error) == RedisError::UnknownCommand
-                || (job.replaces_all && RedisError::of(error) == RedisError::NoPerm)
+                || (job.replaces_all() && RedisError::of(error) == RedisError::NoPerm)
         };
         let mut commands = vec![&["RESTORE", "vedette-permission-check", "0", ""][..], &["WAIT", "0", "0"]];
-        if job.replaces_all {
+        if job.replaces_all() {
             commands.push(&["FUNCTION", "RESTORE", ""]);
         }
         for command in commands {

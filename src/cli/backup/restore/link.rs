@@ -1,4 +1,4 @@
-//! A connection to a master that never reconnects. A restore is complete only if one process received all of it.
+//! A connection to a server that never reconnects. A restore is complete only if one process received all of it.
 
 use crate::cli::transfer::connection::{Access, Connection, NodeInfo};
 use crate::model::Address;
@@ -64,6 +64,6 @@ impl Link {
     }
 
     fn describe_outage(&self, error: &ClientError) -> String {
-        format!("the connection to the master {} failed ({error})", self.address)
+        format!("the connection to {} failed ({error})", self.address)
     }
 }

@@ -1,33 +1,41 @@
-//! `vedette restore`: writes a backup into a serving group or cluster.
+//! `vedette restore`: replaces the data of a serving group or cluster with a backup.
 //!
-//! The keys go to the current masters as ordinary writes. The replicas therefore follow, no role changes, and no
-//! replica can overwrite the result. The backup is read twice: first to verify it, and then to write it.
+//! Bundled servers switch to it atomically (`atomic`). Other servers get ordinary writes (`in_place`).
 
+mod atomic;
 mod check;
+mod in_place;
 mod link;
 mod load;
+mod method;
+mod origin;
+mod record;
+mod report;
+mod upload;
 mod writer;
 
 use super::dataset::Dataset;
-use super::files::{Input, is_standard_stream};
-use super::report::BackupReport;
-use super::{now_ms, progress};
-use crate::backup::{Contents, Requirements, Selector};
+use super::files::{Input, TemporaryOptions, is_standard_stream};
+use super::progress;
+use crate::backup::Selector;
 use crate::cli::cluster::session::Session;
 use crate::cli::interrupt::Interrupt;
-use crate::cli::output::summary::counted;
 use crate::cli::transfer::access::ServerAccessOptions;
 use crate::cli::transfer::connection::Access;
 use crate::cli::{Failure, SentinelOptions, print, print_json};
-use crate::model::Address;
-use crate::model::cluster::SlotSet;
-use crate::stdx::text::one_line;
-use serde::Serialize;
+use method::Method;
+use origin::{Origin, Verified};
+use report::RestoreReport;
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// A new fleet, which is a common target, raises its feature level shortly after its first election.
+const LEVEL_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(clap::Args, Clone, Debug)]
 pub(in crate::cli) struct RestoreOptions {
@@ -47,132 +55,115 @@ pub(in crate::cli) struct RestoreOptions {
     /// Print the result as JSON; progress goes to stderr
     #[arg(long)]
     json: bool,
+    /// On stock servers, do not save the current data first; a failed restore then cannot be rolled back
+    #[arg(long)]
+    no_save: bool,
+    #[command(flatten)]
+    temporary: TemporaryOptions,
     #[command(flatten, next_help_heading = "Access to the sentinels")]
     sentinel: SentinelOptions,
     #[command(flatten)]
     access: ServerAccessOptions,
 }
 
-/// A verified backup, and how to restore it.
+/// What all steps of one restore share.
 struct Job {
-    input: Input,
-    contents: Contents,
-    selector: Selector,
-    requirements: Requirements,
-    /// False with `--match`.
-    replaces_all: bool,
+    options: RestoreOptions,
     access: Arc<Access>,
-}
-
-#[derive(Serialize)]
-struct RestoreReport {
-    name: String,
-    dry_run: bool,
-    #[serde(rename = "match")]
-    pattern: Option<String>,
-    backup: BackupReport,
-    /// Keys that were, or would be, restored.
-    keys: u64,
-    expired_keys: u64,
-    function_libraries: usize,
-    shards: Vec<ShardReport>,
-    warnings: Vec<String>,
-}
-
-#[derive(Serialize)]
-struct ShardReport {
-    name: String,
-    master: Address,
-    keys_before: u64,
-    keys: u64,
-    /// The next two are `None` in a dry run.
-    keys_after: Option<u64>,
-    confirmed_by_replicas: Option<usize>,
+    session: Session,
+    method: Method,
+    has_shown_plan: bool,
+    shown_warnings: BTreeSet<String>,
 }
 
 pub(in crate::cli) fn run(options: &RestoreOptions) -> Result<(), Failure> {
-    let mut input = Input::open(&options.file)?;
+    let mut origin = Origin::File(Input::open(&options.file)?);
     let terminal = if options.yes || options.dry_run { None } else { Some(open_terminal(options)?) };
-    let access = options.access.load(&options.sentinel)?;
-    let mut session = Session::open(&options.sentinel, None, Interrupt::default())?;
-    // A wrong name is reported before the verification, which may take long.
-    Dataset::find(&session.status()?, Some(&options.name))?;
-
-    input.rewind()?;
-    let pattern = options.pattern.as_ref().map(|pattern| pattern.as_encoded_bytes());
-    let (selector, mut requirements) = (Selector::new(pattern, fastrand::u64(..)), Requirements::default());
-    let began_ms = now_ms();
-    let mut skipped = crate::backup::SkippedModules::default();
-    let verified = super::read(&mut input, "verifying", &mut |item| {
-        skipped.note(&item);
-        requirements.add(item, &selector, began_ms);
-        Ok(())
-    });
-    let contents = verified.map_err(|error| {
-        Failure::new(format!("{} is not a usable backup: {error}; nothing was changed", input.name))
-    })?;
-    let mut job = Job { input, contents, selector, requirements, replaces_all: pattern.is_none(), access };
-
-    let (mut dataset, mut report) = plan(options, &job, &mut session)?;
-    report.warnings.extend(skipped.warning());
-    report.warnings.iter().for_each(|warning| progress::warn(warning));
+    let mut job = Job::open(options)?;
     if options.dry_run {
+        let (_, report) = job.plan(&origin).map_err(unchanged)?;
+        job.show_warnings(&report);
         return match options.json {
             true => print_json(&report),
-            false => print(format!("{}Dry run: nothing was changed.\n", report.describe_plan())),
+            false => print(format!("{}Dry run: nothing was changed.\n", report.describe_plan(&job.method))),
         };
     }
-    progress::note(report.describe_plan().trim_end());
-    if let Some(terminal) = terminal {
-        confirm(terminal)?;
-        // The answer may have taken long.
-        (dataset, report) = plan(options, &job, &mut session)?;
-    }
-    let shown_warnings = report.warnings.len();
-    load::run(&mut job, &dataset, &mut session, &mut report)?;
-    report.warnings[shown_warnings..].iter().for_each(|warning| progress::warn(warning));
+    let report = if job.method.is_atomic && terminal.is_none() {
+        // Staging verifies the backup, so one pass is enough, and a stream needs no temporary file.
+        atomic::run(&mut job, &origin)?
+    } else {
+        origin
+            .make_repeatable(&options.temporary.directory())
+            .map_err(|failure| unchanged(failure.message))?;
+        let (verified, report) = job.plan(&origin).map_err(unchanged)?;
+        job.show_plan(&report);
+        terminal.map_or(Ok(()), confirm)?;
+        match job.method.is_atomic {
+            true => atomic::run(&mut job, &origin)?,
+            false => in_place::run(&mut job, &origin, &verified)?,
+        }
+    };
+    job.show_warnings(&report);
     if options.json { print_json(&report) } else { print(report.describe_result()) }
 }
 
-fn plan(
-    options: &RestoreOptions,
-    job: &Job,
-    session: &mut Session,
-) -> Result<(Dataset, RestoreReport), Failure> {
-    let pattern = options.pattern.as_ref().map(|pattern| pattern.to_string_lossy().into_owned());
-    let keys = job.requirements.keys_in(&SlotSet::all());
-    if let Some(pattern) = pattern.as_ref().filter(|_| keys == 0) {
-        let expired = job.requirements.expired_keys;
-        let detail =
-            if expired > 0 { format!(", except {expired} that have expired") } else { String::new() };
-        let pattern = one_line(pattern);
-        return Err(Failure::new(format!(
-            "no key in the backup matches '{pattern}'{detail}; nothing was changed"
-        )));
+impl Job {
+    fn open(options: &RestoreOptions) -> Result<Self, Failure> {
+        let access = options.access.load(&options.sentinel)?;
+        let mut session = Session::open(&options.sentinel, None, Interrupt::default())?;
+        let (status, _) = session.poll(LEVEL_WAIT, |status| status.feature_level >= method::FEATURE_LEVEL)?;
+        let dataset = Dataset::find(&status, Some(&options.name))?;
+        let method =
+            Method::choose(&session, &status, &dataset, &access, !options.no_save).map_err(unchanged)?;
+        let options = options.clone();
+        Ok(Job { options, access, session, method, has_shown_plan: false, shown_warnings: BTreeSet::new() })
     }
-    let dataset = Dataset::find(&session.status()?, Some(&options.name))?;
-    let findings =
-        check::run(job, &dataset).map_err(|error| Failure::new(format!("{error}; nothing was changed")))?;
-    if !findings.problems.is_empty() {
-        return Err(Failure::new(format!(
-            "the backup cannot be restored into {}, and nothing was changed:\n  - {}",
-            dataset.name,
-            findings.problems.join("\n  - ")
-        )));
+
+    fn replaces_all(&self) -> bool {
+        self.options.pattern.is_none()
     }
-    let backup = BackupReport::new(&options.file, &job.contents, &[]);
-    let report = RestoreReport {
-        name: dataset.name.clone(),
-        dry_run: options.dry_run,
-        pattern,
-        warnings: backup.warnings.iter().cloned().chain(findings.warnings).collect(),
-        backup,
-        keys,
-        expired_keys: job.requirements.expired_keys,
-        function_libraries: if job.replaces_all { job.requirements.library_count() } else { 0 },
-        shards: findings.shards,
-    };
-    Ok((dataset, report))
+
+    fn selector(&self) -> Selector {
+        Selector::new(self.options.pattern.as_ref().map(|it| it.as_encoded_bytes()), fastrand::u64(..))
+    }
+
+    /// The current state of the target.
+    fn dataset(&mut self) -> Result<Dataset, String> {
+        let dataset =
+            self.session.status().and_then(|status| Dataset::find(&status, Some(&self.options.name)));
+        dataset.map_err(|failure| failure.message)
+    }
+
+    /// Verifies the backup and checks the servers, without sending them any data.
+    fn plan(&mut self, origin: &Origin) -> Result<(Verified, RestoreReport), String> {
+        let verified = origin.verify(&self.selector())?;
+        let target = check::run(self, &verified.requirements)?;
+        let report = RestoreReport::new(self, &verified, &target)?;
+        Ok((verified, report))
+    }
+
+    fn show_plan(&mut self, report: &RestoreReport) {
+        self.show_warnings(report);
+        if !std::mem::replace(&mut self.has_shown_plan, true) {
+            progress::note(report.describe_plan(&self.method).trim_end());
+        }
+    }
+
+    fn show_warnings(&mut self, report: &RestoreReport) {
+        for warning in &report.warnings {
+            if self.shown_warnings.insert(warning.clone()) {
+                progress::warn(warning);
+            }
+        }
+    }
+}
+
+/// The failure of a restore that has not touched the data. `reason` may end with a list.
+fn unchanged(reason: String) -> Failure {
+    Failure::new(match reason.split_once(":\n") {
+        Some((headline, list)) => format!("{headline}, and nothing was changed:\n{list}"),
+        None => format!("{reason}; nothing was changed"),
+    })
 }
 
 /// If standard input carries the backup, the answer comes from the controlling terminal.
@@ -196,44 +187,5 @@ fn confirm(mut terminal: Box<dyn BufRead>) -> Result<(), Failure> {
     match answer.trim().eq_ignore_ascii_case("yes") {
         true => Ok(()),
         false => Err(Failure::new("the restore was declined; nothing was changed")),
-    }
-}
-
-fn keys(count: u64) -> String {
-    counted(count as usize, "key")
-}
-
-impl RestoreReport {
-    fn describe_plan(&self) -> String {
-        let mut text = format!("The backup is valid: {}.\n", self.backup.summary());
-        if self.expired_keys > 0 {
-            text += &format!("Left out because of expiry: {}.\n", keys(self.expired_keys));
-        }
-        let name = &self.name;
-        text += &match &self.pattern {
-            Some(pattern) => format!(
-                "The restore replaces the keys of {name} that are in the backup and match '{}'. Other keys stay.\n",
-                one_line(pattern)
-            ),
-            None => format!(
-                "The restore DELETES ALL keys and functions of {name}. Until it ends, clients see only some of the \
-                 restored keys.\n"
-            ),
-        };
-        for ShardReport { name, master, keys_before, keys: restored, .. } in &self.shards {
-            text += &format!("  {name} ({master}): has {}, gets {}\n", keys(*keys_before), keys(*restored));
-        }
-        text
-    }
-
-    fn describe_result(&self) -> String {
-        let replicas = self.shards.iter().filter_map(|shard| shard.confirmed_by_replicas).sum();
-        let libraries = match self.function_libraries {
-            0 => String::new(),
-            1 => " and 1 function library".to_owned(),
-            count => format!(" and {count} function libraries"),
-        };
-        let (restored, replicas) = (keys(self.keys), counted(replicas, "replica"));
-        format!("Restored {restored}{libraries} into {}, confirmed by {replicas}.\n", self.name)
     }
 }

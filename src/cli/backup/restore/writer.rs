@@ -19,41 +19,74 @@ pub(super) struct Writer {
     pub(super) expiring_keys: u64,
     db: u64,
     batch: Vec<u8>,
-    /// For each command in `batch`, the key that it writes. It is empty for other commands.
-    queued: Vec<Vec<u8>>,
+    /// For each command in `batch`, the key that it writes.
+    queued: Vec<Option<Vec<u8>>>,
     /// The same for the batch whose replies have not been read.
-    sent: Vec<Vec<u8>>,
+    sent: Vec<Option<Vec<u8>>>,
     /// The number of replicas to keep pace with.
     replicas: usize,
     unconfirmed_bytes: usize,
+    unrefused_writes: usize,
 }
 
 impl Writer {
     pub(super) fn new(link: Link, replicas: usize) -> Self {
         let (batch, queued, sent) = (Vec::new(), Vec::new(), Vec::new());
-        Writer { link, keys: 0, expiring_keys: 0, db: 0, batch, queued, sent, replicas, unconfirmed_bytes: 0 }
+        Writer {
+            link,
+            keys: 0,
+            expiring_keys: 0,
+            db: 0,
+            batch,
+            queued,
+            sent,
+            replicas,
+            unconfirmed_bytes: 0,
+            unrefused_writes: 0,
+        }
     }
 
     pub(super) fn write(&mut self, key: &mut Key) -> Result<(), String> {
-        if key.db != self.db {
-            // Not pipelined: if it failed, the keys behind it would go to another database.
-            self.link()?.call(&["SELECT", &key.db.to_string()])?;
-            self.db = key.db;
-        }
+        self.select(key.db)?;
         self.keys += 1;
         self.expiring_keys += u64::from(key.can_expire());
-        key.encode(|name, commands, count| {
-            self.batch.extend_from_slice(commands);
-            self.queued.extend(std::iter::repeat_n(name.to_vec(), count));
-            let is_full = self.batch.len() >= BATCH_BYTES || self.queued.len() >= BATCH_COMMANDS;
-            if is_full { self.send_batch() } else { Ok(()) }
-        })
+        key.encode(|name, commands, count| self.queue(name, commands, count))
+    }
+
+    pub(super) fn delete(&mut self, db: u64, name: &[u8]) -> Result<(), String> {
+        self.select(db)?;
+        let mut command = Vec::new();
+        encode::command(&mut command, &[&b"UNLINK"[..], name]);
+        self.queue(name, &command, 1)
+    }
+
+    /// Waits for the commands that were sent, so that none runs after the start of a rollback. Returns whether any key
+    /// may have changed.
+    pub(super) fn close(mut self) -> bool {
+        let _ = self.read_replies();
+        self.unrefused_writes > 0
+    }
+
+    fn select(&mut self, db: u64) -> Result<(), String> {
+        if db != self.db {
+            // Not pipelined: if it failed, the keys behind it would go to another database.
+            self.link()?.call(&["SELECT", &db.to_string()])?;
+            self.db = db;
+        }
+        Ok(())
+    }
+
+    fn queue(&mut self, name: &[u8], commands: &[u8], count: usize) -> Result<(), String> {
+        self.batch.extend_from_slice(commands);
+        self.queued.extend(std::iter::repeat_n(Some(name.to_vec()), count));
+        let is_full = self.batch.len() >= BATCH_BYTES || self.queued.len() >= BATCH_COMMANDS;
+        if is_full { self.send_batch() } else { Ok(()) }
     }
 
     /// Keeps the connection from reaching the server's idle `timeout` while other shards get keys.
     pub(super) fn keep_alive(&mut self) -> Result<(), String> {
         encode::command(&mut self.batch, &["PING"]);
-        self.queued.push(Vec::new());
+        self.queued.push(None);
         self.send_batch()
     }
 
@@ -77,6 +110,7 @@ impl Writer {
             return Ok(());
         }
         self.read_replies()?;
+        self.unrefused_writes += self.queued.iter().flatten().count();
         self.link.send(&self.batch)?;
         self.unconfirmed_bytes += self.batch.len();
         self.batch.clear();
@@ -89,16 +123,14 @@ impl Writer {
     }
 
     fn read_replies(&mut self) -> Result<(), String> {
+        let mut refusal = None;
         for key in std::mem::take(&mut self.sent) {
             if let Reply::Error(error) = self.link.read()? {
-                let what = if key.is_empty() {
-                    "a command".into()
-                } else {
-                    format!("the key '{}'", display_key(&key))
-                };
-                return Err(self.link.describe_refusal(&what, &error));
+                self.unrefused_writes -= usize::from(key.is_some());
+                let what = key.map_or("a command".into(), |key| format!("the key '{}'", display_key(&key)));
+                refusal.get_or_insert_with(|| self.link.describe_refusal(&what, &error));
             }
         }
-        Ok(())
+        refusal.map_or(Ok(()), Err)
     }
 }

@@ -1,0 +1,110 @@
+//! On stock servers, a failed restore is rolled back, or else is an open problem.
+
+use super::Operator;
+use super::data::{contents, dump_of, fill, run};
+use super::group::start;
+use crate::support::fleet::{Data, Fleet, info_field};
+use crate::support::{DEADLINE, Ended, Wire, eventually};
+use vedette::model::restore::RestorePhase;
+
+fn await_phase(fleet: &Fleet, phase: RestorePhase) {
+    fleet.wait(&format!("the restore is {phase:?}"), DEADLINE, || {
+        let status = fleet.status();
+        let is_problem = serde_json::to_string(&status.problems).unwrap().contains("restore-incomplete");
+        status.groups[0].restore.as_ref().is_some_and(|restore| restore.phase == phase)
+            && is_problem == (phase == RestorePhase::Incomplete)
+    });
+}
+
+fn saved_files(operator: &Operator) -> Vec<String> {
+    let names =
+        operator.dir.read_dir().unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    names.filter(|name| name.starts_with("vedette-before-restore")).collect()
+}
+
+#[test]
+fn failed_restore_is_rolled_back_or_reported() {
+    let fleet = start(Data::Stock, 2);
+    let (operator, master) = (Operator::of(&fleet), fleet.data[0].port);
+    std::fs::write(operator.dir.join("new.rdb"), dump_of(10_000)).unwrap();
+    fill(master, false);
+    let mut wire = Wire::connect(master);
+    run(&mut wire, &["MSET key:1 old key:other old", "SELECT 3", "SET key:1 elsewhere"]);
+    let old = contents(&[master], &[0, 3]);
+    let assert_rolled_back = || {
+        await_phase(&fleet, RestorePhase::Aborted);
+        fleet.data.iter().for_each(|server| assert_eq!(contents(&[server.port], &[0, 3]), old));
+        assert_eq!(saved_files(&operator), [""; 0]);
+    };
+    operator.fails("restore mymaster new.rdb --yes --temp-dir missing", 1, "cannot save the current data");
+
+    // Memory runs out after a part of the keys.
+    let used: u64 = info_field(master, "used_memory").unwrap().parse().unwrap();
+    run(&mut wire, &[&format!("CONFIG SET maxmemory {}", used + 1_000_000)]);
+    operator.fails("restore mymaster new.rdb --yes --match key:*", 1, "was rolled back");
+    run(&mut wire, &["CONFIG SET maxmemory 0"]);
+    assert_rolled_back();
+
+    // The user may write the old keys, but only some of the new ones.
+    run(&mut wire, &["ACL SETUSER default resetkeys ~[^k]* ~key:[1-8o]*"]);
+    operator.fails("restore mymaster new.rdb --yes", 1, "was rolled back");
+    assert_rolled_back();
+
+    // Now the old keys cannot be written back either.
+    run(&mut wire, &["ACL SETUSER default resetkeys ~v*"]);
+    operator.fails("restore mymaster new.rdb --yes", 1, "INCOMPLETE");
+    await_phase(&fleet, RestorePhase::Incomplete);
+    let saved = fleet.group_status().restore.unwrap().saved.unwrap();
+    run(&mut wire, &["ACL SETUSER default allkeys"]);
+    operator.ok(&format!("restore mymaster {saved} --yes --no-save"));
+    await_phase(&fleet, RestorePhase::Done);
+    assert_eq!(contents(&[master], &[0, 3]), old);
+}
+
+#[test]
+fn rollback_follows_a_failover() {
+    let mut fleet = start(Data::Stock, 3);
+    let (dir, master) = (tempfile::tempdir().unwrap(), fleet.data[0].port);
+    let operator = Operator { dir: dir.path(), sentinel: fleet.sentinels[0].port };
+    std::fs::write(dir.path().join("new.rdb"), dump_of(10_000)).unwrap();
+    run(&mut Wire::connect(master), &["MSET a 1 b 2", "WAIT 2 0"]);
+    let old = contents(&[master], &[0]);
+
+    // A replica that has stopped confirming keeps the restore from finishing.
+    let lagging = fleet.group_status().replicas[1].address.port;
+    run(&mut Wire::connect(lagging), &["CLIENT PAUSE 600000 WRITE"]);
+    let restore = operator.spawn("restore mymaster new.rdb --yes");
+    eventually("keys arrive", || Wire::connect(master).line("DBSIZE").as_integer() > Some(2));
+    fleet.data[0].kill();
+    run(&mut Wire::connect(lagging), &["CLIENT UNPAUSE"]);
+    let ended = Ended::of(restore);
+    assert!(ended.code == Some(1) && ended.stderr.contains("was rolled back"), "{ended:?}");
+    fleet.data[1..].iter().for_each(|server| assert_eq!(contents(&[server.port], &[0]), old));
+}
+
+#[test]
+fn permissions_decide_the_method() {
+    let (fleet, file) = (start(Data::Bundled, 2), dump_of(10));
+    let operator = Operator::of(&fleet);
+    std::fs::write(operator.dir.join("password"), "secret").unwrap();
+    for (rules, code, message) in [
+        ("", 0, "CANNOT be rolled back"),
+        ("+replconf +psync", 0, "A failure is rolled back"),
+        ("+vedette|restore", 0, "is committed"),
+        ("-restore", 1, "refused RESTORE"),
+        ("resetkeys ~app:*", 1, "refused RESTORE"),
+        ("-flushall", 1, "nothing was changed"),
+    ] {
+        let base =
+            "ACL SETUSER user reset on >secret ~* +@write +@connection +@transaction +info +config|get";
+        for server in &fleet.data {
+            run(&mut Wire::connect(server.port), &[format!("{base} {rules}").trim_end()]);
+        }
+        fleet.write(fleet.data[0].port, &["SET", "old", "1"]);
+        let ended = operator
+            .run("restore mymaster - --yes --server-user user --server-password-file password", &file);
+        assert!(ended.code == Some(code) && ended.stderr.contains(message), "{rules}: {ended:?}");
+        let keys = Wire::connect(fleet.data[0].port).line("DBSIZE").as_integer();
+        assert_eq!(keys, Some(if code == 0 { 10 } else { 11 }), "{rules}");
+    }
+}
