@@ -145,20 +145,21 @@ fn restore_finishes_through_failovers_and_without_its_command() {
 }
 
 #[test]
-fn shards_without_replicas_switch_together_or_not_at_all() {
-    let (fleet, file) = (Cluster::start("--shards 3 --replicas 0"), dump_of(KEYS));
+fn shards_switch_together_or_not_at_all() {
+    let (fleet, file) = (Cluster::start("--shards 2 --replicas 1"), dump_of(KEYS));
     let dir = tempfile::tempdir().unwrap();
     let operator = Operator { dir: dir.path(), sentinel: fleet.sentinels[0] };
+    fleet.wait_until_healthy();
     let masters = super::cluster::masters(&fleet);
     let total = || masters.iter().map(|&port| size(port).unwrap()).sum::<i64>();
     let ended = operator.run("restore mycluster - --yes", &dump_of(100));
-    assert!(ended.code == Some(0) && ended.stderr.contains("has no replica"), "{ended:?}");
+    assert_eq!(ended.code, Some(0), "{ended:?}");
 
-    run(&mut Wire::connect(masters[2]), &["CONFIG SET maxmemory 500kb"]);
+    run(&mut Wire::connect(masters[1]), &["CONFIG SET maxmemory 500kb"]);
     let ended = operator.run("restore mycluster - --yes", &file);
     assert!(ended.code == Some(1) && ended.stderr.contains("maxmemory"), "{ended:?}");
     assert_eq!(total(), 100);
-    run(&mut Wire::connect(masters[2]), &["CONFIG SET maxmemory 0"]);
+    run(&mut Wire::connect(masters[1]), &["CONFIG SET maxmemory 0"]);
 
     assert_one_switch(&masters, || {
         assert_eq!(operator.run("restore mycluster - --yes --match key:????", &file).code, Some(0));

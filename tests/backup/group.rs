@@ -102,6 +102,16 @@ fn stock_group_is_restored_and_refuses_data_that_it_cannot_hold() {
 }
 
 #[test]
+fn master_without_replicas_is_restored() {
+    for data in [Data::Bundled, Data::Stock] {
+        let fleet = start(data, 1);
+        let ended = Operator::of(&fleet).run("restore mymaster - --yes", super::files::ARCHIVE);
+        assert!(ended.code == Some(0) && ended.stderr.contains("has no replica"), "{ended:?}");
+        assert_eq!(Wire::connect(fleet.data[0].port).line("DBSIZE"), Reply::Integer(6));
+    }
+}
+
+#[test]
 fn current_peers_keep_field_expiry() {
     std::thread::scope(|scope| {
         for peer in Peer::ALL.into_iter().filter(|peer| peer.server_program().is_some()) {

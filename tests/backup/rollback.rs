@@ -5,6 +5,7 @@ use super::data::{contents, dump_of, fill, run};
 use super::group::start;
 use crate::support::fleet::{Data, Fleet, info_field};
 use crate::support::{DEADLINE, Ended, Wire, eventually};
+use rustix::process::{Pid, Signal, kill_process};
 use vedette::model::restore::RestorePhase;
 
 fn await_phase(fleet: &Fleet, phase: RestorePhase) {
@@ -75,8 +76,12 @@ fn rollback_follows_a_failover() {
     run(&mut Wire::connect(lagging), &["CLIENT PAUSE 600000 WRITE"]);
     let restore = operator.spawn("restore mymaster new.rdb --yes");
     eventually("keys arrive", || Wire::connect(master).line("DBSIZE").as_integer() > Some(2));
-    fleet.data[0].kill();
+    kill_process(Pid::from_child(&restore), Signal::STOP).unwrap();
+    // Redis forgets its replication position if its master fails during a pause.
     run(&mut Wire::connect(lagging), &["CLIENT UNPAUSE"]);
+    run(&mut Wire::connect(master), &["SET during 1", "WAIT 2 0"]);
+    fleet.data[0].kill();
+    kill_process(Pid::from_child(&restore), Signal::CONT).unwrap();
     let ended = Ended::of(restore);
     assert!(ended.code == Some(1) && ended.stderr.contains("was rolled back"), "{ended:?}");
     fleet.data[1..].iter().for_each(|server| assert_eq!(contents(&[server.port], &[0]), old));
