@@ -70,6 +70,7 @@ fn healthy() -> ApiSnapshot {
         raft_leader: Some(1),
         raft_applied: 17,
         groups: vec![GroupFacts {
+            restore: None,
             name: "mymaster".to_owned(),
             epoch: 2,
             mode: Mode::Safe,

@@ -13,6 +13,7 @@ pub(crate) mod position_file;
 pub mod raft_log;
 mod role_file;
 pub mod snapshot;
+pub(crate) mod staged_file;
 pub mod state_file;
 pub(crate) mod text_file;
 pub(crate) mod variable;

@@ -10,6 +10,7 @@ use super::installation_file::InstallationFile;
 use super::map_file::MapFile;
 use super::position_file::PositionFile;
 use super::role_file::RoleFile;
+use super::staged_file::StagedFiles;
 use crate::model::{Address, GroupId};
 use crate::server::supervised::{Record, record};
 use std::path::{Path, PathBuf};
@@ -73,6 +74,10 @@ impl StateFile {
 
     pub(crate) fn map_file(&self) -> MapFile {
         MapFile::beside(&self.path)
+    }
+
+    pub(crate) fn staged_files(&self) -> StagedFiles {
+        StagedFiles::beside(&self.path)
     }
 
     pub(crate) fn position_file(&self) -> PositionFile {

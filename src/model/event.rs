@@ -168,6 +168,11 @@ catalogue! {
     Problem            "+problem"                       Warning "a problem has lasted long enough for an alert";
     ProblemEnd         "-problem"                       Warning "the problem has ended";
     Heartbeat          "+heartbeat"                     Verbose "the sentinels have a leader";
+    RestoreBegin       "+restore-begin"                 Notice  "a restore has begun";
+    RestoreCommit      "+restore-commit"                Warning "the servers are switching to the restored data";
+    RestoreDone        "+restore-done"                  Warning "the restored data is served";
+    RestoreAborted     "+restore-aborted"               Warning "a restore ended with the data unchanged";
+    RestoreIncomplete  "+restore-incomplete"            Warning "a restore may have left partial data";
 }
 
 impl EventKind {

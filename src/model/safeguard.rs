@@ -9,7 +9,7 @@ thread_local! {
     static DISABLED: Cell<Option<Safeguard>> = const { Cell::new(None) };
 }
 
-/// A protection of guarantee P15 or P18.
+/// A protection of guarantee P15, P18 or P19.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Safeguard {
@@ -37,6 +37,8 @@ pub enum Safeguard {
     FleetWideIds,
     /// A server is not taken for the one whose host name leads to it through stale DNS.
     AnnouncedName,
+    /// No client reaches the data while the shards switch to a restore.
+    RestoreHold,
 }
 
 impl Safeguard {

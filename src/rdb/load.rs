@@ -2,7 +2,7 @@
 
 use super::error::{RdbError, display_key};
 use super::payload::{self, VersionCheck};
-use super::read::{Item, Reader};
+use super::read::{Entry, Item, Reader};
 use super::source::Source;
 use super::value::{self, Decoded};
 use super::version::Version;
@@ -46,6 +46,14 @@ pub struct LoadOptions {
     pub accepts_newer_versions: bool,
 }
 
+impl LoadOptions {
+    pub(crate) fn empty_keyspace(&self) -> Keyspace {
+        let mut keyspace = Keyspace::with_layout(self.seed, self.databases);
+        keyspace.set_limits(self.limits);
+        keyspace
+    }
+}
+
 /// Default settings with the given seed.
 impl From<u64> for LoadOptions {
     fn from(seed: u64) -> Self {
@@ -85,7 +93,22 @@ pub(crate) fn load_noting_modules(
     expire_before_ms: Option<u64>,
     skipped: &mut SkippedModules,
 ) -> Result<(Loaded, u64), RdbError> {
-    read_snapshot(from, options, expire_before_ms, true, skipped)
+    read_snapshot(options.empty_keyspace(), from, options, expire_before_ms, |_, _, _| true, skipped)
+}
+
+/// Adds the snapshot's keys to `keyspace`, replacing those that exist. `visit` sees each one first, with its database.
+/// Also returns the snapshot's length.
+pub(crate) fn load_into(
+    keyspace: Keyspace,
+    from: impl Read,
+    options: LoadOptions,
+    mut visit: impl FnMut(&mut Keyspace, usize, &Entry),
+) -> Result<(Loaded, u64), RdbError> {
+    let keeps = |keyspace: &mut Keyspace, db, entry: &Entry| {
+        visit(keyspace, db, entry);
+        true
+    };
+    read_snapshot(keyspace, from, options, None, keeps, &mut SkippedModules::default())
 }
 
 /// Fails whenever [`load`] would, but keeps no keys.
@@ -94,20 +117,20 @@ pub(crate) fn verify(
     options: LoadOptions,
     skipped: &mut SkippedModules,
 ) -> Result<Loaded, RdbError> {
-    read_snapshot(from, options, None, false, skipped).map(|(loaded, _)| loaded)
+    read_snapshot(options.empty_keyspace(), from, options, None, |_, _, _| false, skipped)
+        .map(|(loaded, _)| loaded)
 }
 
 fn read_snapshot(
+    mut keyspace: Keyspace,
     from: impl Read,
     options: LoadOptions,
     expire_before_ms: Option<u64>,
-    keeps_keys: bool,
+    mut keeps: impl FnMut(&mut Keyspace, usize, &Entry) -> bool,
     skipped: &mut SkippedModules,
 ) -> Result<(Loaded, u64), RdbError> {
-    let LoadOptions { seed, limits, ages, databases, accepts_newer_versions } = options;
+    let LoadOptions { ages, accepts_newer_versions, .. } = options;
     let mut reader = Reader::with_check(from, VersionCheck::relaxed_if(accepts_newer_versions))?;
-    let mut keyspace = Keyspace::with_layout(seed, databases);
-    keyspace.set_limits(limits);
     let (mut expired, mut pending) = (0, Vec::with_capacity(AHEAD_MAX));
     let mut functions = Vec::new();
     let mut position = PositionFields::default();
@@ -127,7 +150,7 @@ fn read_snapshot(
                     }
                 }
                 let db = keyspace.database(entry.db)?;
-                if !keeps_keys {
+                if !keeps(&mut keyspace, db, &entry) {
                     continue;
                 }
                 let value = to_store(entry.value, keyspace.seed());

@@ -8,7 +8,7 @@
 //!
 //! A folder may import only this file and the folders before it: `shared`, `metrics`, `context`, `memory`,
 //! `supervised`, `replication`, `persistence`, `durability`, `cluster`, `pipeline`, `blocking`, `migrate`,
-//! `script`, `function`, `admin`, `engine`. Only `engine` sees the whole [`Server`].
+//! `script`, `function`, `restore`, `admin`, `engine`. Only `engine` sees the whole [`Server`].
 
 pub mod admin;
 pub mod blocking;
@@ -25,6 +25,8 @@ pub mod migrate;
 pub mod persistence;
 pub mod pipeline;
 pub mod replication;
+#[doc(hidden)]
+pub mod restore;
 pub mod script;
 pub mod shared;
 pub mod supervised;
@@ -82,6 +84,8 @@ pub enum Input {
     Link(cluster::link::LinkEvent),
     /// The map of an `Action::StoreMap` is on disk.
     MapStored { cluster_id: crate::model::GroupId, layout: u64 },
+    /// A result of [`Action::Restore`].
+    Restore(restore::job::Event),
 }
 
 /// Passwords reloaded from files; `None` means unchanged. They apply to subsequent logins.
@@ -187,6 +191,8 @@ pub enum Action {
     SnapshotCancel,
     /// Like `SnapshotCancel`, but nothing reports its completion, so the next snapshot may begin at once.
     SnapshotAbandon,
+    /// Stage, load or discard the data of a restore in the background.
+    Restore(restore::job::Job),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -32,7 +32,9 @@ fn same_epoch_lease_sets_group_id_that_survives_restart() {
     assert_accepted(&lease(&master, "g", 3, None));
     assert_eq!(
         info(&mut master.connect(), "vedette_capabilities").as_deref(),
-        Some("group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet,verify")
+        Some(
+            "group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet,verify,restore"
+        )
     );
     assert_eq!(info(&mut master.connect(), "vedette_group_id").as_deref(), Some(""));
     assert!(state(&master).starts_with("vedette-state 1\nnode "));

@@ -85,6 +85,8 @@ pub struct Plan {
     pub durability: Option<DurabilityPlan>,
     /// Set only in combined worlds, which also have `cluster`.
     pub combined: Option<CombinedPlan>,
+    /// Set only in restore worlds, which also have `cluster`.
+    pub restore: Option<(vedette::model::Durability, super::process::Persistence)>,
     pub bugs: InjectedBugs,
     pub node_bugs: super::data_node::Bugs,
     pub shell_bugs: super::adapter::Bugs,
@@ -126,6 +128,7 @@ impl Plan {
             cluster: None,
             durability: None,
             combined: None,
+            restore: None,
             bugs: InjectedBugs::default(),
             node_bugs: Default::default(),
             shell_bugs: Default::default(),

@@ -18,9 +18,12 @@ const PAGED_BYTES: usize = 64 << 10;
 static ALLOCATED: AtomicI64 = AtomicI64::new(0);
 /// Peak since the last call to `take_peak_bytes`.
 static PEAK: AtomicI64 = AtomicI64::new(0);
+/// The part of the total that the staging of a restore holds.
+static STAGING: AtomicI64 = AtomicI64::new(0);
 
 thread_local! {
     static UNFLUSHED: Cell<i64> = const { Cell::new(0) };
+    static IS_STAGING: Cell<bool> = const { Cell::new(false) };
 }
 
 /// An allocator whose use is counted.
@@ -46,6 +49,9 @@ fn record(bytes: i64) {
 }
 
 fn add(sum: i64) {
+    if IS_STAGING.get() {
+        STAGING.fetch_add(sum, Relaxed);
+    }
     let now = ALLOCATED.fetch_add(sum, Relaxed) + sum;
     // Load first, to avoid a write in the common case that this is not a new peak.
     if now > PEAK.load(Relaxed) {
@@ -59,6 +65,17 @@ pub fn flush() {
     UNFLUSHED.with(|unflushed| {
         add(unflushed.replace(0));
     });
+}
+
+/// Resets [`staging_bytes`], and sets whether it follows this thread's allocations.
+pub(crate) fn count_as_staging(counts: bool) {
+    flush();
+    IS_STAGING.set(counts);
+    STAGING.store(0, Relaxed);
+}
+
+pub(crate) fn staging_bytes() -> u64 {
+    u64::try_from(STAGING.load(Relaxed)).unwrap_or(0)
 }
 
 /// Bytes allocated by all threads.

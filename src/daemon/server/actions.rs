@@ -32,6 +32,7 @@ pub(super) struct Workers {
     pub(super) link: ReplicaLink,
     pub(super) cluster_links: LinkWorker,
     pub(super) snapshot_jobs: Sender<SnapshotJob>,
+    pub(super) restore_jobs: Sender<crate::server::restore::job::Job>,
     pub(super) state: state_writer::StateWriter,
     /// `None` outside cluster mode.
     pub(super) map: Option<MapWriter>,
@@ -65,6 +66,7 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
             Action::SnapshotAbandon => drop(workers.snapshot_jobs.send(SnapshotJob::Abandon)),
             Action::SnapshotEnd => drop(workers.snapshot_jobs.send(SnapshotJob::End)),
             Action::SnapshotCancel => drop(workers.snapshot_jobs.send(SnapshotJob::Cancel)),
+            Action::Restore(job) => drop(workers.restore_jobs.send(job)),
             Action::Free(garbage) => {
                 // If the lazy-free thread is gone, free the values here.
                 if let Err(unsent) = workers.garbage.send(garbage) {

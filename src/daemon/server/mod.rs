@@ -16,6 +16,7 @@ pub(crate) mod migration;
 pub mod passwords;
 pub(crate) mod ports;
 pub(crate) mod replica_follower;
+mod restore_worker;
 pub mod snapshot_writer;
 mod start;
 pub mod state_writer;

@@ -124,6 +124,12 @@ pub(super) fn start_workers(
             .map_err(cannot_start("snapshot"))?
     };
     let position_file = state.position_file();
+    let restore_jobs = super::restore_worker::start(
+        engine.clone(),
+        state.staged_files(),
+        aof_start::folder(config).new_base_path(),
+    )
+    .map_err(cannot_start("restore"))?;
     let map = config.cluster.enabled.then(|| {
         let engine = engine.clone();
         MapWriter::start(state.map_file(), engine.logger.clone(), move |input| engine.send_input(input))
@@ -153,6 +159,7 @@ pub(super) fn start_workers(
         link,
         cluster_links: LinkWorker::new(engine.clone(), credentials.clone()),
         snapshot_jobs: orders,
+        restore_jobs,
         state,
         map,
         garbage,

@@ -57,6 +57,7 @@ pub(crate) fn of_group(group: &GroupStatus, context: GroupContext<'_>) -> Vec<Pr
         let evidence = "The new master serves, and the replicas are being pointed at it.";
         found.push(Problem::new("failing-over", &group.name, evidence).silence());
     }
+    found.extend(group.restore.as_ref().and_then(|restore| super::restore::of_restore(&group.name, restore)));
     found.extend(policy(group));
     let complete = |problem: Problem| {
         // An operator expects reduced protection during maintenance, but may not know of an outage.

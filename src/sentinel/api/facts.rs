@@ -125,6 +125,7 @@ impl ScriptFacts {
 #[derive(Clone, Debug)]
 pub struct GroupFacts {
     pub name: String,
+    pub restore: Option<crate::model::restore::RestoreStatus>,
     pub epoch: Epoch,
     pub mode: Mode,
     pub quorum: usize,

@@ -126,6 +126,7 @@ fn group_facts(state: &StateView<'_>, group: &Group, now: Instant) -> GroupFacts
         }
     };
     GroupFacts {
+        restore: group.restore_status().cloned(),
         name: group.name.clone(),
         epoch: group.epoch,
         mode: group.settings.mode,

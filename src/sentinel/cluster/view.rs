@@ -109,6 +109,9 @@ impl<'a> ClusterView<'a> {
             );
         }
         let (source, target) = (self.ledger.group(&open.source)?, self.ledger.group(&open.target)?);
+        if source.is_restoring() || target.is_restoring() {
+            return Some("waiting for the restore to end".to_owned());
+        }
         if let Some(obstacle) =
             [source, target].into_iter().find_map(|group| self.master_obstacle(cluster, group))
         {

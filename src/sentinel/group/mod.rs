@@ -26,6 +26,7 @@
 //! | `events/` | reports changes of health and role |
 //! | `evidence` | adds observations to the incident records |
 //! | `observe` | the rules that replace `run_leader_rules` in observe mode |
+//! | `restore` | switches the servers to the data of a committed restore |
 //! | `precheck` | rejects a `SENTINEL FAILOVER` that cannot succeed |
 
 mod adopt;
@@ -39,6 +40,7 @@ mod observe;
 pub(crate) mod precheck;
 mod recover_master;
 mod replies;
+pub(crate) mod restore;
 mod runtime;
 
 pub(crate) use replies::Sender;
@@ -76,6 +78,7 @@ impl GroupRuntime {
     /// The order matters: decisions are applied, and commands are sent, in the order of these calls.
     fn run_leader_rules(&mut self, view: &GroupView, out: &mut Output, verdict: Verdict) {
         let (leader, configured) = (&mut self.leader, self.configured.as_slice());
+        leader.restore.send_orders(view, out);
 
         // 1. Bring the ledger up to date with the servers. The other rules would act on stale state until
         // then.
@@ -94,7 +97,7 @@ impl GroupRuntime {
             return;
         }
 
-        // 2. Report observations, kill blocking scripts and end expired maintenance.
+        // 2. Report observations, kill blocking scripts, end expired maintenance and advance a restore.
         self.health_reporter.tick(view, out, verdict);
         leader.lease_reporter.tick(view, out, &leader.lease);
         self.script_killer.tick(view, out);
@@ -103,6 +106,7 @@ impl GroupRuntime {
         other_sentinels::report_other_sentinels(view, out);
         leader.refusals.tick(view, out);
         self.maintenance.tick(view, out);
+        leader.restore.advance(view, out);
 
         // 3. Run the open failover, if there is one.
         let mut deps = Dependencies {

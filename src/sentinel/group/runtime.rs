@@ -6,6 +6,7 @@ use super::events::health::{HealthReporter, LeaseReporter};
 use super::evidence::ReturnedMasters;
 use super::health::GroupHealth;
 use super::identity::EpochRaiser;
+use super::restore::RestoreDriver;
 use crate::model::{Address, Epoch};
 use crate::sentinel::failover::attempt::FailoverRunner;
 use crate::sentinel::failover::hold_replicas::ReplicaFreezer;
@@ -75,6 +76,7 @@ pub(super) struct LeaderState {
     pub min_replicas: MinReplicasManager,
     pub reconciler: Reconciler,
     pub retired: RetiredWatcher,
+    pub restore: RestoreDriver,
     pub corrections: Corrections,
 }
 
@@ -95,6 +97,7 @@ impl LeaderState {
             min_replicas: MinReplicasManager::default(),
             reconciler: Reconciler::default(),
             retired: RetiredWatcher::default(),
+            restore: RestoreDriver::default(),
             corrections: Corrections::default(),
         }
     }

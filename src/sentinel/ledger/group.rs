@@ -96,6 +96,9 @@ pub struct Group {
     pub retired: super::RetiredServers,
     #[serde(default, skip_serializing_if = "super::Verification::is_clean")]
     pub verification: super::Verification,
+    /// The running or last restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<Box<super::restore::Restore>>,
     /// The master has loaded modified data files, and no operator has chosen between them and the replicas' data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub master_modified: bool,
@@ -408,6 +411,7 @@ impl Group {
             servers: BTreeMap::new(),
             retired: super::RetiredServers::default(),
             verification: super::Verification::default(),
+            restore: None,
             master_modified: false,
             discovered_in: None,
             abandoned_in_layout: None,

@@ -4,6 +4,7 @@
 //! the name that the documented Redis Sentinel ACL allows, and the result is verified through INFO.
 
 use crate::model::cluster::MapVersion;
+use crate::model::restore::RestoreId;
 use crate::model::{Address, Durability, Epoch, GroupId, NodeId, Offset, ReplId};
 use std::sync::Arc;
 
@@ -142,6 +143,18 @@ pub enum Request {
         /// The server accepts several sections in one INFO.
         by_section: bool,
     },
+    /// Makes a server hold its clients for a committed restore, and the master of `epoch` switch to its data.
+    Switch {
+        group: String,
+        epoch: Epoch,
+        id: RestoreId,
+    },
+    /// Releases the clients and removes the staged data.
+    EndRestore {
+        group: String,
+        epoch: Epoch,
+        id: RestoreId,
+    },
 }
 
 impl Request {
@@ -171,6 +184,8 @@ impl Request {
             Request::Map { .. } | Request::GetMap { .. } => return None,
             // Its success does not show that the server can execute orders.
             Request::Fleet { .. } => return None,
+            // The status of the restore reports a server that does not follow them.
+            Request::Switch { .. } | Request::EndRestore { .. } => return None,
             order if order.is_vedette_command() => "vedette",
             _ => return None,
         })
@@ -192,6 +207,8 @@ impl Request {
                 | Request::Follow { .. }
                 | Request::Supply { .. }
                 | Request::Release { .. }
+                | Request::Switch { .. }
+                | Request::EndRestore { .. }
                 | Request::NoSwitchover { .. }
                 | Request::Map { .. }
                 | Request::GetMap { .. }
@@ -274,6 +291,12 @@ impl Request {
             }
             Request::Release { group, epoch } => {
                 vec!["VEDETTE".into(), "RELEASE".into(), group.clone(), epoch.to_string()]
+            }
+            Request::Switch { group, epoch, id } => {
+                vec!["VEDETTE".into(), "SWITCH".into(), group.clone(), epoch.to_string(), id.to_string()]
+            }
+            Request::EndRestore { group, epoch, id } => {
+                vec!["VEDETTE".into(), "ENDRESTORE".into(), group.clone(), epoch.to_string(), id.to_string()]
             }
             Request::NoSwitchover { group, epoch } => {
                 vec!["VEDETTE".into(), "NOSWITCHOVER".into(), group.clone(), epoch.to_string()]

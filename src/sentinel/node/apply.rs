@@ -144,6 +144,11 @@ impl Sentinel {
             self.sync_peers();
         }
         for decision in &entry.decisions {
+            if let Decision::Restore { group, .. } = decision {
+                self.ledger
+                    .restore_members(group)
+                    .for_each(|member| self.monitor.wake_group(&member.name, now.mono));
+            }
             drill::on_applied(&view!(self), decision, replayed, actions);
             if let Decision::Member(MemberDecision::Admit { id, .. }) = decision {
                 // A new id has no peer entry before this point.

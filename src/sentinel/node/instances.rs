@@ -77,8 +77,8 @@ impl Sentinel {
                 self.on_cluster_reply(now, address, &asked.request, reply, actions);
                 false
             }
-            // INFO shows which fleet the server obeys.
-            Request::Fleet { .. } => false,
+            // INFO shows which fleet the server obeys, and the progress of a restore.
+            Request::Fleet { .. } | Request::Switch { .. } | Request::EndRestore { .. } => false,
             Request::ListClients => {
                 let run_id = &self.local.identity().run_id;
                 self.monitor.note_clients(now, address, reply, &self.ledger, &self.peers, run_id);

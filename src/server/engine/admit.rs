@@ -76,6 +76,7 @@ impl Server {
                 admit::check_redirect(&self.replication, session, candidate)?;
             }
             self.check_not_busy(session, candidate)?;
+            self.restore.admit(now.mono, session.id, candidate)?;
         }
         if let Origin::Script(script) = origin {
             admit::check_script_may_call(&self.replication, script, candidate)?;

@@ -2,6 +2,7 @@
 
 use super::Server;
 use crate::model::cluster::SlotSet;
+use crate::model::restore::RestoreId;
 use crate::model::{Address, Offset, ReplId};
 use crate::rdb::{Loaded, RdbError};
 use crate::resp::{Argv, Batch, Writer};
@@ -11,6 +12,7 @@ use crate::server::replication::apply::{Applied, Progress, check_outcome, resolv
 use crate::server::replication::disk_load::SyncOptions;
 use crate::server::replication::foreign::ClusterRecord;
 use crate::server::replication::handshake::{Fault, HandshakeParams, Membership};
+use crate::server::replication::restore_marker::{needs_no_data, parse_confirmation, parse_marker};
 use crate::server::replication::upstream::{LinkFault, LinkPhase};
 use crate::server::shared::table::CommandId;
 use crate::server::{Action, Level};
@@ -32,7 +34,7 @@ impl Server {
         let mut batch = Batch::default();
         let parsed = upstream.parse(&mut batch, buffer);
         let result = self.apply(now, upstream.session_mut(), &batch, buffer, &mut progress).and(parsed);
-        let wrote = self.propagation.writes != writes;
+        let wrote = self.propagation.writes != writes || progress.is_restore_marker;
         let applied = self.replication.end_apply(&mut self.cx, upstream, &batch, buffer, &progress, wrote);
         if progress.durability != durability {
             self.log_policy_changed();
@@ -61,6 +63,15 @@ impl Server {
         let clock = self.scripting.clock().unwrap_or(|| Instant::ZERO);
         let mut lap = clock();
         while let Some(end) = progress.next_unit(&self.cx, batch, buffer)? {
+            let name = batch.word(progress.done, 0, buffer).unwrap_or_default();
+            if self.replication.is_loading() && !needs_no_data(name) {
+                break;
+            }
+            if name == b"VEDETTE"
+                && let Some(id) = parse_marker(&batch.argv(progress.done, buffer))
+            {
+                return self.apply_restore_marker(now, id, progress);
+            }
             let (checkpoint, writes, db) =
                 (self.persistence.aof().checkpoint(), self.propagation.writes, session.db);
             for index in progress.done..end {
@@ -87,6 +98,26 @@ impl Server {
         Ok(())
     }
 
+    /// The marker gets a turn of its own, so that the old AOF records no offset beyond it.
+    fn apply_restore_marker(
+        &mut self,
+        now: Now,
+        id: RestoreId,
+        progress: &mut Progress,
+    ) -> Result<(), LinkFault> {
+        if !self.restore.is_staged(id) {
+            return Err(LinkFault::CommandFailed {
+                command: "vedette restored",
+                reason: "it lacks the restored data and needs a full sync",
+            });
+        }
+        if progress.done == 0 && self.can_load_restore() {
+            self.begin_restore_load(now);
+            (progress.done, progress.is_restore_marker) = (1, true);
+        }
+        Ok(())
+    }
+
     /// Applies one command and returns its ID for the command statistics. As in Redis, control commands count
     /// too.
     fn apply_one(
@@ -109,6 +140,9 @@ impl Server {
                 self.apply_cluster_replconf(argv);
             } else if name.eq_ignore_ascii_case(b"ping") {
                 self.apply_verify_marker(now, argv);
+                if let Some(id) = parse_confirmation(argv) {
+                    self.restore.confirm(&self.cx, &mut self.persistence, now.mono, id);
+                }
             } else if let Some(record) = ClusterRecord::parse(argv) {
                 self.apply_cluster_record(record);
             }
@@ -221,6 +255,7 @@ impl Server {
         self.accept_snapshot(now, verified)?;
         self.verification.interrupt(&mut self.cx.keyspace, "a full sync replaced the data set");
         self.replication.begin_disk_load(&mut self.cx, replid, offset, self.persistence.aof().is_on());
+        self.restore.on_full_sync();
         // The old AOF must not record the new position. Its rewrite waits for the end of the load.
         self.invalidate_aof(now);
         let progress = self.persistence.begin_loading(now);
@@ -267,6 +302,7 @@ LinkFault::Stale })?;
         self.replication.select_stream_db(&self.cx, generation, stream_db)?;
         self.verification.interrupt(&mut self.cx.keyspace, "a full sync replaced the data set");
         self.replication.replace_data(&mut self.cx, data, replid, offset, self.persistence.aof().is_on());
+        self.restore.on_full_sync();
         // The AOF on disk describes the old data set.
         self.invalidate_aof(now);
         self.touch_databases(&Vec::from_iter(0..self.cx.keyspace.databases()));
@@ -322,7 +358,7 @@ LinkFault::Stale })?;
     }
 
     pub(crate) fn is_stream_paused(&self, now: Now) -> bool {
-        self.replication.is_stream_paused(&self.cx, now)
+        self.replication.is_loading() || self.replication.is_stream_paused(&self.cx, now)
     }
 
     pub(crate) fn link_snapshot_failed(&mut self, now: Now, generation: u64, error: &RdbError) {

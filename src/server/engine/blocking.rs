@@ -92,7 +92,10 @@ impl Server {
         self.blocking.end_forbidden_waits(&mut self.cx);
         // Serving a blocked client is a write, so it needs the write lease and must not be refused. The keys
         // stay queued until the first tick at which it can run.
-        if !self.blocking.has_ready() || self.replication.lacks_lease(now.mono) || self.commits.is_refusing()
+        if !self.blocking.has_ready()
+            || self.restore.holds_clients()
+            || self.replication.lacks_lease(now.mono)
+            || self.commits.is_refusing()
         {
             return;
         }

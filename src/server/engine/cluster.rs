@@ -44,6 +44,7 @@ impl Server {
 
     fn propagate_ownership(&mut self, now: Now) {
         if self.cluster.must_propagate_ownership()
+            && !self.replication.is_loading()
             && !(self.persistence.is_loading() || self.scripting.is_busy() || self.stream_is_held())
             && let Some(foreign) = self.cluster.propagate_ownership(&mut self.cx, &mut self.replication, now)
         {

@@ -107,6 +107,9 @@ fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
     if server.cx.config.cluster.enabled {
         out.field("vedette_cluster", server.cluster_report().encode());
     }
+    if let Some(report) = server.restore.report() {
+        out.field("vedette_restore", report);
+    }
     if let Some(attempt) = server.cluster.moves().confirmed_import() {
         out.field("vedette_confirmed_import", attempt);
     }

@@ -28,6 +28,7 @@ impl Server {
             + self.persistence.snapshot().ahead_bytes()
             + replication.snapshot_transit_bytes();
         self.persistence.aof().waiting_bytes()
+            + self.restore.staging_bytes()
             + (stream
                 + snapshots
                 + self.cluster.moves().buffer_bytes()
@@ -48,7 +49,11 @@ impl Server {
     fn may_evict(&self, now: Now) -> bool {
         // A suspended script's writes are not yet propagated, so an eviction would be propagated ahead of
         // them.
-        if self.persistence.is_loading() || self.cx.hub.pause.is_some() || self.scripting.is_busy() {
+        if self.persistence.is_loading()
+            || self.cx.hub.pause.is_some()
+            || self.restore.holds_clients()
+            || self.scripting.is_busy()
+        {
             return false;
         }
         match self.replication.is_replica() {
@@ -101,7 +106,8 @@ impl Server {
     /// Runs one active expiry cycle.
     pub(super) fn expire_actively(&mut self, now: Now) {
         // The data set must not change while clients are paused, so that replicas can catch up.
-        let is_suspended = self.stream_is_held() || self.cx.hub.is_paused(now.mono, true);
+        let is_suspended =
+            self.restore.holds_clients() || self.stream_is_held() || self.cx.hub.is_paused(now.mono, true);
         // A deletion that cannot be committed would make later reads and messages wait.
         let cannot_write = self.replication.lacks_lease(now.mono) || !self.commits.can_commit();
         if !self.memory.begin_expiry_cycle() || self.replication.is_replica() || is_suspended || cannot_write
@@ -124,7 +130,8 @@ impl Server {
     /// script is suspended: time is frozen inside a script, and the deletion would be propagated ahead of the
     /// script's writes to the key.
     pub(crate) fn drop_if_expired(&mut self, now: Now, db: usize, key: &[u8]) {
-        let may_change = !self.replication.is_replica() && !self.scripting.is_busy();
+        let may_change =
+            !self.restore.holds_clients() && !self.replication.is_replica() && !self.scripting.is_busy();
         if may_change
             && self.cx.keyspace.entry(db, key).is_some_and(|entry| entry.is_expired(now.wall.as_millis()))
         {

@@ -50,6 +50,7 @@ pub struct Server {
     blocking: server::blocking::Blocking,
     scripting: server::script::Scripting,
     functions: server::function::Functions,
+    restore: server::restore::Restore,
 
     renames: server::pipeline::renames::Renames,
     transactions: server::pipeline::transaction::Transactions,
@@ -102,6 +103,7 @@ impl Server {
                 self.replication.divergent_kept(&mut self.cx, report, result)
             }
             Input::MapStored { cluster_id, layout } => self.cluster.on_map_stored(cluster_id, layout),
+            Input::Restore(event) => self.on_restore_event(now, event),
             Input::Link(event) => self.cluster.on_link_event(&mut self.cx, now, &event),
         }
         self.end_of_turn(now);

@@ -53,7 +53,7 @@ pub(crate) const SNAPSHOT_ROWS: &[ServerRow] = &[
 impl Server {
     pub(super) fn begin_save(&mut self, now: Now, requester: Requester) -> Done {
         if self.replication.is_loading() {
-            return Err("ERR a full sync is being loaded".into());
+            return Err("ERR a full sync or a restore is being loaded".into());
         }
         self.replication.check_files_intact()?;
         self.verification.interrupt(&mut self.cx.keyspace, "a snapshot interrupted the scan");
@@ -228,7 +228,10 @@ impl Server {
     pub(crate) fn verify_command(&mut self, now: Now, args: &[&[u8]], out: &mut Writer<'_>) -> Done {
         let is_busy = self.scripting.is_busy();
         // A switchover needs a fixed offset, and a suspended script has writes that the stream still lacks.
-        let is_paused = self.stream_is_held() || self.cx.hub.is_paused(now.mono, true) || is_busy;
+        let is_paused = self.stream_is_held()
+            || self.cx.hub.is_paused(now.mono, true)
+            || is_busy
+            || self.restore.holds_clients();
         match self.verification.command(&mut self.cx, &mut self.replication, now, is_paused, args, out)? {
             Some(Request::Scan(marker)) => self.begin_verify(now, marker),
             Some(Request::FullSync { replid }) => {
@@ -246,6 +249,7 @@ impl Server {
     pub(crate) fn apply_verify_marker(&mut self, now: Now, argv: &[&[u8]]) {
         if let [_, argument] = argv
             && let Some(marker) = Marker::parse(argument)
+            && !self.replication.is_loading()
         {
             self.begin_verify(now, marker);
         }

@@ -56,7 +56,7 @@ impl Server {
         if !self.replication.take_sync_tick(now) || self.is_saving_for_exit() {
             return;
         }
-        if self.replication.is_full_sync_due(now) {
+        if self.replication.is_full_sync_due(now) && !self.replication.is_loading() {
             self.verification.interrupt(&mut self.cx.keyspace, "a full sync interrupted the scan");
             if self.replication.start_full_sync(&mut self.cx, now, self.functions.texts()) {
                 self.cluster.repeat_slots_record();

@@ -51,6 +51,7 @@ impl Server {
         }
         self.cx.hub.end_pause(Some(now.mono));
         self.blocking.expire(&mut self.cx, now);
+        self.tick_restore(now);
         self.tick_replication(now);
         self.supervisor.retry_state_write(&mut self.cx, &mut self.replication, now);
         self.tick_commits(now);
@@ -109,6 +110,7 @@ impl Server {
                     || session.monitors
                     || self.cx.hub.waits_for_end_of_pause(session.id)
                     || self.replication.write_hold().contains(session.id)
+                    || self.restore.is_holding(session.id)
                     || self.cluster.holds().contains(session.id)
                     || self.cluster.bus().is_link(session.id);
                 session.class == crate::session::Class::Normal

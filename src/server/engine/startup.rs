@@ -44,6 +44,7 @@ impl Server {
             blocking: Default::default(),
             scripting: Default::default(),
             functions: crate::server::function::Functions::new(cx.config.compatibility),
+            restore: Default::default(),
 
             renames: Default::default(),
             transactions: Default::default(),

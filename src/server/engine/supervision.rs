@@ -1,14 +1,16 @@
-//! The VEDETTE command, and the steps of supervision that involve other components.
+//! The VEDETTE command, and the steps of supervision and of a restore that involve other components.
 
 use super::Server;
 use super::roles::stays_connected;
 use crate::commands::CommandResult;
-use crate::model::GroupId;
+use crate::model::restore::RestoreId;
+use crate::model::{Epoch, GroupId};
 use crate::resp::Writer;
-use crate::server::ServerRow;
+use crate::server::restore::{job, upload};
 use crate::server::supervised::commands::{VEDETTE, is_map_command};
 use crate::server::supervised::orders::{Order, Pending};
 use crate::server::supervisor::{Request, SwitchoverWait, can_ask_for_switchover};
+use crate::server::{Action, Level, ServerRow};
 use crate::session::Session;
 use crate::stdx::time::{Instant, Now};
 
@@ -88,6 +90,123 @@ impl Server {
     }
 }
 
+impl Server {
+    /// Call it at startup if an earlier run has left a staged file.
+    #[doc(hidden)]
+    pub fn recover_staged_restore(&mut self, now: Now, id: RestoreId, merges: bool) {
+        self.restore.recover(now.mono, id, merges);
+    }
+
+    pub(crate) fn set_staging_meter(&mut self, meter: fn() -> u64) {
+        self.restore.set_staging_meter(meter);
+    }
+
+    fn restore_command(
+        &mut self,
+        session: &mut Session,
+        now: Now,
+        args: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) -> CommandResult {
+        match upload::Request::parse(args)? {
+            upload::Request::Begin { .. } if !self.is_supervised() => {
+                return Err("TRYAGAIN no sentinels supervise this server yet".into());
+            }
+            upload::Request::Begin { id, merges } => {
+                let options = self.hash_seed();
+                self.restore.begin_upload(&mut self.cx, &self.memory, now, id, merges, options)?;
+                out.ok();
+            }
+            upload::Request::Data(id, chunk) => {
+                self.restore.receive(&mut self.cx, session, id, chunk, out)?
+            }
+            upload::Request::Finish(id) => {
+                self.restore.finish_upload(&mut self.cx, id)?;
+                out.ok();
+            }
+            upload::Request::Status => match self.restore.report() {
+                Some(report) => out.bulk(report.as_bytes()),
+                None => out.null(),
+            },
+        }
+        Ok(())
+    }
+
+    fn order_switch(&mut self, now: Now, id: RestoreId, epoch: Epoch) -> CommandResult {
+        let has_switched = self.restore.order_switch(now.mono, id, epoch)?;
+        if has_switched && self.may_extend_stream(now) {
+            self.replication.feed_restore_confirmation(id);
+        }
+        self.blocking.stirred = true;
+        Ok(())
+    }
+
+    fn may_extend_stream(&self, now: Now) -> bool {
+        self.replication.is_master() && !self.stream_is_held() && !self.cx.hub.is_paused(now.mono, true)
+    }
+
+    pub(super) fn tick_restore(&mut self, now: Now) {
+        self.restore.tick(&mut self.cx, &mut self.persistence, now.mono, self.replication.is_supervised());
+        if let Some(id) = self.restore.due_switch(self.replication.supervision().epoch)
+            && self.may_extend_stream(now)
+            && self.can_load_restore()
+        {
+            self.flush_log(now);
+            self.replication.flush(now);
+            self.begin_restore_load(now);
+            self.replication.feed_restore_marker(id);
+        }
+    }
+
+    /// Each of these still needs the old data.
+    pub(super) fn can_load_restore(&self) -> bool {
+        !(self.scripting.is_busy()
+            || self.persistence.snapshot().is_walking()
+            || self.persistence.aof().is_rewriting()
+            || self.migrations.is_running()
+            || self.is_ending())
+    }
+
+    pub(super) fn begin_restore_load(&mut self, now: Now) {
+        self.verification.interrupt(&mut self.cx.keyspace, "a restore replaced the data set");
+        self.replication.begin_restore_load(&mut self.cx);
+        self.invalidate_aof(now);
+        let options = self.hash_seed();
+        self.restore.begin_load(&mut self.cx, now, options);
+    }
+
+    pub(super) fn on_restore_event(&mut self, now: Now, event: job::Event) {
+        match event {
+            job::Event::Consumed(chunk) => self.restore.consumed(&mut self.cx, chunk.len()),
+            job::Event::Staged(id, result) => self.restore.staged(&mut self.cx, id, result),
+            job::Event::Loaded(Ok(data)) => {
+                if data.is_linked_as_base {
+                    self.persistence.aof_mut().adopt_base(&self.cx, &self.replication, now);
+                }
+                self.restore.install(
+                    &mut self.cx,
+                    &mut self.persistence,
+                    &mut self.functions,
+                    now.mono,
+                    data,
+                );
+                self.replication.end_disk_load();
+                self.log_policy_changed();
+                self.touch_databases(&Vec::from_iter(0..self.cx.keyspace.databases()));
+                // The cron starts the snapshot or the rewrite.
+                self.next_cron = now.mono;
+            }
+            job::Event::Loaded(Err(why)) => {
+                let message = format!(
+                    "cannot read the staged restore back: {why}; exiting with the data files unchanged, check the disk"
+                );
+                self.cx.log(Level::Error, message);
+                self.cx.actions.push(Action::Exit { code: 1 });
+            }
+        }
+    }
+}
+
 fn vedette(
     server: &mut Server,
     session: &mut Session,
@@ -98,11 +217,16 @@ fn vedette(
     if argv[1].eq_ignore_ascii_case(b"VERIFY") {
         return server.verify_command(now, &argv[2..], out);
     }
+    if argv[1].eq_ignore_ascii_case(b"RESTORE") {
+        return server.restore_command(session, now, &argv[2..], out);
+    }
     if is_map_command(argv) {
         return server.map_command(session, now, argv, out);
     }
     match server.supervisor.command(&mut server.cx, &mut server.replication, session, now, argv)? {
         Request::Done => {}
+        Request::Switch(id, epoch) => server.order_switch(now, id, epoch)?,
+        Request::EndRestore(id) => server.restore.order_end(&mut server.cx, id),
         Request::DeclineSwitchover => server.shutdown.decline_switchover(),
         Request::Release(epoch) => return server.release(session, now, epoch),
         Request::Order(request) => return server.take_order(session, now, *request, out),

@@ -44,6 +44,14 @@ impl Functions {
         }
     }
 
+    /// Whether FUNCTION LOAD would accept these libraries.
+    pub(crate) fn check(cx: &mut Context, texts: &[Vec<u8>]) -> Result<(), String> {
+        let (mut functions, clock) = (Functions::new(cx.config.compatibility), cx.metrics.clock());
+        texts.iter().try_for_each(|text| {
+            with_log(cx, |log| functions.load(text, false, LoadBudget::limited(clock), log)).map(drop)
+        })
+    }
+
     /// Loads the libraries of a master's snapshot. Fails if any library fails to load, because a replica that
     /// acknowledges the snapshot's offset must have all of its contents.
     pub(crate) fn from_master(cx: &mut Context, texts: &[Vec<u8>]) -> Result<Functions, String> {

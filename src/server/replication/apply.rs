@@ -39,6 +39,8 @@ pub(crate) struct Progress {
     awaits_exec: bool,
     /// The transaction or script that failed had already changed data.
     pub(crate) is_partial: bool,
+    /// The one applied command is the marker of a restore.
+    pub(crate) is_restore_marker: bool,
 }
 
 impl Progress {

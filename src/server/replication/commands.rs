@@ -153,6 +153,7 @@ impl Replicator {
                 b"capa" => {
                     replica.takes_eof_mark |= value.eq_ignore_ascii_case(b"eof");
                     replica.takes_new_id |= value.eq_ignore_ascii_case(b"psync2");
+                    replica.takes_restore_marker |= value == super::restore_marker::CAPABILITY.as_bytes();
                     let named = ChannelProtocol::enabled(cx.config.stock.channels)
                         .find(|protocol| value.eq_ignore_ascii_case(protocol.capability().as_bytes()));
                     replica.channel_options.protocol = replica.channel_options.protocol.or(named);
@@ -362,7 +363,11 @@ impl Replicator {
         if replica.epoch.is_some_and(|epoch| epoch > own_epoch) && own_epoch > 0 {
             return Err(CommandError::Text(format!("STALEEPOCH {own_epoch}")));
         }
-        let resume = wanted.map_or(Resume::Full, |(replid, wanted)| self.state.stream.resume(replid, wanted));
+        let marker_at = self.restore_marker_at.filter(|_| !replica.takes_restore_marker);
+        let resumable =
+            wanted.filter(|(_, first_missing)| marker_at.is_none_or(|at| *first_missing > at + 1));
+        let resume =
+            resumable.map_or(Resume::Full, |(replid, wanted)| self.state.stream.resume(replid, wanted));
         // The sentinels sent this replica to a master, but this server has since been demoted and may be
         // behind it. A full sync could erase writes that only the replica and the new master have. The
         // replica will soon be given the new master.

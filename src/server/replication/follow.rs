@@ -285,6 +285,7 @@ impl Replicator {
         self.abort_full_sync(cx);
         self.keep_unsupervised_data(cx, &replid, offset, has_aof);
         cx.keyspace.replace_data(data);
+        self.restore_marker_at = None;
         self.state.stream.adopt(replid, offset);
         self.state.synced = true;
         if self.holds_modified_data() || self.has_damaged_files() {

@@ -34,6 +34,7 @@ mod recovery;
 pub mod replica;
 pub mod replicas;
 pub mod report;
+pub(crate) mod restore_marker;
 pub mod roles;
 mod snapshot_channel;
 pub mod snapshot_receiver;
@@ -93,6 +94,8 @@ pub(crate) struct Replicator {
     modified_files: Option<ModifiedFiles>,
     /// This server is shutting down, so sentinels must not choose it in a planned switchover.
     is_stopping: bool,
+    /// The offset just before the last restore marker in the stream.
+    restore_marker_at: Option<crate::model::Offset>,
 }
 
 /// State for serving replicas and clients as a master.
@@ -109,7 +112,7 @@ struct MasterSide {
 /// State for following a master. Unlike [`Upstream`], it outlasts a change of master.
 #[derive(Default)]
 struct ReplicaSide {
-    /// The old data is freed, and a verified snapshot is being loaded from disk.
+    /// The old data is freed, and the verified snapshot of a full sync or a restore is being loaded.
     is_loading: bool,
     recovery: recovery::Recovery,
     /// On a replica: the mode that its master named in its last GETACK.
@@ -130,6 +133,7 @@ impl Replicator {
             replica: ReplicaSide::default(),
             modified_files: None,
             is_stopping: false,
+            restore_marker_at: None,
         }
     }
 

@@ -11,7 +11,7 @@ use crate::stdx::time::{Duration, Instant, Now};
 
 /// Protocol extensions that a sentinel may use with this server.
 const CAPABILITIES: &str =
-    "group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet,verify";
+    "group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet,verify,restore";
 
 /// What INFO shows besides the state in [`Replication`].
 #[derive(Default)]

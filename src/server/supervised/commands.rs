@@ -93,6 +93,7 @@ pub(crate) fn parse_order(argv: &[&[u8]]) -> Result<Order, CommandError> {
 #[rustfmt::skip]
 const SUBCOMMANDS: &[Command] = &[
     Command::new("vedette|drill", AtLeast(4), ADMIN, "Injects a fault for a drill."),
+    Command::new("vedette|endrestore", AtLeast(5), ADMIN, "Ends a restore and removes its staged data."),
     Command::new("vedette|fence", AtLeast(4), ADMIN,
         "Stops the server from accepting writes and from replicating."),
     Command::new("vedette|fleet", AtLeast(5), ADMIN, "Names the sentinel's fleet and renews its claim."),
@@ -104,8 +105,10 @@ const SUBCOMMANDS: &[Command] = &[
         "Declines the switchover that a stopping master asked for."),
     Command::new("vedette|promote", AtLeast(4), ADMIN, "Makes the server the master."),
     Command::new("vedette|release", AtLeast(3), ADMIN, "Ends supervision."),
+    Command::new("vedette|restore", AtLeast(3), ADMIN, "Stages the data of a restore."),
     Command::new("vedette|supply", AtLeast(4), ADMIN,
         "Lets a replica synchronize from a server that is not the master."),
+    Command::new("vedette|switch", AtLeast(5), ADMIN, "Switches to the staged data of a restore."),
     Command::new("vedette|takeover", AtLeast(4), ADMIN, "Makes the server obey another fleet."),
     Command::new("vedette|verify", AtLeast(3), ADMIN, "Computes checksums of the data at one offset."),
 ];

@@ -12,6 +12,7 @@ mod shutdown_switchover;
 
 use crate::commands::CommandError;
 use crate::model::message::Message;
+use crate::model::restore::RestoreId;
 use crate::model::{EPOCH_MAX, Epoch, GroupId};
 use crate::resp::Writer;
 use crate::server::context::Context;
@@ -47,6 +48,8 @@ pub(crate) struct Supervisor {
 pub(crate) enum Request {
     Done,
     DeclineSwitchover,
+    Switch(RestoreId, Epoch),
+    EndRestore(RestoreId),
     Release(Option<Epoch>),
     Order(Box<Pending>),
 }
@@ -117,6 +120,13 @@ impl Supervisor {
         if argv.len() == 4 && argv[1].eq_ignore_ascii_case(b"NOSWITCHOVER") {
             replication.supervision().check(&group, epoch).map_err(refused)?;
             return Ok(Request::DeclineSwitchover);
+        }
+        // These two report committed decisions, which hold in any epoch.
+        if argv.len() == 5 && argv[1].eq_ignore_ascii_case(b"SWITCH") {
+            return Ok(Request::Switch(number_at(argv, 4)?, epoch));
+        }
+        if argv.len() == 5 && argv[1].eq_ignore_ascii_case(b"ENDRESTORE") {
+            return Ok(Request::EndRestore(number_at(argv, 4)?));
         }
         let order = parse_order(argv)?;
         self.releases.check(now.mono, &group, group_id.as_ref(), epoch).map_err(refused)?;

@@ -8,6 +8,7 @@ mod connection;
 mod contents;
 mod options;
 mod replica_link;
+mod restore;
 
 use super::values::Values;
 pub use aof::FSYNC_USUAL_MAX_US;
@@ -70,6 +71,7 @@ pub struct Directory {
     snapshot: Option<Vec<u8>>,
     previous_snapshot: Option<Vec<u8>>,
     aof: AofFiles,
+    staged: Option<restore::StagedFile>,
     /// The next start cannot load the files. Their writes still count as copies, because a repair recovers them.
     pub is_corrupt: bool,
     /// The length and the end of each file from which `loaded_writes` was read.
@@ -148,6 +150,7 @@ pub struct Process {
     snapshot_in_progress: Option<(PartEncoder, Vec<u8>)>,
     /// That snapshot is a base file of the AOF.
     is_writing_base: bool,
+    restore: restore::RestoreWorker,
     out: Outgoing,
 }
 
@@ -179,6 +182,9 @@ impl Process {
         if let Some(map) = &directory.map {
             server.restore_map(now, ClusterMap::decode(map).expect("the server stored a valid map"));
         }
+        if let Some(staged) = &directory.staged {
+            server.recover_staged_restore(now, staged.id, staged.merges);
+        }
         let awaits_resync = std::mem::take(&mut directory.is_corrupt) && server.await_resync(now);
         let position = if awaits_resync { None } else { directory.load(now, &mut server, options) };
         directory
@@ -198,6 +204,7 @@ impl Process {
             fsync_max_us: FSYNC_USUAL_MAX_US,
             aof_writer: (options.persistence == Persistence::AppendOnly).then(|| AofWriter::new(now, seed)),
             is_writing_base: false,
+            restore: Default::default(),
             inbound: BTreeMap::new(),
             replica_links: Vec::new(),
             cluster_links: BTreeMap::new(),
@@ -221,11 +228,13 @@ impl Process {
             .map(ReplicaLink::deadline)
             .chain(self.server.next_wakeup(now))
             .chain(disk)
+            .chain(self.restore.load.as_ref().map(|(done_at, _)| *done_at))
             .chain(self.out.load.as_ref().map(|load| load.done_at))
             .min()
     }
 
     pub fn tick(&mut self, now: Now) {
+        self.finish_restore_load(now);
         if let Some(stored) = self.unstored_map.take().and_then(|action| self.execute(now, action)) {
             self.input(now, stored);
         }
@@ -299,7 +308,7 @@ impl Process {
     }
 
     /// Runs one command on a connection of its own, without the network. `None` if the command blocks.
-    pub fn query(&mut self, now: Now, argv: &[&str]) -> Option<Reply> {
+    pub fn query(&mut self, now: Now, argv: &[impl AsRef<[u8]>]) -> Option<Reply> {
         let mut connection = Connection::open(now, &mut self.server, self.local, self.local, false)?;
         let mut request = Vec::new();
         encode::command(&mut request, argv);
@@ -448,6 +457,7 @@ impl Process {
                 self.replica_links =
                     ReplicaLink::for_order(now, generation, self.has_large_syncs, &self.server);
             }
+            Action::Restore(job) => return self.run_restore_job(now, job).map(Input::Restore),
             Action::Unfollow => self.close_replica_links(),
             Action::Link(action) => return self.execute_link_action(action),
             other => self.out.effects.push(Effect::Unexpected(format!("{other:?}"))),

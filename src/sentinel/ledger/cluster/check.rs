@@ -40,6 +40,7 @@ impl Ledger {
         match decisions {
             [Decision::Cluster(decision)] => self.check_cluster_decision(decision).err(),
             [Decision::Shard(decision)] => self.check_shard_decision(decision).err(),
+            [Decision::Restore { group, change }] => self.check_restore(group, change).err(),
             [Decision::Remove { group }] => self.group(group)?.removal_error(),
             _ => None,
         }
@@ -216,9 +217,12 @@ impl Ledger {
     fn may_start(&self, cluster: &Cluster, id: u64, epochs: [Epoch; 2]) -> bool {
         let Some(open) = cluster.open_move(id) else { return false };
         let is_ready = |(name, epoch): (&String, Epoch)| {
-            let is_stable = self
-                .group(name)
-                .is_some_and(|group| group.epoch == epoch && group.run_id.is_some() && !group.failing_over());
+            let is_stable = self.group(name).is_some_and(|group| {
+                group.epoch == epoch
+                    && group.run_id.is_some()
+                    && !group.failing_over()
+                    && !group.is_restoring()
+            });
             is_stable && !cluster.is_pending(name) && cluster.map.move_of(name).is_none()
         };
         !cluster.unverified

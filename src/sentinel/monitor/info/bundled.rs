@@ -6,7 +6,7 @@ use crate::model::cluster::ServerReport;
 use crate::model::fsync_stats::FsyncStats;
 use crate::model::info::Info;
 use crate::model::persistence::Persistence;
-use crate::model::{Address, Durability, Epoch, GroupId, Offset, ReplId};
+use crate::model::{Address, Durability, Epoch, GroupId, Offset, ReplId, restore};
 use crate::stdx::time::Duration;
 
 /// Limits the length of an apply error, because it is copied into the log and into events.
@@ -82,6 +82,9 @@ pub struct Bundled {
     pub(crate) stopping: bool,
     /// On a paused master: a fence would discard replies, for example those that wait for a commit.
     pub(crate) has_pending_replies: bool,
+    /// It knows `VEDETTE SWITCH` and `VEDETTE ENDRESTORE`.
+    pub(crate) can_restore: bool,
+    pub(crate) restore: Option<Box<restore::ServerReport>>,
     /// Set in cluster mode.
     pub(crate) cluster: Option<Box<ServerReport>>,
 }
@@ -131,6 +134,8 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         down_after_ms: info.offset("vedette_down_after_ms"),
         takes_fleet: capable("fleet"),
         fleet: info.get("vedette_fleet").map(Into::into),
+        can_restore: capable(restore::CAPABILITY),
+        restore: info.get("vedette_restore").and_then(|json| serde_json::from_str(json).ok()),
         can_release: capable("release"),
         supports_durability: capable("durability"),
         durability: info.get("vedette_durability").and_then(|mode| mode.parse().ok()).unwrap_or_default(),

@@ -119,6 +119,29 @@ impl Aof {
         self.rewrite.scheduled = true;
     }
 
+    fn rotate_for_base(&mut self, now: Now, seed: u32) {
+        if std::mem::take(&mut self.has_unlogged_writes) {
+            self.fed += 1;
+            self.queue.skip_position();
+        }
+        self.queue.rotate(self.state != State::On);
+        self.reset_file_state();
+        self.next_seed = Some(seed);
+        self.rewrite.running = Some(Running { began: now.mono, void: false });
+        self.rewrite.scheduled = false;
+    }
+
+    /// Installs a base file that this server did not write. Its replication position, if any, is not the current
+    /// one, so the incremental file starts with that.
+    pub(crate) fn adopt_base(&mut self, cx: &Context, replication: &Replicator, now: Now) {
+        if self.lacks_base() {
+            self.rotate_for_base(now, NO_BASE);
+            self.is_position_due = true;
+            self.flush(cx, replication, now, false);
+            self.queue.base_ready();
+        }
+    }
+
     /// Handles the result of writing the base file under its temporary name.
     pub(crate) fn base_written(&mut self, cx: &mut Context, now: Now, result: Result<(), String>) {
         let valid = self.rewrite.is_valid();
@@ -167,7 +190,7 @@ impl Aof {
 }
 
 impl Persistence {
-    /// Returns false if another snapshot is running, or if damaged files must not be replaced yet.
+    /// Returns false if another snapshot is running, or if the files must not be replaced yet.
     pub(crate) fn begin_rewrite<'a>(
         &mut self,
         cx: &mut Context,
@@ -176,7 +199,7 @@ impl Persistence {
         libraries: impl Iterator<Item = &'a [u8]>,
         is_script_busy: bool,
     ) -> bool {
-        if replication.has_damaged_files() {
+        if replication.has_damaged_files() || replication.is_loading() {
             return false;
         }
         // Flush first, so that earlier writes precede the base file and the replication position it records.
@@ -203,16 +226,7 @@ impl Persistence {
         if !self.begin_base_snapshot(cx, now, Box::new(sink)) {
             return false;
         }
-        let aof = &mut self.aof;
-        if std::mem::take(&mut aof.has_unlogged_writes) {
-            aof.fed += 1;
-            aof.queue.skip_position();
-        }
-        aof.queue.rotate(aof.state != State::On);
-        aof.reset_file_state();
-        aof.next_seed = Some(seed);
-        aof.rewrite.running = Some(Running { began: now.mono, void: false });
-        aof.rewrite.scheduled = false;
+        self.aof.rotate_for_base(now, seed);
         cx.log(Level::Info, "append-only file: rewrite started");
         true
     }

@@ -49,6 +49,8 @@ pub struct Snapshot {
     pub(super) position: Option<Position>,
     flushed: flushed::Flushed,
     request: requested::Request,
+    /// A restore holds the clients, so pacing would only delay them.
+    clients_wait: bool,
     /// Counts over all snapshots and AOF base files, to show progress.
     pub(crate) parts_written: u64,
 }
@@ -253,6 +255,7 @@ impl Persistence {
         self.snapshot.running.as_ref().is_some_and(|running| {
             running.is_last
                 || !running.waiting.is_empty()
+                || self.snapshot.clients_wait
                 || !running.flushers.is_empty()
                 || (self.aof.replies_await_base() && replication.is_master())
                 || replication.replicas().is_any_waiting()

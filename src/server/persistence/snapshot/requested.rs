@@ -1,4 +1,4 @@
-//! A snapshot that a slot move asks for. Any snapshot that begins after the request satisfies it.
+//! A snapshot that a slot move or a restore asks for. Any snapshot that begins after the request satisfies it.
 
 use crate::config::server::ServerConfig;
 use crate::model::persistence::Persistence as Kind;
@@ -41,6 +41,21 @@ impl Persistence {
             Request::Due | Request::Running => None,
             Request::Ended(result) => Some(result.clone()),
         }
+    }
+
+    /// Like [`Self::requested_snapshot_result`], but also waits for the AOF base of a replaced data set.
+    pub(crate) fn replacement_result(&self) -> Option<Result<(), String>> {
+        if self.aof.lacks_base() {
+            return self
+                .aof
+                .has_retry_delay()
+                .then(|| Err("the append-only file cannot be rewritten".to_owned()));
+        }
+        self.requested_snapshot_result()
+    }
+
+    pub(crate) fn set_clients_wait(&mut self, clients_wait: bool) {
+        self.snapshot.clients_wait = clients_wait;
     }
 
     /// Also true after the snapshot was cancelled.

@@ -8,6 +8,7 @@ mod dns;
 mod durability;
 mod faults;
 mod processes;
+mod restore;
 mod transport;
 
 use super::{Event, MS, NODE_TICK_US, PROBE_US, World, node_address};
@@ -139,6 +140,7 @@ impl World {
         let plan = &self.cluster().plan;
         let terms = self.plan.durability.as_ref().map(|plan| (plan.mode, plan.when_degraded));
         let terms = terms.or(self.plan.combined.as_ref().map(|plan| (plan.mode, plan.when_degraded)));
+        let terms = terms.or(self.plan.restore.map(|(mode, _)| (mode, Default::default())));
         let durability = terms.map_or_else(String::new, |(mode, when_degraded)| {
             format!(", durability: {mode}, when-degraded: {when_degraded}")
         });

@@ -113,7 +113,11 @@ impl World {
         Options {
             is_clustered: self.cluster().plan.shards > 0,
             sends_notifications: durability.is_some(),
-            persistence: if is_append_only { Persistence::AppendOnly } else { Persistence::None },
+            persistence: match self.plan.restore {
+                Some((_, persistence)) => persistence,
+                None if is_append_only => Persistence::AppendOnly,
+                None => Persistence::None,
+            },
             bugs: durability.map(|plan| plan.bugs).unwrap_or_default(),
             ..Options::default()
         }
@@ -155,8 +159,8 @@ impl World {
 
     pub(in crate::simulation::world) fn kill_process(&mut self, node: usize, keep_data: bool) {
         let (now, acknowledges_after_fsync) = (self.process_now(node), self.acknowledges_after_fsync(node));
-        // In a combined world, a server keeps only what it has saved by itself.
-        let saves = keep_data && !self.is_combined();
+        // In combined and restore worlds, a server keeps only what it has saved by itself.
+        let saves = keep_data && !self.is_combined() && self.plan.restore.is_none();
         let host = self.process_host(node);
         let Some(mut process) = host.process.take() else { return };
         // With `sync-disk`, a server must not acknowledge what its files lack, so an incomplete file is no excuse.

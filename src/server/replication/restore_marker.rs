@@ -1,0 +1,52 @@
+//! The records of a restore in the replication stream. The marker `VEDETTE RESTORED <id>` is the offset at which the
+//! data set changes. A replica that does not know it could skip it and keep the old data, so it never gets one.
+
+use super::Replicator;
+use crate::model::restore::RestoreId;
+use crate::server::context::Context;
+
+pub(super) const CAPABILITY: &str = "vedette-restore";
+/// The argument of a PING, followed by the ID. It tells replicas that missed the marker that their data follows it.
+const CONFIRMATION: &str = "vedette-restored:";
+
+fn parse_id(word: &[u8]) -> Option<RestoreId> {
+    std::str::from_utf8(word).ok()?.parse().ok()
+}
+
+pub(crate) fn parse_marker(argv: &[&[u8]]) -> Option<RestoreId> {
+    if let [b"VEDETTE", b"RESTORED", id] = argv { parse_id(id) } else { None }
+}
+
+pub(crate) fn parse_confirmation(ping: &[&[u8]]) -> Option<RestoreId> {
+    parse_id(ping.get(1)?.strip_prefix(CONFIRMATION.as_bytes())?)
+}
+
+/// A replica applies these during the load, so that it stays in the sync set.
+pub(crate) fn needs_no_data(command: &[u8]) -> bool {
+    ["ping", "replconf", "select", "publish", "spublish"]
+        .iter()
+        .any(|name| command.eq_ignore_ascii_case(name.as_bytes()))
+}
+
+impl Replicator {
+    /// Call it with the stream flushed, just before the marker is appended. [`Self::end_disk_load`] must follow.
+    pub(crate) fn begin_restore_load(&mut self, cx: &mut Context) {
+        self.abort_full_sync(cx);
+        for replica in
+            self.state.replicas.iter_mut().filter(|it| it.is_attached() && !it.takes_restore_marker)
+        {
+            replica.close_because("needs a full sync after a restore");
+        }
+        self.restore_marker_at = Some(self.state.stream.offset());
+        self.replica.is_loading = true;
+    }
+
+    pub(crate) fn feed_restore_marker(&mut self, id: RestoreId) {
+        self.state.stream.control(&[b"VEDETTE", b"RESTORED", id.to_string().as_bytes()]);
+        self.state.stream.has_written();
+    }
+
+    pub(crate) fn feed_restore_confirmation(&mut self, id: RestoreId) {
+        self.state.stream.control(&[b"PING", format!("{CONFIRMATION}{id}").as_bytes()]);
+    }
+}

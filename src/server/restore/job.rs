@@ -1,0 +1,175 @@
+//! The work of a restore that runs outside the engine: verifying an upload, and loading the staged file.
+
+use crate::model::restore::RestoreId;
+use crate::rdb::{self, LoadOptions, Loaded};
+use crate::store::Keyspace;
+use crate::store::garbage::Garbage;
+use bytes::Bytes;
+use std::fmt;
+use std::io::Read;
+
+/// Data that is not kept is loaded and measured in portions of this size.
+const PORTION_BYTES: u64 = 4 << 20;
+/// A second copy must leave this much of the host's memory free.
+const RESERVE_BYTES: u64 = 256 << 20;
+
+/// Jobs run in order. `Data` and `Finish` outside an upload are ignored.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Job {
+    /// Store and verify the following `Data`. Completes with [`Event::Staged`].
+    Stage(Box<Stage>),
+    /// Completes with [`Event::Consumed`], even if it is ignored.
+    Data(Bytes),
+    Finish,
+    /// Completes with [`Event::Loaded`].
+    Load(Box<Load>),
+    /// Cancel the upload, and remove the staged file and its copy in memory.
+    Discard,
+}
+
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Event {
+    Consumed(Bytes),
+    Staged(RestoreId, Result<Summary, String>),
+    Loaded(Result<DataSet, String>),
+}
+
+#[derive(Debug, Default)]
+pub struct Summary {
+    pub(super) keys: u64,
+    pub(super) expired: u64,
+    pub(super) memory_bytes: u64,
+    pub(super) functions: Vec<Vec<u8>>,
+}
+
+pub struct DataSet {
+    pub(super) loaded: Box<Loaded>,
+    pub(crate) rdb_bytes: u64,
+    /// The staged file is in the place of a newly written AOF base, so no rewrite is needed.
+    pub is_linked_as_base: bool,
+}
+
+impl DataSet {
+    fn new((loaded, rdb_bytes): (Loaded, u64)) -> Self {
+        DataSet { loaded: Box::new(loaded), rdb_bytes, is_linked_as_base: false }
+    }
+}
+
+impl fmt::Debug for DataSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "DataSet({} keys)", self.loaded.keyspace.total_len())
+    }
+}
+
+/// The measurements that a verification needs from the shell.
+pub trait Gauges {
+    /// Memory that the verification holds now.
+    fn allocated_bytes(&self) -> u64;
+    /// What the process can still allocate.
+    fn available_bytes(&self) -> u64;
+    /// Memory of this key in the live data set.
+    fn live_key_bytes(&self, db: usize, key: &[u8]) -> u64;
+}
+
+#[derive(Debug)]
+pub struct Stage {
+    pub id: RestoreId,
+    pub merges: bool,
+    /// The disk also needs room for a new snapshot or AOF base.
+    pub(crate) is_persistent: bool,
+    pub(super) options: LoadOptions,
+    pub(super) now_ms: u64,
+    pub(super) hides_keys: bool,
+    /// `maxmemory`, or `u64::MAX`.
+    pub(super) max_bytes: u64,
+    pub(super) used_bytes: u64,
+    /// What the server uses without any keys.
+    pub(super) empty_bytes: u64,
+}
+
+impl Stage {
+    /// Builds every value to measure its memory. Returns the data too if it fits beside the live data.
+    pub fn verify(
+        &self,
+        from: impl Read,
+        gauges: &impl Gauges,
+    ) -> Result<(Summary, Option<DataSet>), String> {
+        let (mut summary, mut replaced_bytes) = (Summary::default(), 0);
+        let keyspace = self.options.empty_keyspace();
+        let baseline = gauges.allocated_bytes();
+        let held_bytes = || gauges.allocated_bytes().saturating_sub(baseline);
+        let fits =
+            |bytes| self.used_bytes + bytes <= self.max_bytes && gauges.available_bytes() >= RESERVE_BYTES;
+        let (mut keeps, mut next_check) = (!self.merges, PORTION_BYTES);
+        let loaded = rdb::load_into(keyspace, from, self.options, |keyspace, db, entry| {
+            summary.keys += 1;
+            summary.expired += u64::from(entry.expires_at_ms.is_some_and(|at_ms| at_ms < self.now_ms));
+            if self.merges {
+                replaced_bytes += gauges.live_key_bytes(db, &entry.key);
+            }
+            let held = held_bytes();
+            if held >= next_check {
+                keeps = keeps && fits(held);
+                if !keeps {
+                    keyspace.clear_all();
+                    drop(keyspace.take_garbage());
+                    summary.memory_bytes += held.saturating_sub(held_bytes());
+                }
+                next_check = held_bytes() + PORTION_BYTES;
+            }
+        })
+        .map_err(|error| format!("the backup cannot be loaded: {}", error.hiding_key(self.hides_keys)))?;
+        summary.memory_bytes += held_bytes();
+        let remaining =
+            if self.merges { self.used_bytes.saturating_sub(replaced_bytes) } else { self.empty_bytes };
+        self.check_memory(
+            remaining + summary.memory_bytes,
+            gauges.available_bytes().saturating_add(held_bytes()),
+        )?;
+        if !self.merges {
+            summary.functions.clone_from(&loaded.0.functions);
+        }
+        Ok((summary, (keeps && fits(held_bytes())).then(|| DataSet::new(loaded))))
+    }
+
+    fn check_memory(&self, needed: u64, available: u64) -> Result<(), String> {
+        let (max, capacity) = (self.max_bytes, self.used_bytes.saturating_add(available));
+        if needed > max {
+            Err(format!(
+                "the restored data needs {needed} bytes of memory, but maxmemory is {max}; raise maxmemory"
+            ))
+        } else if needed > capacity {
+            Err(format!(
+                "the restored data needs {needed} bytes of memory, but the host or container has room for {capacity}; add memory"
+            ))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+pub struct Load {
+    /// The staged file describes the whole data set, and the AOF takes a base of its format.
+    pub may_link_base: bool,
+    /// Empty, or the live data for a merge.
+    pub(super) base: Keyspace,
+    pub(super) old: Vec<Garbage>,
+    pub(super) options: LoadOptions,
+}
+
+impl Load {
+    /// Frees the old data first, so that one data set must fit.
+    pub fn run(self, staged: impl Read) -> Result<DataSet, String> {
+        drop(self.old);
+        let loaded = rdb::load_into(self.base, staged, self.options, |_, _, _| {});
+        loaded.map(DataSet::new).map_err(|error| error.hiding_key(true).to_string())
+    }
+}
+
+impl fmt::Debug for Load {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Load(onto {} keys)", self.base.total_len())
+    }
+}

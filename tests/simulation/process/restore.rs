@@ -1,0 +1,87 @@
+//! The simulator's counterpart of `daemon/server/restore_worker`. Loads take virtual time.
+
+use super::{DISK_FULL, Process};
+use vedette::server::Input;
+use vedette::server::restore::job::{Event, Gauges, Job, Load, Stage};
+use vedette::stdx::time::{Duration, Instant, Now};
+
+#[derive(Clone)]
+pub(super) struct StagedFile {
+    pub(super) id: u64,
+    pub(super) merges: bool,
+    bytes: Vec<u8>,
+}
+
+#[derive(Default)]
+pub(super) struct RestoreWorker {
+    upload: Option<(Box<Stage>, Vec<u8>)>,
+    pub(super) load: Option<(Instant, Box<Load>)>,
+}
+
+struct Unlimited;
+
+impl Gauges for Unlimited {
+    fn allocated_bytes(&self) -> u64 {
+        0
+    }
+
+    fn available_bytes(&self) -> u64 {
+        u64::MAX
+    }
+
+    fn live_key_bytes(&self, _: usize, _: &[u8]) -> u64 {
+        0
+    }
+}
+
+impl Process {
+    pub fn has_staged_file(&self) -> bool {
+        self.directory.staged.is_some()
+    }
+
+    /// Runs a command and the work that it causes, and drops its reply.
+    pub fn send_command(&mut self, now: Now, argv: &[&[u8]]) {
+        self.query(now, argv);
+        self.run_until_idle(now);
+    }
+
+    pub(super) fn run_restore_job(&mut self, now: Now, job: Job) -> Option<Event> {
+        match job {
+            Job::Stage(stage) => self.restore.upload = Some((stage, Vec::new())),
+            Job::Data(chunk) => {
+                self.restore.upload.iter_mut().for_each(|(_, bytes)| bytes.extend_from_slice(&chunk));
+                return Some(Event::Consumed(chunk));
+            }
+            Job::Finish => {
+                let (stage, bytes) = self.restore.upload.take()?;
+                let result = if self.is_disk_full {
+                    Err(DISK_FULL.to_owned())
+                } else {
+                    stage.verify(&bytes[..], &Unlimited)
+                };
+                self.directory.staged =
+                    result.is_ok().then_some(StagedFile { id: stage.id, merges: stage.merges, bytes });
+                return Some(Event::Staged(stage.id, result.map(|(summary, _)| summary)));
+            }
+            Job::Load(load) => {
+                // Each host has its own clock, which varies the duration without a draw from the world's RNG.
+                let took_ms = [1, 50, 400, 3000][now.mono.as_micros() as usize % 4];
+                self.restore.load = Some((now.mono + Duration::from_millis(took_ms), load));
+            }
+            Job::Discard => (self.restore.upload, self.directory.staged) = (None, None),
+            other => unreachable!("{other:?}"),
+        }
+        None
+    }
+
+    pub(super) fn finish_restore_load(&mut self, now: Now) {
+        let Some((_, load)) = self.restore.load.take_if(|(done_at, _)| *done_at <= now.mono) else { return };
+        let bytes = &self.directory.staged.as_ref().expect("only a staged file is loaded").bytes;
+        let links_base = load.may_link_base && !self.is_disk_full;
+        let mut data = load.run(&bytes[..]).expect("the staged file was verified");
+        if let Some(writer) = self.aof_writer.as_mut().filter(|_| links_base) {
+            (writer.new_base, data.is_linked_as_base) = (Some(bytes.clone()), true);
+        }
+        self.input(now, Input::Restore(Event::Loaded(Ok(data))));
+    }
+}

@@ -1,0 +1,345 @@
+//! Restore worlds (P19): production sentinels and servers, a restore, and faults during it. A reader asks every
+//! server for its shard's keys every few milliseconds. `VEDETTE_SEED` replays one world, and `VEDETTE_SEEDS` sets their
+//! number.
+
+use crate::simulation::cluster::draw::fault;
+use crate::simulation::cluster::{CLUSTER, ClusterPlan, group_name, key_name};
+use crate::simulation::process::Persistence;
+use crate::simulation::schedule::{Fault, Kind, Plan, Who};
+use crate::simulation::sweep::number;
+use crate::simulation::world::{GROUP, MS, World};
+use crate::simulation::{SECOND, outcome, report};
+use std::collections::BTreeMap;
+use vedette::model::Durability;
+use vedette::model::restore::{RestorePhase, RestoreStatus};
+use vedette::model::safeguard::Safeguard;
+use vedette::resp::Reply;
+use vedette::sentinel::Command;
+use vedette::sentinel::ledger::Group;
+use vedette::stdx::Rng;
+
+const STEP_US: u64 = 20 * MS;
+const KEYS: [&str; 3] = ["both", "only-old", "only-new"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Seen {
+    Old,
+    Restored,
+    /// The restored data, and a client's write to it.
+    Written,
+}
+
+struct Run {
+    world: World,
+    rng: Rng,
+    mode: Durability,
+    merges: bool,
+    /// By group: the epoch in which the master last showed the client's write.
+    written_in: BTreeMap<usize, u64>,
+}
+
+impl Run {
+    fn start(
+        seed: u64,
+        shards: usize,
+        group_size: usize,
+        mode: Durability,
+        persistence: Persistence,
+    ) -> Self {
+        let cluster = ClusterPlan { shards, group_size, real_servers: true, ..ClusterPlan::default() };
+        let plan =
+            Plan { restore: Some((mode, persistence)), ..Plan::with_cluster(seed, shards.max(1), cluster) };
+        let mut rng = Rng::with_seed(!seed);
+        let mut run = Run {
+            world: World::new(plan, Vec::new()),
+            merges: rng.u32(..3) == 0,
+            rng,
+            mode,
+            written_in: BTreeMap::new(),
+        };
+        run.world.run_until(6 * SECOND);
+        for group in 0..run.world.group_count() {
+            let [both, only_old, _] = run.keys(group);
+            run.send(run.master(group), &["MSET", &both, "old", &only_old, "old"].map(str::as_bytes));
+        }
+        // Until the old data is replicated and saved.
+        run.world.run_until(9 * SECOND);
+        run.world.note(format!(
+            "--- {shards} shards of {group_size}, {mode}, {persistence}, merges: {} ---",
+            run.merges
+        ));
+        run
+    }
+
+    fn group(&self, group: usize) -> &Group {
+        self.world
+            .newest_ledger()
+            .and_then(|ledger| ledger.group(&group_name(group)))
+            .expect("a sentinel runs")
+    }
+
+    fn master(&self, group: usize) -> usize {
+        self.world.node_at(&self.group(group).master).expect("no server moves")
+    }
+
+    fn status(&self) -> Option<&RestoreStatus> {
+        self.group(0).restore.as_ref().map(|restore| &restore.status)
+    }
+
+    fn phase(&self) -> Option<RestorePhase> {
+        self.status().map(|status| status.phase)
+    }
+
+    /// They share a slot in the middle of the shard's range, so that one command reads them all.
+    fn keys(&self, group: usize) -> [String; 3] {
+        let tag = key_name(((2 * group + 1) * 8192 / self.world.group_count()) as u16);
+        KEYS.map(|name| format!("{{{tag}}}{name}"))
+    }
+
+    fn send(&mut self, node: usize, argv: &[&[u8]]) {
+        if !self.world.nodes[node].paused {
+            self.world.at_process(node, |process, now| process.send_command(now, argv));
+        }
+    }
+
+    fn ask_sentinel(&mut self, verb: &str, args: &[&str]) {
+        let name = if self.world.cluster().plan.shards > 0 { CLUSTER } else { GROUP };
+        let words =
+            Vec::from_iter(["RESTORE", verb, name].iter().chain(args).map(|word| word.as_bytes().to_vec()));
+        self.world.propose(self.rng.usize(..3), 1, &Command::parse(&words).unwrap());
+    }
+
+    fn read(&mut self, node: usize) -> Option<Seen> {
+        let [both, only_old, only_new] = self.keys(self.world.group_of(node));
+        if self.world.nodes[node].paused {
+            return None;
+        }
+        let reply = self.world.query_process(node, &["MGET", &both, &only_old, &only_new])?;
+        let values = Vec::from_iter(reply.as_array()?.iter().map(Reply::as_str));
+        let kept = self.merges.then_some("old");
+        match values[..] {
+            [Some("old"), Some("old"), None] => Some(Seen::Old),
+            [Some("new"), other, Some("new")] if other == kept => Some(Seen::Restored),
+            [Some("written"), other, Some("new")] if other == kept => Some(Seen::Written),
+            // It has restarted without its data, and waits for a full sync.
+            [None, None, None] if self.has_field(node, "vedette_synced:0") => None,
+            _ => {
+                self.world.checkers.fail(format!("P19: server {node} serves the partial data {values:?}"));
+                None
+            }
+        }
+    }
+
+    fn has_field(&mut self, node: usize, line: &str) -> bool {
+        self.world.server_info(node).is_some_and(|info| info.contains(line))
+    }
+
+    fn step(&mut self) {
+        self.world.run_until(self.world.now_us + STEP_US);
+        for node in 0..self.world.plan.nodes {
+            let Some(seen) = self.read(node) else { continue };
+            let verdict = self.judge(node, seen).map_err(|what| format!("P19: server {node} {what}"));
+            self.world.check(verdict);
+        }
+    }
+
+    fn judge(&mut self, node: usize, seen: Seen) -> Result<(), &'static str> {
+        // The sentinel with the newest ledger may have died, but the trace keeps its events.
+        let is_done = self.phase() == Some(RestorePhase::Done)
+            || seen != Seen::Old && self.world.trace.iter().any(|(_, line)| line.contains("+restore-done"));
+        if !is_done {
+            return if seen == Seen::Old {
+                Ok(())
+            } else {
+                Err("serves restored data before all shards have switched")
+            };
+        }
+        let group = self.world.group_of(node);
+        // Replicas and deposed masters may be stale.
+        if node != self.master(group) || seen != Seen::Written && !self.has_field(node, "vedette_vouched:yes")
+        {
+            return Ok(());
+        }
+        let epoch = self.group(group).epoch;
+        let must_have_write =
+            self.written_in.get(&group).is_some_and(|at| *at == epoch || self.mode == Durability::SyncDisk);
+        match seen {
+            Seen::Old => return Err("serves the old data after the restore"),
+            Seen::Restored if must_have_write => return Err("has lost a write that followed the restore"),
+            Seen::Restored => self.send(node, &["SET", &self.keys(group)[0], "written"].map(str::as_bytes)),
+            Seen::Written => drop(self.written_in.insert(group, epoch)),
+        }
+        Ok(())
+    }
+
+    fn wait(&mut self, what: &str, mut is_reached: impl FnMut(&mut Run) -> bool) {
+        let limit_us = self.world.now_us + 60 * SECOND;
+        while !self.world.checkers.failed() && !is_reached(self) {
+            if self.world.now_us > limit_us {
+                self.world.checkers.fail(format!("P19: no {what} within 60 s: {:?}", self.status()));
+            }
+            self.step();
+        }
+    }
+
+    fn pass(&mut self, ms: u64) {
+        (0..ms * MS / STEP_US).for_each(|_| self.step());
+    }
+
+    /// Begins the restore and uploads to the running servers. Returns its ID.
+    fn stage(&mut self) -> String {
+        let scope = if self.merges { "MERGE" } else { "REPLACE" };
+        self.wait("begin", |run| {
+            run.ask_sentinel("BEGIN", &["token", "STAGED", scope, "backup.rdb"]);
+            run.status().is_some()
+        });
+        let id = self.status().map_or(0, |status| status.id).to_string();
+        for node in 0..self.world.plan.nodes {
+            let [both, _, only_new] = self.keys(self.world.group_of(node));
+            let entry = |key: String| [&[0, key.len() as u8], key.as_bytes(), b"\x03new"].concat();
+            let rdb = [&b"REDIS0010"[..], &entry(both), &entry(only_new), &[0xff], &[0; 8]].concat();
+            self.send(node, &["VEDETTE", "RESTORE", "BEGIN", &id, scope].map(str::as_bytes));
+            rdb.chunks(40)
+                .for_each(|chunk| self.send(node, &[b"VEDETTE", b"RESTORE", b"DATA", id.as_bytes(), chunk]));
+            self.send(node, &["VEDETTE", "RESTORE", "FINISH", &id].map(str::as_bytes));
+        }
+        id
+    }
+
+    fn commit(&mut self, id: &str) {
+        self.wait("commit or abort", |run| {
+            run.ask_sentinel("COMMIT", &[id]);
+            run.phase() != Some(RestorePhase::Staging)
+        });
+    }
+
+    /// At most what a group of this shape survives without losing data.
+    fn draw_server_faults(&mut self, persistence: Persistence) -> Vec<Fault> {
+        let nodes = self.world.cluster().plan.nodes_of(self.rng.usize(..self.world.group_count()));
+        let node = if self.rng.bool() { nodes.start } else { self.rng.usize(nodes.clone()) };
+        let (for_ms, has_files) = (self.rng.u64(50..4000), persistence != Persistence::None);
+        let kind = match self.rng.u32(..8) {
+            0 | 1 if has_files => {
+                return nodes
+                    .map(|node| fault(0, self.rng.u64(50..2000), Kind::Kill, Who::Node(node), 0))
+                    .collect();
+            }
+            0..4 if has_files || nodes.len() > 1 => Kind::Kill,
+            4 => Kind::DiskFull,
+            5 => Kind::Switchover,
+            6 => Kind::Pause,
+            _ => Kind::Isolate,
+        };
+        vec![fault(0, for_ms, kind, Who::Node(node), 0)]
+    }
+
+    /// Waits until every server has left the restore and every master serves what the status says.
+    fn finish(mut self) -> Result<RestorePhase, String> {
+        self.wait("end", |run| {
+            let expected = match run.phase() {
+                Some(RestorePhase::Done) => Seen::Written,
+                Some(RestorePhase::Aborted) => Seen::Old,
+                _ => return false,
+            };
+            (0..run.world.plan.nodes).all(|node| {
+                let master = run.master(run.world.group_of(node));
+                run.world.cluster().processes[node].process.as_ref().is_some_and(|it| !it.has_staged_file())
+                    && run.read(master) == Some(expected)
+                    && run.world.query_process(node, &["DEBUG", "DIGEST"])
+                        == run.world.query_process(master, &["DEBUG", "DIGEST"])
+            })
+        });
+        let plan = self.world.plan.clone();
+        self.phase()
+            .filter(|_| !self.world.checkers.failed())
+            .ok_or_else(|| report(&plan, &outcome(self.world)))
+    }
+}
+
+fn run_seed(seed: u64) -> Result<RestorePhase, String> {
+    let mut rng = Rng::with_seed(seed);
+    let mode =
+        [Durability::Async, Durability::Async, Durability::Sync, Durability::SyncDisk][seed as usize % 4];
+    let kinds = [Persistence::AppendOnly, Persistence::Snapshots { period_s: 1 }, Persistence::None];
+    let persistence = if mode == Durability::SyncDisk { kinds[0] } else { kinds[seed as usize % 3] };
+    let group_size = if mode == Durability::Async { rng.usize(1..=3) } else { 3 };
+    let mut run = Run::start(seed, [0, 2, 2][rng.usize(..3)], group_size, mode, persistence);
+    let mut faults = run.draw_server_faults(persistence);
+    if rng.bool() {
+        let kind = [Kind::Kill, Kind::Isolate, Kind::Pause][rng.usize(..3)];
+        faults.insert(0, fault(0, rng.u64(50..4000), kind, Who::Leader, 0));
+    }
+    let id = run.stage();
+    let strikes_staging = rng.u32(..5) == 0;
+    if !strikes_staging {
+        run.commit(&id);
+        run.pass([0, 20, 60, 200, 500, 3100][rng.usize(..6)]);
+    }
+    for fault in &faults {
+        run.world.inject_fault(fault);
+        run.pass(rng.u64(..60));
+    }
+    // Otherwise the command was killed too.
+    if strikes_staging && rng.bool() {
+        run.commit(&id);
+    }
+    run.pass(4000);
+    run.finish()
+}
+
+fn passed(result: Result<RestorePhase, String>) -> RestorePhase {
+    result.unwrap_or_else(|report| panic!("{report}"))
+}
+
+#[test]
+fn clients_see_the_old_or_the_restored_data_under_every_seed() {
+    if let Some(seed) = number("VEDETTE_SEED") {
+        passed(run_seed(seed));
+        return;
+    }
+    let ends = Vec::from_iter((0..number("VEDETTE_SEEDS").unwrap_or(60)).map(run_seed).map(passed));
+    let done = ends.iter().filter(|phase| **phase == RestorePhase::Done).count();
+    assert!(done > ends.len() / 2 && done < ends.len(), "{ends:?}");
+}
+
+#[test]
+fn the_reader_notices_servers_that_do_not_hold_their_clients() {
+    Safeguard::disable_on_this_thread(Some(Safeguard::RestoreHold));
+    let failure = (0..5).find_map(|seed| run_seed(seed).err());
+    Safeguard::disable_on_this_thread(None);
+    assert!(failure.is_some_and(|report| report.contains("P19: server")));
+}
+
+/// Some loads take three times down-after.
+#[test]
+fn long_loads_cause_no_failover_and_no_full_sync() {
+    for (seed, mode) in (0..).zip([Durability::Async, Durability::Sync, Durability::SyncDisk]) {
+        let mut run = Run::start(seed, 3, 3, mode, Persistence::AppendOnly);
+        let state =
+            |run: &Run| [0, 1, 2].map(|group| (run.group(group).last_epoch, run.group(group).sets.clone()));
+        let (before, began_us) = (state(&run), run.world.now_us);
+        let id = run.stage();
+        run.commit(&id);
+        run.pass(5000);
+        assert_eq!(state(&run), before, "{mode}");
+        assert!(
+            !run.world.trace.iter().any(|(at_us, line)| *at_us > began_us && line.contains("full resync"))
+        );
+        assert_eq!(passed(run.finish()), RestorePhase::Done);
+    }
+}
+
+#[test]
+fn a_replica_that_missed_the_upload_may_be_promoted() {
+    for seed in 0..6 {
+        let mut run = Run::start(seed, 2, 3, Durability::Async, Persistence::AppendOnly);
+        run.world.inject_fault(&fault(0, 4000, Kind::Kill, Who::Node(1), 0));
+        let id = run.stage();
+        // The pause delays the switch until the replica is back.
+        run.send(0, &["CLIENT", "PAUSE", "60000", "WRITE"].map(str::as_bytes));
+        run.commit(&id);
+        run.pass(7000);
+        run.world.inject_fault(&fault(0, 5000, Kind::Kill, Who::Node(0), 0));
+        assert_eq!(passed(run.finish()), RestorePhase::Done);
+    }
+}
