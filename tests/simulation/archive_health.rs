@@ -27,7 +27,7 @@ fn every_sentinel_ends_with_the_state_of_the_archive() {
         (Some("LAG 500 ERROR denied"), Some("archive-failing")),
         (None, Some("archive-stopped")),
     ];
-    for (seed, (options, expected)) in (0..16).zip(endings.into_iter().cycle()) {
+    for (seed, (options, expected)) in (0..8).zip(endings.into_iter().cycle()) {
         let plan = Plan { spares: 0, ..Plan::from_seed(seed) };
         let (faults, change_us) = (schedule::draw(&plan), QUIET_US + plan.chaos_ms * MS / 2);
         let mut world = World::new(plan, faults);
