@@ -78,9 +78,9 @@ impl Input {
 }
 
 /// A regular file gets its name only in [`Output::commit`]. A pipe or device is written directly.
-pub(super) struct Output {
+pub(in crate::cli) struct Output {
     /// For messages.
-    pub(super) name: String,
+    pub(in crate::cli) name: String,
     file: File,
     pending: Option<Pending>,
     has_data: bool,
@@ -100,7 +100,7 @@ impl Drop for Pending {
 }
 
 impl Output {
-    pub(super) fn create(path: &Path, may_replace: bool) -> Result<Self, Failure> {
+    pub(in crate::cli) fn create(path: &Path, may_replace: bool) -> Result<Self, Failure> {
         let is_stream = is_standard_stream(path);
         let name = if is_stream { "standard output".to_owned() } else { path.display().to_string() };
         let unwritable = |error: io::Error| Failure::usage(format!("cannot write {name}: {error}"));
@@ -129,7 +129,7 @@ impl Output {
     }
 
     /// Whether the backup goes where the result would be printed, under any name such as /dev/stdout.
-    pub(super) fn is_standard_output(&self) -> bool {
+    pub(in crate::cli) fn is_standard_output(&self) -> bool {
         let identity = |stat: rustix::fs::Stat| (stat.st_dev, stat.st_ino);
         rustix::fs::fstat(&self.file).map(identity) == rustix::fs::fstat(io::stdout()).map(identity)
     }
@@ -150,7 +150,7 @@ impl Output {
     }
 
     /// Makes the file durable and gives it its name.
-    pub(super) fn commit(self) -> Result<(), Failure> {
+    pub(in crate::cli) fn commit(self) -> Result<(), Failure> {
         let failed = |error: io::Error| match error.kind() {
             ErrorKind::AlreadyExists => Failure::new(exists(&self.name)),
             _ => Failure::new(format!("cannot write {}: {error}", self.name)),

@@ -2,8 +2,8 @@
 
 mod create;
 pub(super) mod dataset;
-mod files;
-mod progress;
+pub(super) mod files;
+pub(super) mod progress;
 mod report;
 pub(super) mod restore;
 mod source;

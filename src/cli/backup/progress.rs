@@ -10,14 +10,14 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// The bar also shows the elapsed time while a server prepares its snapshot.
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
 
-pub(super) struct Progress {
+pub(in crate::cli) struct Progress {
     bar: ProgressBar,
     format: fn(u64) -> String,
     /// `None` on a terminal.
     last_line: Option<Mutex<Instant>>,
 }
 
-pub(super) struct Tracked<'a, R> {
+pub(in crate::cli) struct Tracked<'a, R> {
     progress: &'a Progress,
     from: R,
 }
@@ -29,7 +29,7 @@ impl Progress {
         })
     }
 
-    pub(super) fn of_bytes(activity: &str, total: Option<u64>) -> Self {
+    pub(in crate::cli) fn of_bytes(activity: &str, total: Option<u64>) -> Self {
         let amounts =
             if total.is_some() { "{binary_bytes} of {binary_total_bytes}" } else { "{binary_bytes}" };
         Progress::new(activity, total, amounts, |bytes| BinaryBytes(bytes).to_string())
@@ -49,7 +49,7 @@ impl Progress {
         Progress { bar, format, last_line: (!is_terminal).then(|| Mutex::new(Instant::now())) }
     }
 
-    pub(super) fn advance(&self, amount: u64) {
+    pub(in crate::cli) fn advance(&self, amount: u64) {
         self.bar.inc(amount);
         if let Some(mut last_line) = self.last_line.as_ref().and_then(Mutex::try_lock)
             && last_line.elapsed() >= LOG_INTERVAL
@@ -62,7 +62,7 @@ impl Progress {
     }
 
     /// Counts the bytes that are read.
-    pub(super) fn track<R: Read>(&self, from: R) -> Tracked<'_, R> {
+    pub(in crate::cli) fn track<R: Read>(&self, from: R) -> Tracked<'_, R> {
         Tracked { progress: self, from }
     }
 }
@@ -82,10 +82,10 @@ impl<R: Read> Read for Tracked<'_, R> {
 }
 
 /// Progress output is best effort, so write errors are ignored.
-pub(super) fn note(line: &str) {
+pub(in crate::cli) fn note(line: &str) {
     let _ = writeln!(io::stderr(), "{line}");
 }
 
-pub(super) fn warn(warning: &str) {
+pub(in crate::cli) fn warn(warning: &str) {
     note(&format!("warning: {warning}"));
 }

@@ -118,6 +118,12 @@ impl Server {
         &self.cx.keyspace
     }
 
+    /// Removes the keys and returns them with the function libraries, at the end of an archive's replay.
+    pub(crate) fn take_data(&mut self) -> (Keyspace, Vec<Vec<u8>>) {
+        let functions = self.functions.texts().map(<[u8]>::to_vec).collect();
+        (std::mem::replace(&mut self.cx.keyspace, Keyspace::new(0)), functions)
+    }
+
     pub fn key_count(&self) -> usize {
         self.cx.keyspace.total_len()
     }

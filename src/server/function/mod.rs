@@ -10,7 +10,7 @@ pub(crate) mod commands;
 mod library;
 mod list;
 mod load;
-mod metadata;
+pub(crate) mod metadata;
 mod persist;
 mod register;
 

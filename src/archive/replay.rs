@@ -1,0 +1,231 @@
+//! Rebuilds a shard's data from a snapshot and the replication stream after it, and writes shards as one RDB.
+//!
+//! The commands run in a server core that is a replica. A replica never expires a key by its own clock, so the result
+//! does not depend on when the replay runs.
+
+use crate::config::server::ServerConfig;
+use crate::model::cluster::{SlotSet, key_slot};
+use crate::model::{Address, ReplId};
+use crate::rdb::{self, Dialect, PART_BYTES, RdbError, RdbWriteOptions, RdbWriter};
+use crate::server::function::metadata;
+use crate::server::replication::upstream::LinkFault;
+use crate::server::{Action, Server};
+use crate::stdx::time::{Instant, Now, Wall};
+use crate::stdx::{Rng, glob};
+use crate::store::access::KeyUsage;
+use crate::store::{FormatNeeds, Keyspace, SliceSize, SnapshotSink, Value};
+use std::any::Any;
+use std::collections::BTreeSet;
+use std::io::{self, Read, Write};
+
+/// The most that a server can have, because the archive does not record the setting.
+const DATABASES: usize = 65_536;
+/// Limits the memory of the commands that are parsed together.
+const CHUNK_BYTES: usize = 256 * 1024;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReplayError {
+    #[error(transparent)]
+    Snapshot(#[from] RdbError),
+    #[error(transparent)]
+    Stream(#[from] LinkFault),
+}
+
+pub(crate) struct Replay {
+    server: Box<Server>,
+    generation: u64,
+    /// The start of a command or transaction.
+    pending: Vec<u8>,
+    is_valkey: bool,
+}
+
+fn now(unix_ms: u64) -> Now {
+    Now { mono: Instant::ZERO, wall: Wall(unix_ms) }
+}
+
+impl Replay {
+    pub(crate) fn from_snapshot(
+        mut snapshot: impl Read,
+        is_cluster: bool,
+        seed: u64,
+        unix_ms: u64,
+    ) -> Result<Self, ReplayError> {
+        let mut config = ServerConfig { databases: DATABASES, save: Vec::new(), ..ServerConfig::default() };
+        config.cluster.enabled = is_cluster;
+        let mut server = Box::new(Server::new(config, seed, now(unix_ms)));
+        server.become_replica(now(unix_ms), Address::new("archive", 0), false);
+        let generation = server.take_actions().into_iter().find_map(|action| match action {
+            Action::Follow { generation } => Some(generation),
+            _ => None,
+        });
+        let generation = generation.ok_or(LinkFault::Stale)?;
+        let mut magic = [0; 6];
+        snapshot.read_exact(&mut magic).map_err(|error| RdbError::Io(error.to_string()))?;
+        let loaded = rdb::load(magic.chain(snapshot), server.link_seed(), None)?;
+        let replid = ReplId::random(&mut Rng::with_seed(seed));
+        server.link_install_snapshot(now(unix_ms), generation, loaded, replid, 0)?;
+        Ok(Replay { server, generation, pending: Vec::new(), is_valkey: &magic == b"VALKEY" })
+    }
+
+    /// Applies the next bytes of the stream, which the master wrote at about `unix_ms`. A command or transaction takes
+    /// effect only once it is complete.
+    pub(crate) fn apply(&mut self, mut bytes: &[u8], unix_ms: u64) -> Result<(), ReplayError> {
+        while !bytes.is_empty() {
+            // An open transaction is parsed again each time. Doubling keeps the total cost linear.
+            let (chunk, rest) = bytes.split_at(bytes.len().min(CHUNK_BYTES.max(self.pending.len())));
+            self.pending.extend_from_slice(chunk);
+            let applied = self.server.link_stream(now(unix_ms), self.generation, &self.pending)?;
+            self.pending.drain(..applied.consumed);
+            // This frees the deleted values.
+            drop(self.server.take_actions());
+            bytes = rest;
+        }
+        Ok(())
+    }
+
+    /// Returns what a client could read at `unix_ms`.
+    pub(crate) fn finish(mut self, unix_ms: u64) -> ShardData {
+        let (mut keyspace, functions) = self.server.take_data();
+        while !keyspace.expire_some_fields(unix_ms, usize::MAX / 2).0.is_empty() {}
+        ShardData { keyspace, functions, unix_ms, is_valkey: self.is_valkey }
+    }
+}
+
+pub(crate) struct ShardData {
+    keyspace: Keyspace,
+    functions: Vec<Vec<u8>>,
+    unix_ms: u64,
+    is_valkey: bool,
+}
+
+impl ShardData {
+    pub(crate) fn format_needs(&mut self) -> FormatNeeds {
+        self.keyspace.format_needs()
+    }
+
+    /// The oldest RDB version that holds this data and `others`, and that the archived servers can load.
+    pub(crate) fn dialect(&mut self, others: FormatNeeds) -> Dialect {
+        let needs = self.format_needs() | others;
+        match self.is_valkey && !needs.is_none() && Dialect::Valkey80.holds(needs) {
+            true => Dialect::Valkey80,
+            false => Dialect::oldest_for(needs),
+        }
+    }
+}
+
+/// Writes the selected keys of several shards as one RDB.
+pub(crate) struct MergedRdb {
+    writer: RdbWriter,
+    pattern: Option<Vec<u8>>,
+    libraries: BTreeSet<String>,
+    keys: u64,
+    /// The slots and the time of the shard that is being written.
+    slots: Option<SlotSet>,
+    unix_ms: u64,
+}
+
+impl MergedRdb {
+    pub(crate) fn new(dialect: Dialect, pattern: Option<Vec<u8>>, unix_ms: u64) -> Self {
+        let options = RdbWriteOptions::default();
+        let writer = RdbWriter::with_dialect(dialect, options, None, unix_ms / 1000);
+        MergedRdb { writer, pattern, libraries: BTreeSet::new(), keys: 0, slots: None, unix_ms }
+    }
+
+    /// Adds the keys of `slots`, or all keys. The first shard that has a function library provides it.
+    pub(crate) fn add(
+        mut self,
+        data: ShardData,
+        slots: Option<SlotSet>,
+        out: &mut dyn Write,
+    ) -> io::Result<Self> {
+        let ShardData { mut keyspace, mut functions, unix_ms, .. } = data;
+        functions.retain(|code| metadata::parse(code).map_or(true, |(name, _)| self.libraries.insert(name)));
+        self.writer = self.writer.with_functions(functions.iter().map(Vec::as_slice));
+        (self.slots, self.unix_ms) = (slots, unix_ms);
+        let interrupted = || io::Error::other("the scan of the replayed data was interrupted");
+        keyspace.begin_snapshot(Box::new(self));
+        while !keyspace.step_snapshot(SliceSize { entries: usize::MAX, bytes: PART_BYTES }) {
+            let sink: &mut dyn Any = keyspace.snapshot_sink().ok_or_else(interrupted)?;
+            out.write_all(&sink.downcast_mut::<Self>().ok_or_else(interrupted)?.writer.drain())?;
+        }
+        let sink: Box<dyn Any> = keyspace.take_snapshot_sink().ok_or_else(interrupted)?;
+        sink.downcast().map(|merged| *merged).map_err(|_| interrupted())
+    }
+
+    /// Returns the number of keys.
+    pub(crate) fn finish(self, out: &mut dyn Write) -> io::Result<u64> {
+        out.write_all(&self.writer.finish())?;
+        Ok(self.keys)
+    }
+}
+
+impl SnapshotSink for MergedRdb {
+    fn entry(
+        &mut self,
+        db: usize,
+        key: &[u8],
+        value: &mut Value,
+        expire_at_ms: Option<u64>,
+        _: Option<KeyUsage>,
+    ) {
+        if expire_at_ms.is_none_or(|at_ms| at_ms >= self.unix_ms)
+            && self.slots.as_ref().is_none_or(|slots| slots.contains(key_slot(key)))
+            && self.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key))
+        {
+            self.keys += 1;
+            self.writer.entry(db, key, value, expire_at_ms, None);
+        }
+    }
+
+    fn is_behind(&self) -> bool {
+        self.writer.is_behind()
+    }
+
+    fn catch_up(&mut self) {
+        self.writer.catch_up();
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.writer.held_bytes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::resp::encode;
+
+    /// The keys at `unix_ms`, after a replay of these commands at that time.
+    fn keys_after(lines: &[&str], unix_ms: u64) -> Vec<String> {
+        let empty = RdbWriter::new(RdbWriteOptions::default(), None, 0).finish();
+        let mut replay = Replay::from_snapshot(&empty[..], false, 1, 0).unwrap();
+        let mut stream = Vec::new();
+        lines.iter().for_each(|line| encode::command(&mut stream, &Vec::from_iter(line.split(' '))));
+        stream.chunks(7).for_each(|chunk| replay.apply(chunk, unix_ms).unwrap());
+        let mut file = Vec::new();
+        let merged = MergedRdb::new(Dialect::Redis14, None, unix_ms);
+        merged.add(replay.finish(unix_ms), None, &mut file).unwrap().finish(&mut file).unwrap();
+        let keyspace = rdb::load(&file[..], 1, None).unwrap().keyspace;
+        let keys = keyspace.iter(0).map(|entry| String::from_utf8_lossy(entry.key()).into_owned());
+        Vec::from_iter(BTreeSet::from_iter(keys))
+    }
+
+    #[test]
+    fn keys_expire_only_at_the_end_of_the_replay() {
+        let lines = [
+            "SET extended 1 PXAT 1000",
+            "PEXPIREAT extended 9000",
+            "SET expired 1 PXAT 1000",
+            "INCR expired",
+            "HSET fields f 1",
+            "HPEXPIREAT fields 1000 FIELDS 1 f",
+        ];
+        assert_eq!(keys_after(&lines, 500), ["expired", "extended", "fields"]);
+        assert_eq!(keys_after(&lines, 5000), ["extended"]);
+    }
+
+    #[test]
+    fn an_open_transaction_has_no_effect() {
+        assert_eq!(keys_after(&["MULTI", "SET a 1", "EXEC", "MULTI", "SET b 1", "DEL a"], 1), ["a"]);
+    }
+}

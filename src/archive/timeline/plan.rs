@@ -1,0 +1,334 @@
+//! Resolves a moment to a position in each shard, and decides which shard provides each slot.
+
+use super::shard::{Position, Shard};
+use super::{Chain, Headers, Timeline};
+use crate::archive::format::Ownership;
+use crate::archive::moment::{FlushId, Target};
+use crate::model::Offset;
+use crate::model::cluster::SlotSet;
+use crate::stdx::calendar::rfc3339;
+use crate::stdx::time::Wall;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+/// How far the restored state may be from the requested time.
+const PRECISION_MS: u64 = 1000;
+/// How long slots may be without an owner, if their new owner fails just as a move commits.
+pub(crate) const HANDOVER_MS_MAX: u64 = 60_000;
+/// Well above the interval at which an idle shard stores segments.
+const SEGMENT_DELAY_MS_MAX: u64 = 15_000;
+
+#[derive(Clone, Debug)]
+pub struct Plan {
+    pub unix_ms: u64,
+    pub parts: Vec<Part>,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Part {
+    pub chain: Chain,
+    /// The slots to take from the result. `None` in a group.
+    pub slots: Option<SlotSet>,
+    pub unix_ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PlanError {
+    /// The moment is outside this timeline.
+    #[error("{0}")]
+    Outside(String),
+    /// The moment is in a gap, or needs a missing object.
+    #[error("{0}")]
+    Gap(String),
+    #[error("{0}")]
+    Unreadable(String),
+}
+
+/// The state of one shard at a position.
+#[derive(Clone)]
+struct State<'a> {
+    shard: &'a Shard,
+    position: Position,
+    unix_ms: u64,
+    ownership: Option<Ownership>,
+    omits_abandoned_writes: bool,
+    precedes_flush: bool,
+}
+
+impl State<'_> {
+    fn slots(&self) -> SlotSet {
+        self.ownership.as_ref().map(|ownership| ownership.slots.clone()).unwrap_or_default()
+    }
+
+    /// Of two states with the same slot, the lower one provides it. A slot that moves after a flush arrives empty.
+    fn precedence(&self) -> (u64, Reverse<Option<u64>>) {
+        let flushed_ms = if self.precedes_flush { self.unix_ms } else { u64::MAX };
+        (flushed_ms, Reverse(self.ownership.as_ref().map(|ownership| ownership.layout)))
+    }
+}
+
+impl Shard {
+    /// `known` is the ownership at `wanted`, if the caller has read it.
+    fn state(
+        &self,
+        wanted: Position,
+        unix_ms: u64,
+        known: Option<&Ownership>,
+        headers: &mut Headers<'_>,
+    ) -> Result<State<'_>, PlanError> {
+        let position = self.surviving(wanted.history, wanted.offset);
+        let mut ownership = known.filter(|known| known.offset <= position.offset).cloned();
+        if self.path.is_cluster && ownership.is_none() {
+            for at in self.lineage(position).take_while(|at| at.offset == position.offset) {
+                let segment = self.histories[at.history].furthest_segment(at.offset);
+                if let Some(segment) = segment.filter(|it| it.end >= at.offset && ownership.is_none()) {
+                    let header = headers(&self.name_of(segment)).map_err(PlanError::Unreadable)?;
+                    ownership = header.ownership_at(at.offset).cloned();
+                }
+            }
+        }
+        let omits_abandoned_writes = position != wanted;
+        Ok(State { shard: self, position, unix_ms, ownership, omits_abandoned_writes, precedes_flush: false })
+    }
+
+    fn state_at(&self, unix_ms: u64, headers: &mut Headers<'_>) -> Result<Option<State<'_>>, PlanError> {
+        let covering =
+            self.segments().filter(|it| it.has_marks() && (it.from_ms..=it.to_ms).contains(&unix_ms));
+        let Some(segment) = covering.max_by_key(|it| (self.histories[it.history].rank(), it.from_ms)) else {
+            return Ok(None);
+        };
+        let header = headers(&self.name_of(segment)).map_err(PlanError::Unreadable)?;
+        let Some(mark) = header.marks.iter().rfind(|mark| mark.time_ms <= unix_ms) else { return Ok(None) };
+        let position = Position { history: segment.history, offset: mark.offset };
+        self.state(position, unix_ms, header.ownership_at(mark.offset), headers).map(Some)
+    }
+
+    /// The last position of which the archive knows, whether or not it can be restored.
+    fn latest_state(&self, headers: &mut Headers<'_>) -> Result<Option<State<'_>>, PlanError> {
+        let Some(index) = self.newest_history() else { return Ok(None) };
+        let history = &self.histories[index];
+        let mut state = match (history.furthest_segment(Offset::MAX), history.parent) {
+            (Some(segment), _) => {
+                let header = headers(&self.name_of(segment)).map_err(PlanError::Unreadable)?;
+                let position = Position { history: index, offset: header.complete };
+                Some(self.state(
+                    position,
+                    segment.time_ms(),
+                    header.ownership_at(header.complete),
+                    headers,
+                )?)
+            }
+            (None, Some(parent)) => {
+                let segment = self.histories[parent.history].furthest_segment(parent.offset);
+                let unix_ms = segment.map_or(history.first_created_ms, |segment| segment.time_ms());
+                Some(self.state(Position { history: index, ..parent }, unix_ms, None, headers)?)
+            }
+            (None, None) => None,
+        };
+        if let Some(snapshot) = history.snapshots.last() {
+            let created_ms = snapshot.name.created_ms;
+            // Only segments tell a shard's slots, so in a cluster a snapshot that is just ahead of them is of no use.
+            let is_newer = |state: &State<'_>| {
+                snapshot.position.offset > state.position.offset
+                    && (!self.path.is_cluster || created_ms > state.unix_ms + SEGMENT_DELAY_MS_MAX)
+            };
+            if state.as_ref().is_none_or(is_newer) {
+                state = Some(self.state(snapshot.position, created_ms, None, headers)?);
+            }
+        }
+        Ok(state)
+    }
+
+    /// The states in which this shard last had each of its recent sets of slots.
+    fn states_before_moves<'a>(
+        &self,
+        state: &State<'a>,
+        since_ms: u64,
+        headers: &mut Headers<'_>,
+    ) -> Result<Vec<State<'a>>, PlanError> {
+        let (mut states, mut end, mut slots) = (Vec::new(), state.position.offset, state.slots());
+        for at in self.lineage(state.position) {
+            let segments = self.histories[at.history].segments.iter().rev();
+            for segment in segments.filter(|it| it.start <= at.offset && it.time_ms() >= since_ms) {
+                let header = headers(&self.name_of(segment)).map_err(PlanError::Unreadable)?;
+                for ownership in header.ownership.iter().rev() {
+                    if ownership.offset > end || end > segment.end.min(at.offset) {
+                        continue;
+                    }
+                    if ownership.slots != slots {
+                        let mark = header.marks.iter().rfind(|mark| mark.offset <= end);
+                        states.push(State {
+                            position: Position { offset: end, ..at },
+                            unix_ms: mark.map_or(segment.from_ms, |mark| mark.time_ms),
+                            ownership: Some(ownership.clone()),
+                            precedes_flush: false,
+                            ..state.clone()
+                        });
+                    }
+                    (end, slots) = (ownership.offset, ownership.slots.clone());
+                }
+            }
+        }
+        states.retain(|state| state.unix_ms >= since_ms);
+        Ok(states)
+    }
+}
+
+pub(super) fn own_all_slots(
+    shards: &[&Shard],
+    unix_ms: u64,
+    headers: &mut Headers<'_>,
+) -> Result<bool, PlanError> {
+    let mut states = Vec::new();
+    for shard in shards {
+        states.extend(shard.state_at(unix_ms, headers)?);
+    }
+    Ok(find_owners(states, PRECISION_MS, headers)?.unowned.is_empty())
+}
+
+struct Owners<'a> {
+    states: Vec<(State<'a>, Option<SlotSet>)>,
+    unowned: SlotSet,
+}
+
+impl<'a> Owners<'a> {
+    fn assign(&mut self, mut states: Vec<State<'a>>) {
+        states.sort_by_key(State::precedence);
+        for state in states {
+            let slots = state.slots().intersection(&self.unowned);
+            if !slots.is_empty() {
+                self.unowned = self.unowned.difference(&slots);
+                self.states.push((state, Some(slots)));
+            }
+        }
+    }
+}
+
+/// The source of a move can give up slots before the target's stream shows them. Nobody writes to them meanwhile, so
+/// they come from the source's last state with them, if that is at most `handover_ms` old.
+fn find_owners<'a>(
+    states: Vec<State<'a>>,
+    handover_ms: u64,
+    headers: &mut Headers<'_>,
+) -> Result<Owners<'a>, PlanError> {
+    let mut owners = Owners { states: Vec::new(), unowned: SlotSet::all() };
+    owners.assign(states.clone());
+    if !owners.unowned.is_empty() {
+        let mut earlier = Vec::new();
+        for state in &states {
+            let since_ms = state.unix_ms.saturating_sub(handover_ms);
+            earlier.extend(state.shard.states_before_moves(state, since_ms, headers)?);
+        }
+        owners.assign(earlier);
+    }
+    Ok(owners)
+}
+
+impl Timeline {
+    pub fn plan(&self, target: Target, headers: &mut Headers<'_>) -> Result<Plan, PlanError> {
+        let (unix_ms, states) = match target {
+            Target::Latest => {
+                let states: Vec<_> =
+                    self.shards.iter().map(|it| it.latest_state(headers)).collect::<Result<_, _>>()?;
+                (states.iter().flatten().map(|state| state.unix_ms).max().unwrap_or(0), states)
+            }
+            Target::Time(unix_ms) => {
+                self.check_range(unix_ms)?;
+                (
+                    unix_ms,
+                    self.shards.iter().map(|it| it.state_at(unix_ms, headers)).collect::<Result<_, _>>()?,
+                )
+            }
+            Target::BeforeFlush(id) => self.states_before_flush(id, headers)?,
+        };
+        let (mut parts, mut warnings) = (Vec::new(), BTreeSet::new());
+        for (state, slots) in self.select(unix_ms, states, headers)? {
+            let shard = &state.shard.path.shard;
+            if state.omits_abandoned_writes {
+                warnings.insert(format!(
+                    "a failover discarded the writes of {shard} after offset {}, so they are not restored",
+                    state.position.offset
+                ));
+            }
+            let delay_ms = if target == Target::Latest { SEGMENT_DELAY_MS_MAX } else { PRECISION_MS };
+            if state.unix_ms + delay_ms < unix_ms {
+                let time = rfc3339(Wall(state.unix_ms));
+                warnings
+                    .insert(format!("slots of {shard} are restored as of {time}, their last archived state"));
+            }
+            let chain = state.shard.chain(state.position).map_err(PlanError::Gap)?;
+            parts.push(Part { chain, slots, unix_ms: state.unix_ms });
+        }
+        Ok(Plan { unix_ms, parts, warnings: Vec::from_iter(warnings) })
+    }
+
+    fn check_range(&self, unix_ms: u64) -> Result<(), PlanError> {
+        let marked = || self.shards.iter().flat_map(Shard::segments).filter(|segment| segment.has_marks());
+        if marked().all(|segment| segment.to_ms < unix_ms) {
+            return Err(PlanError::Outside(
+                "it is after the end of the archive; omit --at for the latest state".into(),
+            ));
+        }
+        if marked().all(|segment| segment.from_ms > unix_ms) {
+            return Err(PlanError::Outside("it is before the start of the archive".into()));
+        }
+        Ok(())
+    }
+
+    /// Each flushed shard stops before its own flush, and the others at the time of the first.
+    fn states_before_flush(
+        &self,
+        id: FlushId,
+        headers: &mut Headers<'_>,
+    ) -> Result<(u64, Vec<Option<State<'_>>>), PlanError> {
+        let unknown = || {
+            PlanError::Outside("there is no such flush; `vedette archive list` shows the positions".into())
+        };
+        let event = self.find_flush(id, headers).map_err(PlanError::Unreadable)?.ok_or_else(unknown)?;
+        let (unix_ms, mut states) = (event.id().time_ms, Vec::new());
+        for (index, shard) in self.shards.iter().enumerate() {
+            states.push(match event.members.iter().find(|member| member.shard == index) {
+                Some(member) => {
+                    let state = shard.state(member.position, member.flush.time_ms, None, headers)?;
+                    Some(State { precedes_flush: true, ..state })
+                }
+                None => shard.state_at(unix_ms, headers)?,
+            });
+        }
+        Ok((unix_ms, states))
+    }
+
+    /// Takes a state for each shard, and returns those to restore with their slots.
+    fn select<'a>(
+        &self,
+        unix_ms: u64,
+        states: Vec<Option<State<'a>>>,
+        headers: &mut Headers<'_>,
+    ) -> Result<Vec<(State<'a>, Option<SlotSet>)>, PlanError> {
+        let absent = self.shards.iter().zip(&states).find(|(shard, state)| match self.is_cluster() {
+            true => {
+                state.as_ref().is_none_or(|state| state.ownership.is_none())
+                    && shard.has_slots_around(unix_ms).contains(&true)
+            }
+            false => state.is_none(),
+        });
+        let gap = absent.map(|(shard, _)| format!("it is in a gap: {}", shard.describe_gap(unix_ms)));
+        let states = states.into_iter().flatten();
+        if !self.is_cluster() {
+            return gap.map_or_else(
+                || Ok(states.map(|state| (state, None)).collect()),
+                |gap| Err(PlanError::Gap(gap)),
+            );
+        }
+        // An absent shard may have received the slots and written to them.
+        let handover_ms = if gap.is_some() { PRECISION_MS } else { HANDOVER_MS_MAX };
+        let Owners { states, unowned } = find_owners(states.collect(), handover_ms, headers)?;
+        if unowned.is_empty() {
+            return Ok(states);
+        }
+        let directory = self.directory();
+        let missing = || format!("the shard that owned the slots {unowned} is missing from {directory}");
+        Err(PlanError::Gap(gap.unwrap_or_else(missing)))
+    }
+}

@@ -1,0 +1,281 @@
+//! The objects of one shard, indexed by replication ID and offset.
+
+use crate::archive::format::{Begins, ObjectKind, ObjectName, SegmentName, ShardPath};
+use crate::model::{Offset, ReplId};
+use std::collections::BTreeMap;
+
+/// A parent that is recorded for this much longer than its child remained the master: the promotion was undone.
+const UNDONE_PROMOTION_MS: u64 = 30_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Position {
+    /// An index of [`Shard::histories`].
+    pub(crate) history: usize,
+    pub(crate) offset: Offset,
+}
+
+/// A segment's name without its strings, because a shard stores 600,000 in a week.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SegmentEntry {
+    pub(crate) history: usize,
+    pub(crate) start: Offset,
+    pub(crate) end: Offset,
+    pub(crate) resume: Offset,
+    pub(crate) from_ms: u64,
+    pub(crate) to_ms: u64,
+    pub(crate) created_ms: u64,
+    pub(crate) size: u64,
+    pub(crate) has_flush: bool,
+    pub(crate) has_slots: bool,
+    pub(crate) begins: Option<Begins>,
+    writer: u32,
+    is_encrypted: bool,
+}
+
+impl SegmentEntry {
+    pub(crate) fn has_marks(&self) -> bool {
+        self.to_ms != 0
+    }
+
+    /// About when its last byte was written.
+    pub(crate) fn time_ms(&self) -> u64 {
+        if self.has_marks() { self.to_ms } else { self.created_ms }
+    }
+}
+
+pub(crate) struct SnapshotEntry {
+    pub(crate) position: Position,
+    pub(crate) name: ObjectName,
+    pub(crate) size: u64,
+}
+
+pub(crate) struct BranchEntry {
+    pub(crate) child: usize,
+    pub(crate) parent: Position,
+    pub(crate) name: ObjectName,
+}
+
+/// Offsets whose bytes are all stored.
+#[derive(Clone, Copy)]
+pub(super) struct StoredRange {
+    pub(super) start: Offset,
+    pub(super) end: Offset,
+    pub(super) begins: Option<Begins>,
+}
+
+/// The stream of one replication ID.
+pub(crate) struct History {
+    pub(super) replid: ReplId,
+    pub(super) parent: Option<Position>,
+    /// Where another history took over. Later bytes of this one were abandoned.
+    pub(super) successor: Option<Position>,
+    /// Both ascend by offset.
+    pub(crate) segments: Vec<SegmentEntry>,
+    pub(crate) snapshots: Vec<SnapshotEntry>,
+    /// For each segment, the index of the one up to it that ends last.
+    furthest: Vec<usize>,
+    pub(super) ranges: Vec<StoredRange>,
+    first_mark_ms: u64,
+    pub(super) first_created_ms: u64,
+    pub(super) last_created_ms: u64,
+}
+
+impl History {
+    fn index(&mut self) {
+        self.snapshots.sort_by_key(|snapshot| (snapshot.position.offset, snapshot.name.created_ms));
+        self.segments
+            .sort_unstable_by_key(|segment| (segment.start, segment.end, segment.time_ms(), segment.writer));
+        let mut furthest = 0;
+        for (index, &SegmentEntry { start, end, begins, .. }) in self.segments.iter().enumerate() {
+            if end >= self.segments[furthest].end {
+                furthest = index;
+            }
+            self.furthest.push(furthest);
+            match self.ranges.last_mut() {
+                Some(range) if start <= range.end => {
+                    range.end = range.end.max(end);
+                    range.begins = range.begins.or(begins.filter(|_| start == range.start));
+                }
+                _ => self.ranges.push(StoredRange { start, end, begins }),
+            }
+        }
+    }
+
+    /// Of the segments that start at or before `offset`, the one that ends last.
+    pub(super) fn furthest_segment(&self, offset: Offset) -> Option<&SegmentEntry> {
+        let index = self.segments.partition_point(|segment| segment.start <= offset).checked_sub(1)?;
+        Some(&self.segments[self.furthest[index]])
+    }
+
+    pub(super) fn range_at(&self, offset: Offset) -> Option<&StoredRange> {
+        let index = self.ranges.partition_point(|range| range.end < offset);
+        self.ranges.get(index).filter(|range| range.start <= offset)
+    }
+
+    pub(super) fn last_snapshot(&self, offset: Offset) -> Option<&SnapshotEntry> {
+        self.snapshots[..self.snapshots.partition_point(|snapshot| snapshot.position.offset <= offset)].last()
+    }
+
+    /// If two histories cover a time, the one with the higher rank is the new master's.
+    pub(super) fn rank(&self) -> (u64, u64) {
+        (self.first_mark_ms, self.first_created_ms)
+    }
+}
+
+pub(crate) struct Shard {
+    pub(crate) path: ShardPath,
+    pub(crate) histories: Vec<History>,
+    pub(crate) branches: Vec<BranchEntry>,
+}
+
+impl Shard {
+    /// `position`, and then each ancestor with the offset up to which its bytes lead to `position`.
+    pub(crate) fn lineage(&self, position: Position) -> impl Iterator<Item = Position> + '_ {
+        let parent = |child: &Position| {
+            let parent = self.histories[child.history].parent?;
+            Some(Position { offset: parent.offset.min(child.offset), ..parent })
+        };
+        // Wrong names could form a cycle.
+        std::iter::successors(Some(position), parent).take(self.histories.len())
+    }
+
+    /// The position at `offset`, or the branch point if the writes up to `offset` were abandoned.
+    pub(crate) fn surviving(&self, history: usize, offset: Offset) -> Position {
+        let end = self.histories[history].successor.map_or(offset, |successor| successor.offset);
+        Position { history, offset: offset.min(end) }
+    }
+
+    /// The snapshot from which a replay up to `position` starts.
+    pub(crate) fn base(&self, position: Position) -> Option<&SnapshotEntry> {
+        self.lineage(position).find_map(|at| self.histories[at.history].last_snapshot(at.offset))
+    }
+
+    pub(crate) fn newest_history(&self) -> Option<usize> {
+        let written_last =
+            (0..self.histories.len()).max_by_key(|&index| self.histories[index].last_created_ms);
+        let successor = |&index: &usize| Some(self.histories[index].successor?.history);
+        std::iter::successors(written_last, successor).take(self.histories.len()).last()
+    }
+
+    pub(crate) fn segments(&self) -> impl Iterator<Item = &SegmentEntry> {
+        self.histories.iter().flat_map(|history| &history.segments)
+    }
+
+    pub(crate) fn snapshots(&self) -> impl Iterator<Item = &SnapshotEntry> {
+        self.histories.iter().flat_map(|history| &history.snapshots)
+    }
+
+    pub(super) fn objects(&self) -> impl Iterator<Item = (ObjectName, u64)> + '_ {
+        let snapshots = self.snapshots().map(|snapshot| (snapshot.name.clone(), snapshot.size));
+        snapshots.chain(self.segments().map(|segment| (self.name_of(segment), segment.size)))
+    }
+
+    pub(crate) fn name_of(&self, segment: &SegmentEntry) -> ObjectName {
+        let SegmentEntry { start, end, resume, from_ms, to_ms, has_flush, has_slots, begins, .. } = *segment;
+        let replid = self.histories[segment.history].replid.clone();
+        let name = SegmentName { replid, start, end, resume, from_ms, to_ms, has_flush, has_slots, begins };
+        ObjectName {
+            shard: self.path.clone(),
+            created_ms: segment.created_ms,
+            writer: segment.writer,
+            is_encrypted: segment.is_encrypted,
+            kind: ObjectKind::Segment(name),
+        }
+    }
+}
+
+pub(crate) struct ShardBuilder {
+    shard: Shard,
+    indexes: BTreeMap<ReplId, usize>,
+}
+
+impl ShardBuilder {
+    pub(crate) fn new(path: &ShardPath) -> Self {
+        let shard = Shard { path: path.clone(), histories: Vec::new(), branches: Vec::new() };
+        ShardBuilder { shard, indexes: BTreeMap::new() }
+    }
+
+    fn history(&mut self, replid: &ReplId) -> usize {
+        *self.indexes.entry(replid.clone()).or_insert_with(|| {
+            self.shard.histories.push(History {
+                replid: replid.clone(),
+                parent: None,
+                successor: None,
+                segments: Vec::new(),
+                snapshots: Vec::new(),
+                furthest: Vec::new(),
+                ranges: Vec::new(),
+                first_mark_ms: u64::MAX,
+                first_created_ms: u64::MAX,
+                last_created_ms: 0,
+            });
+            self.shard.histories.len() - 1
+        })
+    }
+
+    /// Records that a history was written to at this time, and returns its index.
+    pub(crate) fn note(&mut self, replid: &ReplId, created_ms: u64) -> usize {
+        let index = self.history(replid);
+        let history = &mut self.shard.histories[index];
+        history.first_created_ms = history.first_created_ms.min(created_ms);
+        history.last_created_ms = history.last_created_ms.max(created_ms);
+        index
+    }
+
+    pub(crate) fn add(&mut self, name: ObjectName, size: u64) {
+        let ObjectName { created_ms, writer, is_encrypted, .. } = name;
+        match &name.kind {
+            ObjectKind::Snapshot(snapshot) => {
+                let position =
+                    Position { history: self.note(&snapshot.replid, created_ms), offset: snapshot.offset };
+                self.shard.histories[position.history].snapshots.push(SnapshotEntry { position, name, size });
+            }
+            ObjectKind::Branch(branch) => {
+                let parent = Position { history: self.history(&branch.parent), offset: branch.offset };
+                let child = self.note(&branch.replid, created_ms);
+                self.shard.branches.push(BranchEntry { child, parent, name });
+            }
+            ObjectKind::Segment(segment) => {
+                let SegmentName { start, end, resume, from_ms, to_ms, has_flush, has_slots, begins, .. } =
+                    *segment;
+                let history = self.note(&segment.replid, created_ms);
+                let entry = SegmentEntry {
+                    history,
+                    start,
+                    end,
+                    resume,
+                    from_ms,
+                    to_ms,
+                    created_ms,
+                    size,
+                    has_flush,
+                    has_slots,
+                    begins,
+                    writer,
+                    is_encrypted,
+                };
+                let history = &mut self.shard.histories[history];
+                if entry.has_marks() {
+                    history.first_mark_ms = history.first_mark_ms.min(from_ms);
+                }
+                history.segments.push(entry);
+            }
+        }
+    }
+
+    pub(crate) fn finish(mut self) -> Shard {
+        let Shard { histories, branches, .. } = &mut self.shard;
+        histories.iter_mut().for_each(History::index);
+        branches.sort_by_key(|branch| branch.name.created_ms);
+        for &BranchEntry { child, parent, .. } in &*branches {
+            histories[child].parent = Some(parent);
+            let outlived_ms =
+                histories[parent.history].last_created_ms.saturating_sub(histories[child].last_created_ms);
+            if outlived_ms < UNDONE_PROMOTION_MS || branches.iter().any(|next| next.parent.history == child) {
+                histories[parent.history].successor =
+                    Some(Position { history: child, offset: parent.offset });
+            }
+        }
+        self.shard
+    }
+}

@@ -1,0 +1,202 @@
+//! Timelines and retention on archives that exist only as names and headers.
+
+use super::{Period, Plan, PlanError, Timeline};
+use crate::archive::format::*;
+use crate::archive::moment::Target;
+use crate::archive::retention::Retention;
+use crate::model::ReplId;
+use crate::stdx::Rng;
+
+#[derive(Clone, Default)]
+struct Objects {
+    /// The shard of new objects. Empty for a group.
+    shard: &'static str,
+    all: Vec<(ObjectName, Header)>,
+}
+
+fn id(number: u64) -> ReplId {
+    ReplId::parse(&format!("id{number}")).unwrap()
+}
+
+fn owns(offset: u64, layout: u64, slots: &str) -> Ownership {
+    Ownership { offset, layout, slots: slots.parse().unwrap() }
+}
+
+impl Objects {
+    fn add(&mut self, created_ms: u64, kind: ObjectKind, header: Header) {
+        let is_cluster = !self.shard.is_empty();
+        let shard = ShardPath { name: "n".into(), is_cluster, id: "i".into(), shard: self.shard.into() };
+        self.all.push((ObjectName { shard, created_ms, writer: 0, is_encrypted: false, kind }, header));
+    }
+
+    fn snapshot(&mut self, replid: u64, time_ms: u64, offset: u64) {
+        self.add(
+            time_ms,
+            ObjectKind::Snapshot(SnapshotName { replid: id(replid), offset }),
+            Header::default(),
+        );
+    }
+
+    fn branch(&mut self, replid: u64, time_ms: u64, offset: u64) {
+        let branch = BranchName { replid: id(replid), parent: id(replid - 1), offset };
+        self.add(time_ms, ObjectKind::Branch(branch), Header::default());
+    }
+
+    /// Takes the times and offsets of the marks.
+    fn segment(&mut self, replid: u64, marks: &[(u64, u64)]) -> &mut Header {
+        let ((from_ms, start), (to_ms, end)) = (marks[0], marks[marks.len() - 1]);
+        let (replid, has_slots) = (id(replid), !self.shard.is_empty());
+        let name = SegmentName {
+            replid,
+            start,
+            end,
+            resume: end,
+            from_ms,
+            to_ms,
+            has_flush: true,
+            has_slots,
+            begins: None,
+        };
+        let marks = marks.iter().map(|&(time_ms, offset)| Mark { time_ms, offset }).collect();
+        self.add(to_ms, ObjectKind::Segment(name), Header { complete: end, marks, ..Header::default() });
+        &mut self.all.last_mut().unwrap().1
+    }
+
+    fn timeline(&self) -> Timeline {
+        Timeline::from_objects(self.all.iter().map(|(name, _)| (name.clone(), 1))).remove(0)
+    }
+
+    fn header(&self, name: &ObjectName) -> Header {
+        self.all.iter().find(|(known, _)| known == name).unwrap().1.clone()
+    }
+
+    fn plan(&self, target: Target) -> Result<Plan, PlanError> {
+        self.timeline().plan(target, &mut |name| Ok(self.header(name)))
+    }
+
+    /// The slots and the end of each part.
+    fn parts(&self, target: Target) -> Option<Vec<String>> {
+        let parts = self.plan(target).ok()?.parts.into_iter();
+        Some(
+            parts
+                .map(|it| format!("{}@{}:{}", it.slots.unwrap_or_default(), it.chain.replid, it.chain.offset))
+                .collect(),
+        )
+    }
+
+    fn periods(&self) -> Vec<Period> {
+        self.timeline().periods(&mut |name| Ok(self.header(name)))
+    }
+
+    fn expired(&self, retain_ms: u64, now_ms: u64) -> Vec<ObjectName> {
+        let mut retention = Retention::new(&self.all[0].0.shard, retain_ms, now_ms);
+        self.all.iter().for_each(|(name, _)| retention.add(name.clone(), 1));
+        let expired = retention.finish();
+        expired.snapshots().chain(expired.segments_and_branches()).map(|(name, _)| name).collect()
+    }
+}
+
+#[test]
+fn overlaps_are_applied_once_and_abandoned_objects_never() {
+    let mut objects = Objects::default();
+    objects.snapshot(1, 1000, 10);
+    objects.segment(1, &[(1000, 0), (2000, 100)]);
+    objects.segment(1, &[(1500, 50), (2500, 180), (3000, 200)]);
+    objects.snapshot(1, 2500, 180);
+    objects.branch(2, 3500, 150);
+    objects.segment(2, &[(3000, 150), (4000, 300)]);
+    let chain = objects.plan(Target::Latest).unwrap().parts.remove(0).chain;
+    assert_eq!(Vec::from_iter(chain.steps.into_iter().map(|step| step.range)), [10..100, 100..150, 150..300]);
+    let plan = objects.plan(Target::Time(2600)).unwrap();
+    assert_eq!((plan.parts[0].chain.offset, plan.warnings.len()), (150, 1));
+    assert_eq!(objects.timeline().missing_objects(), [""; 0]);
+
+    objects.all.retain(|(name, _)| !matches!(name.kind, ObjectKind::Branch(_)));
+    assert!(objects.plan(Target::Latest).unwrap_err().to_string().contains("branches/*-id2-*"));
+}
+
+#[test]
+fn a_missing_segment_is_a_gap_until_the_next_snapshot() {
+    let mut objects = Objects::default();
+    objects.snapshot(1, 1000, 0);
+    objects.segment(1, &[(1000, 0), (2000, 100)]);
+    objects.segment(1, &[(3000, 200), (4000, 300)]);
+    for target in [Target::Latest, Target::Time(2500), Target::Time(3500)] {
+        assert!(objects.plan(target).unwrap_err().to_string().contains("*-id1-100-* is missing"));
+    }
+    objects.snapshot(1, 4000, 300);
+    objects.segment(1, &[(4000, 300), (5000, 400)]);
+    assert_eq!(
+        objects.periods(),
+        [Period { from_ms: 1000, to_ms: 2000 }, Period { from_ms: 4000, to_ms: 5000 }]
+    );
+    assert_eq!(objects.timeline().missing_objects().len(), 1);
+}
+
+/// Slots 100 to 199 leave shard a at 1950 and reach shard b at `arrival_ms`. An offset equals its time.
+fn slot_move(arrival_ms: u64) -> Objects {
+    let marks = Vec::from_iter((1000..=9000).step_by(100).map(|ms| (ms, ms)));
+    let mut objects = Objects { shard: "a", all: Vec::new() };
+    objects.snapshot(1, 1000, 1000);
+    objects.segment(1, &marks).ownership = vec![owns(0, 1, "0-199"), owns(1950, 2, "0-99")];
+    objects.shard = "b";
+    objects.snapshot(2, 1000, 1000);
+    objects.segment(2, &marks).ownership = vec![owns(0, 1, "200-16383"), owns(arrival_ms, 2, "100-16383")];
+    objects
+}
+
+#[test]
+fn each_slot_has_one_source_during_a_move() {
+    assert_eq!(slot_move(1850).parts(Target::Time(1900)).unwrap(), ["100-16383@id2:1900", "0-99@id1:1900"]);
+    let parts = slot_move(6000).parts(Target::Time(5000)).unwrap();
+    assert_eq!(parts, ["0-99@id1:5000", "200-16383@id2:5000", "100-199@id1:1950"]);
+
+    let mut objects = slot_move(2000);
+    objects.all.truncate(2);
+    assert!(objects.plan(Target::Latest).unwrap_err().to_string().contains("200-16383 is missing"));
+    assert_eq!(objects.periods(), []);
+}
+
+#[test]
+fn the_position_before_a_cluster_flush_precedes_it_on_every_shard() {
+    let flush = |time_ms| Flush { time_ms, offset: time_ms + 7, all: true, db: None };
+    let mut objects = slot_move(2000);
+    objects.all[1].1.flushes = vec![flush(3000), flush(7300)];
+    objects.all[3].1.flushes = vec![flush(7000)];
+    let (events, _) = objects.timeline().flushes(10, &mut |name| Some(objects.header(name)));
+    let parts =
+        Vec::from_iter(events.iter().map(|event| objects.parts(Target::BeforeFlush(event.id())).unwrap()));
+    assert_eq!(parts, [["0-99@id1:3007", "100-16383@id2:3000"], ["100-16383@id2:7007", "0-99@id1:7307"]]);
+}
+
+#[test]
+fn retention_keeps_every_kept_moment_with_two_archivers() {
+    for seed in 0..100 {
+        let (mut rng, mut objects) = (Rng::with_seed(seed), Objects::default());
+        let (mut replid, mut offset, mut outdated) = (1, 10_000, Vec::new());
+        let retain_ms = rng.u64(3000..15_000);
+        for ms in (1000..60_000).step_by(1000) {
+            if ms % 10_000 == 1000 || rng.u8(..6) == 0 {
+                objects.snapshot(replid, ms, offset);
+            }
+            objects.segment(replid, &[(ms, offset), (ms + 500, offset + 50), (ms + 1000, offset + 100)]);
+            offset += 100;
+            if ms % 3000 == 0 && rng.bool() {
+                (replid, offset) = (replid + 1, offset - rng.u64(..200));
+                objects.branch(replid, ms + 1000, offset);
+            }
+            outdated.extend(objects.expired(retain_ms, ms));
+        }
+        outdated.extend(objects.expired(retain_ms, 60_000));
+        let mut pruned = objects.clone();
+        pruned.all.retain(|(name, _)| !outdated.contains(name));
+        assert!(pruned.all.len() < objects.all.len(), "seed {seed}");
+        assert_eq!(pruned.timeline().missing_objects(), [""; 0], "seed {seed}");
+        for target in (60_000 - retain_ms..60_000).step_by(250).map(Target::Time) {
+            assert_eq!(pruned.parts(target), Some(objects.parts(target).unwrap()), "seed {seed}");
+        }
+        let much_later = pruned.expired(retain_ms, u64::MAX);
+        pruned.all.retain(|(name, _)| !much_later.contains(name));
+        assert_eq!(pruned.parts(Target::Latest), objects.parts(Target::Latest), "seed {seed}");
+    }
+}

@@ -1,0 +1,178 @@
+//! `vedette archive list`: restorable periods, gaps, sizes and flushes.
+
+use super::source::SourceOptions;
+use crate::archive::format::ObjectKind;
+use crate::archive::timeline::{FlushEvent, Period, Timeline};
+use crate::cli::backup::progress::warn;
+use crate::cli::output::summary::counted;
+use crate::cli::{Failure, print_result};
+use crate::daemon::archive::read::Archive;
+use crate::stdx::calendar::rfc3339;
+use crate::stdx::text::one_line;
+use crate::stdx::time::Wall;
+use indicatif::BinaryBytes;
+use serde::Serialize;
+
+#[derive(clap::Args, Debug)]
+pub(in crate::cli) struct ListOptions {
+    #[command(flatten)]
+    source: SourceOptions,
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// What `list` and `verify` both report about an installation.
+#[derive(Serialize)]
+pub(super) struct Summary {
+    name: String,
+    directory: String,
+    cluster: bool,
+    shards: usize,
+    pub(super) bytes: u64,
+    snapshots: Amount,
+    segments: Amount,
+    periods: Vec<PeriodReport>,
+    gaps: Vec<PeriodReport>,
+}
+
+#[derive(Default, Serialize)]
+struct Amount {
+    count: usize,
+    bytes: u64,
+}
+
+#[derive(Serialize)]
+struct PeriodReport {
+    from: String,
+    to: String,
+    from_ms: u64,
+    to_ms: u64,
+    /// Only for a gap.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
+}
+
+#[derive(Serialize)]
+struct FlushReport {
+    time: String,
+    time_ms: u64,
+    command: &'static str,
+    db: Option<u32>,
+    shards: Vec<String>,
+    position: String,
+    restorable: bool,
+}
+
+#[derive(Serialize)]
+struct Report {
+    #[serde(flatten)]
+    summary: Summary,
+    flushes: Vec<FlushReport>,
+    warnings: Vec<String>,
+}
+
+pub(super) fn run(options: &ListOptions) -> Result<(), Failure> {
+    let mut reports = Vec::new();
+    for archive in options.source.open_all()? {
+        for timeline in archive.timelines() {
+            let (flushes, mut warnings) = archive.flushes(timeline);
+            warnings.extend(timeline.missing_objects());
+            warnings.iter().for_each(|warning| warn(warning));
+            let flushes = flushes.into_iter().map(FlushReport::new).collect();
+            reports.push(Report { summary: Summary::new(&archive, timeline), flushes, warnings });
+        }
+    }
+    let text = Vec::from_iter(reports.iter().map(Report::render)).join("\n");
+    print_result(options.json, &serde_json::json!({ "archives": reports }), text)
+}
+
+impl Summary {
+    pub(super) fn new(archive: &Archive, timeline: &Timeline) -> Self {
+        let (mut snapshots, mut segments) = (Amount::default(), Amount::default());
+        for (name, size) in timeline.objects() {
+            let amount =
+                if matches!(name.kind, ObjectKind::Snapshot(_)) { &mut snapshots } else { &mut segments };
+            amount.count += 1;
+            amount.bytes += size;
+        }
+        let periods = archive.periods(timeline);
+        Summary {
+            name: timeline.name().to_owned(),
+            directory: timeline.directory(),
+            cluster: timeline.is_cluster(),
+            shards: timeline.shard_count(),
+            bytes: snapshots.bytes + segments.bytes,
+            snapshots,
+            segments,
+            gaps: timeline
+                .gaps(&periods)
+                .into_iter()
+                .map(|(gap, why)| PeriodReport::new(gap, Some(why)))
+                .collect(),
+            periods: periods.into_iter().map(|period| PeriodReport::new(period, None)).collect(),
+        }
+    }
+
+    pub(super) fn render(&self) -> String {
+        let amount = |it: &Amount, noun| format!("{} ({})", counted(it.count, noun), BinaryBytes(it.bytes));
+        let shards =
+            if self.cluster { format!(" of {}", counted(self.shards, "shard")) } else { String::new() };
+        let mut text = format!(
+            "{}: {} and {}{shards}\n  directory   {}\n",
+            one_line(&self.name),
+            amount(&self.snapshots, "snapshot"),
+            amount(&self.segments, "segment"),
+            self.directory
+        );
+        let mut periods = Vec::from_iter(self.periods.iter().chain(&self.gaps));
+        periods.sort_by_key(|period| period.from_ms);
+        for PeriodReport { from, to, reason, .. } in periods {
+            text += &match reason {
+                None => format!("  restorable  {from} to {to}\n"),
+                Some(reason) => format!("  gap         {from} to {to}: {}\n", one_line(reason)),
+            };
+        }
+        if self.periods.is_empty() {
+            text += "  restorable  no period: each shard needs a snapshot and a segment after it\n";
+        }
+        text
+    }
+}
+
+impl PeriodReport {
+    fn new(Period { from_ms, to_ms }: Period, reason: Option<String>) -> Self {
+        PeriodReport { from: rfc3339(Wall(from_ms)), to: rfc3339(Wall(to_ms)), from_ms, to_ms, reason }
+    }
+}
+
+impl FlushReport {
+    fn new(event: FlushEvent) -> Self {
+        FlushReport {
+            time: rfc3339(Wall(event.id().time_ms)),
+            time_ms: event.id().time_ms,
+            command: event.command(),
+            db: event.db(),
+            position: event.id().to_string(),
+            restorable: event.is_restorable,
+            shards: event.shards,
+        }
+    }
+}
+
+impl Report {
+    fn render(&self) -> String {
+        let mut text = self.summary.render();
+        for FlushReport { time, command, db, shards, position, restorable, .. } in &self.flushes {
+            let place = match (db, &shards[..]) {
+                (_, [shard]) if self.summary.cluster => format!(" on {}", one_line(shard)),
+                _ if self.summary.cluster => format!(" on {} shards", shards.len()),
+                (Some(db), _) => format!(" in database {db}"),
+                (None, _) => String::new(),
+            };
+            let remedy = if *restorable { format!("--at {position}") } else { "not restorable".to_owned() };
+            text += &format!("  {command:<10}  {time}{place}: {remedy}\n");
+        }
+        text
+    }
+}

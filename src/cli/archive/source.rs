@@ -1,0 +1,41 @@
+//! The arguments that select an archive to read.
+
+use super::options::{IdentityOptions, LocationParser};
+use crate::cli::Failure;
+use crate::daemon::archive::read::{Archive, ReadError};
+use crate::daemon::archive::store::{Identities, Location, Store};
+
+#[derive(clap::Args, Debug)]
+pub(super) struct SourceOptions {
+    /// The archive: s3://bucket/prefix or file:///path
+    #[arg(value_name = "URL", value_parser = LocationParser)]
+    url: Location,
+    /// The group or cluster, if the archive holds several
+    #[arg(long)]
+    name: Option<String>,
+    #[command(flatten)]
+    identity: IdentityOptions,
+}
+
+impl SourceOptions {
+    pub(super) fn open(&self) -> Result<Archive, Failure> {
+        let (store, identities) = self.access()?;
+        Ok(Archive::open(store, identities, self.name.as_deref())?)
+    }
+
+    pub(super) fn open_all(&self) -> Result<Vec<Archive>, Failure> {
+        let (store, identities) = self.access()?;
+        Ok(Archive::open_all(store, identities, self.name.as_deref())?)
+    }
+
+    fn access(&self) -> Result<(Store, Identities), Failure> {
+        let store = Store::open(&self.url).map_err(|error| Failure::usage(error.to_string()))?;
+        Ok((store, self.identity.identities().map_err(Failure::usage)?))
+    }
+}
+
+impl From<ReadError> for Failure {
+    fn from(error: ReadError) -> Self {
+        if error.is_usage() { Failure::usage(error.to_string()) } else { Failure::new(error.to_string()) }
+    }
+}
