@@ -19,6 +19,8 @@ pub mod agent;
 #[doc(hidden)]
 pub mod alerts;
 #[doc(hidden)]
+pub mod archive;
+#[doc(hidden)]
 pub mod backup;
 #[doc(hidden)]
 pub mod cli;

@@ -18,6 +18,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("backup", "stdx model resp store rdb commands"),
     ("session", "stdx model config resp"),
     ("server", "stdx model config resp store rdb commands session"),
+    ("archive", "stdx model config resp store rdb commands backup session server"),
     ("consensus", "stdx model"),
     ("sentinel", "stdx model config resp session consensus"),
     ("agent", "stdx model resp"),
@@ -28,10 +29,10 @@ const LAYERS: &[(&str, &str)] = &[
     ("disk", "stdx model config resp store rdb server consensus"),
     (
         "daemon",
-        "stdx model config resp store rdb commands session server consensus sentinel agent redlock alerts observe net disk drill",
+        "stdx model config resp store rdb commands session server consensus sentinel agent redlock alerts observe net disk drill backup archive",
     ),
     ("lock", "stdx model resp redlock net"),
-    ("cli", "stdx model config resp backup redlock alerts observe net disk daemon lock drill"),
+    ("cli", "stdx model config resp backup redlock alerts observe net disk daemon lock drill archive"),
 ];
 
 /// The modules inside the three largest folders, lowest first. A module may import those before it, and the
@@ -45,7 +46,7 @@ const INNER_LAYERS: &[(&str, &str)] = &[
         "server",
         "injected_bugs shared metrics context memory supervised replication supervisor persistence durability cluster pipeline blocking migrate script function admin engine",
     ),
-    ("daemon", "process secrets delivery data_client verify drill agent proxy server sentinel"),
+    ("daemon", "process secrets delivery data_client archive verify drill agent proxy server sentinel"),
 ];
 
 const SHELLS: &[&str] = &["net", "disk", "daemon", "lock", "cli"];

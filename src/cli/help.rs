@@ -10,7 +10,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ("Inspect", &["status", "watch", "explain", "incidents", "incident", "health", "verify"]),
     ("Control failovers", &["failover", "pause", "resume", "acknowledge", "drill"]),
     ("Administer", &["config", "group", "replica", "peer", "cluster", "webhooks", "rotate", "certs"]),
-    ("Back up and recover", &["backup", "restore", "check-aof", "recover"]),
+    ("Back up and recover", &["backup", "archive", "restore", "check-aof", "recover"]),
     ("Migrate from Redis or Valkey", &["import", "migrate"]),
     ("Use in scripts", &["lock"]),
 ];

@@ -6,6 +6,7 @@
 //! status of its command.
 
 mod admin;
+mod archive;
 mod backup;
 mod check_aof;
 mod cluster;
@@ -141,6 +142,8 @@ enum Command {
     /// The backup has every write that was acknowledged before the command began. A group's backup is an RDB file, and
     /// a cluster's is a tar archive with one RDB file for each shard.
     Backup(Box<backup::BackupOptions>),
+    /// Record every write in an object store or directory, so that any past second can be restored
+    Archive(Box<archive::ArchiveOptions>),
     /// Check that the replicas of a serving group or cluster hold their master's data
     ///
     /// Compares them while writes continue, and names the keys that differ. The exit status is 0 if all are
@@ -333,6 +336,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Failover(options) => admin::failover::run(&options),
         Command::Migrate(options) => migrate::run(&options),
         Command::Verify(options) => verify::run(&options),
+        Command::Archive(options) => archive::run(&cli.process, &options),
         Command::Backup(options) => backup::run(&options),
         Command::Restore(options) => backup::restore::run(&options),
         Command::Cluster { to, action } => cluster::run(&to, action),

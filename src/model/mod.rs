@@ -41,6 +41,7 @@ pub mod settings;
 #[doc(hidden)]
 pub mod software;
 pub mod status;
+pub(crate) mod timestamp;
 pub mod tls_fault;
 pub mod verify;
 pub mod webhook;

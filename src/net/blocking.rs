@@ -169,6 +169,22 @@ impl BlockingClient {
         }
     }
 
+    /// Reads at least one byte of a stream that follows a reply. The connection stays usable after a timeout.
+    pub(crate) fn read_bytes(&mut self, buffer: &mut [u8]) -> Result<usize, CallError> {
+        if !self.input.is_empty() {
+            let count = self.input.as_slice().read(buffer)?;
+            self.input.drain(..count);
+            return Ok(count);
+        }
+        loop {
+            match self.transport.read(buffer) {
+                Ok(0) => return Err(CallError::Closed),
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                result => return Ok(result?),
+            }
+        }
+    }
+
     /// Gives up the connection, for a reply that is not RESP.
     pub(crate) fn into_reader(self) -> Box<dyn Read + Send> {
         Box::new(io::Cursor::new(self.input).chain(self.transport))

@@ -4,6 +4,7 @@
 //! Checks for panics, excess memory, empty errors and target-specific properties. `VEDETTE_FUZZ_SECONDS=600
 //! tests/run fuzz::` runs each target longer.
 
+mod archive;
 mod backups;
 mod certificates;
 mod client_list;

@@ -2,6 +2,7 @@
 //! keeps its exact bytes. The files of this directory test commit 0395119, and each later release has its own
 //! module. README.md describes the fixtures.
 
+mod archive;
 mod installation;
 mod ledger;
 mod ledger_fields;

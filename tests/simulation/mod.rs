@@ -6,6 +6,7 @@
 //! `VEDETTE_SCHEDULE=<file>` replays a saved schedule. See docs/internals/testing.md for run sizes.
 
 mod adapter;
+mod archive;
 mod checkers;
 mod client;
 mod clock;

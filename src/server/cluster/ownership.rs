@@ -110,6 +110,12 @@ impl Cluster {
         Some(foreign)
     }
 
+    /// The layout version and the slots of a master that the map names.
+    pub(crate) fn owned_slots(&self, replication: &Replicator) -> Option<(u64, SlotSet)> {
+        let topology = self.master_topology(replication)?;
+        Some((topology.map().version.layout, topology.own_shard()?.slots.clone()))
+    }
+
     fn announce_slots(&mut self, replication: &mut Replicator) {
         let Some(shard) = self.master_topology(replication).and_then(Topology::own_shard) else { return };
         if self.ownership.announced.as_ref() != Some(&shard.slots) {

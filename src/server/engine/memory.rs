@@ -19,8 +19,8 @@ impl Server {
     /// because evicting would only grow them.
     pub(crate) fn not_counted_bytes(&self) -> u64 {
         let replication = &self.replication;
-        let waiting = replication.replicas().attached().map(|replica| replica.waiting_bytes()).max();
-        let queues = replication.replicas().attached().map(|replica| replica.queue_overhead_bytes());
+        let waiting = replication.replicas().readers().map(|replica| replica.waiting_bytes()).max();
+        let queues = replication.replicas().readers().map(|replica| replica.queue_overhead_bytes());
         let stream = queues.sum::<usize>() + waiting.unwrap_or(0).max(replication.stream().transit_bytes());
         // Snapshot buffers: serialized data, the part being compressed, and data not yet sent to replicas.
         let snapshots = self.cx.keyspace.snapshot_bytes()

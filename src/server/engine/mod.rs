@@ -139,6 +139,10 @@ impl Server {
         if self.cx.config.cluster.enabled {
             self.end_cluster_turn(now);
         }
+        if self.replication.has_timestamps() && !self.scripting.is_busy() {
+            let is_held = self.stream_is_held() || self.persistence.is_loading();
+            self.replication.end_timestamp_turn(&self.cx, now, is_held, |it| self.cluster.owned_slots(it));
+        }
         self.cx.hub.broadcast_changes();
         self.flush_log(now);
         self.replication.flush(now);

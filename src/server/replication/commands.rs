@@ -6,6 +6,7 @@ use super::snapshot_channel::ChannelProtocol;
 use super::stream::Resume;
 use super::{Replicator, Role, Settings};
 use crate::commands::CommandError;
+use crate::model::timestamp::{ARCHIVER_CAPABILITY, TIMESTAMPS_OPTION};
 use crate::model::{Address, ReplId};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
@@ -134,6 +135,10 @@ impl Replicator {
                     return Ok(true);
                 }
                 b"getack" => return Ok(false),
+                option if option == TIMESTAMPS_OPTION.as_bytes() => {
+                    self.enable_timestamps(now);
+                    continue;
+                }
                 _ => {}
             }
             let replica =
@@ -151,6 +156,7 @@ impl Replicator {
                     replica.address.host = text(value);
                 }
                 b"capa" => {
+                    replica.is_archiver |= value == ARCHIVER_CAPABILITY.as_bytes();
                     replica.takes_eof_mark |= value.eq_ignore_ascii_case(b"eof");
                     replica.takes_new_id |= value.eq_ignore_ascii_case(b"psync2");
                     let named = ChannelProtocol::enabled(cx.config.stock.channels)

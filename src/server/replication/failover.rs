@@ -103,7 +103,7 @@ impl Running {
     }
 
     fn check(&self, replicas: &Replicas) -> Done {
-        if replicas.is_empty() {
+        if replicas.attached().next().is_none() {
             return Err("ERR FAILOVER requires connected replicas.".into());
         }
         if self.force && (self.deadline.is_none() || self.target.is_none()) {

@@ -40,6 +40,7 @@ pub mod snapshot_receiver;
 mod state;
 pub mod stream;
 mod switchover;
+mod timestamps;
 pub mod upstream;
 pub mod waits;
 mod write_hold;
@@ -90,6 +91,8 @@ pub(crate) struct Replicator {
     state: Replication,
     master: MasterSide,
     replica: ReplicaSide,
+    /// `None` until an archiver asks for them.
+    timestamps: Option<timestamps::Timestamps>,
     modified_files: Option<ModifiedFiles>,
     /// This server is shutting down, so sentinels must not choose it in a planned switchover.
     is_stopping: bool,
@@ -128,6 +131,7 @@ impl Replicator {
             state: Replication::new(config, rng, gate),
             master: MasterSide::default(),
             replica: ReplicaSide::default(),
+            timestamps: None,
             modified_files: None,
             is_stopping: false,
         }

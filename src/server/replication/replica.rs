@@ -103,6 +103,8 @@ pub struct Replica {
     pub(crate) group: Option<GroupIdentity>,
     /// The connection comes from this very process.
     pub(crate) is_self: bool,
+    /// It reads the stream but holds no data set, so nothing counts it or waits for it.
+    pub(super) is_archiver: bool,
     /// Its node ID, if it is in cluster mode.
     pub(crate) cluster_node_id: Option<String>,
     /// `acked` and `synced` as of its last acknowledgement that arrived while this master held the write lease.
@@ -156,6 +158,7 @@ impl Replica {
             epoch: None,
             group: None,
             is_self: false,
+            is_archiver: false,
             cluster_node_id: None,
             under_lease: Progress::default(),
             phase: Phase::Handshake,

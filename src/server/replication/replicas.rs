@@ -115,17 +115,23 @@ impl Replicas {
 
     /// Replicas that have requested a sync, in connection order.
     pub fn attached(&self) -> impl Iterator<Item = &Replica> {
+        self.readers().filter(|replica| !replica.is_archiver)
+    }
+
+    /// Attached replicas and archivers.
+    pub(crate) fn readers(&self) -> impl Iterator<Item = &Replica> {
         self.by_session.values().filter(|replica| replica.is_attached())
     }
 
     /// The entries shown in INFO: attached replicas and servers that await a role.
     pub fn listed(&self) -> impl Iterator<Item = &Replica> {
         let awaits = |replica: &Replica| replica.awaits_role && !replica.is_closed;
-        self.by_session.values().filter(move |replica| replica.is_attached() || awaits(replica))
+        let replicas = self.by_session.values().filter(|replica| !replica.is_archiver);
+        replicas.filter(move |replica| replica.is_attached() || awaits(replica))
     }
 
     pub fn online(&self) -> impl Iterator<Item = &Replica> {
-        self.by_session.values().filter(|replica| replica.is_online())
+        self.attached().filter(|replica| replica.is_online())
     }
 
     /// Sends new stream bytes to all.
@@ -365,8 +371,9 @@ impl Replicas {
         }
     }
 
+    /// Whether no replica and no archiver reads the stream.
     pub fn is_empty(&self) -> bool {
-        self.attached().next().is_none()
+        self.readers().next().is_none()
     }
 }
 
@@ -379,6 +386,8 @@ pub struct ReplicaDisconnect {
 
 impl ReplicaDisconnect {
     fn take(replica: &mut Replica) -> Option<Self> {
-        replica.close_reason.take().map(|why| ReplicaDisconnect { address: replica.address.clone(), why })
+        // An archiver changes its source routinely, and reports its own problems.
+        let reason = replica.close_reason.take().filter(|_| !replica.is_archiver);
+        reason.map(|why| ReplicaDisconnect { address: replica.address.clone(), why })
     }
 }

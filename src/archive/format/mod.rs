@@ -1,0 +1,31 @@
+//! The names and contents of archive objects. Encryption is applied outside these encodings.
+
+mod name;
+mod segment;
+
+pub use name::{
+    Begins, BranchName, NameError, ObjectKind, ObjectName, SegmentName, ShardPath, SnapshotName, escape,
+    unescape,
+};
+pub use segment::{Flush, Header, Mark, Ownership, STREAM_BYTES_MAX, Segment};
+use std::io::{self, BufReader, Read, Write};
+
+pub const VERSION: u32 = 1;
+/// Higher levels cannot keep up with a busy master.
+const COMPRESSION_LEVEL: i32 = 1;
+/// Limits what a damaged frame header can make the decoder allocate.
+const WINDOW_LOG_MAX: u32 = 24;
+
+/// Writes one zstd frame with a checksum. The caller must call `finish`.
+pub fn compress<W: Write>(output: W) -> io::Result<zstd::Encoder<'static, W>> {
+    let mut encoder = zstd::Encoder::new(output, COMPRESSION_LEVEL)?;
+    encoder.include_checksum(true)?;
+    Ok(encoder)
+}
+
+/// The checksum is verified only when the result is read to its end.
+pub fn decompress<R: Read>(input: R) -> io::Result<zstd::Decoder<'static, BufReader<R>>> {
+    let mut decoder = zstd::Decoder::new(input)?;
+    decoder.window_log_max(WINDOW_LOG_MAX)?;
+    Ok(decoder)
+}

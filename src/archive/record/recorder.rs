@@ -1,0 +1,331 @@
+//! The state machine that decides when to connect, store a segment and take a snapshot.
+
+use super::inventory::{Inventory, Start};
+use super::segmenter::Segmenter;
+use super::servers::{CaughtUp, Preference, ServerState, Servers};
+use super::{Action, Health, LinkRequest, Settings};
+use crate::archive::format::{Begins, ObjectKind, SnapshotName};
+use crate::model::{Address, Offset};
+use crate::stdx::time::{Duration, Instant, Now};
+use std::collections::VecDeque;
+
+/// Leaves the rest of 2 s for replication lag and the upload.
+const SEGMENT_INTERVAL: Duration = Duration::from_millis(800);
+const IDLE_SEGMENT_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a link may deliver nothing while the master is ahead.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// How long a server has to buffer the stream for an archiver whose queue is full.
+const BACKPRESSURE_MAX: Duration = Duration::from_secs(10);
+/// Keeps a replica that lags now and then from causing many reconnects.
+const MASTER_LINK_AGE_MIN: Duration = Duration::from_secs(5);
+const SNAPSHOT_DELAY_MIN: Duration = Duration::from_millis(250);
+const SNAPSHOT_DELAY_MAX: Duration = Duration::from_secs(300);
+
+pub struct Recorder {
+    settings: Settings,
+    /// Includes the objects that wait for their upload.
+    inventory: Inventory,
+    servers: Servers,
+    link: Option<Link>,
+    /// For each object that waits for its upload, the value of `Health::stored_until` after it.
+    uploads: VecDeque<Option<Instant>>,
+    queue_had_room_at: Instant,
+    /// The earliest start of the next snapshot. `None` while one is running.
+    next_snapshot: Option<Instant>,
+    snapshot_delay: Duration,
+    /// The end of the last restorable period, unless a restore has ended it.
+    covered_ms: Option<u64>,
+    health: Health,
+    actions: Vec<Action>,
+}
+
+struct Link {
+    request: LinkRequest,
+    /// Until the server accepts a request to resume.
+    resume: Option<Start>,
+    segmenter: Option<Segmenter>,
+    opened_at: Instant,
+    heard_at: Instant,
+    cut_at: Instant,
+    caught_up: CaughtUp,
+}
+
+impl Recorder {
+    pub fn new(now: Now, settings: Settings, inventory: Inventory) -> Self {
+        let covered_ms = inventory.newest_snapshot_ms().and(inventory.last_mark_ms());
+        let age = covered_ms.map(|ms| Duration::from_millis(now.wall.as_millis().saturating_sub(ms)));
+        Recorder {
+            settings,
+            inventory,
+            servers: Servers::default(),
+            link: None,
+            uploads: VecDeque::new(),
+            queue_had_room_at: now.mono,
+            next_snapshot: Some(now.mono),
+            snapshot_delay: SNAPSHOT_DELAY_MIN,
+            covered_ms,
+            health: Health { stored_until: age.map(|age| now.mono.earlier_by(age)), gap: None },
+            actions: Vec::new(),
+        }
+    }
+
+    pub fn take_actions(&mut self) -> Vec<Action> {
+        std::mem::take(&mut self.actions)
+    }
+
+    pub fn health(&self) -> Health {
+        self.health
+    }
+
+    /// Whether all that the master had at `time` has arrived.
+    pub fn has_received(&self, time: Instant) -> bool {
+        self.link.as_ref().is_some_and(|link| link.caught_up.at >= time)
+    }
+
+    /// The sentinels' view of the shard.
+    pub fn set_members(&mut self, now: Now, members: &[Address], master_run_id: Option<String>) {
+        self.servers.set_members(now.mono, members, master_run_id);
+    }
+
+    /// The result of a poll that was answered at `at`.
+    pub fn observe(&mut self, at: Now, address: &Address, state: Option<ServerState>) {
+        self.servers.observe(at, address, state);
+    }
+
+    pub fn connected(&mut self, now: Now, offset: Offset) {
+        let Some(link) = &mut self.link else { return };
+        let start = link.resume.take().unwrap_or_else(|| Start {
+            replid: link.request.replid.clone(),
+            offset,
+            mark: None,
+            begins: Some(Begins::Lost),
+            branches: Vec::new(),
+        });
+        link.segmenter = Some(Segmenter::new(start, self.settings.is_cluster, self.settings.segment_bytes));
+        link.heard_at = now.mono;
+    }
+
+    /// An error ends the link.
+    pub fn received(&mut self, now: Now, mut bytes: &[u8]) -> Result<(), String> {
+        while !bytes.is_empty() {
+            self.add_polled_marks();
+            let Some(Link { segmenter: Some(segmenter), heard_at, .. }) = &mut self.link else { break };
+            *heard_at = now.mono;
+            if let Err(error) = segmenter.feed(&mut bytes, now.wall.as_millis()) {
+                self.link_failed(now, true);
+                return Err(error.to_string());
+            }
+        }
+        self.store_segments(now);
+        Ok(())
+    }
+
+    /// `is_refused` means that another request for the same offset would fail too.
+    pub fn link_failed(&mut self, now: Now, is_refused: bool) {
+        if let Some(Link { request, .. }) = &self.link {
+            self.servers.link_failed(now.mono, &request.address, request.offset.filter(|_| is_refused));
+        }
+        self.disconnect(now);
+    }
+
+    /// Stores what has arrived and ends the link. The next tick opens another.
+    pub fn disconnect(&mut self, now: Now) {
+        self.add_polled_marks();
+        if let Some(segmenter) = self.segmenter() {
+            segmenter.cut();
+        }
+        self.store_segments(now);
+        if self.link.take().is_some() {
+            self.actions.push(Action::Disconnect);
+        }
+    }
+
+    /// The oldest waiting object is in the store.
+    pub fn stored(&mut self) {
+        self.health.stored_until = self.health.stored_until.max(self.uploads.pop_front().flatten());
+    }
+
+    /// `stored` has the creation time and position of the snapshot, unless it failed.
+    pub fn snapshot_ended(&mut self, now: Now, stored: Option<(u64, SnapshotName)>) {
+        self.snapshot_delay = (self.snapshot_delay * 2).min(SNAPSHOT_DELAY_MAX);
+        if let Some((created_ms, snapshot)) = stored {
+            self.inventory.add(created_ms, ObjectKind::Snapshot(snapshot));
+            self.snapshot_delay = SNAPSHOT_DELAY_MIN;
+            self.segmenter().into_iter().for_each(Segmenter::make_urgent);
+        }
+        self.next_snapshot = Some(now.mono + self.snapshot_delay);
+    }
+
+    /// Call it about every 50 ms. While `is_queue_full`, the shell does not read from the link.
+    pub fn tick(&mut self, now: Now, is_queue_full: bool) {
+        if !is_queue_full {
+            self.queue_had_room_at = now.mono;
+        }
+        self.add_polled_marks();
+        self.store_segments(now);
+        self.check_link(now, is_queue_full);
+        self.store_branches(now);
+        if self.link.is_none() && !is_queue_full {
+            self.connect(now);
+        }
+        let snapshots = self.usable_snapshots();
+        let is_restorable = self.update_coverage(snapshots.as_deref().unwrap_or_default());
+        if let Some(snapshots) = snapshots.filter(|_| !is_queue_full) {
+            self.start_snapshot_if_due(now, &snapshots);
+        }
+        self.cut_if_due(now, is_restorable);
+    }
+
+    fn segmenter(&mut self) -> Option<&mut Segmenter> {
+        self.link.as_mut()?.segmenter.as_mut()
+    }
+
+    /// Also enters the branches that are reached, each after the last marks of its parent.
+    fn add_polled_marks(&mut self) {
+        let Some(Link { segmenter: Some(segmenter), .. }) = &mut self.link else { return };
+        loop {
+            if let Some(marks) = self.servers.marks(segmenter.replid()) {
+                let arrived = marks.partition_point(|mark| mark.offset <= segmenter.boundary());
+                marks.drain(..arrived).for_each(|mark| segmenter.add_mark(mark));
+            }
+            if !segmenter.enter_branch() {
+                return;
+            }
+        }
+    }
+
+    fn store_segments(&mut self, now: Now) {
+        let Some(segmenter) = self.segmenter() else { return };
+        let segments = segmenter.take_finished();
+        if segmenter.follows_restore() || segments.iter().any(|it| it.name.begins == Some(Begins::Restore)) {
+            self.covered_ms = None;
+        }
+        for segment in segments {
+            self.inventory.add(now.wall.as_millis(), ObjectKind::Segment(segment.name.clone()));
+            self.uploads.push_back(None);
+            self.actions.push(Action::StoreSegment(segment));
+        }
+    }
+
+    fn store_branches(&mut self, now: Now) {
+        for branch in self.servers.lineage().into_iter().rev() {
+            if !self.inventory.has_branch(&branch.replid) {
+                self.inventory.add(now.wall.as_millis(), ObjectKind::Branch(branch.clone()));
+                self.uploads.push_back(None);
+                self.actions.push(Action::StoreBranch(branch));
+            }
+        }
+    }
+
+    fn connect(&mut self, now: Now) {
+        let Some((_, master)) = self.servers.master() else { return };
+        let resume = self.inventory.resume_point(&master.replid);
+        let Some((address, offset)) = self.servers.choose(now.mono, resume.as_ref().map(|it| it.offset))
+        else {
+            return;
+        };
+        let request = LinkRequest { address, replid: master.replid.clone(), offset };
+        self.actions.push(Action::Connect(request.clone()));
+        self.link = Some(Link {
+            request,
+            resume: offset.and(resume),
+            segmenter: None,
+            opened_at: now.mono,
+            heard_at: now.mono,
+            cut_at: now.mono.earlier_by(SEGMENT_INTERVAL / 2),
+            caught_up: CaughtUp::default(),
+        });
+    }
+
+    fn check_link(&mut self, now: Now, is_queue_full: bool) {
+        let (Some(link), Some((polled_at, master))) = (&mut self.link, self.servers.master()) else { return };
+        if link.request.replid != master.replid
+            || self.servers.must_leave(&link.request.address)
+            || now.mono.since(self.queue_had_room_at) > BACKPRESSURE_MAX
+        {
+            return self.disconnect(now);
+        }
+        if let Some(segmenter) = &link.segmenter {
+            link.caught_up.update(segmenter.boundary(), (*polled_at, master.offset));
+            if is_queue_full || segmenter.boundary() >= master.offset {
+                link.heard_at = now.mono;
+            }
+        }
+        if now.mono.since(link.heard_at) > SILENCE_MAX {
+            self.link_failed(now, false);
+        } else if !is_queue_full && self.has_better_source(now.mono) {
+            self.disconnect(now);
+        }
+    }
+
+    fn has_better_source(&self, now: Instant) -> bool {
+        let (Some(link), Some((_, master))) = (&self.link, self.servers.master()) else { return false };
+        let Some(offset) = link.segmenter.as_ref().map(Segmenter::resume_offset) else { return false };
+        let current = self.servers.preference(&link.request.address);
+        // The position must still be in the backlog when the new link is up.
+        let behind = master.offset.saturating_sub(offset);
+        let may_leave = match current {
+            Preference::Replica => false,
+            Preference::Master => {
+                let rate = self.servers.master_bytes_per_poll();
+                now.since(link.opened_at) >= MASTER_LINK_AGE_MIN && behind.max(rate) < master.backlog_size / 8
+            }
+            Preference::LaggingReplica => behind < master.backlog_size / 4 * 3,
+        };
+        may_leave
+            && (self.servers.choose(now, Some(offset))).is_some_and(|(address, offset)| {
+                offset.is_some() && self.servers.preference(&address) < current
+            })
+    }
+
+    /// `None` until the link has reached the master's replication ID.
+    fn usable_snapshots(&self) -> Option<Vec<(u64, Offset)>> {
+        let link = self.link.as_ref()?;
+        let segmenter = link.segmenter.as_ref().filter(|it| *it.replid() == link.request.replid)?;
+        Some(self.inventory.usable_snapshots(segmenter.replid(), segmenter.start()))
+    }
+
+    /// Returns whether the last mark can be restored.
+    fn update_coverage(&mut self, snapshots: &[(u64, Offset)]) -> bool {
+        let Some((from_ms, mark)) = self.segmenter().and_then(|it| it.period()) else { return false };
+        let Some((created_ms, _)) = snapshots.iter().filter(|(_, offset)| *offset <= mark.offset).min()
+        else {
+            return false;
+        };
+        let from_ms = from_ms.max(*created_ms);
+        if let Some(covered_ms) = self.covered_ms.filter(|&covered_ms| covered_ms < from_ms) {
+            self.health.gap = Some((covered_ms, from_ms));
+        }
+        self.covered_ms = Some(mark.time_ms.max(from_ms));
+        true
+    }
+
+    /// The link's server is never behind the recorded bytes, so its snapshot connects to them.
+    fn start_snapshot_if_due(&mut self, now: Now, snapshots: &[(u64, Offset)]) {
+        let age = |created_ms| Duration::from_millis(now.wall.as_millis().abs_diff(created_ms));
+        if let Some(link) = &self.link
+            && snapshots.iter().all(|(created_ms, _)| age(*created_ms) >= self.settings.snapshot_every)
+            && self.next_snapshot.take_if(|at| now.mono >= *at).is_some()
+        {
+            self.actions.push(Action::Snapshot(link.request.address.clone()));
+        }
+    }
+
+    fn cut_if_due(&mut self, now: Now, is_restorable: bool) {
+        let Some(Link { segmenter: Some(segmenter), cut_at, caught_up, .. }) = &mut self.link else { return };
+        let until = Some(caught_up.at).filter(|&at| is_restorable && at > Instant::ZERO);
+        // A slow store gets fewer and larger segments.
+        let is_urgent = segmenter.is_urgent();
+        let interval =
+            if is_urgent && self.uploads.is_empty() { SEGMENT_INTERVAL } else { IDLE_SEGMENT_INTERVAL };
+        if now.mono.since(*cut_at) >= interval {
+            *cut_at = now.mono;
+            segmenter.cut();
+            self.store_segments(now);
+        } else if is_urgent {
+            return;
+        }
+        let stored_until = self.uploads.back_mut().unwrap_or(&mut self.health.stored_until);
+        *stored_until = until.max(*stored_until);
+    }
+}

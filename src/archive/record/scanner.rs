@@ -1,0 +1,156 @@
+//! Finds transaction boundaries and the commands that matter to the archive in a replication stream. It skips keys and
+//! values, so its memory does not depend on their size.
+
+use crate::model::Offset;
+use crate::model::cluster::SlotSet;
+use crate::model::timestamp::Timestamp;
+use crate::stdx::number::parse_i64;
+
+const LINE_BYTES_MAX: usize = 32;
+/// Enough for the most fragmented set of slots.
+const ARGUMENT_BYTES_MAX: u64 = 128 << 10;
+const ARGUMENTS_KEPT: usize = 3;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the replication stream is not valid RESP near offset {0}")]
+pub(crate) struct BadStream(Offset);
+
+/// What a whole transaction, or a command outside one, does.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) enum Effect {
+    #[default]
+    None,
+    Write,
+    Flush {
+        all: bool,
+        db: Option<u32>,
+    },
+    Timestamp(Timestamp),
+    Slots(SlotSet),
+    Restored,
+}
+
+#[derive(Default)]
+pub(crate) struct Scanner {
+    offset: Offset,
+    boundary: Offset,
+    line: Vec<u8>,
+    arguments_left: u64,
+    /// The rest of the current argument, with its CRLF.
+    bytes_left: u64,
+    index: usize,
+    is_kept: bool,
+    /// The first arguments of the current command, each with its CRLF.
+    kept: [Vec<u8>; ARGUMENTS_KEPT],
+    in_transaction: bool,
+    db: Option<u32>,
+    effect: Effect,
+}
+
+impl Scanner {
+    pub(crate) fn new(offset: Offset) -> Self {
+        Scanner { offset, boundary: offset, ..Scanner::default() }
+    }
+
+    pub(crate) fn offset(&self) -> Offset {
+        self.offset
+    }
+
+    /// The end of the last complete transaction.
+    pub(crate) fn boundary(&self) -> Offset {
+        self.boundary
+    }
+
+    /// Consumes `input` up to the next boundary, or all of it.
+    pub(crate) fn scan(&mut self, input: &mut &[u8]) -> Result<Option<Effect>, BadStream> {
+        while !input.is_empty() {
+            if self.bytes_left == 0 {
+                self.read_length(input)?;
+                continue;
+            }
+            let count = self.bytes_left.min(input.len() as u64);
+            let bytes = self.take(input, count as usize);
+            if self.is_kept {
+                self.kept[self.index].extend_from_slice(bytes);
+            }
+            self.bytes_left -= count;
+            if self.bytes_left == 0 && self.end_argument() {
+                self.boundary = self.offset;
+                return Ok(Some(std::mem::take(&mut self.effect)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn take<'a>(&mut self, input: &mut &'a [u8], count: usize) -> &'a [u8] {
+        let (taken, rest) = input.split_at(count);
+        *input = rest;
+        self.offset += count as u64;
+        taken
+    }
+
+    fn read_length(&mut self, input: &mut &[u8]) -> Result<(), BadStream> {
+        let bad = BadStream(self.offset);
+        let end = input.iter().position(|&byte| byte == b'\n');
+        let count = end.map_or(input.len(), |end| end + 1);
+        if self.line.len() + count > LINE_BYTES_MAX {
+            return Err(bad);
+        }
+        let bytes = self.take(input, count);
+        self.line.extend_from_slice(bytes);
+        if end.is_none() {
+            return Ok(());
+        }
+        let [kind, digits @ .., b'\r', b'\n'] = &self.line[..] else { return Err(bad) };
+        let length = parse_i64(digits).and_then(|length| u64::try_from(length).ok()).ok_or(bad)?;
+        match (kind, self.arguments_left) {
+            (b'*', 0) if length > 0 => {
+                (self.arguments_left, self.index) = (length, 0);
+                self.kept.iter_mut().for_each(Vec::clear);
+            }
+            (b'$', 1..) => {
+                self.bytes_left = length + 2;
+                self.is_kept = self.index < ARGUMENTS_KEPT && length <= ARGUMENT_BYTES_MAX;
+            }
+            _ => return Err(bad),
+        }
+        self.line.clear();
+        Ok(())
+    }
+
+    /// Returns whether this is a boundary.
+    fn end_argument(&mut self) -> bool {
+        self.index += 1;
+        self.arguments_left -= 1;
+        if self.arguments_left > 0 {
+            return false;
+        }
+        let effect = self.classify();
+        if effect != Effect::None && !matches!(self.effect, Effect::Flush { .. } | Effect::Restored) {
+            self.effect = effect;
+        }
+        !self.in_transaction
+    }
+
+    fn classify(&mut self) -> Effect {
+        self.kept[0].make_ascii_lowercase();
+        let [name, first, second] = self.kept.each_ref().map(|kept| &kept[..kept.len().saturating_sub(2)]);
+        match name {
+            b"multi" => self.in_transaction = true,
+            b"exec" | b"discard" => self.in_transaction = false,
+            b"select" => self.db = parse_i64(first).and_then(|db| u32::try_from(db).ok()),
+            b"flushall" => return Effect::Flush { all: true, db: None },
+            b"flushdb" => return Effect::Flush { all: false, db: self.db },
+            b"vedette" if first.eq_ignore_ascii_case(b"restored") => return Effect::Restored,
+            b"ping" if !self.in_transaction => {
+                return Timestamp::parse(first).map_or(Effect::None, Effect::Timestamp);
+            }
+            b"replconf" if !self.in_transaction && first == b"vedette-slots" => {
+                return Effect::Slots(String::from_utf8_lossy(second).parse().unwrap_or_default());
+            }
+            b"ping" | b"replconf" | b"publish" | b"spublish" => {}
+            _ => return Effect::Write,
+        }
+        Effect::None
+    }
+}

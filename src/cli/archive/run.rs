@@ -1,0 +1,143 @@
+//! `vedette archive run` and `vedette archive forget`.
+
+use super::options::{EncryptionOptions, LocationParser};
+use crate::cli::backup::dataset::Dataset;
+use crate::cli::connection::client::Client;
+use crate::cli::connection::options::Target;
+use crate::cli::connection::read_password;
+use crate::cli::interrupt::Interrupt;
+use crate::cli::transfer::access::ServerAccessOptions;
+use crate::cli::{Failure, ProcessOptions, SentinelOptions, duration, print};
+use crate::daemon::archive::run::{self as archiver, Sentinels, Settings};
+use crate::daemon::archive::store::{Location, Store};
+use crate::daemon::process::logging::{self, LogLevel};
+use crate::model::status::{GroupStatus, Status};
+use crate::resp::Reply;
+use std::time::Duration;
+
+const PERIOD_MAX: Duration = Duration::from_secs(36_500 * 86_400);
+
+#[derive(clap::Args)]
+pub(crate) struct RunOptions {
+    /// Name of a group or cluster
+    name: String,
+    /// Where to store the archive: s3://BUCKET/PREFIX or file:///PATH
+    #[arg(long, value_name = "URL", value_parser = LocationParser)]
+    to: Location,
+    /// Time between snapshots; a restore replays the writes since the last one
+    #[arg(long, value_name = "DURATION", default_value = "6h", value_parser = period)]
+    snapshot_every: Duration,
+    /// Keep every moment of this period restorable, and delete what is older
+    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = period)]
+    retain: Duration,
+    #[command(flatten)]
+    encryption: EncryptionOptions,
+    #[command(flatten, next_help_heading = "Access to the sentinels")]
+    sentinel: SentinelOptions,
+    #[command(flatten)]
+    access: ServerAccessOptions,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct ForgetOptions {
+    /// Name of a group or cluster
+    name: String,
+    /// Forget only this destination
+    #[arg(long, value_name = "URL", value_parser = LocationParser)]
+    to: Option<Location>,
+    #[command(flatten, next_help_heading = "Access to the sentinels")]
+    sentinel: SentinelOptions,
+}
+
+/// The unit is required, because `--retain 7` would otherwise delete all but the last 7 seconds.
+fn period(text: &str) -> Result<Duration, &'static str> {
+    duration::parse(text)
+        .filter(|period| {
+            text.ends_with(char::is_alphabetic) && (Duration::from_secs(1)..=PERIOD_MAX).contains(period)
+        })
+        .ok_or("expected a duration with a unit, from 1s to 36500d, such as 30m, 6h or 7d")
+}
+
+pub(super) fn run(process: &ProcessOptions, options: &RunOptions) -> Result<(), Failure> {
+    let (access, sentinel) = (options.access.clone(), options.sentinel.clone());
+    let settings = Settings {
+        name: options.name.clone(),
+        store: Store::open(&options.to).map_err(|error| Failure::usage(error.to_string()))?,
+        recipients: options.encryption.recipients().map_err(Failure::usage)?,
+        access: options.access.load(&options.sentinel)?,
+        reload_access: Box::new(move || access.load(&sentinel).ok()),
+        snapshot_every: options.snapshot_every,
+        retain: options.retain,
+    };
+    let target = options.sentinel.resolve()?;
+    // The archiver waits for its sentinels, which would hide a wrong path.
+    target.password_file.as_deref().map(read_password).transpose()?;
+    let interrupt = Interrupt::listen()?;
+    let level = process.log_level.unwrap_or(LogLevel(slog::Level::Info));
+    let (logger, _guard) = logging::start(process.log_format, level);
+    let sentinels = AnySentinel { options: options.sentinel.clone(), target, client: None };
+    archiver::run(settings, sentinels, &logger, || interrupt.is_set()).map_err(|error| {
+        slog::crit!(logger, "{error}");
+        Failure::silent(1)
+    })
+}
+
+pub(super) fn forget(options: &ForgetOptions) -> Result<(), Failure> {
+    let destination = options.to.as_ref().map(archiver::destination);
+    let mut args = vec!["SENTINEL", "ARCHIVE", "FORGET", &options.name];
+    args.extend(destination.as_deref());
+    Client::connect(&options.sentinel)?.call(&args)?;
+    let place = destination.map(|url| format!(" in {url}")).unwrap_or_default();
+    print(format!(
+        "The sentinels no longer expect an archive of {}{place}. No object was deleted.\n",
+        options.name
+    ))
+}
+
+struct AnySentinel {
+    options: SentinelOptions,
+    target: Target,
+    client: Option<Client>,
+}
+
+impl AnySentinel {
+    fn with_client<T>(&mut self, work: impl FnOnce(&mut Client) -> Result<T, Failure>) -> Result<T, String> {
+        // `vedette rotate` changes cli.yaml when it turns on TLS or a password.
+        if self.client.is_none()
+            && let Ok(mut target) = self.options.resolve()
+        {
+            std::mem::swap(&mut target.sentinels, &mut self.target.sentinels);
+            self.target = target;
+        }
+        let connected = self.client.take().map_or_else(|| Client::connect_any(&self.target), Ok);
+        let mut client = connected.map_err(|failure| failure.message)?;
+        self.target.set_current(client.address());
+        let result = work(&mut client).map_err(|failure| failure.message);
+        match result {
+            Ok(_) => self.client = Some(client),
+            Err(_) => self.target.advance(),
+        }
+        result
+    }
+}
+
+impl Sentinels for AnySentinel {
+    fn find(&mut self, name: &str) -> Result<(Status, Vec<GroupStatus>), String> {
+        let status = self.with_client(Client::status)?;
+        self.target.learn_peers(&status);
+        if !status.fresh {
+            // It may name a master that has been replaced.
+            self.client = None;
+            return Err("no sentinel with quorum contact answers".to_owned());
+        }
+        let dataset = Dataset::find(&status, Some(name)).map_err(|failure| failure.message)?;
+        Ok((status, dataset.shards.into_iter().map(|shard| shard.group).collect()))
+    }
+
+    fn call(&mut self, args: &[&str]) -> Result<Reply, String> {
+        match self.with_client(|client| client.call_raw(args))? {
+            Reply::Error(error) => Err(error),
+            reply => Ok(reply),
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The exchange with the sentinels: which servers form the shards, the health report, and whether to stand by.
+
+use super::shared::{ErrorSlot, Shared, Stop};
+use crate::archive::format::ShardPath;
+use crate::daemon::archive::store::Location;
+use crate::daemon::data_client::connection::Connection;
+use crate::daemon::process::machine::host_name;
+use crate::model::Address;
+use crate::model::status::{GroupStatus, InstanceStatus, Status};
+use crate::net::clock;
+use crate::resp::Reply;
+use crate::stdx::text::one_line;
+use slog::{info, warn};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_millis(400);
+
+/// A connection to any sentinel of the fleet. After a failure, the next call tries another.
+pub(crate) trait Sentinels: Send + 'static {
+    /// The fleet's status, and the groups that make up the group or cluster `name`.
+    fn find(&mut self, name: &str) -> Result<(Status, Vec<GroupStatus>), String>;
+    fn call(&mut self, args: &[&str]) -> Result<Reply, String>;
+}
+
+pub(super) type Topology = BTreeMap<ShardPath, Members>;
+
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Members {
+    /// The master comes first.
+    pub(super) addresses: Vec<Address>,
+    pub(super) master_run_id: Option<String>,
+}
+
+pub(super) fn run(shared: &Arc<Shared>, mut sentinels: impl Sentinels, stop: &Stop) {
+    let errors = ErrorSlot::new(shared);
+    let (mut is_active, mut report_error, mut group_id) = (None, None, None);
+    while !stop.is_set() {
+        let reply =
+            report(shared, &mut sentinels, if is_active == Some(true) { "ACTIVE" } else { "STANDBY" });
+        // Two active archivers do no harm, so any doubt means active.
+        let must_stand_by = reply.as_ref().is_ok_and(|reply| reply.as_str() == Some("STANDBY"));
+        if is_active.replace(!must_stand_by) != Some(!must_stand_by) {
+            let state = if must_stand_by { "standing by for another archiver" } else { "active" };
+            info!(shared.logger, "this archiver is {state}");
+        }
+        if let (Err(error), None) = (&reply, &report_error) {
+            warn!(shared.logger, "cannot report to the sentinels: {error}");
+        }
+        report_error = reply.err();
+        if must_stand_by {
+            shared.topology.lock().clear();
+            errors.clear();
+        } else if let Some(topology) = errors.check(discover(shared, &mut sentinels, &mut group_id)) {
+            *shared.topology.lock() = topology;
+        }
+        std::thread::sleep(INTERVAL);
+    }
+    // Without this report, a standby only takes over later.
+    let _ = report(shared, &mut sentinels, "STOPPED");
+}
+
+fn servers(group: &GroupStatus) -> impl Iterator<Item = &InstanceStatus> {
+    std::iter::once(&group.master).chain(&group.replicas)
+}
+
+/// `known` caches the fleet's id and the id of its group.
+fn discover(
+    shared: &Shared,
+    sentinels: &mut impl Sentinels,
+    known: &mut Option<(String, String)>,
+) -> Result<Topology, String> {
+    let name = &shared.settings.name;
+    let (status, groups) = sentinels.find(name)?;
+    let cluster = status.clusters.iter().find(|cluster| cluster.name == *name);
+    let mut topology = Topology::new();
+    for group in groups {
+        let id = match (cluster, &*known) {
+            (Some(cluster), _) => cluster.id.clone(),
+            (None, Some((fleet, id))) if *fleet == status.cluster_id => id.clone(),
+            (None, _) => {
+                known.insert((status.cluster_id.clone(), group_id(shared, &status, &group)?)).1.clone()
+            }
+        };
+        let members = Members {
+            addresses: servers(&group).map(|server| server.address.clone()).collect(),
+            master_run_id: group.master.run_id.clone().filter(|_| group.why_not_served().is_none()),
+        };
+        let path = ShardPath { name: name.clone(), is_cluster: cluster.is_some(), id, shard: group.name };
+        topology.insert(path, members);
+    }
+    Ok(topology)
+}
+
+/// The id of bundled servers outlasts their sentinels and differs in a copy of the installation. Stock servers have
+/// none, so the fleet's id stands in.
+fn group_id(shared: &Shared, status: &Status, group: &GroupStatus) -> Result<String, String> {
+    let mut error = format!("the sentinels do not supervise a master of {} yet", group.name);
+    if status.cluster_id.is_empty() || group.master.run_id.is_none() || group.master_withheld {
+        return Err(error);
+    }
+    if !servers(group).any(|server| server.bundled) {
+        return Ok(status.cluster_id.clone());
+    }
+    for server in servers(group).filter(|server| server.bundled && server.reachable) {
+        match Connection::new(&server.address, &shared.access()).info() {
+            Ok(info) if info.text("vedette_group") != group.name => {}
+            Ok(info) if info.text("vedette_group_id").is_empty() => return Ok(status.cluster_id.clone()),
+            Ok(info) => return Ok(info.text("vedette_group_id").to_owned()),
+            Err(failure) => error = failure.into(),
+        }
+    }
+    Err(error)
+}
+
+/// The URL as the sentinels know it.
+pub(crate) fn destination(location: &Location) -> String {
+    location.to_string().replace(char::is_whitespace, "%20")
+}
+
+fn report(shared: &Shared, sentinels: &mut impl Sentinels, state: &str) -> Result<Reply, String> {
+    let destination = destination(shared.settings.store.location());
+    let host = host_name();
+    // Containers can share both the host name and the pid.
+    let id = format!("{host}:{}:{:08x}", std::process::id(), shared.writer);
+    let health = shared.health.lock().clone();
+    let mut details = Vec::new();
+    if let Some(until) = health.iter().map(|shard| shard.stored_until).min().flatten() {
+        details.extend(["LAG".to_owned(), clock::mono().since(until).as_millis().to_string()]);
+    }
+    if let Some(error) = shared.error() {
+        details.extend(["ERROR".to_owned(), one_line(&error).to_string()]);
+    }
+    if let Some((from, to)) = health.iter().filter_map(|shard| shard.gap).max_by_key(|(_, to)| *to) {
+        details.extend(["GAP".to_owned(), from.to_string(), to.to_string()]);
+    }
+    if destination.starts_with("file:") {
+        details.extend(["HOST".to_owned(), host]);
+    }
+    let mut args = vec!["SENTINEL", "ARCHIVE", "REPORT", &shared.settings.name, &destination, &id, state];
+    args.extend(details.iter().map(String::as_str));
+    sentinels.call(&args)
+}

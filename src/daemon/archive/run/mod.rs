@@ -1,0 +1,138 @@
+//! The archiver process. It asks the sentinels for the shards, records each on its own thread, and reports its health.
+//!
+//! Every server, the sentinels and the store are used from separate threads, so none of them can block another.
+
+mod fleet;
+mod link;
+mod poll;
+mod shard;
+mod shared;
+mod snapshot;
+mod upload;
+
+use super::prune::prune;
+use super::store::{Recipients, Store};
+use crate::archive::format::ShardPath;
+use crate::daemon::data_client::connection::Access;
+use crate::daemon::process::panics::abort_on_panic;
+use crate::daemon::process::systemd::Notifier;
+use crate::net::clock;
+use fleet::Topology;
+pub(crate) use fleet::{Sentinels, destination};
+use shard::ShardHandle;
+use shared::{ErrorSlot, Shared, StopOnDrop};
+use slog::{Logger, info};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+const TICK: Duration = Duration::from_millis(50);
+const FLUSH_WAIT_MAX: Duration = Duration::from_secs(10);
+const LAST_REPORT_WAIT_MAX: Duration = Duration::from_secs(1);
+const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
+const PRUNE_RETRY_DELAY: Duration = Duration::from_secs(5);
+
+pub(crate) struct Settings {
+    /// The group or cluster.
+    pub(crate) name: String,
+    pub(crate) store: Store,
+    pub(crate) recipients: Recipients,
+    pub(crate) access: Arc<Access>,
+    /// Reads the password and certificate files again.
+    pub(crate) reload_access: Box<dyn Fn() -> Option<Arc<Access>> + Send + Sync>,
+    pub(crate) snapshot_every: Duration,
+    pub(crate) retain: Duration,
+}
+
+/// Runs until `must_stop`. Fails if the last writes could not be stored then.
+pub(crate) fn run(
+    settings: Settings,
+    sentinels: impl Sentinels,
+    logger: &Logger,
+    must_stop: impl Fn() -> bool,
+) -> Result<(), String> {
+    abort_on_panic(logger);
+    let activity = format!("archiving {} to {}", settings.name, settings.store.location());
+    info!(logger, "{activity}");
+    let mut notifier = Notifier::from_environment();
+    notifier.ready(&activity);
+    let writer = getrandom::u32().map_err(|error| format!("cannot get random numbers: {error}"))?;
+    let shared = Arc::new(Shared::new(settings, writer, logger.clone()));
+    let (running, stop) = StopOnDrop::new();
+    let reporter = shared.spawn(move |shared| fleet::run(shared, sentinels, &stop));
+    shared.spawn(apply_retention);
+
+    let mut shards = Shards::default();
+    while !must_stop() {
+        let topology = shared.topology.lock().clone();
+        shards.update(&shared, topology);
+        notifier.beat(clock::mono());
+        thread::sleep(TICK);
+    }
+    notifier.stopping();
+    shards.update(&shared, Topology::new());
+    wait_for(&shards.stopping, FLUSH_WAIT_MAX);
+    drop(running);
+    wait_for(&[reporter], LAST_REPORT_WAIT_MAX);
+    if shared.queued_bytes.load(Ordering::Relaxed) > 0 {
+        return Err(format!(
+            "the last writes are not in {}; the next archiver fetches them if a backlog still has them",
+            shared.settings.store.location()
+        ));
+    }
+    info!(logger, "stopped");
+    Ok(())
+}
+
+#[derive(Default)]
+struct Shards {
+    running: BTreeMap<ShardPath, ShardHandle>,
+    /// Threads that store their last segments.
+    stopping: Vec<JoinHandle<()>>,
+}
+
+impl Shards {
+    fn update(&mut self, shared: &Arc<Shared>, topology: Topology) {
+        let removed = self.running.extract_if(.., |path, _| !topology.contains_key(path));
+        self.stopping.extend(removed.map(|(_, shard)| shard.stop()));
+        self.stopping.retain(|thread| !thread.is_finished());
+        let count = topology.len();
+        for path in topology.into_keys() {
+            self.running.entry(path.clone()).or_insert_with(|| ShardHandle::start(shared, path, count));
+        }
+        *shared.health.lock() = self.running.values().map(ShardHandle::health).collect();
+    }
+}
+
+fn wait_for(threads: &[JoinHandle<()>], limit: Duration) {
+    let began = Instant::now();
+    while began.elapsed() < limit && !threads.iter().all(JoinHandle::is_finished) {
+        thread::sleep(TICK / 5);
+    }
+}
+
+fn apply_retention(shared: &Arc<Shared>) {
+    let Settings { store, retain, .. } = &shared.settings;
+    let errors = ErrorSlot::new(shared);
+    let mut next = Instant::now() + PRUNE_INTERVAL;
+    loop {
+        thread::sleep(Duration::from_secs(1));
+        let Some(path) = shared.topology.lock().keys().next().cloned() else {
+            errors.clear();
+            continue;
+        };
+        if shared.has_new_snapshot.swap(false, Ordering::Relaxed) || Instant::now() >= next {
+            let began = Instant::now();
+            let result = prune(store, &path, *retain, clock::now().wall.as_millis());
+            let pruned = errors.check(result.map_err(|error| format!("cannot delete old objects: {error}")));
+            // Listing a large archive is expensive, so a slow attempt is repeated less often.
+            let retry_delay = (began.elapsed() * 4).max(PRUNE_RETRY_DELAY);
+            next = Instant::now() + if pruned.is_some() { PRUNE_INTERVAL } else { retry_delay };
+            if let Some(pruned) = pruned.filter(|pruned| pruned.objects > 0) {
+                info!(shared.logger, "deleted {} old objects with {} bytes", pruned.objects, pruned.bytes);
+            }
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Timestamps in the replication stream. They stay in the backlog, so an archiver that was stopped or reads from a
+//! lagging replica still learns when each write happened.
+
+use super::Replicator;
+use crate::model::Offset;
+use crate::model::cluster::SlotSet;
+use crate::model::timestamp::Timestamp;
+use crate::server::context::Context;
+use crate::stdx::time::{Duration, Instant, Now, Wall};
+
+/// Just below the period of GETACK, whose wakeups also serve an idle master's timestamps.
+const PERIOD: Duration = Duration::from_millis(90);
+
+pub(super) struct Timestamps {
+    next: Instant,
+    /// The end of the stream and of its last write, after the previous engine turn.
+    offset: Offset,
+    wrote: Offset,
+    wrote_at: Wall,
+}
+
+impl Replicator {
+    pub(super) fn enable_timestamps(&mut self, now: Now) {
+        let (offset, wrote) = (self.state.stream.offset(), self.state.stream.wrote());
+        self.timestamps.get_or_insert(Timestamps { next: now.mono, offset, wrote, wrote_at: now.wall });
+    }
+
+    #[inline]
+    pub(crate) fn has_timestamps(&self) -> bool {
+        self.timestamps.is_some()
+    }
+
+    /// Call it between transactions, also on a replica, whose first timestamp as master covers the failover.
+    /// With `is_held`, nothing is appended to the stream.
+    pub(crate) fn end_timestamp_turn(
+        &mut self,
+        cx: &Context,
+        now: Now,
+        is_held: bool,
+        ownership: impl FnOnce(&Self) -> Option<(u64, SlotSet)>,
+    ) {
+        let Some(mut state) = self.timestamps.take() else { return };
+        // Without a lease, another master may already have newer data.
+        if now.mono >= state.next && self.is_master() && !is_held && !self.lacks_lease(now.mono) {
+            let timestamp = Timestamp {
+                time_ms: now.wall.as_millis(),
+                unchanged_since_ms: state.wrote_at.as_millis(),
+                turn_bytes: self.state.stream.offset().saturating_sub(state.offset),
+                ownership: ownership(self),
+            };
+            if timestamp.ownership.is_some() == cx.config.cluster.enabled {
+                self.feed_control(&[b"PING", timestamp.to_string().as_bytes()]);
+                state.next = now.mono + PERIOD;
+            }
+        }
+        let stream = &self.state.stream;
+        if stream.wrote() != state.wrote {
+            (state.wrote, state.wrote_at) = (stream.wrote(), now.wall);
+        }
+        state.offset = stream.offset();
+        self.timestamps = Some(state);
+    }
+}

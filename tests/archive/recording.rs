@@ -1,0 +1,187 @@
+//! `vedette archive run`: what servers see of it, and what it records through failovers, restarts and slot moves.
+
+use super::{Archiver, Destination, now};
+use crate::backup::data::{contents, run};
+use crate::support::fleet::{CLUSTER, Cluster, Data, Fleet, GROUP, info_field};
+use crate::support::{DEADLINE, Peer, Process, Wire, eventually_with_logs};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+#[track_caller]
+fn exported(archive: &Destination, flags: &str) -> BTreeMap<String, String> {
+    let mut copy = Process::vedette(&[]);
+    copy.kill();
+    archive.ok(&format!("archive export URL -o {} {flags}", copy.path("dump.rdb").display()));
+    copy.restart();
+    contents(&[copy.port], &[0])
+}
+
+fn snapshots(archive: &Destination) -> usize {
+    archive.files().iter().filter(|file| file.to_string_lossy().ends_with(".rdb.zst")).count()
+}
+
+#[track_caller]
+fn await_log(archiver: &Archiver, text: &str) {
+    eventually_with_logs(text, || archiver.log(), || archiver.log().contains(text));
+}
+
+/// `None` if the server is not installed, which is reported.
+fn start(data: Data, nodes: usize) -> Option<Fleet> {
+    if let Data::Peer(peer) = data {
+        peer.server_program()?;
+    }
+    let builder = Fleet::builder().data(data).nodes(nodes).sentinels(1).down_after_ms(2000);
+    Some(builder.directive("repl-diskless-sync-delay", "0").start())
+}
+
+fn on_each_kind_of_server(nodes: usize, scenario: fn(Fleet)) {
+    std::thread::scope(|scope| {
+        for data in [Data::Bundled, Data::Peer(Peer::Redis8), Data::Peer(Peer::Valkey9)] {
+            scope.spawn(move || start(data, nodes).map(scenario));
+        }
+    });
+}
+
+#[test]
+fn archiver_is_never_counted_discovered_or_promoted() {
+    on_each_kind_of_server(1, |mut fleet| {
+        let (archive, master, sentinel) =
+            (Destination::directory(), fleet.data[0].port, fleet.sentinels[0].port);
+        fleet.write(master, &["SET", "in-snapshot", "1"]);
+        let archiver = archive.archiver(GROUP, sentinel, &[]);
+        archive.await_archived(&archiver);
+
+        let mut wire = Wire::connect(master);
+        run(&mut wire, &["SET in-stream 1"]);
+        archive.await_archived(&archiver);
+        assert_eq!(wire.line("WAIT 1 600").as_integer(), Some(0));
+        assert!(fleet.group_status().replicas.is_empty());
+        assert!(Wire::connect(sentinel).ask(&["SENTINEL", "FAILOVER", GROUP]).error().is_some());
+
+        run(&mut wire, &["CONFIG SET min-replicas-to-write 1"]);
+        if fleet.group_status().master.bundled {
+            assert_eq!(info_field(master, "connected_slaves").as_deref(), Some("0"));
+        } else {
+            await_log(&archiver, "min-replicas-to-write");
+        }
+        assert!(wire.line("SET refused 1").error().is_some_and(|error| error.starts_with("NOREPLICAS")));
+        run(
+            &mut wire,
+            &["CONFIG SET min-replicas-to-write 0", "CONFIG SET shutdown-timeout 3600", "SET last 1"],
+        );
+        archive.await_archived(&archiver);
+        assert_eq!(exported(&archive, ""), contents(&[master], &[0]));
+        assert_eq!(snapshots(&archive), 1, "{}", archiver.log());
+
+        wire.send(&["SHUTDOWN", "NOSAVE"]).unwrap();
+        eventually_with_logs("the master exits", || archiver.log(), || fleet.data[0].ended().is_some());
+    });
+}
+
+#[test]
+fn failover_and_restart_need_no_new_snapshot() {
+    on_each_kind_of_server(2, |mut fleet| {
+        let (archive, old) = (Destination::directory(), fleet.data[0].port);
+        fleet.write(old, &["SET", "in-snapshot", "1"]);
+        let mut archiver = archive.archiver(GROUP, fleet.sentinels[0].port, &[]);
+        archive.await_archived(&archiver);
+        await_log(&archiver, &format!("on 127.0.0.1:{}", fleet.data[1].port));
+        run(&mut Wire::connect(old), &["RPUSH log before-failover", "WAIT 1 0"]);
+        fleet.fail_over(DEADLINE);
+        let master = fleet.data[1].port;
+        fleet.write(master, &["RPUSH", "log", "after-failover"]);
+        archive.await_archived(&archiver);
+
+        archiver.kill();
+        fleet.write(master, &["RPUSH", "log", "while-stopped"]);
+        archiver.restart();
+        archive.await_archived(&archiver);
+        let before_flush = contents(&[master], &[0]);
+        let script = "redis.call('SET', 'half', 1) redis.call('FLUSHDB') redis.call('SET', 'after', 1)";
+        fleet.write(master, &["EVAL", script, "0"]);
+        assert_eq!(archiver.terminate(), Some(0), "{}", archiver.log());
+
+        assert_eq!(exported(&archive, ""), contents(&[master], &[0]));
+        let listed = archive.json("archive list URL --json");
+        let position = listed["archives"][0]["flushes"][0]["position"].as_str().unwrap();
+        assert_eq!(exported(&archive, &format!("--at {position}")), before_flush);
+        assert_eq!(snapshots(&archive), 1, "{}", archiver.log());
+    });
+}
+
+#[test]
+fn downtime_is_restorable_until_the_backlog_overflows() {
+    let fleet = start(Data::Bundled, 1).unwrap();
+    let (archive, master) = (Destination::directory(), fleet.data[0].port);
+    let mut archiver = archive.archiver(GROUP, fleet.sentinels[0].port, &[]);
+    archive.await_archived(&archiver);
+    archiver.kill();
+    fleet.write(master, &["SET", "key", "first"]);
+    std::thread::sleep(Duration::from_millis(1100));
+    let (moment, expected) = (now(), contents(&[master], &[0]));
+    fleet.write(master, &["SET", "key", "second"]);
+    archiver.restart();
+    archive.await_archived(&archiver);
+    assert_eq!(exported(&archive, &format!("--at {moment}")), expected);
+
+    archiver.kill();
+    fleet.write(master, &["CONFIG", "SET", "repl-backlog-size", "16384"]);
+    fleet.write(master, &["SET", "key", &"x".repeat(100_000)]);
+    let lost = now();
+    archiver.restart();
+    await_log(&archiver, "the archive has a gap");
+    archive.await_archived(&archiver);
+    assert!(archive.run(&format!("archive export URL -o lost.rdb --at {lost}")).stderr.contains("gap"));
+    assert_eq!(exported(&archive, ""), contents(&[master], &[0]));
+}
+
+#[test]
+fn scheduled_snapshots_and_large_values_keep_the_link() {
+    let fleet = Fleet::builder().nodes(1).sentinels(1).down_after_ms(20_000).start();
+    let (archive, master) = (Destination::directory(), fleet.data[0].port);
+    let archiver = archive.archiver(GROUP, fleet.sentinels[0].port, &["--snapshot-every", "1s"]);
+    archive.await_archived(&archiver);
+    fleet.write(master, &["SET", "large", &"x".repeat(100 << 20)]);
+    let before = snapshots(&archive);
+    eventually_with_logs("two more snapshots", || archiver.log(), || snapshots(&archive) >= before + 2);
+    assert!(archiver.peak_memory() < 100_000_000, "{} bytes", archiver.peak_memory());
+    assert_eq!(info_field(master, "sync_partial_ok").as_deref(), Some("1"), "{}", archiver.log());
+}
+
+#[test]
+fn two_archivers_follow_added_and_removed_shards() {
+    let (fleet, archive) =
+        (Cluster::start("--shards 1 --replicas 1 --spare-shards 1"), Destination::directory());
+    let mut first = archive.archiver(CLUSTER, fleet.sentinels[0], &[]);
+    archive.await_archived(&first);
+    let second = archive.archiver(CLUSTER, fleet.sentinels[1], &[]);
+    let master = fleet.master("shard-1");
+    let mut wire = Wire::connect(master);
+    (0..100).for_each(|key| run(&mut wire, &[&format!("RPUSH {key} one")]));
+    archive.await_archived(&first);
+    let (moment, expected) = (now(), contents(&[master], &[0]));
+
+    fleet.ok(&format!("add-shard {CLUSTER} shard-2"));
+    archive.await_archived(&first);
+    assert_eq!(exported(&archive, ""), expected);
+    first.kill();
+    fleet.ok(&format!("drain-shard {CLUSTER} shard-1"));
+    fleet.ok(&format!("remove-shard {CLUSTER} shard-1"));
+    let master = fleet.master("shard-2");
+    let mut wire = Wire::connect(master);
+    (0..100).for_each(|key| run(&mut wire, &[&format!("RPUSH {key} two")]));
+    archive.await_archived(&second);
+    assert_eq!(exported(&archive, ""), contents(&[master], &[0]));
+    assert_eq!(exported(&archive, &format!("--at {moment}")), expected);
+}
+
+#[test]
+fn invalid_periods_are_refused() {
+    for flag in ["--retain 7", "--retain 0s", "--snapshot-every soon"] {
+        let line = format!(
+            "archive run {GROUP} --to URL --sentinel 127.0.0.1:{} {flag}",
+            crate::support::free_port()
+        );
+        Destination::directory().fails(&line, 2, "a duration with a unit");
+    }
+}

@@ -1,0 +1,154 @@
+//! The recorder and the timeline together, against modelled servers and a modelled store.
+//! `VEDETTE_ARCHIVE_SEEDS` sets the number of seeds, and `VEDETTE_FIRST` the first.
+
+mod archiver;
+mod shard;
+mod world;
+
+use archiver::Content;
+use shard::{KEYS, Values, replay, slots_of};
+use vedette::archive::format::ObjectName;
+use vedette::archive::moment::Target;
+use vedette::archive::timeline::{PlanError, Timeline};
+use world::{START_MS, World};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shape {
+    Bundled,
+    Stock,
+    Cluster,
+}
+
+/// Each level includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
+enum Faults {
+    /// Lagging replicas, failovers that discard writes, and slot moves.
+    OfServers,
+    /// Links that break at any byte, crashes of archivers, and store outages.
+    OfArchivers,
+    /// Backlogs that overflow, and restores.
+    WithLoss,
+}
+
+fn timeline(world: &World) -> Timeline {
+    Timeline::from_objects(world.store.objects.values().map(|(name, _)| (name.clone(), 1))).pop().unwrap()
+}
+
+fn restore(world: &World, timeline: &Timeline, target: Target) -> Result<Values, PlanError> {
+    let content = |name: &ObjectName| &world.store.objects[&name.to_string()].1;
+    let segment = |name: &ObjectName| match content(name) {
+        Content::Segment(segment) => segment,
+        _ => panic!("{name} is not a segment"),
+    };
+    let mut restored = [0; KEYS];
+    for part in timeline.plan(target, &mut |name| Ok(segment(name).header.clone()))?.parts {
+        let &Content::Snapshot(mut values) = content(&part.chain.snapshot) else { panic!("not a snapshot") };
+        let mut stream = Vec::new();
+        for step in &part.chain.steps {
+            let segment = segment(&step.segment);
+            let [start, end] =
+                [step.range.start, step.range.end].map(|it| (it - segment.name.start) as usize);
+            stream.extend_from_slice(&segment.stream[start..end]);
+        }
+        replay(&mut values, &stream);
+        for key in (0..KEYS).filter(|&key| part.slots.as_ref().is_none_or(|it| it.contains(slots_of(key).0)))
+        {
+            restored[key] = values[key];
+        }
+    }
+    Ok(restored)
+}
+
+fn values_at(world: &World, time_ms: u64) -> Values {
+    world.writes.each_ref().map(|writes| writes[writes.partition_point(|write| write.0 <= time_ms) - 1].1)
+}
+
+/// Checks what is left if all machines are lost now.
+fn check_latest(world: &World) -> Result<(), String> {
+    let (at, needed) = (world.now_ms - START_MS, values_at(world, world.now_ms - 2000));
+    match restore(world, &timeline(world), Target::Latest) {
+        Ok(values) if (0..KEYS).all(|key| values[key] >= needed[key]) => Ok(()),
+        latest => Err(format!("at {at} ms the latest state is {latest:?}, but 2 s before it was {needed:?}")),
+    }
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    restored: usize,
+    in_gaps: usize,
+    abandoned_writes: usize,
+}
+
+fn check_moments(world: &World, allows_gaps: bool, counts: &mut Counts) -> Result<(), String> {
+    let timeline = timeline(world);
+    for at in (4000..world.now_ms - START_MS - 6000).step_by(410) {
+        let time_ms = START_MS + at;
+        let (low, high) = (values_at(world, time_ms - 1000), values_at(world, time_ms + 1000));
+        let is_right = |key: usize, value| {
+            (low[key]..=high[key]).contains(&value) && world.writes[key].iter().any(|write| write.1 == value)
+        };
+        match restore(world, &timeline, Target::Time(time_ms)) {
+            Ok(values) if (0..KEYS).all(|key| is_right(key, values[key])) => counts.restored += 1,
+            Err(PlanError::Gap(_)) if allows_gaps => counts.in_gaps += 1,
+            result => {
+                return Err(format!("{at} ms restores to {result:?}, not between {low:?} and {high:?}"));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn check(world: &mut World, shape: Shape, faults: Faults, counts: &mut Counts) -> Result<(), String> {
+    world.run(5000, None);
+    for _ in 0..40 {
+        world.run(1000, Some(faults));
+        if faults == Faults::OfServers && world.is_settled() {
+            check_latest(world)?;
+        }
+    }
+    world.run(world.store.down_until_ms.saturating_sub(world.now_ms) + 15_000, None);
+    check_latest(world)?;
+    let mut archivers = world.processes.iter().flat_map(|(_, archivers)| archivers);
+    if !archivers.all(|archiver| archiver.lag(world.now()).is_some_and(|lag| lag.as_secs() < 2)) {
+        return Err("an archiver reports that it is late".to_owned());
+    }
+    counts.abandoned_writes += world.abandoned_writes;
+    // Only an archiver that is running learns the times of a stock master's writes.
+    let allows_gaps = faults == Faults::WithLoss || (shape, faults) == (Shape::Stock, Faults::OfArchivers);
+    check_moments(world, allows_gaps, counts)
+}
+
+fn sweep(faults: Faults) -> Counts {
+    let number = |name, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    let (first, seeds) = (number("VEDETTE_FIRST", 0), number("VEDETTE_ARCHIVE_SEEDS", 24));
+    let (mut counts, mut failures) = (Counts::default(), Vec::new());
+    for seed in first..first + seeds {
+        let shape = [Shape::Bundled, Shape::Stock, Shape::Cluster][seed as usize % 3];
+        let mut world = World::new(seed, shape, faults);
+        if let Err(failure) = check(&mut world, shape, faults, &mut counts) {
+            failures.push(format!("seed {seed}, {shape:?}: {failure}"));
+            if seeds == 1 {
+                world.store.objects.keys().for_each(|name| println!("{name}"));
+            }
+        }
+    }
+    println!("{faults:?}: {counts:?}");
+    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+    assert!(counts.abandoned_writes > 0 && counts.restored > 2 * counts.in_gaps, "{counts:?}");
+    counts
+}
+
+#[test]
+fn failovers_and_moves_leave_no_gap_and_lose_at_most_2_s() {
+    sweep(Faults::OfServers);
+}
+
+#[test]
+fn archivers_resume_after_cuts_crashes_and_outages() {
+    sweep(Faults::OfArchivers);
+}
+
+#[test]
+fn lost_bytes_and_restores_are_gaps_and_never_wrong_data() {
+    assert!(sweep(Faults::WithLoss).in_gaps > 0);
+}
