@@ -5,6 +5,7 @@
 //! tests/run fuzz::` runs each target longer.
 
 mod archive;
+mod archive_timeline;
 mod backups;
 mod certificates;
 mod client_list;
