@@ -8,6 +8,7 @@
 )]
 
 mod aof;
+mod archive;
 mod backup;
 mod cluster;
 mod containers;

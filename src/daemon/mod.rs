@@ -2,6 +2,7 @@
 //! contains no decision logic.
 
 pub mod agent;
+pub(crate) mod archive;
 mod compat;
 pub(crate) mod data_client;
 pub mod delivery;

@@ -1,0 +1,6 @@
+//! The I/O of the archive: its object store, the archiver, and reading it back.
+
+mod prune;
+pub(crate) mod read;
+pub(crate) mod run;
+pub(crate) mod store;
