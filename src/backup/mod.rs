@@ -4,6 +4,7 @@
 //! shard. Input is untrusted and is read one key at a time. The callers provide readers, writers and the time.
 
 mod archive;
+mod digest;
 mod error;
 mod key;
 mod manifest;
@@ -14,6 +15,7 @@ mod transfer;
 pub(crate) use crate::rdb::SkippedModules;
 pub(crate) use crate::rdb::{Item, VERSION_READ_MAX, display_key};
 pub use archive::{Contents, read, write_archive};
+pub(crate) use digest::DataDigest;
 pub use error::BackupError;
 pub(crate) use key::{Key, Selection, Selector};
 pub use manifest::{Manifest, ShardEntry};

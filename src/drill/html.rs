@@ -3,7 +3,7 @@
 use super::junit::escape;
 use super::timeline;
 use super::{LossRule, figure};
-use crate::model::drill::{Scorecard, Verdict};
+use crate::model::drill::{Check, Scorecard, Verdict};
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 use std::fmt::Write;
@@ -17,15 +17,7 @@ pub fn document(cards: &[Scorecard]) -> String {
         (all, n) if n == all.len() => format!("All {n} drills passed"),
         (all, n) => format!("{n} of {} drills passed", all.len()),
     };
-    let when = cards.first().map_or(String::new(), |card| minute(card.started_ms));
-    let mut html = format!(
-        "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\
-         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\
-         <meta name=\"color-scheme\" content=\"light dark\">\
-         <title>Failover drill: {0}</title><style>{STYLE}</style></head><body><main>\
-         <header><p class=\"kicker\">Vedette failover drill</p><h1>{0}</h1><p class=\"when\">{when}</p></header>\n",
-        escape(&headline)
-    );
+    let mut html = header("Failover", &headline, cards.first().map(|card| card.started_ms));
     if cards.len() > 1 {
         overview(&mut html, cards);
     }
@@ -43,6 +35,19 @@ pub fn document(cards: &[Scorecard]) -> String {
         escape(version)
     );
     html
+}
+
+pub(super) fn header(kind: &str, headline: &str, started_ms: Option<u64>) -> String {
+    let when = started_ms.map_or(String::new(), minute);
+    format!(
+        "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\
+         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\
+         <meta name=\"color-scheme\" content=\"light dark\">\
+         <title>{kind} drill: {0}</title><style>{STYLE}</style></head><body><main>\
+         <header><p class=\"kicker\">Vedette {1} drill</p><h1>{0}</h1><p class=\"when\">{when}</p></header>\n",
+        escape(headline),
+        kind.to_lowercase()
+    )
 }
 
 fn overview(html: &mut String, cards: &[Scorecard]) {
@@ -71,17 +76,21 @@ fn step(card: &Scorecard, name: &str) -> String {
     found.map_or("–".to_owned(), |step| figure(step.at_us.max(0) as u64))
 }
 
-fn section(html: &mut String, card: &Scorecard) {
-    let name = escape(card.scenario.name());
+pub(super) fn open_section(html: &mut String, name: &str, verdict: Verdict, subject: &str, summary: &str) {
+    let name = escape(name);
     let _ = write!(
         html,
         "<section id=\"{name}\" class=\"{}\"><div class=\"title\"><h2>{name}</h2>{}</div>\
          <p class=\"what\">{}</p><p class=\"summary\">{}</p>",
-        card.verdict.name(),
-        badge(card.verdict),
-        escape(card.scenario.row().summary),
-        escape(&sentence(&card.summary))
+        verdict.name(),
+        badge(verdict),
+        escape(subject),
+        escape(&sentence(summary))
     );
+}
+
+fn section(html: &mut String, card: &Scorecard) {
+    open_section(html, card.scenario.name(), card.verdict, card.scenario.row().summary, &card.summary);
     figures(html, card);
     let svg = timeline::svg(card);
     if !svg.is_empty() {
@@ -95,7 +104,7 @@ fn section(html: &mut String, card: &Scorecard) {
         );
     }
     html.push_str("<div class=\"columns\">");
-    checks(html, card);
+    checks(html, &card.checks);
     facts(html, card);
     html.push_str("</div>");
     if !card.events.is_empty() {
@@ -156,9 +165,9 @@ fn figures(html: &mut String, card: &Scorecard) {
     html.push_str("</dl>");
 }
 
-fn checks(html: &mut String, card: &Scorecard) {
+pub(super) fn checks(html: &mut String, checks: &[Check]) {
     html.push_str("<div><h3>Checks</h3><ul class=\"checks\">");
-    for check in &card.checks {
+    for check in checks {
         let (class, mark, word) = if check.passed { ("ok", "✓", "held") } else { ("no", "✗", "broken") };
         let _ = write!(
             html,
@@ -167,7 +176,7 @@ fn checks(html: &mut String, card: &Scorecard) {
             escape(&check.detail)
         );
     }
-    if card.checks.is_empty() {
+    if checks.is_empty() {
         html.push_str("<li>No checks were evaluated: the drill did not finish.</li>");
     }
     html.push_str("</ul></div>");
@@ -223,7 +232,7 @@ fn badge(verdict: Verdict) -> String {
     )
 }
 
-fn verdict_label(verdict: Verdict) -> &'static str {
+pub(super) fn verdict_label(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Passed => "Passed",
         Verdict::SloMissed => "SLO missed",

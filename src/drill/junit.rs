@@ -1,46 +1,69 @@
 //! Renders scorecards as JUnit XML, with one suite per drill and one case per check, so that CI names the
 //! failed check.
 
-use crate::model::drill::{Scorecard, Verdict};
+use crate::model::drill::{Check, Scorecard, Verdict};
 use crate::stdx::markup;
 use std::fmt::Write;
 
+/// The part of a scorecard that a test suite shows.
+pub(super) struct Suite<'a> {
+    pub(super) scenario: &'a str,
+    pub(super) verdict: Verdict,
+    pub(super) summary: &'a str,
+    pub(super) started_ms: u64,
+    pub(super) ended_ms: u64,
+    pub(super) properties: Vec<(&'static str, String)>,
+    pub(super) checks: &'a [Check],
+}
+
 pub fn document(cards: &[Scorecard]) -> String {
+    render(cards.iter().map(|card| Suite {
+        scenario: card.scenario.name(),
+        verdict: card.verdict,
+        summary: &card.summary,
+        started_ms: card.started_ms,
+        ended_ms: card.ended_ms,
+        properties: vec![
+            ("gap-ms", card.gap_us.map_or("none".to_owned(), |us| format!("{:.3}", us as f64 / 1000.0))),
+            ("durability", card.durability.to_string()),
+            ("promised", card.writes.promised.to_string()),
+            ("lost", card.writes.lost.to_string()),
+        ],
+        checks: &card.checks,
+    }))
+}
+
+pub(super) fn render<'a>(suites: impl IntoIterator<Item = Suite<'a>>) -> String {
     let mut xml =
         String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites name=\"vedette drill\">\n");
-    for card in cards {
-        let failures = card.checks.iter().filter(|check| !check.passed).count();
-        let errors = usize::from(card.verdict == Verdict::Aborted);
-        let seconds = card.ended_ms.saturating_sub(card.started_ms) as f64 / 1000.0;
-        let class = format!("vedette.drill.{}", card.scenario.name());
+    for suite in suites {
+        let failures = suite.checks.iter().filter(|check| !check.passed).count();
+        let errors = usize::from(suite.verdict == Verdict::Aborted);
+        let seconds = suite.ended_ms.saturating_sub(suite.started_ms) as f64 / 1000.0;
+        let class = format!("vedette.drill.{}", suite.scenario);
         // Writing to a string cannot fail.
         let _ = writeln!(
             xml,
             "  <testsuite name=\"{}\" tests=\"{}\" failures=\"{failures}\" errors=\"{errors}\" time=\"{seconds:.3}\" timestamp=\"{}\">",
             escape(&class),
-            card.checks.len() + errors,
-            stamp(card.started_ms)
+            suite.checks.len() + errors,
+            stamp(suite.started_ms)
         );
         let _ = writeln!(xml, "    <properties>");
-        let gap = card.gap_us.map_or("none".to_owned(), |us| format!("{:.3}", us as f64 / 1000.0));
-        for (name, value) in [
-            ("verdict", card.verdict.name().to_owned()),
-            ("gap-ms", gap),
-            ("durability", card.durability.to_string()),
-            ("promised", card.writes.promised.to_string()),
-            ("lost", card.writes.lost.to_string()),
-        ] {
+        for (name, value) in
+            [("verdict", suite.verdict.name().to_owned())].into_iter().chain(suite.properties)
+        {
             let _ = writeln!(xml, "      <property name=\"{name}\" value=\"{}\"/>", escape(&value));
         }
         let _ = writeln!(xml, "    </properties>");
         if errors > 0 {
-            let text = escape(&card.summary);
+            let text = escape(suite.summary);
             let _ = writeln!(
                 xml,
                 "    <testcase classname=\"{class}\" name=\"run\"><error message=\"{text}\"/></testcase>"
             );
         }
-        for check in &card.checks {
+        for check in suite.checks {
             let (name, detail) = (escape(&check.name), escape(&check.detail));
             let _ = if check.passed {
                 writeln!(

@@ -1,7 +1,7 @@
 //! Scorecards for a terminal.
 
 use super::{LossRule, figure};
-use crate::model::drill::{Scorecard, Verdict};
+use crate::model::drill::{Check, Scorecard, Verdict};
 
 const BAR: usize = 40;
 
@@ -46,14 +46,18 @@ pub fn card(card: &Scorecard) -> String {
     }
     timeline(card, &mut text);
     text.push('\n');
-    for check in &card.checks {
-        let mark = if check.passed { "ok  " } else { "FAIL" };
-        text.push_str(&format!("  {mark}  {:<18} {}\n", check.name, check.detail));
-    }
+    checks(&card.checks, &mut text);
     if card.checks.is_empty() {
         text.push_str(&format!("  {}\n", card.summary));
     }
     text
+}
+
+pub(super) fn checks(checks: &[Check], text: &mut String) {
+    for check in checks {
+        let mark = if check.passed { "ok  " } else { "FAIL" };
+        text.push_str(&format!("  {mark}  {:<18} {}\n", check.name, check.detail));
+    }
 }
 
 /// The steps, each with a bar as long as its time after the fault.
@@ -90,7 +94,7 @@ pub fn table(cards: &[Scorecard]) -> String {
     text
 }
 
-fn verdict(verdict: Verdict) -> &'static str {
+pub(super) fn verdict(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Passed => "PASSED",
         Verdict::SloMissed => "SLO MISSED",

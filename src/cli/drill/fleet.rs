@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// Another process may take a port between the availability check and the bind.
-const TRIES: usize = 3;
+pub(super) const TRIES: usize = 3;
 const PACE: Duration = Duration::from_millis(2);
 
 /// Runs the scenarios in order. A signal aborts the current one and skips the rest.
@@ -83,7 +83,7 @@ async fn run_once(
     drill: &DrillPlan,
     abort_reason: &watch::Receiver<Option<String>>,
 ) -> Result<Scorecard, Failure> {
-    let fleet_dir = FleetDir::make(options, drill.scenario)?;
+    let fleet_dir = FleetDir::make(options.dir.as_deref(), drill.scenario.name())?;
     let base = options.port_base.unwrap_or_else(|| fastrand::u16(10_000..30_000));
     let wanted = FleetSpec {
         port_base: base,
@@ -168,7 +168,7 @@ async fn add_proxies(nodes: &mut [Node], plan: &Plan) -> Result<Vec<(u16, u16, P
 }
 
 /// Waits until every process runs and the sentinels report a healthy fleet.
-async fn ready(
+pub(super) async fn ready(
     plan: &Plan,
     sentinels: &[Address],
     processes: &Processes,
@@ -214,15 +214,15 @@ async fn fleet_problems(plan: &Plan, sentinels: &[Address]) -> Vec<String> {
 }
 
 /// The fleet's directory. It is removed at the end unless the user chose it with `--dir`.
-struct FleetDir {
-    dir: PathBuf,
+pub(super) struct FleetDir {
+    pub(super) dir: PathBuf,
     is_temporary: bool,
 }
 
 impl FleetDir {
-    fn make(options: &FleetOptions, scenario: Scenario) -> Result<Self, Failure> {
-        let dir = match &options.dir {
-            Some(dir) => dir.join(scenario.name()),
+    pub(super) fn make(parent: Option<&Path>, name: &str) -> Result<Self, Failure> {
+        let dir = match parent {
+            Some(parent) => parent.join(name),
             None => {
                 let name = format!("vedette-drill-{}-{:08x}", std::process::id(), fastrand::u32(..));
                 std::env::temp_dir().join(name)
@@ -238,10 +238,10 @@ impl FleetDir {
         }
         std::fs::create_dir_all(&dir).map_err(unusable)?;
         let dir = dir.canonicalize().map_err(unusable)?;
-        Ok(FleetDir { dir, is_temporary: options.dir.is_none() })
+        Ok(FleetDir { dir, is_temporary: parent.is_none() })
     }
 
-    fn clean_up(&self, succeeded: bool) {
+    pub(super) fn clean_up(&self, succeeded: bool) {
         if !self.is_temporary {
             return;
         }
@@ -305,15 +305,15 @@ fn last_log_line(dir: &Path, name: &str) -> String {
     log.lines().next_back().map(|line| format!(" (its log ends with: {line})")).unwrap_or_default()
 }
 
-struct Fleet {
-    processes: Processes,
+pub(super) struct Fleet {
+    pub(super) processes: Processes,
     supervisors: JoinSet<()>,
     stop: watch::Sender<bool>,
     listener: tokio::task::JoinHandle<()>,
 }
 
 impl Fleet {
-    fn start(nodes: Vec<Node>, dir: &Path) -> Result<Self, Failure> {
+    pub(super) fn start(nodes: Vec<Node>, dir: &Path) -> Result<Self, Failure> {
         let program = std::env::current_exe()?;
         let (sender, mut receiver) = mpsc::unbounded_channel::<ProcessEvent>();
         let (stop, stop_receiver) = watch::channel(false);
@@ -360,7 +360,7 @@ impl Fleet {
     }
 
     /// Stops all processes and waits for them to exit.
-    async fn end(mut self) {
+    pub(super) async fn end(mut self) {
         self.stop.send_replace(true);
         while self.supervisors.join_next().await.is_some() {}
         self.listener.abort();

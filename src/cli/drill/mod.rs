@@ -4,6 +4,7 @@
 //! checks pass and the operator types the group's name. The exit status is 0 if all drills passed, 1 if a
 //! guarantee was violated or an objective missed, and 2 if a drill could not be run.
 
+pub(super) mod archive;
 mod faults;
 mod fleet;
 mod live;

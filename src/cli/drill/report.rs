@@ -24,23 +24,12 @@ pub(in crate::cli) struct ReportOptions {
 impl ReportOptions {
     /// Checks that the report files are writable.
     pub(super) fn check(&self) -> Result<(), Failure> {
-        for path in [&self.junit, &self.html].into_iter().flatten() {
-            std::fs::OpenOptions::new()
-                .create(true)
-                .append(true)
-                .open(path)
-                .map_err(|e| write_failure(path, &e))?;
-        }
-        Ok(())
+        check_writable([&self.junit, &self.html])
     }
 
     pub(super) fn write(&self, cards: &[Scorecard]) -> Result<(), Failure> {
-        if let Some(path) = &self.junit {
-            std::fs::write(path, junit::document(cards)).map_err(|e| write_failure(path, &e))?;
-        }
-        if let Some(path) = &self.html {
-            std::fs::write(path, html::document(cards)).map_err(|e| write_failure(path, &e))?;
-        }
+        write_file(self.junit.as_deref(), || junit::document(cards))?;
+        write_file(self.html.as_deref(), || html::document(cards))?;
         if self.json {
             let text =
                 serde_json::to_string_pretty(cards).map_err(|error| Failure::new(error.to_string()))?;
@@ -57,6 +46,17 @@ impl ReportOptions {
         }
         Ok(())
     }
+}
+
+pub(super) fn check_writable(paths: [&Option<PathBuf>; 2]) -> Result<(), Failure> {
+    for path in paths.into_iter().flatten() {
+        std::fs::File::options().create(true).append(true).open(path).map_err(|e| write_failure(path, &e))?;
+    }
+    Ok(())
+}
+
+pub(super) fn write_file(path: Option<&Path>, render: impl FnOnce() -> String) -> Result<(), Failure> {
+    path.map_or(Ok(()), |path| std::fs::write(path, render()).map_err(|e| write_failure(path, &e)))
 }
 
 fn write_failure(path: &Path, error: &std::io::Error) -> Failure {

@@ -78,7 +78,8 @@ pub(crate) async fn is_durability_in_force(target: &DrillTarget, mode: Durabilit
 }
 
 fn group_problem(group: &GroupStatus, servers: &[Address]) -> Option<String> {
-    if group.situation != "ok" {
+    let expects_no_replica = group.situation == "no-replicas" && servers.len() == 1;
+    if group.situation != "ok" && !expects_no_replica {
         return Some(format!("{} ({})", group.summary.trim_end_matches('.'), group.situation));
     }
     if group.failover.is_some() {
