@@ -5,6 +5,7 @@
 //! tests/run fuzz::` runs each target longer.
 
 mod archive;
+mod archive_commands;
 mod archive_timeline;
 mod backups;
 mod certificates;
@@ -13,6 +14,7 @@ mod cluster_commands;
 mod cluster_nodes;
 mod messages;
 mod mutate;
+mod restore;
 mod server_stats;
 mod slot_map;
 mod slot_moves;

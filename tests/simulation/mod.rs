@@ -7,6 +7,7 @@
 
 mod adapter;
 mod archive;
+mod archive_health;
 mod checkers;
 mod client;
 mod clock;
