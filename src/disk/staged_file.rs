@@ -2,6 +2,7 @@
 //! that name only once it is verified and synced.
 
 use crate::model::restore::RestoreId;
+use crate::server::restore::job::LinkedBase;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -39,19 +40,23 @@ impl StagedFiles {
         self.suffixes().filter_map(parse).max()
     }
 
-    /// Links the staged file to `base`, unless it lacks a checksum, has bytes after the RDB, or has a version that
-    /// earlier releases or Redis 7.0 may not load. Returns whether it did.
-    pub(crate) fn link_as_base(&self, rdb_bytes: u64, base: &Path) -> io::Result<bool> {
-        let Some(path) = self.find().map(|(id, merges)| self.path(id, merges)) else { return Ok(false) };
+    /// Links the staged file to `base`, unless it has bytes after the RDB, which would be read as commands.
+    pub(crate) fn link_as_base(&self, rdb_bytes: u64, base: &Path) -> io::Result<Option<LinkedBase>> {
+        let Some(path) = self.find().map(|(id, merges)| self.path(id, merges)) else { return Ok(None) };
         let (file, mut magic, mut checksum) = (fs::File::open(&path)?, [0; 9], [0; 8]);
         file.read_exact_at(&mut magic, 0)?;
         file.read_exact_at(&mut checksum, rdb_bytes.saturating_sub(8))?;
-        if &magic != b"REDIS0010" || checksum == [0; 8] || file.metadata()?.len() != rdb_bytes {
-            return Ok(false);
+        if file.metadata()?.len() != rdb_bytes {
+            return Ok(None);
         }
         // A discarded rewrite may have left a file.
         let _ = fs::remove_file(base);
-        fs::hard_link(path, base).map(|()| true)
+        fs::hard_link(path, base)?;
+        Ok(Some(if &magic == b"REDIS0010" && checksum != [0; 8] {
+            LinkedBase::Portable
+        } else {
+            LinkedBase::Temporary
+        }))
     }
 
     pub(crate) fn remove_all(&self) -> io::Result<()> {

@@ -123,8 +123,9 @@ impl Worker {
 
     /// Without the link, the server rewrites its AOF.
     fn link_base(&self, mut data: DataSet, is_wanted: bool) -> DataSet {
-        data.is_linked_as_base =
-            is_wanted && self.files.link_as_base(data.rdb_bytes, &self.new_base).unwrap_or(false);
+        if is_wanted {
+            data.linked_base = self.files.link_as_base(data.rdb_bytes, &self.new_base).ok().flatten();
+        }
         data
     }
 

@@ -114,7 +114,12 @@ impl Server {
             }
             upload::Request::Begin { id, merges } => {
                 let options = self.hash_seed();
-                self.restore.begin_upload(&mut self.cx, &self.memory, now, id, merges, options)?;
+                let memory = upload::MemoryUse {
+                    used_bytes: self.memory.used_bytes(&self.cx),
+                    empty_bytes: self.memory.eviction().startup_bytes
+                        + self.replication.stream().backlog_used() as u64,
+                };
+                self.restore.begin_upload(&mut self.cx, &memory, now, id, merges, options)?;
                 out.ok();
             }
             upload::Request::Data(id, chunk) => {
@@ -180,7 +185,7 @@ impl Server {
             job::Event::Consumed(chunk) => self.restore.consumed(&mut self.cx, chunk.len()),
             job::Event::Staged(id, result) => self.restore.staged(&mut self.cx, id, result),
             job::Event::Loaded(Ok(data)) => {
-                if data.is_linked_as_base {
+                if data.linked_base.is_some() {
                     self.persistence.aof_mut().adopt_base(&self.cx, &self.replication, now);
                 }
                 self.restore.install(
@@ -226,7 +231,7 @@ fn vedette(
     match server.supervisor.command(&mut server.cx, &mut server.replication, session, now, argv)? {
         Request::Done => {}
         Request::Switch(id, epoch) => server.order_switch(now, id, epoch)?,
-        Request::EndRestore(id) => server.restore.order_end(&mut server.cx, id),
+        Request::EndRestore(id) => server.restore.order_end(&mut server.cx, &mut server.persistence, id),
         Request::DeclineSwitchover => server.shutdown.decline_switchover(),
         Request::Release(epoch) => return server.release(session, now, epoch),
         Request::Order(request) => return server.take_order(session, now, *request, out),

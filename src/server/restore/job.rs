@@ -44,16 +44,25 @@ pub struct Summary {
     pub(super) functions: Vec<Vec<u8>>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LinkedBase {
+    /// RDB version 10 with a checksum.
+    Portable,
+    /// Older servers could not load it, or it has no checksum. It is rewritten once clients are served again.
+    Temporary,
+}
+
 pub struct DataSet {
     pub(super) loaded: Box<Loaded>,
     pub(crate) rdb_bytes: u64,
-    /// The staged file is in the place of a newly written AOF base, so no rewrite is needed.
-    pub is_linked_as_base: bool,
+    /// The staged file is in the place of a newly written AOF base.
+    pub linked_base: Option<LinkedBase>,
 }
 
 impl DataSet {
     fn new((loaded, rdb_bytes): (Loaded, u64)) -> Self {
-        DataSet { loaded: Box::new(loaded), rdb_bytes, is_linked_as_base: false }
+        DataSet { loaded: Box::new(loaded), rdb_bytes, linked_base: None }
     }
 }
 

@@ -10,7 +10,7 @@ pub(crate) mod upload;
 use crate::commands::{CommandError, CommandResult};
 use crate::model::Epoch;
 use crate::model::restore::{RestoreId, ServerPhase, ServerReport};
-use crate::rdb::LoadOptions;
+use crate::rdb::{Dialect, LoadOptions};
 use crate::server::context::Context;
 use crate::server::function::Functions;
 use crate::server::persistence::Persistence;
@@ -19,7 +19,7 @@ use crate::server::{Action, Level};
 use crate::session::SessionId;
 use crate::stdx::time::{Duration, Instant, Now};
 use hold::Hold;
-use job::{DataSet, Job, Load, Summary};
+use job::{DataSet, Job, LinkedBase, Load, Summary};
 
 const SAVE_RETRY: Duration = Duration::from_secs(2);
 
@@ -43,6 +43,7 @@ struct Current {
     data: Data,
     /// The master of this epoch must switch.
     switch_in: Option<Epoch>,
+    has_temporary_base: bool,
 }
 
 enum File {
@@ -66,7 +67,15 @@ enum Data {
 
 impl Current {
     fn new(id: RestoreId, merges: bool, file: File) -> Self {
-        Current { id, merges, file, summary: Summary::default(), data: Data::Unknown, switch_in: None }
+        Current {
+            id,
+            merges,
+            file,
+            summary: Summary::default(),
+            data: Data::Unknown,
+            switch_in: None,
+            has_temporary_base: false,
+        }
     }
 
     fn save(&mut self, cx: &Context, persistence: &mut Persistence, now: Instant) {
@@ -159,7 +168,10 @@ impl Restore {
         } else {
             cx.keyspace.clear_all();
         }
-        let may_link_base = !current.merges && cx.config.aof.enabled && cx.config.aof.rdb_preamble;
+        let may_link_base = !current.merges
+            && cx.config.aof.enabled
+            && cx.config.aof.rdb_preamble
+            && !options.accepts_newer_versions;
         let load = Load { may_link_base, base, old: cx.keyspace.take_garbage(), options };
         cx.log(Level::Warning, format!("restore {}: switching to the staged data", current.id));
         cx.actions.push(Action::Restore(Job::Load(Box::new(load))));
@@ -178,6 +190,10 @@ impl Restore {
             functions.replace_all(cx, &data.loaded.functions);
         }
         cx.keyspace.replace_data(data.loaded.keyspace);
+        // A part of a cluster's backup may hold newer types than its version says.
+        current.has_temporary_base = data.linked_base.is_some_and(|base| {
+            base == LinkedBase::Temporary || !Dialect::Redis10.holds(cx.keyspace.format_needs())
+        });
         cx.metrics.stats.dirty += current.summary.keys.max(1);
         cx.log(
             Level::Info,
@@ -207,10 +223,13 @@ impl Restore {
     }
 
     /// Handles `VEDETTE ENDRESTORE`.
-    pub(crate) fn order_end(&mut self, cx: &mut Context, id: RestoreId) {
+    pub(crate) fn order_end(&mut self, cx: &mut Context, persistence: &mut Persistence, id: RestoreId) {
         let Some(current) = self.current.as_ref().filter(|current| current.id == id) else { return };
         self.ended = Some(id);
         if current.data != Data::Loading {
+            if current.has_temporary_base && cx.config.aof.enabled {
+                persistence.aof_mut().schedule_rewrite();
+            }
             self.current = None;
             self.hold.take().into_iter().for_each(|mut hold| hold.resume(cx));
             cx.actions.push(Action::Restore(Job::Discard));
@@ -247,7 +266,7 @@ impl Restore {
         }
         let id = current.id;
         if self.ended == Some(id) || !is_supervised {
-            self.order_end(cx, id);
+            self.order_end(cx, persistence, id);
         }
     }
 

@@ -9,7 +9,6 @@ use crate::rdb::LoadOptions;
 use crate::resp::Writer;
 use crate::server::context::Context;
 use crate::server::function::Functions;
-use crate::server::memory::Memory;
 use crate::server::persistence::configured_kind;
 use crate::server::supervised::commands::number_at;
 use crate::server::{Action, Level};
@@ -20,6 +19,12 @@ use bytes::Bytes;
 
 /// Above this, the reply to DATA waits until half of it is consumed.
 const QUEUED_BYTES_MAX: usize = 4 << 20;
+
+pub(crate) struct MemoryUse {
+    pub used_bytes: u64,
+    /// What would remain without keys and clients.
+    pub empty_bytes: u64,
+}
 
 pub(crate) enum Request<'a> {
     Begin { id: RestoreId, merges: bool },
@@ -53,7 +58,7 @@ impl Restore {
     pub(crate) fn begin_upload(
         &mut self,
         cx: &mut Context,
-        memory: &Memory,
+        memory: &MemoryUse,
         now: Now,
         id: RestoreId,
         merges: bool,
@@ -76,8 +81,8 @@ impl Restore {
             now_ms: now.wall.as_millis(),
             hides_keys: cx.config.stock.hides_user_data,
             max_bytes: Some(cx.config.memory.max_bytes).filter(|max| *max > 0).unwrap_or(u64::MAX),
-            used_bytes: memory.used_bytes(cx).saturating_sub(self.staging_bytes()),
-            empty_bytes: memory.eviction().startup_bytes,
+            used_bytes: memory.used_bytes.saturating_sub(self.staging_bytes()),
+            empty_bytes: memory.empty_bytes,
         };
         cx.actions.extend([Job::Discard, Job::Stage(Box::new(stage))].map(Action::Restore));
         self.current = Some(Current::new(id, merges, File::Receiving));

@@ -2,7 +2,7 @@
 
 use super::{DISK_FULL, Process};
 use vedette::server::Input;
-use vedette::server::restore::job::{Event, Gauges, Job, Load, Stage};
+use vedette::server::restore::job::{Event, Gauges, Job, LinkedBase, Load, Stage};
 use vedette::stdx::time::{Duration, Instant, Now};
 
 #[derive(Clone)]
@@ -80,7 +80,7 @@ impl Process {
         let links_base = load.may_link_base && !self.is_disk_full;
         let mut data = load.run(&bytes[..]).expect("the staged file was verified");
         if let Some(writer) = self.aof_writer.as_mut().filter(|_| links_base) {
-            (writer.new_base, data.is_linked_as_base) = (Some(bytes.clone()), true);
+            (writer.new_base, data.linked_base) = (Some(bytes.clone()), Some(LinkedBase::Portable));
         }
         self.input(now, Input::Restore(Event::Loaded(Ok(data))));
     }
