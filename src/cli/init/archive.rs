@@ -2,6 +2,7 @@
 
 use crate::cli::Failure;
 use crate::config::limits::FILE_BYTES_MAX;
+use crate::daemon::archive::store::{Location, Recipients};
 use crate::disk::text_file;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
@@ -39,10 +40,9 @@ impl ArchiveOptions {
         let Some(url) = &self.archive else { return Ok(None) };
         let url = url.trim_end_matches('/');
         let directory = directory_of(url).map_err(|why| Failure::usage(format!("--archive: {why}")))?;
-        if self.archive_encrypt_to.iter().any(|key| key.parse::<age::x25519::Recipient>().is_err()) {
-            return Err(Failure::usage(
-                "--archive-encrypt-to needs a public key (age1...), as age-keygen prints it",
-            ));
+        let mut recipients = Recipients::default();
+        for key in &self.archive_encrypt_to {
+            recipients.add(key).map_err(|why| Failure::usage(format!("--archive-encrypt-to: {why}")))?;
         }
         let credentials = match &self.archive_credentials {
             Some(_) if directory.is_some() => {
@@ -73,6 +73,7 @@ fn directory_of(url: &str) -> Result<Option<String>, String> {
                 .to_owned(),
         );
     }
+    url.parse::<Location>()?;
     let Some(directory) = url.strip_prefix("file://") else { return Ok(None) };
     match HIDDEN_DIRECTORIES.iter().find(|hidden| Path::new(directory).starts_with(hidden)) {
         Some(hidden) => {
