@@ -149,7 +149,7 @@ enum Command {
     /// Compares them while writes continue, and names the keys that differ. The exit status is 0 if all are
     /// identical, 1 if any differs, and 3 if the comparison is incomplete.
     Verify(Box<verify::VerifyOptions>),
-    /// Replace the data of a serving group or cluster with a backup
+    /// Replace the data of a serving group or cluster from a backup or an archive
     ///
     /// It verifies the backup, checks the servers and asks. Bundled servers then switch to it atomically. On stock
     /// servers it saves the current data, writes the keys through the masters, and rolls back after a failure.

@@ -7,6 +7,7 @@ mod minio;
 mod proof;
 mod reading;
 mod recording;
+mod restoring;
 mod s3;
 mod workload;
 

@@ -172,8 +172,6 @@ fn shards_switch_together_or_not_at_all() {
 fn kill_after_commit_and_wait(operator: &Operator, file: &[u8]) {
     kill_after_commit(operator, "mycluster", file);
     crate::support::eventually("the sentinels finish the restore", || {
-        let status = Wire::connect(operator.sentinel).line("SENTINEL RESTORE STATUS mycluster");
-        serde_json::from_slice::<serde_json::Value>(status.as_bytes().unwrap()).unwrap()["serves"]
-            == "restored"
+        operator.run("status --json", b"").json()["groups"][0]["restore"]["serves"] == "restored"
     });
 }

@@ -67,6 +67,10 @@ impl Progress {
         }
     }
 
+    pub(super) fn advance_to(&self, position: u64) {
+        self.advance(position.saturating_sub(self.bar.position()));
+    }
+
     /// Counts the bytes that are read.
     pub(in crate::cli) fn track<R: Read>(&self, from: R) -> Tracked<&Self, R> {
         Tracked { progress: self, from }

@@ -1,4 +1,4 @@
-//! `vedette restore`: replaces the data of a serving group or cluster with a backup.
+//! `vedette restore`: replaces the data of a serving group or cluster with a backup or an archived moment.
 //!
 //! Bundled servers switch to it atomically (`atomic`). Other servers get ordinary writes (`in_place`).
 
@@ -15,7 +15,7 @@ mod upload;
 mod writer;
 
 use super::dataset::Dataset;
-use super::files::{Input, TemporaryOptions, is_standard_stream};
+use super::files::{TemporaryOptions, is_standard_stream};
 use super::progress;
 use crate::backup::Selector;
 use crate::cli::cluster::session::Session;
@@ -23,8 +23,9 @@ use crate::cli::interrupt::Interrupt;
 use crate::cli::transfer::access::ServerAccessOptions;
 use crate::cli::transfer::connection::Access;
 use crate::cli::{Failure, SentinelOptions, print, print_json};
+use crate::daemon::archive::read::Moment;
 use method::Method;
-use origin::{Origin, Verified};
+use origin::{MomentOptions, Origin, Verified};
 use report::RestoreReport;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -41,7 +42,8 @@ const LEVEL_WAIT: Duration = Duration::from_secs(3);
 pub(in crate::cli) struct RestoreOptions {
     /// Name of the group or cluster to restore into
     name: String,
-    /// A file from `vedette backup` or any dump.rdb, or - for standard input
+    /// A file from `vedette backup` or any dump.rdb, - for standard input, or the URL of an archive
+    #[arg(value_name = "FILE|URL")]
     file: PathBuf,
     /// Restore only the keys that match this glob pattern, and keep all other keys and the functions
     #[arg(long = "match", value_name = "PATTERN")]
@@ -60,6 +62,8 @@ pub(in crate::cli) struct RestoreOptions {
     no_save: bool,
     #[command(flatten)]
     temporary: TemporaryOptions,
+    #[command(flatten, next_help_heading = "Restoring from an archive")]
+    moment: MomentOptions,
     #[command(flatten, next_help_heading = "Access to the sentinels")]
     sentinel: SentinelOptions,
     #[command(flatten)]
@@ -72,14 +76,16 @@ struct Job {
     access: Arc<Access>,
     session: Session,
     method: Method,
+    /// `None` unless the data comes from an archive.
+    moment: Option<Moment>,
     has_shown_plan: bool,
     shown_warnings: BTreeSet<String>,
 }
 
 pub(in crate::cli) fn run(options: &RestoreOptions) -> Result<(), Failure> {
-    let mut origin = Origin::File(Input::open(&options.file)?);
+    let mut origin = Origin::open(options)?;
     let terminal = if options.yes || options.dry_run { None } else { Some(open_terminal(options)?) };
-    let mut job = Job::open(options)?;
+    let mut job = Job::open(options, origin.moment().cloned())?;
     if options.dry_run {
         let (_, report) = job.plan(&origin).map_err(unchanged)?;
         job.show_warnings(&report);
@@ -108,7 +114,7 @@ pub(in crate::cli) fn run(options: &RestoreOptions) -> Result<(), Failure> {
 }
 
 impl Job {
-    fn open(options: &RestoreOptions) -> Result<Self, Failure> {
+    fn open(options: &RestoreOptions, moment: Option<Moment>) -> Result<Self, Failure> {
         let access = options.access.load(&options.sentinel)?;
         let mut session = Session::open(&options.sentinel, None, Interrupt::default())?;
         let (status, _) = session.poll(LEVEL_WAIT, |status| status.feature_level >= method::FEATURE_LEVEL)?;
@@ -116,7 +122,15 @@ impl Job {
         let method =
             Method::choose(&session, &status, &dataset, &access, !options.no_save).map_err(unchanged)?;
         let options = options.clone();
-        Ok(Job { options, access, session, method, has_shown_plan: false, shown_warnings: BTreeSet::new() })
+        Ok(Job {
+            options,
+            access,
+            session,
+            method,
+            moment,
+            has_shown_plan: false,
+            shown_warnings: BTreeSet::new(),
+        })
     }
 
     fn replaces_all(&self) -> bool {

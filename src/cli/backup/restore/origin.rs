@@ -1,15 +1,33 @@
 //! Where the data of a restore comes from, and its verification without servers.
 
+use super::RestoreOptions;
+use crate::archive::moment::{AT_HELP, At};
 use crate::backup::{self, BackupError, Contents, Requirements, Selector};
 use crate::cli::Failure;
+use crate::cli::archive::options::IdentityOptions;
 use crate::cli::backup::files::Input;
 use crate::cli::backup::now_ms;
 use crate::cli::backup::progress::Progress;
+use crate::daemon::archive::read::{Archive, Moment};
+use crate::daemon::archive::store::{Location, Store};
+use std::ffi::OsString;
 use std::io::Read;
 use std::path::Path;
 
+#[derive(clap::Args, Clone, Debug)]
+pub(super) struct MomentOptions {
+    #[arg(long, value_name = "MOMENT", help = AT_HELP)]
+    at: Option<At>,
+    /// The group or cluster in the archive [default: NAME, or else the only one]
+    #[arg(long, value_name = "NAME")]
+    archive_name: Option<String>,
+    #[command(flatten)]
+    identity: IdentityOptions,
+}
+
 pub(super) enum Origin {
     File(Input),
+    Archive { name: String, moment: Moment, pattern: Option<Vec<u8>> },
 }
 
 /// The result of reading a whole backup.
@@ -19,14 +37,46 @@ pub(super) struct Verified {
 }
 
 impl Origin {
+    pub(super) fn open(options: &RestoreOptions) -> Result<Self, Failure> {
+        let MomentOptions { at, archive_name, identity } = &options.moment;
+        let Some(url) = options.file.to_str().filter(|text| Location::is_url(text)) else {
+            if at.is_some() || archive_name.is_some() || identity.identity_file.is_some() {
+                return Err(Failure::usage(
+                    "--at, --archive-name and --identity-file need an archive URL, such as file:///path",
+                ));
+            }
+            return Input::open(&options.file).map(Origin::File);
+        };
+        let location = url.parse::<Location>().map_err(Failure::usage)?;
+        let store = Store::open(&location).map_err(|error| Failure::usage(error.to_string()))?;
+        let identities = identity.identities().map_err(Failure::usage)?;
+        let _progress = Progress::of_wait("listing the archive");
+        let open = |name: Option<&str>| Archive::open(store.clone(), identities.clone(), name);
+        let archive = match open(Some(archive_name.as_deref().unwrap_or(&options.name))) {
+            Err(error) if error.is_usage() && archive_name.is_none() => open(None)?,
+            opened => opened?,
+        };
+        let moment = archive.moment(&at.clone().unwrap_or_default())?;
+        let pattern = options.pattern.clone().map(OsString::into_encoded_bytes);
+        Ok(Origin::Archive { name: format!("{location} ({})", moment.describe()), moment, pattern })
+    }
+
+    pub(super) fn moment(&self) -> Option<&Moment> {
+        match self {
+            Origin::File(_) => None,
+            Origin::Archive { moment, .. } => Some(moment),
+        }
+    }
+
     /// For messages and the status.
     pub(super) fn name(&self) -> &str {
         match self {
             Origin::File(input) => &input.name,
+            Origin::Archive { name, .. } => name,
         }
     }
 
-    /// Copies a stream to a temporary file, so that every later read gives the same bytes.
+    /// Copies a stream or a replay to a temporary file, so that every later read gives the same bytes.
     pub(super) fn make_repeatable(&mut self, directory: &Path) -> Result<(), Failure> {
         if !matches!(self, Origin::File(Input { bytes: Some(_), .. })) {
             let from = self.read("receiving").map_err(Failure::new)?;
@@ -41,6 +91,10 @@ impl Origin {
             Origin::File(input) => {
                 let file = input.rewound().map_err(|error| format!("cannot read {}: {error}", input.name))?;
                 Ok(Box::new(Progress::of_bytes(activity, input.bytes).into_tracked(file)))
+            }
+            Origin::Archive { moment, pattern, .. } => {
+                let progress = Progress::of_bytes(activity, Some(moment.stored_bytes()));
+                Ok(Box::new(moment.rdb(pattern.clone(), move |bytes| progress.advance_to(bytes))))
             }
         }
     }
@@ -57,6 +111,8 @@ impl Origin {
     pub(super) fn describe(&self, error: BackupError) -> String {
         match error {
             BackupError::Stopped(reason) => reason,
+            // The cause may be an outage of the store.
+            _ if self.moment().is_some() => format!("cannot replay {}: {error}", self.name()),
             _ => format!("{} is not a usable backup: {error}", self.name()),
         }
     }

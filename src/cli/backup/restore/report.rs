@@ -19,6 +19,11 @@ pub(super) struct RestoreReport {
     #[serde(rename = "match")]
     pattern: Option<String>,
     backup: BackupReport,
+    /// The moment that is restored from an archive.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time_ms: Option<u64>,
+    #[serde(skip)]
+    headline: String,
     /// Keys that were, or would be, restored.
     pub(super) keys: u64,
     pub(super) expired_keys: u64,
@@ -55,6 +60,13 @@ impl RestoreReport {
         }
         let backup = BackupReport::new(&options.file, &verified.contents, &[]);
         let mut warnings = [&backup.warnings[..], &job.method.warnings, &target.warnings].concat();
+        let headline = match &job.moment {
+            Some(moment) => {
+                warnings.extend_from_slice(moment.warnings());
+                format!("The archive has {}.\n", one_line(&moment.describe()))
+            }
+            None => format!("The backup is valid: {}.\n", backup.summary()),
+        };
         warnings.extend(requirements.skipped_modules.warning());
         for name in requirements.conflicting_libraries.iter().filter(|_| job.replaces_all()) {
             warnings.push(format!(
@@ -76,6 +88,8 @@ impl RestoreReport {
             atomic: job.method.is_atomic,
             pattern,
             backup,
+            time_ms: job.moment.as_ref().map(|moment| moment.unix_ms()),
+            headline,
             keys,
             expired_keys: expired,
             function_libraries: if job.replaces_all() { requirements.library_count() } else { 0 },
@@ -85,7 +99,7 @@ impl RestoreReport {
     }
 
     pub(super) fn describe_plan(&self, method: &Method) -> String {
-        let mut text = format!("The backup is valid: {}.\n", self.backup.summary());
+        let mut text = self.headline.clone();
         if self.expired_keys > 0 {
             text += &format!("Left out because of expiry: {}.\n", keys(self.expired_keys));
         }

@@ -1,0 +1,59 @@
+//! `vedette restore` from an archive, into its own fleet and into fleets of other shapes.
+
+use super::Destination;
+use crate::backup::data::{KEYS, contents, fill, run};
+use crate::support::Wire;
+use crate::support::fleet::{Cluster, Data, Fleet, GROUP};
+
+#[test]
+fn a_moment_is_restored_into_any_fleet() {
+    let fleet = Fleet::builder().nodes(2).sentinels(1).start();
+    let (destination, master) = (Destination::directory(), fleet.master().unwrap());
+    let recipient = destination.key_pair("key");
+    let mut archiver = destination.archiver(GROUP, fleet.sentinels[0].port, &["--encrypt-to", &recipient]);
+    destination.await_archived(&archiver);
+    let mut wire = Wire::connect(master);
+    run(&mut wire, &["DEL ready"]);
+    fill(master, false);
+    let before = contents(&[master], &[0]);
+    run(&mut wire, &["FLUSHALL", "SET after 1"]);
+    destination.await_archived(&archiver);
+    let listed = destination.ok("archive list URL --identity-file key").stdout;
+    let at = listed[listed.find("--at").expect(&listed)..].trim_end();
+    let line = |name: &str, sentinel: u16, flags: &str| {
+        format!("restore {name} URL --yes --json --identity-file key --sentinel 127.0.0.1:{sentinel} {flags}")
+    };
+    let own = |flags: &str| line(GROUP, fleet.sentinels[0].port, flags);
+
+    destination.fails(&own("--at 2001-01-01T00:00:00Z"), 2, "These periods can be restored");
+    destination.fails(&own("--archive-name other"), 2, "name one of: mymaster");
+    destination.fails("restore mymaster dump.rdb --at 2001-01-01T00:00:00Z", 2, "need an archive URL");
+    let snapshot =
+        destination.files().into_iter().find(|path| path.to_str().unwrap().contains(".rdb.zst")).unwrap();
+    let intact = std::fs::read(&snapshot).unwrap();
+    std::fs::write(&snapshot, &intact[..intact.len() - 1]).unwrap();
+    destination.fails(&own(at), 1, snapshot.file_name().unwrap().to_str().unwrap());
+    std::fs::write(&snapshot, intact).unwrap();
+    assert_eq!(destination.json(&own(&format!("{at} --dry-run")))["keys"], KEYS);
+    assert_eq!(wire.line("DBSIZE").as_integer(), Some(1));
+
+    assert_eq!(destination.json(&own(&format!("{at} --match *list")))["shards"][0]["keys_after"], 3);
+    assert_eq!(destination.json(&own(at))["atomic"], true);
+    assert_eq!(contents(&[master], &[0]), before);
+
+    // The archive goes on after a restore, so its latest state is the restored data.
+    destination.await_archived(&archiver);
+    assert_eq!(archiver.terminate(), Some(0));
+    let cluster = Cluster::start("--shards 2 --replicas 1");
+    destination.ok(line("mycluster", cluster.sentinels[0], "").trim_end());
+    assert_eq!(contents(&[cluster.master("shard-1"), cluster.master("shard-2")], &[0]), before);
+
+    let stock = Fleet::builder().data(Data::Stock).nodes(1).sentinels(1).start();
+    assert_eq!(
+        destination.json(&line(GROUP, stock.sentinels[0].port, &format!("{at} --no-save")))["atomic"],
+        false
+    );
+    let restored = contents(&[stock.data[0].port], &[0]);
+    assert!(restored.keys().eq(before.keys()), "{restored:?}");
+    assert_eq!(restored["0/{large}list"], before["0/{large}list"]);
+}
