@@ -161,13 +161,14 @@ fn two_archivers_follow_added_and_removed_shards() {
     archive.await_archived(&first);
     let (moment, expected) = (now(), contents(&[master], &[0]));
 
-    fleet.ok(&format!("add-shard {CLUSTER} shard-2"));
+    fleet.ok(&format!("add-shard {CLUSTER} shard-2 --weight 6"));
+    assert!(Wire::connect(fleet.master("shard-2")).line("DBSIZE").as_integer() > Some(0));
     archive.await_archived(&first);
     assert_eq!(exported(&archive, ""), expected);
     first.kill();
-    fleet.ok(&format!("drain-shard {CLUSTER} shard-1"));
-    fleet.ok(&format!("remove-shard {CLUSTER} shard-1"));
-    let master = fleet.master("shard-2");
+    fleet.ok(&format!("drain-shard {CLUSTER} shard-2"));
+    fleet.ok(&format!("remove-shard {CLUSTER} shard-2"));
+    let master = fleet.master("shard-1");
     let mut wire = Wire::connect(master);
     (0..100).for_each(|key| run(&mut wire, &[&format!("RPUSH {key} two")]));
     archive.await_archived(&second);

@@ -63,8 +63,8 @@ impl Inventory {
         self.snapshots.front().map(|(created_ms, _)| *created_ms)
     }
 
-    pub(super) fn last_mark_ms(&self) -> Option<u64> {
-        self.histories.values().map(|history| history.last.1).max().filter(|&time_ms| time_ms > 0)
+    pub(super) fn last_mark_ms(&self) -> u64 {
+        self.histories.values().map(|history| history.last.1).max().unwrap_or(0)
     }
 
     pub(super) fn has_branch(&self, replid: &ReplId) -> bool {

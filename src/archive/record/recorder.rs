@@ -52,7 +52,7 @@ struct Link {
 
 impl Recorder {
     pub fn new(now: Now, settings: Settings, inventory: Inventory) -> Self {
-        let covered_ms = inventory.newest_snapshot_ms().and(inventory.last_mark_ms());
+        let covered_ms = inventory.newest_snapshot_ms().map(|ms| ms.max(inventory.last_mark_ms()));
         let age = covered_ms.map(|ms| Duration::from_millis(now.wall.as_millis().saturating_sub(ms)));
         Recorder {
             settings,
@@ -135,6 +135,7 @@ impl Recorder {
             segmenter.cut();
         }
         self.store_segments(now);
+        self.update_coverage();
         if self.link.take().is_some() {
             self.actions.push(Action::Disconnect);
         }
@@ -168,11 +169,10 @@ impl Recorder {
         if self.link.is_none() && !is_queue_full {
             self.connect(now);
         }
-        let snapshots = self.usable_snapshots();
-        let is_restorable = self.update_coverage(snapshots.as_deref().unwrap_or_default());
-        if let Some(snapshots) = snapshots.filter(|_| !is_queue_full) {
-            self.start_snapshot_if_due(now, &snapshots);
+        if !is_queue_full {
+            self.start_snapshot_if_due(now);
         }
+        let is_restorable = self.update_coverage();
         self.cut_if_due(now, is_restorable);
     }
 
@@ -278,16 +278,11 @@ impl Recorder {
             })
     }
 
-    /// `None` until the link has reached the master's replication ID.
-    fn usable_snapshots(&self) -> Option<Vec<(u64, Offset)>> {
-        let link = self.link.as_ref()?;
-        let segmenter = link.segmenter.as_ref().filter(|it| *it.replid() == link.request.replid)?;
-        Some(self.inventory.usable_snapshots(segmenter.replid(), segmenter.start()))
-    }
-
     /// Returns whether the last mark can be restored.
-    fn update_coverage(&mut self, snapshots: &[(u64, Offset)]) -> bool {
-        let Some((from_ms, mark)) = self.segmenter().and_then(|it| it.period()) else { return false };
+    fn update_coverage(&mut self) -> bool {
+        let Some(Link { segmenter: Some(segmenter), .. }) = &self.link else { return false };
+        let Some((from_ms, mark)) = segmenter.period() else { return false };
+        let snapshots = self.inventory.usable_snapshots(segmenter.replid(), segmenter.start());
         let Some((created_ms, _)) = snapshots.iter().filter(|(_, offset)| *offset <= mark.offset).min()
         else {
             return false;
@@ -296,18 +291,20 @@ impl Recorder {
         if let Some(covered_ms) = self.covered_ms.filter(|&covered_ms| covered_ms < from_ms) {
             self.health.gap = Some((covered_ms, from_ms));
         }
-        self.covered_ms = Some(mark.time_ms.max(from_ms));
+        self.covered_ms = self.covered_ms.max(Some(mark.time_ms.max(from_ms)));
         true
     }
 
     /// The link's server is never behind the recorded bytes, so its snapshot connects to them.
-    fn start_snapshot_if_due(&mut self, now: Now, snapshots: &[(u64, Offset)]) {
+    fn start_snapshot_if_due(&mut self, now: Now) {
+        let Some(Link { segmenter: Some(segmenter), request, .. }) = &self.link else { return };
+        let snapshots = self.inventory.usable_snapshots(segmenter.replid(), segmenter.start());
         let age = |created_ms| Duration::from_millis(now.wall.as_millis().abs_diff(created_ms));
-        if let Some(link) = &self.link
+        if *segmenter.replid() == request.replid
             && snapshots.iter().all(|(created_ms, _)| age(*created_ms) >= self.settings.snapshot_every)
             && self.next_snapshot.take_if(|at| now.mono >= *at).is_some()
         {
-            self.actions.push(Action::Snapshot(link.request.address.clone()));
+            self.actions.push(Action::Snapshot(request.address.clone()));
         }
     }
 

@@ -7,12 +7,12 @@ use crate::cli::connection::options::Target;
 use crate::cli::connection::read_password;
 use crate::cli::interrupt::Interrupt;
 use crate::cli::transfer::access::ServerAccessOptions;
-use crate::cli::{Failure, ProcessOptions, SentinelOptions, duration, print};
+use crate::cli::{Failure, ProcessOptions, SentinelOptions, duration, print, small_heap};
 use crate::daemon::archive::run::{self as archiver, Sentinels, Settings};
 use crate::daemon::archive::store::{Location, Store};
 use crate::daemon::process::logging::{self, LogLevel};
 use crate::model::status::{GroupStatus, Status};
-use crate::resp::Reply;
+use crate::resp::{RedisError, Reply};
 use std::time::Duration;
 
 const PERIOD_MAX: Duration = Duration::from_secs(36_500 * 86_400);
@@ -59,6 +59,7 @@ fn period(text: &str) -> Result<Duration, &'static str> {
 }
 
 pub(super) fn run(process: &ProcessOptions, options: &RunOptions) -> Result<(), Failure> {
+    small_heap::ensure();
     let (access, sentinel) = (options.access.clone(), options.sentinel.clone());
     let settings = Settings {
         name: options.name.clone(),
@@ -135,7 +136,16 @@ impl Sentinels for AnySentinel {
     }
 
     fn call(&mut self, args: &[&str]) -> Result<Reply, String> {
-        match self.with_client(|client| client.call_raw(args))? {
+        let mut attempt = || {
+            self.with_client(|client| match client.call_raw(args)? {
+                Reply::Error(error) if RedisError::of(&error) == RedisError::NoQuorum => {
+                    Err(Failure::new(error))
+                }
+                reply => Ok(reply),
+            })
+        };
+        // The loss of one sentinel must not make a standby active.
+        match attempt().or_else(|_| attempt())? {
             Reply::Error(error) => Err(error),
             reply => Ok(reply),
         }

@@ -67,6 +67,10 @@ impl Archiver {
         self.recorder.health().stored_until.map(|until| now.mono.since(until))
     }
 
+    pub(super) fn gap(&self) -> Option<(u64, u64)> {
+        self.recorder.health().gap
+    }
+
     pub(super) fn step(&mut self, now: Now, rng: &mut Rng, shard: &Shard, store: &mut Store, is_cut: bool) {
         let addresses = Shard::addresses();
         if self.steps.is_multiple_of(20) {

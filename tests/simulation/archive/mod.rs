@@ -115,6 +115,10 @@ fn check(world: &mut World, shape: Shape, faults: Faults, counts: &mut Counts) -
     counts.abandoned_writes += world.abandoned_writes;
     // Only an archiver that is running learns the times of a stock master's writes.
     let allows_gaps = faults == Faults::WithLoss || (shape, faults) == (Shape::Stock, Faults::OfArchivers);
+    let gap = world.processes.iter().flat_map(|(_, archivers)| archivers).find_map(|archiver| archiver.gap());
+    if let Some(gap) = gap.filter(|_| !allows_gaps) {
+        return Err(format!("an archiver reports the gap {gap:?}"));
+    }
     check_moments(world, allows_gaps, counts)
 }
 

@@ -96,22 +96,23 @@ fn discover(
 /// The id of bundled servers outlasts their sentinels and differs in a copy of the installation. Stock servers have
 /// none, so the fleet's id stands in.
 fn group_id(shared: &Shared, status: &Status, group: &GroupStatus) -> Result<String, String> {
-    let mut error = format!("the sentinels do not supervise a master of {} yet", group.name);
+    let unsupervised = || format!("the sentinels do not supervise a master of {} yet", group.name);
     if status.cluster_id.is_empty() || group.master.run_id.is_none() || group.master_withheld {
-        return Err(error);
+        return Err(unsupervised());
     }
-    if !servers(group).any(|server| server.bundled) {
-        return Ok(status.cluster_id.clone());
+    // The status of a new fleet does not show yet which servers are bundled.
+    let info = |server: &InstanceStatus| Connection::new(&server.address, &shared.access()).info();
+    let master = info(&group.master)?;
+    let takes_id = master.text("vedette_capabilities").split(',').any(|name| name == "group-id");
+    let replicas = group.replicas.iter().filter(|replica| replica.reachable).flat_map(info);
+    let identified = std::iter::once(master)
+        .chain(replicas)
+        .find(|info| info.text("vedette_group") == group.name && !info.text("vedette_group_id").is_empty());
+    match identified {
+        Some(info) => Ok(info.text("vedette_group_id").to_owned()),
+        None if takes_id => Err(unsupervised()),
+        None => Ok(status.cluster_id.clone()),
     }
-    for server in servers(group).filter(|server| server.bundled && server.reachable) {
-        match Connection::new(&server.address, &shared.access()).info() {
-            Ok(info) if info.text("vedette_group") != group.name => {}
-            Ok(info) if info.text("vedette_group_id").is_empty() => return Ok(status.cluster_id.clone()),
-            Ok(info) => return Ok(info.text("vedette_group_id").to_owned()),
-            Err(failure) => error = failure.into(),
-        }
-    }
-    Err(error)
 }
 
 /// The URL as the sentinels know it.
