@@ -155,6 +155,10 @@ fn prove(mut subject: Subject, data: Data, mut judge: Process, default_failovers
     });
     assert!(refused.is_empty(), "{refused:#?}");
     if data == Data::Bundled {
+        assert!(
+            !archivers.iter().any(|archiver| archiver.log().contains("has a gap")),
+            "a false gap was reported"
+        );
         assert_eq!(destination.json("archive list URL --json")["archives"][0]["gaps"], serde_json::json!([]));
     }
 }

@@ -85,7 +85,7 @@ fn a_flush_is_undone_and_bad_objects_are_named() {
 
 #[test]
 fn one_position_undoes_the_flush_of_every_shard() {
-    let fleet = Cluster::start("--shards 2 --replicas 0");
+    let fleet = Cluster::start("--shards 2 --replicas 1");
     let destination = Destination::directory();
     let archiver = destination.archiver(CLUSTER, fleet.sentinels[0], &[]);
     destination.await_archived(&archiver);

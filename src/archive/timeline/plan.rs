@@ -247,7 +247,7 @@ impl Timeline {
             let shard = &state.shard.path.shard;
             if state.omits_abandoned_writes {
                 warnings.insert(format!(
-                    "a failover discarded the writes of {shard} after offset {}, so they are not restored",
+                    "a failover discarded any writes of {shard} after offset {}, so they are not restored",
                     state.position.offset
                 ));
             }
@@ -258,7 +258,8 @@ impl Timeline {
                     .insert(format!("slots of {shard} are restored as of {time}, their last archived state"));
             }
             let chain = state.shard.chain(state.position).map_err(PlanError::Gap)?;
-            parts.push(Part { chain, slots, unix_ms: state.unix_ms });
+            // Keys keep expiring while their slots wait for a new owner.
+            parts.push(Part { chain, slots, unix_ms: state.unix_ms.max(unix_ms) });
         }
         Ok(Plan { unix_ms, parts, warnings: Vec::from_iter(warnings) })
     }

@@ -150,6 +150,7 @@ fn each_slot_has_one_source_during_a_move() {
     assert_eq!(slot_move(1850).parts(Target::Time(1900)).unwrap(), ["100-16383@id2:1900", "0-99@id1:1900"]);
     let parts = slot_move(6000).parts(Target::Time(5000)).unwrap();
     assert_eq!(parts, ["0-99@id1:5000", "200-16383@id2:5000", "100-199@id1:1950"]);
+    assert_eq!(slot_move(6000).plan(Target::Time(5000)).unwrap().parts[2].unix_ms, 5000);
 
     let mut objects = slot_move(2000);
     objects.all.truncate(2);

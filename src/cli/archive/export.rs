@@ -4,6 +4,7 @@ use super::source::SourceOptions;
 use crate::archive::moment::{AT_HELP, At};
 use crate::cli::backup::files::Output;
 use crate::cli::backup::progress::{Progress, note, warn};
+use crate::cli::interrupt::Interrupt;
 use crate::cli::output::summary::counted;
 use crate::cli::{Failure, print};
 use std::ffi::OsString;
@@ -33,10 +34,20 @@ pub(super) fn run(options: &ExportOptions) -> Result<(), Failure> {
     let archive = options.source.open()?;
     let moment = archive.moment(&options.at.clone().unwrap_or_default())?;
     moment.warnings().iter().for_each(|warning| warn(warning));
+    // The default action of a signal would leave the temporary file behind.
+    let interrupt = Interrupt::listen()?;
     let mut output = Output::create(&options.output, options.force)?;
     let progress = Progress::of_bytes("replaying", Some(moment.export_bytes()));
     let pattern = options.pattern.clone().map(OsString::into_encoded_bytes);
-    let keys = moment.export(pattern, &mut output, move |bytes| progress.advance(bytes))?;
+    let exported = moment.export(pattern, &mut output, |bytes| {
+        progress.advance(bytes);
+        if interrupt.is_set() { Err(std::io::Error::other("interrupted")) } else { Ok(()) }
+    });
+    drop(progress);
+    if interrupt.is_set() {
+        return Err(Failure::new("interrupted; no file was written"));
+    }
+    let keys = exported?;
     let result = if options.json {
         let report = serde_json::json!({
             "file": options.output.display().to_string(),

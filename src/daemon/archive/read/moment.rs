@@ -60,17 +60,13 @@ impl Moment {
     }
 
     /// Writes a file of the oldest RDB version that holds the data, and returns the number of keys. The version
-    /// precedes the keys, so all shards but the first are replayed twice.
+    /// precedes the keys, so all shards but the first are replayed twice. An error of `progress` stops it.
     pub(crate) fn export(
         &self,
         pattern: Option<Vec<u8>>,
         out: &mut dyn Write,
-        advance: impl Fn(u64),
+        mut progress: impl FnMut(u64) -> io::Result<()>,
     ) -> Result<u64, ReadError> {
-        let mut progress = |bytes| {
-            advance(bytes);
-            Ok(())
-        };
         let mut needs = FormatNeeds::default();
         for part in &self.plan.parts[1..] {
             needs = needs | self.replay(part, &mut progress)?.format_needs();
@@ -146,13 +142,6 @@ pub(crate) struct RdbStream {
     receiver: Receiver<Message>,
     chunk: Cursor<Vec<u8>>,
     end: Option<Result<u64, ReadError>>,
-}
-
-impl RdbStream {
-    /// Known once a read has returned 0.
-    pub(crate) fn keys(&self) -> u64 {
-        self.end.clone().and_then(Result::ok).unwrap_or(0)
-    }
 }
 
 impl Read for RdbStream {
