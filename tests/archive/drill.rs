@@ -44,7 +44,7 @@ fn drill_scores_the_archive_and_cleans_up() {
     assert!(report("card.html").contains("<title>Archive drill: Passed</title>"));
 
     finish(
-        start(&format!("--at {with_one_database} --shards 2 --slo-age 1ms --junit card.xml")),
+        start(&format!("--at {with_one_database} --shards 2 --slo-age 0 --junit card.xml")),
         1,
         "SLO MISSED",
     );

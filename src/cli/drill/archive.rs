@@ -305,7 +305,8 @@ impl Drill<'_> {
         let mut error = None;
         if let Some(mut lines) = child.stderr.take().map(|stderr| BufReader::new(stderr).lines()) {
             while let Ok(Some(line)) = lines.next_line().await {
-                note(&format!("  {line}"));
+                // The production group often has the same name.
+                note(&format!("  temporary fleet: {line}"));
                 error = line.strip_prefix("vedette: ").map(str::to_owned).or(error);
             }
         }
