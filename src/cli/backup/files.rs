@@ -61,7 +61,9 @@ impl Input {
         let file = file.map_err(unreadable)?;
         let metadata = file.metadata().map_err(unreadable)?;
         if file.is_terminal() || metadata.is_dir() {
-            return Err(Failure::usage(format!("{name} is not a file or a pipe; give the backup file")));
+            return Err(Failure::usage(format!(
+                "{name} is not a file or a pipe; give the backup file, or an archive as file:///path"
+            )));
         }
         Ok(Input { name, file, bytes: (metadata.is_file() && !is_stream).then_some(metadata.len()) })
     }
