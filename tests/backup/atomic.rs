@@ -175,3 +175,19 @@ fn kill_after_commit_and_wait(operator: &Operator, file: &[u8]) {
         operator.run("status --json", b"").json()["groups"][0]["restore"]["serves"] == "restored"
     });
 }
+
+#[test]
+fn only_a_cache_accepts_slightly_more_than_maxmemory() {
+    let (fleet, file) = (start(Data::Bundled, 2), dump_of(KEYS));
+    let (operator, mut wire) = (Operator::of(&fleet), Wire::connect(fleet.data[0].port));
+    run(&mut wire, &[&format!("CONFIG SET maxmemory {}", file.len())]);
+    let refusal = operator.run("restore mymaster - --yes", &file).stderr;
+    let needed = refusal.split_once("data needs ").and_then(|(_, rest)| rest.split(' ').next()?.parse().ok());
+    let needed: u64 = needed.expect(&refusal);
+    run(&mut wire, &[&format!("CONFIG SET maxmemory {}", needed * 975 / 1000)]);
+    for (policy, code) in [("noeviction", 1), ("allkeys-lru", 0)] {
+        run(&mut wire, &[&format!("CONFIG SET maxmemory-policy {policy}")]);
+        let ended = operator.run("restore mymaster - --yes", &file);
+        assert_eq!(ended.code, Some(code), "{policy}: {ended:?}");
+    }
+}

@@ -13,6 +13,9 @@ const PORTION_BYTES: u64 = 4 << 20;
 /// A second copy must leave this much of the host's memory free.
 const RESERVE_BYTES: u64 = 256 << 20;
 
+/// Loaded keys do not take exactly the memory that they took before, and a full cache must accept its own backup.
+const CACHE_EXCESS_PERCENT: u64 = 5;
+
 /// Jobs run in order. `Data` and `Finish` outside an upload are ignored.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -93,6 +96,7 @@ pub struct Stage {
     pub(super) hides_keys: bool,
     /// `maxmemory`, or `u64::MAX`.
     pub(super) max_bytes: u64,
+    pub(super) may_evict_any_key: bool,
     pub(super) used_bytes: u64,
     /// What the server uses without any keys.
     pub(super) empty_bytes: u64,
@@ -145,7 +149,8 @@ impl Stage {
 
     fn check_memory(&self, needed: u64, available: u64) -> Result<(), String> {
         let (max, capacity) = (self.max_bytes, self.used_bytes.saturating_add(available));
-        if needed > max {
+        let excess = if self.may_evict_any_key { max / 100 * CACHE_EXCESS_PERCENT } else { 0 };
+        if needed > max.saturating_add(excess) {
             Err(format!(
                 "the restored data needs {needed} bytes of memory, but maxmemory is {max}; raise maxmemory"
             ))

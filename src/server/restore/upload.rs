@@ -9,12 +9,14 @@ use crate::rdb::LoadOptions;
 use crate::resp::Writer;
 use crate::server::context::Context;
 use crate::server::function::Functions;
+use crate::server::memory::evict::policy_of;
 use crate::server::persistence::configured_kind;
 use crate::server::supervised::commands::number_at;
 use crate::server::{Action, Level};
 use crate::session::Session;
 use crate::stdx::text::one_line;
 use crate::stdx::time::Now;
+use crate::store::eviction::Policy;
 use bytes::Bytes;
 
 /// Above this, the reply to DATA waits until half of it is consumed.
@@ -73,6 +75,7 @@ impl Restore {
         if self.holds_clients() {
             return Err("TRYAGAIN the previous restore has not finished on this server".into());
         }
+        let policy = policy_of(&cx.config.memory);
         let stage = Stage {
             id,
             merges,
@@ -81,6 +84,7 @@ impl Restore {
             now_ms: now.wall.as_millis(),
             hides_keys: cx.config.stock.hides_user_data,
             max_bytes: Some(cx.config.memory.max_bytes).filter(|max| *max > 0).unwrap_or(u64::MAX),
+            may_evict_any_key: policy != Policy::NoEviction && !policy.is_volatile(),
             used_bytes: memory.used_bytes.saturating_sub(self.staging_bytes()),
             empty_bytes: memory.empty_bytes,
         };
