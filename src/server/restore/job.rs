@@ -13,6 +13,9 @@ const PORTION_BYTES: u64 = 4 << 20;
 /// A second copy must leave this much of the host's memory free.
 const RESERVE_BYTES: u64 = 256 << 20;
 
+/// Loaded keys do not take exactly the memory that they took before, and a full cache must accept its own backup.
+const CACHE_EXCESS_PERCENT: u64 = 5;
+
 /// Jobs run in order. `Data` and `Finish` outside an upload are ignored.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -44,16 +47,25 @@ pub struct Summary {
     pub(super) functions: Vec<Vec<u8>>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LinkedBase {
+    /// RDB version 10 with a checksum.
+    Portable,
+    /// Older servers could not load it, or it has no checksum. It is rewritten once clients are served again.
+    Temporary,
+}
+
 pub struct DataSet {
     pub(super) loaded: Box<Loaded>,
     pub(crate) rdb_bytes: u64,
-    /// The staged file is in the place of a newly written AOF base, so no rewrite is needed.
-    pub is_linked_as_base: bool,
+    /// The staged file is in the place of a newly written AOF base.
+    pub linked_base: Option<LinkedBase>,
 }
 
 impl DataSet {
     fn new((loaded, rdb_bytes): (Loaded, u64)) -> Self {
-        DataSet { loaded: Box::new(loaded), rdb_bytes, is_linked_as_base: false }
+        DataSet { loaded: Box::new(loaded), rdb_bytes, linked_base: None }
     }
 }
 
@@ -84,6 +96,7 @@ pub struct Stage {
     pub(super) hides_keys: bool,
     /// `maxmemory`, or `u64::MAX`.
     pub(super) max_bytes: u64,
+    pub(super) may_evict_any_key: bool,
     pub(super) used_bytes: u64,
     /// What the server uses without any keys.
     pub(super) empty_bytes: u64,
@@ -136,7 +149,8 @@ impl Stage {
 
     fn check_memory(&self, needed: u64, available: u64) -> Result<(), String> {
         let (max, capacity) = (self.max_bytes, self.used_bytes.saturating_add(available));
-        if needed > max {
+        let excess = if self.may_evict_any_key { max / 100 * CACHE_EXCESS_PERCENT } else { 0 };
+        if needed > max.saturating_add(excess) {
             Err(format!(
                 "the restored data needs {needed} bytes of memory, but maxmemory is {max}; raise maxmemory"
             ))
