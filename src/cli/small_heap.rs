@@ -1,8 +1,8 @@
-//! Keeps a sentinel's heap small, since it shares its host. The process sets the allocator's environment
+//! Keeps the heap of a sentinel or archiver small, since it shares its host. The process sets the allocator's environment
 //! variables and re-executes itself with the same pid, arguments and files. `mi_option_set` would come too
 //! late: mimalloc decides on huge pages and maps its first arena before `main` runs.
 //!
-//! Does nothing if either variable is already set. A failed `exec` is not an error: the sentinel only uses
+//! Does nothing if either variable is already set. A failed `exec` is not an error: the process only uses
 //! more memory.
 
 use crate::daemon::process::memory_meter::SMALL_HEAP_ENV;

@@ -177,6 +177,29 @@ fn two_archivers_follow_added_and_removed_shards() {
 }
 
 #[test]
+fn new_keys_start_a_snapshot() {
+    let (fleet, archive) = (start(Data::Bundled, 1).unwrap(), Destination::directory());
+    let (master, sentinel) = (fleet.data[0].port, fleet.sentinels[0].port);
+    archive.await_archived(&archive.archiver(GROUP, sentinel, &[]));
+    for file in ["first.key"] {
+        let mut archiver = archive.archiver(GROUP, sentinel, &["--encrypt-to", &archive.key_pair(file)]);
+        await_log(&archiver, "stored a snapshot");
+        fleet.write(master, &["SET", "key", file]);
+        assert_eq!(archiver.terminate(), Some(0));
+        assert_eq!(exported(&archive, &format!("--identity-file {file}")), contents(&[master], &[0]));
+    }
+}
+
+#[test]
+fn unknown_name_is_a_usage_error() {
+    let fleet = start(Data::Bundled, 1).unwrap();
+    for action in ["run", "forget"] {
+        let line = format!("archive {action} typo --to URL --sentinel 127.0.0.1:{}", fleet.sentinels[0].port);
+        Destination::directory().fails(&line, 2, "no group or cluster is named 'typo'");
+    }
+}
+
+#[test]
 fn invalid_periods_are_refused() {
     for flag in ["--retain 7", "--retain 0s", "--snapshot-every soon"] {
         let line = format!(

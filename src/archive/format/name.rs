@@ -23,7 +23,7 @@ pub struct ObjectName {
     pub shard: ShardPath,
     /// The archiver's clock, which orders listings.
     pub created_ms: u64,
-    /// Random for each archiver, so that two never write to the same name.
+    /// The upper 16 bits identify the encryption keys. The others are random, to keep archivers' names apart.
     pub writer: u32,
     pub is_encrypted: bool,
     pub kind: ObjectKind,

@@ -12,6 +12,7 @@ pub struct Inventory {
     branches: BTreeMap<ReplId, BranchName>,
     /// The newest snapshots, each with its creation time.
     snapshots: VecDeque<(u64, SnapshotName)>,
+    needs_snapshot: bool,
 }
 
 #[derive(Default)]
@@ -41,6 +42,7 @@ impl Inventory {
             ObjectKind::Snapshot(snapshot) => {
                 self.snapshots.push_front((created_ms, snapshot));
                 self.snapshots.truncate(SNAPSHOTS_MAX);
+                self.needs_snapshot = false;
             }
         }
     }
@@ -57,6 +59,15 @@ impl Inventory {
             !touches
         });
         history.ranges.push((start, end));
+    }
+
+    /// Makes a snapshot due, whatever the age of those added so far.
+    pub(crate) fn require_snapshot(&mut self) {
+        self.needs_snapshot = true;
+    }
+
+    pub(super) fn needs_snapshot(&self) -> bool {
+        self.needs_snapshot
     }
 
     pub fn newest_snapshot_ms(&self) -> Option<u64> {
@@ -87,6 +98,8 @@ impl Inventory {
         let (mut replid, mut limit, mut branches) = (master, Offset::MAX, Vec::new());
         let mut last = self.histories.get(master).map(|history| history.last);
         for branch in self.lineage(master) {
+            // Until a branch has a mark of its own, the period continues from the last mark of its parent.
+            last.take_if(|(offset, time_ms)| *time_ms == 0 && *offset <= branch.offset);
             if last.is_some_and(|(offset, _)| offset.min(limit) >= branch.offset) {
                 break;
             }

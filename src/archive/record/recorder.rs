@@ -301,7 +301,8 @@ impl Recorder {
         let snapshots = self.inventory.usable_snapshots(segmenter.replid(), segmenter.start());
         let age = |created_ms| Duration::from_millis(now.wall.as_millis().abs_diff(created_ms));
         if *segmenter.replid() == request.replid
-            && snapshots.iter().all(|(created_ms, _)| age(*created_ms) >= self.settings.snapshot_every)
+            && (self.inventory.needs_snapshot()
+                || snapshots.iter().all(|(created_ms, _)| age(*created_ms) >= self.settings.snapshot_every))
             && self.next_snapshot.take_if(|at| now.mono >= *at).is_some()
         {
             self.actions.push(Action::Snapshot(request.address.clone()));

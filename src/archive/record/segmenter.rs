@@ -13,6 +13,8 @@ use std::ops::Range;
 const MARK_DISTANCE_MS_MAX: u64 = 1000;
 /// Timestamps that are further apart get a mark for the last write between them.
 const TIMESTAMP_DISTANCE_MS: u64 = 250;
+/// A master writes a timestamp in every turn that writes later than this after the previous one.
+const TIMESTAMP_PERIOD_MS: u64 = 100;
 /// These limits keep a header small.
 const ENTRIES_MAX: usize = 4096;
 const OWNERSHIP_ENTRIES_MAX: usize = 32;
@@ -37,6 +39,10 @@ pub(super) struct Segmenter {
     writes: VecDeque<Range<Offset>>,
     /// The time from which marks have followed without a gap.
     period_from_ms: u64,
+    /// The time of the last timestamp under the current replication ID.
+    timestamp_ms: Option<u64>,
+    /// Timestamps of a master without a slot map, which wait until the shard's slots are known.
+    without_slots: Vec<(Timestamp, Offset)>,
     has_new_mark: bool,
     is_urgent: bool,
     finished: Vec<Segment>,
@@ -58,6 +64,8 @@ impl Segmenter {
             marked: start.offset,
             writes: VecDeque::new(),
             period_from_ms: 0,
+            timestamp_ms: None,
+            without_slots: Vec::new(),
             has_new_mark: false,
             is_urgent: true,
             finished: Vec::new(),
@@ -108,6 +116,10 @@ impl Segmenter {
         let Some(branch) = self.branches.pop_if(|branch| branch.offset <= self.scanner.offset()) else {
             return false;
         };
+        // A successor that has restarted or lagged cannot date the last writes of the old master.
+        if let Some(time_ms) = self.timestamp_ms.take().filter(|_| !self.writes.is_empty()) {
+            self.add_mark(Mark { time_ms: time_ms + TIMESTAMP_PERIOD_MS, offset: self.boundary() });
+        }
         self.cut_at(self.scanner.offset());
         self.replid = branch.replid;
         true
@@ -182,6 +194,7 @@ impl Segmenter {
         (self.start, self.marked, self.previous) = (end, end, None);
         self.header.marks.clear();
         self.writes.clear();
+        self.timestamp_ms = None;
         (self.begins, self.is_urgent) = (Some(Begins::Restore), true);
     }
 
@@ -194,6 +207,15 @@ impl Segmenter {
 
     /// The mark precedes the timestamp, so a link that resumes there learns the shard's slots at once.
     fn add_timestamp(&mut self, timestamp: Timestamp, offset: Offset) {
+        if self.is_cluster && self.header.ownership.is_empty() && timestamp.ownership.is_none() {
+            self.without_slots.truncate(ENTRIES_MAX);
+            return self.without_slots.push((timestamp, offset));
+        }
+        // A master without a map imports nothing, so it already had the keys of these slots.
+        for (earlier, offset) in std::mem::take(&mut self.without_slots) {
+            self.add_timestamp(Timestamp { ownership: timestamp.ownership.clone(), ..earlier }, offset);
+        }
+        self.timestamp_ms = Some(timestamp.time_ms);
         let Timestamp { time_ms, unchanged_since_ms, turn_bytes, ownership } = timestamp;
         let turn_start = offset.saturating_sub(turn_bytes).max(self.marked).min(offset);
         let has_write = self.has_write_before(turn_start);

@@ -11,6 +11,7 @@ use crate::cli::{Failure, ProcessOptions, SentinelOptions, duration, print, smal
 use crate::daemon::archive::run::{self as archiver, Sentinels, Settings};
 use crate::daemon::archive::store::{Location, Store};
 use crate::daemon::process::logging::{self, LogLevel};
+use crate::daemon::process::systemd::Notifier;
 use crate::model::status::{GroupStatus, Status};
 use crate::resp::{RedisError, Reply};
 use std::time::Duration;
@@ -73,6 +74,10 @@ pub(super) fn run(process: &ProcessOptions, options: &RunOptions) -> Result<(), 
     let target = options.sentinel.resolve()?;
     // The archiver waits for its sentinels, which would hide a wrong path.
     target.password_file.as_deref().map(read_password).transpose()?;
+    // A service manager, a container or `vedette up` may start the archiver before its cluster is created.
+    if !(Notifier::from_environment().is_heard() || std::process::id() == 1 || process.parent.is_some()) {
+        check_name(&target, &options.name)?;
+    }
     let interrupt = Interrupt::listen()?;
     let level = process.log_level.unwrap_or(LogLevel(slog::Level::Info));
     let (logger, _guard) = logging::start(process.log_format, level);
@@ -83,11 +88,25 @@ pub(super) fn run(process: &ProcessOptions, options: &RunOptions) -> Result<(), 
     })
 }
 
+/// Fails only if a working fleet does not know the name.
+fn check_name(target: &Target, name: &str) -> Result<(), Failure> {
+    match Client::connect_any(target).and_then(|mut client| client.status()) {
+        Ok(status) if status.fresh && !status.groups.is_empty() => {
+            Dataset::find(&status, Some(name)).map(drop)
+        }
+        _ => Ok(()),
+    }
+}
+
 pub(super) fn forget(options: &ForgetOptions) -> Result<(), Failure> {
     let destination = options.to.as_ref().map(archiver::destination);
     let mut args = vec!["SENTINEL", "ARCHIVE", "FORGET", &options.name];
     args.extend(destination.as_deref());
-    Client::connect(&options.sentinel)?.call(&args)?;
+    let target = options.sentinel.resolve()?;
+    // The name is checked last, because an archive can outlast its group.
+    if let Err(failure) = Client::connect_any(&target)?.call(&args) {
+        return check_name(&target, &options.name).and(Err(failure));
+    }
     let place = destination.map(|url| format!(" in {url}")).unwrap_or_default();
     print(format!(
         "The sentinels no longer expect an archive of {}{place}. No object was deleted.\n",

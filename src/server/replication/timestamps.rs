@@ -40,21 +40,27 @@ impl Replicator {
         ownership: impl FnOnce(&Self) -> Option<(u64, SlotSet)>,
     ) {
         let Some(mut state) = self.timestamps.take() else { return };
-        // Without a lease, another master may already have newer data.
-        if now.mono >= state.next && self.is_master() && !is_held && !self.lacks_lease(now.mono) {
+        // Without a lease or a map, another master may already have newer data. Expiry and the deletion of moved slots
+        // need only one of the two, and a write without a timestamp would be a gap.
+        let has_written = self.state.stream.wrote() != state.wrote;
+        if now.mono >= state.next
+            && self.is_master()
+            && !is_held
+            && (has_written || !self.lacks_lease(now.mono))
+        {
             let timestamp = Timestamp {
                 time_ms: now.wall.as_millis(),
                 unchanged_since_ms: state.wrote_at.as_millis(),
                 turn_bytes: self.state.stream.offset().saturating_sub(state.offset),
                 ownership: ownership(self),
             };
-            if timestamp.ownership.is_some() == cx.config.cluster.enabled {
+            if has_written || timestamp.ownership.is_some() == cx.config.cluster.enabled {
                 self.feed_control(&[b"PING", timestamp.to_string().as_bytes()]);
                 state.next = now.mono + PERIOD;
             }
         }
         let stream = &self.state.stream;
-        if stream.wrote() != state.wrote {
+        if has_written {
             (state.wrote, state.wrote_at) = (stream.wrote(), now.wall);
         }
         state.offset = stream.offset();

@@ -54,6 +54,8 @@ pub(super) struct Shard {
     backlog_size: u64,
     previous_turn: Boundary,
     next_control_ms: u64,
+    /// A promoted master has no slot map until this time.
+    map_ms: u64,
 }
 
 impl Shard {
@@ -73,6 +75,7 @@ impl Shard {
             backlog_size,
             previous_turn: first,
             next_control_ms: 0,
+            map_ms: 0,
         }
     }
 
@@ -131,7 +134,11 @@ impl Shard {
         if now_ms >= self.next_control_ms {
             let Boundary { wrote_ms, offset, .. } = self.previous_turn;
             let turn_bytes = self.stream.len() as u64 - offset;
-            let slots = self.ownership.as_ref().map(|(layout, slots)| format!(":{layout}:{slots}"));
+            let slots = self
+                .ownership
+                .as_ref()
+                .filter(|_| now_ms >= self.map_ms)
+                .map(|(layout, slots)| format!(":{layout}:{slots}"));
             let timestamp =
                 format!("PING vedette-time:{now_ms}:{wrote_ms}:{turn_bytes}{}", slots.unwrap_or_default());
             let (command, period) =
@@ -156,6 +163,10 @@ impl Shard {
         self.stream.truncate(self.previous_turn.offset as usize);
         self.parent =
             Some((std::mem::replace(&mut self.replid, ReplId::random(rng)), self.previous_turn.offset));
-        self.promotion_ms = None;
+        let now_ms = self.promotion_ms.take().unwrap();
+        self.map_ms = now_ms + rng.u64(..500);
+        // It may have restarted, and then does not know the time of the last write.
+        self.previous_turn.wrote_ms = now_ms;
+        self.next_control_ms = now_ms;
     }
 }

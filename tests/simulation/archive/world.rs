@@ -129,7 +129,7 @@ impl World {
             if self.about_every(5000) && self.is_last_branch_stored(index) {
                 self.last_promotion_ms = self.now_ms + self.rng.u64(..3000);
                 self.shards[index].promotion_ms = Some(self.last_promotion_ms);
-            } else if self.shape == Shape::Cluster && self.about_every(4000) {
+            } else if self.shape == Shape::Cluster && self.is_settled() && self.about_every(4000) {
                 self.begin_move();
             } else if self.shape == Shape::Bundled && faults == Faults::WithLoss && self.about_every(15_000) {
                 self.restore();

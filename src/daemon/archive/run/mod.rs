@@ -21,7 +21,7 @@ use fleet::Topology;
 pub(crate) use fleet::{Sentinels, destination};
 use shard::ShardHandle;
 use shared::{ErrorSlot, Shared, StopOnDrop};
-use slog::{Logger, info};
+use slog::{Logger, info, warn};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -58,7 +58,8 @@ pub(crate) fn run(
     info!(logger, "{activity}");
     let mut notifier = Notifier::from_environment();
     notifier.ready(&activity);
-    let writer = getrandom::u32().map_err(|error| format!("cannot get random numbers: {error}"))?;
+    let random = getrandom::u32().map_err(|error| format!("cannot get random numbers: {error}"))?;
+    let writer = (u32::from(!settings.recipients.is_empty()) << 16) | (random & 0xffff);
     let shared = Arc::new(Shared::new(settings, writer, logger.clone()));
     let (running, stop) = StopOnDrop::new();
     let reporter = shared.spawn(move |shared| fleet::run(shared, sentinels, &stop));
@@ -72,6 +73,13 @@ pub(crate) fn run(
         thread::sleep(TICK);
     }
     notifier.stopping();
+    if shared.health.lock().iter().any(|shard| shard.stored_until.is_none()) {
+        let (name, url) = (&shared.settings.name, destination(shared.settings.store.location()));
+        warn!(
+            logger,
+            "nothing restorable was stored; if this archive is not wanted, run `vedette archive forget {name} --to {url}`"
+        );
+    }
     shards.update(&shared, Topology::new());
     wait_for(&shards.stopping, FLUSH_WAIT_MAX);
     drop(running);

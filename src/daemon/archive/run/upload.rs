@@ -55,7 +55,14 @@ pub(super) fn list(shared: &Shared, path: &ShardPath) -> Result<Inventory, Strin
         for object in shared.settings.store.list(&format!("{path}/{directory}"), after) {
             let object = object.map_err(|error| error.to_string())?;
             match ObjectName::parse(&object.name) {
-                Ok(name) => inventory.add(name.created_ms, name.kind),
+                Ok(name) => {
+                    inventory.add(name.created_ms, name.kind);
+                    // The current keys alone must be enough to restore the latest state.
+                    let has_other_keys = name.writer >> 16 != shared.writer >> 16;
+                    if has_other_keys && Some(name.created_ms) >= inventory.newest_snapshot_ms() {
+                        inventory.require_snapshot();
+                    }
+                }
                 Err(NameError::Unknown) => {}
                 Err(error) => return Err(format!("cannot continue after {}: {error}", object.name)),
             }
