@@ -38,9 +38,12 @@ fn a_flush_is_undone_and_bad_objects_are_named() {
     destination.await_archived(&archiver);
     run(&mut wire, &["SET after 1"]);
     destination.await_archived(&archiver);
+    // No segment has this moment yet.
+    destination.ok(&format!("archive export URL -o now.rdb --at {}", super::now()));
     assert_eq!(archiver.terminate(), Some(0));
 
     let at = before_the_flush(&destination);
+    assert!(destination.ok("archive export URL -o latest.rdb").stderr.contains(at.trim()));
     assert_eq!(exported(&destination, &at, &[0, 99]), before);
     assert_eq!(exported(&destination, "", &[0, 99]), contents(&[master], &[0, 99]));
     assert_eq!(
@@ -81,6 +84,16 @@ fn a_flush_is_undone_and_bad_objects_are_named() {
     }
     assert!(!destination.scratch().join("refused.rdb").exists());
     assert_eq!(destination.json("archive verify URL --json")["ok"], true);
+
+    let earlier = destination.root().join("mymaster/group-earlier/mymaster/snapshots");
+    fs::create_dir_all(&earlier).unwrap();
+    fs::write(earlier.join("0000000001000-aa-0-00000000.v1.rdb.zst.age"), "").unwrap();
+    destination.fails(
+        "archive export URL -o refused.rdb --at 2001-01-01T00:00:00Z",
+        1,
+        "between two installations",
+    );
+    assert_eq!(destination.ok("archive list URL").stdout.matches(", encrypted").count(), 1);
 }
 
 #[test]

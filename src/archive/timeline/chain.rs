@@ -69,20 +69,12 @@ impl Shard {
 
     /// `first` is the position after the hole.
     pub(super) fn describe_hole(&self, first: Position) -> String {
-        let path = &self.path;
-        let cause = match self.histories[first.history].range_at(first.offset).and_then(|range| range.begins)
-        {
-            Some(Begins::Restore) => "a restore replaced the data",
-            Some(Begins::Lost) => "the recording began anew",
-            None => match self.describe_missing(first) {
-                Some(missing) => return missing,
-                None => "the stored stream begins",
-            },
-        };
-        format!(
-            "{cause} at offset {}, and {path}/snapshots has no snapshot between then and that moment",
-            first.offset
-        )
+        let no_snapshot = || format!("{} has no snapshot for that time", self.path.shard);
+        match self.histories[first.history].range_at(first.offset).and_then(|range| range.begins) {
+            Some(Begins::Restore) => "a restore replaced the data".to_owned(),
+            Some(Begins::Lost) => format!("the recording began anew, and {}", no_snapshot()),
+            None => self.describe_missing(first).unwrap_or_else(no_snapshot),
+        }
     }
 
     /// Describes what must have preceded `first`, unless it is stored or retention may have deleted it.

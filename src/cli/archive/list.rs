@@ -29,6 +29,8 @@ pub(super) struct Summary {
     directory: String,
     cluster: bool,
     shards: usize,
+    /// Whether any object is encrypted.
+    encrypted: bool,
     pub(super) bytes: u64,
     snapshots: Amount,
     segments: Amount,
@@ -90,7 +92,9 @@ pub(super) fn run(options: &ListOptions) -> Result<(), Failure> {
 impl Summary {
     pub(super) fn new(archive: &Archive, timeline: &Timeline) -> Self {
         let (mut snapshots, mut segments) = (Amount::default(), Amount::default());
+        let mut encrypted = false;
         for (name, size) in timeline.objects() {
+            encrypted |= name.is_encrypted;
             let amount =
                 if matches!(name.kind, ObjectKind::Snapshot(_)) { &mut snapshots } else { &mut segments };
             amount.count += 1;
@@ -102,6 +106,7 @@ impl Summary {
             directory: timeline.directory(),
             cluster: timeline.is_cluster(),
             shards: timeline.shard_count(),
+            encrypted,
             bytes: snapshots.bytes + segments.bytes,
             snapshots,
             segments,
@@ -118,8 +123,9 @@ impl Summary {
         let amount = |it: &Amount, noun| format!("{} ({})", counted(it.count, noun), BinaryBytes(it.bytes));
         let shards =
             if self.cluster { format!(" of {}", counted(self.shards, "shard")) } else { String::new() };
+        let encrypted = if self.encrypted { ", encrypted" } else { "" };
         let mut text = format!(
-            "{}: {} and {}{shards}\n  directory   {}\n",
+            "{}: {} and {}{shards}{encrypted}\n  directory   {}\n",
             one_line(&self.name),
             amount(&self.snapshots, "snapshot"),
             amount(&self.segments, "segment"),

@@ -6,6 +6,7 @@ mod objects;
 mod verify;
 
 use super::store::{Identities, Store, StoreError};
+use crate::archive::format::ObjectName;
 use crate::archive::moment::{At, Target};
 use crate::archive::timeline::{FlushEvent, Period, Plan, PlanError, Timeline};
 use crate::net::clock;
@@ -13,11 +14,17 @@ use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 pub(crate) use moment::Moment;
 use objects::Objects;
+use std::time::Duration;
 
 /// An error names this many periods, those nearest to the requested time.
 const PERIODS_NAMED: usize = 4;
 /// Nothing in an archive shows that its last objects were deleted, so a latest state older than this gets a warning.
 const LATEST_AGE_MS_MAX: u64 = 30_000;
+/// An idle shard stores a segment only every 5 s, so a moment as recent as this may still arrive.
+const PENDING_MS_MAX: u64 = 8000;
+const RELIST_INTERVAL: Duration = Duration::from_secs(1);
+/// Whoever restores the latest state this soon after a flush probably wants the state before it.
+const RECENT_FLUSH_MS: u64 = 3_600_000;
 /// Each costs a request, and an application may flush a database all day.
 const FLUSH_SEGMENTS_LISTED: usize = 1000;
 
@@ -131,6 +138,32 @@ impl Archive {
         let now_ms = clock::now().wall.as_millis();
         let target =
             at.target(now_ms).map_err(|why| ReadError::Usage(format!("{why}{}", self.restorable(now_ms))))?;
+        let mut result = self.resolve(target, now_ms);
+        if let Target::Time(unix_ms) = target
+            && unix_ms <= now_ms
+        {
+            let directories = Vec::from_iter(self.timelines.iter().map(Timeline::directory));
+            while result.is_err() && clock::now().wall.as_millis() < unix_ms + PENDING_MS_MAX {
+                std::thread::sleep(RELIST_INTERVAL);
+                result = Archive::load(self.objects.clone(), &directories)?.resolve(target, now_ms);
+            }
+        }
+        result
+    }
+
+    fn recent_flush_warning(&self, timeline: &Timeline, end_ms: u64) -> Option<String> {
+        let mut header =
+            |name: &ObjectName| self.objects.segment(name).ok().map(|(segment, _)| segment.header);
+        let (mut events, _) = timeline.flushes(timeline.shard_count(), &mut header);
+        let flush = events
+            .pop()
+            .filter(|it| it.is_restorable && end_ms.saturating_sub(it.id().time_ms) < RECENT_FLUSH_MS)?;
+        let (command, id) = (flush.command(), flush.id());
+        let time = rfc3339(Wall(id.time_ms));
+        Some(format!("the latest state follows a {command} at {time}; to undo it, give --at {id}"))
+    }
+
+    fn resolve(&self, target: Target, now_ms: u64) -> Result<Moment, ReadError> {
         let (timeline, plan) = self.plan(target)?;
         let mut plan = plan.map_err(|error| {
             let (what, near_ms) = match target {
@@ -145,6 +178,9 @@ impl Archive {
                 PlanError::Unreadable(_) => ReadError::Failed(message),
             }
         })?;
+        if target == Target::Latest {
+            plan.warnings.extend(self.recent_flush_warning(timeline, plan.unix_ms));
+        }
         if target == Target::Latest && plan.unix_ms + LATEST_AGE_MS_MAX < now_ms {
             plan.warnings
                 .push(format!("the archive ends at {}; it has no later writes", rfc3339(Wall(plan.unix_ms))));
@@ -169,6 +205,13 @@ impl Archive {
         let (outside, inside): (Vec<_>, Vec<_>) = current
             .map(|timeline| (timeline, timeline.plan(target, &mut self.objects.headers())))
             .partition(|(_, plan)| matches!(plan, Err(PlanError::Outside(_))));
+        if let Target::Time(unix_ms) = target
+            && inside.is_empty()
+            && self.timelines.len() > 1
+            && (self.timelines[0].written().from_ms..newest.written().from_ms).contains(&unix_ms)
+        {
+            return Ok((newest, Err(PlanError::Gap("it is in a gap between two installations".into()))));
+        }
         if inside.len() > 1 {
             let names = Vec::from_iter(inside.iter().map(|(timeline, _)| timeline.directory())).join(", ");
             let message = format!(
