@@ -181,7 +181,7 @@ fn new_keys_start_a_snapshot() {
     let (fleet, archive) = (start(Data::Bundled, 1).unwrap(), Destination::directory());
     let (master, sentinel) = (fleet.data[0].port, fleet.sentinels[0].port);
     archive.await_archived(&archive.archiver(GROUP, sentinel, &[]));
-    for file in ["first.key"] {
+    for file in ["first.key", "second.key"] {
         let mut archiver = archive.archiver(GROUP, sentinel, &["--encrypt-to", &archive.key_pair(file)]);
         await_log(&archiver, "stored a snapshot");
         fleet.write(master, &["SET", "key", file]);

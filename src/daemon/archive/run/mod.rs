@@ -59,7 +59,7 @@ pub(crate) fn run(
     let mut notifier = Notifier::from_environment();
     notifier.ready(&activity);
     let random = getrandom::u32().map_err(|error| format!("cannot get random numbers: {error}"))?;
-    let writer = (u32::from(!settings.recipients.is_empty()) << 16) | (random & 0xffff);
+    let writer = (u32::from(settings.recipients.fingerprint()) << 16) | (random & 0xffff);
     let shared = Arc::new(Shared::new(settings, writer, logger.clone()));
     let (running, stop) = StopOnDrop::new();
     let reporter = shared.spawn(move |shared| fleet::run(shared, sentinels, &stop));

@@ -12,6 +12,7 @@ const MAGIC: &[u8] = b"age-encryption.org/";
 #[derive(Clone, Default)]
 pub(crate) struct Recipients {
     keys: Vec<Arc<dyn age::Recipient + Send + Sync>>,
+    fingerprint: u16,
 }
 
 impl Recipients {
@@ -30,7 +31,14 @@ impl Recipients {
             self.keys.pop();
             return Err("age cannot encrypt to this key; post-quantum and classic keys cannot be mixed");
         }
+        let hash = twox_hash::XxHash3_64::oneshot(key.as_bytes());
+        self.fingerprint = self.fingerprint.wrapping_add(hash as u16);
         Ok(())
+    }
+
+    /// Identifies the keys, in any order. 0 without encryption.
+    pub(crate) fn fingerprint(&self) -> u16 {
+        self.fingerprint
     }
 
     pub(crate) fn is_empty(&self) -> bool {
