@@ -161,18 +161,42 @@ fn two_archivers_follow_added_and_removed_shards() {
     archive.await_archived(&first);
     let (moment, expected) = (now(), contents(&[master], &[0]));
 
-    fleet.ok(&format!("add-shard {CLUSTER} shard-2"));
+    fleet.ok(&format!("add-shard {CLUSTER} shard-2 --weight 6"));
+    assert!(Wire::connect(fleet.master("shard-2")).line("DBSIZE").as_integer() > Some(0));
     archive.await_archived(&first);
     assert_eq!(exported(&archive, ""), expected);
     first.kill();
-    fleet.ok(&format!("drain-shard {CLUSTER} shard-1"));
-    fleet.ok(&format!("remove-shard {CLUSTER} shard-1"));
-    let master = fleet.master("shard-2");
+    fleet.ok(&format!("drain-shard {CLUSTER} shard-2"));
+    fleet.ok(&format!("remove-shard {CLUSTER} shard-2"));
+    let master = fleet.master("shard-1");
     let mut wire = Wire::connect(master);
     (0..100).for_each(|key| run(&mut wire, &[&format!("RPUSH {key} two")]));
     archive.await_archived(&second);
     assert_eq!(exported(&archive, ""), contents(&[master], &[0]));
     assert_eq!(exported(&archive, &format!("--at {moment}")), expected);
+}
+
+#[test]
+fn new_keys_start_a_snapshot() {
+    let (fleet, archive) = (start(Data::Bundled, 1).unwrap(), Destination::directory());
+    let (master, sentinel) = (fleet.data[0].port, fleet.sentinels[0].port);
+    archive.await_archived(&archive.archiver(GROUP, sentinel, &[]));
+    for file in ["first.key", "second.key"] {
+        let mut archiver = archive.archiver(GROUP, sentinel, &["--encrypt-to", &archive.key_pair(file)]);
+        await_log(&archiver, "stored a snapshot");
+        fleet.write(master, &["SET", "key", file]);
+        assert_eq!(archiver.terminate(), Some(0));
+        assert_eq!(exported(&archive, &format!("--identity-file {file}")), contents(&[master], &[0]));
+    }
+}
+
+#[test]
+fn unknown_name_is_a_usage_error() {
+    let fleet = start(Data::Bundled, 1).unwrap();
+    for action in ["run", "forget"] {
+        let line = format!("archive {action} typo --to URL --sentinel 127.0.0.1:{}", fleet.sentinels[0].port);
+        Destination::directory().fails(&line, 2, "no group or cluster is named 'typo'");
+    }
 }
 
 #[test]

@@ -7,12 +7,13 @@ use crate::cli::connection::options::Target;
 use crate::cli::connection::read_password;
 use crate::cli::interrupt::Interrupt;
 use crate::cli::transfer::access::ServerAccessOptions;
-use crate::cli::{Failure, ProcessOptions, SentinelOptions, duration, print};
+use crate::cli::{Failure, ProcessOptions, SentinelOptions, duration, print, small_heap};
 use crate::daemon::archive::run::{self as archiver, Sentinels, Settings};
 use crate::daemon::archive::store::{Location, Store};
 use crate::daemon::process::logging::{self, LogLevel};
+use crate::daemon::process::systemd::Notifier;
 use crate::model::status::{GroupStatus, Status};
-use crate::resp::Reply;
+use crate::resp::{RedisError, Reply};
 use std::time::Duration;
 
 const PERIOD_MAX: Duration = Duration::from_secs(36_500 * 86_400);
@@ -59,6 +60,7 @@ fn period(text: &str) -> Result<Duration, &'static str> {
 }
 
 pub(super) fn run(process: &ProcessOptions, options: &RunOptions) -> Result<(), Failure> {
+    small_heap::ensure();
     let (access, sentinel) = (options.access.clone(), options.sentinel.clone());
     let settings = Settings {
         name: options.name.clone(),
@@ -72,6 +74,10 @@ pub(super) fn run(process: &ProcessOptions, options: &RunOptions) -> Result<(), 
     let target = options.sentinel.resolve()?;
     // The archiver waits for its sentinels, which would hide a wrong path.
     target.password_file.as_deref().map(read_password).transpose()?;
+    // A service manager, a container or `vedette up` may start the archiver before its cluster is created.
+    if !(Notifier::from_environment().is_heard() || std::process::id() == 1 || process.parent.is_some()) {
+        check_name(&target, &options.name)?;
+    }
     let interrupt = Interrupt::listen()?;
     let level = process.log_level.unwrap_or(LogLevel(slog::Level::Info));
     let (logger, _guard) = logging::start(process.log_format, level);
@@ -82,11 +88,25 @@ pub(super) fn run(process: &ProcessOptions, options: &RunOptions) -> Result<(), 
     })
 }
 
+/// Fails only if a working fleet does not know the name.
+fn check_name(target: &Target, name: &str) -> Result<(), Failure> {
+    match Client::connect_any(target).and_then(|mut client| client.status()) {
+        Ok(status) if status.fresh && !status.groups.is_empty() => {
+            Dataset::find(&status, Some(name)).map(drop)
+        }
+        _ => Ok(()),
+    }
+}
+
 pub(super) fn forget(options: &ForgetOptions) -> Result<(), Failure> {
     let destination = options.to.as_ref().map(archiver::destination);
     let mut args = vec!["SENTINEL", "ARCHIVE", "FORGET", &options.name];
     args.extend(destination.as_deref());
-    Client::connect(&options.sentinel)?.call(&args)?;
+    let target = options.sentinel.resolve()?;
+    // The name is checked last, because an archive can outlast its group.
+    if let Err(failure) = Client::connect_any(&target)?.call(&args) {
+        return check_name(&target, &options.name).and(Err(failure));
+    }
     let place = destination.map(|url| format!(" in {url}")).unwrap_or_default();
     print(format!(
         "The sentinels no longer expect an archive of {}{place}. No object was deleted.\n",
@@ -135,7 +155,16 @@ impl Sentinels for AnySentinel {
     }
 
     fn call(&mut self, args: &[&str]) -> Result<Reply, String> {
-        match self.with_client(|client| client.call_raw(args))? {
+        let mut attempt = || {
+            self.with_client(|client| match client.call_raw(args)? {
+                Reply::Error(error) if RedisError::of(&error) == RedisError::NoQuorum => {
+                    Err(Failure::new(error))
+                }
+                reply => Ok(reply),
+            })
+        };
+        // The loss of one sentinel must not make a standby active.
+        match attempt().or_else(|_| attempt())? {
             Reply::Error(error) => Err(error),
             reply => Ok(reply),
         }
