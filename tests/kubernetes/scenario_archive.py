@@ -1,7 +1,7 @@
 """An archiver with TLS and a volume, and a restore in its pod."""
 
 import time
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import redis
 from release import DOMAIN, Release
@@ -36,7 +36,7 @@ def main() -> None:
     master.set("customer", "Ada")
     # A restore is exact to one second.
     time.sleep(1.5)
-    moment = datetime.now(timezone.utc).isoformat()
+    moment = datetime.now(UTC).isoformat()
     time.sleep(1.5)
     master.flushall()
     wait_for("the flush in the archive", lambda: "FLUSHALL" in in_archiver(release, "archive", "list", URL))
