@@ -154,6 +154,8 @@ class PodWorker:
                 startup = None if is_alive else startup
             elif readiness and (is_ready := readiness.poll(self.container)) is not None:
                 self.set_ready(is_ready)
+            elif not readiness and spec in self.pod["spec"]["containers"]:
+                self.set_ready(True)
         self.set_ready(False)
 
     def terminate(self, spec, grace_seconds):
