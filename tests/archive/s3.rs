@@ -85,7 +85,8 @@ fn more_than_1000_objects_are_listed_and_deleted() {
 
     // Copies of the first segment, as other archivers would store them, push later ones to the second page.
     let segment = &minio.proxy.requests("PUT", "/segments/")[0];
-    let copies = format!("{}-0000[0001-1010].v1.seg.zst", segment.rsplit_once('-').unwrap().0);
+    let stem = segment.rsplit_once('-').unwrap().0;
+    let copies = format!("{stem}-0000[0001-1010].v1.seg.zst");
     let file = archive.scratch().join("segment");
     fs::write(&file, minio.curl(segment, &[])).unwrap();
     minio.curl(&copies, &["--parallel", "--parallel-max", "8", "--upload-file", file.to_str().unwrap()]);
@@ -102,12 +103,14 @@ fn more_than_1000_objects_are_listed_and_deleted() {
         || archiver.log(),
         || {
             fleet.write(master, &["INCR", "counter"]);
-            minio.proxy.requests("DELETE", "/segments/").len() > 1010
+            std::thread::sleep(std::time::Duration::from_millis(500));
+            !String::from_utf8(minio.curl("/backups", &[]))
+                .unwrap()
+                .contains(stem.rsplit('/').next().unwrap())
         },
     );
     archive.await_archived(&archiver);
     archiver.kill();
-    assert!(String::from_utf8(minio.curl("/backups", &[])).unwrap().matches("<Key>").count() < 200);
     assert_exports_current_data(&archive, "", master);
 }
 
