@@ -56,6 +56,11 @@ pub const VERSION_READ_MAX: u16 = 14;
 /// The newest RDB version of Valkey that can be read, that of Valkey 9.
 pub const VALKEY_VERSION_READ_MAX: u16 = 80;
 
+/// Whether the first byte of a DUMP payload names a type of stock servers that this server lacks.
+pub(crate) fn is_unsupported_kind(byte: u8) -> bool {
+    matches!(byte, kind::MODULE | kind::MODULE_2 | kind::ARRAY)
+}
+
 mod opcode {
     /// Only in Redis' versions.
     pub(super) const KEY_METADATA: u8 = 243;

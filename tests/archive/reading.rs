@@ -39,10 +39,11 @@ fn a_flush_is_undone_and_bad_objects_are_named() {
     run(&mut wire, &["SET after 1"]);
     destination.await_archived(&archiver);
     // No segment has this moment yet.
-    destination.ok(&format!("archive export URL -o now.rdb --at {}", super::now()));
+    let by_time = destination.ok(&format!("archive export URL -o now.rdb --at {}", super::now()));
     assert_eq!(archiver.terminate(), Some(0));
 
     let at = before_the_flush(&destination);
+    assert!(by_time.stderr.contains(at.trim()), "{by_time:?}");
     assert!(destination.ok("archive export URL -o latest.rdb").stderr.contains(at.trim()));
     assert_eq!(exported(&destination, &at, &[0, 99]), before);
     assert_eq!(exported(&destination, "", &[0, 99]), contents(&[master], &[0, 99]));

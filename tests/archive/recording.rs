@@ -176,6 +176,48 @@ fn two_archivers_follow_added_and_removed_shards() {
     assert_eq!(exported(&archive, &format!("--at {moment}")), expected);
 }
 
+#[track_caller]
+fn await_problem(fleet: &Fleet, archiver: &Archiver, kind: &str, is_listed: bool) {
+    eventually_with_logs(
+        kind,
+        || archiver.log(),
+        || fleet.status().problems.iter().any(|it| it.kind == kind) == is_listed,
+    );
+}
+
+#[test]
+fn deleted_objects_are_reported_and_start_a_snapshot() {
+    let (fleet, archive) = (start(Data::Bundled, 1).unwrap(), Destination::directory());
+    let master = fleet.data[0].port;
+    let archiver = archive.archiver(GROUP, fleet.sentinels[0].port, &[]);
+    fleet.write(master, &["SET", "key", "1"]);
+    archive.await_archived(&archiver);
+    std::fs::rename(archive.root().join(GROUP), archive.scratch().join("removed")).unwrap();
+    await_log(&archiver, "stored objects are missing");
+    await_problem(&fleet, &archiver, "archive-gap", true);
+    archive.await_archived(&archiver);
+    assert_eq!(exported(&archive, ""), contents(&[master], &[0]));
+}
+
+#[test]
+fn unsupported_data_is_a_problem_until_it_is_deleted() {
+    let Some(fleet) = start(Data::Peer(Peer::Redis8), 1) else { return };
+    let (archive, master) = (Destination::directory(), fleet.data[0].port);
+    let archiver = archive.archiver(GROUP, fleet.sentinels[0].port, &[]);
+    archive.await_archived(&archiver);
+    run(&mut Wire::connect(master), &["ARSET array 0 x", "SET after 1"]);
+    await_log(&archiver, "'arset' cannot be replayed");
+    await_problem(&fleet, &archiver, "archive-failing", true);
+    assert_eq!(snapshots(&archive), 1, "{}", archiver.log());
+    let refused = format!("archive export URL -o refused.rdb --at {}", now());
+
+    run(&mut Wire::connect(master), &["DEL array"]);
+    archive.await_archived(&archiver);
+    await_problem(&fleet, &archiver, "archive-failing", false);
+    assert_eq!(exported(&archive, ""), contents(&[master], &[0]));
+    archive.fails(&refused, 1, "These periods can be restored");
+}
+
 #[test]
 fn new_keys_start_a_snapshot() {
     let (fleet, archive) = (start(Data::Bundled, 1).unwrap(), Destination::directory());

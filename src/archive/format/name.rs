@@ -73,6 +73,8 @@ pub enum Begins {
     Lost,
     /// A restore replaced the data set.
     Restore,
+    /// They held a write that cannot be replayed.
+    Unsupported,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -134,7 +136,9 @@ fn parse_fields(text: &str) -> Option<ObjectName> {
                 to_ms: number(to)?,
                 has_flush: flags.contains('f'),
                 has_slots: flags.contains('s'),
-                begins: after_loss.or(flags.contains('r').then_some(Begins::Restore)),
+                begins: after_loss
+                    .or(flags.contains('r').then_some(Begins::Restore))
+                    .or(flags.contains('u').then_some(Begins::Unsupported)),
             };
             let is_ordered =
                 segment.start.max(segment.resume) <= segment.end && segment.from_ms <= segment.to_ms;
@@ -170,6 +174,7 @@ impl fmt::Display for SegmentName {
             None => 'c',
             Some(Begins::Lost) => 'l',
             Some(Begins::Restore) => 'r',
+            Some(Begins::Unsupported) => 'u',
         };
         let flush = if self.has_flush { "f" } else { "" };
         let slots = if self.has_slots { "s" } else { "" };

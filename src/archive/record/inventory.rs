@@ -78,6 +78,19 @@ impl Inventory {
         self.histories.values().map(|history| history.last.1).max().unwrap_or(0)
     }
 
+    pub(super) fn forget_snapshots(&mut self) {
+        self.snapshots.clear();
+    }
+
+    pub(crate) fn has_snapshot_for(&self, replid: &ReplId, offset: Offset) -> bool {
+        !self.usable_snapshots(replid, offset).is_empty()
+    }
+
+    pub(super) fn has_snapshot_for_last_mark(&self) -> bool {
+        let newest = self.histories.iter().max_by_key(|(_, history)| history.last.1);
+        newest.is_none_or(|(replid, history)| self.has_snapshot_for(replid, history.last.0))
+    }
+
     pub(super) fn has_branch(&self, replid: &ReplId) -> bool {
         self.branches.contains_key(replid)
     }

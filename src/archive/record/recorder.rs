@@ -5,7 +5,7 @@ use super::segmenter::Segmenter;
 use super::servers::{CaughtUp, Preference, ServerState, Servers};
 use super::{Action, Health, LinkRequest, Settings};
 use crate::archive::format::{Begins, ObjectKind, SnapshotName};
-use crate::model::{Address, Offset};
+use crate::model::{Address, Offset, ReplId};
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::VecDeque;
 
@@ -33,8 +33,11 @@ pub struct Recorder {
     /// The earliest start of the next snapshot. `None` while one is running.
     next_snapshot: Option<Instant>,
     snapshot_delay: Duration,
-    /// The end of the last restorable period, unless a restore has ended it.
+    /// The end of the last restorable period, unless a restore or an unsupported write has ended it.
     covered_ms: Option<u64>,
+    /// Why new writes cannot be restored until the next snapshot.
+    error: Option<String>,
+    unsupported_write_at: Option<Instant>,
     health: Health,
     actions: Vec<Action>,
 }
@@ -54,6 +57,8 @@ impl Recorder {
     pub fn new(now: Now, settings: Settings, inventory: Inventory) -> Self {
         let covered_ms = inventory.newest_snapshot_ms().map(|ms| ms.max(inventory.last_mark_ms()));
         let age = covered_ms.map(|ms| Duration::from_millis(now.wall.as_millis().saturating_sub(ms)));
+        // Otherwise each takeover would make an archive that lacks a snapshot look current.
+        let age = age.filter(|_| inventory.has_snapshot_for_last_mark());
         Recorder {
             settings,
             inventory,
@@ -64,6 +69,8 @@ impl Recorder {
             next_snapshot: Some(now.mono),
             snapshot_delay: SNAPSHOT_DELAY_MIN,
             covered_ms,
+            error: None,
+            unsupported_write_at: None,
             health: Health { stored_until: age.map(|age| now.mono.earlier_by(age)), gap: None },
             actions: Vec::new(),
         }
@@ -75,6 +82,25 @@ impl Recorder {
 
     pub fn health(&self) -> Health {
         self.health
+    }
+
+    pub(crate) fn error(&self) -> Option<&str> {
+        self.error.as_deref()
+    }
+
+    /// A position for which the store must have a snapshot and all segments. `None` during uploads.
+    pub(crate) fn stored_position(&self) -> Option<(ReplId, Offset)> {
+        let segmenter = self.link.as_ref()?.segmenter.as_ref()?;
+        let (replid, offset) = (segmenter.replid(), segmenter.start());
+        (self.uploads.is_empty() && self.inventory.has_snapshot_for(replid, offset))
+            .then(|| (replid.clone(), offset))
+    }
+
+    /// The store lacks objects that a `stored_position` needs.
+    pub(crate) fn objects_missing(&mut self) {
+        self.covered_ms = self.inventory.newest_snapshot_ms();
+        self.inventory.forget_snapshots();
+        self.error = Some("stored objects are missing; check the mount or the bucket's rules".to_owned());
     }
 
     /// Whether all that the master had at `time` has arrived.
@@ -151,7 +177,10 @@ impl Recorder {
         self.snapshot_delay = (self.snapshot_delay * 2).min(SNAPSHOT_DELAY_MAX);
         if let Some((created_ms, snapshot)) = stored {
             self.inventory.add(created_ms, ObjectKind::Snapshot(snapshot));
-            self.snapshot_delay = SNAPSHOT_DELAY_MIN;
+            // Each unsupported write needs another snapshot, so repeated ones back off as failures do.
+            if self.unsupported_write_at.is_none_or(|at| now.mono.since(at) > SNAPSHOT_DELAY_MAX) {
+                self.snapshot_delay = SNAPSHOT_DELAY_MIN;
+            }
             self.segmenter().into_iter().for_each(Segmenter::make_urgent);
         }
         self.next_snapshot = Some(now.mono + self.snapshot_delay);
@@ -197,8 +226,15 @@ impl Recorder {
     fn store_segments(&mut self, now: Now) {
         let Some(segmenter) = self.segmenter() else { return };
         let segments = segmenter.take_finished();
+        let unsupported_command = segmenter.take_unsupported_command();
         if segmenter.follows_restore() || segments.iter().any(|it| it.name.begins == Some(Begins::Restore)) {
             self.covered_ms = None;
+        }
+        if let Some(command) = unsupported_command {
+            (self.covered_ms, self.unsupported_write_at) = (None, Some(now.mono));
+            self.error.get_or_insert_with(|| {
+                format!("'{command}' cannot be replayed; stop using it and delete the keys that it wrote")
+            });
         }
         for segment in segments {
             self.inventory.add(now.wall.as_millis(), ObjectKind::Segment(segment.name.clone()));
@@ -287,6 +323,7 @@ impl Recorder {
         else {
             return false;
         };
+        self.error = None;
         let from_ms = from_ms.max(*created_ms);
         if let Some(covered_ms) = self.covered_ms.filter(|&covered_ms| covered_ms < from_ms) {
             self.health.gap = Some((covered_ms, from_ms));

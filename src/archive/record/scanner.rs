@@ -4,12 +4,19 @@
 use crate::model::Offset;
 use crate::model::cluster::SlotSet;
 use crate::model::timestamp::Timestamp;
+use crate::rdb::{display_key, is_unsupported_kind};
+use crate::server::shared::table::Table;
 use crate::stdx::number::parse_i64;
+use std::sync::LazyLock;
 
 const LINE_BYTES_MAX: usize = 32;
 /// Enough for the most fragmented set of slots.
 const ARGUMENT_BYTES_MAX: u64 = 128 << 10;
 const ARGUMENTS_KEPT: usize = 3;
+const RESTORE_PAYLOAD_INDEX: usize = 3;
+
+/// The commands that a replay knows.
+static COMMANDS: LazyLock<Table> = LazyLock::new(Table::new);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the replication stream is not valid RESP near offset {0}")]
@@ -28,6 +35,8 @@ pub(crate) enum Effect {
     Timestamp(Timestamp),
     Slots(SlotSet),
     Restored,
+    /// A replay would fail at the command with this name.
+    Unsupported(String),
 }
 
 #[derive(Default)]
@@ -42,6 +51,8 @@ pub(crate) struct Scanner {
     is_kept: bool,
     /// The first arguments of the current command, each with its CRLF.
     kept: [Vec<u8>; ARGUMENTS_KEPT],
+    /// The type of the value, if the current command is RESTORE.
+    payload_kind: Option<u8>,
     in_transaction: bool,
     db: Option<u32>,
     effect: Effect,
@@ -72,6 +83,9 @@ impl Scanner {
             let bytes = self.take(input, count as usize);
             if self.is_kept {
                 self.kept[self.index].extend_from_slice(bytes);
+            }
+            if self.index == RESTORE_PAYLOAD_INDEX && self.payload_kind.is_none() {
+                self.payload_kind = bytes.first().copied();
             }
             self.bytes_left -= count;
             if self.bytes_left == 0 && self.end_argument() {
@@ -107,6 +121,7 @@ impl Scanner {
             (b'*', 0) if length > 0 => {
                 (self.arguments_left, self.index) = (length, 0);
                 self.kept.iter_mut().for_each(Vec::clear);
+                self.payload_kind = None;
             }
             (b'$', 1..) => {
                 self.bytes_left = length + 2;
@@ -126,7 +141,9 @@ impl Scanner {
             return false;
         }
         let effect = self.classify();
-        if effect != Effect::None && !matches!(self.effect, Effect::Flush { .. } | Effect::Restored) {
+        let is_decided =
+            matches!(self.effect, Effect::Flush { .. } | Effect::Restored | Effect::Unsupported(_));
+        if matches!(effect, Effect::Unsupported(_)) || (effect != Effect::None && !is_decided) {
             self.effect = effect;
         }
         !self.in_transaction
@@ -149,6 +166,10 @@ impl Scanner {
                 return Effect::Slots(String::from_utf8_lossy(second).parse().unwrap_or_default());
             }
             b"ping" | b"replconf" | b"publish" | b"spublish" => {}
+            b"restore" | b"restore-asking" if self.payload_kind.is_some_and(is_unsupported_kind) => {
+                return Effect::Unsupported(display_key(name));
+            }
+            _ if COMMANDS.find(name).is_none() => return Effect::Unsupported(display_key(name)),
             _ => return Effect::Write,
         }
         Effect::None

@@ -46,6 +46,7 @@ pub(super) struct Segmenter {
     has_new_mark: bool,
     is_urgent: bool,
     finished: Vec<Segment>,
+    unsupported_command: Option<String>,
 }
 
 impl Segmenter {
@@ -69,6 +70,7 @@ impl Segmenter {
             has_new_mark: false,
             is_urgent: true,
             finished: Vec::new(),
+            unsupported_command: None,
         }
     }
 
@@ -105,6 +107,10 @@ impl Segmenter {
 
     pub(super) fn make_urgent(&mut self) {
         self.is_urgent = true;
+    }
+
+    pub(super) fn take_unsupported_command(&mut self) -> Option<String> {
+        self.unsupported_command.take()
     }
 
     pub(super) fn take_finished(&mut self) -> Vec<Segment> {
@@ -169,7 +175,11 @@ impl Segmenter {
                     self.set_ownership(offset, last.layout, slots);
                 }
             }
-            Effect::Restored => self.skip_restore_marker(offset),
+            Effect::Restored => self.skip_transaction(offset, Begins::Restore),
+            Effect::Unsupported(command) => {
+                self.unsupported_command = Some(command);
+                self.skip_transaction(offset, Begins::Unsupported);
+            }
         }
     }
 
@@ -186,16 +196,22 @@ impl Segmenter {
         offset > self.marked && self.writes.front().is_some_and(|run| run.start < offset)
     }
 
-    /// The marker is left out, so that no replay can cross it.
-    fn skip_restore_marker(&mut self, offset: Offset) {
-        self.finish_segment(offset.max(self.start), offset);
+    /// Leaves out the transaction at `offset`, so that no replay can cross it.
+    fn skip_transaction(&mut self, offset: Offset, reason: Begins) {
+        if self.begins == Some(Begins::Unsupported) {
+            // Extending the previous hole keeps frequent unsupported writes from costing an object each.
+            self.header.flushes.clear();
+            self.has_new_mark = false;
+        } else {
+            self.finish_segment(offset.max(self.start), offset);
+        }
         let end = self.boundary();
         self.stream.drain(..(end - self.start) as usize);
         (self.start, self.marked, self.previous) = (end, end, None);
         self.header.marks.clear();
         self.writes.clear();
         self.timestamp_ms = None;
-        (self.begins, self.is_urgent) = (Some(Begins::Restore), true);
+        (self.begins, self.is_urgent) = (Some(reason), true);
     }
 
     fn set_ownership(&mut self, offset: Offset, layout: u64, slots: SlotSet) {

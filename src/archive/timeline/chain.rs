@@ -72,6 +72,7 @@ impl Shard {
         let no_snapshot = || format!("{} has no snapshot for that time", self.path.shard);
         match self.histories[first.history].range_at(first.offset).and_then(|range| range.begins) {
             Some(Begins::Restore) => "a restore replaced the data".to_owned(),
+            Some(Begins::Unsupported) => "a write used an unsupported type or command".to_owned(),
             Some(Begins::Lost) => format!("the recording began anew, and {}", no_snapshot()),
             None => self.describe_missing(first).unwrap_or_else(no_snapshot),
         }

@@ -2,7 +2,7 @@
 //! shards that are close in time are one event.
 
 use super::shard::{Position, SegmentEntry};
-use super::{Headers, Timeline};
+use super::{Headers, Plan, Timeline};
 use crate::archive::format::{Flush, Header, ObjectName};
 use crate::archive::moment::FlushId;
 use std::collections::BTreeMap;
@@ -55,6 +55,28 @@ impl Timeline {
         let events =
             self.flush_events(&segments[omitted..], &mut |name| Ok(headers(name).unwrap_or_default()));
         (events.unwrap_or_default(), omitted)
+    }
+
+    /// The last flush from `since_ms` on whose effect `plan` restores.
+    pub(crate) fn last_flush(
+        &self,
+        plan: &Plan,
+        since_ms: u64,
+        headers: &mut Headers<'_>,
+    ) -> Option<FlushEvent> {
+        let is_included = |shard: usize, offset: u64| {
+            let path = &self.shards[shard].path;
+            plan.parts.iter().any(|part| part.chain.snapshot.shard == *path && offset < part.chain.offset)
+        };
+        let mut segments = self.flush_segments();
+        let times = since_ms..=plan.unix_ms + PAUSE_MS_MAX;
+        segments.retain(|(shard, it)| times.contains(&it.time_ms()) && is_included(*shard, it.start));
+        // The flushes of a shard's last segment may all follow the moment.
+        let omitted = segments.len().saturating_sub(2 * self.shards.len());
+        let events = self.flush_events(&segments[omitted..], headers).ok()?;
+        events
+            .into_iter()
+            .rfind(|event| event.members.iter().any(|it| is_included(it.shard, it.flush.offset)))
     }
 
     pub(super) fn find_flush(

@@ -6,7 +6,6 @@ mod objects;
 mod verify;
 
 use super::store::{Identities, Store, StoreError};
-use crate::archive::format::ObjectName;
 use crate::archive::moment::{At, Target};
 use crate::archive::timeline::{FlushEvent, Period, Plan, PlanError, Timeline};
 use crate::net::clock;
@@ -23,7 +22,7 @@ const LATEST_AGE_MS_MAX: u64 = 30_000;
 /// An idle shard stores a segment only every 5 s, so a moment as recent as this may still arrive.
 const PENDING_MS_MAX: u64 = 8000;
 const RELIST_INTERVAL: Duration = Duration::from_secs(1);
-/// Whoever restores the latest state this soon after a flush probably wants the state before it.
+/// Whoever restores a moment this soon after a flush probably wants the state before it.
 const RECENT_FLUSH_MS: u64 = 3_600_000;
 /// Each costs a request, and an application may flush a database all day.
 const FLUSH_SEGMENTS_LISTED: usize = 1000;
@@ -151,16 +150,13 @@ impl Archive {
         result
     }
 
-    fn recent_flush_warning(&self, timeline: &Timeline, end_ms: u64) -> Option<String> {
-        let mut header =
-            |name: &ObjectName| self.objects.segment(name).ok().map(|(segment, _)| segment.header);
-        let (mut events, _) = timeline.flushes(timeline.shard_count(), &mut header);
-        let flush = events
-            .pop()
-            .filter(|it| it.is_restorable && end_ms.saturating_sub(it.id().time_ms) < RECENT_FLUSH_MS)?;
+    fn recent_flush_warning(&self, timeline: &Timeline, plan: &Plan) -> Option<String> {
+        let since_ms = plan.unix_ms.saturating_sub(RECENT_FLUSH_MS);
+        let flush =
+            timeline.last_flush(plan, since_ms, &mut self.objects.headers()).filter(|it| it.is_restorable)?;
         let (command, id) = (flush.command(), flush.id());
         let time = rfc3339(Wall(id.time_ms));
-        Some(format!("the latest state follows a {command} at {time}; to undo it, give --at {id}"))
+        Some(format!("this moment follows a {command} at {time}; to undo it, give --at {id}"))
     }
 
     fn resolve(&self, target: Target, now_ms: u64) -> Result<Moment, ReadError> {
@@ -178,8 +174,9 @@ impl Archive {
                 PlanError::Unreadable(_) => ReadError::Failed(message),
             }
         })?;
-        if target == Target::Latest {
-            plan.warnings.extend(self.recent_flush_warning(timeline, plan.unix_ms));
+        if !matches!(target, Target::BeforeFlush(_)) {
+            let warning = self.recent_flush_warning(timeline, &plan);
+            plan.warnings.extend(warning);
         }
         if target == Target::Latest && plan.unix_ms + LATEST_AGE_MS_MAX < now_ms {
             plan.warnings

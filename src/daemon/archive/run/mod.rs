@@ -5,6 +5,7 @@
 mod fleet;
 mod link;
 mod poll;
+mod presence;
 mod shard;
 mod shared;
 mod snapshot;

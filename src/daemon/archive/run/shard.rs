@@ -2,6 +2,7 @@
 
 use super::fleet::Members;
 use super::link::{self, LinkError, LinkEvent};
+use super::presence::PresenceCheck;
 use super::shared::{ErrorSlot, Shared, Stop, StopOnDrop};
 use super::upload::{self, Uploader};
 use super::{TICK, poll, snapshot};
@@ -99,6 +100,8 @@ struct Shard {
     snapshot: Option<(JoinHandle<()>, StopOnDrop)>,
     link_errors: ErrorSlot,
     snapshot_errors: ErrorSlot,
+    recorder_errors: ErrorSlot,
+    presence: PresenceCheck,
 }
 
 impl Shard {
@@ -116,6 +119,8 @@ impl Shard {
             snapshot: None,
             link_errors: ErrorSlot::new(shared),
             snapshot_errors: ErrorSlot::new(shared),
+            recorder_errors: ErrorSlot::new(shared),
+            presence: PresenceCheck::new(shared, clock::mono()),
         }
     }
 
@@ -152,6 +157,13 @@ impl Shard {
             self.set_members(now, members);
         }
         let is_queue_full = self.shared.is_queue_full();
+        self.presence.tick(now.mono, &self.shared, &self.path, &mut self.recorder);
+        match self.recorder.error() {
+            Some(error) => {
+                self.recorder_errors.set(format!("{} needs a new snapshot: {error}", self.path.shard))
+            }
+            None => self.recorder_errors.clear(),
+        }
         self.recorder.tick(now, is_queue_full);
         if self.link.is_some() || is_queue_full {
             self.had_link_at = now.mono;

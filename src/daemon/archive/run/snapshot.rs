@@ -7,7 +7,8 @@ use crate::backup::Transfer;
 use crate::daemon::data_client::connection::Connection;
 use crate::model::{Address, ReplId};
 use crate::net::clock;
-use slog::info;
+use crate::rdb::{Item, RdbError, Reader};
+use slog::{info, warn};
 use std::io::{self, ErrorKind, Read, Write};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -19,7 +20,7 @@ const CHUNK_BYTES: usize = 128 << 10;
 /// Valkey chooses its RDB version by the version that the replica reports.
 const VALKEY_VERSION: &str = "9.0.0";
 
-/// Returns the snapshot's creation time and position. Values are not decoded, so a large key needs no memory.
+/// Returns the snapshot's creation time and position.
 pub(super) fn take(
     shared: &Shared,
     path: &ShardPath,
@@ -29,20 +30,23 @@ pub(super) fn take(
     let _turn = shared.snapshot_lock.lock();
     check(stop)?;
     info!(shared.logger, "{}: taking a snapshot from {address}", path.shard);
+    let info = Connection::new(address, &shared.access()).info().map_err(io::Error::other)?;
+    let is_stock = info.text("vedette_version").is_empty();
     let mut transfer = request(shared, address)?;
     let replid = ReplId::parse(&transfer.replid).ok_or_else(|| io::Error::other("invalid replication ID"))?;
     let snapshot = SnapshotName { replid, offset: transfer.offset };
     let created_ms = clock::now().wall.as_millis();
     let name = shared.object_name(path, created_ms, ObjectKind::Snapshot(snapshot.clone()));
     let mut output = compress(shared.settings.recipients.encrypt(shared.settings.store.upload(&name)?)?)?;
-    let (mut buffer, mut bytes, mut logged_at) = (vec![0; CHUNK_BYTES], 0, Instant::now());
-    loop {
-        check(stop)?;
-        let count = match transfer.read(&mut buffer) {
-            Ok(0) => break,
-            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-            Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(ErrorKind::TimedOut.into()),
-            result => result?,
+    let (mut bytes, mut logged_at) = (0, Instant::now());
+    let mut copy = |buffer: &mut [u8]| -> io::Result<usize> {
+        let count = loop {
+            check(stop)?;
+            match transfer.read(buffer) {
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(ErrorKind::TimedOut.into()),
+                result => break result?,
+            }
         };
         output.write_all(&buffer[..count])?;
         bytes += count;
@@ -50,11 +54,43 @@ pub(super) fn take(
             logged_at = Instant::now();
             info!(shared.logger, "{}: {} MB of the snapshot are copied", path.shard, bytes / 1_000_000);
         }
+        Ok(count)
+    };
+    // Decoding needs memory for the largest key, and a bundled server has only supported types.
+    if is_stock {
+        decode(ReadFn(&mut copy)).map_err(|error| describe(shared, path, error))?;
     }
+    let mut buffer = vec![0; CHUNK_BYTES];
+    while copy(&mut buffer)? > 0 {}
     let stored = output.finish()?.finish()?.finish()?;
     info!(shared.logger, "{}: stored a snapshot of {bytes} bytes in {stored} bytes", path.shard);
     shared.has_new_snapshot.store(true, Ordering::Relaxed);
     Ok((created_ms, snapshot))
+}
+
+struct ReadFn<F>(F);
+
+impl<F: FnMut(&mut [u8]) -> io::Result<usize>> Read for ReadFn<F> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        (self.0)(buffer)
+    }
+}
+
+fn decode(rdb: impl Read) -> Result<(), RdbError> {
+    let mut reader = Reader::new(rdb)?;
+    while !matches!(reader.next_item()?, Item::End) {}
+    Ok(())
+}
+
+/// Only the log names a key, because the error reaches status and alerts.
+fn describe(shared: &Shared, path: &ShardPath, error: RdbError) -> io::Error {
+    if error.is_unsupported_type() || matches!(error, RdbError::UnknownType { .. }) {
+        warn!(shared.logger, "{}: {error}", path.shard);
+        return io::Error::other(
+            "a key has an unsupported type; delete the key that the archiver's log names",
+        );
+    }
+    io::Error::other(error)
 }
 
 fn check(stop: &Stop) -> io::Result<()> {
