@@ -119,12 +119,7 @@ impl ArchiveReport {
                     self.gap =
                         Some(ArchiveGap { from_ms: milliseconds(value()?)?, to_ms: milliseconds(value()?)? })
                 }
-                "ERROR" => {
-                    let text = value()?;
-                    self.error = Some(
-                        text[..text.floor_char_boundary(ERROR_BYTES_MAX)].replace(char::is_control, " "),
-                    );
-                }
+                "ERROR" => self.error = Some(shorten(value()?).replace(char::is_control, " ")),
                 _ => return Err(USAGE.to_owned()),
             }
         }
@@ -146,6 +141,16 @@ impl ArchiveReport {
     }
 }
 
+/// Drops the middle of a long error, because the cause comes last.
+fn shorten(error: &str) -> String {
+    if error.len() <= ERROR_BYTES_MAX {
+        return error.to_owned();
+    }
+    let head = format!("{}...", &error[..error.floor_char_boundary(ERROR_BYTES_MAX / 4)]);
+    let tail = &error[error.ceil_char_boundary(error.len() + head.len() - ERROR_BYTES_MAX)..];
+    head + tail
+}
+
 fn destination(url: &str) -> Result<String, String> {
     label("destination", url.trim_end_matches('/'), DESTINATION_BYTES_MAX)
 }
@@ -161,4 +166,16 @@ fn label(what: &str, text: &str, bytes_max: usize) -> Result<String, String> {
 
 fn milliseconds(text: &str) -> Result<u64, &'static str> {
     text.parse().ok().filter(|ms| *ms <= MILLISECONDS_MAX).ok_or("ERR LAG and GAP need milliseconds")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_error_keeps_its_cause() {
+        let short = shorten(&format!("cannot write {}: timed out", "é".repeat(400)));
+        assert!(short.starts_with("cannot write") && short.ends_with(": timed out"), "{short}");
+        assert!(short.len() <= ERROR_BYTES_MAX);
+    }
 }
