@@ -219,6 +219,24 @@ fn unsupported_data_is_a_problem_until_it_is_deleted() {
 }
 
 #[test]
+fn a_standby_dates_stock_writes_during_the_takeover() {
+    let Some(fleet) = start(Data::Peer(Peer::Redis8), 1) else { return };
+    let (archive, master) = (Destination::directory(), fleet.data[0].port);
+    let mut first = archive.archiver(GROUP, fleet.sentinels[0].port, &[]);
+    archive.await_archived(&first);
+    let second = archive.archiver(GROUP, fleet.sentinels[0].port, &[]);
+    await_log(&second, "standing by");
+    fleet.write(master, &["SET", "key", "before"]);
+    archive.await_archived(&first);
+    first.kill();
+    fleet.write(master, &["SET", "key", "during"]);
+    std::thread::sleep(Duration::from_millis(1100));
+    let (moment, expected) = (now(), contents(&[master], &[0]));
+    archive.await_archived(&second);
+    assert_eq!(exported(&archive, &format!("--at {moment}")), expected);
+}
+
+#[test]
 fn new_keys_start_a_snapshot() {
     let (fleet, archive) = (start(Data::Bundled, 1).unwrap(), Destination::directory());
     let (master, sentinel) = (fleet.data[0].port, fleet.sentinels[0].port);

@@ -76,6 +76,13 @@ impl Recorder {
         }
     }
 
+    /// Sets the inventory before the first tick. Earlier polls date the writes since its last mark.
+    pub(crate) fn resume(&mut self, now: Now, inventory: Inventory) {
+        let mut servers = std::mem::take(&mut self.servers);
+        servers.forget_marks_before(inventory.last_mark_ms());
+        *self = Recorder { servers, ..Recorder::new(now, self.settings, inventory) };
+    }
+
     pub fn take_actions(&mut self) -> Vec<Action> {
         std::mem::take(&mut self.actions)
     }

@@ -142,6 +142,12 @@ impl Servers {
         self.histories.iter_mut().find(|history| history.replid == *replid).map(|history| &mut history.marks)
     }
 
+    pub(super) fn forget_marks_before(&mut self, time_ms: u64) {
+        for history in &mut self.histories {
+            history.marks.retain(|mark| mark.time_ms >= time_ms);
+        }
+    }
+
     /// The master's last answer, and its time.
     pub(super) fn master(&self) -> Option<&(Instant, ServerState)> {
         self.master.as_ref()

@@ -13,6 +13,7 @@ use crate::stdx::text::one_line;
 use slog::{info, warn};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_millis(400);
@@ -49,10 +50,8 @@ pub(super) fn run(shared: &Arc<Shared>, mut sentinels: impl Sentinels, stop: &St
             warn!(shared.logger, "cannot report to the sentinels: {error}");
         }
         report_error = reply.err();
-        if must_stand_by {
-            shared.topology.lock().clear();
-            errors.clear();
-        } else if let Some(topology) = errors.check(discover(shared, &mut sentinels, &mut group_id)) {
+        shared.is_standby.store(must_stand_by, Ordering::Relaxed);
+        if let Some(topology) = errors.check(discover(shared, &mut sentinels, &mut group_id)) {
             *shared.topology.lock() = topology;
         }
         std::thread::sleep(INTERVAL);
@@ -76,6 +75,10 @@ fn discover(
     let cluster = status.clusters.iter().find(|cluster| cluster.name == *name);
     let mut topology = Topology::new();
     for group in groups {
+        // Only polls can date the writes that stock servers take during a takeover.
+        if shared.is_standby() && group.master.bundled {
+            continue;
+        }
         let id = match (cluster, &*known) {
             (Some(cluster), _) => cluster.id.clone(),
             (None, Some((fleet, id))) if *fleet == status.cluster_id => id.clone(),

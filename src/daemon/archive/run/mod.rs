@@ -74,7 +74,7 @@ pub(crate) fn run(
         thread::sleep(TICK);
     }
     notifier.stopping();
-    if shared.health.lock().iter().any(|shard| shard.stored_until.is_none()) {
+    if !shared.is_standby() && shared.health.lock().iter().any(|shard| shard.stored_until.is_none()) {
         let (name, url) = (&shared.settings.name, destination(shared.settings.store.location()));
         warn!(
             logger,
@@ -100,11 +100,14 @@ struct Shards {
     running: BTreeMap<ShardPath, ShardHandle>,
     /// Threads that store their last segments.
     stopping: Vec<JoinHandle<()>>,
+    is_standby: bool,
 }
 
 impl Shards {
     fn update(&mut self, shared: &Arc<Shared>, topology: Topology) {
-        let removed = self.running.extract_if(.., |path, _| !topology.contains_key(path));
+        let was_standby = std::mem::replace(&mut self.is_standby, shared.is_standby());
+        let became_standby = self.is_standby && !was_standby;
+        let removed = self.running.extract_if(.., |path, _| became_standby || !topology.contains_key(path));
         self.stopping.extend(removed.map(|(_, shard)| shard.stop()));
         self.stopping.retain(|thread| !thread.is_finished());
         let count = topology.len();
@@ -128,7 +131,8 @@ fn apply_retention(shared: &Arc<Shared>) {
     let mut next = Instant::now() + PRUNE_INTERVAL;
     loop {
         thread::sleep(Duration::from_secs(1));
-        let Some(path) = shared.topology.lock().keys().next().cloned() else {
+        let Some(path) = shared.topology.lock().keys().next().filter(|_| !shared.is_standby()).cloned()
+        else {
             errors.clear();
             continue;
         };

@@ -7,7 +7,7 @@ use super::shared::{ErrorSlot, Shared, Stop, StopOnDrop};
 use super::upload::{self, Uploader};
 use super::{TICK, poll, snapshot};
 use crate::archive::format::{ObjectKind, Segment, ShardPath, SnapshotName};
-use crate::archive::record::{Action, Health, LinkRequest, Recorder, ServerState, Settings};
+use crate::archive::record::{Action, Health, Inventory, LinkRequest, Recorder, ServerState, Settings};
 use crate::model::Address;
 use crate::net::clock;
 use crate::stdx::calendar::rfc3339;
@@ -35,6 +35,7 @@ pub(super) enum Event {
     Polled(Now, Address, Result<ServerState, String>),
     /// The signal tells whether the link has been given up since.
     Link(Stop, LinkEvent),
+    Listed(Box<Inventory>),
     Stored,
     SnapshotEnded(Result<(u64, SnapshotName), String>),
 }
@@ -51,9 +52,16 @@ impl ShardHandle {
         let health = Arc::<Mutex<Health>>::default();
         let published = health.clone();
         let thread = shared.spawn(move |shared| {
-            if let Some(recorder) = resume(shared, &path, shards, &stop) {
-                let (sender, events) = mpsc::sync_channel(EVENTS_MAX);
-                Shard::new(shared, path, recorder, sender).run(events, &published, &stop);
+            let settings = Settings {
+                is_cluster: path.is_cluster,
+                snapshot_every: shared.settings.snapshot_every,
+                segment_bytes: (OPEN_SEGMENT_BYTES / shards).max(SEGMENT_BYTES_MIN),
+            };
+            let recorder = Recorder::new(clock::now(), settings, Inventory::default());
+            let (sender, events) = mpsc::sync_channel(EVENTS_MAX);
+            let mut shard = Shard::new(shared, path, recorder, sender);
+            if shard.stand_by(&events, &stop) {
+                shard.run(events, &published, &stop);
             }
         });
         ShardHandle { running, thread, health }
@@ -70,21 +78,19 @@ impl ShardHandle {
     }
 }
 
-/// Waits for the store.
-fn resume(shared: &Arc<Shared>, path: &ShardPath, shards: usize, stop: &Stop) -> Option<Recorder> {
-    let settings = Settings {
-        is_cluster: path.is_cluster,
-        snapshot_every: shared.settings.snapshot_every,
-        segment_bytes: (OPEN_SEGMENT_BYTES / shards).max(SEGMENT_BYTES_MIN),
-    };
+/// Waits until this archiver is active and the store answers.
+fn list_when_active(shared: &Arc<Shared>, path: &ShardPath, events: &SyncSender<Event>, stop: &Stop) {
     let errors = ErrorSlot::new(shared);
     while !stop.is_set() {
-        if let Some(inventory) = errors.check(upload::list(shared, path)) {
-            return Some(Recorder::new(clock::now(), settings, inventory));
+        if shared.is_standby() {
+            std::thread::sleep(TICK);
+        } else if let Some(inventory) = errors.check(upload::list(shared, path)) {
+            let _ = events.send(Event::Listed(Box::new(inventory)));
+            return;
+        } else {
+            std::thread::sleep(upload::RETRY_DELAY);
         }
-        std::thread::sleep(upload::RETRY_DELAY);
     }
-    None
 }
 
 struct Shard {
@@ -124,6 +130,25 @@ impl Shard {
         }
     }
 
+    /// Only polls the servers until recording can begin. Returns false if it is stopped first.
+    fn stand_by(&mut self, events: &Receiver<Event>, stop: &Stop) -> bool {
+        let (path, sender, signal) = (self.path.clone(), self.events.clone(), stop.clone());
+        self.shared.spawn(move |shared| list_when_active(shared, &path, &sender, &signal));
+        while !stop.is_set() {
+            self.update_members(clock::now());
+            match events.recv_timeout(TICK) {
+                Ok(Event::Polled(at, address, state)) => self.recorder.observe(at, &address, state.ok()),
+                Ok(Event::Listed(inventory)) => {
+                    self.recorder.resume(clock::now(), *inventory);
+                    self.had_link_at = clock::mono();
+                    return true;
+                }
+                _ => {}
+            }
+        }
+        false
+    }
+
     fn run(mut self, events: Receiver<Event>, health: &Mutex<Health>, stop: &Stop) {
         let (mut next_tick, mut stopped_at) = (Instant::ZERO, None);
         loop {
@@ -152,10 +177,7 @@ impl Shard {
     }
 
     fn tick(&mut self, now: Now, published: &Mutex<Health>) {
-        let members = self.shared.topology.lock().get(&self.path).filter(|it| **it != self.members).cloned();
-        if let Some(members) = members {
-            self.set_members(now, members);
-        }
+        self.update_members(now);
         let is_queue_full = self.shared.is_queue_full();
         self.presence.tick(now.mono, &self.shared, &self.path, &mut self.recorder);
         match self.recorder.error() {
@@ -176,7 +198,9 @@ impl Shard {
         }
     }
 
-    fn set_members(&mut self, now: Now, members: Members) {
+    fn update_members(&mut self, now: Now) {
+        let changed = self.shared.topology.lock().get(&self.path).filter(|it| **it != self.members).cloned();
+        let Some(members) = changed else { return };
         self.recorder.set_members(now, &members.addresses, members.master_run_id.clone());
         self.pollers.retain(|address, _| members.addresses.contains(address));
         for address in &members.addresses {
@@ -201,6 +225,7 @@ impl Shard {
             }
             Event::Link(stop, _) if stop.is_set() => {}
             Event::Link(_, event) => self.handle_link(now, event),
+            Event::Listed(_) => {}
             Event::Stored => self.recorder.stored(),
             Event::SnapshotEnded(result) => {
                 self.recorder.snapshot_ended(now, self.snapshot_errors.check(result))

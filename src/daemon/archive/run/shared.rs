@@ -19,8 +19,9 @@ pub(super) struct Shared {
     pub(super) settings: Settings,
     pub(super) logger: Logger,
     pub(super) writer: u32,
-    /// The shards to record. Empty while another archiver is active.
+    /// The shards to record, or as a standby to poll.
     pub(super) topology: Mutex<Topology>,
+    pub(super) is_standby: AtomicBool,
     pub(super) health: Mutex<Vec<Health>>,
     pub(super) queued_bytes: AtomicUsize,
     /// Snapshots run one at a time, because each needs upload buffers.
@@ -37,6 +38,7 @@ impl Shared {
             logger,
             writer,
             topology: Mutex::default(),
+            is_standby: AtomicBool::new(false),
             health: Mutex::default(),
             queued_bytes: AtomicUsize::new(0),
             snapshot_lock: Mutex::default(),
@@ -54,6 +56,10 @@ impl Shared {
     /// The credentials for a new connection, which may have been rotated since the start.
     pub(super) fn access(&self) -> Arc<Access> {
         (self.settings.reload_access)().unwrap_or_else(|| self.settings.access.clone())
+    }
+
+    pub(super) fn is_standby(&self) -> bool {
+        self.is_standby.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_queue_full(&self) -> bool {
