@@ -2,11 +2,12 @@
 
 use super::fleet::Members;
 use super::link::{self, LinkError, LinkEvent};
+use super::presence::PresenceCheck;
 use super::shared::{ErrorSlot, Shared, Stop, StopOnDrop};
 use super::upload::{self, Uploader};
 use super::{TICK, poll, snapshot};
 use crate::archive::format::{ObjectKind, Segment, ShardPath, SnapshotName};
-use crate::archive::record::{Action, Health, LinkRequest, Recorder, ServerState, Settings};
+use crate::archive::record::{Action, Health, Inventory, LinkRequest, Recorder, ServerState, Settings};
 use crate::model::Address;
 use crate::net::clock;
 use crate::stdx::calendar::rfc3339;
@@ -34,6 +35,7 @@ pub(super) enum Event {
     Polled(Now, Address, Result<ServerState, String>),
     /// The signal tells whether the link has been given up since.
     Link(Stop, LinkEvent),
+    Listed(Box<Inventory>),
     Stored,
     SnapshotEnded(Result<(u64, SnapshotName), String>),
 }
@@ -50,9 +52,16 @@ impl ShardHandle {
         let health = Arc::<Mutex<Health>>::default();
         let published = health.clone();
         let thread = shared.spawn(move |shared| {
-            if let Some(recorder) = resume(shared, &path, shards, &stop) {
-                let (sender, events) = mpsc::sync_channel(EVENTS_MAX);
-                Shard::new(shared, path, recorder, sender).run(events, &published, &stop);
+            let settings = Settings {
+                is_cluster: path.is_cluster,
+                snapshot_every: shared.settings.snapshot_every,
+                segment_bytes: (OPEN_SEGMENT_BYTES / shards).max(SEGMENT_BYTES_MIN),
+            };
+            let recorder = Recorder::new(clock::now(), settings, Inventory::default());
+            let (sender, events) = mpsc::sync_channel(EVENTS_MAX);
+            let mut shard = Shard::new(shared, path, recorder, sender);
+            if shard.stand_by(&events, &stop) {
+                shard.run(events, &published, &stop);
             }
         });
         ShardHandle { running, thread, health }
@@ -69,21 +78,19 @@ impl ShardHandle {
     }
 }
 
-/// Waits for the store.
-fn resume(shared: &Arc<Shared>, path: &ShardPath, shards: usize, stop: &Stop) -> Option<Recorder> {
-    let settings = Settings {
-        is_cluster: path.is_cluster,
-        snapshot_every: shared.settings.snapshot_every,
-        segment_bytes: (OPEN_SEGMENT_BYTES / shards).max(SEGMENT_BYTES_MIN),
-    };
+/// Waits until this archiver is active and the store answers.
+fn list_when_active(shared: &Arc<Shared>, path: &ShardPath, events: &SyncSender<Event>, stop: &Stop) {
     let errors = ErrorSlot::new(shared);
     while !stop.is_set() {
-        if let Some(inventory) = errors.check(upload::list(shared, path)) {
-            return Some(Recorder::new(clock::now(), settings, inventory));
+        if shared.is_standby() {
+            std::thread::sleep(TICK);
+        } else if let Some(inventory) = errors.check(upload::list(shared, path)) {
+            let _ = events.send(Event::Listed(Box::new(inventory)));
+            return;
+        } else {
+            std::thread::sleep(upload::RETRY_DELAY);
         }
-        std::thread::sleep(upload::RETRY_DELAY);
     }
-    None
 }
 
 struct Shard {
@@ -99,6 +106,8 @@ struct Shard {
     snapshot: Option<(JoinHandle<()>, StopOnDrop)>,
     link_errors: ErrorSlot,
     snapshot_errors: ErrorSlot,
+    recorder_errors: ErrorSlot,
+    presence: PresenceCheck,
 }
 
 impl Shard {
@@ -116,7 +125,28 @@ impl Shard {
             snapshot: None,
             link_errors: ErrorSlot::new(shared),
             snapshot_errors: ErrorSlot::new(shared),
+            recorder_errors: ErrorSlot::new(shared),
+            presence: PresenceCheck::new(shared, clock::mono()),
         }
+    }
+
+    /// Only polls the servers until recording can begin. Returns false if it is stopped first.
+    fn stand_by(&mut self, events: &Receiver<Event>, stop: &Stop) -> bool {
+        let (path, sender, signal) = (self.path.clone(), self.events.clone(), stop.clone());
+        self.shared.spawn(move |shared| list_when_active(shared, &path, &sender, &signal));
+        while !stop.is_set() {
+            self.update_members(clock::now());
+            match events.recv_timeout(TICK) {
+                Ok(Event::Polled(at, address, state)) => self.recorder.observe(at, &address, state.ok()),
+                Ok(Event::Listed(inventory)) => {
+                    self.recorder.resume(clock::now(), *inventory);
+                    self.had_link_at = clock::mono();
+                    return true;
+                }
+                _ => {}
+            }
+        }
+        false
     }
 
     fn run(mut self, events: Receiver<Event>, health: &Mutex<Health>, stop: &Stop) {
@@ -147,11 +177,15 @@ impl Shard {
     }
 
     fn tick(&mut self, now: Now, published: &Mutex<Health>) {
-        let members = self.shared.topology.lock().get(&self.path).filter(|it| **it != self.members).cloned();
-        if let Some(members) = members {
-            self.set_members(now, members);
-        }
+        self.update_members(now);
         let is_queue_full = self.shared.is_queue_full();
+        self.presence.tick(now.mono, &self.shared, &self.path, &mut self.recorder);
+        match self.recorder.error() {
+            Some(error) => {
+                self.recorder_errors.set(format!("{} needs a new snapshot: {error}", self.path.shard))
+            }
+            None => self.recorder_errors.clear(),
+        }
         self.recorder.tick(now, is_queue_full);
         if self.link.is_some() || is_queue_full {
             self.had_link_at = now.mono;
@@ -164,7 +198,9 @@ impl Shard {
         }
     }
 
-    fn set_members(&mut self, now: Now, members: Members) {
+    fn update_members(&mut self, now: Now) {
+        let changed = self.shared.topology.lock().get(&self.path).filter(|it| **it != self.members).cloned();
+        let Some(members) = changed else { return };
         self.recorder.set_members(now, &members.addresses, members.master_run_id.clone());
         self.pollers.retain(|address, _| members.addresses.contains(address));
         for address in &members.addresses {
@@ -189,6 +225,7 @@ impl Shard {
             }
             Event::Link(stop, _) if stop.is_set() => {}
             Event::Link(_, event) => self.handle_link(now, event),
+            Event::Listed(_) => {}
             Event::Stored => self.recorder.stored(),
             Event::SnapshotEnded(result) => {
                 self.recorder.snapshot_ended(now, self.snapshot_errors.check(result))
