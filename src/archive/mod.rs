@@ -2,8 +2,8 @@
 //! `docs/internals/archive.md` describes the mechanism.
 
 pub mod format;
-pub mod record;
 pub mod moment;
+pub mod record;
 pub(crate) mod replay;
 pub(crate) mod retention;
 pub mod timeline;

@@ -14,6 +14,8 @@ use std::io::Read;
 /// Below the lowest `proto-max-bulk-len`.
 const CHUNK_BYTES: usize = 256 * 1024;
 
+type SendChunk<'a> = dyn FnMut(usize, &[u8]) -> Result<(), String> + 'a;
+
 /// Passes the bytes of each part to `send`, in chunks, with the index of its shard. Every part gets all function
 /// libraries. The requirements have only counts, because the servers check the parts themselves.
 /// `cluster` has the slots of each shard, and is `None` for a group.
@@ -22,7 +24,7 @@ pub(crate) fn split(
     cluster: Option<&[SlotSet]>,
     selector: &Selector,
     now_ms: u64,
-    send: &mut dyn FnMut(usize, &[u8]) -> Result<(), String>,
+    send: &mut SendChunk<'_>,
 ) -> Result<(Contents, Requirements), BackupError> {
     let group = [SlotSet::all()];
     let shards = cluster.unwrap_or(&group);

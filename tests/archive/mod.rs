@@ -11,7 +11,6 @@ mod restoring;
 mod s3;
 mod workload;
 
-
 use destination::*;
 use fault_proxy::Fault;
 use minio::Minio;

@@ -34,7 +34,7 @@ pub(super) fn restore(call: &mut Call<'_, '_>) -> Outcome {
         return Outcome::Replied;
     }
     match RestoreCommand::parse(&args) {
-        Ok(command) => Outcome::Submit { command: Command::Restore(command), count: None },
+        Ok(command) => Outcome::Submit { command: Command::Restore(Box::new(command)), count: None },
         Err(error) => call.error(error),
     }
 }

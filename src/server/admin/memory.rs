@@ -33,6 +33,13 @@ pub(crate) struct Overhead {
     pub library_count: usize,
 }
 
+/// What would count against `maxmemory` without any keys.
+pub(crate) fn empty_bytes(cx: &Context, memory: &Memory, overhead: &Overhead) -> u64 {
+    let usage = MemoryUsage::of(cx, memory, overhead);
+    let ((_, texts, lua), (libraries, functions_lua)) = (overhead.scripts, overhead.functions);
+    usage.startup + usage.backlog + usage.clients + (texts + lua + libraries + functions_lua) as u64
+}
+
 /// Memory usage by component, in bytes.
 struct MemoryUsage {
     used: u64,

@@ -6,6 +6,7 @@ use crate::commands::CommandResult;
 use crate::model::restore::RestoreId;
 use crate::model::{Epoch, GroupId};
 use crate::resp::Writer;
+use crate::server::admin::memory::empty_bytes;
 use crate::server::restore::{job, upload};
 use crate::server::supervised::commands::{VEDETTE, is_map_command};
 use crate::server::supervised::orders::{Order, Pending};
@@ -116,8 +117,7 @@ impl Server {
                 let options = self.hash_seed();
                 let memory = upload::MemoryUse {
                     used_bytes: self.memory.used_bytes(&self.cx),
-                    empty_bytes: self.memory.eviction().startup_bytes
-                        + self.replication.stream().backlog_used() as u64,
+                    empty_bytes: empty_bytes(&self.cx, &self.memory, &self.overhead()),
                 };
                 self.restore.begin_upload(&mut self.cx, &memory, now, id, merges, options)?;
                 out.ok();

@@ -7,6 +7,7 @@ use crate::store::garbage::Garbage;
 use bytes::Bytes;
 use std::fmt;
 use std::io::Read;
+use std::sync::{Mutex, PoisonError};
 
 /// Data that is not kept is loaded and measured in portions of this size.
 const PORTION_BYTES: u64 = 4 << 20;
@@ -56,8 +57,9 @@ pub enum LinkedBase {
     Temporary,
 }
 
+#[derive(Debug)]
 pub struct DataSet {
-    pub(super) loaded: Box<Loaded>,
+    pub(super) loaded: Moved<Box<Loaded>>,
     pub(crate) rdb_bytes: u64,
     /// The staged file is in the place of a newly written AOF base.
     pub linked_base: Option<LinkedBase>,
@@ -65,13 +67,7 @@ pub struct DataSet {
 
 impl DataSet {
     fn new((loaded, rdb_bytes): (Loaded, u64)) -> Self {
-        DataSet { loaded: Box::new(loaded), rdb_bytes, linked_base: None }
-    }
-}
-
-impl fmt::Debug for DataSet {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "DataSet({} keys)", self.loaded.keyspace.total_len())
+        DataSet { loaded: Moved::new(Box::new(loaded)), rdb_bytes, linked_base: None }
     }
 }
 
@@ -164,12 +160,13 @@ impl Stage {
     }
 }
 
+#[derive(Debug)]
 pub struct Load {
     /// The staged file describes the whole data set, and the AOF takes a base of its format.
     pub may_link_base: bool,
     /// Empty, or the live data for a merge.
-    pub(super) base: Keyspace,
-    pub(super) old: Vec<Garbage>,
+    pub(super) base: Moved<Keyspace>,
+    pub(super) old: Moved<Vec<Garbage>>,
     pub(super) options: LoadOptions,
 }
 
@@ -177,13 +174,27 @@ impl Load {
     /// Frees the old data first, so that one data set must fit.
     pub fn run(self, staged: impl Read) -> Result<DataSet, String> {
         drop(self.old);
-        let loaded = rdb::load_into(self.base, staged, self.options, |_, _, _| {});
+        let loaded = rdb::load_into(self.base.into_inner(), staged, self.options, |_, _, _| {});
         loaded.map(DataSet::new).map_err(|error| error.hiding_key(true).to_string())
     }
 }
 
-impl fmt::Debug for Load {
+/// Keys on their way to another thread. The mutex is never locked: it keeps the released types `Input` and `Action`
+/// `Sync` and unwind safe.
+pub(super) struct Moved<T>(Mutex<T>);
+
+impl<T> Moved<T> {
+    pub(super) fn new(value: T) -> Self {
+        Moved(Mutex::new(value))
+    }
+
+    pub(super) fn into_inner(self) -> T {
+        self.0.into_inner().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<T> fmt::Debug for Moved<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Load(onto {} keys)", self.base.total_len())
+        f.write_str("..")
     }
 }

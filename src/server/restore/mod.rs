@@ -19,7 +19,7 @@ use crate::server::{Action, Level};
 use crate::session::SessionId;
 use crate::stdx::time::{Duration, Instant, Now};
 use hold::Hold;
-use job::{DataSet, Job, LinkedBase, Load, Summary};
+use job::{DataSet, Job, LinkedBase, Load, Moved, Summary};
 
 const SAVE_RETRY: Duration = Duration::from_secs(2);
 
@@ -172,7 +172,12 @@ impl Restore {
             && cx.config.aof.enabled
             && cx.config.aof.rdb_preamble
             && !options.accepts_newer_versions;
-        let load = Load { may_link_base, base, old: cx.keyspace.take_garbage(), options };
+        let load = Load {
+            may_link_base,
+            base: Moved::new(base),
+            old: Moved::new(cx.keyspace.take_garbage()),
+            options,
+        };
         cx.log(Level::Warning, format!("restore {}: switching to the staged data", current.id));
         cx.actions.push(Action::Restore(Job::Load(Box::new(load))));
     }
@@ -186,10 +191,11 @@ impl Restore {
         data: DataSet,
     ) {
         let Some(current) = &mut self.current else { return };
+        let loaded = data.loaded.into_inner();
         if !current.merges {
-            functions.replace_all(cx, &data.loaded.functions);
+            functions.replace_all(cx, &loaded.functions);
         }
-        cx.keyspace.replace_data(data.loaded.keyspace);
+        cx.keyspace.replace_data(loaded.keyspace);
         // A part of a cluster's backup may hold newer types than its version says.
         current.has_temporary_base = data.linked_base.is_some_and(|base| {
             base == LinkedBase::Temporary || !Dialect::Redis10.holds(cx.keyspace.format_needs())

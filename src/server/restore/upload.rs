@@ -24,7 +24,7 @@ const QUEUED_BYTES_MAX: usize = 4 << 20;
 
 pub(crate) struct MemoryUse {
     pub used_bytes: u64,
-    /// What would remain without keys and clients.
+    /// What would remain without keys.
     pub empty_bytes: u64,
 }
 

@@ -110,7 +110,7 @@ impl Command {
                 options: options.chunks(2).map(|pair| (pair[0].to_owned(), pair[1].to_owned())).collect(),
                 address: if *address == "-" { None } else { Some(address.parse().ok()?) },
             },
-            ["RESTORE", args @ ..] => Command::Restore(RestoreCommand::parse(args).ok()?),
+            ["RESTORE", args @ ..] => Command::Restore(Box::new(RestoreCommand::parse(args).ok()?)),
             ["DRILL", args @ ..] => Command::Drill(DrillCommand::parse(args)?),
             ["CLUSTER", args @ ..] => Command::Cluster(ClusterCommand::parse(args)?),
             args @ ["ABANDON-SHARD", ..] => Command::abandon_shard(args)?.ok()?,
@@ -150,7 +150,7 @@ impl Command {
                 name: (*name).to_owned(),
                 options: options.chunks(2).map(|pair| (pair[0].to_owned(), pair[1].to_owned())).collect(),
             },
-            ("RESTORE", args) => Command::Restore(RestoreCommand::parse(args).ok()?),
+            ("RESTORE", args) => Command::Restore(Box::new(RestoreCommand::parse(args).ok()?)),
             ("DRILL", args) => Command::Drill(DrillCommand::from_client(args).ok()?),
             ("CLUSTER", args) => match Command::abandon_shard(args) {
                 Some(parsed) => parsed.ok()?,

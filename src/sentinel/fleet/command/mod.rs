@@ -80,6 +80,6 @@ pub enum Command {
         name: String,
         report: crate::model::verify::VerifyReport,
     },
-    Restore(restore::RestoreCommand),
+    Restore(Box<restore::RestoreCommand>),
     Archive(archive::ArchiveCommand),
 }
