@@ -117,10 +117,7 @@ impl Timeline {
         for &(index, segment) in segments {
             let shard = &self.shards[index];
             for flush in headers(&shard.name_of(segment))?.flushes {
-                if shard.histories[segment.history]
-                    .successor
-                    .is_none_or(|branch| flush.offset < branch.offset)
-                {
+                if flush.offset < shard.surviving(segment.history, u64::MAX).offset {
                     let position = Position { history: segment.history, offset: flush.offset };
                     let key = (index, position.history, position.offset);
                     distinct.entry(key).or_insert(ShardFlush { shard: index, position, flush });

@@ -141,8 +141,11 @@ impl Shard {
 
     /// The position at `offset`, or the branch point if the writes up to `offset` were abandoned.
     pub(crate) fn surviving(&self, history: usize, offset: Offset) -> Position {
-        let end = self.histories[history].successor.map_or(offset, |successor| successor.offset);
-        Position { history, offset: offset.min(end) }
+        // A later failover can promote a replica that has not yet reached an earlier branch point.
+        let successor = |at: &Position| self.histories[at.history].successor;
+        let branches = std::iter::successors(self.histories[history].successor, successor);
+        let offset = branches.take(self.histories.len()).fold(offset, |end, branch| end.min(branch.offset));
+        Position { history, offset }
     }
 
     /// The snapshot from which a replay up to `position` starts.
