@@ -82,6 +82,9 @@ fn archiver_is_never_counted_discovered_or_promoted() {
 fn failover_and_restart_need_no_new_snapshot() {
     on_each_kind_of_server(2, |mut fleet| {
         let (archive, old) = (Destination::directory(), fleet.data[0].port);
+        // Otherwise the old master can return so soon that a stock pair has no source with the last writes.
+        let unmanaged = format!("SENTINEL SET {GROUP} manage-min-replicas no");
+        run(&mut Wire::connect(fleet.sentinels[0].port), &[&unmanaged]);
         fleet.write(old, &["SET", "in-snapshot", "1"]);
         let mut archiver = archive.archiver(GROUP, fleet.sentinels[0].port, &[]);
         archive.await_archived(&archiver);
@@ -162,6 +165,7 @@ fn two_archivers_follow_added_and_removed_shards() {
     let (moment, expected) = (now(), contents(&[master], &[0]));
 
     fleet.ok(&format!("add-shard {CLUSTER} shard-2 --weight 6"));
+    fleet.ok(&format!("rebalance {CLUSTER}"));
     assert!(Wire::connect(fleet.master("shard-2")).line("DBSIZE").as_integer() > Some(0));
     archive.await_archived(&first);
     assert_eq!(exported(&archive, ""), expected);
