@@ -412,7 +412,7 @@ mod tests {
     }
 
     /// Long-running processes, a probe whose result is its exit status, and a wrapper of other commands.
-    const WITHOUT_JSON: [&str; 6] = ["server", "sentinel", "agent", "proxy", "health", "lock"];
+    const WITHOUT_JSON: [&str; 7] = ["server", "sentinel", "agent", "proxy", "archive run", "health", "lock"];
 
     #[test]
     fn every_operator_command_takes_json() {
@@ -423,9 +423,10 @@ mod tests {
             }
             for child in command.get_subcommands() {
                 let name = child.get_name();
-                let is_exempt = name == "help" || (path == "vedette" && WITHOUT_JSON.contains(&name));
+                let path = format!("{path} {name}");
+                let is_exempt = name == "help" || WITHOUT_JSON.contains(&path.trim_start_matches("vedette "));
                 if !child.is_hide_set() && !is_exempt {
-                    collect_missing(child, &format!("{path} {name}"), missing);
+                    collect_missing(child, &path, missing);
                 }
             }
         }

@@ -46,6 +46,9 @@ pub(crate) struct ForgetOptions {
     /// Forget only this destination
     #[arg(long, value_name = "URL", value_parser = LocationParser)]
     to: Option<Location>,
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
     #[command(flatten, next_help_heading = "Access to the sentinels")]
     sentinel: SentinelOptions,
 }
@@ -106,6 +109,12 @@ pub(super) fn forget(options: &ForgetOptions) -> Result<(), Failure> {
     // The name is checked last, because an archive can outlast its group.
     if let Err(failure) = Client::connect_any(&target)?.call(&args) {
         return check_name(&target, &options.name).and(Err(failure));
+    }
+    if options.json {
+        return print(format!(
+            "{:#}\n",
+            serde_json::json!({"name": options.name, "destination": destination})
+        ));
     }
     let place = destination.map(|url| format!(" in {url}")).unwrap_or_default();
     print(format!(
