@@ -328,7 +328,8 @@ fn a_configured_host_name_is_kept_and_counts_for_wait() {
     fleet.wait("the name is in the sync set, and its IP address is not listed", DEADLINE, || {
         let group = fleet.group_status();
         let by_name = group.sync_set.iter().any(|member| member.host == "localhost");
-        by_name && group.sync_set.len() == 2 && fleet.has_logged("-slave")
+        // The space excludes events such as `+selected-slave`.
+        by_name && group.sync_set.len() == 2 && group.replicas.len() == 2 && fleet.has_logged(" -slave ")
     });
     confirm(&fleet, master, "k", "v", 2);
     let hosts: Vec<String> = fleet
