@@ -143,15 +143,20 @@ fn a_restart_or_pause_of_the_sentinels_raises_no_problem() {
 }
 
 #[test]
-fn a_gap_is_listed_for_an_hour_although_the_next_archiver_does_not_know_it() {
+fn a_gap_is_listed_for_a_day_although_the_next_archiver_does_not_know_it() {
     let mut world = fleet();
     let now = world.status(1).time_ms;
     repeat(&mut world, 2, &format!("{HEALTHY} GAP {} {now}", now - 9000));
     world.restart_fleet(&[1, 2, 3]);
     repeat(&mut world, 20, "b ACTIVE LAG 0");
     assert_listed(&world, &["archive-gap"]).iter().for_each(assert_well_formed);
-    world.step_clock(3_600_000);
+    let has_gap =
+        |world: &World| world.status(1).problems.iter().any(|problem| problem.kind == "archive-gap");
+    world.step_clock(300_000);
     assert_listed(&world, &[]);
+    assert!(has_gap(&world), "the warning becomes a notice");
+    world.step_clock(86_400_000);
+    assert!(!has_gap(&world));
 }
 
 #[test]

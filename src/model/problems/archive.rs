@@ -1,6 +1,6 @@
 //! The rules for archives.
 
-use super::Problem;
+use super::{Problem, Severity};
 use crate::model::archive_status::{ArchiveState, ArchiveStatus};
 use crate::stdx::calendar;
 use crate::stdx::text::shell_word;
@@ -10,13 +10,18 @@ use crate::stdx::time::Wall;
 const MISSING_ALERTS_AFTER_MS: u64 = 60_000;
 /// The first snapshot of a large data set takes minutes.
 const STARTING_ALERTS_AFTER_MS: u64 = 15 * 60_000;
-/// A gap cannot be repaired, so its warning has to end by itself.
-const GAP_LISTED_FOR_MS: u64 = 60 * 60_000;
+/// A gap cannot be repaired, so it is a warning only for long enough to raise an alert. A rollout that waits for a
+/// healthy fleet can then continue.
+const GAP_WARNS_FOR_MS: u64 = 5 * 60_000;
+const GAP_LISTED_FOR_MS: u64 = 24 * 60 * 60_000;
 
 pub(super) fn of_archive(archive: &ArchiveStatus, now_ms: u64) -> impl Iterator<Item = Problem> {
     let gap = archive.gap.filter(|gap| now_ms.saturating_sub(gap.to_ms) < GAP_LISTED_FOR_MS).map(|gap| {
         let (from, to) = (time(gap.from_ms), time(gap.to_ms));
-        problem("archive-gap", archive, &format!("cannot restore the period from {from} to {to}"))
+        let found =
+            problem("archive-gap", archive, &format!("cannot restore the period from {from} to {to}"));
+        let is_recent = now_ms.saturating_sub(gap.to_ms) < GAP_WARNS_FOR_MS;
+        if is_recent { found } else { Problem { severity: Severity::Notice, ..found } }
     });
     of_state(archive, now_ms).into_iter().chain(gap)
 }

@@ -167,8 +167,8 @@ pub const KINDS: &[Kind] = &[
     kind(
         "archive-gap",
         Warning,
-        "Find the cause in the archiver's log; a larger repl-backlog-size covers longer outages. This warning ends an \
-         hour after the gap.",
+        "Find the cause in the archiver's log; a larger repl-backlog-size covers longer outages. This is a warning for \
+         5 minutes after the gap, and a notice for a day.",
     ),
     // Clusters
     kind("shard-lost", Critical, "Start its servers, or repair the network."),
